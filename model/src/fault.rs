@@ -429,7 +429,7 @@ faults! {
         |r| r.answers_new_hw = || false;
     FollowerHwFalls "follower-hw-falls" "Kafka 4.4" "Q4c"
         "a follower takes its leader's high watermark, also a lower one"
-        Never(&["fast-failover", "one-crash"],
+        Never(&["fast-failover", "one-crash", "lag"],
             "nothing is cut by it, and a new leader tells no end below the start of its epoch");
         |r| r.follower_hw = |_, answered, leo| answered.min(leo);
     FencedFetcherStops "fenced-fetcher-stops" "Kafka 4.4" "Q6"

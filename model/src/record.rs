@@ -46,22 +46,28 @@ pub fn record(system: &System, path: &[Action], purpose: &Purpose<'_>) -> Trace 
 /// enabled there are left out and named in the header.
 pub fn record_corrected(system: &System, path: &[Action], purpose: &Purpose<'_>) -> Trace {
     let correct = System::new(Protocol::klog(), system.bounds.clone());
-    let mut row = correct.initial();
+    let (taken, skipped) = split_enabled(&correct, path);
+    let mut trace = record(&correct, &taken, purpose);
+    trace.header.skipped = skipped;
+    trace.header.fingerprint = trace.fingerprint();
+    trace
+}
+
+/// The actions of a script that are enabled in their turn, and those that are skipped.
+pub fn split_enabled(system: &System, script: &[Action]) -> (Vec<Action>, Vec<Action>) {
+    let mut row = system.initial();
     let (mut taken, mut skipped) = (Vec::new(), Vec::new());
-    for action in path {
+    for action in script {
         let mut enabled = Vec::new();
-        correct.enabled(&row, &mut enabled);
+        system.enabled(&row, &mut enabled);
         if enabled.contains(action) {
-            row = correct.step(&row, *action).row;
+            row = system.step(&row, *action).row;
             taken.push(*action);
         } else {
             skipped.push(*action);
         }
     }
-    let mut trace = record(&correct, &taken, purpose);
-    trace.header.skipped = skipped;
-    trace.header.fingerprint = trace.fingerprint();
-    trace
+    (taken, skipped)
 }
 
 fn assemble(

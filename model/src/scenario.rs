@@ -79,6 +79,11 @@ pub fn scenarios() -> Vec<Scenario> {
     [lives::scenarios(), isr::scenarios(), three::scenarios(), deep::scenarios()].concat()
 }
 
+/// Every scenario of the standard suite.
+pub fn standard() -> Vec<Scenario> {
+    scenarios().into_iter().filter(|s| s.suite == Suite::Ci).collect()
+}
+
 /// The scenario with this name.
 pub fn by_name(name: &str) -> Option<Scenario> {
     scenarios().into_iter().find(|s| s.name == name)

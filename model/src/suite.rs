@@ -69,7 +69,7 @@ pub fn expectation(name: &str, protocol: &Protocol, bounds: &Bounds) -> Option<E
 /// lengths are golden: each is proven shortest by the breadth-first search that found it.
 pub fn suite() -> Vec<Expected> {
     let mut rows = ladder();
-    let klog = scenario::scenarios().into_iter().filter(|s| s.suite == Suite::Ci);
+    let klog = scenario::standard().into_iter();
     rows.extend(klog.map(|scenario| of_klog(&scenario, Asked::Progress)));
     rows.extend(Fault::ALL.iter().flat_map(|fault| of_fault(*fault)));
     rows

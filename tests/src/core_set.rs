@@ -72,9 +72,16 @@ impl Way {
 /// The class of each step of a trace of the correct protocol.
 pub fn classes_of(trace: &Trace) -> Vec<Class> {
     let system = System::new(Protocol::klog(), trace.header.bounds.clone());
+    classes_along(&system, trace.steps.iter().map(|step| step.action))
+}
+
+/// The class of each of these steps.
+pub(crate) fn classes_along(
+    system: &System,
+    actions: impl IntoIterator<Item = Action>,
+) -> Vec<Class> {
     let mut classes = Vec::new();
-    let actions = trace.steps.iter().map(|step| step.action);
-    Scribe::new(&system, NAME).write(actions, |before, action, after| {
+    Scribe::new(system, NAME).write(actions, |before, action, after| {
         classes.push(Class::of(before, action, after));
     });
     classes

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use klog_conform::class::{Class, never};
 use klog_conform::core_set::{CoreSet, core_set};
 use klog_conform::files;
-use klog_model::scenario::{Scenario, Suite, scenarios};
+use klog_model::scenario::{Scenario, standard};
 use klog_trace::usage::say;
 use serde::Serialize;
 
@@ -89,7 +89,7 @@ pub fn run(wanted: &Args) -> u8 {
 
 fn of_suite_or(names: &[String]) -> Result<Vec<Scenario>, String> {
     if names.is_empty() {
-        return Ok(scenarios().into_iter().filter(|s| s.suite == Suite::Ci).collect());
+        return Ok(standard());
     }
     edges::scenarios(names)
 }

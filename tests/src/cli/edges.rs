@@ -10,7 +10,7 @@ use klog_conform::adapter::Fault as Trouble;
 use klog_conform::lockstep::{Difference, Walked, walk, walk_with_memo};
 use klog_model::fault::Fault;
 use klog_model::protocol::Protocol;
-use klog_model::scenario::{self, Scenario, Suite};
+use klog_model::scenario::{self, Scenario, standard};
 use klog_model::search::{Limits, search};
 use klog_model::system::System;
 use klog_trace::usage::say;
@@ -114,11 +114,6 @@ pub fn run(wanted: &Edges) -> u8 {
         }
     }
     printed(print(&runs, wanted.format, exit), exit)
-}
-
-/// Every scenario of the standard suite.
-fn standard() -> Vec<Scenario> {
-    scenario::scenarios().into_iter().filter(|s| s.suite == Suite::Ci).collect()
 }
 
 /// The scenarios of these names; the usual ones without any.

@@ -1,7 +1,8 @@
 //! Why Kafka does not do what a trace says.
 //!
 //! A difference is explained only if the rung `kafka-4.x`, taken along the same steps, shows what
-//! Kafka showed, in every field; or if it is one of the [`super::limits`].
+//! Kafka showed, in every field, or does not enable that step; or
+//! if it is one of the [`super::limits`].
 
 use klog_model::fault::Fault;
 use klog_model::protocol::Protocol;
@@ -10,7 +11,7 @@ use klog_trace::{Action, Trace};
 
 use super::compare::{Mismatch, compare};
 use super::limits::{self, Limit};
-use super::walks::follow;
+use super::walks::{actions, follow};
 use super::witness::{Run, Witness};
 
 /// What is made of a trace.
@@ -79,13 +80,11 @@ pub fn replay(trace: Trace, witness: &mut impl Witness) -> Result<Replayed, Stri
         let leaves_out = is_taken(&rung.trace) != is_taken(&trace);
         departs(&trace, &rung.trace) == Some(step) && (leaves_out || rung.agreed() >= step)
     });
-    let faults = if rung_is_right { causes(&trace, step) } else { None };
-    // A limit excuses what the model says, and not a line that somebody has changed.
-    let limit = limits::of(&trace, &run, &mismatch).filter(|_| causes(&trace, step).is_some());
-    let verdict = match (faults, limit) {
-        (Some(faults), _) => Verdict::Differs(mismatch, faults),
-        (None, Some(limit)) => Verdict::NotApplicable(mismatch, limit),
-        (None, None) => Verdict::Unexplained(mismatch),
+    // Neither the rung nor a limit excuses a line that somebody has changed: that has no causes.
+    let verdict = match (causes(&trace, step), limits::of(&trace, &run, &mismatch)) {
+        (Some(faults), _) if rung_is_right => Verdict::Differs(mismatch, faults),
+        (Some(_), Some(limit)) => Verdict::NotApplicable(mismatch, limit),
+        _ => Verdict::Unexplained(mismatch),
     };
     Ok(Replayed { trace, run, verdict, under_rung })
 }
@@ -97,8 +96,7 @@ pub fn action_of(trace: &Trace, step: usize) -> Option<Action> {
 
 /// The first steps of a trace under other rules.
 fn under(protocol: Protocol, trace: &Trace, steps: usize) -> Trace {
-    let actions: Vec<Action> = trace.steps[..steps].iter().map(|step| step.action).collect();
-    follow(&System::new(protocol, trace.header.bounds.clone()), &actions)
+    follow(&System::new(protocol, trace.header.bounds.clone()), &actions(trace)[..steps])
 }
 
 /// The first step in which another trace shows something else, whichever messages each of them

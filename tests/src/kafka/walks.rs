@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use klog_model::protocol::Protocol;
-use klog_model::record::{Purpose, record};
+use klog_model::record::{Purpose, record, split_enabled};
 use klog_model::row::Row as _;
-use klog_model::scenario::{Scenario, Suite, scenarios};
+use klog_model::scenario;
 use klog_model::system::System;
 use klog_trace::property::Property;
 use klog_trace::trace::{Bounds, Budget, Interleaving};
@@ -16,7 +16,7 @@ use super::limits;
 use super::witness::Run;
 use crate::chance::Dice;
 use crate::class::Class;
-use crate::core_set::{NAME, core_set_of, wide, within};
+use crate::core_set::{NAME, classes_along, core_set_of, wide, within};
 use crate::script::Scribe;
 
 /// The most steps of a walk. The model counts epochs in bytes, and a step raises one by 1 at most.
@@ -27,15 +27,7 @@ const RECORDS: u8 = 16;
 
 /// The trace of those of these steps that are enabled in their turn. Its header claims nothing.
 pub fn follow(system: &System, actions: &[Action]) -> Trace {
-    let (mut row, mut enabled) = (system.initial(), Vec::new());
-    let taken = actions.iter().copied().filter(|action| {
-        enabled.clear();
-        system.enabled(&row, &mut enabled);
-        enabled.contains(action) && {
-            row = system.step(&row, *action).row;
-            true
-        }
-    });
+    let (taken, _) = split_enabled(system, actions);
     Scribe::new(system, "script").write(taken, |_, _, _| {})
 }
 
@@ -59,23 +51,16 @@ pub fn stored(scenario: &str, bounds: &Bounds, actions: &[Action]) -> Trace {
 
 /// The class of each step of a trace of the rung.
 pub fn classes(trace: &Trace) -> Vec<Class> {
-    let (system, mut classes) =
-        (System::new(Protocol::kafka(), trace.header.bounds.clone()), vec![]);
-    let possible = actions(&follow(&system, &actions(trace)));
-    Scribe::new(&system, NAME).write(possible, |before, action, after| {
-        classes.push(Class::of(before, action, after));
-    });
-    classes
-}
-
-fn standard_suite() -> Vec<Scenario> {
-    scenarios().into_iter().filter(|scenario| scenario.suite == Suite::Ci).collect()
+    let system = System::new(Protocol::kafka(), trace.header.bounds.clone());
+    let (taken, _) = split_enabled(&system, &actions(trace));
+    classes_along(&system, taken)
 }
 
 /// Every class of step that the rung reaches in the standard suite, with the number of its steps,
 /// and few traces that show them all.
 pub fn core_set(threads: usize) -> (BTreeMap<Class, u64>, Vec<Trace>) {
-    let set = core_set_of(&Protocol::kafka(), &standard_suite(), threads, limits::may_lead_to_one);
+    let set =
+        core_set_of(&Protocol::kafka(), &scenario::standard(), threads, limits::may_lead_to_one);
     let traces = set.ways.iter().map(|way| {
         let actions: Vec<Action> = way.steps.iter().map(|(action, _)| *action).collect();
         stored(NAME, &way.bounds, &actions)
@@ -87,7 +72,7 @@ pub fn core_set(threads: usize) -> (BTreeMap<Class, u64>, Vec<Trace>) {
 /// of all else that can, each up to twenty times. One walk in four merges no steps. It ends early
 /// where nobody can lead any more.
 pub fn walk(seed: u64) -> Trace {
-    let (mut dice, suite) = (Dice::new(seed), standard_suite());
+    let (mut dice, suite) = (Dice::new(seed), scenario::standard());
     let scenario = &suite[(seed % suite.len() as u64) as usize];
     let many = wide(&scenario.bounds);
     let allowed = Budget::ALL.map(|it| scenario.bounds.budget(it) > 0 || dice.happens(1, 3));

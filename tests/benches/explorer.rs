@@ -1,7 +1,7 @@
 //! How long one waits for the Explorer's page, built as `cargo run` builds it:
 //! `cargo bench -p klog-conform --bench explorer --profile dev`.
 
-#[path = "../tests/browser/long.rs"]
+#[path = "../workspace/browser/long.rs"]
 mod long;
 
 use std::hint::black_box;

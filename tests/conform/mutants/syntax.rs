@@ -106,7 +106,7 @@ Each operator, condition, statement, match arm and result of the protocol in `im
 `impl/src/controller` changed in a few ways, and which changes the replay of the committed traces
 notices: the traces alone, no other test. `impl/mutated/build/syntax.rs` makes them, all in one
 build, and each is switched on in turn. The files that store, speak or describe are left out, and so
-are the checks of the code itself. This page is written by `tests/src/mutants/syntax.rs::markdown`:
+are the checks of the code itself. This page is written by `tests/conform/mutants/syntax.rs::markdown`:
 
 ```text
 cargo run --features syntax --bin conform -- mutants --format markdown > docs/small-changes.md

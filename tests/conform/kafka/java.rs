@@ -33,7 +33,7 @@ pub fn command(class: &str, release: Option<&str>) -> Result<Command, String> {
 }
 
 fn class_path(release: Option<&str>) -> Result<OsString, String> {
-    let (project, built) = (checkout().join("tests/kafka"), checkout().join("target/kafka"));
+    let (project, built) = (checkout().join("tests/conform/java"), checkout().join("target/kafka"));
     let sources = text_below(&project.join("src"))
         .and_then(|java| Ok(java + &fs::read_to_string(project.join("pom.xml"))?))
         .map_err(|e| format!("{}: {e}; run this with cargo, in a checkout", project.display()))?;
@@ -45,7 +45,9 @@ fn class_path(release: Option<&str>) -> Result<OsString, String> {
     let (stamp, fingerprint) = (built.join("sources"), fnv1a(&sources).to_string());
     let is_built = fs::read_to_string(&stamp).is_ok_and(|kept| kept == fingerprint);
     if !is_built {
-        say("Building tests/kafka with Maven; the first time it fetches Kafka from Maven Central.");
+        say(
+            "Building tests/conform/java with Maven; the first time it fetches Kafka from Maven Central.",
+        );
         let remedy = format!("see that Maven Central is within reach, and {INSTALL}");
         maven(&project, &built, &["compile"], &remedy)?;
         fs::write(&stamp, fingerprint).map_err(unwritable)?;

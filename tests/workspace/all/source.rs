@@ -136,12 +136,12 @@ mod tests {
             "impl/src/log/tests/suite.rs",
             "impl/src/log/tests.rs",
             "traces/src/trace_tests.rs",
-            "tests/tests/all/main.rs",
+            "tests/workspace/all/main.rs",
             "tests/benches/replay.rs",
         ] {
             assert!(is_test_file(name), "{name}");
         }
-        for name in ["tests/src/adapter/bag.rs", "model/src/row.rs", "model/examples/size.rs"] {
+        for name in ["tests/conform/adapter/bag.rs", "model/src/row.rs", "model/examples/size.rs"] {
             assert!(!is_test_file(name), "{name}");
         }
     }

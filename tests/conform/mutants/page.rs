@@ -13,7 +13,7 @@ const HEAD: &str = "\
 Each fault of the model that the real code can have was written into it a second time, from the
 sentence of the fault: `impl/mutated/build/table.rs` says what stands in `impl/src` and what stands
 there instead while the mistake is made. `klog` itself has no switch and no trace of it. This page
-is written by `tests/src/mutants/page.rs::markdown`:
+is written by `tests/conform/mutants/page.rs::markdown`:
 
 ```text
 cargo run --features mutants --bin conform -- mutants --format markdown > docs/code-mutants.md

@@ -69,7 +69,7 @@ struct Lose {
     /// The same without the one cause.
     #[arg(long)]
     control: bool,
-    /// Another release of Kafka 4 than the one of tests/kafka/pom.xml.
+    /// Another release of Kafka 4 than the one of tests/conform/java/pom.xml.
     #[arg(long, value_name = "4.Y.Z", value_parser = release)]
     release: Option<String>,
     /// Keep the brokers' data and logs in this new folder.

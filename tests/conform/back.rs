@@ -15,7 +15,7 @@
 //! - **What goes wrong is counted for all logs together** and not in its order: the budgets of the
 //!   header bound the whole run.
 //!
-//! Each has a test that a run which abuses it is refused (`tests/tests/all/way_back.rs`). No
+//! Each has a test that a run which abuses it is refused (`tests/workspace/all/way_back.rs`). No
 //! message is taken for doomed and no step is merged here, so nothing is forgiven for that.
 
 pub mod accept;

@@ -1,6 +1,7 @@
 //! The traces that are committed: which path of which protocol in which scenario.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
 use klog_trace::progress::Progress;
@@ -8,6 +9,7 @@ use klog_trace::property::{Property, Witness};
 use klog_trace::trace::Bounds;
 use klog_trace::{Action, Trace};
 
+use crate::bfs::Bfs;
 use crate::fault::{Caught, Fault};
 use crate::protocol::Protocol;
 use crate::record::{Purpose, diverges_at, record, record_corrected};
@@ -132,22 +134,24 @@ fn shown(system: &System, progress: Progress, path: &mut Vec<Action>) {
         return;
     }
     let start = path.iter().fold(system.initial(), |row, action| system.step(&row, *action).row);
-    let (mut ways, mut known) = (VecDeque::from([(start.row(), path.clone())]), BTreeSet::new());
-    while let Some((row, way)) = ways.pop_front() {
+    let longer = Bfs::default().explore((start.row(), start.row()), |row, at| {
         let (row, mut actions) = (system.state(&row), Vec::new());
         system.enabled(&row, &mut actions);
         for action in actions.into_iter().filter(|a| progress.by().contains(&a.kind())) {
-            let longer: Vec<Action> = way.iter().copied().chain([action]).collect();
+            let longer = [path.as_slice(), &at.path_with(action)].concat();
             // What shows may be that the state stays the same.
             if diverges_at(system, &longer).is_some() {
-                *path = longer;
-                return;
+                return Break(longer);
             }
             let next = system.step(&row, action).row.row();
-            if known.insert(next.clone()) {
-                ways.push_back((next, longer));
+            if let Some(number) = at.discover(action, next.clone()) {
+                at.enqueue(number, next);
             }
         }
+        Continue(())
+    });
+    if let Some(longer) = longer {
+        *path = longer;
     }
 }
 

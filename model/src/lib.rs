@@ -8,6 +8,7 @@
 
 mod alike;
 pub mod bench;
+pub mod bfs;
 pub mod broker;
 pub mod cases;
 pub mod catalogue;

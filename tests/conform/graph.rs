@@ -3,9 +3,10 @@
 //! States are numbered as they are found breadth first, the initial one is 0. The numbers are the
 //! same for any number of threads.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::thread;
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
+use klog_model::bfs::Bfs;
 use klog_model::row::Whole;
 use klog_model::system::{Outcome, System};
 use klog_trace::Action;
@@ -32,14 +33,13 @@ pub struct Graph<M> {
     ends: Vec<usize>,
 }
 
-/// What a thread found on its part of a level.
-struct Part<N> {
-    /// The action of each step, the state it leads to by its fingerprint, and what is noted.
-    edges: Vec<(Action, u64, N)>,
-    /// How many steps each state has.
-    counts: Vec<usize>,
-    /// States that were not known before this level, in the order in which they were found.
-    new: Vec<(u64, Vec<u32>)>,
+/// A step as a thread took it.
+struct Successor<N> {
+    action: Action,
+    fingerprint: u64,
+    note: N,
+    /// The state, if it is within the bounds and may be new.
+    row: Option<Vec<u32>>,
 }
 
 impl<M> Graph<M> {
@@ -52,40 +52,22 @@ impl<M> Graph<M> {
         mut keep: impl FnMut(N) -> M,
     ) -> Self {
         let row = system.initial().row();
-        let mut known = BTreeMap::from([(system.space().fingerprint(&row), 0)]);
-        let (mut edges, mut ends, mut level) = (Vec::new(), Vec::new(), vec![row]);
-        while !level.is_empty() {
-            let size = level.len().div_ceil(threads.max(1));
-            let parts: Vec<Part<N>> = thread::scope(|scope| {
-                let part = |rows| {
-                    let (system, known, note) = (system.beside(), &known, &note);
-                    scope.spawn(move || look_at(&system, known, rows, note))
-                };
-                let parts: Vec<_> = level.chunks(size).map(part).collect();
-                parts.into_iter().map(|part| part.join().expect("a panic ends it all")).collect()
-            });
-            level = Vec::new();
-            let mut found = Vec::new();
-            for part in parts {
-                for (state, row) in part.new {
-                    let next = known.len() as u32;
-                    known.entry(state).or_insert_with(|| {
-                        level.push(row);
-                        next
-                    });
+        let start = (system.space().fingerprint(&row), row);
+        let (mut edges, mut ends) = (Vec::new(), Vec::new());
+        let expand = |found: &_, rows: Vec<_>| expand(&system.beside(), found, &rows, &note);
+        Bfs::default().explore_on_threads(start, threads, expand, |successors, at| {
+            for Successor { action, fingerprint, note, row } in successors {
+                if let Some(row) = row
+                    && let Some(number) = at.discover((), fingerprint)
+                {
+                    at.enqueue(number, row);
                 }
-                found.push((part.edges, part.counts));
+                let to = at.found().number_of(&fingerprint).map_or(OUTSIDE, |to| to as u32);
+                edges.push(Edge { action, to, mark: keep(note) });
             }
-            for (steps, counts) in found {
-                edges.extend(steps.into_iter().map(|(action, state, note)| {
-                    let to = known.get(&state).copied().unwrap_or(OUTSIDE);
-                    Edge { action, to, mark: keep(note) }
-                }));
-                for count in counts {
-                    ends.push(ends.last().copied().unwrap_or(0) + count);
-                }
-            }
-        }
+            ends.push(edges.len());
+            ControlFlow::<()>::Continue(())
+        });
         Self { edges, ends }
     }
 
@@ -112,28 +94,28 @@ impl<M> Graph<M> {
 }
 
 /// Takes every step from these states.
-fn look_at<N>(
+fn expand<N>(
     system: &System,
-    known: &BTreeMap<u64, u32>,
+    found: &Bfs<u64, ()>,
     rows: &[Vec<u32>],
     note: impl Fn(&Whole<'_>, Action, &Outcome<'_>) -> N,
-) -> Part<N> {
-    let mut part = Part { edges: Vec::new(), counts: Vec::new(), new: Vec::new() };
+) -> Vec<Vec<Successor<N>>> {
     let (mut actions, mut here) = (Vec::new(), BTreeSet::new());
-    for row in rows {
+    let successors = |row: &Vec<u32>| {
         let before = system.state(row);
         actions.clear();
         system.enabled(&before, &mut actions);
-        for &action in &actions {
+        let take = |&action: &Action| {
             let outcome = system.step(&before, action);
             let row = outcome.row.row();
-            let state = system.space().fingerprint(&row);
-            part.edges.push((action, state, note(&before, action, &outcome)));
-            if !known.contains_key(&state) && system.admits(&row) && here.insert(state) {
-                part.new.push((state, row));
-            }
-        }
-        part.counts.push(actions.len());
-    }
-    part
+            let fingerprint = system.space().fingerprint(&row);
+            let is_new = found.number_of(&fingerprint).is_none()
+                && system.admits(&row)
+                && here.insert(fingerprint);
+            let note = note(&before, action, &outcome);
+            Successor { action, fingerprint, note, row: is_new.then_some(row) }
+        };
+        actions.iter().map(take).collect()
+    };
+    rows.iter().map(successors).collect()
 }

@@ -9,10 +9,11 @@
 //! [`walk`] does so with the real code; [`crate::own`] puts brokers of somebody else there.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
-use std::thread;
 
 use klog::disk::MemDisk;
+use klog_model::bfs::Bfs;
 use klog_model::record::{Purpose, record};
 use klog_model::row::{Row as _, Whole};
 use klog_model::system::{Outcome, System};
@@ -116,8 +117,6 @@ fn both(system: &System, row: &[u32], beside: &impl Beside) -> Both {
 struct Place<B> {
     row: Vec<u32>,
     beside: B,
-    /// Its place among all.
-    number: usize,
     /// Whether no other one has this state of the model.
     is_first: bool,
 }
@@ -129,25 +128,18 @@ struct New<B> {
     core: u64,
     row: Vec<u32>,
     beside: B,
-    way: Way,
+    action: Action,
 }
 
-/// By which step from where something was reached first.
-#[derive(Clone, Copy)]
-pub(crate) struct Way {
-    pub from: usize,
-    pub action: Action,
-}
-
-/// What a thread found on its part of a level.
-struct Part<B: Beside> {
-    edges: u64,
+/// The steps of one state, as a thread took them.
+struct Expanded<B: Beside> {
+    is_first: bool,
     steps: u64,
-    not_supported: BTreeMap<&'static str, u64>,
+    not_supported: Vec<&'static str>,
     tally: B::Tally,
     new: Vec<New<B>>,
     /// The first step that differs.
-    differs: Option<Way>,
+    differs: Option<Action>,
 }
 
 /// Takes every step of every state within the system's bounds, on this many threads.
@@ -170,7 +162,7 @@ fn walk_from(system: &System, cluster: Cluster<MemDisk>, threads: usize) -> Resu
 }
 
 /// The same with anything that can stand beside the initial state. Gives, in the place of a
-/// difference, the shortest way to one. Each thread's tally is handed over, in the order of the
+/// difference, the shortest way to one. Each state's tally is handed over, in the order of the
 /// steps; as all counts it says the same for any number of threads.
 pub(crate) fn walk_beside<B: Beside>(
     system: &System,
@@ -180,103 +172,78 @@ pub(crate) fn walk_beside<B: Beside>(
 ) -> (Walked, Option<Vec<Action>>) {
     let row = system.initial().row();
     let start = both(system, &row, &beside);
-    let (mut known, mut states) = (BTreeSet::from([start]), BTreeSet::from([start.0]));
+    let mut states = BTreeSet::from([start.0]);
     let mut cores = BTreeSet::from([(start.0, beside.fingerprint(Look::Core))]);
-    let mut ways: Vec<Option<Way>> = vec![None];
-    let mut level = vec![Place { row, beside, number: 0, is_first: true }];
-    let (mut edges, mut steps, mut differs) = (0, 0, None);
-    let mut not_supported = BTreeMap::new();
-    while !level.is_empty() && differs.is_none() {
-        let size = level.len().div_ceil(threads.max(1));
-        let parts: Vec<Part<B>> = thread::scope(|scope| {
-            let part = |places| {
-                let (system, known) = (system.beside(), &known);
-                scope.spawn(move || look_at(&system, known, places))
-            };
-            let mut parts = Vec::new();
-            while !level.is_empty() {
-                parts.push(part(level.split_off(level.len().saturating_sub(size))));
-            }
-            // The last places went first.
-            let parts = parts.into_iter().rev();
-            parts.map(|part| part.join().expect("a panic ends it all")).collect()
-        });
-        for part in parts {
-            edges += part.edges;
-            steps += part.steps;
-            for (kind, times) in part.not_supported {
-                *not_supported.entry(kind).or_default() += times;
-            }
-            add(part.tally);
-            if let Some(way) = part.differs {
-                // What comes behind it in the order of the steps was not asked for.
-                differs = Some(path(&ways, way));
-                break;
-            }
-            for New { state, core, row, beside, way } in part.new {
-                if known.insert(state) {
-                    let is_first = states.insert(state.0);
-                    cores.insert((state.0, core));
-                    level.push(Place { row, beside, number: ways.len(), is_first });
-                    ways.push(Some(way));
-                }
+    let (mut bfs, mut walked) = (Bfs::default(), Walked::default());
+    let start = (start, Place { row, beside, is_first: true });
+    let expand = |found: &_, places| expand(&system.beside(), found, places);
+    let differs = bfs.explore_on_threads(start, threads, expand, |expanded, at| {
+        walked.steps += expanded.steps;
+        walked.edges += if expanded.is_first { expanded.steps } else { 0 };
+        for kind in expanded.not_supported {
+            *walked.not_supported.entry(kind).or_default() += 1;
+        }
+        add(expanded.tally);
+        if let Some(action) = expanded.differs {
+            return Break(at.path_with(action));
+        }
+        for New { state, core, row, beside, action } in expanded.new {
+            if let Some(number) = at.discover(action, state) {
+                cores.insert((state.0, core));
+                at.enqueue(number, Place { row, beside, is_first: states.insert(state.0) });
             }
         }
-    }
-    let [states, cores, products] = [states.len(), cores.len(), known.len()].map(|n| n as u64);
-    let difference = None;
-    let walked = Walked {
-        edges,
-        steps,
-        executions: steps,
-        states,
-        cores,
-        products,
-        not_supported,
-        difference,
-    };
-    (walked, differs)
+        Continue(())
+    });
+    let [states, cores, products] = [states.len(), cores.len(), bfs.states()].map(|n| n as u64);
+    (Walked { executions: walked.steps, states, cores, products, ..walked }, differs)
 }
 
 /// Takes every step from these places, up to the first that differs. What stands beside them is
 /// large, so each is let go when its steps are taken.
-fn look_at<B: Beside>(system: &System, known: &BTreeSet<Both>, places: Vec<Place<B>>) -> Part<B> {
-    let mut part = Part {
-        edges: 0,
-        steps: 0,
-        not_supported: BTreeMap::new(),
-        tally: B::Tally::default(),
-        new: Vec::new(),
-        differs: None,
-    };
-    let (mut actions, mut here) = (Vec::new(), BTreeSet::new());
-    for Place { row, beside, number, is_first } in places {
+fn expand<B: Beside>(
+    system: &System,
+    found: &Bfs<Both, Action>,
+    places: Vec<Place<B>>,
+) -> Vec<Expanded<B>> {
+    let (mut all, mut actions, mut here) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for Place { row, beside, is_first } in places {
+        let mut expanded = Expanded {
+            is_first,
+            steps: 0,
+            not_supported: Vec::new(),
+            tally: B::Tally::default(),
+            new: Vec::new(),
+            differs: None,
+        };
         let before = system.state(&row);
         actions.clear();
         system.enabled(&before, &mut actions);
         for &action in &actions {
             let outcome = system.step(&before, action);
-            let (mut beside, way) = (beside.clone(), Way { from: number, action });
-            let fared = beside.take(system, &before, action, &outcome, &mut part.tally);
+            let mut beside = beside.clone();
+            let fared = beside.take(system, &before, action, &outcome, &mut expanded.tally);
             if fared == Fared::NotSupported {
-                *part.not_supported.entry(action.kind()).or_default() += 1;
+                expanded.not_supported.push(action.kind());
                 continue;
             }
-            part.edges += u64::from(is_first);
-            part.steps += 1;
+            expanded.steps += 1;
             if fared == Fared::Differs {
-                part.differs = Some(way);
-                return part;
+                all.push(Expanded { differs: Some(action), ..expanded });
+                return all;
             }
             let row = outcome.row.row();
             let state = both(system, &row, &beside);
-            if !known.contains(&state) && system.admits(&row) && here.insert(state) {
+            if found.number_of(&state).is_none() && system.admits(&row) && here.insert(state) {
                 let core = beside.fingerprint(Look::Core);
-                part.new.push(New { state, core, row, beside, way });
+                expanded.new.push(New { state, core, row, beside, action });
             }
         }
+        // A whole level of these waits for the visitor.
+        expanded.new.shrink_to_fit();
+        all.push(expanded);
     }
-    part
+    all
 }
 
 /// Takes the step on the real code. Whether all that can be seen is what the model says.
@@ -315,14 +282,6 @@ fn shows(outcome: &Outcome<'_>, seen: &Seen) -> bool {
     let Seen { sent, answers, idle, published_to } = seen;
     (&outcome.sent, &outcome.answers, &outcome.idle, &outcome.published_to)
         == (sent, answers, idle, published_to)
-}
-
-/// The steps to this one, which is the last.
-pub(crate) fn path(ways: &[Option<Way>], last: Way) -> Vec<Action> {
-    let before = std::iter::successors(Some(last), |way| ways[way.from]);
-    let mut path: Vec<Action> = before.map(|way| way.action).collect();
-    path.reverse();
-    path
 }
 
 /// The path as a trace that must be agreed with, whichever rules it was made by.

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klog_model::bfs::Bfs;
 use klog_trace::Told;
 use klog_trace::property::broken;
 
 use crate::code::Code;
-use crate::search::{Go, Ways, spread};
+use crate::search::{Go, spread};
 use crate::side::Side;
 
 /// States that show the same where one looks.
@@ -54,15 +55,14 @@ pub(crate) fn map<S: Side>(
         number
     };
     of.push(put(from.1, &Vec::new, &mut groups));
-    let (mut ways, mut is_cut) = (Ways::new(), false);
-    spread(side, from, &mut BTreeMap::new(), |edge| {
+    let mut is_cut = false;
+    spread(side, from, &mut Bfs::default(), |edge| {
         if let Some((_, told)) = edge.new {
             if of.len() >= most {
                 is_cut = true;
                 return Go::Home;
             }
-            ways.push(edge.from, edge.code);
-            of.push(put(told, &|| ways.to(edge.to), &mut groups));
+            of.push(put(told, edge.path, &mut groups));
         }
         if of[edge.from] != of[edge.to] {
             groups[of[edge.from]].to.insert(of[edge.to]);

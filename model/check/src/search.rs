@@ -1,11 +1,12 @@
 //! What can follow a state of a side: nearest first, so that the first way found is a shortest one.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use klog_model::bfs::Bfs;
 use klog_trace::progress::is_mended;
 use klog_trace::{Connection, Envelope, Message, Told};
 
@@ -28,8 +29,8 @@ pub enum Found {
 pub(crate) struct Edge<'a, T> {
     /// The number of the state that it is taken in, in the order in which they were found.
     pub from: usize,
-    /// The step.
-    pub code: Code,
+    /// A shortest path that ends with this step.
+    pub path: &'a dyn Fn() -> Vec<Code>,
     /// The number of the state that it leads to.
     pub to: usize,
     /// That state, if it was not known before.
@@ -64,57 +65,29 @@ pub(crate) fn until<T>(in_vain: Arc<AtomicBool>, work: impl FnOnce() -> T) -> T 
 pub(crate) fn spread<S: Side>(
     side: &S,
     (state, told): (&S::State, &Told),
-    known: &mut BTreeMap<u64, usize>,
+    known: &mut Bfs<u64, Code>,
     mut tell: impl FnMut(&Edge<'_, S::State>) -> Go,
 ) {
-    let first = known.len();
-    if *known.entry(side.fingerprint(state)).or_insert(first) != first {
-        return;
-    }
     let in_vain = IN_VAIN.with_borrow(Arc::clone);
-    let mut level = vec![(first, state.clone(), told.clone())];
-    while !level.is_empty() {
-        for (from, state, told) in std::mem::take(&mut level) {
-            if in_vain.load(Ordering::Relaxed) {
-                return;
-            }
-            for action in side.enabled(&state) {
-                let Ok((next, step)) = side.take(&state, action, 1) else { continue };
-                let (code, number) = (Code::of(action), known.len());
-                let to = *known.entry(side.fingerprint(&next)).or_insert(number);
-                let told = (to == number).then(|| told.after(&step));
-                let new = told.as_ref().map(|told| (&next, told));
-                match tell(&Edge { from, code, to, new }) {
-                    Go::On => level.extend(told.map(|told| (to, next, told))),
-                    Go::NotBehind => {}
-                    Go::Home => return,
-                }
+    known.explore((side.fingerprint(state), (state.clone(), told.clone())), |(state, told), at| {
+        if in_vain.load(Ordering::Relaxed) {
+            return Break(());
+        }
+        for action in side.enabled(&state) {
+            let Ok((next, step)) = side.take(&state, action, 1) else { continue };
+            let (code, key) = (Code::of(action), side.fingerprint(&next));
+            let told = at.discover(code, key).map(|_| told.after(&step));
+            let to = at.found().number_of(&key).expect("it was just discovered");
+            let new = told.as_ref().map(|told| (&next, told));
+            let go = tell(&Edge { from: at.number, path: &|| at.path_with(code), to, new });
+            match (go, told) {
+                (Go::On, Some(told)) => at.enqueue(to, (next, told)),
+                (Go::On | Go::NotBehind, _) => {}
+                (Go::Home, _) => return Break(()),
             }
         }
-    }
-}
-
-/// How each state was reached: from which one, by which step; the first was there.
-pub(crate) struct Ways(Vec<Option<(usize, Code)>>);
-
-impl Ways {
-    /// None but the first.
-    pub fn new() -> Self {
-        Self(vec![None])
-    }
-
-    /// Remembers how the next state was reached.
-    pub fn push(&mut self, from: usize, code: Code) {
-        self.0.push(Some((from, code)));
-    }
-
-    /// The way to this state.
-    pub fn to(&self, state: usize) -> Vec<Code> {
-        let back = std::iter::successors(self.0[state], |way| self.0[way.0]);
-        let mut way: Vec<Code> = back.map(|(_, code)| code).collect();
-        way.reverse();
-        way
-    }
+        Continue(())
+    });
 }
 
 /// Searches for states of one kind. A state that was looked at in vain is not looked at again.
@@ -123,13 +96,13 @@ pub(crate) struct Search<'a, S: Side> {
     most: usize,
     is_it: &'a dyn Fn(&Told) -> bool,
     is_vain: &'a dyn Fn(&S::State, &Told) -> bool,
-    known: BTreeMap<u64, usize>,
+    known: Bfs<u64, Code>,
 }
 
 impl<'a, S: Side> Search<'a, S> {
     /// A search of this side that looks at so many states and no more.
     pub fn new(side: &'a S, most: usize, is_it: &'a dyn Fn(&Told) -> bool) -> Self {
-        Self { side, most, is_it, is_vain: &|_, _| false, known: BTreeMap::new() }
+        Self { side, most, is_it, is_vain: &|_, _| false, known: Bfs::default() }
     }
 
     /// Nor does it look at what follows a state of this kind, from which none can be reached.
@@ -144,14 +117,13 @@ impl<'a, S: Side> Search<'a, S> {
             return Found::Way(Vec::new());
         }
         if (self.is_vain)(state, told) {
-            return Found::Nowhere(self.known.len() + 1);
+            return Found::Nowhere(self.known.states() + 1);
         }
-        let (first, mut ways, mut found) = (self.known.len(), Ways::new(), None);
+        let mut found = None;
         spread(self.side, (state, told), &mut self.known, |edge| {
             let Some((state, told)) = edge.new else { return Go::On };
-            ways.push(edge.from - first, edge.code);
             if (self.is_it)(told) {
-                found = Some(Found::Way(ways.to(edge.to - first)));
+                found = Some(Found::Way((edge.path)()));
             } else if edge.to + 1 >= self.most {
                 found = Some(Found::NotNear(edge.to + 1));
             } else if (self.is_vain)(state, told) {
@@ -161,7 +133,7 @@ impl<'a, S: Side> Search<'a, S> {
             }
             Go::Home
         });
-        found.unwrap_or(Found::Nowhere(self.known.len()))
+        found.unwrap_or(Found::Nowhere(self.known.states()))
     }
 }
 

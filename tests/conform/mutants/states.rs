@@ -1,8 +1,9 @@
 //! Every state of a graph on the real code, each by one way alone.
 
-use std::collections::BTreeSet;
+use std::ops::ControlFlow::{Break, Continue};
 
 use klog::disk::MemDisk;
+use klog_model::bfs::Bfs;
 use klog_model::row::{Row as _, Whole};
 use klog_model::system::System;
 use klog_trace::Action;
@@ -21,36 +22,31 @@ pub enum Steps {
 
 /// How many steps lead to the first that differs, breadth first; `None` if none does.
 pub fn differs(system: &System, steps: Steps) -> Result<Option<usize>, Fault> {
-    let start = system.initial().row();
-    let mut known = BTreeSet::from([system.space().fingerprint(&start)]);
-    let mut level = vec![(start, Cluster::<MemDisk>::new(&system.bounds)?)];
-    let (mut depth, mut actions) = (0, Vec::new());
-    while !level.is_empty() {
-        depth += 1;
-        let mut next = Vec::new();
-        for (row, cluster) in level {
-            let before = system.state(&row);
-            actions.clear();
-            system.enabled(&before, &mut actions);
-            if steps == Steps::Refused && !refuses(&before, &actions, &cluster) {
-                return Ok(Some(depth));
-            }
-            for &action in &actions {
-                let outcome = system.step(&before, action);
-                let row = outcome.row.row();
-                if !system.admits(&row) || !known.insert(system.space().fingerprint(&row)) {
-                    continue;
-                }
+    let row = system.initial().row();
+    let start = (system.space().fingerprint(&row), (row, Cluster::<MemDisk>::new(&system.bounds)?));
+    let mut actions = Vec::new();
+    Ok(Bfs::default().explore(start, |(row, cluster), at| {
+        let before = system.state(&row);
+        actions.clear();
+        system.enabled(&before, &mut actions);
+        if steps == Steps::Refused && !refuses(&before, &actions, &cluster) {
+            return Break(at.path().len() + 1);
+        }
+        for &action in &actions {
+            let outcome = system.step(&before, action);
+            let row = outcome.row.row();
+            if system.admits(&row)
+                && let Some(number) = at.discover((), system.space().fingerprint(&row))
+            {
                 let mut cluster = cluster.clone();
                 if !agrees(system, &before, action, &outcome, &mut cluster) {
-                    return Ok(Some(depth));
+                    return Break(at.path().len() + 1);
                 }
-                next.push((row, cluster));
+                at.enqueue(number, (row, cluster));
             }
         }
-        level = next;
-    }
-    Ok(None)
+        Continue(())
+    }))
 }
 
 /// Whether the code refuses what the model does: to register a broker that still has a session, and

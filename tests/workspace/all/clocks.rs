@@ -70,6 +70,7 @@ const EXEMPT: &[(&str, Reach, &str)] = &[
         Reach::Environment,
         "has the version, which is told when it is compiled",
     ),
+    ("model/src/bfs.rs", Reach::Thread, "expands a level on threads, and visits it in order"),
     ("model/src/twin/run.rs", Reach::Clock, "measures how long a run took"),
     ("model/src/bench.rs", Reach::Clock, "measures how long a run took"),
     ("model/src/report.rs", Reach::Clock, "measures how long a run took"),

@@ -12,7 +12,7 @@ use klog_trace::property::{PROPERTIES, WITNESSES};
 use serde_json::Value;
 
 use crate::support::{Ran, run};
-use crate::workspace::{files, read};
+use crate::workspace::{files, golden, read};
 
 const LOSS: [&str; 5] = ["run", "--scenario", "one-crash", "--protocol", "kafka-0.10"];
 
@@ -384,7 +384,7 @@ fn a_trace_is_exported_in_each_format() {
     assert!(refused(&["export", "none.jsonl", "--to", "dot"]).contains("name a trace file"));
 }
 
-/// The keys of the document, of a run and of a row; docs/checking.md says what each means.
+/// The keys of the document, of a run and of a row; docs/check.schema.json says what each means.
 pub const DOCUMENT: [&str; 3] = ["schema", "runs", "exit"];
 pub const RUN: [&str; 24] = [
     "scenario",
@@ -594,4 +594,30 @@ fn a_trace_is_told_compared_and_found_in_words() {
     let (code, _, slip) = find("b1.hwm = 1", &[]);
     assert!(code == Some(2) && slip.contains("did you mean `hw`?"), "{slip}");
     assert!(check(&["completions", "bash"]).1.contains("complete -F _check"));
+}
+
+#[test]
+fn the_picture_is_drawn_from_the_trace() {
+    let trace = "traces/diverge/kip101-scenario-1.jsonl";
+    let svg = run("check", &["show", trace, "--as", "svg"]).out;
+    assert!(svg.starts_with("<svg"));
+    golden("docs/img/kip101-scenario-1.svg", &svg);
+}
+
+/// The counts change with the state space of a protocol version, and with nothing else: a reduction
+/// or a faster engine that loses states fails here.
+#[test]
+fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
+    let document = document(&[]);
+    assert_eq!(document["exit"], 0);
+    let runs = document["runs"].as_array().expect("a list of runs");
+    for kind in klog_trace::Action::KINDS {
+        assert!(runs.iter().any(|run| run["actions"][kind].as_u64() > Some(0)), "no {kind}");
+    }
+    let columns = ["scenario", "protocol", "verdict", "unique", "outside_claim", "depth"];
+    let line = |run: &Value| columns.map(|key| run[key].to_string().replace('"', "")).join(",");
+    let versions =
+        runs.iter().filter(|run| run["protocol"] != "klog" || run["faults"][0].is_null());
+    let lines: Vec<String> = [columns.join(",")].into_iter().chain(versions.map(line)).collect();
+    golden("tests/workspace/state-counts.csv", &(lines.join("\n") + "\n"));
 }

@@ -7,7 +7,7 @@ use klog_model::fault::{Caught, Fault};
 use klog_model::scripts::scripts;
 
 use crate::support::root;
-use crate::workspace::{golden, read};
+use crate::workspace::{files, read};
 
 const LONGEST_TITLE: usize = 90;
 
@@ -85,8 +85,16 @@ fn wrong_with(case: &Case) -> Vec<String> {
 }
 
 #[test]
-fn the_page_is_the_table() {
-    golden("docs/cases.md", &cases::markdown());
+fn every_report_that_a_source_names_can_be_looked_up() {
+    let is_code = |word: &&str| {
+        let digits = word.strip_prefix('B').unwrap_or_default();
+        (2..=3).contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_digit())
+    };
+    for file in files(".rs").iter().chain(&files(".md")) {
+        for code in read(file).split(|c: char| !c.is_ascii_alphanumeric()).filter(is_code) {
+            assert!(cases().any(|case| case.code == code), "{file} names {code}: no such case");
+        }
+    }
 }
 
 #[test]
@@ -161,15 +169,6 @@ fn every_fault_of_the_model_stands_in_the_table_or_says_where_it_comes_from() {
         let told = codes.any(has_case) || ORIGINS.iter().any(|from| info.report.contains(from));
         assert!(cases().any(is_it) || told, "{}: where does it come from?", info.name);
     }
-}
-
-#[test]
-fn the_list_of_reports_says_what_the_table_says() {
-    let listed = read("docs/reports.md");
-    let rows = listed.lines().filter(|line| line.starts_with("| B"));
-    let public = cases().filter(|case| case.code.starts_with('B'));
-    let expected = public.map(|case| format!("| {} | {} |", case.code, case.report));
-    assert_eq!(rows.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
 }
 
 #[test]

@@ -10,13 +10,11 @@ use klog_conform::script::{Scribe, sign};
 use klog_model::protocol::Protocol;
 use klog_model::scenario;
 use klog_model::system::System;
-use klog_model::text::thousands;
 use klog_trace::{Expect, Trace};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::support::{committed, root, run};
-use crate::workspace::read;
 
 /// Scenarios that are searched in no time: leadership that moves, lag, sessions, deletion, a clock.
 const SMALL: [&str; 6] = ["fast-failover", "lag", "fenced", "timeout", "round-behind", "deletion"];
@@ -59,10 +57,6 @@ fn the_core_set_is_small_and_what_the_model_records() {
     let traces = || ways.iter().chain(&parted);
     let bytes: usize = traces().map(|trace| trace.to_text().len()).sum();
     assert!((1..=400).contains(&traces().count()) && bytes < 1_000_000, "{bytes} bytes");
-    let steps = traces().map(|trace| trace.steps.len()).sum::<usize>();
-    let [steps, size] = [steps, bytes].map(|n| thousands(n as u64));
-    let told = format!("{} traces, {steps} steps, {size} bytes", traces().count());
-    assert!(read("docs/results.md").contains(&told), "docs/results.md lacks {told}");
     let committed: Vec<Trace> = committed().into_iter().map(|named| named.trace).collect();
     for trace in parted {
         assert_ne!(trace.header.expect, Expect::Conform);

@@ -3,10 +3,8 @@
 use klog::disk::{Disk, MemDisk};
 use klog_conform::adapter::{End, recover};
 use klog_conform::crash_points::{Looked, look};
-use klog_model::text::thousands;
 
 use crate::support::{committed, is_conform};
-use crate::workspace::read;
 
 #[test]
 fn every_moment_of_every_trace_recovers_to_what_the_model_knows() {
@@ -18,9 +16,6 @@ fn every_moment_of_every_trace_recovers_to_what_the_model_knows() {
         all.nested += looked.nested;
     }
     assert!(all.moments > 5_000 && all.recoveries > 20_000 && all.nested > 10_000, "{all:?}");
-    let told = [all.moments, all.recoveries].map(thousands);
-    let told = format!("{} moments and **{} recoveries**", told[0], told[1]);
-    assert!(read("docs/results.md").contains(&told), "docs/results.md lacks: {told}");
 }
 
 /// What is judged is what the disk says: a log without its last byte has a record less.

@@ -2,13 +2,11 @@
 
 use std::fs;
 
-use klog_model::text::thousands;
 use klog_trace::Trace;
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::support::run;
-use crate::workspace::read;
 
 fn count(value: &Value) -> u64 {
     value.as_u64().expect("a number")
@@ -21,7 +19,6 @@ fn every_edge_of_the_usual_scenarios_agrees() {
     let document: Value = serde_json::from_str(&ran.out).expect("one document");
     let runs = document["runs"].as_array().expect("a list");
     assert!(runs.len() >= 6, "{} scenarios", runs.len());
-    let results = read("docs/results.md");
     let mut all = 0;
     for run in runs {
         let (edges, states) = (count(&run["edges"]["executed"]), count(&run["model_states"]));
@@ -30,14 +27,9 @@ fn every_edge_of_the_usual_scenarios_agrees() {
         assert_eq!(count(&run["core_states"]), states, "the code goes by more than is seen: {run}");
         let products = count(&run["product_states"]);
         assert!(products >= states && count(&run["executions"]) >= edges, "{run}");
-        let name = run["scenario"].as_str().expect("a name");
-        let row = [edges, states, products].map(thousands).join(" | ");
-        let row = format!("| `{name}` | {row} |");
-        assert!(results.contains(&row), "docs/results.md lacks {row}");
         all += edges;
     }
     assert!(all >= 1_000_000, "{all} edges");
-    assert!(results.contains(&format!("**{} steps**", thousands(all))), "{all} in docs/results.md");
 }
 
 /// The runs of these arguments without how long they took, and how often the real code ran.

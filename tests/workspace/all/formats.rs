@@ -48,16 +48,9 @@ fn the_schema_of_a_suite_is_made_from_the_types() {
     golden("docs/suite.schema.json", &(text + "\n"));
 }
 
-/// The example of docs/checking.md.
-fn example() -> String {
-    let text = read("docs/checking.md");
-    let (_, after) = text.split_once("```json\n").expect("an example");
-    after.split_once("```").expect("its end").0.to_owned()
-}
-
 #[test]
 fn a_suite_of_ones_own_is_measured_by_what_it_expects() {
-    let (schema, example) = (suite_schema(), example());
+    let (schema, example) = (suite_schema(), read("model/examples/suite.json"));
     let value = serde_json::from_str(&example).expect("the example is JSON");
     assert_eq!(refused(&schema, &schema, &value, ""), Vec::<String>::new());
     let folder = tempfile::tempdir().expect("a temporary folder");

@@ -22,7 +22,6 @@ use klog_trace::view::Session;
 use klog_trace::{Action, Trace, check_header};
 
 use crate::support::{Ran, binary, root, run};
-use crate::workspace::read;
 
 /// Does what the rung does, with more faults, and then this to what it saw.
 struct StandIn(&'static [Fault], fn(&mut Run));
@@ -106,9 +105,6 @@ fn a_limit_excuses_its_own_fields_at_its_own_place() {
     assert!(matches!(verdict, Verdict::NotApplicable(_, it) if it.name == LIMITS[1].name));
     assert!(on(StandIn(&[], stays_fenced), after(Action::LagCheck { broker: 1 })).is_unexplained());
     assert!(on(StandIn(&[], |run| run.seen[3].brokers[0].hw += 1), shut_down()).is_unexplained());
-    for limit in &LIMITS {
-        assert!(read("docs/limits.md").contains(limit.name), "{}", limit.name);
-    }
 }
 
 #[test]

@@ -16,13 +16,7 @@ use klog_trace::trace::{Bounds, Clock};
 use klog_trace::{Acks, BrokerView, Message, Role};
 use stateright::actor::Command;
 
-use crate::own_rule::{blocks, stands_in};
 use crate::support::run;
-use crate::workspace::read;
-
-const DOCUMENT: &str = "docs/your-own-broker.md";
-const EXAMPLE: &str = "tests/examples/naive.rs";
-
 /// A broker of the model in the place of somebody's own: it follows the rules it is given.
 #[derive(Clone)]
 struct Actor {
@@ -248,18 +242,4 @@ fn the_naive_broker_loses_a_record_and_the_repaired_one_agrees_on_every_edge() {
     for part in parts {
         assert!(part.contains("not compared: role.followers, "), "{part}");
     }
-}
-
-#[test]
-fn the_document_shows_the_example_as_it_is_and_what_it_prints() {
-    let (text, example) = (read(DOCUMENT), read(EXAMPLE));
-    let printed = run("naive", &[]).out;
-    assert!(blocks(&text, "text").contains(&printed.as_str()), "{DOCUMENT} lacks:\n{printed}");
-    let snippets = blocks(&text, "rust");
-    assert!(snippets.len() >= 2);
-    for snippet in snippets {
-        assert!(stands_in(&example, snippet), "{EXAMPLE} has no\n{snippet}");
-    }
-    let lines = example.lines().count();
-    assert!(lines < 150, "{EXAMPLE} has {lines} lines");
 }

@@ -13,51 +13,12 @@ use klog_trace::property::Property;
 use klog_trace::trace::Bounds;
 
 use crate::support::run;
-use crate::workspace::read;
-
-const DOCUMENT: &str = "docs/your-own-rule.md";
-const EXAMPLE: &str = "model/examples/own_rule.rs";
-
-/// The code blocks of a document in this language, each as its lines.
-pub fn blocks<'a>(text: &'a str, language: &str) -> Vec<&'a str> {
-    let blocks = text.split("```").skip(1).step_by(2);
-    blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect()
-}
-
-/// Whether the lines of a snippet stand in a source one after another, however far they are set in.
-pub fn stands_in(source: &str, snippet: &str) -> bool {
-    let trimmed = |text: &str| text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
-    trimmed(source).contains(&trimmed(snippet))
-}
 
 #[test]
-fn the_document_shows_what_the_example_prints() {
+fn the_example_of_a_rule_finds_its_loss() {
     let ran = run("own_rule", &[]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
-    let text = read(DOCUMENT);
-    let shown = blocks(&text, "text");
-    assert!(shown.contains(&ran.out.as_str()), "{DOCUMENT} does not show:\n{}", ran.out);
-}
-
-#[test]
-fn the_document_shows_the_example_as_it_is_and_it_is_short() {
-    let (text, example) = (read(DOCUMENT), read(EXAMPLE));
-    let snippets = blocks(&text, "rust");
-    assert_eq!(snippets.len(), 3);
-    for snippet in snippets {
-        assert!(stands_in(&example, snippet), "{EXAMPLE} has no\n{snippet}");
-    }
-    let lines = example.lines().count();
-    assert!(lines < 60, "{EXAMPLE} has {lines} lines");
-}
-
-#[test]
-fn a_changed_block_is_found() {
-    let text = "a\n```rust\none\n```\nb\n```text\ntwo\n\nthree\n```\n";
-    assert_eq!(blocks(text, "rust"), ["one\n"]);
-    assert_eq!(blocks(text, "text"), ["two\n\nthree\n"]);
-    assert!(stands_in("x\n    one\n  two\n", "one\ntwo\n"));
-    assert!(!stands_in("one\n\ntwo\n", "one\ntwo\n") && !stands_in("one\n", "on3\n"));
+    assert!(ran.out.contains("committed-survives is violated"), "{}", ran.out);
 }
 
 #[test]

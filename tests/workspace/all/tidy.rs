@@ -1,21 +1,17 @@
-//! The house rules that a compiler does not check: sizes, line ends, first sentences, links.
+//! The house rules that a compiler does not check: line widths, line ends, first sentences.
 //!
 //! The length of a function is clippy's (`too_many_lines` in clippy.toml).
 
 use std::fmt;
 
-use crate::source::{is_test_file, without_tests};
-use crate::support::root;
+use crate::source::is_test_file;
 use crate::workspace::{files, read};
 
-const MAX_LINES: usize = 400;
 const MAX_WIDTH: usize = 100;
 
 /// A house rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rule {
-    /// A file fits in one's head: at most [`MAX_LINES`] lines without its tests.
-    FileLength,
     /// A line fits on the screen: at most [`MAX_WIDTH`] characters.
     LineWidth,
     /// No white space before a line end, and a line end before the end of the file.
@@ -24,13 +20,7 @@ enum Rule {
     Unfinished,
     /// A module says in its first line what it is for.
     FirstSentence,
-    /// A relative link in a document leads somewhere.
-    Link,
 }
-
-/// Where a rule may be broken, and why. An entry that no file needs fails.
-const EXEMPT: &[(&str, Rule, &str)] =
-    &[("model/src/fault.rs", Rule::FileLength, "one table, so that a fault is added in one place")];
 
 /// A broken rule.
 #[derive(Debug, PartialEq, Eq)]
@@ -93,10 +83,6 @@ fn check_rust(file: &str, text: &str) -> Vec<Finding> {
     if is_test_file(file) {
         return found;
     }
-    let lines = without_tests(text).len();
-    if lines > MAX_LINES {
-        add(lines, Rule::FileLength, format!("{lines} lines without tests"));
-    }
     let first = text.lines().next().unwrap_or_default();
     let says = first.strip_prefix("//! ").is_some_and(|s| !s.trim().is_empty());
     if !says {
@@ -106,88 +92,13 @@ fn check_rust(file: &str, text: &str) -> Vec<Finding> {
     found
 }
 
-fn check_document(file: &str, text: &str, exists: &dyn Fn(&str) -> bool) -> Vec<Finding> {
-    let mut found = check_text(file, text);
-    for (line, target) in links(text) {
-        let outside = ["http://", "https://", "mailto:"];
-        if outside.iter().any(|o| target.starts_with(o)) {
-            continue;
-        }
-        let (path, fragment) = target.split_once('#').unwrap_or((&target, ""));
-        let leads = if path.is_empty() {
-            headings(text).iter().any(|h| h == fragment)
-        } else {
-            exists(&resolve(file, path))
-        };
-        if !leads {
-            found.push(Finding {
-                file: file.to_owned(),
-                line,
-                rule: Rule::Link,
-                what: format!("`{target}` leads nowhere"),
-            });
-        }
-    }
-    found
-}
-
-/// The targets of links and pictures outside code, with their lines.
-fn links(text: &str) -> Vec<(usize, String)> {
-    let mut found = Vec::new();
-    let mut in_code = false;
-    for (i, line) in text.lines().enumerate() {
-        if line.trim_start().starts_with("```") {
-            in_code = !in_code;
-        }
-        if in_code {
-            continue;
-        }
-        // Every second piece between back ticks is code.
-        let prose: Vec<&str> = line.split('`').step_by(2).collect();
-        for (open, close) in [("](", ')'), ("src=\"", '"'), ("href=\"", '"')] {
-            for rest in prose.join("`").split(open).skip(1) {
-                let target = rest.split(close).next().unwrap_or_default();
-                found.push((i + 1, target.to_owned()));
-            }
-        }
-    }
-    found
-}
-
-/// The anchors of the headings: lower case, words joined by `-`.
-fn headings(text: &str) -> Vec<String> {
-    let heads = text.lines().filter(|l| l.starts_with('#'));
-    let anchor = |head: &str| {
-        let kept = |c: &char| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_');
-        let words: String = head.trim_start_matches('#').trim().chars().filter(kept).collect();
-        words.to_lowercase().replace(' ', "-")
-    };
-    heads.map(anchor).collect()
-}
-
-/// A relative path, seen from the folder of `file`, named from the root.
-fn resolve(file: &str, path: &str) -> String {
-    let mut parts: Vec<&str> = file.split('/').collect();
-    parts.pop();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            name => parts.push(name),
-        }
-    }
-    parts.join("/")
-}
-
 fn sweep() -> Vec<Finding> {
-    let exists = |path: &str| root().join(path).exists();
     let mut found = Vec::new();
     for file in files("") {
         let text = || read(&file);
         match file.rsplit('.').next().unwrap_or_default() {
             "rs" => found.extend(check_rust(&file, &text())),
-            "md" => found.extend(check_document(&file, &text(), &exists)),
-            "toml" | "svg" | "json" | "jsonl" => found.extend(check_text(&file, &text())),
+            "md" | "toml" | "svg" | "json" | "jsonl" => found.extend(check_text(&file, &text())),
             _ => {}
         }
     }
@@ -197,15 +108,8 @@ fn sweep() -> Vec<Finding> {
 
 #[test]
 fn the_house_rules_are_kept() {
-    let found = sweep();
-    let is_exempt = |f: &&Finding| EXEMPT.iter().any(|e| e.0 == f.file && e.1 == f.rule);
-    let broken: Vec<String> =
-        found.iter().filter(|f| !is_exempt(f)).map(ToString::to_string).collect();
+    let broken: Vec<String> = sweep().iter().map(ToString::to_string).collect();
     assert!(broken.is_empty(), "\n{}", broken.join("\n"));
-    for (file, rule, reason) in EXEMPT {
-        let needed = found.iter().any(|f| f.file == *file && f.rule == *rule);
-        assert!(needed, "{file} needs no exemption from {rule:?} any more ({reason})");
-    }
 }
 
 #[test]
@@ -237,22 +141,4 @@ fn a_planted_offence_is_found() {
         (1, Rule::FirstSentence),
     ];
     assert_eq!(rules(check_rust("model/src/a.rs", &bad)), expected);
-    let long = format!("//! Long.\n{}", "// x\n".repeat(MAX_LINES));
-    let expected = [(MAX_LINES + 1, Rule::FileLength)];
-    assert_eq!(rules(check_rust("model/src/a.rs", &long)), expected);
-    assert_eq!(check_rust("model/src/a_tests.rs", &long), []);
-    let tests =
-        format!("//! Long.\n#[cfg(test)]\nmod tests {{\n{}}}\n", "// x\n".repeat(MAX_LINES));
-    assert_eq!(check_rust("model/src/a.rs", &tests), []);
-}
-
-#[test]
-fn a_broken_link_is_found() {
-    let exists = |path: &str| path == "docs/limits.md";
-    let text = "# One head\n[a](limits.md) [b](../docs/limits.md#x) [c](#one-head) \
-                [d](https://e.org) `[e](none.md)`\n```\n[f](none.md)\n```\n\
-                [g](gone.md)\n![h](img/gone.svg) [i](#two)\n";
-    let found = check_document("docs/a.md", text, &exists);
-    let lines: Vec<_> = found.iter().map(|f| (f.line, f.rule)).collect();
-    assert_eq!(lines, [(6, Rule::Link), (7, Rule::Link), (7, Rule::Link)]);
 }

@@ -1,8 +1,9 @@
-//! What clients see go wrong: one judge, in the model, on the real code along traces, and on the
+//! Client-visible anomalies: one checker, in the model, on the real code along traces, and on the
 //! real code by itself.
 
 use std::fs;
 
+use Outcome::{Acknowledged, Refused, Unknown};
 use klog::disk::{FsDisk, MemDisk};
 use klog_conform::anomalies::broken::{Broken, why_never};
 use klog_conform::anomalies::code;
@@ -17,7 +18,6 @@ use klog_trace::{Acks, Action, Trace};
 use tempfile::TempDir;
 
 use crate::support::{committed, conforming, is_conform, run};
-use Outcome::{Acknowledged, Refused, Unknown};
 
 const ONE: Consumer = Consumer::Subscriber;
 const OTHER: Consumer = Consumer::Newcomer { broker: 1, epoch: 0 };
@@ -34,14 +34,14 @@ fn classes(found: &[Anomaly]) -> Vec<&'static str> {
     found.iter().map(|anomaly| anomaly.class.name()).collect()
 }
 
-/// What the judge says of one consumer's polls.
+/// The anomalies in one consumer's polls.
 fn of(sends: &[(u8, Outcome)], polls: &[&[Polled]]) -> Vec<&'static str> {
     classes(&judge(&history(sends, &[(ONE, polls)])))
 }
 
 /// For each class a history that shows it, and one as like it as can be that does not.
 #[test]
-fn each_class_is_told_from_what_is_nearly_one() {
+fn each_class_is_distinguished_from_a_near_miss() {
     let acked = |values: &[u8]| -> Vec<(u8, Outcome)> {
         values.iter().map(|value| (*value, Acknowledged(value - 1))).collect()
     };
@@ -176,7 +176,7 @@ fn no_other_rule_shows_it_sooner() {
 
 #[test]
 fn clients_of_the_real_cluster_see_nothing_go_wrong() {
-    // Who loses power again and again soon loses more than is promised to survive.
+    // Repeated power losses soon lead outside the claim.
     let gentle = |bounds| Bounds { acks: vec![Acks::All], power_losses: 1, ..bounds };
     let bounds: Vec<Bounds> = bounds::all().into_iter().map(gentle).collect();
     let seeds = 1..1 + 8 * bounds.len() as u64;
@@ -190,7 +190,7 @@ fn clients_of_the_real_cluster_see_nothing_go_wrong() {
 }
 
 #[test]
-fn the_command_tells_what_clients_see() {
+fn the_command_reports_what_clients_see() {
     let traces = ["traces/diverge/acknowledge-on-append.jsonl", "traces/core/001.jsonl"];
     let ran = run("conform", &["anomalies", traces[0], traces[1]]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));

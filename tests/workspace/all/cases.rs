@@ -6,8 +6,7 @@ use klog_model::cases::{self, Case, How, cases};
 use klog_model::fault::{Caught, Fault};
 use klog_model::scripts::scripts;
 
-use crate::support::root;
-use crate::workspace::{files, read};
+use crate::support::{files, read, root};
 
 const LONGEST_TITLE: usize = 90;
 
@@ -141,7 +140,7 @@ fn a_case_that_says_nothing_true_is_found() {
 }
 
 #[test]
-fn every_code_stands_once_and_in_its_order() {
+fn codes_are_unique_and_sorted() {
     let mut codes = BTreeSet::new();
     for part in cases::PARTS {
         let number = |case: &Case| case.code[1..].parse::<u32>().expect("a number");

@@ -1,15 +1,15 @@
-//! A trace in which one value is another is refused, in the step where it stands.
+//! Negative controls: a trace with one wrong value, in a step or in its header, is rejected.
 
 use klog::disk::MemDisk;
 use klog_conform::core_set;
 use klog_conform::corrupt::{self, Noticed, reason, survey};
-use klog_conform::replay::{Doomed, Failure, replay};
-use klog_trace::trace::Start;
-use klog_trace::{Step, Trace, check_header};
+use klog_conform::replay::{Doomed, Failure, Why, replay};
+use klog_trace::trace::{Bounds, Start};
+use klog_trace::{Acks, Action, Step, Trace, check_header};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::support::{Named, committed, conforming, run};
+use crate::support::{NamedTrace, committed, conforming, run};
 
 /// Every value of the type that differs from `value` in one place.
 fn one_place_off<T: Serialize + DeserializeOwned + PartialEq>(value: &T) -> Vec<T> {
@@ -26,7 +26,7 @@ fn refused(trace: &Trace) -> Box<Failure> {
 
 /// Every step of the trace changed by `change` in each way it gives; each must be refused in that
 /// very step. Returns how many there were.
-fn each_is_refused(named: &Named, change: impl Fn(&Step) -> Vec<Step>) -> usize {
+fn each_is_refused(named: &NamedTrace, change: impl Fn(&Step) -> Vec<Step>) -> usize {
     let mut tried = 0;
     let mut trace = named.trace.clone();
     for (at, step) in named.trace.steps.iter().enumerate() {
@@ -92,7 +92,7 @@ fn anything_else_in_an_answer_is_refused() {
 }
 
 #[test]
-fn anything_else_in_a_promise_is_refused() {
+fn anything_else_in_a_commit_is_refused() {
     over_all_traces(|step| {
         let with = |committed| Step { committed, ..step.clone() };
         one_place_off(&step.committed).into_iter().map(with).collect()
@@ -144,7 +144,7 @@ fn a_broker_message_answer_or_promise_too_few_or_too_many_is_refused() {
 #[test]
 fn a_trace_that_names_what_is_not_there_is_refused_and_nothing_panics() {
     let mut refused = 0;
-    for Named { name, trace } in conforming().step_by(7) {
+    for NamedTrace { name, trace } in conforming().step_by(7) {
         let starts = one_place_off(&trace.start);
         let starts = starts.into_iter().map(|start| Trace { start, ..trace.clone() });
         let steps = (0..trace.steps.len()).flat_map(|at| {
@@ -177,7 +177,7 @@ fn sorted(start: &Start) -> Start {
 
 #[test]
 fn a_start_with_anything_else_is_refused_before_any_step() {
-    for Named { name, trace } in conforming() {
+    for NamedTrace { name, trace } in conforming() {
         for start in one_place_off(&trace.start) {
             // Between other ends messages have no order.
             if sorted(&start) == sorted(&trace.start) {
@@ -193,11 +193,11 @@ fn a_start_with_anything_else_is_refused_before_any_step() {
 /// All of the core set is changed by `conform corrupt`; here its shortest traces are.
 #[test]
 fn whatever_is_accepted_has_a_reason() {
-    let mut core: Vec<Named> = committed();
+    let mut core: Vec<NamedTrace> = committed();
     core.retain(|t| t.trace.header.scenario == core_set::NAME);
     core.sort_by_key(|t| t.trace.steps.len());
     let (mut refused, mut all) = (0, 0);
-    for Named { name, trace } in core.iter().take(5) {
+    for NamedTrace { name, trace } in core.iter().take(5) {
         let found = survey(trace);
         for ((_, noticed), count) in found.counts {
             all += count;
@@ -212,8 +212,158 @@ fn whatever_is_accepted_has_a_reason() {
 
 /// Nothing would be changed, and it would look as if all were refused.
 #[test]
-fn traces_that_the_code_must_part_from_are_no_use() {
+fn traces_that_the_code_must_diverge_from_are_no_use() {
     let ran = run("conform", &["corrupt", "traces/diverge/truncate-to-hw.jsonl"]);
     assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""));
     assert!(ran.err.starts_with("the code must part from each of these"), "{}", ran.err);
+}
+
+fn failure_of(trace: &Trace) -> Box<Failure> {
+    replay::<MemDisk>(trace, Doomed::Once).expect_err("must be refused")
+}
+
+/// The steps of a trace with this action.
+fn steps_of(trace: &Trace, such: impl Fn(Action) -> bool) -> Vec<usize> {
+    trace.steps.iter().filter(|s| such(s.action)).map(|s| s.step).collect()
+}
+
+type Budget = (fn(&mut Bounds) -> &mut u8, fn(Action) -> bool);
+
+/// Those that a committed trace uses; the adapter tests the fifth.
+const BUDGETS: [Budget; 4] = [
+    (|b| &mut b.moves, |a| matches!(a, Action::Move { .. })),
+    (|b| &mut b.crashes, |a| matches!(a, Action::Crash { .. })),
+    (|b| &mut b.power_losses, |a| matches!(a, Action::PowerLoss { .. })),
+    (|b| &mut b.lag_checks, |a| matches!(a, Action::LagCheck { .. })),
+];
+
+#[test]
+fn a_budget_smaller_than_its_use_is_refused_where_it_ends() {
+    for (of, such) in BUDGETS {
+        let mut tried = 0;
+        for named in conforming() {
+            let mut trace = named.trace;
+            let used = steps_of(&trace, such);
+            for (left, &step) in (0..).zip(&used) {
+                *of(&mut trace.header.bounds) = left;
+                let failure = failure_of(&trace);
+                assert_eq!((failure.step, failure.exit_code()), (step, 18), "{}", named.name);
+                tried += 1;
+            }
+        }
+        assert!(tried > 0, "no trace uses this budget");
+    }
+}
+
+#[test]
+fn more_records_than_the_bounds_allow_are_refused() {
+    let mut tried = 0;
+    for named in conforming() {
+        let mut trace = named.trace;
+        let appended = |s: &&Step| {
+            matches!(s.action, Action::Produce { .. })
+                && s.answers.iter().all(|answer| answer.offset.is_some())
+        };
+        let steps: Vec<usize> = trace.steps.iter().filter(appended).map(|s| s.step).collect();
+        for (left, &step) in (0..).zip(&steps) {
+            trace.header.bounds.records = left;
+            let failure = failure_of(&trace);
+            assert!(matches!(failure.why, Why::NotEnabled(_)), "{}", failure.headline());
+            assert!(failure.step <= step, "{}", named.name);
+            tried += 1;
+        }
+    }
+    assert!(tried > 0);
+}
+
+#[test]
+fn acks_that_no_producer_of_the_bounds_asks_for_are_refused() {
+    for named in conforming() {
+        let mut trace = named.trace;
+        let first = steps_of(&trace, |a| matches!(a, Action::Produce { .. }));
+        trace.header.bounds.acks = vec![Acks::None];
+        if let Some(&first) = first.first() {
+            let failure = failure_of(&trace);
+            assert_eq!((failure.step, failure.exit_code()), (first, 18), "{}", named.name);
+        }
+    }
+}
+
+#[test]
+fn a_step_that_does_nothing_is_refused() {
+    let does_nothing = [
+        Action::Verdict { broker: 1 },
+        Action::LagCheck { broker: 2 },
+        Action::Checkpoint { broker: 1 },
+    ];
+    let mut trace = conforming().next().expect("a trace").trace;
+    trace.header.bounds.lag_checks = 1;
+    trace.header.bounds.checkpoints = 1;
+    for action in does_nothing {
+        let step = Step {
+            step: 1,
+            action,
+            brokers: std::collections::BTreeMap::new(),
+            controller: None,
+            sent: Vec::new(),
+            discarded: Vec::new(),
+            idle: None,
+            published_to: Vec::new(),
+            answers: Vec::new(),
+            committed: Vec::new(),
+        };
+        trace.steps = vec![step];
+        let failure = failure_of(&trace);
+        assert_eq!((failure.step, failure.exit_code()), (1, 18), "{action}");
+    }
+}
+
+#[test]
+fn every_committed_header_is_true_of_its_lines() {
+    for named in committed() {
+        let checked = check_header(&named.trace);
+        assert_eq!(checked, Ok(()), "{}", named.name);
+    }
+}
+
+/// With a fingerprint that fits, so that the claim itself is judged.
+fn claim_of(trace: &mut Trace) -> Result<(), klog_trace::TraceError> {
+    trace.header.fingerprint = trace.fingerprint();
+    check_header(trace)
+}
+
+#[test]
+fn a_claim_that_the_lines_do_not_show_is_refused() {
+    for named in committed() {
+        let mut trace = named.trace;
+        let told = trace.header.verdict.clone();
+        for verdict in ["violated", "holds", "witnessed", "lost"] {
+            trace.header.verdict = verdict.to_owned();
+            assert_eq!(claim_of(&mut trace).is_ok(), verdict == told, "{}: {verdict}", named.name);
+        }
+        trace.header.verdict = told;
+        // A shortest path shows what it shows in its last step only, if it is in the lines.
+        let shown = klog_trace::progress::Progress::by_id(&trace.header.property).is_none();
+        if shown && trace.header.verdict != "holds" && trace.header.scenario != "script" {
+            trace.steps.pop();
+            let error = claim_of(&mut trace).expect_err("the last step is gone");
+            assert_eq!(error.line, 1, "{}: {error}", named.name);
+        }
+        trace.header.property = "no-such-row".to_owned();
+        assert!(claim_of(&mut trace).is_err());
+    }
+}
+
+#[test]
+fn a_changed_line_is_detected_by_the_fingerprint() {
+    let mut discards = 0;
+    for named in committed() {
+        let mut trace = named.trace;
+        let Some(step) = trace.steps.iter_mut().find(|s| !s.discarded.is_empty()) else { continue };
+        step.discarded.clear();
+        let error = check_header(&trace).expect_err("a line was changed").to_string();
+        assert!(error.starts_with("line 1: the fingerprint of this text is "), "{error}");
+        discards += 1;
+    }
+    assert!(discards > 0);
 }

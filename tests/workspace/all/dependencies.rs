@@ -5,8 +5,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::support::root;
-use crate::workspace::{metadata, read};
+use crate::support::{metadata, read, root};
 
 /// What a member may take of its siblings, and of `stateright`, by kind of dependency. The
 /// two worlds are known in one place: the package where they meet.
@@ -95,7 +94,7 @@ fn judge(metadata: &Value) -> Vec<String> {
 }
 
 #[test]
-fn the_two_worlds_meet_in_one_place() {
+fn model_and_code_meet_in_one_place() {
     let metadata = metadata();
     assert_eq!(judge(&metadata), Vec::<String>::new());
     let known: BTreeSet<String> = ALLOWED.iter().map(|row| row.0.to_owned()).collect();

@@ -1,7 +1,6 @@
 //! A name in a document exists, and a link leads somewhere. Prose and figures are not tested.
 
-use crate::support::root;
-use crate::workspace::{files, read};
+use crate::support::{files, read, root};
 
 /// The inline code spans of a document, with their line numbers.
 fn code_spans(text: &str) -> Vec<(usize, &str)> {
@@ -29,7 +28,7 @@ fn defines(source: &str, name: &str) -> bool {
         })
 }
 
-/// `path/to/file.rs::item` as its two parts.
+/// `path/to/file.rs::item` as its two parts. The path may leave out leading folders.
 fn item_of(code: &str) -> Option<(&str, &str)> {
     let (path, item) = code.split_once(".rs::")?;
     Some((&code[..path.len() + 3], item))
@@ -44,7 +43,7 @@ fn is_path(code: &str) -> bool {
 
 #[test]
 fn every_file_and_function_that_a_document_names_exists() {
-    let mut items = 0;
+    let (sources, mut items) = (files(".rs"), 0);
     let mut gone = Vec::new();
     for document in files(".md") {
         let text = read(&document);
@@ -53,7 +52,9 @@ fn every_file_and_function_that_a_document_names_exists() {
             let found = match item_of(code) {
                 Some((path, item)) => {
                     items += 1;
-                    exists(path) && defines(&read(path), item)
+                    let is_it =
+                        |file: &&String| *file == path || file.ends_with(&format!("/{path}"));
+                    sources.iter().filter(is_it).any(|file| defines(&read(file), item))
                 }
                 None => !is_path(code) || exists(code),
             };

@@ -21,9 +21,9 @@ use klog_trace::trace::Bounds;
 use klog_trace::view::Session;
 use klog_trace::{Action, Trace, check_header};
 
-use crate::support::{Ran, binary, root, run};
+use crate::support::{CommandResult, binary, root, run};
 
-/// Does what the rung does, with more faults, and then this to what it saw.
+/// Behaves as `kafka-4.x` with these extra faults, then applies the function to its observations.
 struct StandIn(&'static [Fault], fn(&mut Run));
 
 const KAFKA: StandIn = StandIn(&[], |_| {});
@@ -61,7 +61,7 @@ fn a_difference_is_put_down_to_the_fault_that_only_one_side_has() {
 }
 
 #[test]
-fn what_the_rung_does_not_predict_is_unexplained() {
+fn what_the_kafka_model_does_not_predict_is_unexplained() {
     assert!(!on(KAFKA, trace("kafka/x2")).is_unexplained());
     assert!(on(StandIn(&[Fault::AcknowledgeOnAppend], |_| {}), trace("kafka/x2")).is_unexplained());
     assert!(on(StandIn(&[], |run| run.seen.truncate(3)), trace("kafka/x2")).is_unexplained());
@@ -135,7 +135,7 @@ fn the_trace_of_each_gap_goes_wrong_by_that_gap_alone() {
 }
 
 #[test]
-fn the_committed_traces_of_the_rung_are_what_it_does() {
+fn the_committed_traces_of_the_kafka_model_are_what_it_does() {
     assert_eq!(run("conform", &["kafka", "record", "--check"]).code, Some(0));
     let folders = ["traces/kafka", "traces/kafka-core"].map(|folder| root().join(folder));
     for path in files::find(&folders).unwrap() {
@@ -149,7 +149,7 @@ fn the_committed_traces_of_the_rung_are_what_it_does() {
 }
 
 #[test]
-fn walks_hang_on_their_seed_alone_and_take_every_kind_of_step_that_the_rung_has() {
+fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_model_has() {
     assert!(walk(7) == walk(7) && walk(7) != walk(41));
     let steps = (0..68).flat_map(|seed| actions(&walk(seed)));
     let taken: BTreeSet<&str> = steps.map(|action| action.kind()).collect();
@@ -159,7 +159,7 @@ fn walks_hang_on_their_seed_alone_and_take_every_kind_of_step_that_the_rung_has(
 
 /// Kafka agrees with these traces, so it has each of the faults: none is there by a reading alone.
 #[test]
-fn without_any_one_of_its_faults_the_rung_does_something_else_along_what_kafka_is_asked() {
+fn every_fault_of_kafka_4_shows_in_the_traces_that_kafka_replays() {
     let of_gaps = gaps::traces().into_iter().map(|(_, trace)| trace);
     let asked: Vec<Trace> = of_gaps.chain((0..170).map(walk)).collect();
     for fault in Protocol::kafka().faults {
@@ -174,7 +174,7 @@ fn without_any_one_of_its_faults_the_rung_does_something_else_along_what_kafka_i
 }
 
 #[test]
-fn a_trace_that_the_rung_made_with_fewer_faults_is_followed_under_those() {
+fn a_trace_that_the_kafka_model_made_with_fewer_faults_is_followed_under_those() {
     let mut released = Protocol::kafka();
     released.faults.retain(|fault| !KAFKA_ALONE.contains(fault));
     released.faults.push(Fault::AcknowledgeByFollowerHw);
@@ -183,7 +183,8 @@ fn a_trace_that_the_rung_made_with_fewer_faults_is_followed_under_those() {
     let old = record(&System::new(released, x3.header.bounds.clone()), &actions(&x3), &purpose);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, old.to_text()).unwrap();
-    let Ran { code, out, err } = run("check", &["explain", file.path().to_str().unwrap()]);
+    let CommandResult { code, out, err } =
+        run("check", &["explain", file.path().to_str().unwrap()]);
     assert!(code == Some(0) && !out.contains("does not have it there"), "{out}{err}");
 }
 
@@ -200,7 +201,7 @@ fn wrong_use_and_a_machine_without_java_get_one_line() {
     ] {
         let mut conform = Command::new(binary("conform"));
         conform.current_dir(root()).env("PATH", "").arg("kafka").args(asked.split(' '));
-        let Ran { code, err, .. } = Ran::from(conform.output().unwrap());
+        let CommandResult { code, err, .. } = CommandResult::from(conform.output().unwrap());
         assert!(
             code == Some(2) && err.lines().count() == 1 && err.contains(said),
             "{asked}: {err}"

@@ -1,4 +1,4 @@
-//! How mistakes are put into the text of the real code, and what is said when one no longer fits.
+//! Weaving mutants into the source of `klog`, and the error when one no longer matches.
 
 /// The row of the table, as the build script has it.
 mod table {
@@ -24,7 +24,7 @@ fn woven(changes: &[(&'static str, &'static str, &'static str)]) -> Result<Strin
 }
 
 #[test]
-fn a_mistake_stands_beside_the_right_text() {
+fn a_mutant_is_woven_in_with_the_original_text() {
     let on = "crate::mutant::on";
     let expression = woven(&[("one", "b + 1", "b")]).expect("it fits");
     let expected = format!("let x = (if {on}(0) {{ b }} else {{ b + 1 }});");
@@ -36,7 +36,7 @@ fn a_mistake_stands_beside_the_right_text() {
 }
 
 #[test]
-fn one_mistake_can_hold_another() {
+fn mutants_can_nest() {
     let held = woven(&[("one", "+ 1", "+ 2"), ("two", "b + 1", "0")]).expect("they fit");
     let on = "crate::mutant::on";
     let inner = format!("(if {on}(0) {{ + 2 }} else {{ + 1 }})");
@@ -44,7 +44,7 @@ fn one_mistake_can_hold_another() {
 }
 
 #[test]
-fn a_mistake_that_no_longer_fits_is_one_line() {
+fn a_mutant_that_no_longer_fits_is_one_line() {
     let refused = [
         (woven(&[("one", "b + 2", "b")]), "one: the text `b + 2` stands 0 times in impl/src/a.rs"),
         (woven(&[("one", "x", "y")]), "one: the text `x` stands 2 times in impl/src/a.rs"),

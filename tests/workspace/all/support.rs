@@ -1,12 +1,14 @@
-//! What several modules need: the workspace, its binaries, its traces.
+//! Shared by the tests: the workspace's binaries, traces, files and golden files.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::OnceLock;
 
 use klog_conform::{core_set, files};
 use klog_trace::{Expect, Trace};
+use serde_json::Value;
 
 /// The root of the workspace.
 pub fn root() -> &'static Path {
@@ -31,9 +33,8 @@ fn build() -> BTreeMap<String, PathBuf> {
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "the binaries build: {errors}");
     let messages = String::from_utf8(output.stdout).expect("cargo speaks UTF-8");
-    let messages = messages
-        .lines()
-        .map(|line| serde_json::from_str::<serde_json::Value>(line).expect("a JSON line"));
+    let messages =
+        messages.lines().map(|line| serde_json::from_str::<Value>(line).expect("a JSON line"));
     messages
         .filter_map(|message| {
             let path = message["executable"].as_str()?;
@@ -43,28 +44,26 @@ fn build() -> BTreeMap<String, PathBuf> {
 }
 
 /// Runs a binary from the root of the workspace.
-pub fn run(name: &str, args: &[&str]) -> Ran {
+pub fn run(name: &str, args: &[&str]) -> CommandResult {
     run_in(root(), name, args)
 }
 
 /// Runs a binary from this folder.
-pub fn run_in(folder: &Path, name: &str, args: &[&str]) -> Ran {
+pub fn run_in(folder: &Path, name: &str, args: &[&str]) -> CommandResult {
     let mut command = Command::new(binary(name));
     let output = command.current_dir(folder).args(args).output();
-    Ran::from(output.expect("the binary starts"))
+    CommandResult::from(output.expect("the binary starts"))
 }
 
 /// What a binary did.
-pub struct Ran {
-    /// Exit code.
+pub struct CommandResult {
     pub code: Option<i32>,
-    /// Standard output.
     pub out: String,
-    /// Standard error, without how far a search was: on a slow machine any takes a second.
+    /// Standard error, without progress lines: on a slow machine any search prints them.
     pub err: String,
 }
 
-impl From<Output> for Ran {
+impl From<Output> for CommandResult {
     fn from(output: Output) -> Self {
         let text = |bytes| String::from_utf8(bytes).expect("output is UTF-8");
         let mut err = text(output.stderr);
@@ -77,20 +76,20 @@ impl From<Output> for Ran {
 }
 
 /// A committed trace with its file name.
-pub struct Named {
+pub struct NamedTrace {
     pub name: String,
     pub trace: Trace,
 }
 
 /// Every committed trace. There is at least one of each kind, or the test fails.
-pub fn committed() -> Vec<Named> {
+pub fn committed() -> Vec<NamedTrace> {
     let paths = files::committed(root()).expect("traces are committed");
     let read = |path: PathBuf| {
         let name = path.file_stem().expect("a file").to_string_lossy().into_owned();
         let trace = files::read(&path).unwrap_or_else(|error| panic!("{error}"));
-        Named { name, trace }
+        NamedTrace { name, trace }
     };
-    let traces: Vec<Named> = paths.into_iter().map(read).collect();
+    let traces: Vec<NamedTrace> = paths.into_iter().map(read).collect();
     for conform in [true, false] {
         assert!(
             traces.iter().any(|t| is_conform(&t.trace) == conform),
@@ -107,7 +106,95 @@ pub fn is_conform(trace: &Trace) -> bool {
 
 /// The committed traces that the code must agree with and that show one thing each. The core set
 /// has tests of its own.
-pub fn conforming() -> impl Iterator<Item = Named> {
-    let is_core = |t: &Named| t.trace.header.scenario == core_set::NAME;
+pub fn conforming() -> impl Iterator<Item = NamedTrace> {
+    let is_core = |t: &NamedTrace| t.trace.header.scenario == core_set::NAME;
     committed().into_iter().filter(move |t| is_conform(&t.trace) && !is_core(t))
+}
+
+/// Runs a command line in a shell that lets no file grow beyond a few hundred bytes, or gives it
+/// a full device to print to.
+#[cfg(target_os = "linux")]
+pub fn run_in_shell(name: &str, before: &str, arguments: &str) -> CommandResult {
+    let program = binary(name).display().to_string();
+    let line = format!("{before} exec '{program}' {arguments}");
+    let output = Command::new("sh").current_dir(root()).args(["-c", &line]).output();
+    CommandResult::from(output.expect("a shell"))
+}
+
+/// Whether a file holds nothing but tests or benchmarks.
+pub fn is_test_file(name: &str) -> bool {
+    let in_folder = ["/tests/", "/benches/", "/workspace/"].iter().any(|it| name.contains(it));
+    in_folder || name.ends_with("/tests.rs")
+}
+
+/// The switch that makes goldens be rewritten instead of compared.
+pub const UPDATE: &str = "UPDATE_GOLDEN";
+
+/// The text of a file, named from the root.
+pub fn read(name: &str) -> String {
+    fs::read_to_string(root().join(name)).unwrap_or_else(|e| panic!("{name}: {e}"))
+}
+
+/// Where the project's files stand; whatever else lies in the root is somebody's own.
+const FOLDERS: [&str; 5] = ["docs", "impl", "model", "tests", "traces"];
+
+/// Every file of the workspace with this ending, named from the root with `/`, in order: those of
+/// its folders, and the documents and manifests beside them.
+pub fn files(ending: &str) -> Vec<String> {
+    let mut found: Vec<String> = names(root())
+        .into_iter()
+        .filter(|name| [".md", ".toml"].iter().any(|e| name.ends_with(e)))
+        .collect();
+    for folder in FOLDERS {
+        walk(folder, &mut found);
+    }
+    found.retain(|name| name.ends_with(ending));
+    found.sort();
+    found
+}
+
+/// What stands in a folder, without hidden names.
+fn names(folder: &Path) -> Vec<String> {
+    let entries = fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
+    let name = |entry: std::io::Result<fs::DirEntry>| {
+        let entry = entry.expect("a folder can be read to its end");
+        entry.file_name().into_string().expect("names are UTF-8")
+    };
+    entries.map(name).filter(|name| !name.starts_with('.')).collect()
+}
+
+fn walk(folder: &str, found: &mut Vec<String>) {
+    for name in names(&root().join(folder)) {
+        let path = format!("{folder}/{name}");
+        if root().join(&path).is_dir() {
+            walk(&path, found);
+        } else {
+            found.push(path);
+        }
+    }
+}
+
+/// What cargo knows of the members.
+pub fn metadata() -> Value {
+    let arguments = ["metadata", "--format-version", "1", "--no-deps"];
+    let mut cargo = Command::new(env!("CARGO"));
+    let output = cargo.args(arguments).current_dir(root()).output();
+    let output = output.expect("cargo runs, since it ran this test");
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "cargo {arguments:?}: {error}");
+    serde_json::from_slice(&output.stdout).expect("cargo prints JSON")
+}
+
+/// Compares a text with a committed file; with `UPDATE_GOLDEN=1` writes the file instead.
+pub fn golden(file: &str, text: &str) {
+    let path = root().join(file);
+    if std::env::var_os(UPDATE).is_some_and(|v| v == "1") {
+        fs::write(&path, text).unwrap_or_else(|e| panic!("{file}: {e}"));
+        return;
+    }
+    let committed = fs::read_to_string(&path).unwrap_or_default();
+    assert!(
+        committed == text,
+        "{file} is not what the code writes; look at the difference after `{UPDATE}=1 cargo test`"
+    );
 }

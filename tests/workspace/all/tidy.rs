@@ -4,12 +4,10 @@
 
 use std::fmt;
 
-use crate::source::is_test_file;
-use crate::workspace::{files, read};
+use crate::support::{files, is_test_file, read};
 
 const MAX_WIDTH: usize = 100;
 
-/// A house rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rule {
     /// A line fits on the screen: at most [`MAX_WIDTH`] characters.

@@ -127,9 +127,9 @@ fn told(trace: &Trace, seed: u64, failure: &Failure) -> String {
     format!("seed {seed}, {faults:?}, {bounds:?}\n{}", failure.report("walk", "memory"))
 }
 
-/// Walks of each of these bounds with each seed; returns steps replayed and how many walks parted.
+/// Walks of each of these bounds with each seed; returns steps replayed and how many diverged.
 fn replayed(protocol: &Protocol, all: Vec<Bounds>, seeds: u64, doomed: Doomed) -> (usize, usize) {
-    let (mut steps, mut parted) = (0, 0);
+    let (mut steps, mut diverged) = (0, 0);
     for bounds in all {
         let system = System::new(protocol.clone(), bounds);
         for seed in 1..=seeds {
@@ -138,37 +138,37 @@ fn replayed(protocol: &Protocol, all: Vec<Bounds>, seeds: u64, doomed: Doomed) -
             let done = replay::<MemDisk>(&trace, doomed);
             let done = done.unwrap_or_else(|failure| panic!("{}", told(&trace, seed, &failure)));
             steps += done.steps;
-            parted += usize::from(done.parted.is_some());
+            diverged += usize::from(done.parted.is_some());
         }
     }
-    (steps, parted)
+    (steps, diverged)
 }
 
 #[test]
 fn the_code_does_what_the_model_does_wherever_it_walks() {
-    let (steps, parted) = replayed(&Protocol::klog(), all_bounds(), 200, Doomed::Once);
+    let (steps, diverged) = replayed(&Protocol::klog(), all_bounds(), 200, Doomed::Once);
     assert!(steps > 100_000, "{steps} steps");
-    assert_eq!(parted, 0);
+    assert_eq!(diverged, 0);
 }
 
 #[test]
 fn an_old_controller_does_what_the_models_does() {
-    let (steps, parted) = replayed(&Protocol::klog(), with_old_controllers(), 50, Doomed::Once);
+    let (steps, diverged) = replayed(&Protocol::klog(), with_old_controllers(), 50, Doomed::Once);
     assert!(steps > 25_000, "{steps} steps");
-    assert_eq!(parted, 0);
+    assert_eq!(diverged, 0);
 }
 
 #[test]
-fn what_the_model_drops_as_doomed_never_matters_later() {
+fn what_the_model_drops_as_stale_never_matters_later() {
     let (steps, _) = replayed(&Protocol::klog(), with_old_controllers(), 20, Doomed::InEveryStep);
     assert!(steps > 10_000, "{steps} steps");
 }
 
-/// The negative control at large: wherever a broken rule shows, the code parts from the model
+/// The negative control at large: wherever a broken rule shows, the code diverges from the model
 /// exactly as the model said it would.
 #[test]
-fn the_code_parts_from_every_fault_exactly_as_predicted() {
-    let parted = |fault: Fault| {
+fn the_code_diverges_from_every_fault_exactly_as_predicted() {
+    let diverged = |fault: Fault| {
         let protocol = Protocol::klog_with(&[fault]);
         let shows = |all| replayed(&protocol, all, 25, Doomed::Once).1 > 0;
         // Deletions make what some faults need rarer.
@@ -179,7 +179,7 @@ fn the_code_parts_from_every_fault_exactly_as_predicted() {
     let cores = available_parallelism().map_or(1, NonZero::get);
     let never: Vec<&str> = scope(|scope| {
         let never = |faults: &[Fault]| {
-            let never = faults.iter().filter(|fault| !parted(**fault));
+            let never = faults.iter().filter(|fault| !diverged(**fault));
             never.map(|fault| fault.info().name).collect::<Vec<_>>()
         };
         let parts = Fault::ALL.chunks(Fault::ALL.len().div_ceil(cores));

@@ -1,4 +1,4 @@
-//! `klog dump-log`: what it shows of a log, whole, torn or damaged, and that it changes nothing.
+//! Output and exit codes of `klog dump-log` and `klog replica-demo`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use klog::dump::{self, Dump};
 use tempfile::TempDir;
 
-use crate::support::{Ran, run};
+use crate::support::{CommandResult, run};
 
 const SEGMENT: &str = "00000000000000000000.log";
 
@@ -20,7 +20,7 @@ fn logs() -> (TempDir, PathBuf) {
     (folder, partition)
 }
 
-fn dump_log(dir: &Path, more: &[&str]) -> Ran {
+fn dump_log(dir: &Path, more: &[&str]) -> CommandResult {
     run("klog", &[&["dump-log", dir.to_str().expect("UTF-8")], more].concat())
 }
 
@@ -123,7 +123,7 @@ fn a_tail_torn_at_any_byte_is_a_note_and_stays_as_it_is() {
 }
 
 #[test]
-fn committed_records_that_are_gone_are_told_of() {
+fn committed_records_that_are_gone_are_reported() {
     let (_folder, dir) = logs();
     let Dump { leo, batches, .. } = whole(&dir);
     let mark = dir.join("replication-offset-checkpoint");
@@ -182,4 +182,46 @@ fn what_is_no_log_is_refused_with_2() {
     }
     assert!(!folder.path().join("missing").exists(), "it was made");
     assert_eq!(files(folder.path()), [(file, b"mine\n".to_vec())]);
+}
+
+#[test]
+fn the_demo_prints_the_same_bytes_five_times() {
+    let arguments =
+        ["replica-demo", "--rounds", "4", "--min-isr", "2", "--now-ms", "1700000000000"];
+    for format in ["human", "json"] {
+        let arguments = [&arguments[..], &["--format", format]].concat();
+        let first = run("klog", &arguments);
+        assert_eq!(first.code, Some(0));
+        assert!(!first.out.is_empty() && first.err.is_empty());
+        for _ in 0..4 {
+            assert!(run("klog", &arguments).out == first.out, "{format} differs");
+        }
+    }
+}
+
+#[test]
+fn the_demo_refuses_what_it_cannot_do_with_2() {
+    for (arguments, meant) in [
+        (&["replica-demo", "--round", "4"][..], "--rounds"),
+        (&["replica-demo", "--min-isr", "3"], "1..=2"),
+        (&["replica-demo", "--now-ms", "-5"], "0..=253402300799999"),
+        (&["replica-dmo"], "replica-demo"),
+        (&["replica-demo", "--dir", "Cargo.toml/logs"], "name a directory"),
+    ] {
+        let CommandResult { code, out, err } = run("klog", arguments);
+        assert_eq!((code, out.as_str()), (Some(2), ""), "{err}");
+        assert!(err.contains(meant) && err.lines().count() == 1, "{err}");
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_disk_that_fails_under_the_demo_ends_it_with_74() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let dir = folder.path().join("logs");
+    let arguments = format!("replica-demo --rounds 40 --dir '{}'", dir.display());
+    let ran = crate::support::run_in_shell("klog", "trap '' XFSZ; ulimit -f 1;", &arguments);
+    assert_eq!((ran.code, ran.out.as_str()), (Some(74), ""), "{}", ran.err);
+    assert_eq!(ran.err.lines().count(), 1, "{}", ran.err);
+    assert!(ran.err.contains("the disk of broker ") && ran.err.contains("--dir"), "{}", ran.err);
 }

@@ -1,4 +1,4 @@
-//! The way back: the real cluster runs by itself, and the model says whether it allows that.
+//! The real cluster runs under simulation, and the model validates its process logs.
 
 use std::fs;
 use std::path::Path;
@@ -83,7 +83,7 @@ fn a_run_with_one_thing_changed_is_refused() {
     assert!(all > 2_000 && found * 100 >= all * 99, "{found} of {all}");
 }
 
-/// Tells each number of this name otherwise.
+/// Changes every number with this key.
 fn each(value: &mut Value, name: &str, tell: fn(i64) -> i64) {
     match value {
         Value::Object(fields) => {
@@ -184,7 +184,7 @@ fn a_task_that_did_something_and_is_missing_is_refused() {
 }
 
 #[test]
-fn more_that_goes_wrong_than_the_bounds_allow_is_refused() {
+fn more_failures_than_the_bounds_allow_are_refused() {
     let fewer = |log: &String| log.replacen("\"crashes\":12", "\"crashes\":0", 1);
     let logs: Logs = logs(1, 300).iter().map(fewer).collect();
     refused(&logs, "more crashes than the run's bounds allow");
@@ -224,7 +224,7 @@ fn another_order_is_found_where_the_first_leads_nowhere() {
 }
 
 #[test]
-fn a_missing_a_cut_and_an_empty_log_are_no_run() {
+fn a_missing_a_truncated_and_an_empty_log_are_no_run() {
     let folder = TempDir::new().expect("a folder");
     let out = folder.path().to_str().expect("a name");
     let made = run("conform", &["simulate", "--seed", "7", "--steps", "100", "--out", out]);
@@ -264,7 +264,7 @@ fn a_missing_a_cut_and_an_empty_log_are_no_run() {
 }
 
 #[test]
-fn a_refusal_tells_what_the_model_shows_and_allows() {
+fn a_rejection_reports_what_the_model_shows_and_allows() {
     let folder = TempDir::new().expect("a folder");
     let out = folder.path().to_str().expect("a name");
     let made = run("conform", &["simulate", "--seed", "7", "--steps", "100", "--out", out]);

@@ -1,5 +1,4 @@
-//! Long searches of `check`: with files when memory is short, with checkpoints, gone on with. They
-//! print what a search in memory and in one go prints, or one line that says what is wrong.
+//! A search that spills or resumes prints the result of one in memory, or one line of error.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,8 +7,8 @@ use std::process::{Child, Command, Stdio};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::binaries::{MEASURED, in_need, refused};
-use crate::support::{Ran, binary, root, run};
+use crate::check_cli::{MEASURED, refused};
+use crate::support::{CommandResult, binary, root, run};
 
 /// The least memory with which a search spills.
 const LITTLE: [&str; 2] = ["--memory-limit", "16M"];
@@ -33,8 +32,8 @@ fn with<'a>(arguments: &[&'a str], more: &[&'a str]) -> Vec<&'a str> {
     [arguments, more].concat()
 }
 
-/// What a command says apart from measurements, and these.
-struct Told {
+/// A command's result, with its measurements kept apart.
+struct Summary {
     code: Option<i32>,
     document: String,
     spilled: u64,
@@ -44,7 +43,7 @@ struct Told {
     err: String,
 }
 
-fn told_by(Ran { code, out, err }: Ran) -> Told {
+fn told_by(CommandResult { code, out, err }: CommandResult) -> Summary {
     let mut document: Value = serde_json::from_str(&out).unwrap_or_else(|e| panic!("{e}: {err}"));
     let run = document["runs"][0].as_object_mut().expect("one run");
     let number = |name: &str| run[name].as_u64().expect("a number");
@@ -55,15 +54,15 @@ fn told_by(Ran { code, out, err }: Ran) -> Told {
     for name in MEASURED {
         assert!(run.remove(name).is_some(), "{name} is gone");
     }
-    Told { code, document: document.to_string(), spilled, resumed, bounded_by, err }
+    Summary { code, document: document.to_string(), spilled, resumed, bounded_by, err }
 }
 
-fn told(arguments: &[&str]) -> Told {
+fn summary(arguments: &[&str]) -> Summary {
     told_by(run("check", &with(arguments, &["--format", "json"])))
 }
 
-/// A run that was cut off says so, and that nothing holds.
-fn proves_nothing(cut: &Told, by: &str, code: i32) {
+/// A bounded run says so, and that nothing holds.
+fn proves_nothing(cut: &Summary, by: &str, code: i32) {
     assert_eq!((cut.bounded_by.as_deref(), cut.code), (Some(by), Some(code)), "{}", cut.document);
     assert!(!cut.document.contains("\"result\":\"holds\""), "{}", cut.document);
 }
@@ -87,16 +86,16 @@ fn a_search_that_spills_says_the_same() {
     let (_folder, path) = folder();
     let spill = path("spill");
     for arguments in [&TWIN[..], &LARGE] {
-        let whole = told(arguments);
+        let whole = summary(arguments);
         assert_eq!((whole.spilled, whole.resumed), (0, 0));
         proves_nothing(
-            &told(&with(arguments, &LITTLE)),
+            &summary(&with(arguments, &LITTLE)),
             "memory",
             if arguments == LARGE { 12 } else { 3 },
         );
         for threads in ["1", "2"] {
             let more = ["--spill", &spill, "--threads", threads];
-            let spilled = told(&with(&with(arguments, &LITTLE), &more));
+            let spilled = summary(&with(&with(arguments, &LITTLE), &more));
             assert!(spilled.spilled > 0, "16 MiB are enough, so this shows nothing");
             assert_eq!((spilled.code, &spilled.document), (whole.code, &whole.document));
             assert!(!Path::new(&spill).exists(), "the folder was made and is left");
@@ -106,36 +105,36 @@ fn a_search_that_spills_says_the_same() {
     assert!(human.out.contains("\nspilled to files: "), "{}", human.out);
 }
 
-/// Cuts a search off after so many levels, goes on with it, and goes on with what is there then.
-fn same_from(levels: u64, arguments: &[&str], how: &[&str], whole: &Told) {
+/// Stops a search after so many levels, resumes it, and resumes the finished checkpoint again.
+fn same_from(levels: u64, arguments: &[&str], how: &[&str], whole: &Summary) {
     let (_folder, path) = folder();
     let (kept, spill, depth) = (path("kept"), path("spill"), levels.to_string());
     let how: Vec<&str> = how.iter().map(|it| if *it == "SPILL" { &spill } else { *it }).collect();
     let first = with(&how, &["--checkpoint", &kept, "--max-depth", &depth]);
-    let cut = told(&with(arguments, &first));
+    let cut = summary(&with(arguments, &first));
     proves_nothing(&cut, "depth", cut.code.filter(|code| *code == 12).unwrap_or(3));
     for first in [true, false] {
-        let again = told(&with(arguments, &with(&how, &["--resume", &kept])));
+        let again = summary(&with(arguments, &with(&how, &["--resume", &kept])));
         assert_eq!((again.code, &again.document), (whole.code, &whole.document), "{levels}");
         assert!(again.resumed == levels || !first, "{} of {levels}", again.resumed);
     }
 }
 
 #[test]
-fn a_search_that_is_gone_on_with_says_the_same() {
-    let whole = told(&SMALL);
+fn a_search_that_is_resumed_says_the_same() {
+    let whole = summary(&SMALL);
     assert_eq!(whole.code, Some(12));
     for levels in [1, 2, 5, 9, 14, 20, 21] {
         same_from(levels, &SMALL, &[], &whole);
     }
     let goal = with(&SMALL, &["--property", "logs-match"]);
-    let whole = told(&goal);
+    let whole = summary(&goal);
     assert_eq!(whole.bounded_by.as_deref(), Some("goal"));
     for levels in [1, 6, 10] {
         same_from(levels, &goal, &[], &whole);
     }
     let clean = ["run", "--scenario", "power-loss"];
-    let whole = told(&clean);
+    let whole = summary(&clean);
     assert_eq!(whole.code, Some(0));
     for levels in [2, 13, 27] {
         same_from(levels, &clean, &["--threads", "2"], &whole);
@@ -143,7 +142,7 @@ fn a_search_that_is_gone_on_with_says_the_same() {
     let two_replicas = with(&TWIN, &["--replicas", "2", "--symmetry"]);
     let async_isr = ["twin", "--module", "async-isr"];
     for arguments in [&two_replicas[..], &async_isr] {
-        let whole = told(arguments);
+        let whole = summary(arguments);
         assert_eq!(whole.code, Some(0));
         for levels in [1, 4, 11] {
             same_from(levels, arguments, &[], &whole);
@@ -152,17 +151,17 @@ fn a_search_that_is_gone_on_with_says_the_same() {
 }
 
 #[test]
-fn a_search_that_spills_and_is_gone_on_with_says_the_same() {
-    let whole = told(&TWIN);
+fn a_search_that_spills_and_is_resumed_says_the_same() {
+    let whole = summary(&TWIN);
     let little = with(&LITTLE, &["--spill", "SPILL"]);
     for levels in [12, 22] {
         same_from(levels, &TWIN, &little, &whole);
     }
     let (_folder, path) = folder();
     let kept = path("kept");
-    let cut = told(&with(&with(&TWIN, &LITTLE), &["--checkpoint", &kept]));
+    let cut = summary(&with(&with(&TWIN, &LITTLE), &["--checkpoint", &kept]));
     proves_nothing(&cut, "memory", 3);
-    let again = told(&with(&TWIN, &["--resume", &kept]));
+    let again = summary(&with(&TWIN, &["--resume", &kept]));
     assert_eq!((again.code, &again.document), (whole.code, &whole.document));
     let human = run("check", &with(&TWIN, &["--resume", &kept]));
     assert!(human.out.contains("\nresumed after level 26 of a checkpoint\n"), "{}", human.out);
@@ -183,9 +182,9 @@ fn started(arguments: &[&str], kept: &str) -> Child {
 
 #[cfg(unix)]
 #[test]
-fn whoever_ends_a_search_can_go_on_with_it() {
+fn a_killed_or_interrupted_search_resumes() {
     let clean = ["run", "--scenario", "both-lose-power"];
-    let whole = told(&clean);
+    let whole = summary(&clean);
     assert_eq!(whole.code, Some(0));
     for signal in ["TERM", "INT", "KILL"] {
         let (_folder, path) = folder();
@@ -193,13 +192,13 @@ fn whoever_ends_a_search_can_go_on_with_it() {
         let child = started(&clean, &kept);
         let kill = format!("kill -{signal} {}", child.id());
         assert!(Command::new("sh").args(["-c", &kill]).status().expect("a shell").success());
-        let ran = Ran::from(child.wait_with_output().expect("it ends"));
+        let ran = CommandResult::from(child.wait_with_output().expect("it ends"));
         if signal == "KILL" {
             assert_eq!((ran.code, ran.out.as_str()), (None, ""));
         } else {
             proves_nothing(&told_by(ran), "interruption", 130);
         }
-        let again = told(&with(&clean, &["--resume", &kept]));
+        let again = summary(&with(&clean, &["--resume", &kept]));
         assert_eq!((again.code, &again.document), (whole.code, &whole.document), "{signal}");
         assert!(again.resumed > 0);
     }
@@ -255,7 +254,7 @@ fn stateright_is_asked_for_nothing_that_it_cannot_do() {
 fn an_audit_may_spill() {
     let (_folder, path) = folder();
     let more = ["--memory-limit", "16M", "--audit", "--spill", &path("spill")];
-    let (whole, spilled) = (told(&with(&TWIN, &["--audit"])), told(&with(&TWIN, &more)));
+    let (whole, spilled) = (summary(&with(&TWIN, &["--audit"])), summary(&with(&TWIN, &more)));
     assert!(whole.document.contains("\"audit\":\"same\"") && spilled.spilled > 0);
     assert_eq!((spilled.code, &spilled.document), (Some(0), &whole.document));
 }
@@ -300,10 +299,10 @@ fn folders_of_no_use_are_refused() {
 }
 
 /// A checkpoint of some levels, and what the whole search says.
-fn kept(path: &impl Fn(&str) -> String) -> (String, Told) {
+fn kept(path: &impl Fn(&str) -> String) -> (String, Summary) {
     let kept = path("kept");
-    told(&with(&SMALL, &["--max-depth", "9", "--checkpoint", &kept]));
-    (kept, told(&SMALL))
+    summary(&with(&SMALL, &["--max-depth", "9", "--checkpoint", &kept]));
+    (kept, summary(&SMALL))
 }
 
 #[test]
@@ -327,7 +326,7 @@ fn a_checkpoint_of_another_search_is_refused_with_what_differs() {
     }
     let taken = refused(&with(&SMALL, &["--checkpoint", &kept]));
     assert!(taken.contains("there is one already; resume it, or name another"), "{taken}");
-    let again = told(&with(&SMALL, &["--resume", &kept]));
+    let again = summary(&with(&SMALL, &["--resume", &kept]));
     assert_eq!((again.document, again.resumed), (whole.document, 9), "it was not left alone");
 }
 
@@ -372,15 +371,15 @@ fn a_damaged_checkpoint_is_refused_with_the_file() {
         err.contains("\"levelwise checkpoint 2\" is not") && err.contains("; use the"),
         "{err}"
     );
-    let again = told(&with(&SMALL, &["--resume", &kept]));
+    let again = summary(&with(&SMALL, &["--resume", &kept]));
     assert_eq!(again.document, whole.document);
 }
 
 /// Runs `check` where no file may grow beyond some ten thousand bytes.
 #[cfg(target_os = "linux")]
-fn on_a_small_disk(arguments: &[&str]) -> Told {
+fn on_a_small_disk(arguments: &[&str]) -> Summary {
     let arguments = format!("{} --format json", arguments.join(" "));
-    told_by(in_need("check", "ulimit -f 100;", &arguments))
+    told_by(crate::support::run_in_shell("check", "ulimit -f 100;", &arguments))
 }
 
 #[cfg(target_os = "linux")]
@@ -388,7 +387,7 @@ fn on_a_small_disk(arguments: &[&str]) -> Told {
 fn a_disk_that_is_full_bounds_a_search_and_keeps_its_checkpoint() {
     let (_folder, path) = folder();
     let (spill, kept, full) = (path("spill"), path("kept"), path("full"));
-    let whole = told(&TWIN);
+    let whole = summary(&TWIN);
     let flags = with(&LITTLE, &["--spill", &spill, "--checkpoint", &kept]);
     for (cut, place) in [
         (on_a_small_disk(&with(&TWIN, &with(&LITTLE, &["--spill", &spill]))), &spill),
@@ -399,7 +398,7 @@ fn a_disk_that_is_full_bounds_a_search_and_keeps_its_checkpoint() {
         assert!(cut.err.contains(": can't write ") && cut.err.contains("; raise the limit on"));
         assert_eq!(cut.err.lines().count(), 1);
     }
-    let again = told(&with(&TWIN, &["--resume", &kept]));
+    let again = summary(&with(&TWIN, &["--resume", &kept]));
     assert_eq!((again.code, &again.document), (whole.code, &whole.document));
     assert!(again.resumed > 0);
     // A violation that was found stands.
@@ -407,11 +406,11 @@ fn a_disk_that_is_full_bounds_a_search_and_keeps_its_checkpoint() {
     proves_nothing(&violated, "disk", 12);
     fs::create_dir(&full).expect("room");
     std::os::unix::fs::symlink("/dev/full", path("full/links")).expect("a link");
-    let cut = told(&with(&SMALL, &["--checkpoint", &full]));
+    let cut = summary(&with(&SMALL, &["--checkpoint", &full]));
     proves_nothing(&cut, "disk", 3);
     let place = format!("check: {full}/links: can't write links: No space left on device");
     assert!(cut.err.starts_with(&place) && cut.err.contains("; free space there"), "{}", cut.err);
-    // What was never complete is in the way of the next one until its user says otherwise.
+    // An incomplete checkpoint blocks a new one until the user removes it.
     let err = refused(&with(&SMALL, &["--checkpoint", &full]));
     assert!(err.contains("full/fingerprints: can't begin a checkpoint"), "{err}");
     fs::remove_file(path("full/fingerprints")).expect("it is there");

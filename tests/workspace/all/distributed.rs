@@ -1,5 +1,4 @@
-//! `check` by several processes on loopback: the same document as of one, and what is said when
-//! one of them is lost.
+//! `check` on several processes gives the result of one, and reports a lost process.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
@@ -10,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{Ran, binary, root, run};
+use crate::support::{CommandResult, binary, root, run};
 
 /// A hosts file for so many processes, with ports that are free.
 fn hosts(folder: &TempDir, processes: usize) -> PathBuf {
@@ -41,7 +40,7 @@ impl Process {
         Self(child.expect("the binary starts"))
     }
 
-    /// Waits until the others were met.
+    /// Waits until all processes are connected.
     fn has_met(&mut self) -> impl BufRead + use<> {
         let mut lines = BufReader::new(self.0.stderr.take().expect("piped"));
         let mut line = String::new();
@@ -50,13 +49,13 @@ impl Process {
         lines
     }
 
-    /// The code, and what was printed after the others were met.
-    fn ends(mut self, mut err: impl BufRead) -> Ran {
+    /// The code, and what was printed after connecting.
+    fn ends(mut self, mut err: impl BufRead) -> CommandResult {
         let (mut out, mut said) = (String::new(), String::new());
         let pipe = self.0.stdout.as_mut().expect("piped");
         pipe.read_to_string(&mut out).expect("UTF-8");
         err.read_to_string(&mut said).expect("UTF-8");
-        Ran { code: self.0.wait().expect("it ends").code(), out, err: said }
+        CommandResult { code: self.0.wait().expect("it ends").code(), out, err: said }
     }
 }
 
@@ -118,7 +117,7 @@ fn has_worked(process: u32) {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_process_that_is_killed_is_missed_and_nothing_holds() {
+fn a_process_that_is_killed_is_reported_and_nothing_holds() {
     let folder = TempDir::new().expect("a folder");
     // More than could be searched before the kill.
     let large = ["--log-size", "3", "--max-records", "3", "--max-leader-epoch", "3"];
@@ -142,7 +141,7 @@ fn a_process_that_is_killed_is_missed_and_nothing_holds() {
         assert_eq!((&run["verdict"], &run["bounded_by"]), (&"bounded".into(), &"worker".into()));
         let rows = run["properties"].as_array().expect("a list of rows");
         assert!(!rows.is_empty() && rows.iter().all(|row| row["result"] == "not-found"));
-        // All is told as of the last level that was complete.
+        // Results are those of the last level that was complete.
         let depth = run["depth"].to_string();
         assert_ne!(depth, "0", "it was killed too early");
         let twin = [&arguments[..], &["--max-depth", &depth]].concat();
@@ -169,7 +168,7 @@ fn the_depth_may_be_just_enough() {
 }
 
 #[test]
-fn what_is_wrong_with_hosts_is_told_in_one_line() {
+fn what_is_wrong_with_hosts_is_reported_in_one_line() {
     let folder = TempDir::new().expect("a folder");
     let path = folder.path().join("hosts.txt");
     let refused = |text: &str, more: &[&str]| {

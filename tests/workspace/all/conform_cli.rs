@@ -1,4 +1,4 @@
-//! The `conform` binary: output and exit codes, by spawning it.
+//! Output and exit codes of `conform replay`.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use klog_trace::{Action, Trace};
 use tempfile::TempDir;
 
-use crate::support::{Ran, conforming, root, run, run_in};
+use crate::support::{CommandResult, conforming, root, run, run_in};
 
 /// A trace to spoil.
 fn sample() -> Trace {
@@ -16,14 +16,14 @@ fn sample() -> Trace {
 }
 
 /// Replays this text as `x.jsonl` in a folder of its own.
-fn replay_text(text: &str) -> Ran {
+fn replay_text(text: &str) -> CommandResult {
     let folder = TempDir::new().expect("a folder");
     fs::write(folder.path().join("x.jsonl"), text).expect("a file");
     run_in(folder.path(), "conform", &["replay", "x.jsonl", "--disk", "memory"])
 }
 
 /// One line of error that begins so and holds these words, and the exit code.
-fn refused(ran: &Ran, code: i32, begins: &str, words: &[&str]) {
+fn refused(ran: &CommandResult, code: i32, begins: &str, words: &[&str]) {
     assert_eq!(ran.code, Some(code), "{}{}", ran.out, ran.err);
     assert_eq!(ran.err.lines().count(), 1, "one line: {}", ran.err);
     assert!(ran.err.starts_with(begins), "{begins}: {}", ran.err);

@@ -1,5 +1,4 @@
-//! What `check` and `klog` print, and with which code they end: the promises of
-//! docs/checking.md.
+//! Output and exit codes of `check`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,13 +10,12 @@ use klog_trace::progress::PROGRESS;
 use klog_trace::property::{PROPERTIES, WITNESSES};
 use serde_json::Value;
 
-use crate::support::{Ran, run};
-use crate::workspace::{files, golden, read};
+use crate::support::{CommandResult, files, golden, read, run};
 
 const LOSS: [&str; 5] = ["run", "--scenario", "one-crash", "--protocol", "kafka-0.10"];
 
 fn check(arguments: &[&str]) -> (Option<i32>, String, String) {
-    let Ran { code, out, err } = run("check", arguments);
+    let CommandResult { code, out, err } = run("check", arguments);
     (code, out, err)
 }
 
@@ -100,7 +98,7 @@ fn a_budget_that_the_clock_never_spends_ends_with_2_and_the_remedy() {
 }
 
 #[test]
-fn a_size_is_told_in_units_of_1024() {
+fn a_size_is_given_in_units_of_1024() {
     for size in ["1GiB", "1G", "1024MiB", "1024M", "1048576KiB", "1073741824"] {
         let (code, out, err) =
             check(&["run", "--scenario", "round-behind", "--memory-limit", size]);
@@ -113,7 +111,7 @@ fn a_size_is_told_in_units_of_1024() {
 }
 
 #[test]
-fn a_run_that_goes_round_is_told_with_where_its_round_begins() {
+fn a_lasso_is_reported_with_the_start_of_its_cycle() {
     let livelock = ["run", "--scenario", "fast-failover", "--fault", "t5-uses-leader-end"];
     let livelock = [&livelock[..], &["--property", "no-fair-livelock"]].concat();
     let (code, out, err) = check(&livelock);
@@ -136,7 +134,7 @@ fn a_panic_of_the_model_ends_with_70_and_one_line() {
 }
 
 #[test]
-fn a_loss_ends_with_12_and_shows_the_way_to_it() {
+fn a_loss_ends_with_12_and_shows_its_counterexample() {
     let (code, out, err) = check(&LOSS);
     assert_eq!((code, err.as_str()), (Some(12), ""), "{out}");
     assert!(out.contains("committed-survives is violated by:\n\n   1  "), "{out}");
@@ -154,7 +152,7 @@ fn a_loss_ends_with_12_and_shows_the_way_to_it() {
 }
 
 #[test]
-fn what_must_stay_possible_ends_with_13_unless_something_worse_is_found() {
+fn a_progress_violation_ends_with_13_unless_something_worse_is_found() {
     let lost = ["run", "--scenario", "fast-failover", "--fault", "t5-uses-leader-end"];
     let (code, out, _) = check(&[&lost[..], &["--progress"]].concat());
     let worse = out.lines().any(|line| line.starts_with("always ") && line.contains("VIOLATED"));
@@ -173,7 +171,8 @@ fn colour_is_for_people_alone_and_can_be_refused() {
             command.env_remove(name);
         }
         let command = command.current_dir(crate::support::root()).args(arguments);
-        Ran::from(command.envs(variables.iter().copied()).output().expect("it starts")).out
+        CommandResult::from(command.envs(variables.iter().copied()).output().expect("it starts"))
+            .out
     };
     let (force, no) = (("CLICOLOR_FORCE", "1"), ("NO_COLOR", "1"));
     let plain = run(&[], &["explain", file]);
@@ -188,7 +187,7 @@ fn colour_is_for_people_alone_and_can_be_refused() {
 }
 
 #[test]
-fn how_far_a_long_search_is_is_told_on_standard_error_alone() {
+fn search_progress_is_printed_on_standard_error_alone() {
     let long = ["run", "--scenario", "three-power", "--max-seconds", "2", "--show-progress"];
     let (code, out, err) = check(&[&long[..], &["json"]].concat());
     assert_eq!(code, Some(3), "{err}");
@@ -235,7 +234,7 @@ fn a_loss_that_was_recorded_replays_on_the_real_code() {
 }
 
 #[test]
-fn a_run_that_was_cut_ends_with_3_and_proves_nothing() {
+fn a_bounded_run_ends_with_3_and_proves_nothing() {
     let arguments = ["run", "--scenario", "fast-failover", "--max-states", "500"];
     let (code, out, _) = check(&arguments);
     assert_eq!(code, Some(3), "{out}");
@@ -290,8 +289,8 @@ fn where_nothing_can_be_written_nothing_is_lost() {
     assert_eq!(fs::read_dir(folder.path()).expect("still there").count(), 1);
 }
 
-/// Every committed trace is recorded anew, which takes every search of the catalogue; among them
-/// stand one that was changed and one that nobody records.
+/// Every committed trace is recorded again, which takes every search of the catalogue; among them
+/// are one that was changed and one that nobody records.
 #[test]
 fn the_committed_traces_are_what_the_model_records() {
     const OLD: &str = "conform/old.jsonl";
@@ -469,7 +468,7 @@ fn two_runs_print_the_same_but_for_what_they_measure() {
 }
 
 #[test]
-fn one_property_alone_is_judged_as_among_all() {
+fn one_property_alone_is_checked_as_among_all() {
     let all = document(&LOSS);
     let one = document(&[&LOSS[..], &["--property", "logs-match"]].concat());
     let rows = one["runs"][0]["properties"].as_array().expect("a list of rows");
@@ -490,65 +489,10 @@ fn the_lists_name_what_there_is() {
     ] {
         let (code, out, err) = check(&["list", what]);
         assert_eq!((code, err.as_str()), (Some(0), ""));
-        // What is said further of a thing is set in.
+        // Details of an entry are indented.
         let things = out.lines().filter(|line| !line.starts_with(' '));
         assert_eq!(things.count(), count, "{what}: {out}");
     }
-}
-
-#[test]
-fn the_demo_prints_the_same_bytes_five_times() {
-    let arguments =
-        ["replica-demo", "--rounds", "4", "--min-isr", "2", "--now-ms", "1700000000000"];
-    for format in ["human", "json"] {
-        let arguments = [&arguments[..], &["--format", format]].concat();
-        let first = run("klog", &arguments);
-        assert_eq!(first.code, Some(0));
-        assert!(!first.out.is_empty() && first.err.is_empty());
-        for _ in 0..4 {
-            assert!(run("klog", &arguments).out == first.out, "{format} differs");
-        }
-    }
-}
-
-#[test]
-fn the_demo_refuses_what_it_cannot_do_with_2() {
-    for (arguments, meant) in [
-        (&["replica-demo", "--round", "4"][..], "--rounds"),
-        (&["replica-demo", "--min-isr", "3"], "1..=2"),
-        (&["replica-demo", "--now-ms", "-5"], "0..=253402300799999"),
-        (&["replica-dmo"], "replica-demo"),
-        (&["replica-demo", "--dir", "Cargo.toml/logs"], "name a directory"),
-    ] {
-        let Ran { code, out, err } = run("klog", arguments);
-        assert_eq!((code, out.as_str()), (Some(2), ""), "{err}");
-        assert!(err.contains(meant) && err.lines().count() == 1, "{err}");
-    }
-}
-
-/// Runs a command line in a shell that lets no file grow beyond a few hundred bytes, or gives it
-/// a full device to print to.
-#[cfg(target_os = "linux")]
-pub fn in_need(name: &str, before: &str, arguments: &str) -> Ran {
-    let program = crate::support::binary(name).display().to_string();
-    let line = format!("{before} exec '{program}' {arguments}");
-    let output = std::process::Command::new("sh")
-        .current_dir(crate::support::root())
-        .args(["-c", &line])
-        .output();
-    Ran::from(output.expect("a shell"))
-}
-
-#[cfg(target_os = "linux")]
-#[test]
-fn a_disk_that_fails_under_the_demo_ends_it_with_74() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let dir = folder.path().join("logs");
-    let arguments = format!("replica-demo --rounds 40 --dir '{}'", dir.display());
-    let ran = in_need("klog", "trap '' XFSZ; ulimit -f 1;", &arguments);
-    assert_eq!((ran.code, ran.out.as_str()), (Some(74), ""), "{}", ran.err);
-    assert_eq!(ran.err.lines().count(), 1, "{}", ran.err);
-    assert!(ran.err.contains("the disk of broker ") && ran.err.contains("--dir"), "{}", ran.err);
 }
 
 #[cfg(target_os = "linux")]
@@ -559,14 +503,14 @@ fn a_result_that_cannot_be_printed_is_no_success() {
         ("conform", "replay traces/diverge --disk memory > /dev/full", 70),
         ("klog", "replica-demo > /dev/full", 74),
     ] {
-        let ran = in_need(name, "", arguments);
+        let ran = crate::support::run_in_shell(name, "", arguments);
         assert_eq!(ran.code, Some(code), "{name}: {}", ran.err);
         assert_eq!(ran.err.lines().count(), 1, "{name}: {}", ran.err);
     }
 }
 
 #[test]
-fn a_trace_is_told_compared_and_found_in_words() {
+fn a_trace_is_explained_compared_and_found_in_words() {
     let file = "traces/diverge/kip101-scenario-1.jsonl";
     let (code, out, _) = check(&["explain", file]);
     assert_eq!(code, Some(0));

@@ -1,22 +1,55 @@
-//! Brokers of one's own: what the check says of a right one, of broken ones, and of the example,
-//! and that docs/your-own-broker.md shows it.
+//! A user's own rule and own broker: correct ones, faulty ones, and the two examples.
 
+use std::fs;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use klog_conform::own::{Broker, Checked, Consumers, Input, NotSupported, Output, check, new_view};
-use klog_model::broker;
 use klog_model::fault::Fault;
 use klog_model::node::{Event, NodeActor, Sends, node};
 use klog_model::protocol::Protocol;
+use klog_model::record::{Purpose, record};
 use klog_model::rules::Rules;
-use klog_model::scenario;
+use klog_model::rules::isr::{Join, joins};
+use klog_model::search::{Goal, Limits, search};
+use klog_model::system::System;
+use klog_model::{broker, scenario};
 use klog_trace::action::Node;
+use klog_trace::property::Property;
 use klog_trace::trace::{Bounds, Clock};
 use klog_trace::{Acks, BrokerView, Message, Role};
 use stateright::actor::Command;
 
 use crate::support::run;
+
+#[test]
+fn the_example_of_a_rule_finds_its_loss() {
+    let ran = run("own_rule", &[]);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
+    assert!(ran.out.contains("committed-survives is violated"), "{}", ran.out);
+}
+
+#[test]
+fn the_real_code_diverges_from_a_rule_of_ones_own_where_its_trace_says() {
+    let protocol = Protocol::klog().with_own("joins-within-one", |r| {
+        r.joins = |join| joins(Join { hw: join.hw.saturating_sub(1), ..join });
+    });
+    let one = Bounds { records: 1, acks: vec![Acks::All], ..Bounds::NOTHING };
+    let bounds = Bounds { lag_checks: 1, moves: 1, ..one };
+    let system = Arc::new(System::new(protocol, bounds));
+    let goal = Goal::Violate(Property::CommittedSurvives);
+    let found = search(&system, Some(goal), &Limits::default());
+    let path = found.path(goal).expect("it loses a record");
+    let (scenario, property, verdict) = ("one-laggard", "committed-survives", "violated");
+    let trace = record(&system, path, &Purpose { scenario, property, verdict });
+
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    fs::write(folder.path().join("own.jsonl"), trace.to_text()).expect("a file");
+    let ran = run("conform", &["replay", folder.path().to_str().expect("UTF-8")]);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
+    assert_eq!(ran.out.matches("parts as predicted").count(), 2, "{}", ran.out);
+}
+
 /// A broker of the model in the place of somebody's own: it follows the rules it is given.
 #[derive(Clone)]
 struct Actor {
@@ -128,7 +161,7 @@ fn a_flush_reaches_a_broker_too() {
 }
 
 #[test]
-fn a_known_mistake_is_called_by_its_name_and_by_what_it_loses() {
+fn a_known_fault_is_named_with_its_loss() {
     let lost = [
         (Fault::TruncateToHw, "fast-failover", Some(("candidates-complete", 7))),
         (Fault::EpochLookupExact, "fast-failover", Some(("logs-match", 9))),
@@ -185,7 +218,7 @@ impl Broker for Impatient {
 }
 
 #[test]
-fn what_is_refused_on_some_way_only_is_no_agreement() {
+fn an_input_unsupported_on_one_path_is_no_agreement() {
     let bounds = scenario::by_name("fast-failover").expect("a scenario").bounds;
     let rules = Arc::new(actor(&bounds, &[]));
     let new = |me| Actor { me, rules: Arc::clone(&rules), is: new_view(me) };
@@ -211,7 +244,7 @@ impl Broker for Mute {
 }
 
 #[test]
-fn who_refuses_everything_is_not_taken_for_right() {
+fn a_broker_that_supports_nothing_does_not_agree() {
     let bounds = scenario::by_name("fast-failover").expect("a scenario").bounds;
     let checked = check(&bounds, 1, Mute);
     assert!(!checked.agrees() && checked.walked.edges == 0, "{checked}");

@@ -1,0 +1,328 @@
+//! Same input, same bytes: protocol code uses no clock, sleep, random source, thread, environment
+//! or hash order, and only the disk module touches files.
+
+use crate::support::{files, is_test_file, read};
+
+/// A source of nondeterminism, or I/O.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Impurity {
+    Clock,
+    Wait,
+    Chance,
+    HashOrder,
+    Thread,
+    Environment,
+    File,
+    Socket,
+    Process,
+}
+
+/// The identifiers that reveal one.
+const WORDS: &[(&str, Impurity)] = &[
+    ("Instant", Impurity::Clock),
+    ("SystemTime", Impurity::Clock),
+    ("UNIX_EPOCH", Impurity::Clock),
+    ("sleep", Impurity::Wait),
+    ("park_timeout", Impurity::Wait),
+    ("recv_timeout", Impurity::Wait),
+    ("wait_timeout", Impurity::Wait),
+    ("rand", Impurity::Chance),
+    ("fastrand", Impurity::Chance),
+    ("getrandom", Impurity::Chance),
+    ("RandomState", Impurity::HashOrder),
+    ("HashMap", Impurity::HashOrder),
+    ("HashSet", Impurity::HashOrder),
+    ("thread", Impurity::Thread),
+    ("rayon", Impurity::Thread),
+    ("env", Impurity::Environment),
+    ("fs", Impurity::File),
+    ("File", Impurity::File),
+    ("OpenOptions", Impurity::File),
+    ("tempfile", Impurity::File),
+    ("stdin", Impurity::File),
+    ("net", Impurity::Socket),
+    ("TcpListener", Impurity::Socket),
+    ("TcpStream", Impurity::Socket),
+    ("UdpSocket", Impurity::Socket),
+    ("UnixStream", Impurity::Socket),
+    ("process", Impurity::Process),
+];
+
+/// What is swept.
+const SWEPT: [&str; 5] =
+    ["impl/src/", "model/check/src/", "model/show/src/", "model/src/", "traces/src/"];
+
+/// Who may, and why. The first part is the start of a path. An entry that nobody needs fails.
+const EXEMPT: &[(&str, Impurity, &str)] = &[
+    ("impl/src/disk.rs", Impurity::File, "names the module of the disk of real files"),
+    (
+        "impl/src/disk/fs.rs",
+        Impurity::File,
+        "is the disk of real files, the only one who touches them",
+    ),
+    ("impl/src/demo", Impurity::File, "decides nothing: it makes the folder of its logs"),
+    ("impl/src/main.rs", Impurity::Process, "ends the process with a code"),
+    ("model/src/search.rs", Impurity::Clock, "hands a search its --max-seconds"),
+    ("model/src/search/by_stateright.rs", Impurity::Clock, "ends a search at its --max-seconds"),
+    (
+        "model/src/search/identity.rs",
+        Impurity::Environment,
+        "has the version, which is told when it is compiled",
+    ),
+    ("model/src/bfs.rs", Impurity::Thread, "expands a level on threads, and visits it in order"),
+    ("model/src/twin/run.rs", Impurity::Clock, "measures how long a run took"),
+    ("model/src/bench.rs", Impurity::Clock, "measures how long a run took"),
+    ("model/src/report.rs", Impurity::Clock, "measures how long a run took"),
+    ("model/src/memory.rs", Impurity::File, "reads how much memory the process used"),
+    ("model/check/src/", Impurity::Clock, "turns --max-seconds into a deadline"),
+    (
+        "model/check/src/",
+        Impurity::Thread,
+        "runs independent searches side by side, and serves a page",
+    ),
+    ("model/check/src/", Impurity::File, "reads and writes traces"),
+    ("model/check/src/", Impurity::Socket, "serves the Explorer"),
+    (
+        "model/check/src/commands/bench.rs",
+        Impurity::Environment,
+        "finds its own program, to run each case in a process of its own",
+    ),
+    (
+        "model/check/src/main.rs",
+        Impurity::Environment,
+        "reads its arguments again, to name the subcommand whose help says more",
+    ),
+    ("model/check/src/", Impurity::Process, "ends the process with a code"),
+];
+
+/// Every impurity in the code of a file, with its line and word.
+fn impurities(text: &str) -> Vec<(usize, &'static str, Impurity)> {
+    let (numbers, lines): (Vec<usize>, Vec<&str>) = without_tests(text).into_iter().unzip();
+    let code = code_only(&lines.join("\n"));
+    let known = |(line, word): (usize, &str)| {
+        let row = WORDS.iter().find(|row| row.0 == word)?;
+        Some((numbers[line - 1], row.0, row.1))
+    };
+    words(&code).filter_map(known).collect()
+}
+
+fn swept() -> Vec<String> {
+    let mut all = files(".rs");
+    all.retain(|f| SWEPT.iter().any(|s| f.starts_with(s)) && !is_test_file(f));
+    all
+}
+
+#[test]
+fn protocol_code_is_deterministic() {
+    let mut broken = Vec::new();
+    let mut needed = vec![false; EXEMPT.len()];
+    for file in swept() {
+        for (line, word, impurity) in impurities(&read(&file)) {
+            let row = EXEMPT.iter().position(|e| file.starts_with(e.0) && e.1 == impurity);
+            match row {
+                Some(row) => needed[row] = true,
+                None => broken.push(format!("{file}:{line}: `{word}` ({impurity:?})")),
+            }
+        }
+    }
+    assert!(broken.is_empty(), "\n{}", broken.join("\n"));
+    for (row, needed) in EXEMPT.iter().zip(needed) {
+        assert!(needed, "{} does not need {:?} any more ({})", row.0, row.1, row.2);
+    }
+}
+
+/// The protocol itself is never in the table above, whatever a row says.
+#[test]
+fn the_protocol_has_no_exemption() {
+    let core = [
+        "impl/src/replica",
+        "impl/src/controller",
+        "impl/src/log",
+        "impl/src/wire",
+        "impl/src/node",
+        "model/src/rules",
+        "model/src/broker",
+        "model/src/controller",
+        "model/src/system",
+        "model/src/network",
+        "traces/src",
+    ];
+    let all = swept();
+    for part in core {
+        assert!(all.iter().any(|f| f.starts_with(part)), "{part} is not swept");
+        let exempt = EXEMPT.iter().find(|e| part.starts_with(e.0) || e.0.starts_with(part));
+        assert_eq!(exempt, None);
+    }
+}
+
+#[test]
+fn a_planted_impurity_is_found() {
+    let planted = [
+        ("let t = std::time::Instant::now();", Impurity::Clock),
+        ("use std::time::{Duration, SystemTime};", Impurity::Clock),
+        ("std::thread::sleep(d);", Impurity::Wait),
+        ("let x: u8 = rand::random();", Impurity::Chance),
+        ("let m: HashMap<u8, u8> = HashMap::new();", Impurity::HashOrder),
+        ("std::thread::spawn(f);", Impurity::Thread),
+        ("if std::env::var(\"X\").is_ok() {}", Impurity::Environment),
+        ("std::fs::write(p, b)?;", Impurity::File),
+        ("let l = TcpListener::bind(a)?;", Impurity::Socket),
+        ("std::process::exit(1);", Impurity::Process),
+    ];
+    for (line, impurity) in planted {
+        let text = format!("fn a() {{\n    {line}\n}}\n#[cfg(test)]\nmod t {{\n    {line}\n}}\n");
+        let found = impurities(&text);
+        assert!(found.iter().any(|f| (f.0, f.2) == (2, impurity)), "{line}: {found:?}");
+        assert!(found.iter().all(|f| f.0 == 2), "only the code counts: {found:?}");
+        assert_eq!(impurities(&format!("// {line}\n/* {line} */\n")), []);
+    }
+    let harmless = "//! Reads a file.\nfn a(s: &str) -> MemFile { \"std::fs\"; instant() }\n";
+    assert_eq!(impurities(harmless), []);
+    for (_, impurity) in WORDS {
+        assert!(planted.iter().any(|p| p.1 == *impurity), "{impurity:?} is never planted");
+    }
+}
+
+/// The lines that are no test, with their numbers from 1. A test is a module with a body behind
+/// `#[cfg(test)]`.
+fn without_tests(text: &str) -> Vec<(usize, &str)> {
+    let lines: Vec<&str> = text.lines().collect();
+    let mut kept = Vec::new();
+    let mut at = 0;
+    while at < lines.len() {
+        if let Some(end) = end_of_test(&lines, at) {
+            at = end;
+        } else {
+            kept.push((at + 1, lines[at]));
+            at += 1;
+        }
+    }
+    kept
+}
+
+/// The line behind the test module that starts at line `at`, if one does.
+fn end_of_test(lines: &[&str], at: usize) -> Option<usize> {
+    if lines[at].trim() != "#[cfg(test)]" {
+        return None;
+    }
+    let after = lines[at + 1..].iter().position(|l| !l.trim().starts_with("#["))?;
+    let head = at + 1 + after;
+    let text = lines[head].trim();
+    let is_module = text.starts_with("mod ") || text.starts_with("pub(crate) mod ");
+    if !is_module || !text.ends_with('{') {
+        return None;
+    }
+    let indent = &lines[head][..lines[head].len() - lines[head].trim_start().len()];
+    let close = format!("{indent}}}");
+    let body = lines[head..].iter().position(|l| *l == close)?;
+    Some(head + body + 1)
+}
+
+/// The text with comments, and the contents of strings, turned into blanks; lines stay lines.
+fn code_only(text: &str) -> String {
+    let chars: Vec<char> = text.chars().collect();
+    let mut code = String::with_capacity(text.len());
+    let mut at = 0;
+    while at < chars.len() {
+        let end = end_of_blank(&chars, at);
+        if end == at {
+            code.push(chars[at]);
+            at += 1;
+        } else {
+            let blank = |c: &char| if *c == '\n' { '\n' } else { ' ' };
+            code.extend(chars[at..end].iter().map(blank));
+            at = end;
+        }
+    }
+    code
+}
+
+/// Where the comment, string or character that starts at `at` ends; `at` if none does.
+fn end_of_blank(chars: &[char], at: usize) -> usize {
+    let next = |i: usize| chars.get(i).copied().unwrap_or(' ');
+    let find = |from: usize, what: &dyn Fn(usize) -> bool| {
+        (from..chars.len()).find(|i| what(*i)).unwrap_or(chars.len())
+    };
+    let before = if at == 0 { ' ' } else { chars[at - 1] };
+    let starts_word = !(before.is_alphanumeric() || before == '_');
+    match (chars[at], next(at + 1)) {
+        ('/', '/') => find(at, &|i| chars[i] == '\n'),
+        ('/', '*') => {
+            (find(at + 2, &|i| chars[i] == '*' && next(i + 1) == '/') + 2).min(chars.len())
+        }
+        ('r', '"' | '#') if starts_word => end_of_raw(chars, at),
+        ('b', 'r') if starts_word && matches!(next(at + 2), '"' | '#') => end_of_raw(chars, at + 1),
+        ('"', _) => end_of_quoted(chars, at, '"'),
+        ('\'', c) if c == '\\' || next(at + 2) == '\'' => end_of_quoted(chars, at, '\''),
+        _ => at,
+    }
+}
+
+fn end_of_quoted(chars: &[char], at: usize, quote: char) -> usize {
+    let mut i = at + 1;
+    while i < chars.len() && chars[i] != quote {
+        i += if chars[i] == '\\' { 2 } else { 1 };
+    }
+    (i + 1).min(chars.len())
+}
+
+/// The end of a raw string whose `r` stands at `at`; `at` if it is only a raw name.
+fn end_of_raw(chars: &[char], at: usize) -> usize {
+    let hashes = chars[at + 1..].iter().take_while(|c| **c == '#').count();
+    let open = at + 1 + hashes;
+    if chars.get(open) != Some(&'"') {
+        return at;
+    }
+    let closes = |i: usize| {
+        chars[i] == '"'
+            && chars[i + 1..].iter().take(hashes).filter(|c| **c == '#').count() == hashes
+    };
+    let close = (open + 1..chars.len()).find(|i| closes(*i));
+    close.map_or(chars.len(), |i| i + 1 + hashes)
+}
+
+/// The words of a code (names and keywords) with the numbers of their lines.
+fn words(code: &str) -> impl Iterator<Item = (usize, &str)> {
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    code.lines().enumerate().flat_map(move |(i, line)| {
+        let words = line.split(move |c| !is_word(c));
+        words.filter(|w| !w.is_empty()).map(move |w| (i + 1, w))
+    })
+}
+
+#[test]
+fn a_test_module_is_left_out_and_what_follows_is_not() {
+    let text = "fn a() {\n}\n\n#[cfg(test)]\n#[path = \"x.rs\"]\n\
+                    mod tests {\n    fn b() {\n    }\n}\nfn c() {}\n";
+    let kept: Vec<usize> = without_tests(text).iter().map(|l| l.0).collect();
+    assert_eq!(kept, [1, 2, 3, 10]);
+    let elsewhere = "#[cfg(test)]\nmod tests;\nfn a() {}\n";
+    assert_eq!(without_tests(elsewhere).len(), 3);
+}
+
+#[test]
+fn files_of_tests_are_recognised_by_path() {
+    for name in [
+        "impl/src/log/tests/suite.rs",
+        "impl/src/log/tests.rs",
+        "tests/workspace/all/main.rs",
+        "tests/benches/replay.rs",
+    ] {
+        assert!(is_test_file(name), "{name}");
+    }
+    for name in ["tests/conform/adapter/bag.rs", "model/src/row.rs", "model/examples/size.rs"] {
+        assert!(!is_test_file(name), "{name}");
+    }
+}
+
+#[test]
+fn only_code_is_code() {
+    let text = "use a; // fs\n/* fs\nfs */ let s = \"fs \\\" fs\"; \
+                    let c = '\"'; let r = r#\"fs \" fs\"#;\nfn f<'a>(x: &'a str) { fs }\n";
+    let code = code_only(text);
+    let found: Vec<_> = words(&code).filter(|w| w.1 == "fs").collect();
+    assert_eq!(found, [(4, "fs")]);
+    assert_eq!(code.lines().count(), text.lines().count());
+    assert_eq!(words(&code_only("let fr = br\"fs\";")).count(), 2);
+    assert_eq!(words(&code_only("for r in r#type {}")).count(), 5);
+}

@@ -1,28 +1,24 @@
-//! The controller of one partition: who leads, who is in sync, who is alive (sections 18 and 19).
+//! The controller of one partition: broker registration, ISR changes and leader election.
 //!
-//! A pure step function like the replica's: no clock, no file, no socket. It writes no metadata log
-//! of its own; each change is given out as the image that came of it, and the partition epoch
-//! counts the change records (K1). It knows of no broker whether it kept its log: it goes by the
-//! word of a clean shutdown that the broker found on its own disk (B1, B2).
-
-mod alter;
-mod brokers;
-mod change;
+//! Like the replica it is a pure step function, without clock, file or socket. It keeps no metadata
+//! log: each change is published as the resulting image, and the partition epoch counts the change
+//! records (K1). It cannot see whether a broker lost data, and relies on the clean shutdown marker
+//! that the broker reports when it registers (B1, B2).
 
 use crate::replica::io::{
-    AlterPartitionAnswer, AlterPartitionRequest, BrokerImage, BrokerState, MetadataImage,
+    AlterPartitionRequest, AlterPartitionResponse, BrokerImage, BrokerState, MetadataImage,
     PartitionImage,
 };
 use crate::replica::isr::effective_min_isr;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, PartitionEpoch};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Whether removed members may be remembered as eligible leaders (KIP-966).
+/// Whether eligible leader replicas are enabled (KIP-966).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Elr {
-    /// They are, while the ISR is under its minimum (Z1, Z2).
+    /// Members that leave an ISR under its minimum stay eligible to lead (Z1, Z2).
     On,
-    /// They are not; the last member of an ISR is never removed (B7).
+    /// No ELR; instead the last member of an ISR is never removed (B7).
     Off,
 }
 
@@ -30,119 +26,82 @@ pub enum Elr {
 /// when no other can (O2, O6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum UncleanElection {
-    /// It may: the partition serves again, whatever is lost.
+    /// The partition becomes available again, even if records are lost.
     Allowed,
-    /// It may not: the partition waits for a replica that is complete.
+    /// The partition waits for a replica that has all committed records.
     Forbidden,
 }
 
-/// Everything that can reach the controller. Times are milliseconds of any one clock.
+/// Everything that can reach the controller. All `now_ms` values come from one clock. An input
+/// whose `epoch` is not the broker's registered epoch is ignored.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
 pub enum ControllerInput {
-    /// A broker starts a new life (B1, B2). Refused while the life before has a session.
+    /// A new incarnation registers (B1, B2). Rejected while the previous one has a session.
     Register {
-        /// Which.
         broker: BrokerId,
-        /// The life that ended in order, as its disk says (D3); `None` if none did. It counts only
-        /// if it is the registered one.
+        /// The broker epoch in its clean shutdown file, if any (D3). It counts only if it is the
+        /// registered epoch.
         clean_shutdown: Option<BrokerEpoch>,
     },
-    /// The session of a broker is over (B3).
-    SessionExpired {
-        /// Which.
-        broker: BrokerId,
-    },
+    /// A broker's session has expired (B3).
+    SessionExpired { broker: BrokerId },
     /// A fenced broker has caught up with the metadata (B4).
-    Unfence {
-        /// Which.
-        broker: BrokerId,
-        /// The life that says so; another one than the registered is not heard.
-        epoch: BrokerEpoch,
-    },
-    /// A broker wants to go down in order (B5).
-    ShutDown {
-        /// Which.
-        broker: BrokerId,
-        /// The life that says so; another one than the registered is not heard.
-        epoch: BrokerEpoch,
-    },
-    /// A broker shows that it lives.
-    Heartbeat {
-        /// The time.
-        now_ms: i64,
-        /// Which.
-        broker: BrokerId,
-        /// The life that says so; another one than the registered is not heard.
-        epoch: BrokerEpoch,
-    },
-    /// Time passed: sessions end.
-    Tick {
-        /// The time.
-        now_ms: i64,
-    },
-    /// A leader wants another ISR (proposal checks).
-    AlterPartition {
-        /// To whom the answer goes.
-        from: BrokerId,
-        /// What it wants.
-        request: AlterPartitionRequest,
-    },
+    Unfence { broker: BrokerId, epoch: BrokerEpoch },
+    /// A broker requests a controlled shutdown (B5).
+    ShutDown { broker: BrokerId, epoch: BrokerEpoch },
+    /// A broker renews its session.
+    Heartbeat { now_ms: i64, broker: BrokerId, epoch: BrokerEpoch },
+    /// Timer: expire sessions.
+    Tick { now_ms: i64 },
+    /// A leader proposes an ISR change.
+    AlterPartition { from: BrokerId, request: AlterPartitionRequest },
     /// An operator moves the leadership.
-    MoveLeader {
-        /// To whom.
-        to: BrokerId,
-    },
-    /// An operator changes `min.insync.replicas`. Zero is not heard.
-    ChangeMinIsr {
-        /// The new value.
-        min_isr: u32,
-    },
+    MoveLeader { to: BrokerId },
+    /// An operator changes `min.insync.replicas`. Zero is ignored.
+    ChangeMinIsr { min_isr: u32 },
 }
 
-/// What became of a [`ControllerInput::MoveLeader`].
+/// The result of a [`ControllerInput::MoveLeader`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
 pub enum MoveOutcome {
-    /// Done.
     Moved,
-    /// It leads already.
+    /// The broker is already the leader.
     NotNeeded,
-    /// It may not lead: not in the ISR, or not active.
+    /// The broker is not in the ISR, or not active.
     NotAvailable,
 }
 
 /// What the shell has to do, in order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
 pub enum ControllerEffect {
-    /// Something changed: give this image to every broker.
+    /// Publish this image to every broker.
     Metadata(MetadataImage),
-    /// Answer a leader.
+    /// Send an AlterPartition response.
     AnswerAlterPartition {
-        /// To whom.
         to: BrokerId,
-        /// The very proposal.
+        /// The original request.
         proposal: AlterPartitionRequest,
-        /// The answer.
-        answer: AlterPartitionAnswer,
+        answer: AlterPartitionResponse,
     },
-    /// Tell a broker its new life.
+    /// Accept a registration.
     Registered {
-        /// Which.
         broker: BrokerId,
-        /// Its life; larger than all before.
+        /// Larger than any broker epoch assigned before.
         epoch: BrokerEpoch,
     },
-    /// Tell a broker that it has no new life (B1).
+    /// Reject a registration (B1).
     RegistrationRefused {
-        /// Which.
         broker: BrokerId,
-        /// Why: the life before still has its session (101).
+        /// DUPLICATE_BROKER_REGISTRATION: the previous incarnation still has a session.
         error: ErrorCode,
     },
-    /// Tell the operator.
+    /// Respond to the operator.
     AnswerMoveLeader {
-        /// To whom the leadership was to go.
+        /// The requested leader.
         to: BrokerId,
-        /// What became of it.
         outcome: MoveOutcome,
     },
 }
@@ -155,22 +114,51 @@ pub struct Controller {
     session_timeout_ms: i64,
     partition: PartitionImage,
     brokers: BTreeMap<BrokerId, BrokerImage>,
-    /// When each unfenced broker was last heard of.
+    /// The time of each unfenced broker's last heartbeat.
     sessions: BTreeMap<BrokerId, i64>,
     last_epoch: BrokerEpoch,
 }
 
+/// How an incarnation ended (D3).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shutdown {
+    /// Everything it wrote is durable.
+    Clean,
+    /// It may have lost unflushed records.
+    Unclean,
+}
+
+/// What a change does about the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Election {
+    /// No election.
+    Keep,
+    /// O2: keep the leader if it is still eligible, otherwise elect another if possible.
+    Online,
+    /// Elect this broker, which the caller has checked.
+    To(BrokerId),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ElectionResult {
+    NoLeader,
+    /// The leader has every committed record.
+    Clean(BrokerId),
+    /// The leader may lack committed records (O5).
+    Unclean(BrokerId),
+}
+
 impl Controller {
-    /// A new partition: every replica registered in its order as life 1, 2, ... and active, all in
-    /// the ISR, the first one leading in epoch 0.
+    /// A new partition. The replicas get broker epochs 1, 2, ..., and are all active and in the
+    /// ISR; the first leads epoch 0.
     ///
     /// # Panics
-    /// If there is no replica, one stands there twice, or `min_isr` is 0.
+    /// If `replicas` is empty or has duplicates, or `min_isr` is 0.
     pub fn new(replicas: Vec<BrokerId>, min_isr: u32, elr: Elr) -> Self {
         assert!(min_isr >= 1, "min ISR must be at least 1");
         let isr: BTreeSet<BrokerId> = replicas.iter().copied().collect();
-        assert_eq!(isr.len(), replicas.len(), "a replica stands twice in {replicas:?}");
-        let active = |life| BrokerImage { epoch: BrokerEpoch(life), state: BrokerState::Active };
+        assert_eq!(isr.len(), replicas.len(), "duplicate replica in {replicas:?}");
+        let active = |epoch| BrokerImage { epoch: BrokerEpoch(epoch), state: BrokerState::Active };
         let brokers = replicas.iter().copied().zip((1..).map(active)).collect();
         let last_epoch = BrokerEpoch(replicas.len() as i64);
         let partition = PartitionImage {
@@ -188,76 +176,344 @@ impl Controller {
         Self { elr, unclean, session_timeout_ms, partition, brokers, sessions, last_epoch }
     }
 
-    /// The same with another `unclean.leader.election.enable` than Kafka's false (O6).
+    /// Sets `unclean.leader.election.enable`, which is off by default, as in Kafka (O6).
     #[must_use]
     pub fn with_unclean_election(mut self, unclean: UncleanElection) -> Self {
         self.unclean = unclean;
         self
     }
 
-    /// The same with another `broker.session.timeout.ms` than Kafka's 9 s.
+    /// Sets `broker.session.timeout.ms`, which is 9 s by default, as in Kafka.
     #[must_use]
     pub fn with_session_timeout_ms(mut self, timeout_ms: i64) -> Self {
         self.session_timeout_ms = timeout_ms;
         self
     }
 
-    /// Take one input in. What is to be done about it is appended to `effects`.
+    /// Handles one input and appends the resulting effects.
     pub fn step(&mut self, input: ControllerInput, effects: &mut Vec<ControllerEffect>) {
         let before = (self.partition.clone(), self.brokers.clone());
-        let mut answers = Vec::new();
-        self.dispatch(input, &mut answers);
+        let mut responses = Vec::new();
+        self.dispatch(input, &mut responses);
         self.assert_invariants();
-        // A new life is told first: metadata of it means nothing to the broker before. Every other
-        // answer goes out when the change stands.
-        let is_life = |e: &ControllerEffect| matches!(e, ControllerEffect::Registered { .. });
-        let (lives, answers): (Vec<_>, Vec<_>) = answers.into_iter().partition(is_life);
-        effects.extend(lives);
+        // A broker must learn its new epoch before the metadata that names it. All other responses
+        // follow the metadata update.
+        let is_registration =
+            |e: &ControllerEffect| matches!(e, ControllerEffect::Registered { .. });
+        let (registrations, responses): (Vec<_>, Vec<_>) =
+            responses.into_iter().partition(is_registration);
+        effects.extend(registrations);
         if (&before.0, &before.1) != (&self.partition, &self.brokers) {
             effects.push(ControllerEffect::Metadata(self.image()));
         }
-        effects.extend(answers);
+        effects.extend(responses);
     }
 
-    fn dispatch(&mut self, input: ControllerInput, answers: &mut Vec<ControllerEffect>) {
+    fn dispatch(&mut self, input: ControllerInput, responses: &mut Vec<ControllerEffect>) {
         match input {
             ControllerInput::Register { broker, clean_shutdown } => {
-                answers.push(match self.register(broker, clean_shutdown) {
+                responses.push(match self.register(broker, clean_shutdown) {
                     Ok(epoch) => ControllerEffect::Registered { broker, epoch },
                     Err(error) => ControllerEffect::RegistrationRefused { broker, error },
                 });
             }
             ControllerInput::SessionExpired { broker } => self.fence(broker),
-            ControllerInput::Unfence { broker, epoch } if self.is_life_of(broker, epoch) => {
+            ControllerInput::Unfence { broker, epoch } if self.is_current_epoch(broker, epoch) => {
                 self.unfence(broker);
             }
-            ControllerInput::ShutDown { broker, epoch } if self.is_life_of(broker, epoch) => {
+            ControllerInput::ShutDown { broker, epoch } if self.is_current_epoch(broker, epoch) => {
                 self.shut_down(broker);
             }
             ControllerInput::Heartbeat { now_ms, broker, epoch }
-                if self.is_life_of(broker, epoch) =>
+                if self.is_current_epoch(broker, epoch) =>
             {
                 self.sessions.insert(broker, now_ms);
             }
             ControllerInput::Unfence { .. }
             | ControllerInput::ShutDown { .. }
             | ControllerInput::Heartbeat { .. } => {}
-            ControllerInput::Tick { now_ms } => self.end_sessions(now_ms),
+            ControllerInput::Tick { now_ms } => self.expire_sessions(now_ms),
             ControllerInput::AlterPartition { from, request } => {
                 let answer = self.alter_partition(&request);
                 let proposal = request;
                 let to = from;
-                answers.push(ControllerEffect::AnswerAlterPartition { to, proposal, answer });
+                responses.push(ControllerEffect::AnswerAlterPartition { to, proposal, answer });
             }
             ControllerInput::MoveLeader { to } => {
                 let outcome = self.move_leader(to);
-                answers.push(ControllerEffect::AnswerMoveLeader { to, outcome });
+                responses.push(ControllerEffect::AnswerMoveLeader { to, outcome });
             }
             ControllerInput::ChangeMinIsr { min_isr } => self.change_min_isr(min_isr),
         }
     }
 
-    /// The metadata as it stands.
+    // ---- Broker registration and sessions (B1 to B7) ----
+
+    /// B1: registers a new incarnation, fenced. While the previous one has a session the request is
+    /// a duplicate or premature, and changes nothing. Otherwise the previous one is removed first,
+    /// so that the new one never inherits its membership.
+    fn register(
+        &mut self,
+        broker: BrokerId,
+        clean_shutdown: Option<BrokerEpoch>,
+    ) -> Result<BrokerEpoch, ErrorCode> {
+        if let Some(old) = self.brokers.get(&broker).copied() {
+            if old.state != BrokerState::Fenced {
+                return Err(ErrorCode::DuplicateBrokerRegistration);
+            }
+            let clean = clean_shutdown == Some(old.epoch);
+            self.end_incarnation(broker, if clean { Shutdown::Clean } else { Shutdown::Unclean });
+        }
+        let epoch = BrokerEpoch(self.last_epoch.0 + 1);
+        self.last_epoch = epoch;
+        self.brokers.insert(broker, BrokerImage { epoch, state: BrokerState::Fenced });
+        self.sessions.remove(&broker);
+        Ok(epoch)
+    }
+
+    /// B2: a broker that may have lost records leaves the ISR and the ELR. With the ELR disabled,
+    /// clean and unclean shutdowns are treated alike (B7).
+    fn end_incarnation(&mut self, broker: BrokerId, shutdown: Shutdown) {
+        let lost = (shutdown == Shutdown::Unclean && self.elr == Elr::On).then_some(broker);
+        self.apply_change(self.isr_without(broker), lost, Election::Online);
+    }
+
+    /// B3: a broker without a session leaves the ISR and loses the leadership.
+    fn fence(&mut self, broker: BrokerId) {
+        self.deactivate(broker, BrokerState::Fenced);
+    }
+
+    /// B5: so does a broker in controlled shutdown.
+    fn shut_down(&mut self, broker: BrokerId) {
+        if self.is_active(broker) {
+            self.deactivate(broker, BrokerState::ShuttingDown);
+        }
+    }
+
+    fn deactivate(&mut self, broker: BrokerId, state: BrokerState) {
+        self.sessions.remove(&broker);
+        let Some(image) = self.brokers.get_mut(&broker) else {
+            return;
+        };
+        image.state = state;
+        self.apply_change(self.isr_without(broker), None, Election::Online);
+    }
+
+    /// B4: the broker becomes active, and may be elected if there is no leader.
+    fn unfence(&mut self, broker: BrokerId) {
+        let Some(image) = self.brokers.get_mut(&broker) else {
+            return;
+        };
+        if image.state != BrokerState::Fenced {
+            return;
+        }
+        image.state = BrokerState::Active;
+        if self.partition.leader.is_none() {
+            self.apply_change(self.partition.isr.clone(), None, Election::Online);
+        }
+    }
+
+    /// Expires sessions one broker at a time (KAFKA-13173). A session counts from now if it has no
+    /// heartbeat yet, or one in the future because the clock went back.
+    fn expire_sessions(&mut self, now_ms: i64) {
+        let unfenced =
+            |(id, b): (&BrokerId, &BrokerImage)| (b.state != BrokerState::Fenced).then_some(*id);
+        let unfenced: Vec<BrokerId> = self.brokers.iter().filter_map(unfenced).collect();
+        for broker in unfenced {
+            let last_heartbeat = self.sessions.entry(broker).or_insert(now_ms);
+            *last_heartbeat = now_ms.min(*last_heartbeat);
+            if now_ms.saturating_sub(*last_heartbeat) > self.session_timeout_ms {
+                self.fence(broker);
+            }
+        }
+    }
+
+    fn isr_without(&self, broker: BrokerId) -> BTreeSet<BrokerId> {
+        self.partition.isr.iter().copied().filter(|&id| id != broker).collect()
+    }
+
+    // ---- AlterPartition ----
+
+    /// Validates and applies a proposal. A no-op is accepted without a change record. A rejection
+    /// for an ineligible member still bumps the partition epoch, which invalidates every other
+    /// request based on it.
+    fn alter_partition(&mut self, request: &AlterPartitionRequest) -> AlterPartitionResponse {
+        let isr = request.isr.iter().map(|&(member, _)| member).collect();
+        if let Some(error) = self.check_proposal(request, &isr) {
+            if error == ErrorCode::IneligibleReplica {
+                // The leader treats this error as final (R2), but an earlier attempt may still be
+                // in flight and arrive when the member is eligible again (X6).
+                self.bump_partition_epoch();
+            }
+            return AlterPartitionResponse::Refused(error);
+        }
+        self.apply_change(isr, None, Election::Keep);
+        AlterPartitionResponse::Accepted {
+            leader: self.partition.leader,
+            leader_epoch: self.partition.leader_epoch,
+            partition_epoch: self.partition.partition_epoch,
+            isr: self.partition.isr.clone(),
+        }
+    }
+
+    /// The error of the first check that fails.
+    fn check_proposal(
+        &self,
+        request: &AlterPartitionRequest,
+        isr: &BTreeSet<BrokerId>,
+    ) -> Option<ErrorCode> {
+        let current = &self.partition;
+        let assigned = |id: &BrokerId| current.replicas.contains(id);
+        let member_may_join = |&(id, epoch): &(BrokerId, Option<BrokerEpoch>)| {
+            let may = |b: &BrokerImage| {
+                b.state == BrokerState::Active && epoch.is_none_or(|epoch| epoch == b.epoch)
+            };
+            self.brokers.get(&id).is_some_and(may)
+        };
+        let checks = [
+            (
+                self.is_current_epoch(request.broker, request.broker_epoch),
+                ErrorCode::StaleBrokerEpoch,
+            ),
+            (request.leader_epoch <= current.leader_epoch, ErrorCode::NotController),
+            (request.partition_epoch <= current.partition_epoch, ErrorCode::NotController),
+            (request.leader_epoch >= current.leader_epoch, ErrorCode::FencedLeaderEpoch),
+            (current.leader == Some(request.broker), ErrorCode::InvalidRequest),
+            (request.partition_epoch >= current.partition_epoch, ErrorCode::InvalidUpdateVersion),
+            (isr.len() == request.isr.len(), ErrorCode::InvalidRequest),
+            (isr.iter().all(assigned), ErrorCode::InvalidRequest),
+            (isr.contains(&request.broker), ErrorCode::InvalidRequest),
+            (request.isr.iter().all(member_may_join), ErrorCode::IneligibleReplica),
+        ];
+        checks.into_iter().find(|(passed, _)| !passed).map(|(_, error)| error)
+    }
+
+    // ---- Operator requests ----
+
+    /// Moves the leadership to an active member of the ISR.
+    fn move_leader(&mut self, to: BrokerId) -> MoveOutcome {
+        if self.partition.leader == Some(to) {
+            return MoveOutcome::NotNeeded;
+        }
+        if !self.partition.isr.contains(&to) || !self.is_active(to) {
+            return MoveOutcome::NotAvailable;
+        }
+        self.apply_change(self.partition.isr.clone(), None, Election::To(to));
+        MoveOutcome::Moved
+    }
+
+    /// Z4, X3: a new minimum invalidates the ELR, which is cleared in the same record
+    /// (KAFKA-16540), and all proposals made under the old one. The last known leader does not
+    /// depend on the minimum and is kept.
+    fn change_min_isr(&mut self, min_isr: u32) {
+        if min_isr == 0 || min_isr == self.partition.min_isr {
+            return;
+        }
+        self.partition.min_isr = min_isr;
+        self.partition.elr.clear();
+        self.bump_partition_epoch();
+    }
+
+    // ---- Change records, elections and the ELR (K1, O1 to O6, Z1 to Z4) ----
+
+    /// Applies an ISR change, an election and the ELR update as one change record (K1), unless
+    /// nothing changes. `lost` is a broker that may have lost records, and is kept out of the ELR.
+    fn apply_change(
+        &mut self,
+        target: BTreeSet<BrokerId>,
+        lost: Option<BrokerId>,
+        election: Election,
+    ) {
+        let mut isr = target;
+        let mut elr = self.target_elr(&isr, lost);
+        let old = self.partition.leader;
+        let elected = match election {
+            Election::Keep => old.map_or(ElectionResult::NoLeader, ElectionResult::Clean),
+            Election::To(broker) => ElectionResult::Clean(broker),
+            Election::Online => self.elect(&isr, &elr),
+        };
+        let leader = match elected {
+            ElectionResult::NoLeader => None,
+            ElectionResult::Clean(leader) => {
+                if !isr.contains(&leader) {
+                    // O4: elected out of the ELR.
+                    isr = BTreeSet::from([leader]);
+                    elr.remove(&leader);
+                    if isr.len() >= self.min_isr() {
+                        elr.clear();
+                    }
+                }
+                Some(leader)
+            }
+            ElectionResult::Unclean(leader) => {
+                // O5: no other replica is known to match this leader's log.
+                isr = BTreeSet::from([leader]);
+                elr.clear();
+                Some(leader)
+            }
+        };
+        if isr.is_empty() && self.elr == Elr::Off {
+            isr.clone_from(&self.partition.isr); // B7
+        }
+        if leader == old && isr == self.partition.isr && elr == self.partition.elr {
+            return;
+        }
+        self.partition.last_leader = self.last_known_leader(leader);
+        self.partition.leader = leader;
+        self.partition.isr = isr;
+        self.partition.elr = elr;
+        self.bump_partition_epoch();
+        if leader != old {
+            self.partition.leader_epoch = Epoch(self.partition.leader_epoch.0 + 1);
+        }
+    }
+
+    /// Z3: the previous leader is remembered for as long as the partition has no leader.
+    fn last_known_leader(&self, next: Option<BrokerId>) -> Option<BrokerId> {
+        if self.elr == Elr::Off || next.is_some() {
+            return None;
+        }
+        self.partition.last_leader.or(self.partition.leader)
+    }
+
+    fn bump_partition_epoch(&mut self) {
+        self.partition.partition_epoch = PartitionEpoch(self.partition.partition_epoch.0 + 1);
+    }
+
+    /// Z1, Z2: under min ISR the high watermark cannot advance, so a replica that leaves the ISR
+    /// then still has all committed records and joins the ELR, unless it is `lost`.
+    fn target_elr(&self, isr: &BTreeSet<BrokerId>, lost: Option<BrokerId>) -> BTreeSet<BrokerId> {
+        if self.elr == Elr::Off || isr.len() >= self.min_isr() {
+            return BTreeSet::new();
+        }
+        let current = self.partition.isr.union(&self.partition.elr);
+        current.copied().filter(|id| !isr.contains(id) && Some(*id) != lost).collect()
+    }
+
+    /// O1, O2: the current leader if it is eligible, else the first eligible replica. If ISR and
+    /// ELR are both empty, the last known leader. Failing that, the first active replica, if
+    /// unclean elections are allowed (O6).
+    fn elect(&self, isr: &BTreeSet<BrokerId>, elr: &BTreeSet<BrokerId>) -> ElectionResult {
+        let current = &self.partition;
+        let candidates = if isr.is_empty() { elr } else { isr };
+        let is_active = |id: &BrokerId| self.is_active(*id);
+        let may_lead = |id: &BrokerId| candidates.contains(id) && is_active(id);
+        let present = current.leader.filter(may_lead);
+        if let Some(leader) = present.or_else(|| current.replicas.iter().copied().find(may_lead)) {
+            return ElectionResult::Clean(leader);
+        }
+        let no_candidates = self.elr == Elr::On && candidates.is_empty();
+        let last_known = current.last_leader.filter(|id| no_candidates && is_active(id));
+        let any = || match self.unclean {
+            UncleanElection::Allowed => current.replicas.iter().copied().find(is_active),
+            UncleanElection::Forbidden => None,
+        };
+        last_known.or_else(any).map_or(ElectionResult::NoLeader, ElectionResult::Unclean)
+    }
+
+    // ---- Accessors and invariants ----
+
+    /// The current metadata.
     pub fn image(&self) -> MetadataImage {
         MetadataImage { partition: self.partition.clone(), brokers: self.brokers.clone() }
     }
@@ -272,12 +528,12 @@ impl Controller {
         &self.brokers
     }
 
-    /// The broker epoch it gave out last; no life has a larger one.
+    /// The largest broker epoch assigned so far.
     pub fn last_broker_epoch(&self) -> BrokerEpoch {
         self.last_epoch
     }
 
-    fn is_life_of(&self, broker: BrokerId, epoch: BrokerEpoch) -> bool {
+    fn is_current_epoch(&self, broker: BrokerId, epoch: BrokerEpoch) -> bool {
         self.brokers.get(&broker).is_some_and(|b| b.epoch == epoch)
     }
 
@@ -289,14 +545,14 @@ impl Controller {
         effective_min_isr(self.partition.min_isr, self.partition.replicas.len()) as usize
     }
 
-    /// What holds after every step in release builds too.
+    /// Runs after every step, also in release builds.
     fn assert_invariants(&self) {
         let PartitionImage { leader, replicas, isr, elr, last_leader, .. } = &self.partition;
         assert!(leader.is_none_or(|l| isr.contains(&l)), "leader outside the ISR");
         assert!(leader.is_none_or(|l| self.is_active(l)), "leader not active");
         assert!(isr.union(elr).all(|id| replicas.contains(id)), "member outside the assignment");
         assert!(isr.is_disjoint(elr), "in ISR and ELR at once");
-        assert!(isr.len() < self.min_isr() || elr.is_empty(), "ELR beside a full ISR (Z1)");
+        assert!(isr.len() < self.min_isr() || elr.is_empty(), "ELR despite min ISR (Z1)");
         assert!(self.elr == Elr::On || elr.is_empty(), "ELR is off");
         let inactive = isr.iter().any(|&id| !self.is_active(id));
         match self.elr {
@@ -304,7 +560,7 @@ impl Controller {
                 assert!(!inactive, "inactive member (B3)");
                 assert_eq!(leader.is_none(), isr.is_empty(), "members without a leader (O2)");
                 let remembered = last_leader.is_some();
-                assert_eq!(remembered, leader.is_none(), "last known leader beside one (Z3)");
+                assert_eq!(remembered, leader.is_none(), "wrong last known leader (Z3)");
                 assert!(last_leader.is_none_or(|l| replicas.contains(&l)), "an unknown leader");
             }
             Elr::Off => {
@@ -312,7 +568,7 @@ impl Controller {
                 assert!(!inactive || waits, "inactive member, and not the last (B7)");
                 assert_eq!(leader.is_none(), inactive, "members without a leader (O2)");
                 assert!(!isr.is_empty(), "ISR emptied (B7)");
-                assert_eq!(*last_leader, None, "a last known leader goes with the ELR (Z3)");
+                assert_eq!(*last_leader, None, "last known leader without an ELR (Z3)");
             }
         }
     }

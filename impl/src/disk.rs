@@ -1,54 +1,43 @@
-//! Where bytes live: the files of one directory, on a real file system or in memory.
+//! Storage: the files of one directory, on a real file system or in memory.
 //!
-//! [`Disk`] speaks of written and of *durable* (flushed) bytes and names, because a crash of the
-//! process keeps the first and a power loss keeps only the second. [`FsDisk`] is a directory of
-//! the file system; [`MemDisk`] is memory that remembers what was flushed and can lose the rest;
-//! [`Faulty`] makes any disk fail at a chosen call.
+//! [`Disk`] distinguishes written from *durable* (flushed) data and directory entries: a process
+//! crash keeps both, a power loss only the durable ones. [`FsDisk`] uses the file system,
+//! [`MemDisk`] simulates power loss in memory, and [`FaultyDisk`] makes a chosen call fail.
 
-mod borrowed;
 mod faulty;
 mod fs;
 mod mem;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::borrow::Cow;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
-pub use faulty::{Fault, FaultOn, Faulty, Then};
+pub use crate::deprecated::disk::*;
+pub use faulty::{AfterFault, Fault, FaultOn, FaultyDisk};
 pub use fs::{FsDisk, copy_in_memory, files_in};
-pub use mem::{DataFate, EntryChange, EntryFate, MemDisk, Survives, Unflushed};
+pub use mem::{DataFate, EntryChange, EntryFate, MemDisk, Survival, UnflushedFile};
 
-/// Suffix of the file that [`Disk::replace`] writes before it takes the place of the old one. A
-/// file with this suffix is a left-over of a crash and may be removed.
+/// Suffix of the temporary file that [`Disk::replace`] renames into place. One that a crash left
+/// behind may be removed.
 pub const TMP_SUFFIX: &str = ".tmp";
 
-/// What was being done when a disk failed.
+/// The operation that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
 pub enum DiskOp {
-    /// Open a directory that files can be made in.
     OpenDirectory,
-    /// Make a new, empty file.
     Create,
-    /// Open a file that exists.
     Open,
-    /// Write at the end of a file.
     Append,
-    /// Read from a file.
     Read,
-    /// Shorten a file.
     Truncate,
-    /// Flush a file.
     SyncFile,
-    /// Flush the names of a directory.
     SyncDirectory,
-    /// Give a file another name.
     Rename,
-    /// Remove a file.
     Remove,
-    /// List a directory.
     List,
 }
 
@@ -62,7 +51,7 @@ impl fmt::Display for DiskOp {
             Self::Read => "read",
             Self::Truncate => "truncate",
             Self::SyncFile => "flush",
-            Self::SyncDirectory => "flush the names in",
+            Self::SyncDirectory => "sync the directory",
             Self::Rename => "rename",
             Self::Remove => "remove",
             Self::List => "list",
@@ -70,15 +59,13 @@ impl fmt::Display for DiskOp {
     }
 }
 
-/// A failed call of a [`Disk`]: what was done, to which path, and what the system said.
+/// A failed [`Disk`] call.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {op} {}: {source}", path.display())]
+#[expect(missing_docs, reason = "the names say it")]
 pub struct DiskError {
-    /// What was being done.
     pub op: DiskOp,
-    /// The file or directory it was done to.
     pub path: PathBuf,
-    /// The system's reason.
     pub source: io::Error,
 }
 
@@ -94,7 +81,7 @@ impl DiskError {
 /// [`sync_file`](Self::sync_file), names (made, renamed, removed) by
 /// [`sync_dir`](Self::sync_dir). Every error names the path.
 pub trait Disk {
-    /// Makes an empty file and opens it. Error if the name is taken.
+    /// Creates and opens an empty file. Fails if it exists.
     fn create(&mut self, name: &str) -> Result<(), DiskError>;
 
     /// Opens an existing file, so that later calls need not, and returns its length in bytes.
@@ -115,13 +102,13 @@ pub trait Disk {
     /// Makes the file's bytes and length durable (not its name).
     fn sync_file(&mut self, name: &str) -> Result<(), DiskError>;
 
-    /// Gives `from` the name `to`, in the place of a file that has that name.
+    /// Renames `from` to `to`, replacing any file of that name.
     fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError>;
 
     /// Removes a file.
     fn remove(&mut self, name: &str) -> Result<(), DiskError>;
 
-    /// Makes every name as it is now durable (KAFKA-3968).
+    /// Makes all directory entries durable (KAFKA-3968).
     fn sync_dir(&mut self) -> Result<(), DiskError>;
 
     /// All names, in order.
@@ -138,8 +125,8 @@ pub trait Disk {
         }
     }
 
-    /// Makes `bytes` the durable content of `name`, all or nothing: a crash at any moment leaves
-    /// the old file or the new one, and after `Ok` a power loss leaves the new one.
+    /// Replaces the content of `name` atomically and durably: a crash at any moment leaves the old
+    /// file or the new one, and after `Ok` a power loss leaves the new one.
     fn replace(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
         let tmp = format!("{name}{TMP_SUFFIX}");
         if self.len(&tmp)?.is_some() {
@@ -150,5 +137,56 @@ pub trait Disk {
         self.sync_file(&tmp)?;
         self.rename(&tmp, name)?;
         self.sync_dir()
+    }
+}
+
+/// Lets a caller open a log on `&mut disk` and keep the disk.
+impl<D: Disk> Disk for &mut D {
+    fn create(&mut self, name: &str) -> Result<(), DiskError> {
+        (**self).create(name)
+    }
+
+    fn open(&mut self, name: &str) -> Result<u64, DiskError> {
+        (**self).open(name)
+    }
+
+    fn append(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
+        (**self).append(name, bytes)
+    }
+
+    fn read_at(&self, name: &str, pos: u64, len: u64) -> Result<Cow<'_, [u8]>, DiskError> {
+        (**self).read_at(name, pos, len)
+    }
+
+    fn len(&self, name: &str) -> Result<Option<u64>, DiskError> {
+        (**self).len(name)
+    }
+
+    fn truncate(&mut self, name: &str, len: u64) -> Result<(), DiskError> {
+        (**self).truncate(name, len)
+    }
+
+    fn sync_file(&mut self, name: &str) -> Result<(), DiskError> {
+        (**self).sync_file(name)
+    }
+
+    fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError> {
+        (**self).rename(from, to)
+    }
+
+    fn remove(&mut self, name: &str) -> Result<(), DiskError> {
+        (**self).remove(name)
+    }
+
+    fn sync_dir(&mut self) -> Result<(), DiskError> {
+        (**self).sync_dir()
+    }
+
+    fn list(&self) -> Result<Vec<String>, DiskError> {
+        (**self).list()
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        (**self).path(name)
     }
 }

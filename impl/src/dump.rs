@@ -1,27 +1,27 @@
-//! `klog dump-log`: what lies in the directory of a partition, as the next start would find it.
+//! `klog dump-log`: the content of a partition's directory, as the next startup would find it.
 //!
-//! The directory is copied into memory and the log is opened there, so the recovery that is shown
-//! is the real one and no file is changed.
+//! The directory is copied into memory and opened there, so real recovery runs and no file changes.
 
 use std::fmt::Write as _;
 use std::path::Path;
 
 use serde::Serialize;
 
+pub use crate::deprecated::dump::*;
 use crate::disk::{DiskError, copy_in_memory, files_in};
-use crate::log::{Log, LogConfig, LogError, hw_file, is_own_file, is_segment};
+use crate::log::{Log, LogConfig, LogError, checkpoint, is_own_file, is_segment};
 use crate::types::Offset;
 
 /// Why a directory cannot be shown.
 #[derive(Debug, thiserror::Error)]
 pub enum DumpError {
-    /// It cannot be read.
+    /// An I/O error.
     #[error("{0}; name the directory of a partition that can be read")]
     Unreadable(#[from] DiskError),
-    /// What it holds is damaged.
+    /// The log is corrupt.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// It is no log.
+    /// The directory holds no log.
     #[error(
         "{0}: there is no segment (*.log) in it; name the directory of a partition, such as \
          broker-1/orders-0"
@@ -42,8 +42,8 @@ pub struct Dump {
     pub epochs: Vec<(i32, u64)>,
     /// Checkpoints of high watermarks: topic, partition, offset.
     pub high_watermarks: Vec<(String, i32, u64)>,
-    /// The torn tail that the next start will cut.
-    pub torn: Option<Torn>,
+    /// The torn tail that recovery will truncate.
+    pub torn: Option<TornTail>,
 }
 
 /// One batch.
@@ -65,38 +65,38 @@ pub struct Batch {
     pub bytes: u64,
 }
 
-/// A torn tail.
+/// An incomplete write at the end of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Torn {
+pub struct TornTail {
     /// Path of the file.
     pub file: String,
-    /// Byte from which on no whole batch is left.
+    /// Byte at which the last complete batch ends.
     pub position: u64,
-    /// How many bytes there are.
+    /// Length of the tail.
     pub bytes: u64,
-    /// What is wrong with them.
+    /// Why it is not a valid batch.
     pub reason: String,
 }
 
 /// Reads the directory of a partition.
 pub fn read(root: &Path) -> Result<Dump, DumpError> {
-    // By name alone: a directory that is no log may hold anything, and much of it.
+    // Filter by name before reading: an unrelated directory may be huge.
     let mut names = files_in(root)?;
     if !names.iter().any(|name| is_segment(name)) {
         return Err(DumpError::NoSegment(root.display().to_string()));
     }
     names.retain(|name| is_own_file(name));
     let disk = copy_in_memory(root, &names)?;
-    let marks = hw_file::read(&disk, hw_file::HW_FILE)?;
+    let marks = checkpoint::read_offsets(&disk, checkpoint::HW_FILE)?;
     let (log, recovery) = Log::open(disk, LogConfig::default())?;
-    let batches = log.layout()?.into_iter().map(|placed| Batch {
-        base: placed.header.base_offset.0,
-        last: placed.header.next_offset().0 - 1,
-        epoch: placed.header.leader_epoch.map_or(-1, |epoch| epoch.0),
-        records: placed.header.records,
-        file: placed.file.to_string(),
-        position: placed.position,
-        bytes: placed.header.bytes,
+    let batches = log.layout()?.into_iter().map(|batch| Batch {
+        base: batch.header.base_offset.0,
+        last: batch.header.next_offset().0 - 1,
+        epoch: batch.header.leader_epoch.map_or(-1, |epoch| epoch.0),
+        records: batch.header.records,
+        file: batch.file.to_string(),
+        position: batch.position,
+        bytes: batch.header.bytes,
     });
     let mark = |((topic, partition), Offset(offset))| (topic, partition, offset);
     Ok(Dump {
@@ -105,7 +105,7 @@ pub fn read(root: &Path) -> Result<Dump, DumpError> {
         batches: batches.collect(),
         epochs: log.epochs().iter().map(|entry| (entry.epoch.0, entry.start.0)).collect(),
         high_watermarks: marks.into_iter().map(mark).collect(),
-        torn: recovery.cut.map(|cut| Torn {
+        torn: recovery.cut.map(|cut| TornTail {
             file: cut.file,
             position: cut.position,
             bytes: cut.bytes,
@@ -115,10 +115,9 @@ pub fn read(root: &Path) -> Result<Dump, DumpError> {
 }
 
 impl Dump {
-    /// What a reader must know beside the table, one line each: a torn tail, and committed records
-    /// that are missing.
+    /// One-line warnings about a torn tail and about missing committed records.
     pub fn notes(&self, root: &Path) -> Vec<String> {
-        let mut notes: Vec<String> = self.torn.iter().map(Torn::line).collect();
+        let mut notes: Vec<String> = self.torn.iter().map(TornTail::line).collect();
         for (topic, partition, hw) in self.high_watermarks.iter().filter(|mark| mark.2 > self.leo) {
             let (root, leo) = (root.display(), self.leo);
             notes.push(format!(
@@ -131,13 +130,12 @@ impl Dump {
     }
 }
 
-impl Torn {
-    /// One line: place, what is there, and what becomes of it.
+impl TornTail {
     fn line(&self) -> String {
         let Self { file, position, bytes, reason } = self;
         format!(
             "{file}: from byte {position} on, {bytes} bytes are a torn tail ({reason}); nothing \
-             was changed, the next start cuts them off"
+             was changed, the next start truncates them"
         )
     }
 }
@@ -158,21 +156,21 @@ pub fn human(dump: &Dump) -> String {
     }
     let _ = writeln!(text, "log start {}, LEO {}", dump.start, dump.leo);
     let epochs = dump.epochs.iter().map(|(epoch, start)| format!("{epoch} from {start}"));
-    let _ = writeln!(text, "leader epochs: {}", some_or_none(&epochs.collect::<Vec<_>>()));
+    let _ = writeln!(text, "leader epochs: {}", join_or_none(&epochs.collect::<Vec<_>>()));
     let marks = dump.high_watermarks.iter().map(|(t, p, hw)| format!("{t}-{p} at {hw}"));
     let _ = writeln!(
         text,
         "high watermark as checkpointed: {}",
-        some_or_none(&marks.collect::<Vec<_>>())
+        join_or_none(&marks.collect::<Vec<_>>())
     );
     text
 }
 
-fn some_or_none(parts: &[String]) -> String {
+fn join_or_none(parts: &[String]) -> String {
     if parts.is_empty() { "none".to_owned() } else { parts.join(", ") }
 }
 
-/// The dump as one JSON document and a line end.
+/// The dump as one line of JSON.
 pub fn json(dump: &Dump) -> String {
     serde_json::to_string(dump).expect("a dump is plain data") + "\n"
 }

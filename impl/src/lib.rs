@@ -1,12 +1,14 @@
-//! The protocol core reads no clock, no file, no socket.
+//! A replica of one Kafka partition: protocol core, log, wire codecs and the shell around them.
 //!
-//! `klog` is the real thing: the replica of one partition as a broker runs it. The core
-//! ([`replica`], [`controller`]) decides; the log ([`log`]) and its disks ([`disk`]) store; the
-//! codecs ([`wire`]) speak Kafka's own messages. A shell ([`node`]) puts them together; [`demo`]
-//! shows them at work, and [`dump`] what they left on a disk.
+//! The core ([`replica`], [`controller`]) makes the decisions and touches no clock, file or socket.
+//! [`log`] stores records on a [`disk`], [`wire`] encodes Kafka's messages, and [`node`] connects
+//! them. [`demo`] and [`dump`] are the two commands of the `klog` binary.
+//!
+//! Labels such as F5 or E1 name the rules in `docs/protocol.md`.
 
 pub mod controller;
 pub mod demo;
+mod deprecated;
 pub mod disk;
 pub mod dump;
 pub mod log;

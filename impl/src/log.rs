@@ -1,53 +1,68 @@
-//! The log of one partition: segments of record batches, found by offset, whole after any crash.
+//! The log of one partition: segments of record batches, indexed by offset and crash-safe.
 //!
-//! [`Log`] is generic over its [`Disk`](crate::disk::Disk). A change of the log end offset (LEO)
-//! is written when the call returns and durable after [`Log::flush`]; a truncation is durable when
-//! the call returns. Leader epochs are written before the records that carry them (G2), so a
-//! start never misses one. Batches pass through as bytes.
+//! [`Log`] is generic over its [`Disk`]. An append is written when the call returns and durable
+//! after [`Log::flush`]; a truncation is durable when the call returns. Leader epochs are
+//! checkpointed before the records that carry them (G2), so recovery never misses one.
+//!
+//! This file has append, flush, read and truncate. [`Log::open`] is in `recovery.rs`; the formats
+//! are in [`batch`], `segment.rs` and [`checkpoint`].
 
-mod append;
 pub mod batch;
-mod checkpoint;
-pub mod epochs_file;
-mod error;
-pub mod hw_file;
-mod intent;
-mod memory;
-mod read;
+pub mod checkpoint;
 mod recovery;
-mod scan;
 mod segment;
-pub mod shutdown_file;
-mod start_file;
 #[cfg(test)]
 mod tests;
-mod truncate;
-mod varint;
-mod walk;
 
-pub use epochs_file::EpochStart;
-pub use error::LogError;
-pub use intent::Intent;
-pub use read::Placed;
-pub use recovery::{Cut, Recovery};
+pub use crate::deprecated::log::*;
+pub use checkpoint::{EpochStart, Intent};
+pub use recovery::{Recovery, TornTail};
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskError, EntryChange, MemDisk, Survival};
 use crate::types::{Epoch, Offset};
-use segment::Segment;
+use batch::{BatchError, BatchHeader, Record};
+use segment::{ENTRY_BYTES, Segment, SegmentReader};
+
+/// The log of one partition.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Log<D> {
+    disk: D,
+    config: LogConfig,
+    /// Non-empty, ordered and contiguous; the last is the active segment.
+    segments: Vec<Segment>,
+    /// At or after the base of the first segment.
+    start: Offset,
+    leo: Offset,
+    flushed: Offset,
+    /// The offset that the background flush in progress will make durable.
+    flushing: Option<Offset>,
+    /// As in the epoch checkpoint file.
+    epochs: Vec<EpochStart>,
+    health: Health,
+}
+
+/// Whether the log still accepts writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Health {
+    Healthy,
+    /// A write failed partway; the file's content after the last valid batch is unknown (D6).
+    Fenced,
+}
 
 /// Settings of a log, with Kafka's defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogConfig {
-    /// `segment.bytes`: a segment that would grow past it is followed by a new one. A batch that
-    /// is bigger gets a segment of its own.
+    /// `segment.bytes`: the log rolls before a segment would exceed this. A larger batch gets a
+    /// segment of its own.
     pub segment_bytes: u32,
     /// `index.interval.bytes`: bytes between two entries of the offset index.
     pub index_interval_bytes: u32,
-    /// Everything below is known to be flushed and sound: it is not read again at the start, and
-    /// damage below it is never taken for a torn tail. 0 trusts nothing and is always safe. Who
-    /// stores it must lower the stored value before a truncation (D4, T6).
+    /// Everything below is known to be flushed and valid: recovery does not rescan it, and never
+    /// treats corruption there as a torn tail. 0 is always safe. A caller that stores it must lower
+    /// the stored value before truncating (D4, T6).
     pub recovery_point: Offset,
 }
 
@@ -57,7 +72,7 @@ impl Default for LogConfig {
     }
 }
 
-/// A batch in the log, as far as replication cares.
+/// The offsets and epoch of a batch, without its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BatchShape {
     /// Offset of the first record.
@@ -68,42 +83,83 @@ pub struct BatchShape {
     pub epoch: Epoch,
 }
 
-/// Whether the log still takes changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Health {
-    Sound,
-    /// A change failed half way; what the file holds after the last good batch is unknown (D6).
-    Fenced,
-}
-
-/// The log of one partition.
+/// A batch's header and its location on disk.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Log<D> {
-    disk: D,
-    config: LogConfig,
-    /// Never empty, in order, without a gap; the last one is written to.
-    segments: Vec<Segment>,
-    /// At or after the base of the first segment.
-    start: Offset,
-    leo: Offset,
-    flushed: Offset,
-    /// What the flush that runs beside the log will have made durable when it ends.
-    flushing: Option<Offset>,
-    /// As in the epoch checkpoint file.
-    epochs: Vec<EpochStart>,
-    health: Health,
+#[expect(missing_docs, reason = "the names say it")]
+pub struct BatchLocation {
+    /// Name of the segment's file.
+    pub file: Arc<str>,
+    /// Byte of the file at which it begins.
+    pub position: u64,
+    pub header: BatchHeader,
 }
 
-/// Whether a file of this name is a segment of a log.
-pub fn is_segment(name: &str) -> bool {
-    segment::base_of_log(name).is_some()
+/// A validated batch that is about to be written.
+struct PendingBatch {
+    shape: BatchShape,
+    bytes: usize,
 }
 
-/// Whether a log, or the replica over it, reads a file of this name.
-pub fn is_own_file(name: &str) -> bool {
-    let (epochs, hw) = (epochs_file::EPOCHS_FILE, hw_file::HW_FILE);
-    let others = [epochs, hw, intent::INTENT_FILE, start_file::START_FILE];
-    is_segment(name) || segment::base_of_index(name).is_some() || others.contains(&name)
+/// A log error. Corruption is reported with file, position, expected and found values, and remedy.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum LogError {
+    /// The disk failed.
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    /// A segment is corrupt in a way that no crash explains (B80, B89).
+    #[error("{file}: at byte {position} expected {expected}, found {found}; {remedy}")]
+    Corrupt {
+        file: String,
+        /// Byte in the file.
+        position: u64,
+        expected: String,
+        found: String,
+        remedy: &'static str,
+    },
+    /// A checkpoint file is corrupt.
+    #[error("{file}: in line {line} expected {expected}, found {found}; {remedy}")]
+    CorruptText {
+        file: String,
+        /// Line, from 1.
+        line: u64,
+        expected: &'static str,
+        found: String,
+        remedy: &'static str,
+    },
+    /// The bytes to append are not a valid batch; nothing was written (G1, B111).
+    #[error("batch rejected at byte {position}: expected {error}")]
+    BadBatch {
+        /// Byte position in the input.
+        position: u64,
+        error: BatchError,
+    },
+    /// A batch to append does not begin at the log end offset; nothing was written (G1).
+    #[error("batch rejected: the log ends at offset {expected}, the batch begins at {found}")]
+    NotNext {
+        /// LEO.
+        expected: Offset,
+        /// Base offset of the batch.
+        found: Offset,
+    },
+    /// A batch to append has no leader epoch, or an older one than the record before it; nothing
+    /// was written.
+    #[error("batch rejected: its leader epoch is {found:?}, the record before it has {last:?}")]
+    EpochWentBack {
+        /// Epoch of the last record.
+        last: Option<Epoch>,
+        /// Epoch of the batch.
+        found: Option<Epoch>,
+    },
+    /// An offset outside the log.
+    #[error("offset {offset} is outside the log, which holds {start} up to {leo}")]
+    OutOfRange { offset: Offset, start: Offset, leo: Offset },
+    /// An earlier write failed; the log is read-only until it is reopened (D6, B83).
+    #[error("the log is read-only after a disk error; reopen it")]
+    Fenced,
+    /// A topic name cannot be written to a checkpoint.
+    #[error("topic name {0:?} is empty or has white space in it")]
+    TopicName(String),
 }
 
 impl<D: Disk> Log<D> {
@@ -117,9 +173,9 @@ impl<D: Disk> Log<D> {
         self.leo
     }
 
-    /// Everything below is known to survive a power loss. Moves up with [`flush`](Self::flush),
-    /// with [`end_flush`](Self::end_flush), with a new segment (the one before is flushed first)
-    /// and with a truncation (the file is flushed whole).
+    /// Everything below is known to survive a power loss. Advanced by [`flush`](Self::flush),
+    /// [`end_flush`](Self::end_flush), a segment roll and a truncation, since the last two also
+    /// flush the file.
     pub fn flushed(&self) -> Offset {
         self.flushed
     }
@@ -129,12 +185,12 @@ impl<D: Disk> Log<D> {
         &self.epochs
     }
 
-    /// The settings.
+    /// The settings it was opened with.
     pub fn config(&self) -> &LogConfig {
         &self.config
     }
 
-    /// The disk.
+    /// The directory that holds the log's files.
     pub fn disk(&self) -> &D {
         &self.disk
     }
@@ -145,8 +201,7 @@ impl<D: Disk> Log<D> {
         &mut self.disk
     }
 
-    /// The same log over another disk, which must hold the same bytes: for one who wants to try
-    /// something on it and leave this one as it is.
+    /// A copy of this log on another disk, which must hold the same bytes.
     pub fn over<E: Disk>(&self, disk: E) -> Log<E> {
         let Self { disk: _, config, segments, start, leo, flushed, flushing, epochs, health } =
             self;
@@ -168,23 +223,199 @@ impl<D: Disk> Log<D> {
         self.disk
     }
 
-    /// Lets the log begin at `start`, durably: no record below is ever read again (G5). Their bytes
-    /// stay on the disk.
-    ///
-    /// # Panics
-    /// If `start` lies outside the log.
-    pub fn advance_start(&mut self, start: Offset) -> Result<(), LogError> {
-        self.sound()?;
-        assert!(self.start <= start && start <= self.leo, "{start} is outside the log");
-        let stored = start_file::write(&mut self.disk, start);
-        self.fence_on_error(stored)?;
-        self.start = start;
+    fn active(&self) -> &Segment {
+        self.segments.last().expect("a log has a segment")
+    }
+
+    fn check_writable(&self) -> Result<(), LogError> {
+        match self.health {
+            Health::Healthy => Ok(()),
+            Health::Fenced => Err(LogError::Fenced),
+        }
+    }
+
+    /// After a failed write the log rejects all others until it is reopened (B83).
+    fn fence_on_error<T>(&mut self, result: Result<T, LogError>) -> Result<T, LogError> {
+        if result.is_err() {
+            self.health = Health::Fenced;
+        }
+        result
+    }
+
+    // ---- Append ----
+
+    /// Appends a producer's batch as the leader: validates it, stamps it with `base` and `epoch`,
+    /// and writes it (A4, G1, G2). Returns the new LEO. `base` must be the LEO. The batch must have
+    /// a record for each offset; uncompressed records are validated too. A rejected batch writes
+    /// nothing.
+    pub fn append_leader(
+        &mut self,
+        batch: &[u8],
+        base: Offset,
+        epoch: Epoch,
+    ) -> Result<Offset, LogError> {
+        self.check_writable()?;
+        if base != self.leo {
+            return Err(LogError::NotNext { expected: self.leo, found: base });
+        }
+        let header = check_produced(batch, base)
+            .map_err(|error| LogError::BadBatch { position: 0, error })?;
+        let next = Offset(base.0 + u64::from(header.last_offset_delta) + 1);
+        check_epoch(Some(epoch), self.last_epoch())?;
+        let mut stamped = batch.to_vec();
+        batch::stamp(&mut stamped, base, epoch);
+        let shape = BatchShape { base, next, epoch };
+        self.write(&stamped, &[PendingBatch { shape, bytes: batch.len() }])
+    }
+
+    /// Appends the leader's batches unchanged, as a follower, and returns the new LEO. Checksums,
+    /// offsets and epochs are validated first (G1, G2, B111); if any batch is rejected, nothing is
+    /// written. `bytes` may be empty.
+    pub fn append_follower(&mut self, bytes: &[u8]) -> Result<Offset, LogError> {
+        self.check_writable()?;
+        let mut batches = Vec::new();
+        let (mut at, mut next, mut epoch) = (0, self.leo, self.last_epoch());
+        while at < bytes.len() {
+            let position = at as u64;
+            let header = batch::verify(&bytes[at..])
+                .map_err(|error| LogError::BadBatch { position, error })?;
+            if header.base_offset != next {
+                return Err(LogError::NotNext { expected: next, found: header.base_offset });
+            }
+            let found = check_epoch(header.leader_epoch, epoch)?;
+            let shape = BatchShape { base: next, next: header.next_offset(), epoch: found };
+            batches.push(PendingBatch { shape, bytes: header.bytes as usize });
+            at += header.bytes as usize;
+            (next, epoch) = (shape.next, Some(found));
+        }
+        self.write(bytes, &batches)
+    }
+
+    /// Durably records the start of a leader epoch, as a new leader does before its first append
+    /// (L3). G2: a no-op for the latest epoch at or after its start; otherwise it replaces the
+    /// entries whose epoch or offset is not smaller.
+    pub fn assign_epoch(&mut self, epoch: Epoch, start: Offset) -> Result<(), LogError> {
+        self.check_writable()?;
+        let mut epochs = self.epochs.clone();
+        if assign(&mut epochs, EpochStart { epoch, start }) {
+            self.store_epochs(&epochs)?;
+        }
         Ok(())
     }
 
+    /// Durably replaces the epoch checkpoint. Epochs and offsets must be strictly increasing.
+    pub fn store_epochs(&mut self, epochs: &[EpochStart]) -> Result<(), LogError> {
+        self.check_writable()?;
+        assert!(
+            epochs.is_sorted_by(|a, b| a.epoch < b.epoch && a.start < b.start),
+            "epochs and their starts grow: {epochs:?}"
+        );
+        if epochs != self.epochs {
+            let written = checkpoint::write_epochs(&mut self.disk, epochs);
+            self.fence_on_error(written)?;
+            self.epochs = epochs.to_vec();
+        }
+        Ok(())
+    }
+
+    /// Epoch of the last record, if there is one.
+    fn last_epoch(&self) -> Option<Epoch> {
+        self.epochs.iter().rev().find(|entry| entry.start < self.leo).map(|entry| entry.epoch)
+    }
+
+    fn write(&mut self, bytes: &[u8], batches: &[PendingBatch]) -> Result<Offset, LogError> {
+        self.assign_epochs_of(batches)?;
+        let written = self.write_runs(bytes, batches);
+        self.fence_on_error(written)?;
+        Ok(self.leo)
+    }
+
+    /// Epochs are written first, so a crash can leave a surplus entry, which recovery removes, but
+    /// never a missing one (B21, B23).
+    ///
+    /// The core may already have stored them, including those of later batches in the same
+    /// response. An entry that covers a batch is left alone: assigning it again would remove the
+    /// newer entries and move its start.
+    fn assign_epochs_of(&mut self, batches: &[PendingBatch]) -> Result<(), LogError> {
+        if batches.iter().all(|batch| covers(&self.epochs, batch.shape)) {
+            return Ok(());
+        }
+        let mut epochs = self.epochs.clone();
+        for &PendingBatch { shape, .. } in batches {
+            if !covers(&epochs, shape) {
+                assign(&mut epochs, EpochStart { epoch: shape.epoch, start: shape.base });
+            }
+        }
+        self.store_epochs(&epochs)
+    }
+
+    /// Writes as many batches at a time as fit in the segment.
+    fn write_runs(
+        &mut self,
+        mut bytes: &[u8],
+        mut batches: &[PendingBatch],
+    ) -> Result<(), LogError> {
+        while let Some(first) = batches.first() {
+            if !self.fits(self.active().bytes, first) {
+                self.roll()?;
+            }
+            let mut end = self.active().bytes + first.bytes as u64;
+            let more = batches[1..].iter().take_while(|batch| {
+                let fits = self.fits(end, batch);
+                end += batch.bytes as u64;
+                fits
+            });
+            let (run, rest) = batches.split_at(1 + more.count());
+            let (now, later) = bytes.split_at(run.iter().map(|batch| batch.bytes).sum());
+            self.write_run(now, run)?;
+            (bytes, batches) = (later, rest);
+        }
+        Ok(())
+    }
+
+    /// Whether the batch fits at byte `at` of the active segment. Any batch fits at byte 0, since
+    /// rolling an empty segment would create another with the same base (B87).
+    fn fits(&self, at: u64, batch: &PendingBatch) -> bool {
+        let limit = self.config.segment_bytes.min(i32::MAX as u32);
+        let last = i32::try_from(batch.shape.next.0 - self.active().base.0 - 1);
+        at == 0 || (at + batch.bytes as u64 <= u64::from(limit) && last.is_ok())
+    }
+
+    fn write_run(&mut self, bytes: &[u8], run: &[PendingBatch]) -> Result<(), LogError> {
+        let interval = self.config.index_interval_bytes;
+        let segment = self.segments.last_mut().expect("a log has a segment");
+        self.disk.append(&segment.log_name, bytes)?;
+        for PendingBatch { shape, bytes } in run {
+            let entry = segment.entry_for(segment.bytes, shape.next, interval);
+            segment.bytes += *bytes as u64;
+            self.leo = shape.next;
+            if let Some(entry) = entry {
+                self.disk.append(&segment.index_name, &entry.encode())?;
+                segment.index.push(entry);
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a new segment at the LEO. The previous one is flushed first, so only the last segment
+    /// can have a torn tail; the directory is synced before anything is written (B76).
+    fn roll(&mut self) -> Result<(), LogError> {
+        let Self { disk, segments, .. } = self;
+        let full = segments.last().expect("a log has a segment");
+        disk.sync_file(&full.log_name)?;
+        disk.sync_file(&full.index_name)?;
+        self.flushed = self.leo;
+        let segment = Segment::create(&mut self.disk, self.leo)?;
+        self.disk.sync_dir()?;
+        self.segments.push(segment);
+        Ok(())
+    }
+
+    // ---- Flush ----
+
     /// Makes everything written durable and returns the flushed offset, which is the LEO then.
     pub fn flush(&mut self) -> Result<Offset, LogError> {
-        self.sound()?;
+        self.check_writable()?;
         if self.flushed < self.leo {
             let name = self.active().log_name.clone();
             let synced = self.disk.sync_file(&name).map_err(LogError::from);
@@ -194,43 +425,412 @@ impl<D: Disk> Log<D> {
         Ok(self.flushed)
     }
 
-    /// Begins a flush that runs beside the log, which takes changes meanwhile. The caller flushes
-    /// the file with this name and says so with [`end_flush`](Self::end_flush). One that begins
-    /// before the last one has ended takes its place.
+    /// Begins a background flush; the log stays writable. The caller syncs the returned file and
+    /// then calls [`end_flush`](Self::end_flush). Supersedes a flush that is still in progress.
     pub fn begin_flush(&mut self) -> Result<Arc<str>, LogError> {
-        self.sound()?;
+        self.check_writable()?;
         self.flushing = Some(self.leo);
         Ok(self.active().log_name.clone())
     }
 
-    /// The flush that began last has ended well: what was written before it, and was not cut off
-    /// since, is durable. Returns the flushed offset. Does nothing if none runs.
+    /// Completes the background flush, if any: what was written before it began and not truncated
+    /// since is durable. Returns the flushed offset.
     pub fn end_flush(&mut self) -> Offset {
         self.flushed = self.flushed.max(self.flushing.take().unwrap_or_default());
         self.flushed
     }
 
-    /// How far the flush that runs covers the log as it stands, if one runs.
+    /// The offset up to which the background flush in progress covers the log.
     pub fn flushing(&self) -> Option<Offset> {
         self.flushing
     }
 
-    fn active(&self) -> &Segment {
-        self.segments.last().expect("a log has a segment")
+    // ---- Read ----
+
+    /// Reads whole batches, across segments, starting with the one that contains `from`. Returns at
+    /// most `max_bytes`, but at least one batch if there is one, and never a batch with a record at
+    /// or above `upto` (F7, B67, B68).
+    ///
+    /// Fails if `from` is below the log start or above the LEO.
+    pub fn read(&self, from: Offset, upto: Offset, max_bytes: u32) -> Result<Vec<u8>, LogError> {
+        let mut out = Vec::new();
+        self.visit(from, upto, |_, batch| {
+            if !out.is_empty() && out.len() + batch.len() > max_bytes as usize {
+                return ControlFlow::Break(());
+            }
+            out.extend_from_slice(batch);
+            if out.len() < max_bytes as usize {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+        Ok(out)
     }
 
-    fn sound(&self) -> Result<(), LogError> {
-        match self.health {
-            Health::Sound => Ok(()),
-            Health::Fenced => Err(LogError::Fenced),
-        }
+    /// Base, end and epoch of the batches that [`read`](Self::read) would return without a limit
+    /// of bytes.
+    pub fn batches(&self, from: Offset, upto: Offset) -> Result<Vec<BatchShape>, LogError> {
+        let mut shapes = Vec::new();
+        self.visit(from, upto, |header, _| {
+            shapes.push(BatchShape {
+                base: header.base_offset,
+                next: header.next_offset(),
+                epoch: header.leader_epoch.unwrap_or_default(),
+            });
+            ControlFlow::Continue(())
+        })?;
+        Ok(shapes)
     }
 
-    /// After a failed change the log takes no other until it is opened again (B83).
-    fn fence_on_error<T>(&mut self, result: Result<T, LogError>) -> Result<T, LogError> {
-        if result.is_err() {
-            self.health = Health::Fenced;
+    /// Every batch with the file and the byte at which it begins, in order.
+    pub fn layout(&self) -> Result<Vec<BatchLocation>, LogError> {
+        let mut locations = Vec::new();
+        for segment in &self.segments {
+            let mut reader = SegmentReader::new(&self.disk, &segment.log_name, segment.bytes);
+            let mut position = 0;
+            while position < segment.bytes {
+                let header = self.header(&mut reader, segment, position)?;
+                locations.push(BatchLocation {
+                    file: Arc::clone(&segment.log_name),
+                    position,
+                    header,
+                });
+                position += header.bytes;
+            }
         }
-        result
+        Ok(locations)
     }
+
+    /// For each segment file its name and how many of its bytes belong to batches that end at or
+    /// below `offset`.
+    pub fn bytes_below(&self, offset: Offset) -> Result<Vec<(String, u64)>, LogError> {
+        let each = |(number, segment): (usize, &Segment)| {
+            let bytes = if segment.base >= offset { 0 } else { self.boundary(number, offset)?.0 };
+            Ok((String::from(&*segment.log_name), bytes))
+        };
+        self.segments.iter().enumerate().map(each).collect()
+    }
+
+    /// Calls `visit` with each record of the batches that [`batches`](Self::batches) lists, and its
+    /// leader epoch, without copying. Fails on a compressed batch.
+    pub fn for_each_record(
+        &self,
+        from: Offset,
+        upto: Offset,
+        mut visit: impl FnMut(Epoch, &Record<'_>),
+    ) -> Result<(), LogError> {
+        let mut bad = None;
+        self.visit(from, upto, |header, bytes| {
+            let epoch = header.leader_epoch.unwrap_or_default();
+            let visited = batch::records(bytes)
+                .and_then(|mut records| records.try_for_each(|r| r.map(|r| visit(epoch, &r))));
+            match visited {
+                Ok(()) => ControlFlow::Continue(()),
+                Err(error) => {
+                    bad = Some(LogError::BadBatch { position: 0, error });
+                    ControlFlow::Break(())
+                }
+            }
+        })?;
+        bad.map_or(Ok(()), Err)
+    }
+
+    /// Calls `each` with the batches from the one that holds `from` on that end at or below
+    /// `upto`, until it breaks.
+    fn visit(
+        &self,
+        from: Offset,
+        upto: Offset,
+        mut each: impl FnMut(&BatchHeader, &[u8]) -> ControlFlow<()>,
+    ) -> Result<(), LogError> {
+        let (start, leo) = (self.start(), self.leo);
+        if from < start || from > leo {
+            return Err(LogError::OutOfRange { offset: from, start, leo });
+        }
+        let upto = upto.min(leo);
+        if from >= upto {
+            return Ok(());
+        }
+        for segment in &self.segments[self.segment_of(from)..] {
+            let mut reader = SegmentReader::new(&self.disk, &segment.log_name, segment.bytes);
+            let mut pos = first_byte(&mut reader, segment, from)?;
+            while pos < segment.bytes {
+                let header = self.header(&mut reader, segment, pos)?;
+                if header.next_offset() > upto {
+                    return Ok(());
+                }
+                if header.next_offset() > from
+                    && each(&header, reader.bytes(pos, header.bytes)?).is_break()
+                {
+                    return Ok(());
+                }
+                pos += header.bytes;
+            }
+        }
+        Ok(())
+    }
+
+    /// Index of the segment that contains `offset`, or would.
+    fn segment_of(&self, offset: Offset) -> usize {
+        self.segments.partition_point(|segment| segment.base <= offset).saturating_sub(1)
+    }
+
+    /// Position and base offset of this segment's first batch that ends above `offset`, or the
+    /// segment's size and end offset if there is none.
+    fn boundary(&self, segment: usize, offset: Offset) -> Result<(u64, Offset), LogError> {
+        let end = self.segments.get(segment + 1).map_or(self.leo, |next| next.base);
+        let segment = &self.segments[segment];
+        let mut reader = SegmentReader::new(&self.disk, &segment.log_name, segment.bytes);
+        let mut pos = first_byte(&mut reader, segment, offset)?;
+        while pos < segment.bytes {
+            let header = self.header(&mut reader, segment, pos)?;
+            if header.next_offset() > offset {
+                return Ok((pos, header.base_offset));
+            }
+            pos += header.bytes;
+        }
+        Ok((pos, end))
+    }
+
+    fn header(
+        &self,
+        reader: &mut SegmentReader<'_, D>,
+        segment: &Segment,
+        pos: u64,
+    ) -> Result<BatchHeader, LogError> {
+        reader.header(pos)?.map_err(|error| {
+            segment.corrupt(&self.disk, pos, ("a batch header".to_owned(), error.to_string()))
+        })
+    }
+
+    // ---- Truncate ----
+
+    /// Durably advances the log start: records below it are never read again (G5), although their
+    /// bytes stay on disk.
+    ///
+    /// # Panics
+    /// If `start` is outside the log.
+    pub fn advance_start(&mut self, start: Offset) -> Result<(), LogError> {
+        self.check_writable()?;
+        assert!(self.start <= start && start <= self.leo, "{start} is outside the log");
+        let stored = checkpoint::write_log_start(&mut self.disk, start);
+        self.fence_on_error(stored)?;
+        self.start = start;
+        Ok(())
+    }
+
+    /// Removes everything at or after `offset` and returns the new LEO (T6). A batch that straddles
+    /// `offset` is removed entirely. At or above the LEO only empty epochs' entries are removed
+    /// (KAFKA-10706). Below the log start, the log restarts at `offset` (T7).
+    ///
+    /// Durable on return, before anything can be appended (B77). After a crash the log is in its
+    /// old or its new state; the same holds after an error, which fences the log until it is
+    /// reopened.
+    pub fn truncate_to(&mut self, offset: Offset) -> Result<Offset, LogError> {
+        self.check_writable()?;
+        if offset < self.start() {
+            return self.truncate_fully(offset);
+        }
+        let truncated = self.truncate_segments(offset);
+        self.fence_on_error(truncated)?;
+        let kept = self.epochs.partition_point(|entry| entry.start < self.leo);
+        let epochs: Vec<EpochStart> = self.epochs[..kept].to_vec();
+        self.store_epochs(&epochs)?;
+        Ok(self.leo)
+    }
+
+    /// Removes all records and epochs and restarts the log at `start_at`, which it returns (T7).
+    /// Durable like [`truncate_to`](Self::truncate_to).
+    pub fn truncate_fully(&mut self, start_at: Offset) -> Result<Offset, LogError> {
+        self.check_writable()?;
+        let restarted = checkpoint::write_intent(&mut self.disk, Intent::StartAt(start_at))
+            .and_then(|()| restart(&mut self.disk, self.segments.iter(), start_at));
+        let segment = self.fence_on_error(restarted)?;
+        self.segments = vec![segment];
+        (self.start, self.leo, self.flushed) = (start_at, start_at, start_at);
+        self.clamp_background_flush();
+        self.store_epochs(&[])?;
+        let done = checkpoint::remove_intent(&mut self.disk);
+        self.fence_on_error(done)?;
+        Ok(self.leo)
+    }
+
+    /// A background flush must not be credited with records appended after a truncation.
+    fn clamp_background_flush(&mut self) {
+        self.flushing = self.flushing.map(|upto| upto.min(self.leo));
+    }
+
+    fn truncate_segments(&mut self, offset: Offset) -> Result<(), LogError> {
+        if offset >= self.leo {
+            return Ok(());
+        }
+        let keep = self.segment_of(offset);
+        let (position, leo) = self.boundary(keep, offset)?;
+        let several = keep + 1 < self.segments.len();
+        if several {
+            checkpoint::write_intent(&mut self.disk, Intent::To(leo))?;
+            remove_all(&mut self.disk, self.segments[keep + 1..].iter())?;
+            self.segments.truncate(keep + 1);
+        }
+        let Self { disk, segments, .. } = self;
+        let segment = &mut segments[keep];
+        disk.truncate(&segment.log_name, position)?;
+        disk.sync_file(&segment.log_name)?;
+        let entries = segment.index.partition_point(|entry| u64::from(entry.position) < position);
+        disk.truncate(&segment.index_name, (entries * ENTRY_BYTES) as u64)?;
+        segment.index.truncate(entries);
+        segment.bytes = position;
+        // Earlier segments were flushed when they were rolled; this one was flushed just now.
+        (self.leo, self.flushed) = (leo, leo);
+        self.clamp_background_flush();
+        if several {
+            checkpoint::remove_intent(&mut self.disk)?;
+        }
+        Ok(())
+    }
+}
+
+/// Crash simulation.
+impl Log<MemDisk> {
+    /// Simulates a power loss that keeps the flushed data and the unflushed batches that end at or
+    /// below `keep`. Returns the disk to reopen.
+    pub fn power_loss(self, keep: Offset) -> Result<MemDisk, LogError> {
+        let kept = self.bytes_below(keep)?;
+        let mut disk = self.disk;
+        disk.power_loss(|file| {
+            let bytes = kept.iter().find(|(name, _)| name == file.name);
+            Survival::bytes(bytes.map_or(0, |(_, bytes)| bytes.saturating_sub(file.durable)))
+        });
+        Ok(disk)
+    }
+
+    /// Simulates a process crash, which keeps the page cache. Returns the disk to reopen.
+    pub fn process_crash(self) -> MemDisk {
+        let mut disk = self.disk;
+        disk.process_crash();
+        disk
+    }
+
+    /// End of the batches that are actually durable on the disk. Never below
+    /// [`flushed`](Self::flushed), which is what the log knows to be durable.
+    pub fn durable(&self) -> Result<Offset, LogError> {
+        let mut end = self.start();
+        for (number, segment) in self.segments.iter().enumerate() {
+            let file = self.disk.unflushed(&segment.log_name);
+            let named = file.filter(|file| file.entry == EntryChange::None);
+            let durable = named.map_or(0, |file| file.durable);
+            let next = self.segments.get(number + 1).map_or(self.leo, |next| next.base);
+            for batch in self.batches(segment.base.max(self.start).min(next), next)? {
+                // The batch ends where the next one begins.
+                if self.boundary(number, batch.next)?.0 > durable {
+                    return Ok(end);
+                }
+                end = batch.next;
+            }
+        }
+        Ok(end)
+    }
+}
+
+/// Whether a file of this name is a segment of a log.
+pub fn is_segment(name: &str) -> bool {
+    segment::base_of_log(name).is_some()
+}
+
+/// Whether this file belongs to the log or its replica.
+pub fn is_own_file(name: &str) -> bool {
+    let (epochs, hw) = (checkpoint::EPOCHS_FILE, checkpoint::HW_FILE);
+    let others = [epochs, hw, checkpoint::INTENT_FILE, checkpoint::START_FILE];
+    is_segment(name) || segment::base_of_index(name).is_some() || others.contains(&name)
+}
+
+/// Whether the entry that covers the batch's base offset has the batch's epoch.
+fn covers(epochs: &[EpochStart], batch: BatchShape) -> bool {
+    let upto = epochs.partition_point(|entry| entry.start <= batch.base);
+    upto.checked_sub(1).is_some_and(|at| epochs[at].epoch == batch.epoch)
+}
+
+/// Adds an entry by rule G2; false if it changes nothing.
+fn assign(epochs: &mut Vec<EpochStart>, new: EpochStart) -> bool {
+    if epochs.last().is_some_and(|last| last.epoch == new.epoch && new.start >= last.start) {
+        return false;
+    }
+    while epochs.last().is_some_and(|last| last.epoch >= new.epoch || last.start >= new.start) {
+        epochs.pop();
+    }
+    epochs.push(new);
+    true
+}
+
+/// Epochs never decrease along a log.
+fn check_epoch(found: Option<Epoch>, last: Option<Epoch>) -> Result<Epoch, LogError> {
+    match found {
+        Some(epoch) if epoch.0 >= 0 && last.is_none_or(|last| last <= epoch) => Ok(epoch),
+        _ => Err(LogError::EpochWentBack { last, found }),
+    }
+}
+
+/// A producer must send exactly one batch, with a record for each offset, that fits at `base`.
+fn check_produced(bytes: &[u8], base: Offset) -> Result<BatchHeader, BatchError> {
+    let header = batch::verify(bytes)?;
+    let (records, last_delta) = (header.records, header.last_offset_delta);
+    if bytes.len() as u64 > header.bytes {
+        return Err(BatchError::Trailing(bytes.len() as u64 - header.bytes));
+    }
+    if u64::from(records) != u64::from(last_delta) + 1 {
+        let offsets = i64::from(last_delta) + 1;
+        return Err(BatchError::Count { records: records as i32, offsets });
+    }
+    if base.0 + u64::from(records) > i64::MAX as u64 {
+        let (base, last_delta) = (base.0 as i64, last_delta as i32);
+        return Err(BatchError::Offsets { base, last_delta });
+    }
+    if header.compression() == 0 {
+        for record in batch::records(bytes)? {
+            record?;
+        }
+    }
+    Ok(header)
+}
+
+/// The position of a batch at or before the one that contains `offset`. The index is only a hint:
+/// an entry that does not match its batch is ignored.
+fn first_byte<D: Disk>(
+    reader: &mut SegmentReader<'_, D>,
+    segment: &Segment,
+    offset: Offset,
+) -> Result<u64, DiskError> {
+    let Some(entry) = segment.floor(offset) else {
+        return Ok(0);
+    };
+    let (position, next) = (u64::from(entry.position), u64::from(entry.last) + 1);
+    let fits = reader
+        .header(position)?
+        .is_ok_and(|header| header.next_offset().0 == segment.base.0 + next);
+    Ok(if fits { position } else { 0 })
+}
+
+/// Removes these segments and syncs the directory.
+fn remove_all<'a, D: Disk>(
+    disk: &mut D,
+    segments: impl Iterator<Item = &'a Segment>,
+) -> Result<(), LogError> {
+    for segment in segments {
+        segment.remove(disk)?;
+    }
+    Ok(disk.sync_dir()?)
+}
+
+/// Replaces these segments with one empty segment.
+fn restart<'a, D: Disk>(
+    disk: &mut D,
+    segments: impl Iterator<Item = &'a Segment>,
+    start_at: Offset,
+) -> Result<Segment, LogError> {
+    checkpoint::remove_log_start(disk)?;
+    remove_all(disk, segments)?;
+    let segment = Segment::create(disk, start_at)?;
+    disk.sync_dir()?;
+    Ok(segment)
 }

@@ -12,7 +12,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use klog::demo::{self, DemoError, Settings};
 use klog::dump::{self, DumpError};
 
-/// Nothing was asked for at all: the help is the answer.
+/// Run without arguments, `klog` prints its help.
 const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
 
 const EXIT_USAGE: u8 = 2;
@@ -39,14 +39,14 @@ enum Command {
         before_help = "Example: klog replica-demo --rounds 4 --min-isr 2 --now-ms 1700000000000"
     )]
     ReplicaDemo(ReplicaDemo),
-    /// Show what lies in the directory of a partition, and change nothing
+    /// Show the content of a partition's directory without changing it
     #[command(before_help = "Example: klog dump-log logs/broker-1/orders-0")]
     DumpLog(DumpLog),
 }
 
 #[derive(clap::Args)]
 struct DumpLog {
-    /// The directory
+    /// The partition's directory
     dir: PathBuf,
     /// Text for people, or one JSON document
     #[arg(long, value_enum, default_value_t = Format::Human)]
@@ -87,13 +87,13 @@ fn main() -> ExitCode {
     let command = match Cli::try_parse() {
         Ok(cli) => cli.command,
         Err(error) if error.use_stderr() && error.kind() != NO_COMMAND => {
-            say(&wrong_use(&error.to_string()));
+            print_error(&usage_error(&error.to_string()));
             return ExitCode::from(EXIT_USAGE);
         }
-        // The help or the version was asked for, or is all there is to say.
+        // Print the help or the version.
         Err(error) => error.exit(),
     };
-    let done = match command {
+    let result = match command {
         Command::ReplicaDemo(arguments) => {
             replica_demo(&arguments).map_err(|error| (exit_code(&error), error.to_string()))
         }
@@ -101,31 +101,31 @@ fn main() -> ExitCode {
             dump_log(&arguments).map_err(|error| (EXIT_USAGE, error.to_string()))
         }
     };
-    let text = match done {
+    let text = match result {
         Ok(text) => text,
         Err((code, error)) => {
-            say(&error);
+            print_error(&error);
             return ExitCode::from(code);
         }
     };
     match io::stdout().lock().write_all(text.as_bytes()) {
         Ok(()) => ExitCode::SUCCESS,
-        // Whoever reads has seen enough.
+        // The reader closed the pipe, as `head` does.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(error) => {
-            say(&format!("cannot write to standard output: {error}; free some space"));
+            print_error(&format!("cannot write to standard output: {error}; free some space"));
             ExitCode::from(EXIT_IO)
         }
     }
 }
 
-/// A line of diagnosis; who cannot be told is not told, and the exit code says it all the same.
-fn say(line: &str) {
+/// Prints a diagnostic. A failure to write it is ignored; the exit code still reports the error.
+fn print_error(line: &str) {
     let _ = writeln!(io::stderr(), "klog: {line}");
 }
 
-/// What the parser printed, as one line; the usage text is left to `--help`.
-fn wrong_use(printed: &str) -> String {
+/// Condenses clap's error to one line, without the usage text.
+fn usage_error(printed: &str) -> String {
     let what = printed.split("\n\nUsage:").next().unwrap_or(printed);
     let what = what.split("\n\nFor more information").next().unwrap_or(what);
     let parts: Vec<&str> = what.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
@@ -147,11 +147,11 @@ fn replica_demo(arguments: &ReplicaDemo) -> Result<String, DemoError> {
     })
 }
 
-/// A torn tail is no error: it is what a crash leaves, and a start cuts it.
+/// A torn tail is not an error: a crash leaves one, and recovery truncates it.
 fn dump_log(arguments: &DumpLog) -> Result<String, DumpError> {
     let dump = dump::read(&arguments.dir)?;
     for note in dump.notes(&arguments.dir) {
-        say(&format!("note: {note}"));
+        print_error(&format!("note: {note}"));
     }
     Ok(match arguments.format {
         Format::Human => dump::human(&dump),
@@ -179,7 +179,7 @@ mod tests {
     use super::{Cli, DemoError, exit_code};
 
     #[test]
-    fn the_command_line_is_sound() {
+    fn the_clap_definition_is_valid() {
         Cli::command().debug_assert();
     }
 

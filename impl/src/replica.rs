@@ -1,60 +1,62 @@
 //! One replica of one partition: the pure protocol core.
 //!
-//! [`Replica::step`] takes one [`Input`] and says what is to be done about it as a list of
-//! [`Effect`]s. It reads no clock and no file, holds no record bytes, and does not fail: whatever
-//! comes in is answered, or is no news. This file is the dispatch; each rule stands in a module of
-//! its own under the name the field has for it.
+//! [`Replica::step`] takes one [`Input`] and returns the work to do as a list of [`Effect`]s. It
+//! reads no clock or file, holds no record bytes, and never fails: every input gets a response or
+//! is ignored. This file has the state, the dispatch and the invariants. Read on in this order:
+//!
+//! | file | job |
+//! |---|---|
+//! | `metadata.rs` | a metadata update makes the replica leader or follower |
+//! | [`leader`] | produce, **serving a fetch** (`on_fetch`), AlterPartition, high watermark |
+//! | [`follower`] | sending a fetch, then truncating or appending |
+//! | [`isr`] | **who joins the ISR** (`expand_isr`), who leaves, follower progress |
+//! | [`log_state`] | offsets and the leader epoch cache |
+//! | [`io`] | the input and effect types |
 
-pub mod epochs;
-pub mod fetch;
-mod follower;
-mod image;
-mod invariants;
+pub mod follower;
 pub mod io;
 pub mod isr;
-mod leader;
+pub mod leader;
 pub mod log_state;
-pub mod pending;
-pub mod progress;
-mod registration;
-pub mod truncation;
-pub mod watermark;
+mod metadata;
 
-use crate::types::{BrokerEpoch, BrokerId, Offset};
-use fetch::Pass;
-use io::{BrokerImage, Effect, Input, LogShape};
+pub use crate::deprecated::replica::*;
 pub use leader::Leader;
-use leader::Produce;
-use log_state::LogState;
-pub use registration::Registration;
+pub use metadata::Registration;
+
+use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
+use io::{BrokerImage, Effect, Input, LogShape};
+use isr::Membership;
+use leader::{FetchPass, Produce};
+use log_state::{LogState, MAX_OFFSET};
 use std::collections::BTreeMap;
 
-/// What does not change during one life of the broker.
+/// Settings that are fixed for one incarnation of the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
-    /// This registered life of the broker. Metadata older than it is not acted on.
+    /// This incarnation. Metadata that names another one is ignored.
     pub broker_epoch: BrokerEpoch,
     /// `replica.lag.time.max.ms`: how long a follower may lag and stay in the ISR (C1).
     pub lag_max_ms: i64,
-    /// `replica.fetch.max.bytes`: how much a follower asks for at once.
+    /// `replica.fetch.max.bytes`: the size limit in a follower's fetch.
     pub fetch_max_bytes: u32,
 }
 
 impl Config {
-    /// Kafka's defaults for this life of the broker: 30 s of lag, 1 MiB a fetch.
+    /// Kafka's defaults: 30 s of lag, 1 MiB per fetch.
     pub fn new(broker_epoch: BrokerEpoch) -> Self {
         Self { broker_epoch, lag_max_ms: 30_000, fetch_max_bytes: 1 << 20 }
     }
 }
 
-/// What a replica is at present.
+/// A replica's current role, with the state that belongs to it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
-    /// Neither: no metadata yet, or this broker is not in the assignment.
+    /// No metadata yet, or this broker is not in the assignment.
     Idle,
-    /// It copies the registered leader, or waits for one.
+    /// Fetches from the registered leader, or waits for there to be one.
     Follower,
-    /// It leads the registered epoch.
+    /// Leads the registered epoch.
     Leader(Leader),
     /// A write failed (D6): it serves nothing until it is restored.
     Failed,
@@ -69,35 +71,29 @@ pub struct Replica {
     registration: Option<Registration>,
     brokers: BTreeMap<BrokerId, BrokerImage>,
     role: Role,
-    /// The proposal that is on its way to the controller, also when it is void by now (S3).
+    /// The AlterPartition request awaiting a response, even if it has become obsolete (S3).
     in_flight: Option<io::AlterPartitionRequest>,
 }
 
-/// Everything a replica holds, for one who watches it whole. A field that the replica gets must be
-/// given out here too, or it does not compile.
+/// A borrowed view of every field of a [`Replica`], for observers that must not miss one.
 #[derive(Clone, Copy, Debug)]
+#[expect(missing_docs, reason = "the names say it")]
 pub struct Parts<'a> {
-    /// The broker it lives on.
     pub id: BrokerId,
-    /// Its configuration.
     pub config: &'a Config,
-    /// Log start, LEO, high watermark and epochs.
     pub log: &'a LogState,
-    /// The registration it acts on.
     pub registration: Option<&'a Registration>,
-    /// The brokers as its metadata knows them.
     pub brokers: &'a BTreeMap<BrokerId, BrokerImage>,
-    /// Its role.
     pub role: &'a Role,
-    /// The proposal that is on its way to the controller (S3).
+    /// The AlterPartition request awaiting a response (S3).
     pub in_flight: Option<&'a io::AlterPartitionRequest>,
 }
 
 impl Replica {
-    /// The replica after recovery, idle until metadata arrives. `hw_checkpoint` is a hint (D1).
+    /// The replica after log recovery, idle until metadata arrives. `hw_checkpoint` is a hint (D1).
     ///
     /// # Panics
-    /// If the shape is not that of a log: recovery hands over what it has mended.
+    /// If `shape` is inconsistent; log recovery never returns such a shape.
     pub fn restore(
         id: BrokerId,
         config: Config,
@@ -117,8 +113,7 @@ impl Replica {
         replica
     }
 
-    /// Take one input in. What is to be done about it is appended to `effects`, to be executed
-    /// front to back.
+    /// Handles one input and appends the resulting effects, which must be executed in order.
     pub fn step(&mut self, input: Input, effects: &mut Vec<Effect>) {
         self.dispatch(input, effects);
         self.assert_invariants();
@@ -132,13 +127,13 @@ impl Replica {
                 self.on_produce(now_ms, produce, effects);
             }
             Input::Fetch { now_ms, request, fetch } => {
-                self.on_fetch(request, fetch, Pass::Arrival(now_ms), effects);
+                self.on_fetch(request, fetch, FetchPass::Arrival(now_ms), effects);
             }
             Input::Reread { request, fetch } => {
-                self.on_fetch(request, fetch, Pass::Again, effects);
+                self.on_fetch(request, fetch, FetchPass::Retry, effects);
             }
             Input::FetchAnswer { now_ms: _, from, request, answer } => {
-                self.on_fetch_answer(from, &request, answer, effects);
+                self.on_fetch_response(from, &request, answer, effects);
             }
             Input::FetchLost { from, request } => self.on_fetch_lost(from, &request, effects),
             Input::EndOffset { request, current_epoch, epoch } => {
@@ -148,7 +143,7 @@ impl Replica {
                 self.on_list_offset(request, current_epoch, wanted, effects);
             }
             Input::AlterPartitionAnswer { now_ms, proposal, answer } => {
-                self.on_alter_partition_answer(now_ms, &proposal, answer);
+                self.on_alter_partition_response(now_ms, &proposal, answer);
             }
             Input::CompleteProduces { now_ms: _ } => self.complete_produces(effects),
             Input::CheckLag { now_ms } => self.on_check_lag(now_ms, effects),
@@ -160,13 +155,13 @@ impl Replica {
         }
     }
 
-    /// D6: the log on disk is not what this core thinks it is.
+    /// D6: the log on disk no longer matches this state.
     fn on_append_failed(&mut self, effects: &mut Vec<Effect>) {
-        self.fail_produces(crate::types::ErrorCode::KafkaStorageError, effects);
+        self.fail_produces(ErrorCode::KafkaStorageError, effects);
         self.role = Role::Failed;
     }
 
-    /// Everything it holds.
+    /// All fields at once.
     pub fn parts(&self) -> Parts<'_> {
         let Self { id, config, log, registration, brokers, role, in_flight } = self;
         Parts {
@@ -180,12 +175,12 @@ impl Replica {
         }
     }
 
-    /// The broker it lives on.
+    /// The broker that hosts this replica.
     pub fn id(&self) -> BrokerId {
         self.id
     }
 
-    /// Its configuration.
+    /// The settings it was restored with.
     pub fn config(&self) -> &Config {
         &self.config
     }
@@ -205,7 +200,7 @@ impl Replica {
         self.log.hw
     }
 
-    /// Its role, with the state that belongs to it.
+    /// [`Role::Idle`] until the first metadata update.
     pub fn role(&self) -> &Role {
         &self.role
     }
@@ -215,20 +210,76 @@ impl Replica {
         if let Role::Leader(leader) = &self.role { Some(leader) } else { None }
     }
 
-    /// The registration it acts on, `None` before the first metadata.
+    /// The partition state it acts on, `None` before the first metadata update.
     pub fn registration(&self) -> Option<&Registration> {
         self.registration.as_ref()
     }
 
-    /// The brokers as its metadata knows them.
+    /// The registered brokers as of the last metadata update.
     pub fn brokers(&self) -> &BTreeMap<BrokerId, BrokerImage> {
         &self.brokers
     }
 
-    /// The proposal that is on its way to the controller.
+    /// The AlterPartition request awaiting a response.
     pub fn in_flight(&self) -> Option<&io::AlterPartitionRequest> {
         self.in_flight.as_ref()
     }
+
+    /// Runs after every step, also in release builds: a replica that violates an invariant must
+    /// stop before it responds. A violation is a bug; no input can cause one.
+    fn assert_invariants(&self) {
+        assert_log(&self.log);
+        match (&self.role, &self.registration) {
+            (Role::Leader(leader), Some(partition)) => self.assert_leader(leader, partition),
+            (Role::Follower, Some(partition)) => {
+                assert!(partition.leader != Some(self.id), "a follower of itself");
+                assert!(partition.replicas.contains(&self.id), "a follower outside the assignment");
+                let newest = self.log.epochs.latest();
+                assert!(newest <= Some(partition.leader_epoch), "records of a future epoch (Q4b)");
+            }
+            (Role::Leader(_) | Role::Follower, None) => panic!("a role without a registration"),
+            (Role::Idle | Role::Failed, _) => {}
+        }
+    }
+
+    fn assert_leader(&self, leader: &Leader, partition: &Registration) {
+        let (log, isr) = (&self.log, &leader.isr);
+        assert_eq!(partition.leader, Some(self.id), "not the registered leader");
+        assert_eq!(log.epochs.latest(), Some(partition.leader_epoch), "no epoch entry (L3)");
+        assert!(leader.epoch_start <= log.leo, "epoch begins above the LEO");
+        let committed = isr.membership.committed();
+        assert!(committed.contains(&self.id), "leader outside its ISR");
+        assert!(isr.membership.maximal().is_superset(committed), "maximal ISR too small (I1)");
+        let assigned = |id| partition.replicas.contains(id);
+        assert!(isr.membership.maximal().iter().all(assigned), "ISR outside the assignment");
+        let others = partition.replicas.iter().filter(|id| **id != self.id);
+        assert!(others.clone().all(|id| isr.followers.contains_key(id)), "untracked follower");
+        assert_eq!(others.count(), isr.followers.len(), "follower outside the assignment");
+        let leos = isr.followers.values().filter_map(|p| p.leo);
+        assert!(leos.max() <= Some(log.leo), "a follower ahead of its leader (B52)");
+        if let Membership::Pending { proposal, .. } = &isr.membership {
+            let epochs = (proposal.leader_epoch, proposal.partition_epoch);
+            let current = (partition.leader_epoch, partition.partition_epoch);
+            assert_eq!(epochs, current, "stale proposal");
+        }
+        for delayed in leader.waiting.values() {
+            assert_eq!(delayed.epoch, partition.leader_epoch, "produce of another epoch (B70)");
+            assert!(delayed.base < delayed.required && delayed.required <= log.leo);
+        }
+    }
+}
+
+fn assert_log(log: &LogState) {
+    let LogState { start, leo, hw, epochs, flushed } = log;
+    assert!(start <= hw && hw <= leo, "not log start {start} <= HW {hw} <= LEO {leo}");
+    assert!(flushed <= leo, "flushed {flushed} above LEO {leo}");
+    assert!(leo.0 <= MAX_OFFSET, "LEO {leo} does not fit the wire");
+    assert!(epochs.is_ordered(), "epoch cache out of order: {epochs:?}");
+    let entries = epochs.entries();
+    assert!(entries.last().is_none_or(|last| last.1 <= *leo), "epoch above the LEO: {epochs:?}");
+    // T1: every record has an epoch, so truncation never falls back to the high watermark.
+    let covered = entries.first().is_some_and(|first| first.1 <= *start);
+    assert!(covered || start == leo, "records without an epoch from {start} on: {epochs:?}");
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The small words of the protocol, each a type of its own so that they cannot be mixed up.
+//! Offsets, epochs, ids and error codes, as distinct types so that they cannot be mixed up.
 
 use std::fmt;
 
@@ -31,8 +31,8 @@ number!(
     BrokerId(i32)
 );
 number!(
-    /// One registered life of a broker (KIP-380, KIP-903). Given by the controller, grows
-    /// cluster-wide, never issued twice.
+    /// One incarnation of a broker (KIP-380, KIP-903). The controller assigns it at registration;
+    /// it increases cluster-wide and is never reused.
     BrokerEpoch(i64)
 );
 number!(
@@ -40,51 +40,38 @@ number!(
     PartitionEpoch(i32)
 );
 
-/// Kafka's error codes, as far as this crate answers them.
+/// The Kafka error codes that this crate uses, under Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i16)]
+#[expect(missing_docs, reason = "the names say it")]
 pub enum ErrorCode {
-    /// No error.
     None = 0,
-    /// OFFSET_OUT_OF_RANGE.
     OffsetOutOfRange = 1,
-    /// CORRUPT_MESSAGE.
     CorruptMessage = 2,
-    /// UNKNOWN_TOPIC_OR_PARTITION.
     UnknownTopicOrPartition = 3,
-    /// NOT_LEADER_OR_FOLLOWER.
     NotLeaderOrFollower = 6,
-    /// REQUEST_TIMED_OUT.
     RequestTimedOut = 7,
-    /// NOT_ENOUGH_REPLICAS: refused before the append, nothing was written (A3).
+    /// Rejected before the append: nothing was written (A3).
     NotEnoughReplicas = 19,
-    /// NOT_ENOUGH_REPLICAS_AFTER_APPEND (V3).
+    /// The ISR fell below its minimum after the append (V3).
     NotEnoughReplicasAfterAppend = 20,
-    /// INVALID_REQUIRED_ACKS (A1).
     InvalidRequiredAcks = 21,
-    /// NOT_CONTROLLER.
     NotController = 41,
-    /// INVALID_REQUEST.
     InvalidRequest = 42,
-    /// KAFKA_STORAGE_ERROR (D6).
+    /// A write to the log failed (D6).
     KafkaStorageError = 56,
-    /// FENCED_LEADER_EPOCH: the request's epoch is older than the receiver's.
+    /// The request's epoch is older than the receiver's.
     FencedLeaderEpoch = 74,
-    /// UNKNOWN_LEADER_EPOCH: the request's epoch is newer than the receiver's.
+    /// The request's epoch is newer than the receiver's.
     UnknownLeaderEpoch = 75,
-    /// STALE_BROKER_EPOCH.
     StaleBrokerEpoch = 77,
-    /// OFFSET_NOT_AVAILABLE (N2, KIP-207).
+    /// A new leader's high watermark has not reached its epoch start yet (N2, KIP-207).
     OffsetNotAvailable = 78,
-    /// INVALID_UPDATE_VERSION.
     InvalidUpdateVersion = 95,
-    /// UNKNOWN_TOPIC_ID.
     UnknownTopicId = 100,
-    /// DUPLICATE_BROKER_REGISTRATION (B1).
+    /// The previous incarnation still has a session (B1).
     DuplicateBrokerRegistration = 101,
-    /// INELIGIBLE_REPLICA.
     IneligibleReplica = 107,
-    /// NEW_LEADER_ELECTED.
     NewLeaderElected = 108,
 }
 
@@ -128,7 +115,7 @@ mod tests {
     use super::ErrorCode;
 
     #[test]
-    fn every_code_reads_back_as_itself_and_no_other_code_is_known() {
+    fn error_codes_round_trip() {
         let known = (i16::MIN..=i16::MAX).filter_map(ErrorCode::from_code);
         let codes: Vec<i16> = known.map(ErrorCode::code).collect();
         assert_eq!(codes.len(), 21);

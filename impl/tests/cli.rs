@@ -1,4 +1,4 @@
-//! The binary `klog` as a person meets it: exit codes and messages.
+//! The `klog` binary end to end: output, exit codes and error messages.
 
 use std::fs;
 use std::path::Path;
@@ -50,7 +50,7 @@ fn a_directory_is_filled_once_and_never_overwritten() {
 }
 
 #[test]
-fn a_path_that_is_no_directory_is_one_line_with_a_remedy() {
+fn a_path_that_is_not_a_directory_gives_one_line_with_a_remedy() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let output = klog(&["replica-demo", "--dir", file.path().to_str().unwrap()]);
     assert_eq!(output.status.code(), Some(2));

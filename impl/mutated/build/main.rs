@@ -1,6 +1,6 @@
-//! Writes the sources of `klog` with every mistake of the table beside the text that is right.
+//! Copies the sources of `klog` to `OUT_DIR` with every mutant woven in behind a run-time switch.
 //!
-//! `klog` itself is compiled from the same files and knows nothing of this.
+//! `klog` itself is compiled from the unchanged files.
 
 #[cfg(feature = "syntax")]
 mod syntax;
@@ -13,63 +13,70 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The sources of `klog`, seen from this package.
-const SOURCES: &str = "../src";
+/// The source directory of `klog`. In a checkout it is taken by its relative path, which stays
+/// right if the checkout is copied along with `target/`. Packaged, `klog`'s build script names it.
+fn klog_sources() -> Result<PathBuf, std::env::VarError> {
+    if Path::new("../src/replica.rs").exists() {
+        return Ok("../src".into());
+    }
+    std::env::var("DEP_KLOG_SRC").map(PathBuf::from)
+}
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=build");
-    println!("cargo::rerun-if-changed={SOURCES}");
+    let sources = klog_sources()?;
+    println!("cargo::rerun-if-changed={}", sources.display());
     let out = PathBuf::from(std::env::var("OUT_DIR")?).join("klog");
     let mut files = Vec::new();
-    list(Path::new(SOURCES), &mut files)?;
+    list(&sources, &mut files)?;
     let mut texts = Vec::new();
     for path in &files {
-        let name = path.strip_prefix(SOURCES)?.to_string_lossy().replace('\\', "/");
+        let name = path.strip_prefix(&sources)?.to_string_lossy().replace('\\', "/");
         texts.push((name, fs::read_to_string(path)?));
     }
-    let names = match changed(&mut texts) {
+    let names = match mutate(&mut texts) {
         Ok(names) => names,
-        Err(what) => return fail(&what),
+        Err(message) => return fail(&message),
     };
     for (name, text) in texts {
         let target = out.join(&name);
         fs::create_dir_all(target.parent().unwrap_or(&out))?;
-        fs::write(target, if name == "lib.rs" { without_head(&text) } else { text })?;
+        fs::write(target, if name == "lib.rs" { without_crate_docs(&text) } else { text })?;
     }
     fs::write(out.join("names.rs"), format!("&{names:?}"))?;
     Ok(())
 }
 
-/// Puts the mistakes of the table into these files, and returns their names.
+/// Weaves the table's mutants into these files and returns their names.
 #[cfg(not(feature = "syntax"))]
-fn changed(texts: &mut [(String, String)]) -> Result<Vec<&'static str>, String> {
-    let changes = table::changes();
-    let names = table::names(&changes);
-    for table::Change { mutant, file, .. } in &changes {
+fn mutate(texts: &mut [(String, String)]) -> Result<Vec<&'static str>, String> {
+    let changes = table::CHANGES;
+    let names = table::names(changes);
+    for table::Change { mutant, file, .. } in changes {
         if !texts.iter().any(|(name, _)| name == file) {
             return Err(format!("{mutant}: there is no impl/src/{file}; name the file it is in"));
         }
     }
     for (file, text) in texts {
-        *text = weave::weave(file, text, &changes, &names)?;
+        *text = weave::weave(file, text, changes, &names)?;
     }
     Ok(names)
 }
 
-/// Puts every small change of the syntax into these files, and returns their names.
+/// Weaves the syntax mutants into these files and returns their names.
 #[cfg(feature = "syntax")]
-fn changed(texts: &mut [(String, String)]) -> Result<Vec<String>, String> {
+fn mutate(texts: &mut [(String, String)]) -> Result<Vec<String>, String> {
     let mut names = Vec::new();
-    for (file, text) in texts.iter_mut().filter(|(file, _)| syntax::is_changed(file)) {
+    for (file, text) in texts.iter_mut().filter(|(file, _)| syntax::is_mutated(file)) {
         *text = syntax::mutate(file, text, &mut names).map_err(|e| format!("{file}: {e}"))?;
     }
     Ok(names)
 }
 
-/// One line that cargo shows, and the end.
-fn fail(what: &str) -> Result<(), Box<dyn std::error::Error>> {
-    println!("cargo::error={what}");
-    Err(what.to_owned().into())
+/// Fails the build with a one-line error.
+fn fail(message: &str) -> Result<(), Box<dyn std::error::Error>> {
+    println!("cargo::error={message}");
+    Err(message.to_owned().into())
 }
 
 /// Every Rust file below a folder, in order.
@@ -80,15 +87,15 @@ fn list(folder: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
         let path = entry.path();
         if path.is_dir() {
             list(&path, files)?;
-        } else if path.extension().is_some_and(|ending| ending == "rs") {
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
             files.push(path);
         }
     }
     Ok(())
 }
 
-/// A root module without its own documentation, which may not stand where it is included.
-fn without_head(text: &str) -> String {
+/// Strips the crate documentation, which `include!` does not accept.
+fn without_crate_docs(text: &str) -> String {
     let lines = text.lines().skip_while(|line| line.starts_with("//!"));
     lines.flat_map(|line| [line, "\n"]).collect()
 }

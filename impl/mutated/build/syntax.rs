@@ -1,47 +1,41 @@
-//! Small changes of the syntax, made by themselves: another operator, a negated condition, a
-//! statement or an arm that is left out, a function that gives back nothing.
+//! Generated syntax mutants: a swapped operator, a negated condition, a deleted statement or match
+//! arm, an early return.
 //!
-//! All of them stand in one build, each behind its switch, so that hundreds are tried in the time
-//! that one compilation takes.
+//! All of them are compiled into one build, each behind its own switch, so that hundreds can be
+//! tested for the cost of one compilation.
 
 use quote::{ToTokens, quote};
 use syn::parse_quote;
 use syn::{Arm, BinOp, Block, Expr, ImplItem, Item, Pat, ReturnType, Signature, Stmt, UnOp};
 
-/// The protocol: what is changed. The rest of the crate stores, speaks or describes.
-const CHANGED: [&str; 3] = ["replica/", "controller/", "controller.rs"];
+/// Path prefixes of the protocol code. Storage, codecs, and the dispatch and invariants in
+/// `replica.rs` are not mutated.
+const MUTATED: [&str; 2] = ["replica/", "controller.rs"];
 
-/// No rule of the protocol stands here: the vocabulary, and the checks of the code itself.
-const LEFT: [&str; 4] =
-    ["replica/io.rs", "replica/image.rs", "replica/invariants.rs", "replica/tests"];
+/// Assertions, which are not protocol rules.
+const SKIPPED_FUNCTIONS: [&str; 2] = ["assert_invariants", "is_ordered"];
 
-/// Functions that check, or only show what is held.
-const LEFT_FUNCTIONS: [&str; 3] = ["assert_invariants", "is_ordered", "parts"];
-
-/// Whether the syntax of this file is changed.
-pub fn is_changed(file: &str) -> bool {
-    let begins = |parts: &[&str]| parts.iter().any(|part| file.starts_with(part));
-    begins(&CHANGED) && !begins(&LEFT) && !file.contains("tests")
+pub fn is_mutated(file: &str) -> bool {
+    MUTATED.iter().any(|prefix| file.starts_with(prefix)) && !file.contains("tests")
 }
 
-/// The text of a file with every change in it. The name of each is added to `names`.
+/// The file's text with all its mutants woven in. Their names are appended to `names`.
 pub fn mutate(file: &str, text: &str, names: &mut Vec<String>) -> Result<String, syn::Error> {
     let mut parsed = syn::parse_file(text)?;
-    let mut walk = Walk { place: String::new(), file, names };
-    parsed.items.iter_mut().for_each(|item| walk.item(item));
+    let mut mutator = Mutator { function: String::new(), file, names };
+    parsed.items.iter_mut().for_each(|item| mutator.item(item));
     Ok(parsed.into_token_stream().to_string())
 }
 
-/// A walk through a file.
-struct Walk<'a> {
+struct Mutator<'a> {
     file: &'a str,
-    /// The function it is in.
-    place: String,
+    /// The function being mutated.
+    function: String,
     names: &'a mut Vec<String>,
 }
 
-/// Tokens as a person writes them, more or less.
-fn shown(tokens: &impl ToTokens) -> String {
+/// Tokens with roughly conventional spacing, shortened to 70 characters.
+fn display(tokens: &impl ToTokens) -> String {
     let mut text = tokens.to_token_stream().to_string().replace("&& ", "&&\u{1}");
     for (wide, close) in [
         (" . ", "."),
@@ -67,11 +61,11 @@ fn shown(tokens: &impl ToTokens) -> String {
     short
 }
 
-impl Walk<'_> {
-    /// A new change and the condition that it is made.
-    fn on(&mut self, what: &str) -> Expr {
+impl Mutator<'_> {
+    /// Registers a mutant and returns the condition that is true while it is enabled.
+    fn on(&mut self, description: &str) -> Expr {
         let number = self.names.len();
-        self.names.push(format!("{}::{}: {what}", self.file, self.place));
+        self.names.push(format!("{}::{}: {description}", self.file, self.function));
         parse_quote!(crate::mutant::on(#number))
     }
 
@@ -91,13 +85,13 @@ impl Walk<'_> {
 
     fn function(&mut self, signature: &Signature, block: &mut Block) {
         let name = signature.ident.to_string();
-        if signature.constness.is_some() || LEFT_FUNCTIONS.contains(&&*name) {
+        if signature.constness.is_some() || SKIPPED_FUNCTIONS.contains(&&*name) {
             return;
         }
-        self.place = name;
+        self.function = name;
         self.block(block);
-        for (value, told) in nothings(&signature.output) {
-            let on = self.on(&format!("gives back {told} at once"));
+        for (value, label) in trivial_returns(&signature.output) {
+            let on = self.on(&format!("returns {label} early"));
             block.stmts.insert(0, parse_quote!(if #on { return #value; }));
         }
     }
@@ -114,12 +108,12 @@ impl Walk<'_> {
                     }
                 }
                 Stmt::Expr(expression, end) => {
-                    let was = expression.clone();
+                    let original = expression.clone();
                     self.expression(expression);
-                    if end.is_some() && can_go(&was) {
-                        let on = self.on(&format!("without `{}`", shown(&was)));
-                        let now = expression.clone();
-                        *statement = parse_quote!(if !#on { #now; });
+                    if end.is_some() && is_removable(&original) {
+                        let on = self.on(&format!("without `{}`", display(&original)));
+                        let current = expression.clone();
+                        *statement = parse_quote!(if !#on { #current; });
                     }
                 }
                 Stmt::Item(_) | Stmt::Macro(_) => {}
@@ -127,60 +121,64 @@ impl Walk<'_> {
         }
     }
 
-    /// Changes what stands within, then the expression itself.
+    /// Mutates the subexpressions, then the expression itself.
     fn expression(&mut self, expression: &mut Expr) {
-        let was = expression.clone();
-        self.within(expression);
-        let others: Vec<(String, Expr)> = match &was {
-            Expr::Binary(binary) if !has_let(&was) => {
+        let original = expression.clone();
+        self.subexpressions(expression);
+        let others: Vec<(String, Expr)> = match &original {
+            Expr::Binary(binary) if !has_let(&original) => {
                 let other = |op: &BinOp| {
                     let mut changed = binary.clone();
                     changed.op = *op;
-                    (format!("`{}` as `{}`", shown(&was), shown(op)), Expr::Binary(changed))
+                    (
+                        format!("`{}` as `{}`", display(&original), display(op)),
+                        Expr::Binary(changed),
+                    )
                 };
                 operators(&binary.op).iter().map(other).collect()
             }
             Expr::Unary(unary) if matches!(unary.op, UnOp::Not(_)) => {
-                vec![(format!("`{}` without `!`", shown(&was)), parse_quote!(!#was))]
+                vec![(format!("`{}` without `!`", display(&original)), parse_quote!(!#original))]
             }
             _ => return,
         };
-        for (what, other) in others {
-            let (on, now) = (self.on(&what), expression.clone());
-            *expression = parse_quote!((if #on { #other } else { #now }));
+        for (description, other) in others {
+            let (on, current) = (self.on(&description), expression.clone());
+            *expression = parse_quote!((if #on { #other } else { #current }));
         }
     }
 
-    /// A condition that is no operator is negated; the others have changes of their own.
+    /// Negates a condition that has no operator; operators have their own mutants.
     fn condition(&mut self, condition: &mut Expr) {
-        let was = condition.clone();
+        let original = condition.clone();
         self.expression(condition);
         let is_plain = matches!(
-            was,
+            original,
             Expr::MethodCall(_) | Expr::Call(_) | Expr::Path(_) | Expr::Field(_) | Expr::Macro(_)
         );
         if is_plain {
-            let (on, now) = (self.on(&format!("`!({})`", shown(&was))), condition.clone());
-            *condition = parse_quote!((#on != #now));
+            let (on, current) =
+                (self.on(&format!("`!({})`", display(&original))), condition.clone());
+            *condition = parse_quote!((#on != #current));
         }
     }
 
     fn arms(&mut self, arms: &mut [Arm]) {
-        let is_rest = |arm: &Arm| matches!(arm.pat, Pat::Wild(_)) && arm.guard.is_none();
-        let has_rest = arms.iter().any(is_rest);
+        let is_wildcard = |arm: &Arm| matches!(arm.pat, Pat::Wild(_)) && arm.guard.is_none();
+        let has_wildcard = arms.iter().any(is_wildcard);
         for arm in arms {
             self.expression(&mut arm.body);
-            let what = format!("without the arm `{}`", shown(&arm.pat));
+            let description = format!("without the arm `{}`", display(&arm.pat));
             match &mut arm.guard {
                 Some((_, guard)) if !has_let(guard) => {
                     self.condition(guard);
-                    let (off, now) = (self.on(&what), guard.clone());
-                    **guard = parse_quote!((!#off && #now));
-                    let (on, now) = (self.on("the arm without its guard"), guard.clone());
-                    **guard = parse_quote!((#on || #now));
+                    let (off, current) = (self.on(&description), guard.clone());
+                    **guard = parse_quote!((!#off && #current));
+                    let (on, current) = (self.on("the arm without its guard"), guard.clone());
+                    **guard = parse_quote!((#on || #current));
                 }
-                None if has_rest && !matches!(arm.pat, Pat::Wild(_)) => {
-                    let off = self.on(&what);
+                None if has_wildcard && !matches!(arm.pat, Pat::Wild(_)) => {
+                    let off = self.on(&description);
                     arm.guard = Some((parse_quote!(if), Box::new(parse_quote!(!#off))));
                 }
                 _ => {}
@@ -188,7 +186,7 @@ impl Walk<'_> {
         }
     }
 
-    fn within(&mut self, expression: &mut Expr) {
+    fn subexpressions(&mut self, expression: &mut Expr) {
         match expression {
             Expr::Binary(it) => {
                 self.expression(&mut it.left);
@@ -241,18 +239,17 @@ fn has_let(expression: &Expr) -> bool {
     }
 }
 
-/// Whether a statement can be left out and the rest still compiles. A check of the code itself is
-/// no rule.
-fn can_go(expression: &Expr) -> bool {
+/// Whether the code still compiles without this statement. Assertions are never deleted.
+fn is_removable(expression: &Expr) -> bool {
     match expression {
-        Expr::MethodCall(call) if LEFT_FUNCTIONS.iter().any(|name| call.method == name) => false,
+        Expr::MethodCall(call) if SKIPPED_FUNCTIONS.iter().any(|name| call.method == name) => false,
         Expr::MethodCall(_) | Expr::Call(_) | Expr::Assign(_) => true,
         Expr::Binary(binary) => operators(&binary.op).is_empty(),
         _ => false,
     }
 }
 
-/// What stands in the place of an operator.
+/// The replacements for an operator.
 fn operators(of: &BinOp) -> Vec<BinOp> {
     match of {
         BinOp::Lt(_) => vec![parse_quote!(<=), parse_quote!(>)],
@@ -269,8 +266,8 @@ fn operators(of: &BinOp) -> Vec<BinOp> {
     }
 }
 
-/// Values that a function can give back without doing anything, in code and in words.
-fn nothings(output: &ReturnType) -> Vec<(proc_macro2::TokenStream, &'static str)> {
+/// The trivial values that a function could return, each with its description.
+fn trivial_returns(output: &ReturnType) -> Vec<(proc_macro2::TokenStream, &'static str)> {
     let ReturnType::Type(_, of) = output else { return vec![(quote!(), "nothing")] };
     let text = of.to_token_stream().to_string();
     let plain = ["Offset", "usize", "u32", "Vec <", "BTreeSet <", "BTreeMap <"];

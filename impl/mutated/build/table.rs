@@ -1,59 +1,37 @@
-//! The mistakes: what stands in `impl/src`, and what stands there instead when one is made.
+//! The mutants of `klog`: for a fault of the model, the same bug as a text substitution.
 //!
-//! A mistake has the name of the fault in the model that it is, and was written from the sentence
-//! of that fault (`check list faults`) for the code as it is: nothing is carried over from the
-//! model. One that takes several changes has several rows.
+//! # Adding a mutant
+//!
+//! Add a row to the matching section below:
+//!
+//! ```text
+//! "fault-name" "replica/leader.rs"
+//!     "text as it is in that file" => "text with the bug";
+//! ```
+//!
+//! * The name is that of the model's fault. Write the bug from the fault's description
+//!   (`check list faults`), not from the model's code. A mutant may have several rows.
+//! * The original text must occur exactly once in the file, whitespace included. The texts of two
+//!   rows may nest, but not overlap partly.
+//! * A plain replacement is compiled as `if enabled { replacement } else { original }`, so both
+//!   must be expressions or statements.
+//! * A replacement with `$on` (true while the mutant is enabled) or `$was` (the original text) is
+//!   inserted as it is. It must behave like the original while `$on` is false.
+//!
+//! `cargo check -p klog-mutated` reports a row that does not apply.
+//! `cargo run --features mutants --bin conform -- mutants` shows what kills each mutant.
 
-mod controller;
-mod fencing;
-mod isr;
-mod kafka;
-mod serving;
-mod truncation;
-mod watermark;
-
-/// One change of the text.
+/// One row of the table.
 #[derive(Clone, Copy, Debug)]
 pub struct Change {
-    /// The mistake it is part of.
     pub mutant: &'static str,
-    /// The file, below `impl/src`.
+    /// Relative to `impl/src`.
     pub file: &'static str,
-    /// The text as it stands there, exactly once.
     pub was: &'static str,
-    /// The text in its place while the mistake is made. With `$on` (it is made) or `$was` (the
-    /// original text) in it, it stands there always, and says itself what is different.
     pub becomes: &'static str,
 }
 
-/// The rows of a part: mistake, file, what stands there, and what stands there instead.
-macro_rules! rows {
-    ($($mutant:literal $file:literal $was:literal => $becomes:literal;)*) => {
-        pub const CHANGES: &[super::Change] = &[$(super::Change {
-            mutant: $mutant,
-            file: $file,
-            was: $was,
-            becomes: $becomes,
-        },)*];
-    };
-}
-use rows;
-
-/// Every change.
-pub fn changes() -> Vec<Change> {
-    let all = [
-        truncation::CHANGES,
-        fencing::CHANGES,
-        isr::CHANGES,
-        watermark::CHANGES,
-        serving::CHANGES,
-        controller::CHANGES,
-        kafka::CHANGES,
-    ];
-    all.into_iter().flatten().copied().collect()
-}
-
-/// The name of each mistake once, in the order of the table.
+/// The distinct mutant names, in table order.
 pub fn names(changes: &[Change]) -> Vec<&'static str> {
     let mut names: Vec<&str> = Vec::new();
     for change in changes {
@@ -62,4 +40,552 @@ pub fn names(changes: &[Change]) -> Vec<&'static str> {
         }
     }
     names
+}
+
+macro_rules! rows {
+    ($($mutant:literal $file:literal $was:literal => $becomes:literal;)*) => {
+        pub const CHANGES: &[Change] = &[$(Change {
+            mutant: $mutant,
+            file: $file,
+            was: $was,
+            becomes: $becomes,
+        },)*];
+    };
+}
+
+rows! {
+    // ---- Divergence and truncation ----
+
+    "truncate-to-hw" "replica/metadata.rs"
+        "self.role = Role::Follower;\n" =>
+        "$was let leader = self.registration.as_ref().and_then(|known| known.leader);
+        if $on && leader.is_some() && self.log.hw < self.log.leo {
+            self.log.truncate(self.log.hw, effects);
+        }\n";
+    "truncate-to-hw" "replica/leader.rs"
+        "if let Some(last) = fetch.last_fetched_epoch {" =>
+        "if let Some(last) = fetch.last_fetched_epoch.filter(|_| !$on) {";
+
+    "epoch-lookup-exact" "replica/leader.rs"
+        "log.epochs.end_offset_for_peer(last, log.leo)" =>
+        "log.epochs.end_offset_for_peer(last, log.leo).map(|_| {
+            let later = log.epochs.entries().iter().find(|entry| entry.0 > last);
+            (last, later.map_or(log.leo, |entry| entry.1))
+        })";
+    "epoch-lookup-exact" "replica/leader.rs"
+        ".then(|| self.log.epochs.end_offset_for_peer(epoch, self.log.leo))
+            .flatten()" =>
+        "$was.map(|right| {
+            let later = self.log.epochs.entries().iter().find(|entry| entry.0 > epoch);
+            let exact = (epoch, later.map_or(self.log.leo, |entry| entry.1));
+            if $on { exact } else { right }
+        })";
+
+    "lookup-below-first-undefined" "replica/leader.rs"
+        "let Some((epoch, end)) = log.epochs.end_offset_for_peer(last, log.leo) else {" =>
+        "let has_epoch = log.epochs.entries().first().is_some_and(|first| first.0 <= last);
+        if $on && !has_epoch { return FetchCheck::OutOfRange; }
+        $was";
+
+    "no-epoch-entry-without-records" "replica/log_state.rs"
+        "if self.epochs.assign(epoch, self.leo) == CacheChange::Changed {" =>
+        "if !$on && self.epochs.assign(epoch, self.leo) == CacheChange::Changed {";
+    "no-epoch-entry-without-records" "replica/log_state.rs"
+        "let base = self.leo;\n" =>
+        "$was if $on && self.epochs.assign(epoch, base) == CacheChange::Changed {
+            self.store_epochs(StoreWhen::BeforeNext, effects);
+        }\n";
+
+    "keep-trailing-entry" "replica/log_state.rs"
+        "if to < self.leo {" =>
+        "if $on && to >= self.leo { return; } $was";
+
+    "t5-uses-leader-end" "replica/follower.rs"
+        "offset.min(own_leo)" =>
+        "{
+            let has_epoch = own_epochs.entries().iter().any(|entry| entry.0 == epoch);
+            if $on && !has_epoch { end.min(own_leo) } else { $was }
+        }";
+
+    "forget-last-fetched-epoch" "replica/follower.rs"
+        "match (response.error, response.diverging) {" =>
+        "let is_empty = (response.error, response.diverging) == (ErrorCode::None, None)
+            && response.batches.is_empty();
+        $was";
+    "forget-last-fetched-epoch" "replica/follower.rs"
+        "_ => {}
+        }
+        self.send_fetch(effects);" =>
+        "$was if let (true, Some(Effect::SendFetch { fetch, .. })) =
+            ($on && is_empty, effects.last_mut())
+        {
+            fetch.last_fetched_epoch = None;
+        }";
+
+    // The file keeps the truncated bytes until the next append.
+    "truncation-not-durable" "log.rs"
+        "disk.truncate(&segment.log_name, position)?;
+        disk.sync_file(&segment.log_name)?;" =>
+        "if !$on || several { $was }";
+    "truncation-not-durable" "log.rs"
+        "self.disk.append(&segment.log_name, bytes)?;" =>
+        "if $on { self.disk.truncate(&segment.log_name, segment.bytes)?; } $was";
+
+    "flush-result-without-epoch" "log.rs"
+        "self.flushing = self.flushing.map(|upto| upto.min(self.leo));" =>
+        "if !$on { $was }";
+
+    "start-over-out-of-range" "replica/follower.rs"
+        "*s > self.log.leo && s.0 <= MAX_OFFSET" =>
+        "($on || *s > self.log.leo) && s.0 <= MAX_OFFSET";
+
+    "stay-out-of-range" "replica/follower.rs"
+        "if let Some(start) = leader_start.filter(" =>
+        "if let Some(start) = leader_start.filter(|_| !$on).filter(";
+
+    "delete-past-hw" "replica/log_state.rs"
+        "to > self.hw" => "to > self.leo";
+
+    // The core truncates in the same step, so only the clamped high watermark is observable.
+    "hw-before-truncation" "replica/follower.rs"
+        "(ErrorCode::None, Some(diverging)) => self.reconcile(diverging, effects)," =>
+        "(ErrorCode::None, Some(diverging)) => {
+            let leader_hw = response.hw.unwrap_or(self.log.start).min(self.log.leo);
+            if $on { self.log.hw = self.log.hw.max(leader_hw); }
+            self.reconcile(diverging, effects);
+        }";
+
+    // ---- Fencing by leader epoch and broker epoch ----
+
+    "unfenced-fetch" "replica/leader.rs"
+        "check_epoch(current_epoch, local).or(" =>
+        "check_epoch(current_epoch, local).filter(|_| !$on).or(";
+
+    "unfenced-fetch-reply" "replica/follower.rs"
+        "&& partition.leader == Some(from)
+            && request.current_epoch == Some(partition.leader_epoch)" =>
+        "&& ($on || partition.leader == Some(from)
+            && request.current_epoch == Some(partition.leader_epoch))";
+
+    "unfenced-fetch-reply" "replica/follower.rs"
+        "first.epoch >= newest" => "($on || first.epoch >= newest)";
+
+    "unfenced-truncation" "replica/follower.rs"
+        "let Some(epoch) = self.epoch_if_current(from, request) else {" =>
+        "let truncates = $on && self.role == Role::Follower && request.offset == self.log.leo;
+        if let (true, ErrorCode::None, Some(diverging)) =
+            (truncates, response.error, response.diverging)
+        {
+            self.reconcile(diverging, effects);
+            return self.send_fetch(effects);
+        }
+        $was";
+
+    "append-higher-epoch-from-reply" "replica/follower.rs"
+        "|b| b.epoch > epoch" => "|b| !$on && b.epoch > epoch";
+
+    "skip-reconcile-same-leader" "replica/metadata.rs"
+        "let (known, isr) = split(image);
+        let (epoch, leads)" =>
+        "if let (true, Role::Follower, Some(known)) = ($on, &self.role, &mut self.registration)
+            && known.leader.is_some()
+            && known.leader == image.leader
+        {
+            known.partition_epoch = image.partition_epoch;
+            return;
+        }
+        $was";
+
+    "diverging-fetch-counts-as-ack" "replica/leader.rs"
+        "(readable, pass, fetch.replica_id)" =>
+        "(readable || $on && diverging.is_some(), pass, fetch.replica_id)";
+
+    "out-of-range-counts-as-ack" "replica/leader.rs"
+        "if let (true, FetchPass::Arrival(now_ms), Some(follower)) =" =>
+        "if let (true, FetchPass::Arrival(now_ms), Some(follower)) =
+            ($on && error == ErrorCode::OffsetOutOfRange, pass, fetch.replica_id)
+        {
+            self.update_follower_progress(now_ms, follower, &fetch, effects);
+        }
+        $was";
+
+    "refused-fetch-counts-as-ack" "replica/leader.rs"
+        "FetchCheck::Rejected(error) => return effects.push(fetch_error(request, error))," =>
+        "FetchCheck::Rejected(error) => {
+            if let (true, FetchPass::Arrival(now_ms), Some(follower)) =
+                ($on, pass, fetch.replica_id)
+            {
+                self.update_follower_progress(now_ms, follower, &fetch, effects);
+            }
+            return effects.push(fetch_error(request, error));
+        }";
+
+    "failed-read-updates-progress" "replica/leader.rs"
+        "let (error, diverging) = match self.check_fetch(&fetch) {" =>
+        "let fails = $on && !matches!(self.check_fetch(&fetch), FetchCheck::Readable);
+        if let (true, Role::Leader(leader), Some(id)) = (fails, &mut self.role, fetch.replica_id)
+            && let Some(progress) = leader.isr.followers.get_mut(&id)
+        {
+            progress.leo = None;
+        }
+        $was";
+
+    "no-broker-epoch-fence-on-progress" "replica/leader.rs"
+        "if self.has_stale_broker_epoch(" => "if !$on && self.has_stale_broker_epoch(";
+
+    "keep-follower-leo-on-re-election" "replica/metadata.rs"
+        "let isr = IsrState::new(self.id, replicas, isr, now_ms);" =>
+        "let mut isr = IsrState::new(self.id, replicas, isr, now_ms);
+        if let (true, Role::Leader(before)) = ($on, &self.role) {
+            for (id, progress) in &mut isr.followers {
+                let known = before.isr.followers.get(id).copied();
+                *progress = known.unwrap_or(*progress);
+            }
+        }";
+    "keep-progress-of-non-isr" "replica/metadata.rs"
+        "self.role = Role::Leader(Leader::new(self.log.leo, isr));" =>
+        "let mut isr = isr;
+        if let (true, Role::Leader(before)) = ($on, &self.role) {
+            let members = isr.membership.committed().clone();
+            for (id, progress) in isr.followers.iter_mut().filter(|(id, _)| !members.contains(id)) {
+                let known = before.isr.followers.get(id).copied();
+                *progress = known.unwrap_or(*progress);
+            }
+        }
+        $was";
+
+    // ---- ISR membership and AlterPartition ----
+
+    "isr-instead-of-maximal-isr-expand" "replica/isr.rs"
+        "if let Self::Pending { proposal, .. } = self {" =>
+        "if let (false, Self::Pending { proposal, .. }) = ($on, self) {";
+
+    "isr-instead-of-maximal-isr-shrink" "replica/isr.rs"
+        "let mut all = self.committed().clone();" =>
+        "$was if $on && matches!(self, Self::Pending { .. }) { all.clear(); }";
+
+    "equal-partition-epoch-cancels-pending" "replica/metadata.rs"
+        "if image.partition_epoch <= known.partition_epoch" =>
+        "if image.partition_epoch < known.partition_epoch
+            || !$on && image.partition_epoch == known.partition_epoch";
+
+    "join-isr-at-hw-only" "replica/isr.rs"
+        "leo >= floor.epoch_start" => "($on || leo >= floor.epoch_start)";
+
+    "join-isr-by-lag-time-only" "replica/isr.rs"
+        "let joins =
+            reached &&" =>
+        "let joins =
+            ($on || reached) &&";
+
+    "join-isr-while-fenced" "replica/isr.rs"
+        "b.state == BrokerState::Active && progress" =>
+        "($on || b.state == BrokerState::Active) && progress";
+    "join-isr-while-fenced" "controller.rs"
+        "b.state == BrokerState::Active &&" => "($on || b.state == BrokerState::Active) &&";
+
+    // The LEO is read, the new incarnation's fetch arrives, then the broker epoch is read.
+    "eligibility-in-two-reads" "replica/leader.rs"
+        "let change = leader.isr.observe(" =>
+        "let read = leader.isr.followers.get(&follower).copied();
+        $was";
+    "eligibility-in-two-reads" "replica/leader.rs"
+        "leader.isr.expand_isr(follower, &self.brokers, floor)" =>
+        "{
+            let mut isr = leader.isr.clone();
+            if let (Some(now), Some(read)) = (isr.followers.get_mut(&follower), read)
+                && now.broker_epoch != read.broker_epoch
+            {
+                now.leo = read.leo;
+            }
+            isr.expand_isr(follower, &self.brokers, floor)
+        }";
+
+    "join-isr-before-forgetting" "replica/leader.rs"
+        "if fetch.log_start >= self.log.start" =>
+        "if ($on || fetch.log_start >= self.log.start)";
+
+    "stale-broker-epoch-rejoins" "controller.rs"
+        "epoch.is_none_or(|epoch| epoch == b.epoch)" => "true";
+
+    "alter-partition-unchecked-partition-epoch" "controller.rs"
+        "request.partition_epoch >= current.partition_epoch" => "true";
+
+    "slot-freed-by-metadata" "replica/leader.rs"
+        "if self.in_flight.is_some() {
+            return;" => "if !$on && self.in_flight.is_some() {
+            return;";
+
+    "proposal-replaced-while-open" "replica/isr.rs"
+        "let Membership::Committed { isr } = &self.membership else {
+            return None;
+        };
+        let progress" =>
+        "let (Membership::Committed { isr } | Membership::Pending { isr, .. }) = &self.membership;
+        if !$on && matches!(self.membership, Membership::Pending { .. }) {
+            return None;
+        }
+        let progress";
+
+    "revert-on-unknown-outcome" "replica/leader.rs"
+        "AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica) => std::mem::take(isr)," =>
+        "$was
+        AlterPartitionResponse::Refused(error) if $on && is_ambiguous(error) => {
+            std::mem::take(isr)
+        }";
+
+    "revert-on-lost-answer" "replica/leader.rs"
+        "AlterPartitionResponse::Refused(_) | AlterPartitionResponse::Lost => return," =>
+        "AlterPartitionResponse::Lost if $on => std::mem::take(isr),
+        $was";
+
+    "reply-matched-by-nothing" "replica/leader.rs"
+        "if proposal != request {" => "if !$on && proposal != request {";
+
+    "refusal-without-epoch" "controller.rs"
+        "if error == ErrorCode::IneligibleReplica {" =>
+        "if !$on && error == ErrorCode::IneligibleReplica {";
+
+    "newer-proposal-is-invalid" "controller.rs"
+        "request.leader_epoch <= current.leader_epoch" => "true";
+    "newer-proposal-is-invalid" "controller.rs"
+        "request.partition_epoch <= current.partition_epoch" => "true";
+
+    // A replaced controller fails to commit its change and resigns, but responds anyway.
+    "accepted-before-committed" "node/controller.rs"
+        "::Resigned;" =>
+        "$was
+        if $on && let Some(ControllerEffect::AnswerAlterPartition { answer, .. }) = effects.last()
+            && matches!(answer, crate::replica::io::AlterPartitionResponse::Accepted { .. })
+        {
+            return Some(answer.clone());
+        }";
+    "refused-before-committed" "node/controller.rs"
+        "::Resigned;" =>
+        "$was
+        if $on && let Some(ControllerEffect::AnswerAlterPartition { answer, .. }) = effects.last()
+            && matches!(answer, crate::replica::io::AlterPartitionResponse::Refused(_))
+        {
+            return Some(answer.clone());
+        }";
+
+    "resend-with-fresh-broker-epochs" "replica/leader.rs"
+        "let Role::Leader(leader) = &self.role else {
+            return;
+        };
+        let retry" =>
+        "if let (true, Role::Leader(leader)) = ($on && self.in_flight.is_none(), &mut self.role) {
+            let now = leader.isr.clone();
+            if let Membership::Pending { proposal, outcome: Outcome::Open, .. } =
+                &mut leader.isr.membership
+            {
+                let members = proposal.isr.iter().map(|member| member.0).collect();
+                proposal.isr = now.with_epochs(&members, self.config.broker_epoch);
+            }
+        }
+        $was";
+
+    // ---- High watermark ----
+
+    "hw-under-min-isr" "replica/leader.rs"
+        "if committed_isr < min_isr as usize {" => "if !$on && committed_isr < min_isr as usize {";
+
+    "min-isr-of-maximal-isr" "replica/leader.rs"
+        "leader.isr.membership.committed().len()" => "leader.isr.membership.maximal().len()";
+
+    "checkpoint-past-log-end" "replica/log_state.rs"
+        "hw_checkpoint.unwrap_or(start).clamp(start, leo)" =>
+        "hw_checkpoint.unwrap_or(start).max(start)";
+
+    "hw-goes-back" "replica/leader.rs"
+        "self.log.hw.max(hw)" => "hw";
+
+    "new-leader-raises-hw-to-leo" "replica/metadata.rs"
+        "self.log.begin_epoch(epoch, effects);" =>
+        "$was if $on { self.log.hw = self.log.leo; }";
+
+    "hw-over-all-replicas" "replica/isr.rs"
+        "counted.remove(&self.leader);" =>
+        "if $on { counted.extend(self.followers.keys()); } $was";
+
+    "no-hw-update-on-isr-confirm" "replica/leader.rs"
+        "let committed = match response {" =>
+        "let is_accepted = matches!(response, AlterPartitionResponse::Accepted { .. });
+        $was";
+    "no-hw-update-on-isr-confirm" "replica/leader.rs"
+        "leader.isr.membership = Membership::Committed { isr: committed };" =>
+        "$was if $on && is_accepted { return; }";
+    "no-hw-after-revert" "replica/leader.rs"
+        "leader.isr.membership = Membership::Committed { isr: committed };
+        self.recompute_hw(now_ms);" =>
+        "if $on && !is_accepted {
+            leader.isr.membership = Membership::Committed { isr: committed };
+            return;
+        }
+        $was";
+
+    "no-hw-on-eligibility-change" "replica/metadata.rs"
+        "PartitionUpdate::Ignored => {}" => "PartitionUpdate::Ignored if $on => return, $was";
+    "no-hw-on-eligibility-change" "replica/leader.rs"
+        "self.propose(&isr, effects);
+        }
+        self.recompute_hw(now_ms);" =>
+        "self.propose(&isr, effects);
+        }
+        if !$on { self.recompute_hw(now_ms); }";
+
+    "wait-for-ineligible-follower" "replica/isr.rs"
+        "&& is_eligible(progress, brokers.get(id));" =>
+        "&& ($on || is_eligible(progress, brokers.get(id)));";
+
+    "clock-regression-counts-as-fresh" "replica/isr.rs"
+        "(cutoff..=now_ms).contains(&stamp)" => "stamp >= cutoff";
+    "clock-regression-counts-as-fresh" "replica/isr.rs"
+        "self.last_fetch_ms = self.last_fetch_ms.filter(|&stamp| stamp <= now_ms);
+        self.last_caught_up_ms = self.last_caught_up_ms.filter(|&stamp| stamp <= now_ms);" =>
+        "if !$on { $was }";
+
+    // ---- Responses to producers and consumers ----
+
+    "acknowledge-on-append" "replica/leader.rs"
+        "match acks {" => "match (if $on && acks == -1 { 1 } else { acks }) {";
+
+    // Delayed produces belong to the leader state, so they can survive only into a leader epoch
+    // that follows immediately.
+    "waiters-survive-lost-leadership" "replica/metadata.rs"
+        "self.fail_produces(ErrorCode::NotLeaderOrFollower, effects);" =>
+        "let mut delayed = Default::default();
+        if let (true, Role::Leader(before)) = ($on && leads, &mut self.role) {
+            delayed = std::mem::take(&mut before.waiting);
+        }
+        $was";
+    "waiters-survive-lost-leadership" "replica/metadata.rs"
+        "Leader::new(self.log.leo, isr)" =>
+        "{
+            let mut leader = Leader::new(self.log.leo, isr);
+            leader.waiting = delayed;
+            leader
+        }";
+
+    "check-min-isr-not-before-append" "replica/leader.rs"
+        "return effects.push(produce_error(request, error));" =>
+        "if let (true, Some(partition)) =
+            ($on && error == ErrorCode::NotEnoughReplicas, &self.registration)
+        {
+            self.log.append(request, records, partition.leader_epoch, effects);
+        }
+        $was";
+
+    "serve-consumer-past-hw" "replica/leader.rs"
+        "Isolation::HighWatermark => self.log.hw," =>
+        "Isolation::HighWatermark => if $on { self.log.leo } else { self.log.hw },";
+
+    "end-offset-below-epoch-start" "replica/leader.rs"
+        "log.hw < leader.epoch_start" => "!$on && log.hw < leader.epoch_start";
+
+    // Not a bug: disables the invariant checks, to show what another mutant goes on to do.
+    "unwatched" "replica.rs"
+        "fn assert_invariants(&self) {" => "$was if $on { return; }";
+    "unwatched" "controller.rs"
+        "fn assert_invariants(&self) {" => "$was if $on { return; }";
+
+    // ---- Controller: elections, ELR and registration ----
+
+    "elect-outside-isr" "controller.rs"
+        "candidates.contains(id) && is_active(id)" => "is_active(id)";
+
+    "unclean-counts-as-clean" "controller.rs"
+        "let clean = clean_shutdown == Some(old.epoch);" =>
+        "let clean = $on || clean_shutdown == Some(old.epoch);";
+
+    "resume-epoch-after-restart" "controller.rs"
+        "if old.state != BrokerState::Fenced {
+                return" =>
+        "if $on && old.state != BrokerState::Fenced {
+                let epoch = BrokerEpoch(self.last_epoch.0 + 1);
+                self.last_epoch = epoch;
+                self.brokers.insert(broker, BrokerImage { epoch, ..old });
+                return Ok(epoch);
+            }
+            $was";
+
+    "no-epoch-bump-on-unclean-restart" "controller.rs"
+        "self.partition.last_leader = self.last_known_leader(leader);" =>
+        "let led_last = self.partition.last_leader;
+        $was";
+    "no-epoch-bump-on-unclean-restart" "controller.rs"
+        "if leader != old {" =>
+        "if leader != old && !($on && leader.is_some() && leader == led_last) {";
+    "no-epoch-bump-on-unclean-restart" "replica/metadata.rs"
+        "Some(last) if image.leader_epoch == last && leads => PartitionUpdate::Ignored," =>
+        "Some(last) if !$on && image.leader_epoch == last && leads => PartitionUpdate::Ignored,";
+
+    "last-replica-standing-without-elr" "controller.rs"
+        "if self.elr == Elr::Off || isr.len() >= self.min_isr() {" =>
+        "if $on || self.elr == Elr::Off || isr.len() >= self.min_isr() {";
+    "last-replica-standing-without-elr" "controller.rs"
+        "if isr.is_empty() && self.elr == Elr::Off {" =>
+        "if isr.is_empty() && $on { isr.clone_from(&self.partition.isr); }
+        $was";
+
+    "isr-written-empty" "controller.rs"
+        "isr.clone_from(&self.partition.isr);" => "if !$on { $was }";
+
+    "elect-inactive-last-leader" "controller.rs"
+        "no_candidates && is_active(id)" => "no_candidates && ($on || is_active(id))";
+
+    "elr-kept-on-min-isr-change" "controller.rs"
+        "self.partition.elr.clear();" => "if !$on { $was }";
+
+    "min-isr-change-without-epoch" "controller.rs"
+        "self.partition.elr.clear();
+        self.bump_partition_epoch();" =>
+        "let counted = self.partition.partition_epoch;
+        $was
+        if $on { self.partition.partition_epoch = counted; }";
+
+    // ---- Behaviour observed in Kafka 4.4 that klog does not share ----
+
+    "no-hw-on-min-isr-change" "replica/metadata.rs"
+        "let brokers_changed = self.brokers != brokers;" =>
+        "$was
+        let new_min = partition.min_isr;
+        let old_min = self.registration.as_ref().map_or(new_min, |known| known.min_isr);
+        let mut is_late = $on && new_min < old_min;";
+    "hw-before-min-isr-rises" "replica/metadata.rs"
+        "self.recompute_hw(now_ms);" =>
+        "is_late |= $on && new_min > old_min;
+        match &mut self.registration {
+            Some(known) if is_late => {
+                let applied = std::mem::replace(&mut known.min_isr, old_min);
+                self.recompute_hw(now_ms);
+                self.registration.iter_mut().for_each(|known| known.min_isr = applied);
+            }
+            _ => { $was }
+        }";
+
+    "min-isr-change-forgets-last-leader" "controller.rs"
+        "self.partition.min_isr = min_isr;" =>
+        "$was if $on { self.partition.last_leader = None; }";
+
+    "stale-fetch-counts-while-fenced" "replica/leader.rs"
+        "return effects.push(fetch_error(request, ErrorCode::NotLeaderOrFollower));" =>
+        "let state = self.brokers.get(&follower).map(|broker| broker.state);
+        if !$on || state != Some(super::io::BrokerState::Fenced) { $was }";
+
+    "answer-hw-before-progress" "replica/leader.rs"
+        "let (error, diverging) = match" => "let old_hw = $on.then_some(self.log.hw); $was";
+    "answer-hw-before-progress" "replica/leader.rs"
+        "(Some(self.log.hw), Some(self.log.start))" => "(old_hw, Some(self.log.start))";
+
+    "follower-hw-falls" "replica/follower.rs"
+        "self.log.hw.max(leader_hw)" => "self.log.start.max(leader_hw)";
+
+    "fenced-fetcher-stops" "replica/follower.rs"
+        "match (response.error, response.diverging) {" =>
+        "$was (ErrorCode::FencedLeaderEpoch, _) if $on => return,";
+
+    "unknown-partition-before-metadata" "replica/leader.rs"
+        "let local = self.registration.as_ref().map(|partition| partition.leader_epoch);" =>
+        "$was if $on && local.is_none() { return Some(ErrorCode::UnknownTopicOrPartition); }";
 }

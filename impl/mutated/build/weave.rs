@@ -1,67 +1,67 @@
-//! Puts changes into a source text, each behind a switch.
+//! Weaves the table's substitutions into a source text, each behind a switch.
 
 use super::table::Change;
 
-/// Stands for "this mutant is on" in the text of a change.
+/// Placeholder for "this mutant is enabled".
 const ON: &str = "$on";
 
-/// Stands for the original text.
+/// Placeholder for the original text.
 const WAS: &str = "$was";
 
-/// A change and where its original text stands.
-struct Placed<'a> {
+/// A change and the byte range of its original text.
+struct Site<'a> {
     from: usize,
     upto: usize,
     change: &'a Change,
 }
 
-/// The text of a file with all that the table changes in it. An error is one line: the mutant, the
-/// file, what is wrong, and what to do.
+/// The file's text with all its changes applied. An error is one line that names the mutant, the
+/// file and the remedy.
 pub fn weave(file: &str, text: &str, changes: &[Change], names: &[&str]) -> Result<String, String> {
     let of_file = changes.iter().filter(|change| change.file == file);
-    let mut placed = of_file.map(|change| place(text, change)).collect::<Result<Vec<_>, _>>()?;
-    // The outer one before those that it holds.
-    placed.sort_by_key(|place| (place.from, usize::MAX - place.upto));
-    for pair in placed.windows(2) {
+    let mut sites = of_file.map(|change| locate(text, change)).collect::<Result<Vec<_>, _>>()?;
+    // Outer changes before those nested in them.
+    sites.sort_by_key(|site| (site.from, usize::MAX - site.upto));
+    for pair in sites.windows(2) {
         let [one, next] = pair else { continue };
         if next.from < one.upto && next.upto > one.upto {
             let (one, next) = (one.change.mutant, next.change.mutant);
             return Err(format!(
-                "{one} and {next} change parts of impl/src/{file} that overlap; let one hold the \
+                "{one} and {next} change parts of impl/src/{file} that overlap; nest one in the \
                  other"
             ));
         }
     }
-    Ok(render(text, 0, text.len(), &placed, names))
+    Ok(render(text, 0, text.len(), &sites, names))
 }
 
-fn place<'a>(text: &str, change: &'a Change) -> Result<Placed<'a>, String> {
+fn locate<'a>(text: &str, change: &'a Change) -> Result<Site<'a>, String> {
     let Change { mutant, file, was, .. } = change;
     let from = match text.match_indices(was).map(|(at, _)| at).collect::<Vec<_>>()[..] {
         [from] => from,
         ref found => {
             let first = was.lines().next().unwrap_or_default();
             return Err(format!(
-                "{mutant}: the text `{first}` stands {} times in impl/src/{file}, not once; write \
-                 the mistake anew for the code of today, in impl/mutated/build/table",
+                "{mutant}: the text `{first}` occurs {} times in impl/src/{file}, not once; \
+                 update its row in impl/mutated/build/table.rs",
                 found.len()
             ));
         }
     };
-    Ok(Placed { from, upto: from + was.len(), change })
+    Ok(Site { from, upto: from + was.len(), change })
 }
 
-/// The text from here to there, with these changes in it.
-fn render(text: &str, from: usize, upto: usize, placed: &[Placed<'_>], names: &[&str]) -> String {
-    let (mut done, mut at, mut rest) = (String::new(), from, placed);
-    while let Some((outer, behind)) = rest.split_first() {
-        let held = behind.iter().take_while(|place| place.from < outer.upto).count();
-        let was = render(text, outer.from, outer.upto, &behind[..held], names);
-        done += &text[at..outer.from];
-        done += &switched(outer.change, &was, names);
-        (at, rest) = (outer.upto, &behind[held..]);
+/// `text[from..upto]` with these changes applied.
+fn render(text: &str, from: usize, upto: usize, sites: &[Site<'_>], names: &[&str]) -> String {
+    let (mut woven, mut at, mut rest) = (String::new(), from, sites);
+    while let Some((outer, following)) = rest.split_first() {
+        let nested = following.iter().take_while(|site| site.from < outer.upto).count();
+        let was = render(text, outer.from, outer.upto, &following[..nested], names);
+        woven += &text[at..outer.from];
+        woven += &switched(outer.change, &was, names);
+        (at, rest) = (outer.upto, &following[nested..]);
     }
-    done + &text[at..upto]
+    woven + &text[at..upto]
 }
 
 /// The original and the changed text, and the switch between them.

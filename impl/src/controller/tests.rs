@@ -1,8 +1,6 @@
 //! The controller's rules over every small registration, and its events as scripts.
 
-use super::change::Election;
 use super::*;
-use crate::types::ErrorCode;
 
 fn ids(of: &[i32]) -> BTreeSet<BrokerId> {
     of.iter().map(|&id| BrokerId(id)).collect()
@@ -12,26 +10,26 @@ fn three(min_isr: u32, elr: Elr) -> Controller {
     Controller::new([1, 2, 3].map(BrokerId).to_vec(), min_isr, elr)
 }
 
-fn give(controller: &mut Controller, input: ControllerInput) -> Vec<ControllerEffect> {
+fn step(controller: &mut Controller, input: ControllerInput) -> Vec<ControllerEffect> {
     let mut effects = vec![];
     controller.step(input, &mut effects);
     effects
 }
 
 fn fence(controller: &mut Controller, id: i32) {
-    give(controller, ControllerInput::SessionExpired { broker: BrokerId(id) });
+    step(controller, ControllerInput::SessionExpired { broker: BrokerId(id) });
 }
 
 fn unfence(controller: &mut Controller, id: i32) {
     let broker = BrokerId(id);
     let epoch = controller.brokers()[&broker].epoch;
-    give(controller, ControllerInput::Unfence { broker, epoch });
+    step(controller, ControllerInput::Unfence { broker, epoch });
 }
 
-/// A broker registers with the word that its life of this epoch ended in order, or with none.
+/// Registers a broker, with the broker epoch of its clean shutdown marker, if any.
 fn register(controller: &mut Controller, id: i32, clean: Option<i64>) -> Vec<ControllerEffect> {
     let clean_shutdown = clean.map(BrokerEpoch);
-    give(controller, ControllerInput::Register { broker: BrokerId(id), clean_shutdown })
+    step(controller, ControllerInput::Register { broker: BrokerId(id), clean_shutdown })
 }
 
 fn last_leader(controller: &Controller) -> Option<i32> {
@@ -49,31 +47,30 @@ fn shape(controller: &Controller) -> (Option<i32>, i32, i32, Vec<i32>, Vec<i32>)
 fn proposal(controller: &Controller, isr: &[i32]) -> AlterPartitionRequest {
     let p = controller.partition();
     let broker = p.leader.expect("a leader");
-    let life = |id: BrokerId| controller.brokers().get(&id).map(|b| b.epoch);
+    let incarnation = |id: BrokerId| controller.brokers().get(&id).map(|b| b.epoch);
     AlterPartitionRequest {
         broker,
-        broker_epoch: life(broker).unwrap(),
+        broker_epoch: incarnation(broker).unwrap(),
         leader_epoch: p.leader_epoch,
         partition_epoch: p.partition_epoch,
-        isr: isr.iter().map(|&id| (BrokerId(id), life(BrokerId(id)))).collect(),
+        isr: isr.iter().map(|&id| (BrokerId(id), incarnation(BrokerId(id)))).collect(),
     }
 }
 
-fn alter(controller: &mut Controller, request: AlterPartitionRequest) -> AlterPartitionAnswer {
+fn alter(controller: &mut Controller, request: AlterPartitionRequest) -> AlterPartitionResponse {
     let from = request.broker;
     let input = ControllerInput::AlterPartition { from, request: request.clone() };
-    match give(controller, input).pop() {
+    match step(controller, input).pop() {
         Some(ControllerEffect::AnswerAlterPartition { to, proposal, answer }) => {
             assert_eq!((to, proposal), (from, request));
             answer
         }
-        other => panic!("not an answer: {other:?}"),
+        other => panic!("not a response: {other:?}"),
     }
 }
 
-/// Every registration of three replicas that can stand: any ISR, any ELR beside it that its size
-/// allows, any leader out of the ISR or the last known one, any minimum, each policy; members of
-/// the ISR are active.
+/// Every valid state of three replicas: any ISR of active members, any ELR that its size allows,
+/// any leader or last known leader, any minimum, and the ELR on or off.
 fn every_registration(mut test: impl FnMut(Controller)) {
     let set = |mask: u32| (0..3).filter(|b| mask >> b & 1 == 1).map(|b| BrokerId(b + 1)).collect();
     for (isr, elr, active) in (0..512_u32).map(|n| (n & 7, n >> 3 & 7, n >> 6)) {
@@ -107,8 +104,8 @@ fn every_registration(mut test: impl FnMut(Controller)) {
 /// Leader, ISR, ELR, last known leader.
 type Outcome = (Option<i32>, Vec<i32>, Vec<i32>, Option<i32>);
 
-/// The rules of a change, said once more and slowly.
-fn twin(c: &Controller, target: &[i32], lost: Option<i32>) -> Outcome {
+/// An independent, naive implementation of a change record.
+fn oracle(c: &Controller, target: &[i32], lost: Option<i32>) -> Outcome {
     let (leader, _, _, old_isr, old_elr) = shape(c);
     let min = c.partition.min_isr.min(3) as usize;
     let active = |id: &i32| c.brokers[&BrokerId(*id)].state == BrokerState::Active;
@@ -155,7 +152,7 @@ fn twin(c: &Controller, target: &[i32], lost: Option<i32>) -> Outcome {
 }
 
 #[test]
-fn every_change_makes_the_record_the_rules_say() {
+fn every_change_record_matches_the_oracle() {
     let mut changes = 0;
     let mut uncertain = 0;
     every_registration(|registration| {
@@ -170,8 +167,8 @@ fn every_change_makes_the_record_the_rules_say() {
                         continue;
                     }
                     let mut after = before.clone();
-                    after.change(ids(&target), lost.map(BrokerId), Election::Online);
-                    let (next, next_isr, next_elr, last) = twin(&before, &target, lost);
+                    after.apply_change(ids(&target), lost.map(BrokerId), Election::Online);
+                    let (next, next_isr, next_elr, last) = oracle(&before, &target, lost);
                     let recorded = (next, &next_isr, &next_elr) != (leader, &isr, &elr);
                     let known = isr.iter().chain(&elr).any(|&id| Some(id) == next);
                     uncertain += u32::from(next.is_some() && !known);
@@ -194,36 +191,36 @@ fn every_change_makes_the_record_the_rules_say() {
     assert!(uncertain > 100, "only {uncertain} unclean elections");
 }
 
-/// One thing wrong with a proposal.
-type Spoil = fn(&mut AlterPartitionRequest);
+/// Makes a proposal invalid in one way.
+type Corruption = fn(&mut AlterPartitionRequest);
 
-/// X6: the leader takes a refusal for an ineligible member as final (R2). An earlier try of the
-/// same proposal may arrive when the member is eligible again, and must not be accepted then.
+/// X6: the leader treats INELIGIBLE_REPLICA as final (R2). An earlier attempt may arrive when the
+/// member is eligible again, and must not be accepted.
 #[test]
-fn what_was_refused_for_a_member_is_not_accepted_later() {
+fn a_proposal_rejected_as_ineligible_is_not_accepted_later() {
     let mut c = three(1, Elr::On);
     let request = proposal(&c, &[1, 2]);
     fence(&mut c, 2);
     let ineligible = proposal(&c, &[1, 2]);
     let before = c.partition().partition_epoch;
     let answer = alter(&mut c, ineligible.clone());
-    assert_eq!(answer, AlterPartitionAnswer::Refused(ErrorCode::IneligibleReplica));
+    assert_eq!(answer, AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica));
     assert_eq!(c.partition().partition_epoch, PartitionEpoch(before.0 + 1), "a new version");
     let epoch = c.brokers()[&BrokerId(2)].epoch;
-    give(&mut c, ControllerInput::Unfence { broker: BrokerId(2), epoch });
-    let void = AlterPartitionAnswer::Refused(ErrorCode::InvalidUpdateVersion);
-    assert_eq!(alter(&mut c, ineligible), void, "the earlier try");
-    assert_eq!(alter(&mut c, request), void);
+    step(&mut c, ControllerInput::Unfence { broker: BrokerId(2), epoch });
+    let stale = AlterPartitionResponse::Refused(ErrorCode::InvalidUpdateVersion);
+    assert_eq!(alter(&mut c, ineligible), stale, "the earlier try");
+    assert_eq!(alter(&mut c, request), stale);
 }
 
 #[test]
-fn the_checks_of_a_proposal_come_in_their_order() {
+fn alter_partition_checks_run_in_order() {
     let mut c = three(1, Elr::On);
-    give(&mut c, ControllerInput::MoveLeader { to: BrokerId(2) });
+    step(&mut c, ControllerInput::MoveLeader { to: BrokerId(2) });
     fence(&mut c, 3);
     let good = proposal(&c, &[1, 2]);
     // From the last check to the first, each on top of those before: the earliest one decides.
-    let steps: [(Spoil, ErrorCode); 11] = [
+    let steps: [(Corruption, ErrorCode); 11] = [
         (|r| r.isr[0].1 = Some(BrokerEpoch(9)), ErrorCode::IneligibleReplica),
         (|r| r.isr.retain(|m| m.0 != BrokerId(2)), ErrorCode::InvalidRequest),
         (|r| r.isr.push((BrokerId(9), None)), ErrorCode::InvalidRequest),
@@ -238,16 +235,16 @@ fn the_checks_of_a_proposal_come_in_their_order() {
     ];
     let before = c.clone();
     let mut request = good.clone();
-    for (spoil, error) in steps {
-        spoil(&mut request);
+    for (corrupt, error) in steps {
+        corrupt(&mut request);
         let answer = alter(&mut c, request.clone());
-        assert_eq!(answer, AlterPartitionAnswer::Refused(error), "{request:?}");
+        assert_eq!(answer, AlterPartitionResponse::Refused(error), "{request:?}");
         if error == ErrorCode::IneligibleReplica {
             c = before.clone();
         }
-        assert_eq!(c, before, "a refused proposal changes nothing");
+        assert_eq!(c, before, "a rejected proposal changes nothing");
     }
-    let accepted = AlterPartitionAnswer::Accepted {
+    let accepted = AlterPartitionResponse::Accepted {
         leader: Some(BrokerId(2)),
         leader_epoch: Epoch(1),
         partition_epoch: PartitionEpoch(2),
@@ -257,8 +254,8 @@ fn the_checks_of_a_proposal_come_in_their_order() {
 }
 
 #[test]
-fn who_is_not_there_in_that_life_may_not_join() {
-    for (state, life, may) in [
+fn an_inactive_broker_or_a_wrong_broker_epoch_may_not_join() {
+    for (state, incarnation, may) in [
         (BrokerState::Active, Some(3), true),
         (BrokerState::Active, None, true),
         (BrokerState::Active, Some(2), false),
@@ -271,15 +268,15 @@ fn who_is_not_there_in_that_life_may_not_join() {
         c.partition.isr = ids(&[1, 2]);
         c.brokers.get_mut(&BrokerId(3)).unwrap().state = state;
         let mut request = proposal(&c, &[1, 2, 3]);
-        request.isr[2].1 = life.map(BrokerEpoch);
+        request.isr[2].1 = incarnation.map(BrokerEpoch);
         let answer = alter(&mut c, request);
-        let accepted = matches!(answer, AlterPartitionAnswer::Accepted { .. });
-        assert_eq!(accepted, may, "{state:?}, life {life:?}");
+        let accepted = matches!(answer, AlterPartitionResponse::Accepted { .. });
+        assert_eq!(accepted, may, "{state:?}, broker epoch {incarnation:?}");
     }
 }
 
 #[test]
-fn each_record_counts_one_and_only_a_set_leader_begins_an_epoch() {
+fn each_record_bumps_the_partition_epoch_and_only_a_leader_change_the_leader_epoch() {
     let mut c = three(2, Elr::On);
     assert_eq!(shape(&c), (Some(1), 0, 0, vec![1, 2, 3], vec![]));
     let request = proposal(&c, &[1, 2]);
@@ -304,7 +301,7 @@ fn each_record_counts_one_and_only_a_set_leader_begins_an_epoch() {
 }
 
 #[test]
-fn who_leaves_the_isr_under_the_minimum_is_eligible_and_nobody_else() {
+fn only_replicas_that_leave_under_min_isr_join_the_elr() {
     let mut c = three(2, Elr::On);
     let request = proposal(&c, &[1]);
     alter(&mut c, request);
@@ -334,13 +331,13 @@ fn b54_the_last_replica_standing_that_lost_its_log_does_not_lead() {
     assert_eq!(shape(&c), (None, 3, 4, vec![], vec![2]));
     unfence(&mut c, 3);
     unfence(&mut c, 1);
-    assert_eq!((shape(&c).0, last_leader(&c)), (None, Some(3)), "2 is eligible, so 3 is not asked");
+    assert_eq!((shape(&c).0, last_leader(&c)), (None, Some(3)), "2 is eligible, so 3 must wait");
     unfence(&mut c, 2);
     assert_eq!(shape(&c), (Some(2), 4, 5, vec![2], vec![]));
 }
 
 #[test]
-fn the_last_known_leader_leads_when_nobody_is_left_that_is_complete() {
+fn the_last_known_leader_is_elected_when_isr_and_elr_are_empty() {
     let mut c = three(1, Elr::On);
     for id in [2, 3, 1] {
         fence(&mut c, id);
@@ -350,7 +347,7 @@ fn the_last_known_leader_leads_when_nobody_is_left_that_is_complete() {
     assert_eq!(shape(&c), (None, 1, 4, vec![], vec![]), "fenced it does not lead");
     unfence(&mut c, 2);
     assert_eq!((shape(&c).0, last_leader(&c)), (None, Some(1)), "2 never led last");
-    give(&mut c, ControllerInput::ChangeMinIsr { min_isr: 2 });
+    step(&mut c, ControllerInput::ChangeMinIsr { min_isr: 2 });
     assert_eq!((shape(&c).0, last_leader(&c)), (None, Some(1)), "Z4");
     unfence(&mut c, 1);
     assert_eq!(shape(&c), (Some(1), 2, 6, vec![1], vec![]), "O2, O5");
@@ -358,7 +355,7 @@ fn the_last_known_leader_leads_when_nobody_is_left_that_is_complete() {
 }
 
 #[test]
-fn the_last_known_leader_leads_at_the_event_that_takes_the_last_eligible_one() {
+fn the_last_known_leader_is_elected_as_soon_as_the_elr_empties() {
     let mut c = three(2, Elr::On);
     for id in [1, 2, 3] {
         fence(&mut c, id);
@@ -371,7 +368,7 @@ fn the_last_known_leader_leads_at_the_event_that_takes_the_last_eligible_one() {
 }
 
 #[test]
-fn an_unclean_election_takes_the_first_that_is_there_and_only_if_it_may() {
+fn an_unclean_election_picks_the_first_active_replica_if_allowed() {
     for (unclean, elr) in [
         (UncleanElection::Forbidden, Elr::On),
         (UncleanElection::Forbidden, Elr::Off),
@@ -387,11 +384,11 @@ fn an_unclean_election_takes_the_first_that_is_there_and_only_if_it_may() {
         assert_eq!(shape(&c).0, Some(3), "nobody is elected while one leads");
         let mut by_shutdown = c.clone();
         let (broker, epoch) = (BrokerId(3), BrokerEpoch(3));
-        give(&mut by_shutdown, ControllerInput::ShutDown { broker, epoch });
+        step(&mut by_shutdown, ControllerInput::ShutDown { broker, epoch });
         fence(&mut c, 3);
         assert_eq!(shape(&c), shape(&by_shutdown), "at each event");
         let expected = match (elr, unclean) {
-            // 2 is eligible and there: no need of an unclean one.
+            // 2 is eligible and active, so no unclean election is needed.
             (Elr::On, _) => (Some(2), 3, 3, vec![2], vec![3]),
             (Elr::Off, UncleanElection::Forbidden) => (None, 3, 3, vec![3], vec![]),
             (Elr::Off, UncleanElection::Allowed) => (Some(1), 3, 3, vec![1], vec![]),
@@ -401,7 +398,7 @@ fn an_unclean_election_takes_the_first_that_is_there_and_only_if_it_may() {
 }
 
 #[test]
-fn an_unclean_election_is_held_at_the_fence_and_at_the_return() {
+fn fencing_and_unfencing_both_trigger_an_unclean_election() {
     for at_the_fence in [true, false] {
         let mut c = three(2, Elr::On).with_unclean_election(UncleanElection::Allowed);
         fence(&mut c, 1);
@@ -425,10 +422,10 @@ fn b58_another_minimum_clears_the_elr_in_the_same_record() {
     let mut c = three(2, Elr::On);
     fence(&mut c, 1);
     fence(&mut c, 2);
-    give(&mut c, ControllerInput::ChangeMinIsr { min_isr: 1 });
+    step(&mut c, ControllerInput::ChangeMinIsr { min_isr: 1 });
     assert_eq!(shape(&c), (Some(3), 2, 3, vec![3], vec![]));
     for min_isr in [0, 1] {
-        assert_eq!(give(&mut c, ControllerInput::ChangeMinIsr { min_isr }), []);
+        assert_eq!(step(&mut c, ControllerInput::ChangeMinIsr { min_isr }), []);
     }
 }
 
@@ -447,7 +444,7 @@ fn b07_without_an_elr_the_last_member_stays_and_leads_again() {
 }
 
 #[test]
-fn a_second_life_is_refused_while_the_first_has_its_session() {
+fn a_registration_is_rejected_while_the_previous_session_lasts() {
     let mut c = three(2, Elr::On);
     let (broker, epoch) = (BrokerId(1), BrokerEpoch(1));
     let error = ErrorCode::DuplicateBrokerRegistration;
@@ -459,7 +456,7 @@ fn a_second_life_is_refused_while_the_first_has_its_session() {
             assert_eq!(effects, [ControllerEffect::RegistrationRefused { broker, error }]);
             assert_eq!(c, before, "nothing changes, and no epoch is used up");
         }
-        give(&mut c, ControllerInput::ShutDown { broker, epoch });
+        step(&mut c, ControllerInput::ShutDown { broker, epoch });
     }
     fence(&mut c, 1);
     let effects = register(&mut c, 1, Some(1));
@@ -469,9 +466,9 @@ fn a_second_life_is_refused_while_the_first_has_its_session() {
     assert_eq!(c.brokers()[&broker], BrokerImage { epoch, state: BrokerState::Fenced });
 }
 
-/// Every order of six registrations of two brokers, sessions that end among them.
+/// Every sequence of six registrations and session expiries of two brokers.
 #[test]
-fn no_broker_epoch_is_given_out_twice() {
+fn no_broker_epoch_is_assigned_twice() {
     let mut most = 0;
     for order in 0..4_u32.pow(6) {
         let mut c = Controller::new([1, 2].map(BrokerId).to_vec(), 1, Elr::On);
@@ -499,23 +496,23 @@ fn no_broker_epoch_is_given_out_twice() {
 }
 
 #[test]
-fn a_life_that_ended_in_order_keeps_its_place_in_the_elr_and_no_other_does() {
+fn only_a_clean_shutdown_keeps_a_broker_in_the_elr() {
     let mut fenced = three(3, Elr::On);
     fence(&mut fenced, 2);
     assert_eq!(shape(&fenced), (Some(1), 0, 1, vec![1, 3], vec![2]));
     let kept = (Some(1), 0, 1, vec![1, 3], vec![2]);
     let gone = (Some(1), 0, 2, vec![1, 3], vec![]);
-    // The word must be of the registered life of this broker, not of an older or another one.
+    // The marker must name this broker's registered epoch.
     for (clean, expected) in
         [(Some(2), &kept), (None, &gone), (Some(1), &gone), (Some(3), &gone), (Some(4), &gone)]
     {
         let mut c = fenced.clone();
         register(&mut c, 2, clean);
         assert_eq!(&shape(&c), expected, "{clean:?}");
-        let life = BrokerImage { epoch: BrokerEpoch(4), state: BrokerState::Fenced };
-        assert_eq!(c.brokers()[&BrokerId(2)], life);
+        let incarnation = BrokerImage { epoch: BrokerEpoch(4), state: BrokerState::Fenced };
+        assert_eq!(c.brokers()[&BrokerId(2)], incarnation);
     }
-    // The same word a second time is of a life that is not the registered one any more.
+    // Presented a second time, the same marker is stale.
     let mut c = fenced.clone();
     register(&mut c, 2, Some(2));
     register(&mut c, 2, Some(2));
@@ -523,7 +520,7 @@ fn a_life_that_ended_in_order_keeps_its_place_in_the_elr_and_no_other_does() {
 }
 
 #[test]
-fn an_unclean_life_leads_again_only_through_the_isr() {
+fn after_an_unclean_shutdown_a_broker_must_rejoin_the_isr_to_lead() {
     let mut c = three(2, Elr::On);
     fence(&mut c, 1);
     fence(&mut c, 2);
@@ -536,15 +533,15 @@ fn an_unclean_life_leads_again_only_through_the_isr() {
     assert_eq!(shape(&c).0, None, "2 is active and not eligible");
     register(&mut c, 3, Some(3));
     unfence(&mut c, 3);
-    assert_eq!(shape(&c).0, Some(3), "3 ended in order");
+    assert_eq!(shape(&c).0, Some(3), "3 shut down cleanly");
     let request = proposal(&c, &[2, 3]);
     alter(&mut c, request);
-    give(&mut c, ControllerInput::MoveLeader { to: BrokerId(2) });
+    step(&mut c, ControllerInput::MoveLeader { to: BrokerId(2) });
     assert_eq!(shape(&c).0, Some(2));
 }
 
 #[test]
-fn without_an_elr_an_unclean_life_is_as_a_clean_one() {
+fn without_an_elr_clean_and_unclean_shutdowns_are_alike() {
     for clean in [None, Some(3)] {
         let mut c = three(2, Elr::Off);
         for id in 1..=3 {
@@ -560,13 +557,13 @@ fn without_an_elr_an_unclean_life_is_as_a_clean_one() {
 }
 
 #[test]
-fn one_never_heard_of_comes_in_fenced_and_in_no_set() {
+fn a_new_broker_registers_fenced_and_outside_isr_and_elr() {
     for clean in [None, Some(1), Some(9)] {
         let mut c = three(2, Elr::On);
         let before = shape(&c);
         register(&mut c, 9, clean);
-        let life = BrokerImage { epoch: BrokerEpoch(4), state: BrokerState::Fenced };
-        assert_eq!((c.brokers()[&BrokerId(9)], shape(&c)), (life, before));
+        let incarnation = BrokerImage { epoch: BrokerEpoch(4), state: BrokerState::Fenced };
+        assert_eq!((c.brokers()[&BrokerId(9)], shape(&c)), (incarnation, before));
         // Nor does it lead when it has caught up: it holds no replica.
         unfence(&mut c, 9);
         for id in 1..=3 {
@@ -577,32 +574,32 @@ fn one_never_heard_of_comes_in_fenced_and_in_no_set() {
 }
 
 #[test]
-fn a_word_of_another_life_is_not_heard() {
+fn inputs_with_a_wrong_broker_epoch_are_ignored() {
     let mut c = three(2, Elr::On);
     fence(&mut c, 2);
     let broker = BrokerId(2);
     for epoch in [1, 3].map(BrokerEpoch) {
-        assert_eq!(give(&mut c, ControllerInput::Unfence { broker, epoch }), []);
-        assert_eq!(give(&mut c, ControllerInput::ShutDown { broker, epoch }), []);
+        assert_eq!(step(&mut c, ControllerInput::Unfence { broker, epoch }), []);
+        assert_eq!(step(&mut c, ControllerInput::ShutDown { broker, epoch }), []);
         let before = c.clone();
-        give(&mut c, ControllerInput::Heartbeat { now_ms: 5, broker, epoch });
+        step(&mut c, ControllerInput::Heartbeat { now_ms: 5, broker, epoch });
         assert_eq!(c, before);
     }
     let epoch = BrokerEpoch(2);
-    assert_eq!(give(&mut c, ControllerInput::Unfence { broker, epoch }).len(), 1);
+    assert_eq!(step(&mut c, ControllerInput::Unfence { broker, epoch }).len(), 1);
 }
 
 #[test]
-fn one_that_goes_down_in_order_leads_nothing_and_joins_nothing() {
+fn a_broker_in_controlled_shutdown_neither_leads_nor_joins() {
     let mut c = three(2, Elr::On);
     let (broker, epoch) = (BrokerId(1), BrokerEpoch(1));
-    give(&mut c, ControllerInput::ShutDown { broker, epoch });
+    step(&mut c, ControllerInput::ShutDown { broker, epoch });
     assert_eq!(shape(&c), (Some(2), 1, 1, vec![2, 3], vec![]));
     unfence(&mut c, 1);
     assert_eq!(c.brokers()[&broker].state, BrokerState::ShuttingDown, "it is not fenced");
     let request = proposal(&c, &[1, 2, 3]);
-    let refused = AlterPartitionAnswer::Refused(ErrorCode::IneligibleReplica);
-    assert_eq!(alter(&mut c, request), refused);
+    let rejected = AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica);
+    assert_eq!(alter(&mut c, request), rejected);
     fence(&mut c, 1);
     assert_eq!(c.brokers()[&broker].state, BrokerState::Fenced);
 }
@@ -618,7 +615,7 @@ fn the_leadership_moves_to_active_members_only() {
         (2, MoveOutcome::Moved),
     ] {
         let to = BrokerId(to);
-        let effects = give(&mut c, ControllerInput::MoveLeader { to });
+        let effects = step(&mut c, ControllerInput::MoveLeader { to });
         assert_eq!(effects.last(), Some(&ControllerEffect::AnswerMoveLeader { to, outcome }));
         assert_eq!(effects.len() == 2, outcome == MoveOutcome::Moved);
     }
@@ -626,12 +623,12 @@ fn the_leadership_moves_to_active_members_only() {
 }
 
 #[test]
-fn a_session_ends_one_millisecond_after_its_time() {
+fn a_session_expires_one_millisecond_after_its_timeout() {
     let mut c = three(2, Elr::On);
-    let tick = |c: &mut Controller, now_ms| give(c, ControllerInput::Tick { now_ms });
+    let tick = |c: &mut Controller, now_ms| step(c, ControllerInput::Tick { now_ms });
     let beat = |c: &mut Controller, id: i32, now_ms| {
         let (broker, epoch) = (BrokerId(id), c.brokers()[&BrokerId(id)].epoch);
-        give(c, ControllerInput::Heartbeat { now_ms, broker, epoch })
+        step(c, ControllerInput::Heartbeat { now_ms, broker, epoch })
     };
     assert_eq!(tick(&mut c, 1_000), [], "from the first tick on");
     beat(&mut c, 1, 9_000);
@@ -646,28 +643,28 @@ fn a_session_ends_one_millisecond_after_its_time() {
 }
 
 #[test]
-fn a_new_life_has_a_session_of_its_own() {
+fn a_new_incarnation_gets_a_new_session() {
     let mut c = three(2, Elr::On);
     fence(&mut c, 2);
     let broker = BrokerId(2);
-    // Fenced it may say that it lives; the life to come does not begin then.
+    // A heartbeat of the fenced incarnation does not start the next one's session.
     let epoch = BrokerEpoch(2);
-    give(&mut c, ControllerInput::Heartbeat { now_ms: 0, broker, epoch });
+    step(&mut c, ControllerInput::Heartbeat { now_ms: 0, broker, epoch });
     register(&mut c, 2, None);
     unfence(&mut c, 2);
     let state = |c: &Controller| c.brokers()[&broker].state;
     for (now_ms, expected) in
         [(9_001, BrokerState::Active), (18_001, BrokerState::Active), (18_002, BrokerState::Fenced)]
     {
-        give(&mut c, ControllerInput::Tick { now_ms });
+        step(&mut c, ControllerInput::Tick { now_ms });
         assert_eq!(state(&c), expected, "at {now_ms}");
     }
 }
 
 #[test]
-fn a_clock_that_jumps_back_lengthens_a_session_by_one_time_at_most() {
+fn a_clock_that_jumps_back_extends_a_session_by_at_most_one_timeout() {
     let mut c = three(2, Elr::On);
-    let tick = |c: &mut Controller, now_ms| give(c, ControllerInput::Tick { now_ms }).len();
+    let tick = |c: &mut Controller, now_ms| step(c, ControllerInput::Tick { now_ms }).len();
     let back = 3_600_000;
     assert_eq!(tick(&mut c, back), 0);
     assert_eq!(tick(&mut c, 0), 0);
@@ -689,8 +686,8 @@ fn no_sequence_of_events_breaks_a_controller() {
             for before in &states[&depth] {
                 for input in events(before) {
                     let mut after = before.clone();
-                    let effects = give(&mut after, input.clone());
-                    assert_moved_on(before, &after, &effects, &input);
+                    let effects = step(&mut after, input.clone());
+                    assert_transition(before, &after, &effects, &input);
                     if after != *before && !next.contains(&after) {
                         next.push(after);
                     }
@@ -717,15 +714,15 @@ fn events(c: &Controller) -> Vec<ControllerInput> {
     }
     if let Some(from) = c.partition().leader {
         let isrs = [&[1][..], &[2], &[1, 2]];
-        let asks =
+        let requests =
             isrs.map(|isr| ControllerInput::AlterPartition { from, request: proposal(c, isr) });
-        events.extend(asks);
+        events.extend(requests);
     }
     events
 }
 
-/// What holds between two states, whatever happened.
-fn assert_moved_on(
+/// The properties of every transition.
+fn assert_transition(
     before: &Controller,
     after: &Controller,
     effects: &[ControllerEffect],
@@ -733,17 +730,17 @@ fn assert_moved_on(
 ) {
     let (old, new) = (before.partition(), after.partition());
     let records = new.partition_epoch.0 - old.partition_epoch.0;
-    let reigns = new.leader_epoch.0 - old.leader_epoch.0;
+    let elections = new.leader_epoch.0 - old.leader_epoch.0;
     assert!(records == i32::from(old != new), "{input:?} of {before:?}");
-    assert!((0..=records).contains(&reigns), "{input:?} of {before:?}");
-    assert!(reigns == 1 || old.leader == new.leader, "a leader without an epoch of its own");
+    assert!((0..=records).contains(&elections), "{input:?} of {before:?}");
+    assert!(elections == 1 || old.leader == new.leader, "a leader without an epoch of its own");
     if let Some(leader) = new.leader {
         let complete = old.isr.contains(&leader) || old.elr.contains(&leader);
         let risked = after.unclean == UncleanElection::Allowed || old.last_leader == new.leader;
         assert!(complete || risked, "{input:?} of {before:?}");
     }
-    let refused = |e: &ControllerEffect| matches!(e, ControllerEffect::RegistrationRefused { .. });
-    assert!(!effects.iter().any(refused) || before == after, "{input:?} of {before:?}");
+    let rejected = |e: &ControllerEffect| matches!(e, ControllerEffect::RegistrationRefused { .. });
+    assert!(!effects.iter().any(rejected) || before == after, "{input:?} of {before:?}");
     let image = |e: &ControllerEffect| matches!(e, ControllerEffect::Metadata(_));
     let changed = before.image() != after.image();
     assert_eq!(effects.iter().filter(|e| image(e)).count(), usize::from(changed));

@@ -1,4 +1,6 @@
-//! What the demo found, as data. Its JSON is the contract of `--format json`.
+//! The demo's results, and their text and JSON forms. The field names are the JSON contract.
+
+use std::fmt::{self, Write};
 
 use serde::Serialize;
 
@@ -10,7 +12,7 @@ pub struct Report {
     /// One entry per round: one produce, then one fetch.
     pub rounds: Vec<Round>,
     /// One produce, then two fetches.
-    pub lag: Vec<Fetched>,
+    pub lag: Vec<FetchStep>,
     /// The leader removes a follower that lags.
     pub shrink: Shrink,
     /// The ISR at first, after the leader's removal, after the controller's removal.
@@ -19,8 +21,7 @@ pub struct Report {
     pub acks_all: AcksAll,
     /// A produce with acks=1 after that.
     pub acks_one: AcksOne,
-    /// The names of the verdicts on a waiting produce, in the order not yet, committed, ISR too
-    /// small.
+    /// The outcomes of a delayed produce by name: not yet, committed, ISR too small.
     pub verdicts: Vec<String>,
     /// Scenario 1 of KIP-101.
     pub kip101: Kip101,
@@ -45,7 +46,7 @@ pub struct Settings {
     pub now_ms: i64,
 }
 
-/// How far a replica is.
+/// A replica's offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Position {
     /// Log end offset.
@@ -60,7 +61,7 @@ impl Position {
     }
 }
 
-/// One round.
+/// The state after one produce and one fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Round {
     /// Number, from 1.
@@ -69,20 +70,20 @@ pub struct Round {
     pub leader: Position,
     /// The follower after the round.
     pub follower: Position,
-    /// Records in the answer to the fetch.
+    /// Records in the fetch response.
     pub records_shipped: u64,
-    /// High watermark in that answer.
+    /// High watermark in that response.
     pub response_hw: u64,
 }
 
 /// One fetch of the lag test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Fetched {
+pub struct FetchStep {
     /// The follower after the fetch.
     pub follower: Position,
     /// The leader's high watermark after the fetch.
     pub leader_hw: u64,
-    /// Records in the answer.
+    /// Records in the response.
     pub records_shipped: u64,
 }
 
@@ -104,7 +105,7 @@ pub struct Shrink {
 /// A check of the ISR.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ShrinkCheck {
-    /// The time.
+    /// Time of the check, in milliseconds.
     pub at: i64,
     /// Whether the ISR shrank.
     pub result: bool,
@@ -119,7 +120,7 @@ pub struct AcksAll {
     pub error: i16,
     /// The leader's high watermark before.
     pub hw_before: u64,
-    /// And after.
+    /// The leader's high watermark afterwards.
     pub hw_after: u64,
 }
 
@@ -146,43 +147,230 @@ pub struct Kip101 {
 pub struct HwTruncation {
     /// After three fetches: the record was not committed.
     pub lost: u64,
-    /// With the KIP's fourth fetch, whose answer never arrives: it was committed.
+    /// With the KIP's fourth fetch, whose response is lost: the record was committed.
     pub committed_lost: u64,
 }
 
 /// Records lost by truncating as the leader's epochs say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct EpochTruncation {
-    /// The leader's answer: epoch and end offset.
+    /// The leader's response: epoch and end offset.
     pub end_offset: (i32, u64),
     /// Records lost, in both forms of the scenario together.
     pub lost: u64,
 }
 
-/// The look-up of epoch ends.
+/// End offset lookups in an example epoch cache.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Epochs {
     /// Epoch and start offset of each entry.
     pub entries: Vec<(i32, u64)>,
     /// Log end offset.
     pub leo: u64,
-    /// One answer per question, in the order asked.
-    pub answers: Vec<EpochAnswer>,
+    /// The lookups, in order.
+    pub answers: Vec<EpochLookup>,
 }
 
-/// One answer.
+/// One end offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct EpochAnswer {
-    /// The epoch asked for.
+pub struct EpochLookup {
+    /// The requested epoch.
     pub epoch: i32,
     /// The epoch found and where it ends, or null.
     pub answer: Option<(i32, u64)>,
 }
 
-pub(super) fn plain(isr: impl IntoIterator<Item = BrokerId>) -> Vec<i32> {
+pub(super) fn raw_ids(isr: impl IntoIterator<Item = BrokerId>) -> Vec<i32> {
     isr.into_iter().map(|id| id.0).collect()
 }
 
 pub(super) fn pair((epoch, offset): (Epoch, Offset)) -> (i32, u64) {
     (epoch.0, offset.0)
+}
+
+/// The report as one line of JSON.
+pub fn json(report: &Report) -> String {
+    let mut text = serde_json::to_string(report).expect("a report is plain data");
+    text.push('\n');
+    text
+}
+
+/// The report as text.
+pub fn human(report: &Report) -> String {
+    let mut text = String::new();
+    let sections = [intro, rounds, lag, shrink, two_judges, acks, verdicts, kip101, epochs, limits];
+    for section in sections {
+        section(report, &mut text).expect("writing to a string does not fail");
+    }
+    text
+}
+
+fn intro(report: &Report, out: &mut String) -> fmt::Result {
+    let min_isr = report.settings.min_isr;
+    writeln!(
+        out,
+        "Partition orders-0 on two brokers, 1 (leader) and 2 (follower), min ISR {min_isr}."
+    )?;
+    writeln!(out, "The logs are files in Kafka's format. The in-memory network carries")?;
+    writeln!(out, "Kafka's own frames. LEO: offset of the next record. HW: records below it are")?;
+    writeln!(out, "committed. ISR: the in-sync replicas.")
+}
+
+fn rounds(report: &Report, out: &mut String) -> fmt::Result {
+    writeln!(out, "\n1. Rounds: one produce, then one fetch\n")?;
+    writeln!(out, "            leader      follower   records    HW in the")?;
+    writeln!(out, "  round   LEO    HW    LEO    HW   shipped     response")?;
+    for row in &report.rounds {
+        let (leader, follower) = (row.leader, row.follower);
+        write!(out, "  {:>5} {:>5} {:>5}", row.round, leader.leo, leader.hw)?;
+        write!(out, "  {:>5} {:>5}", follower.leo, follower.hw)?;
+        writeln!(out, "   {:>7}     {:>8}", row.records_shipped, row.response_hw)?;
+    }
+    writeln!(
+        out,
+        "\n  A fetch asks for what comes after the follower's LEO, so it tells the leader what"
+    )?;
+    writeln!(
+        out,
+        "  the follower has. The HW advances before the response is built; the record in that"
+    )?;
+    writeln!(out, "  response is not covered by it yet.")
+}
+
+fn lag(report: &Report, out: &mut String) -> fmt::Result {
+    writeln!(out, "\n2. Lag: one produce with acks=all, then two fetches\n")?;
+    for (number, fetch) in (1..).zip(&report.lag) {
+        let (leo, hw) = (fetch.follower.leo, fetch.follower.hw);
+        write!(out, "  after fetch {number}: follower LEO {leo}, HW {hw}; ")?;
+        writeln!(out, "leader HW {}; records shipped {}", fetch.leader_hw, fetch.records_shipped)?;
+    }
+    writeln!(
+        out,
+        "\n  The first fetch ships the record, the second one commits it. Only then is the"
+    )?;
+    writeln!(out, "  produce acknowledged.")
+}
+
+fn shrink(report: &Report, out: &mut String) -> fmt::Result {
+    let shrink = &report.shrink;
+    writeln!(
+        out,
+        "\n3. Shrink: the follower of section 1 stops fetching; the limit is 30000 ms\n"
+    )?;
+    writeln!(out, "  at {}: ISR {:?}, nothing changes", shrink.before.at, shrink.before.isr)?;
+    let under = if shrink.under_min_isr { "under the minimum" } else { "not under the minimum" };
+    writeln!(out, "  at {}: ISR {:?}, {under}", shrink.at, shrink.isr_after)
+}
+
+fn two_judges(report: &Report, out: &mut String) -> fmt::Result {
+    writeln!(
+        out,
+        "\n4. Two ways to leave the ISR: 3 does not fetch, 2 fetches and sends no heartbeat\n"
+    )?;
+    let [all, by_leader, by_controller] = report.two_judges.as_slice() else {
+        return Ok(());
+    };
+    writeln!(out, "  at first                           ISR {all:?}")?;
+    writeln!(out, "  the leader removes 3 for lagging   ISR {by_leader:?}")?;
+    writeln!(out, "  the controller fences 2            ISR {by_controller:?}")
+}
+
+fn acks(report: &Report, out: &mut String) -> fmt::Result {
+    let (all, one) = (report.acks_all, report.acks_one);
+    writeln!(out, "\n5. Producing after the shrink of section 3\n")?;
+    let (before, after) = (all.hw_before, all.hw_after);
+    if all.error == 0 {
+        writeln!(
+            out,
+            "  acks=all: error 0; an ISR of one is enough here; HW {before}, then {after}"
+        )?;
+    } else {
+        write!(out, "  acks=all: error {} NOT_ENOUGH_REPLICAS before the append, ", all.error)?;
+        writeln!(out, "nothing written; HW {after}")?;
+    }
+    write!(out, "  acks=1:   base offset {}, error {}", one.base_offset, one.error)?;
+    if all.error == 0 {
+        writeln!(out, "; committed at once")
+    } else {
+        writeln!(out, "; on disk, not committed: the HW stays {after}")
+    }
+}
+
+fn verdicts(report: &Report, out: &mut String) -> fmt::Result {
+    let [not_yet, committed, not_enough] = report.verdicts.as_slice() else {
+        return Ok(());
+    };
+    writeln!(out, "\n6. Three outcomes of a delayed produce with acks=all, min ISR 2\n")?;
+    writeln!(out, "  HW below the required offset        {not_yet}  (live in section 2)")?;
+    writeln!(out, "  HW reached, ISR large enough        {committed}  (live in section 2)")?;
+    writeln!(out, "  HW reached, ISR shrunk since        {not_enough}")?;
+    writeln!(
+        out,
+        "\n  The third was seen live too, as error 20, but only because the demo held completion"
+    )?;
+    writeln!(
+        out,
+        "  back until the ISR had shrunk. A server completes produces after each step, and the"
+    )?;
+    writeln!(out, "  HW does not advance under min ISR, so it never sees this case.")
+}
+
+fn kip101(report: &Report, out: &mut String) -> fmt::Result {
+    let (by_hw, by_epoch) = (report.kip101.hw_truncation, report.kip101.epoch_truncation);
+    let (epoch, end) = by_epoch.end_offset;
+    writeln!(out, "\n7. KIP-101, scenario 1: the follower restarts, then the leader dies\n")?;
+    writeln!(out, "  m1 is committed; m2 is on both brokers: LEO 2 and 2, HW 1 and 1.")?;
+    writeln!(out, "  The follower truncates to its HW, leads epoch 1, the old leader follows it:")?;
+    writeln!(out, "    records lost: {} (m2, which was not committed yet)", by_hw.lost)?;
+    writeln!(
+        out,
+        "  The KIP's own form has one more fetch, whose response never arrives: the leader's"
+    )?;
+    writeln!(out, "  HW is 2, m2 is committed and acknowledged. The same truncation:")?;
+    writeln!(out, "    committed records lost: {} (m2)", by_hw.committed_lost)?;
+    writeln!(
+        out,
+        "  The right way, both forms: the leader says that epoch {epoch} ends at {end}; the"
+    )?;
+    writeln!(out, "  follower truncates to min(2, {end}) and keeps LEO 2:")?;
+    writeln!(out, "    records lost: {}", by_epoch.lost)?;
+    writeln!(
+        out,
+        "\n  The demo does the wrong truncation by hand, on the follower's files. No broker of"
+    )?;
+    writeln!(out, "  klog truncates to its HW when it starts.")
+}
+
+fn epochs(report: &Report, out: &mut String) -> fmt::Result {
+    let epochs = &report.epochs;
+    let entries: Vec<String> =
+        epochs.entries.iter().map(|(epoch, start)| format!("({epoch},{start})")).collect();
+    let (entries, leo) = (entries.join(" "), epochs.leo);
+    writeln!(out, "\n8. Where an epoch ends: epochs with their starts {entries}, LEO {leo}\n")?;
+    for EpochLookup { epoch, answer } in &epochs.answers {
+        match answer {
+            Some((found, end)) => writeln!(out, "  {epoch:>2} -> ({found},{end})")?,
+            None => writeln!(out, "  {epoch:>2} -> none")?,
+        }
+    }
+    writeln!(
+        out,
+        "\n  The largest epoch not above the one asked for, and its end. To a peer, a broker"
+    )?;
+    writeln!(out, "  reports an epoch above its latest as undefined, here 4.")
+}
+
+fn limits(report: &Report, out: &mut String) -> fmt::Result {
+    writeln!(out, "\n{} claims checked. Not shown here:\n", report.checked)?;
+    writeln!(out, "  - Real timers: the demo decides when each broker's timers fire.")?;
+    writeln!(
+        out,
+        "  - KIP-101 scenario 2 (diverging logs) and the fast leader change A, B, A of KIP-279."
+    )?;
+    writeln!(out, "  - A replicated controller (KRaft), and eligible leader replicas (KIP-966).")?;
+    writeln!(
+        out,
+        "  - That acks=all survives failures: both brokers are one process on one machine, with"
+    )?;
+    writeln!(out, "    one kernel, one page cache and one power line.")
 }

@@ -17,31 +17,31 @@ pub enum FaultOn {
     Change,
 }
 
-/// How the disk goes on after the call that failed.
+/// How the disk behaves after the injected failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Then {
+pub enum AfterFault {
     /// It works again.
     Works,
-    /// Each later call of any kind that changes something fails too: the moment of a crash.
+    /// Every later mutating call fails too, which simulates a crash at that point.
     StaysBroken,
 }
 
-/// A failure to come.
+/// A failure to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fault {
     /// Which calls count.
     pub on: FaultOn,
     /// How many of them succeed before one fails.
     pub after: u32,
-    /// If the call that fails is an append: how many of its bytes are written all the same.
+    /// If the failing call is an append, how many of its bytes are still written.
     pub tear: u64,
-    /// What follows.
-    pub then: Then,
+    /// Whether the failure is permanent.
+    pub then: AfterFault,
 }
 
-/// A disk with a failure to come, or none.
+/// Wraps a disk to inject a [`Fault`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Faulty<D> {
+pub struct FaultyDisk<D> {
     disk: D,
     state: State,
 }
@@ -49,51 +49,51 @@ pub struct Faulty<D> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 enum State {
     #[default]
-    Sound,
+    Healthy,
     Armed(Fault),
     Broken,
 }
 
-impl<D: Disk> Faulty<D> {
+impl<D: Disk> FaultyDisk<D> {
     /// A disk that works until a fault is [armed](Self::arm).
     pub fn new(disk: D) -> Self {
-        Self { disk, state: State::Sound }
+        Self { disk, state: State::Healthy }
     }
 
-    /// Sets the failure to come; counting starts now.
+    /// Schedules a fault; counting starts now.
     pub fn arm(&mut self, fault: Fault) {
         self.state = State::Armed(fault);
     }
 
-    /// Whether a fault is armed and has not struck yet.
+    /// Whether a fault is armed and has not triggered yet.
     pub fn is_armed(&self) -> bool {
         matches!(self.state, State::Armed(_))
     }
 
-    /// Takes the failure away again.
+    /// Clears any armed or permanent fault.
     pub fn heal(&mut self) {
-        self.state = State::Sound;
+        self.state = State::Healthy;
     }
 
-    /// The disk inside.
+    /// The wrapped disk.
     pub fn inner(&self) -> &D {
         &self.disk
     }
 
-    /// The disk inside, to change.
+    /// The wrapped disk; calls on it bypass the fault.
     pub fn inner_mut(&mut self) -> &mut D {
         &mut self.disk
     }
 
-    /// The disk inside, alone.
+    /// Unwraps the disk.
     pub fn into_inner(self) -> D {
         self.disk
     }
 
-    /// Counts one call. `Err` carries the bytes of an append that are to be written all the same.
-    fn strike(&mut self, on: FaultOn) -> Result<(), u64> {
+    /// Counts one call. `Err` carries how many bytes of an append are still written.
+    fn count_call(&mut self, on: FaultOn) -> Result<(), u64> {
         match &mut self.state {
-            State::Sound => Ok(()),
+            State::Healthy => Ok(()),
             State::Broken => Err(0),
             State::Armed(fault) if fault.on != on && fault.on != FaultOn::Change => Ok(()),
             State::Armed(fault) if fault.after > 0 => {
@@ -103,8 +103,8 @@ impl<D: Disk> Faulty<D> {
             State::Armed(fault) => {
                 let Fault { tear, then, .. } = *fault;
                 self.state = match then {
-                    Then::Works => State::Sound,
-                    Then::StaysBroken => State::Broken,
+                    AfterFault::Works => State::Healthy,
+                    AfterFault::StaysBroken => State::Broken,
                 };
                 Err(tear)
             }
@@ -112,7 +112,7 @@ impl<D: Disk> Faulty<D> {
     }
 
     fn guard(&mut self, on: FaultOn, op: DiskOp, name: &str) -> Result<(), DiskError> {
-        self.strike(on).map_err(|_| self.error(op, name))
+        self.count_call(on).map_err(|_| self.error(op, name))
     }
 
     fn error(&self, op: DiskOp, name: &str) -> DiskError {
@@ -124,7 +124,7 @@ impl<D: Disk> Faulty<D> {
     }
 }
 
-impl<D: Disk> Disk for Faulty<D> {
+impl<D: Disk> Disk for FaultyDisk<D> {
     fn create(&mut self, name: &str) -> Result<(), DiskError> {
         self.guard(FaultOn::Change, DiskOp::Create, name)?;
         self.disk.create(name)
@@ -135,7 +135,7 @@ impl<D: Disk> Disk for Faulty<D> {
     }
 
     fn append(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
-        match self.strike(FaultOn::Write) {
+        match self.count_call(FaultOn::Write) {
             Ok(()) => self.disk.append(name, bytes),
             Err(tear) => {
                 let torn = bytes.len().min(tear as usize);

@@ -17,7 +17,7 @@ pub struct FsDisk {
     files: BTreeMap<String, File>,
 }
 
-/// The same directory, by file handles of its own: what one writes, the other reads.
+/// The clone shares the directory, but has its own file handles.
 impl Clone for FsDisk {
     fn clone(&self) -> Self {
         Self { root: self.root.clone(), files: BTreeMap::new() }
@@ -25,17 +25,17 @@ impl Clone for FsDisk {
 }
 
 impl FsDisk {
-    /// Opens `root`, which is made (with its parents) if it is not there; a new directory's name
-    /// is flushed in its parent, or a power loss would take the directory with all its flushed
-    /// files. Error if no file can be made in it: better now than at the first append.
+    /// Opens `root`, creating it and its parents if needed. A new directory's parent is synced, or
+    /// a power loss could remove it with all its flushed files. Fails now, rather than at the first
+    /// append, if the directory is not writable.
     pub fn open(root: impl Into<PathBuf>) -> Result<Self, DiskError> {
         let root = root.into();
-        let made = make_durably(&root).and_then(|()| tempfile::tempfile_in(&root));
-        made.map_err(|e| DiskError::new(DiskOp::OpenDirectory, root.clone(), e))?;
+        let created = create_dir_durably(&root).and_then(|()| tempfile::tempfile_in(&root));
+        created.map_err(|e| DiskError::new(DiskOp::OpenDirectory, root.clone(), e))?;
         Ok(Self { root, files: BTreeMap::new() })
     }
 
-    /// The directory.
+    /// The path it was opened with.
     pub fn root(&self) -> &Path {
         &self.root
     }
@@ -45,7 +45,7 @@ impl FsDisk {
         move |e| DiskError::new(op, path, e)
     }
 
-    /// The open file of this name; opens it first if need be.
+    /// The cached handle, opened on first use.
     fn file(&mut self, op: DiskOp, name: &str) -> Result<&mut File, DiskError> {
         if !self.files.contains_key(name) {
             let opened = OpenOptions::new().read(true).append(true).open(self.path(name));
@@ -58,9 +58,9 @@ impl FsDisk {
 
 impl Disk for FsDisk {
     fn create(&mut self, name: &str) -> Result<(), DiskError> {
-        let made =
+        let created =
             OpenOptions::new().read(true).append(true).create_new(true).open(self.path(name));
-        let file = made.map_err(self.fail(DiskOp::Create, name))?;
+        let file = created.map_err(self.fail(DiskOp::Create, name))?;
         self.files.insert(name.to_owned(), file);
         Ok(())
     }
@@ -84,7 +84,7 @@ impl Disk for FsDisk {
             opened = File::open(self.path(name)).map_err(fail)?;
             &opened
         };
-        // Never more memory than the file has bytes, whatever `len` says.
+        // Never allocate more than the file's size, whatever `len` is.
         let have = file.metadata().map_err(fail)?.len();
         if pos.checked_add(len).is_none_or(|end| end > have) {
             return Err(fail(io::ErrorKind::UnexpectedEof.into()));
@@ -152,16 +152,16 @@ impl Disk for FsDisk {
     }
 }
 
-/// The names of the files in a directory, in order. Nothing is made or changed.
+/// The sorted names of the files in a directory. Read-only.
 pub fn files_in(root: &Path) -> Result<Vec<String>, DiskError> {
     let fail = |e| DiskError::new(DiskOp::List, root.to_owned(), e);
     let mut names = Vec::new();
     for entry in fs::read_dir(root).map_err(fail)? {
         let entry = entry.map_err(fail)?;
         let kind = entry.file_type().map_err(fail)?;
-        // A link stands for what it leads to, and one that leads nowhere is not passed over.
+        // Follow symlinks, and list dangling ones so that reading them fails.
         let is_file = kind.is_file() || kind.is_symlink() && !entry.path().is_dir();
-        // A name that is not text, or a directory, is none of ours.
+        // Skip directories and names that are not UTF-8.
         if let (true, Ok(name)) = (is_file, entry.file_name().into_string()) {
             names.push(name);
         }
@@ -170,8 +170,8 @@ pub fn files_in(root: &Path) -> Result<Vec<String>, DiskError> {
     Ok(names)
 }
 
-/// These files of a directory as a disk in memory, all durable. Its messages name the directory, in
-/// which nothing is ever changed.
+/// Copies these files into a [`MemDisk`], all durable. Its errors name `root`, which is never
+/// modified.
 pub fn copy_in_memory(root: &Path, names: &[String]) -> Result<MemDisk, DiskError> {
     let mut copy = MemDisk::rooted(root);
     for name in names {
@@ -185,9 +185,9 @@ pub fn copy_in_memory(root: &Path, names: &[String]) -> Result<MemDisk, DiskErro
     Ok(copy)
 }
 
-/// Makes the directories that are missing on the way to `root`, and flushes their names.
-fn make_durably(root: &Path) -> io::Result<()> {
-    // The parent of a plain name is written as nothing and means here.
+/// Like `create_dir_all`, but syncs the parent of each new directory.
+fn create_dir_durably(root: &Path) -> io::Result<()> {
+    // The parent of a bare name is the empty path, which means the current directory.
     let parent = |dir: &Path| match dir.parent() {
         Some(parent) if parent.as_os_str().is_empty() => Some(PathBuf::from(".")),
         parent => parent.map(Path::to_owned),

@@ -1,4 +1,4 @@
-//! Memory that behaves like a disk: it knows what was flushed, and a power loss takes the rest.
+//! An in-memory disk that tracks what was flushed, so that it can simulate a power loss.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -8,15 +8,14 @@ use std::sync::Arc;
 
 use super::{Disk, DiskError, DiskOp};
 
-/// Files in memory. A value: it can be cloned, compared and hashed, and holds no clock and no
-/// random order.
+/// Files in memory. Deterministic, and can be cloned, compared and hashed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct MemDisk {
     /// The names as a running process sees them.
     files: BTreeMap<Arc<str>, MemFile>,
-    /// Durable names that a running process no longer sees (removed, or taken by another file).
-    gone: BTreeMap<Arc<str>, MemFile>,
-    /// What it goes by in messages.
+    /// Files that were removed or replaced, but whose directory entries are still durable.
+    unlinked: BTreeMap<Arc<str>, MemFile>,
+    /// The path shown in errors.
     root: Option<Arc<Path>>,
 }
 
@@ -25,8 +24,8 @@ struct MemFile {
     data: Vec<u8>,
     /// `data[..synced]` is durable.
     synced: usize,
-    /// Durable bytes after `data[..synced]` that were cut off without a flush.
-    cut: Vec<u8>,
+    /// Durable bytes after `data[..synced]` that were truncated without a flush.
+    truncated: Vec<u8>,
     /// Whether the name of this file is durable.
     entry: Entry,
 }
@@ -38,16 +37,16 @@ enum Entry {
     Durable,
 }
 
-/// A name and what a power loss may decide about it.
+/// A file's unflushed changes, which a power loss may keep or drop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Unflushed<'a> {
-    /// The file's name.
+#[expect(missing_docs, reason = "the names say it")]
+pub struct UnflushedFile<'a> {
     pub name: &'a str,
-    /// Durable bytes that are still there: no power loss takes these.
+    /// Length of the prefix that survives any power loss.
     pub durable: u64,
     /// Bytes written after them and not flushed.
     pub written: u64,
-    /// Durable bytes that were cut off, the cut not being flushed.
+    /// Durable bytes that were truncated without a flush.
     pub cut: u64,
     /// What happened to the name since the directory was flushed.
     pub entry: EntryChange,
@@ -55,21 +54,21 @@ pub struct Unflushed<'a> {
 
 /// What happened to a name since the directory was last flushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
 pub enum EntryChange {
-    /// Nothing.
     None,
-    /// The name was given to this file.
+    /// The file was created or renamed to this name.
     Given,
-    /// This file lost the name: it was removed, or another file took it.
+    /// The file was removed, renamed or replaced.
     Taken,
 }
 
 /// What a power loss leaves of one file's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DataFate {
-    /// The file as it was last flushed: nothing written since, and no cut.
+    /// The file as last flushed: later appends and truncations are undone.
     AsFlushed,
-    /// Every cut, and this many of the bytes written since (all, if there are fewer).
+    /// All truncations, and up to this many of the unflushed bytes.
     Written(u64),
     /// As `Written`, and the full length: the missing bytes read as zeros.
     ZeroFilled(u64),
@@ -86,49 +85,48 @@ pub enum EntryFate {
 
 /// What a power loss leaves of one file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Survives {
-    /// Of its bytes.
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Survival {
     pub data: DataFate,
-    /// Of its name.
     pub entry: EntryFate,
 }
 
-impl Survives {
+impl Survival {
     /// Nothing that was not flushed.
     pub const FLUSHED: Self = Self { data: DataFate::AsFlushed, entry: EntryFate::AsFlushed };
     /// Everything, as after a crash of the process alone.
     pub const ALL: Self = Self { data: DataFate::Written(u64::MAX), entry: EntryFate::Changed };
 
-    /// Names as the process saw them, cuts, and this many unflushed bytes.
+    /// All directory changes and truncations, and this many unflushed bytes.
     pub const fn bytes(written: u64) -> Self {
         Self { data: DataFate::Written(written), entry: EntryFate::Changed }
     }
 }
 
 impl MemFile {
-    fn unflushed<'a>(&self, name: &'a str, entry: EntryChange) -> Unflushed<'a> {
-        Unflushed {
+    fn unflushed<'a>(&self, name: &'a str, entry: EntryChange) -> UnflushedFile<'a> {
+        UnflushedFile {
             name,
             durable: self.synced as u64,
             written: (self.data.len() - self.synced) as u64,
-            cut: self.cut.len() as u64,
+            cut: self.truncated.len() as u64,
             entry,
         }
     }
 
     fn sync(&mut self) {
         self.synced = self.data.len();
-        self.cut.clear();
+        self.truncated.clear();
     }
 
     /// The file after a power loss.
-    fn lose(mut self, fate: DataFate) -> Self {
+    fn after_power_loss(mut self, fate: DataFate) -> Self {
         let full = self.data.len();
         let keep = |written: u64| full.min(self.synced.saturating_add(written as usize));
         match fate {
             DataFate::AsFlushed => {
                 self.data.truncate(self.synced);
-                self.data.append(&mut self.cut);
+                self.data.append(&mut self.truncated);
             }
             DataFate::Written(n) => self.data.truncate(keep(n)),
             DataFate::ZeroFilled(n) => {
@@ -148,20 +146,20 @@ impl MemDisk {
         Self::default()
     }
 
-    /// An empty directory that goes by this path in messages.
+    /// An empty directory whose errors show this path.
     pub fn rooted(root: &Path) -> Self {
         Self { root: Some(root.into()), ..Self::default() }
     }
 
-    /// The power goes: what was not flushed is lost, but for what `keep` lets survive. It is
-    /// asked once for each file that has a name, or still has one on the platter; where two files
-    /// claim one name, the process's wins if its `entry` survives.
-    pub fn power_loss(&mut self, mut keep: impl FnMut(&Unflushed<'_>) -> Survives) {
+    /// Simulates a power loss. `keep` decides which unflushed changes survive, and is called once
+    /// for each file with a current or a durable directory entry. If two files claim one name, the
+    /// newer wins if its `entry` survives.
+    pub fn power_loss(&mut self, mut keep: impl FnMut(&UnflushedFile<'_>) -> Survival) {
         let mut left = BTreeMap::new();
-        for (name, file) in std::mem::take(&mut self.gone) {
+        for (name, file) in std::mem::take(&mut self.unlinked) {
             let survives = keep(&file.unflushed(&name, EntryChange::Taken));
             if survives.entry == EntryFate::AsFlushed {
-                left.insert(name, file.lose(survives.data));
+                left.insert(name, file.after_power_loss(survives.data));
             }
         }
         for (name, file) in std::mem::take(&mut self.files) {
@@ -171,18 +169,17 @@ impl MemDisk {
             };
             let survives = keep(&file.unflushed(&name, change));
             if change == EntryChange::None || survives.entry == EntryFate::Changed {
-                left.insert(name, file.lose(survives.data));
+                left.insert(name, file.after_power_loss(survives.data));
             }
         }
         self.files = left;
     }
 
-    /// The process dies and the machine lives: everything written stays, flushed or not. The disk
-    /// itself does not change; the name says it in a test.
+    /// Simulates a process crash, which keeps everything written. A no-op that documents intent.
     pub fn process_crash(&mut self) {}
 
-    /// What a power loss now would decide about this file; `None` if there is no such file.
-    pub fn unflushed(&self, name: &str) -> Option<Unflushed<'_>> {
+    /// This file's unflushed changes; `None` if there is no such file.
+    pub fn unflushed(&self, name: &str) -> Option<UnflushedFile<'_>> {
         let (name, file) = self.files.get_key_value(name)?;
         let change = match file.entry {
             Entry::New => EntryChange::Given,
@@ -191,8 +188,8 @@ impl MemDisk {
         Some(file.unflushed(name, change))
     }
 
-    /// Inverts the bits of `mask` in one byte, as a failing medium does. The caller names a byte
-    /// that exists.
+    /// Flips the bits of `mask` in one byte, like a failing medium. Panics if there is no such
+    /// byte.
     pub fn flip(&mut self, name: &str, pos: u64, mask: u8) {
         self.files.get_mut(name).expect("the file exists").data[pos as usize] ^= mask;
     }
@@ -205,14 +202,14 @@ impl MemDisk {
         if !self.files.contains_key(name) {
             return Err(self.fail(op, name, io::ErrorKind::NotFound));
         }
-        Ok(self.files.get_mut(name).expect("it is there"))
+        Ok(self.files.get_mut(name).expect("checked above"))
     }
 
-    /// Takes a name away from its file, which stays on the platter if the name is durable.
+    /// Removes a directory entry. A durable one is remembered until the directory is synced.
     fn unlink(&mut self, name: &str) -> Option<MemFile> {
         let (key, file) = self.files.remove_entry(name)?;
         if file.entry == Entry::Durable {
-            self.gone.insert(key, file.clone());
+            self.unlinked.insert(key, file.clone());
         }
         Some(file)
     }
@@ -256,9 +253,9 @@ impl Disk for MemDisk {
         let file = self.file(DiskOp::Truncate, name)?;
         let len = len as usize;
         if len < file.synced {
-            let mut cut = file.data[len..file.synced].to_vec();
-            cut.append(&mut file.cut);
-            file.cut = cut;
+            let mut tail = file.data[len..file.synced].to_vec();
+            tail.append(&mut file.truncated);
+            file.truncated = tail;
             file.synced = len;
         }
         file.data.truncate(len);
@@ -288,7 +285,7 @@ impl Disk for MemDisk {
     }
 
     fn sync_dir(&mut self) -> Result<(), DiskError> {
-        self.gone.clear();
+        self.unlinked.clear();
         for file in self.files.values_mut() {
             file.entry = Entry::Durable;
         }

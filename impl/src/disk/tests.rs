@@ -1,13 +1,13 @@
-//! One contract for both disks, and what a power loss takes.
+//! The `Disk` contract on every implementation, power loss, and fault injection.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
-use super::{DataFate, Disk, DiskOp, EntryChange, EntryFate, Fault, FaultOn, Faulty};
-use super::{FsDisk, MemDisk, Survives, Then};
+use super::{AfterFault, FsDisk, MemDisk, Survival};
+use super::{DataFate, Disk, DiskOp, EntryChange, EntryFate, Fault, FaultOn, FaultyDisk};
 
-/// Everything a disk shows.
-fn contents<D: Disk>(disk: &D) -> BTreeMap<String, Vec<u8>> {
+/// Every file with its content.
+pub(crate) fn contents<D: Disk>(disk: &D) -> BTreeMap<String, Vec<u8>> {
     let read = |name: String| {
         let bytes = disk.read_file(&name).unwrap().expect("a listed file is there").into_owned();
         (name, bytes)
@@ -54,7 +54,7 @@ fn contract<D: Disk>(mut disk: D) {
     missing_files_are_named(&mut disk);
 }
 
-/// Every call on a file that is not there says so, with its path.
+/// Every call on a missing file fails with its path.
 fn missing_files_are_named<D: Disk>(disk: &mut D) {
     let errors = [
         disk.open("a").map(drop),
@@ -80,7 +80,7 @@ fn a_directory_keeps_the_contract() {
 #[test]
 fn memory_keeps_the_contract() {
     contract(MemDisk::new());
-    contract(Faulty::new(MemDisk::new()));
+    contract(FaultyDisk::new(MemDisk::new()));
     contract(&mut MemDisk::new());
 }
 
@@ -100,7 +100,7 @@ fn a_directory_shows_the_same_files_when_it_is_opened_again() {
 }
 
 #[test]
-fn a_directory_that_cannot_be_written_in_is_named() {
+fn an_unwritable_directory_is_named_in_the_error() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("a-file");
     std::fs::write(&file, b"").unwrap();
@@ -110,16 +110,17 @@ fn a_directory_that_cannot_be_written_in_is_named() {
     assert!(error.to_string().contains("a-file"), "{error}");
 }
 
-/// The dumb twin of [`MemDisk`]: files by number, two tables of names, two versions of each file.
+/// A naive reference for [`MemDisk`]: files by number, with a written and a durable version of each
+/// file and of the directory.
 #[derive(Clone, Default)]
-struct Twin {
+struct Oracle {
     written: Vec<Vec<u8>>,
     flushed: Vec<Vec<u8>>,
     names: BTreeMap<String, usize>,
     durable_names: BTreeMap<String, usize>,
 }
 
-impl Twin {
+impl Oracle {
     fn after(names: &BTreeMap<String, usize>, data: &[Vec<u8>]) -> BTreeMap<String, Vec<u8>> {
         names.iter().map(|(name, file)| (name.clone(), data[*file].clone())).collect()
     }
@@ -127,44 +128,44 @@ impl Twin {
 
 const OPS: usize = 8;
 
-/// Does one step to both; false if it makes no sense here.
-fn step(op: usize, disk: &mut MemDisk, twin: &mut Twin) -> bool {
-    let a = twin.names.get("a").copied();
+/// Applies one operation to both; false if it is not enabled.
+fn step(op: usize, disk: &mut MemDisk, oracle: &mut Oracle) -> bool {
+    let a = oracle.names.get("a").copied();
     let done = match (op, a) {
         (0, None) => {
-            twin.names.insert("a".into(), twin.written.len());
-            twin.written.push(Vec::new());
-            twin.flushed.push(Vec::new());
+            oracle.names.insert("a".into(), oracle.written.len());
+            oracle.written.push(Vec::new());
+            oracle.flushed.push(Vec::new());
             disk.create("a")
         }
         (1, Some(a)) => {
-            let byte = twin.written.iter().map(Vec::len).sum::<usize>() as u8 + 1;
-            twin.written[a].extend([byte, byte]);
+            let byte = oracle.written.iter().map(Vec::len).sum::<usize>() as u8 + 1;
+            oracle.written[a].extend([byte, byte]);
             disk.append("a", &[byte, byte])
         }
-        (2, Some(a)) if twin.written[a].len() > 1 => {
-            twin.written[a].truncate(1);
+        (2, Some(a)) if oracle.written[a].len() > 1 => {
+            oracle.written[a].truncate(1);
             disk.truncate("a", 1)
         }
         (3, Some(a)) => {
-            twin.flushed[a] = twin.written[a].clone();
+            oracle.flushed[a] = oracle.written[a].clone();
             disk.sync_file("a")
         }
         (4, Some(a)) => {
-            twin.names.remove("a");
-            twin.names.insert("b".into(), a);
+            oracle.names.remove("a");
+            oracle.names.insert("b".into(), a);
             disk.rename("a", "b")
         }
         (5, Some(_)) => {
-            twin.names.remove("a");
+            oracle.names.remove("a");
             disk.remove("a")
         }
         (6, _) => {
-            twin.durable_names = twin.names.clone();
+            oracle.durable_names = oracle.names.clone();
             disk.sync_dir()
         }
-        (7, Some(a)) if !twin.written[a].is_empty() => {
-            twin.written[a].clear();
+        (7, Some(a)) if !oracle.written[a].is_empty() => {
+            oracle.written[a].clear();
             disk.truncate("a", 0)
         }
         _ => return false,
@@ -173,37 +174,37 @@ fn step(op: usize, disk: &mut MemDisk, twin: &mut Twin) -> bool {
     true
 }
 
-fn explore(depth: usize, disk: &MemDisk, twin: &Twin) -> usize {
-    assert_eq!(contents(disk), Twin::after(&twin.names, &twin.written));
+fn explore(depth: usize, disk: &MemDisk, oracle: &Oracle) -> usize {
+    assert_eq!(contents(disk), Oracle::after(&oracle.names, &oracle.written));
     let mut lost = disk.clone();
-    lost.power_loss(|_| Survives::FLUSHED);
-    assert_eq!(contents(&lost), Twin::after(&twin.durable_names, &twin.flushed));
+    lost.power_loss(|_| Survival::FLUSHED);
+    assert_eq!(contents(&lost), Oracle::after(&oracle.durable_names, &oracle.flushed));
     let mut again = lost.clone();
     again.power_loss(|file| {
         assert_eq!((file.written, file.cut, file.entry), (0, 0, EntryChange::None), "{file:?}");
-        Survives::FLUSHED
+        Survival::FLUSHED
     });
     assert_eq!(again, lost, "after a power loss everything is durable");
     let mut kept = disk.clone();
-    kept.power_loss(|_| Survives::ALL);
+    kept.power_loss(|_| Survival::ALL);
     assert_eq!(contents(&kept), contents(disk));
     if depth == 0 {
         return 1;
     }
-    let mut seen = 1;
+    let mut visited = 1;
     for op in 0..OPS {
-        let (mut disk, mut twin) = (disk.clone(), twin.clone());
-        if step(op, &mut disk, &mut twin) {
-            seen += explore(depth - 1, &disk, &twin);
+        let (mut disk, mut oracle) = (disk.clone(), oracle.clone());
+        if step(op, &mut disk, &mut oracle) {
+            visited += explore(depth - 1, &disk, &oracle);
         }
     }
-    seen
+    visited
 }
 
 #[test]
-fn a_power_loss_leaves_what_the_twin_says_after_every_short_history() {
-    let seen = explore(7, &MemDisk::new(), &Twin::default());
-    assert!(seen > 10_000, "{seen} histories");
+fn a_power_loss_matches_the_oracle_after_every_short_history() {
+    let visited = explore(7, &MemDisk::new(), &Oracle::default());
+    assert!(visited > 10_000, "{visited} histories");
 }
 
 #[test]
@@ -219,7 +220,7 @@ fn a_power_loss_leaves_any_prefix_of_the_unflushed_bytes() {
     assert_eq!((file.durable, file.written, file.cut), (4, 3, 6));
     let after = |data| {
         let mut disk = disk.clone();
-        disk.power_loss(|_| Survives { data, entry: EntryFate::AsFlushed });
+        disk.power_loss(|_| Survival { data, entry: EntryFate::AsFlushed });
         contents(&disk).remove("a").unwrap()
     };
     assert_eq!(after(DataFate::AsFlushed), b"0123456789");
@@ -231,11 +232,11 @@ fn a_power_loss_leaves_any_prefix_of_the_unflushed_bytes() {
 }
 
 #[test]
-fn a_replaced_file_is_the_old_or_the_new_one_wherever_it_breaks() {
+fn replace_is_atomic_at_every_failure_point() {
     let breaks = |after, survives| {
-        let mut disk = Faulty::new(MemDisk::new());
+        let mut disk = FaultyDisk::new(MemDisk::new());
         disk.replace("a", b"old").unwrap();
-        disk.arm(Fault { on: FaultOn::Change, after, tear: 1, then: Then::StaysBroken });
+        disk.arm(Fault { on: FaultOn::Change, after, tear: 1, then: AfterFault::StaysBroken });
         let done = disk.replace("a", b"new");
         assert_eq!(done.is_ok(), disk.is_armed());
         let mut disk = disk.into_inner();
@@ -243,8 +244,8 @@ fn a_replaced_file_is_the_old_or_the_new_one_wherever_it_breaks() {
         (done.is_ok(), contents(&disk).remove("a").expect("old or new"))
     };
     let (old, new) = (b"old".to_vec(), b"new".to_vec());
-    for survives in [Survives::FLUSHED, Survives::ALL, Survives::bytes(0)] {
-        // Create, append, flush, rename, flush of the names.
+    for survives in [Survival::FLUSHED, Survival::ALL, Survival::bytes(0)] {
+        // Create, append, sync the file, rename, sync the directory.
         for after in 0..5 {
             let (done, left) = breaks(after, survives);
             assert!(!done && (left == old || left == new), "{after}: {left:?}");
@@ -254,11 +255,11 @@ fn a_replaced_file_is_the_old_or_the_new_one_wherever_it_breaks() {
 }
 
 #[test]
-fn a_fault_strikes_once_or_for_good_and_tears_where_it_is_told() {
+fn a_fault_is_transient_or_permanent_and_tears_at_the_given_byte() {
     for tear in 0..5 {
-        let mut disk = Faulty::new(MemDisk::new());
+        let mut disk = FaultyDisk::new(MemDisk::new());
         disk.create("a").unwrap();
-        disk.arm(Fault { on: FaultOn::Write, after: 1, tear, then: Then::Works });
+        disk.arm(Fault { on: FaultOn::Write, after: 1, tear, then: AfterFault::Works });
         disk.append("a", b"abc").unwrap();
         let full = disk.append("a", b"def").unwrap_err();
         assert_eq!(full.source.kind(), ErrorKind::StorageFull);
@@ -266,9 +267,9 @@ fn a_fault_strikes_once_or_for_good_and_tears_where_it_is_told() {
         assert_eq!(*disk.read_file("a").unwrap().unwrap(), *torn);
         disk.append("a", b"g").unwrap();
     }
-    let mut disk = Faulty::new(MemDisk::new());
+    let mut disk = FaultyDisk::new(MemDisk::new());
     disk.create("a").unwrap();
-    disk.arm(Fault { on: FaultOn::Sync, after: 0, tear: 0, then: Then::StaysBroken });
+    disk.arm(Fault { on: FaultOn::Sync, after: 0, tear: 0, then: AfterFault::StaysBroken });
     disk.append("a", b"abc").unwrap();
     assert_eq!(disk.sync_file("a").unwrap_err().op, DiskOp::SyncFile);
     assert!(disk.append("a", b"d").is_err());

@@ -17,15 +17,10 @@
 //!      61  records                   ┘
 //! ```
 //!
-//! A client's batch passes through as bytes; it is never taken apart and put together again.
+//! A client's batch passes through as bytes; it is never re-encoded.
 
-mod build;
-mod records;
 #[cfg(test)]
 mod tests;
-
-pub use build::{NewHeader, NewRecord, build};
-pub use records::{Header, Headers, Record, Records, records};
 
 use crate::types::{Epoch, Offset};
 
@@ -39,37 +34,28 @@ const MAGIC: i8 = 2;
 
 /// What is wrong with the bytes of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
+#[expect(missing_docs, reason = "the names say it")]
 pub enum BatchError {
     /// The bytes end inside the batch.
     #[error("{need} bytes of a record batch, found {have}")]
-    Short {
-        /// Bytes that there are.
-        have: u64,
-        /// Bytes that the batch needs.
-        need: u64,
-    },
+    Short { have: u64, need: u64 },
     /// The length field is smaller than a header.
     #[error("a batch length of at least 49, found {0}")]
     Length(i32),
     /// Another format than version 2.
     #[error("magic 2, found {0}")]
     Magic(i8),
-    /// The checksum does not fit the bytes.
+    /// The checksum does not match.
     #[error("CRC-32C {computed:#010x} of the bytes, found {stored:#010x}")]
     Crc {
         /// As written in the batch.
         stored: u32,
-        /// Of the bytes as they are.
+        /// As computed from the bytes.
         computed: u32,
     },
     /// The base offset or the last offset delta is negative, or their sum is too big.
     #[error("offsets that are not negative, found base {base} and last delta {last_delta}")]
-    Offsets {
-        /// Base offset.
-        base: i64,
-        /// Last offset delta.
-        last_delta: i32,
-    },
+    Offsets { base: i64, last_delta: i32 },
     /// The record count is not between 1 and the number of offsets.
     #[error("1 to {offsets} records, found {records}")]
     Count {
@@ -86,10 +72,10 @@ pub enum BatchError {
         /// The field that is wrong.
         field: &'static str,
     },
-    /// Bytes follow the last record, or the batch where one alone is wanted.
+    /// Extra bytes follow the last record, or follow a batch that should be the only one.
     #[error("the end, found {0} more bytes")]
     Trailing(u64),
-    /// The records are compressed and cannot be looked into.
+    /// The records are compressed and cannot be decoded.
     #[error("records without compression, found compression codec {0}")]
     Compressed(u8),
     /// A batch to build has no record, or is too big for its length field.
@@ -97,7 +83,7 @@ pub enum BatchError {
     Size,
 }
 
-/// The header of a batch, checked as far as a header can be: magic, length, offsets, counts.
+/// A batch header whose magic, length, offsets and count have been validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BatchHeader {
     /// Offset of the first record.
@@ -137,8 +123,8 @@ impl BatchHeader {
         (self.attributes & 7) as u8
     }
 
-    /// Reads the header at the front of `bytes`, which may end right after it: whether the rest
-    /// of the batch is there is for the caller to see from [`bytes`](Self::bytes).
+    /// Decodes the header at the front of `bytes`. The rest of the batch may be missing; the caller
+    /// checks that against [`bytes`](Self::bytes).
     pub fn decode(bytes: &[u8]) -> Result<Self, BatchError> {
         let Some(head) = bytes.first_chunk::<HEADER_BYTES>() else {
             let (have, need) = (bytes.len() as u64, HEADER_BYTES as u64);
@@ -178,8 +164,8 @@ impl BatchHeader {
     }
 }
 
-/// Checks the batch at the front of `bytes`: header, length, checksum (G1, B111). Bytes after it
-/// are not looked at.
+/// Validates the header, length and checksum of the batch at the front of `bytes` (G1, B111). Later
+/// bytes are ignored.
 pub fn verify(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     let header = BatchHeader::decode(bytes)?;
     let have = bytes.len() as u64;
@@ -193,8 +179,8 @@ pub fn verify(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     Ok(header)
 }
 
-/// Writes the base offset and the leader epoch into a batch whose header was checked. Both lie
-/// outside the checksum, which stays right (A4).
+/// Writes the base offset and leader epoch into a validated batch. The checksum covers neither, so
+/// it stays valid (A4).
 pub fn stamp(batch: &mut [u8], base_offset: Offset, leader_epoch: Epoch) {
     batch[..8].copy_from_slice(&(base_offset.0 as i64).to_be_bytes());
     batch[12..16].copy_from_slice(&leader_epoch.0.to_be_bytes());
@@ -216,4 +202,305 @@ fn i32_at(head: &[u8; HEADER_BYTES], at: usize) -> i32 {
 fn i64_at(head: &[u8; HEADER_BYTES], at: usize) -> i64 {
     let (high, low) = (i32_at(head, at), i32_at(head, at + 4) as u32);
     i64::from(high) << 32 | i64::from(low)
+}
+
+// ---- Decoding records ----
+
+/// A record, borrowed from its batch.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Record<'a> {
+    /// Its offset in the log.
+    pub offset: Offset,
+    /// Milliseconds, as the producer set it.
+    pub timestamp: i64,
+    /// `None` is Kafka's null.
+    pub key: Option<&'a [u8]>,
+    /// `None` is Kafka's null.
+    pub value: Option<&'a [u8]>,
+    /// Headers in order; keys may repeat.
+    pub headers: Headers<'a>,
+}
+
+/// One header of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Header<'a> {
+    /// Text by convention; not checked.
+    pub key: &'a [u8],
+    /// `None` is Kafka's null.
+    pub value: Option<&'a [u8]>,
+}
+
+/// The headers of a record, already checked: iterating cannot fail.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Headers<'a> {
+    left: u32,
+    bytes: &'a [u8],
+}
+
+impl<'a> Iterator for Headers<'a> {
+    type Item = Header<'a>;
+
+    fn next(&mut self) -> Option<Header<'a>> {
+        self.left = self.left.checked_sub(1)?;
+        let key = take_blob(&mut self.bytes, "").ok()??;
+        Some(Header { key, value: take_blob(&mut self.bytes, "").ok()? })
+    }
+}
+
+/// An iterator over the records of one batch. It stops after the first error.
+#[derive(Clone, Debug)]
+pub struct Records<'a> {
+    header: BatchHeader,
+    index: u32,
+    last_delta: Option<u32>,
+    bytes: &'a [u8],
+}
+
+/// Decodes the records of a batch that passed [`verify`], without copying. Every count and length
+/// is checked against the remaining bytes. Fails if the batch is compressed or `bytes` is not
+/// exactly one batch.
+pub fn records(bytes: &[u8]) -> Result<Records<'_>, BatchError> {
+    let header = BatchHeader::decode(bytes)?;
+    let have = bytes.len() as u64;
+    if have < header.bytes {
+        return Err(BatchError::Short { have, need: header.bytes });
+    }
+    if have > header.bytes {
+        return Err(BatchError::Trailing(have - header.bytes));
+    }
+    match header.compression() {
+        0 => {
+            let bytes = &bytes[HEADER_BYTES..];
+            Ok(Records { header, index: 0, last_delta: None, bytes })
+        }
+        codec => Err(BatchError::Compressed(codec)),
+    }
+}
+
+impl<'a> Iterator for Records<'a> {
+    type Item = Result<Record<'a>, BatchError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.index == self.header.records {
+            let trailing = self.bytes.len() as u64;
+            self.bytes = &[];
+            return (trailing > 0).then_some(Err(BatchError::Trailing(trailing)));
+        }
+        let index = self.index;
+        let record = self.record();
+        self.index += 1;
+        if record.is_err() {
+            self.index = self.header.records;
+            self.bytes = &[];
+        }
+        Some(record.map_err(|field| BatchError::Record { index, field }))
+    }
+}
+
+impl<'a> Records<'a> {
+    /// The next record, or the name of the field that is wrong.
+    fn record(&mut self) -> Result<Record<'a>, &'static str> {
+        let length = take_varint(&mut self.bytes).ok_or("length")?;
+        let mut body = take_bytes(&mut self.bytes, length).ok_or("length")?;
+        // One byte of attributes, unused.
+        take_bytes(&mut body, 1).ok_or("attributes")?;
+        let time_delta = take_varlong(&mut body).ok_or("timestamp")?;
+        let delta = take_varint(&mut body).and_then(|delta| u32::try_from(delta).ok());
+        let delta = delta.filter(|delta| *delta <= self.header.last_offset_delta);
+        let delta = delta.filter(|delta| self.last_delta.is_none_or(|last| last < *delta));
+        let delta = delta.ok_or("offset")?;
+        self.last_delta = Some(delta);
+        let key = take_blob(&mut body, "key")?;
+        let value = take_blob(&mut body, "value")?;
+        let left = take_varint(&mut body).and_then(|left| u32::try_from(left).ok());
+        let headers = Headers { left: left.ok_or("header count")?, bytes: body };
+        check_headers(headers.clone())?;
+        Ok(Record {
+            offset: Offset(self.header.base_offset.0 + u64::from(delta)),
+            timestamp: self.header.base_timestamp.wrapping_add(time_delta),
+            key,
+            value,
+            headers,
+        })
+    }
+}
+
+/// Each header takes at least two bytes, so an excessive count fails early.
+fn check_headers(mut headers: Headers<'_>) -> Result<(), &'static str> {
+    for _ in 0..headers.left {
+        let key = take_blob(&mut headers.bytes, "header key")?;
+        key.ok_or("header key")?;
+        take_blob(&mut headers.bytes, "header value")?;
+    }
+    if headers.bytes.is_empty() { Ok(()) } else { Err("length") }
+}
+
+/// Takes a length and that many bytes; the length −1 is null. The error is the field's name.
+fn take_blob<'a>(
+    bytes: &mut &'a [u8],
+    field: &'static str,
+) -> Result<Option<&'a [u8]>, &'static str> {
+    match take_varint(bytes).ok_or(field)? {
+        -1 => Ok(None),
+        length => take_bytes(bytes, length).map(Some).ok_or(field),
+    }
+}
+
+fn take_bytes<'a>(bytes: &mut &'a [u8], length: i32) -> Option<&'a [u8]> {
+    let length = usize::try_from(length).ok()?;
+    let (taken, rest) = bytes.split_at_checked(length)?;
+    *bytes = rest;
+    Some(taken)
+}
+
+// ---- Encoding a batch ----
+
+/// A header of a record to write. Keys may repeat.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct NewHeader<'a> {
+    /// Text by convention.
+    pub key: &'a [u8],
+    /// `None` is Kafka's null.
+    pub value: Option<&'a [u8]>,
+}
+
+/// A record to write.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct NewRecord<'a> {
+    /// `None` is Kafka's null.
+    pub key: Option<&'a [u8]>,
+    /// `None` is Kafka's null.
+    pub value: Option<&'a [u8]>,
+    /// Milliseconds.
+    pub timestamp: i64,
+    /// In order.
+    pub headers: &'a [NewHeader<'a>],
+}
+
+/// Encodes a batch as a client would: uncompressed, at base offset 0, without producer id or leader
+/// epoch. Fails with [`BatchError::Size`] if it is empty or reaches 2 GiB.
+pub fn build(records: &[NewRecord<'_>]) -> Result<Vec<u8>, BatchError> {
+    let first = records.first().ok_or(BatchError::Size)?;
+    let max_timestamp = records.iter().map(|r| r.timestamp).max().unwrap_or(first.timestamp);
+    let last_delta = i32::try_from(records.len() - 1).map_err(|_| BatchError::Size)?;
+    let mut out = Vec::with_capacity(HEADER_BYTES + records.iter().map(max_size).sum::<usize>());
+    out.extend_from_slice(&[0; LENGTH_END]);
+    out.extend_from_slice(&(-1_i32).to_be_bytes());
+    out.extend_from_slice(&MAGIC.to_be_bytes());
+    out.extend_from_slice(&[0; 4 + 2]);
+    out.extend_from_slice(&last_delta.to_be_bytes());
+    out.extend_from_slice(&first.timestamp.to_be_bytes());
+    out.extend_from_slice(&max_timestamp.to_be_bytes());
+    out.extend_from_slice(&(-1_i64).to_be_bytes());
+    out.extend_from_slice(&(-1_i16).to_be_bytes());
+    out.extend_from_slice(&(-1_i32).to_be_bytes());
+    out.extend_from_slice(&(last_delta + 1).to_be_bytes());
+    for (delta, record) in (0..).zip(records) {
+        put_record(&mut out, delta, record.timestamp.wrapping_sub(first.timestamp), record);
+    }
+    let length = i32::try_from(out.len() - LENGTH_END).map_err(|_| BatchError::Size)?;
+    out[8..LENGTH_END].copy_from_slice(&length.to_be_bytes());
+    let crc = checksum(&out[CRC_END..]);
+    out[17..CRC_END].copy_from_slice(&crc.to_be_bytes());
+    Ok(out)
+}
+
+fn put_record(out: &mut Vec<u8>, offset_delta: i64, time_delta: i64, record: &NewRecord<'_>) {
+    let size = 1
+        + varint_size(time_delta)
+        + varint_size(offset_delta)
+        + blob_size(record.key)
+        + blob_size(record.value)
+        + varint_size(record.headers.len() as i64)
+        + record.headers.iter().map(header_size).sum::<usize>();
+    put_varint(out, size as i64);
+    out.push(0);
+    put_varint(out, time_delta);
+    put_varint(out, offset_delta);
+    put_blob(out, record.key);
+    put_blob(out, record.value);
+    put_varint(out, record.headers.len() as i64);
+    for header in record.headers {
+        put_blob(out, Some(header.key));
+        put_blob(out, header.value);
+    }
+}
+
+/// An upper bound on a record's encoded size.
+fn max_size(record: &NewRecord<'_>) -> usize {
+    let headers = record.headers.iter().map(header_size).sum::<usize>();
+    27 + blob_size(record.key) + blob_size(record.value) + headers
+}
+
+fn header_size(header: &NewHeader<'_>) -> usize {
+    blob_size(Some(header.key)) + blob_size(header.value)
+}
+
+fn blob_size(blob: Option<&[u8]>) -> usize {
+    match blob {
+        None => 1,
+        Some(bytes) => varint_size(bytes.len() as i64) + bytes.len(),
+    }
+}
+
+fn put_blob(out: &mut Vec<u8>, blob: Option<&[u8]>) {
+    match blob {
+        None => put_varint(out, -1),
+        Some(bytes) => {
+            put_varint(out, bytes.len() as i64);
+            out.extend_from_slice(bytes);
+        }
+    }
+}
+
+// ---- Zigzag varints ----
+
+/// Appends a zigzag varint of one to ten bytes. A number of 32 bits is written the same way.
+fn put_varint(out: &mut Vec<u8>, value: i64) {
+    let mut rest = ((value << 1) ^ (value >> 63)) as u64;
+    while rest >= 0x80 {
+        out.push((rest as u8) | 0x80);
+        rest >>= 7;
+    }
+    out.push(rest as u8);
+}
+
+/// How many bytes [`put_varint`] writes.
+fn varint_size(value: i64) -> usize {
+    let zigzag = ((value << 1) ^ (value >> 63)) as u64;
+    (64 - (zigzag | 1).leading_zeros() as usize).div_ceil(7)
+}
+
+/// Consumes a 64-bit zigzag varint. `None` if it is truncated or overflows.
+fn take_varlong(bytes: &mut &[u8]) -> Option<i64> {
+    let zigzag = take_unsigned(bytes, 64)?;
+    Some((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
+}
+
+/// Consumes a 32-bit zigzag varint. `None` if it is truncated or overflows.
+fn take_varint(bytes: &mut &[u8]) -> Option<i32> {
+    let zigzag = take_unsigned(bytes, 32)? as u32;
+    Some((zigzag >> 1) as i32 ^ -((zigzag & 1) as i32))
+}
+
+fn take_unsigned(bytes: &mut &[u8], bits: u32) -> Option<u64> {
+    let mut value = 0_u64;
+    let mut shift = 0;
+    loop {
+        let (&byte, rest) = bytes.split_first()?;
+        *bytes = rest;
+        let part = u64::from(byte & 0x7f);
+        // The last group may hold only the bits that are left.
+        if bits - shift < 7 && part >> (bits - shift) != 0 {
+            return None;
+        }
+        value |= part << shift;
+        if byte & 0x80 == 0 {
+            return Some(value);
+        }
+        shift += 7;
+        if shift >= bits {
+            return None;
+        }
+    }
 }

@@ -1,19 +1,228 @@
-//! What Kafka's checkpoint files share: a version line, a count line, then so many lines.
+//! The small files next to the segments, each replaced atomically and durably.
+//!
+//! They hold the leader epochs, the high watermark, the log start, a truncation in progress and the
+//! clean shutdown marker. All but the last use Kafka's checkpoint format: a version line, a count
+//! line, and one line per entry.
 
-use super::error::LogError;
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+use super::LogError;
 use crate::disk::Disk;
+use crate::types::{BrokerEpoch, Epoch, Offset};
 
-/// A text file that is being read, line by line.
-pub(super) struct Lines<'a> {
-    file: String,
-    rest: std::slice::Split<'a, u8, fn(&u8) -> bool>,
-    line: u64,
-    remedy: &'static str,
+// ---- Leader epochs ----
+
+/// Kafka's checkpoint of each leader epoch's start offset (G2).
+pub const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
+
+const EPOCHS_REMEDY: &str = "nothing was changed; if the segments are intact, remove this file \
+     and the epochs are read from the batches at the next start";
+
+/// Where a leader epoch begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct EpochStart {
+    pub epoch: Epoch,
+    /// Offset of its first record.
+    pub start: Offset,
 }
 
-/// Reads `name` as a checkpoint of version 0 whose lines `parse` understands; `parse` says what
-/// it expected otherwise. A missing file has no lines. Nothing is allocated by a count.
-pub(super) fn read<D: Disk, T>(
+/// Reads [`EPOCHS_FILE`]; a missing file is empty. Fails, naming the line, unless epochs and
+/// offsets are strictly increasing.
+pub fn read_epochs<D: Disk>(disk: &D) -> Result<Vec<EpochStart>, LogError> {
+    let mut last: Option<EpochStart> = None;
+    read(disk, EPOCHS_FILE, EPOCHS_REMEDY, |words| {
+        let entry = match words {
+            [epoch, start] => parse_number(epoch).zip(parse_number(start)),
+            _ => None,
+        };
+        let (epoch, start) = entry.ok_or("an epoch and an offset")?;
+        let entry = EpochStart { epoch: Epoch(epoch), start: Offset(start) };
+        if last.is_some_and(|last| entry.epoch <= last.epoch || entry.start <= last.start) {
+            return Err("an epoch and an offset greater than in the line before");
+        }
+        last = Some(entry);
+        Ok(entry)
+    })
+}
+
+/// Replaces [`EPOCHS_FILE`] atomically and durably (B23).
+pub fn write_epochs<D: Disk>(disk: &mut D, entries: &[EpochStart]) -> Result<(), LogError> {
+    let lines: Vec<_> = entries.iter().map(|e| format!("{} {}", e.epoch, e.start)).collect();
+    write(disk, EPOCHS_FILE, &lines)
+}
+
+// ---- High watermarks and recovery points ----
+
+/// Kafka's checkpoint of each partition's high watermark. Only a hint (D1).
+pub const HW_FILE: &str = "replication-offset-checkpoint";
+/// Kafka's checkpoint of each partition's recovery point. Same layout, and also only a hint.
+pub const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
+
+const OFFSETS_REMEDY: &str = "nothing was changed; remove this file: its offsets are only hints";
+
+/// An offset for each partition, by topic name and partition number.
+pub type Offsets = BTreeMap<(String, i32), Offset>;
+
+/// Reads `name` ([`HW_FILE`] or [`RECOVERY_POINT_FILE`]). A missing file is empty; an error names
+/// the line.
+pub fn read_offsets<D: Disk>(disk: &D, name: &str) -> Result<Offsets, LogError> {
+    let mut offsets = Offsets::new();
+    read(disk, name, OFFSETS_REMEDY, |words| {
+        let entry = match words {
+            [topic, partition, offset] if !topic.is_empty() => {
+                parse_number(partition).zip(parse_number(offset)).map(|rest| (*topic, rest))
+            }
+            _ => None,
+        };
+        let (topic, (partition, offset)) = entry.ok_or("a topic, a partition and an offset")?;
+        match offsets.insert((topic.to_owned(), partition), Offset(offset)) {
+            None => Ok(()),
+            Some(_) => Err("each partition once"),
+        }
+    })?;
+    Ok(offsets)
+}
+
+/// Replaces `name` atomically and durably. Fails for a topic name that would not read back.
+pub fn write_offsets<D: Disk>(disk: &mut D, name: &str, offsets: &Offsets) -> Result<(), LogError> {
+    if let Some((topic, _)) = offsets.keys().find(|(topic, _)| !writable(topic)) {
+        return Err(LogError::TopicName(topic.clone()));
+    }
+    let line = |((topic, partition), offset): (&(String, i32), &Offset)| {
+        format!("{topic} {partition} {offset}")
+    };
+    write(disk, name, &offsets.iter().map(line).collect::<Vec<_>>())
+}
+
+fn writable(topic: &str) -> bool {
+    !topic.is_empty() && !topic.contains([' ', '\n', '\r'])
+}
+
+// ---- Log start ----
+
+/// The log start offset, once it has moved above the first segment's base (G5, D5).
+///
+/// Kafka writes its `log-start-offset-checkpoint` periodically, so deleted records can reappear
+/// after a crash. This file is written before the log start moves.
+pub(super) const START_FILE: &str = "log-start";
+
+const START_REMEDY: &str =
+    "nothing was changed; remove this file, and records that were deleted can be read again";
+
+pub(super) fn read_log_start<D: Disk>(disk: &D) -> Result<Option<Offset>, LogError> {
+    let entries = read(disk, START_FILE, START_REMEDY, |words| match words {
+        [start] => parse_number(start).map(Offset).ok_or("an offset"),
+        _ => Err("an offset"),
+    })?;
+    Ok(entries.into_iter().next_back())
+}
+
+pub(super) fn write_log_start<D: Disk>(disk: &mut D, start: Offset) -> Result<(), LogError> {
+    write(disk, START_FILE, &[start.to_string()])
+}
+
+/// The caller syncs the directory.
+pub(super) fn remove_log_start<D: Disk>(disk: &mut D) -> Result<(), LogError> {
+    if disk.len(START_FILE)?.is_some() {
+        disk.remove(START_FILE)?;
+    }
+    Ok(())
+}
+
+// ---- Truncation intent ----
+
+/// Exists only while a truncation is in progress.
+pub(super) const INTENT_FILE: &str = "truncation-in-progress";
+
+const INTENT_REMEDY: &str = "nothing was changed; an interrupted truncation cannot be finished: \
+     move this directory away and let the replica copy the log from its leader";
+
+/// A write-ahead record that makes a truncation of several files atomic (B77).
+///
+/// It is made durable before the files change and removed afterwards. Recovery finishes an
+/// interrupted truncation, so the log is in its old or its new state and never has a gap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Intent {
+    /// Remove everything at or after this offset (T6).
+    To(Offset),
+    /// Drop everything and start, empty, at this offset (T7).
+    StartAt(Offset),
+}
+
+pub(super) fn read_intent<D: Disk>(disk: &D) -> Result<Option<Intent>, LogError> {
+    let entries = read(disk, INTENT_FILE, INTENT_REMEDY, |words| {
+        match words {
+            ["to", offset] => parse_number(offset).map(|o| Intent::To(Offset(o))),
+            ["start-at", offset] => parse_number(offset).map(|o| Intent::StartAt(Offset(o))),
+            _ => None,
+        }
+        .ok_or("\"to\" or \"start-at\" and an offset")
+    })?;
+    Ok(entries.into_iter().next_back())
+}
+
+pub(super) fn write_intent<D: Disk>(disk: &mut D, intent: Intent) -> Result<(), LogError> {
+    let line = match intent {
+        Intent::To(offset) => format!("to {offset}"),
+        Intent::StartAt(offset) => format!("start-at {offset}"),
+    };
+    write(disk, INTENT_FILE, &[line])
+}
+
+pub(super) fn remove_intent<D: Disk>(disk: &mut D) -> Result<(), LogError> {
+    disk.remove(INTENT_FILE)?;
+    Ok(disk.sync_dir()?)
+}
+
+// ---- Clean shutdown ----
+
+/// Kafka's clean shutdown marker, which holds the broker epoch (D3).
+///
+/// It asserts that everything this incarnation wrote is durable. It is therefore written last at
+/// shutdown and removed first at startup (KAFKA-10471), so that any failure in between leaves no
+/// marker, which means unclean.
+pub const SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
+
+const SHUTDOWN_VERSION: u32 = 0;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct CleanShutdown {
+    version: u32,
+    broker_epoch: i64,
+}
+
+/// Writes [`SHUTDOWN_FILE`] atomically and durably (D3).
+pub fn write_clean_shutdown<D: Disk>(disk: &mut D, epoch: BrokerEpoch) -> Result<(), LogError> {
+    let text = format!("{{\"version\":{SHUTDOWN_VERSION},\"brokerEpoch\":{epoch}}}");
+    Ok(disk.replace(SHUTDOWN_FILE, text.as_bytes())?)
+}
+
+/// Reads [`SHUTDOWN_FILE`] and durably removes it (D3). `None`, meaning unclean, if it is missing
+/// or corrupt.
+pub fn take_clean_shutdown<D: Disk>(disk: &mut D) -> Result<Option<BrokerEpoch>, LogError> {
+    let Some(bytes) = disk.read_file(SHUTDOWN_FILE)? else {
+        return Ok(None);
+    };
+    let epoch = parse_clean_shutdown(&bytes);
+    disk.remove(SHUTDOWN_FILE)?;
+    disk.sync_dir()?;
+    Ok(epoch)
+}
+
+fn parse_clean_shutdown(bytes: &[u8]) -> Option<BrokerEpoch> {
+    let CleanShutdown { version, broker_epoch } = serde_json::from_slice(bytes).ok()?;
+    (version == SHUTDOWN_VERSION && broker_epoch >= 0).then_some(BrokerEpoch(broker_epoch))
+}
+
+// ---- The checkpoint format ----
+
+/// Reads a version 0 checkpoint. `parse` decodes one entry or returns what it expected. A missing
+/// file has no entries. The count is untrusted, so nothing is preallocated from it.
+fn read<D: Disk, T>(
     disk: &D,
     name: &str,
     remedy: &'static str,
@@ -23,12 +232,12 @@ pub(super) fn read<D: Disk, T>(
         return Ok(Vec::new());
     };
     let file = disk.path(name).display().to_string();
-    // A file ends with a line end; what follows it is not a line of its own.
+    // The final newline does not start another line.
     let text = bytes.strip_suffix(b"\n").unwrap_or(&bytes);
     let mut lines = Lines { file, rest: text.split(|b| *b == b'\n'), line: 0, remedy };
     lines.next("version 0", |words| matches!(words, ["0"]).then_some(()))?;
     let count: u64 = lines.next("a count of lines", |words| match words {
-        [count] => plain(count),
+        [count] => parse_number(count),
         _ => None,
     })?;
     let mut entries = Vec::new();
@@ -46,8 +255,7 @@ pub(super) fn read<D: Disk, T>(
     }
 }
 
-/// Writes a checkpoint of version 0, durably and all or nothing.
-pub(super) fn write<D: Disk>(disk: &mut D, name: &str, lines: &[String]) -> Result<(), LogError> {
+fn write<D: Disk>(disk: &mut D, name: &str, lines: &[String]) -> Result<(), LogError> {
     let mut text = format!("0\n{}\n", lines.len());
     for line in lines {
         text.push_str(line);
@@ -56,11 +264,19 @@ pub(super) fn write<D: Disk>(disk: &mut D, name: &str, lines: &[String]) -> Resu
     Ok(disk.replace(name, text.as_bytes())?)
 }
 
-/// A number in digits alone, within what Kafka can hold.
-pub(super) fn plain<T: TryFrom<u64>>(word: &str) -> Option<T> {
+/// Parses unsigned decimal digits that fit in an `i64`.
+fn parse_number<T: TryFrom<u64>>(word: &str) -> Option<T> {
     let digits = !word.is_empty() && word.bytes().all(|b| b.is_ascii_digit());
     let number = digits.then(|| word.parse::<i64>().ok())??;
     T::try_from(number.cast_unsigned()).ok()
+}
+
+/// A line reader that tracks the position for error messages.
+struct Lines<'a> {
+    file: String,
+    rest: std::slice::Split<'a, u8, fn(&u8) -> bool>,
+    line: u64,
+    remedy: &'static str,
 }
 
 impl<'a> Lines<'a> {
@@ -85,7 +301,7 @@ impl<'a> Lines<'a> {
     }
 
     fn error(&self, expected: &'static str, line: &[u8]) -> LogError {
-        // A damaged file may be one long line; its beginning is enough to know it by.
+        // A corrupt file may be one long line; show only its beginning.
         let shown = String::from_utf8_lossy(&line[..line.len().min(80)]);
         self.failed(expected, format!("{shown:?}"))
     }

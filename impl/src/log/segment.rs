@@ -1,9 +1,11 @@
-//! A segment of the log and its sparse offset index.
+//! A log segment, its sparse offset index, and a buffered reader of its batches.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::error::{LogError, RESTORE};
-use crate::disk::Disk;
+use super::LogError;
+use super::batch::{self, BatchError, BatchHeader, HEADER_BYTES};
+use crate::disk::{Disk, DiskError};
 use crate::types::Offset;
 
 /// Bytes of one entry of the index file.
@@ -11,7 +13,11 @@ pub(super) const ENTRY_BYTES: usize = 8;
 const LOG_SUFFIX: &str = ".log";
 const INDEX_SUFFIX: &str = ".index";
 
-/// One entry of the index: a batch, by the offset of its last record. Kafka's eight bytes.
+const CORRUPT_REMEDY: &str = "nothing was changed; previously valid data is corrupt: move this \
+     directory away and let the replica copy the log from its leader, or restore the file from a \
+     backup";
+
+/// An index entry in Kafka's format: a batch, keyed by the offset of its last record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct IndexEntry {
     /// Offset of the batch's last record, relative to the segment's base.
@@ -20,14 +26,14 @@ pub(super) struct IndexEntry {
     pub position: u32,
 }
 
-/// A run of the log in one file.
+/// A contiguous range of the log in one file.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Segment {
     /// First offset; the file is named by it.
     pub base: Offset,
     /// Bytes of whole batches. The file may be longer only after a disk error.
     pub bytes: u64,
-    /// In order; both columns grow.
+    /// Strictly increasing in both fields.
     pub index: Vec<IndexEntry>,
     pub log_name: Arc<str>,
     pub index_name: Arc<str>,
@@ -52,7 +58,7 @@ impl Segment {
         Self { base, bytes: 0, index: Vec::new(), log_name, index_name }
     }
 
-    /// Makes the two empty files. Their names are durable after the next flush of the directory.
+    /// Creates the two empty files. The caller syncs the directory.
     pub(super) fn create<D: Disk>(disk: &mut D, base: Offset) -> Result<Self, LogError> {
         let segment = Self::at(base);
         disk.create(&segment.log_name)?;
@@ -60,7 +66,7 @@ impl Segment {
         Ok(segment)
     }
 
-    /// Removes the two files, the log first: an index alone is a left-over.
+    /// Removes both files, the log first: recovery cleans up an orphaned index.
     pub(super) fn remove<D: Disk>(&self, disk: &mut D) -> Result<(), LogError> {
         disk.remove(&self.log_name)?;
         if disk.len(&self.index_name)?.is_some() {
@@ -76,12 +82,17 @@ impl Segment {
         Some(self.index[above.checked_sub(1)?])
     }
 
-    /// The entry that a batch at `position` gets, if it is its turn.
-    pub(super) fn entry_for(&self, position: u64, next: Offset, every: u32) -> Option<IndexEntry> {
+    /// The index entry for a batch at `position`, if the index interval has passed.
+    pub(super) fn entry_for(
+        &self,
+        position: u64,
+        next: Offset,
+        interval: u32,
+    ) -> Option<IndexEntry> {
         let since = position - self.index.last().map_or(0, |entry| u64::from(entry.position));
         let last = u32::try_from(next.0 - self.base.0 - 1).ok()?;
         let position = u32::try_from(position).ok()?;
-        (since > u64::from(every)).then_some(IndexEntry { last, position })
+        (since > u64::from(interval)).then_some(IndexEntry { last, position })
     }
 
     /// Reads the index file. `None` if it is missing or cannot be right for the segment.
@@ -99,7 +110,7 @@ impl Segment {
         Ok((rest.is_empty() && grows && inside).then_some(entries))
     }
 
-    /// A damaged place in this segment.
+    /// The error for corruption at `position`.
     pub(super) fn corrupt<D: Disk>(
         &self,
         disk: &D,
@@ -107,7 +118,7 @@ impl Segment {
         (expected, found): (String, String),
     ) -> LogError {
         let file = disk.path(&self.log_name).display().to_string();
-        LogError::Corrupt { file, position, expected, found, remedy: RESTORE }
+        LogError::Corrupt { file, position, expected, found, remedy: CORRUPT_REMEDY }
     }
 }
 
@@ -133,13 +144,71 @@ fn base_of(name: &str, suffix: &str) -> Option<Offset> {
     Some(Offset(base.cast_unsigned()))
 }
 
+/// Bytes read from the disk at a time.
+const WINDOW: u64 = 64 * 1024;
+
+/// A buffered reader over the first `end` bytes of a segment file.
+pub(super) struct SegmentReader<'a, D> {
+    disk: &'a D,
+    name: &'a str,
+    end: u64,
+    window: Cow<'a, [u8]>,
+    window_at: u64,
+}
+
+impl<'a, D: Disk> SegmentReader<'a, D> {
+    pub(super) fn new(disk: &'a D, name: &'a str, end: u64) -> Self {
+        Self { disk, name, end, window: Cow::Borrowed(&[]), window_at: 0 }
+    }
+
+    /// Exactly `len` bytes at `pos`; the caller keeps within `end`.
+    pub(super) fn bytes(&mut self, pos: u64, len: u64) -> Result<&[u8], DiskError> {
+        let inside =
+            pos >= self.window_at && pos + len <= self.window_at + self.window.len() as u64;
+        if !inside {
+            let want = len.max(WINDOW).min(self.end - pos);
+            self.window = self.disk.read_at(self.name, pos, want)?;
+            self.window_at = pos;
+        }
+        let from = (pos - self.window_at) as usize;
+        Ok(&self.window[from..from + len as usize])
+    }
+
+    /// The header of the batch at `pos`, provided that the whole batch lies before `end`.
+    pub(super) fn header(
+        &mut self,
+        pos: u64,
+    ) -> Result<Result<BatchHeader, BatchError>, DiskError> {
+        let have = self.end - pos;
+        let head = self.bytes(pos, have.min(HEADER_BYTES as u64))?;
+        Ok(BatchHeader::decode(head).and_then(|header| {
+            if header.bytes <= have {
+                Ok(header)
+            } else {
+                Err(BatchError::Short { have, need: header.bytes })
+            }
+        }))
+    }
+
+    /// Like [`Self::header`], but also verifies the checksum.
+    pub(super) fn verified(
+        &mut self,
+        pos: u64,
+    ) -> Result<Result<BatchHeader, BatchError>, DiskError> {
+        match self.header(pos)? {
+            Ok(header) => Ok(batch::verify(self.bytes(pos, header.bytes)?)),
+            Err(error) => Ok(Err(error)),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::{IndexEntry, Segment, base_of_index, base_of_log};
     use crate::types::Offset;
 
     #[test]
-    fn names_read_back_and_nothing_else_is_a_segment() {
+    fn file_names_round_trip_and_other_names_are_rejected() {
         for base in [0, 7, 1_000_000, i64::MAX as u64] {
             let segment = Segment::at(Offset(base));
             assert_eq!(base_of_log(&segment.log_name), Some(Offset(base)));
@@ -160,8 +229,8 @@ mod tests {
             .map(|(last, position)| IndexEntry { last, position })
             .to_vec();
         for offset in 95..120_u64 {
-            let dumb = segment.index.iter().filter(|e| u64::from(e.last) + 100 <= offset);
-            assert_eq!(segment.floor(Offset(offset)), dumb.max().copied(), "{offset}");
+            let naive = segment.index.iter().filter(|e| u64::from(e.last) + 100 <= offset);
+            assert_eq!(segment.floor(Offset(offset)), naive.max().copied(), "{offset}");
         }
     }
 

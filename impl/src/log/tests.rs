@@ -1,40 +1,35 @@
-//! The log as a whole, on both disks.
+//! Helpers for the tests of the log.
 //!
-//! - `suite`: what the log does, once for memory and once for a real directory
-//! - `layout`: the files
-//! - `histories`: every short history against a dumb twin, with crashes and power losses
-//! - `recovery`: a cut at every byte, a flipped bit at every byte
+//! - `suite`: operations and file layout, in memory and in a real directory
+//! - `histories`: every short history against an oracle, with crashes and power losses
+//! - `recovery`: truncation and a flipped bit at every byte
 //! - `faults`: a disk that fails at every call in turn
 //! - `files`: the checkpoint files
-//! - `start`: the log start moves up
 
 mod faults;
 mod files;
 mod histories;
-mod layout;
 mod recovery;
-mod start;
 mod suite;
 
-use std::collections::BTreeMap;
-
 use super::batch::{NewRecord, build};
-use super::{BatchShape, EpochStart, Log, LogConfig, LogError, Recovery};
+use super::{BatchShape, EpochStart, Log, LogConfig, LogError, Recovery, is_segment};
+use crate::disk::tests::contents;
 use crate::disk::{Disk, FsDisk, MemDisk};
 use crate::types::{Epoch, Offset};
 
 /// A disk that a test can be run on.
 trait TestDisk: Disk + Sized + std::fmt::Debug {
-    /// Keeps the disk's place alive.
-    type Place;
+    /// Keeps the temporary directory alive.
+    type Guard;
 
-    fn fresh() -> (Self, Self::Place);
+    fn fresh() -> (Self, Self::Guard);
 
     fn flip(&mut self, name: &str, byte: u64, mask: u8);
 }
 
 impl TestDisk for MemDisk {
-    type Place = ();
+    type Guard = ();
 
     fn fresh() -> (Self, ()) {
         (Self::new(), ())
@@ -46,7 +41,7 @@ impl TestDisk for MemDisk {
 }
 
 impl TestDisk for FsDisk {
-    type Place = tempfile::TempDir;
+    type Guard = tempfile::TempDir;
 
     fn fresh() -> (Self, tempfile::TempDir) {
         let dir = tempfile::tempdir().unwrap();
@@ -59,19 +54,6 @@ impl TestDisk for FsDisk {
         std::fs::write(self.path(name), bytes).unwrap();
     }
 }
-
-macro_rules! on_both_disks {
-    ($($name:ident)*) => {
-        mod memory {
-            $(#[test] fn $name() { super::$name::<super::MemDisk>(); })*
-        }
-        mod directory {
-            $(#[test] fn $name() { super::$name::<super::FsDisk>(); })*
-        }
-    };
-}
-
-use on_both_disks;
 
 /// Segments that hold two small batches, and an index entry for each batch but the first.
 const SMALL: LogConfig =
@@ -127,32 +109,17 @@ fn shape(base: u64, next: u64, epoch: i32) -> BatchShape {
     BatchShape { base: Offset(base), next: Offset(next), epoch: Epoch(epoch) }
 }
 
-/// Everything on a disk.
-fn contents<D: Disk>(disk: &D) -> BTreeMap<String, Vec<u8>> {
-    let read = |name: String| {
-        let bytes = disk.read_file(&name).unwrap().expect("a listed file");
-        let bytes = bytes.into_owned();
-        (name, bytes)
-    };
-    disk.list().unwrap().into_iter().map(read).collect()
-}
-
 /// Batches of one, two and three records over several segments, in epochs 0 and 2.
-fn filled<D: TestDisk>() -> (Log<D>, D::Place) {
-    let (disk, place) = D::fresh();
+fn filled<D: TestDisk>() -> (Log<D>, D::Guard) {
+    let (disk, guard) = D::fresh();
     let (mut log, _) = open(disk, SMALL);
     assert_eq!(put(&mut log, 0, &[1]), Offset(1));
     assert_eq!(put(&mut log, 0, &[2, 3]), Offset(3));
     assert_eq!(put(&mut log, 2, &[4, 5, 6]), Offset(6));
     assert_eq!(put(&mut log, 2, &[7]), Offset(7));
     assert_eq!(put(&mut log, 2, &[8]), Offset(8));
-    (log, place)
+    (log, guard)
 }
 
 /// Where the batches of [`filled`] begin and end.
 const BOUNDS: [u64; 6] = [0, 1, 3, 6, 7, 8];
-
-/// Whether the file is a segment's.
-fn is_log(name: &str) -> bool {
-    super::segment::base_of_log(name).is_some()
-}

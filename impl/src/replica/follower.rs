@@ -1,23 +1,24 @@
-//! A follower's work: fetch, reconcile, append (sections 12 to 14).
+//! The follower: send a fetch, then truncate or append according to the response, and repeat.
+//!
+//! The leader's side of a fetch is `on_fetch` in [`leader`](super::leader).
 
-use super::io::{BatchShape, Effect, FetchAnswer, FetchRequest};
-use super::log_state::MAX_OFFSET;
-use super::truncation::truncation_offset;
+use super::io::{BatchShape, Effect, FetchRequest, FetchResponse};
+use super::log_state::{EpochCache, MAX_OFFSET};
 use super::{Replica, Role};
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
 
 impl Replica {
-    /// Ask the leader for what comes after the LEO (Q1), if there is a leader to ask. The epoch of
-    /// the last record goes along, so that the leader sees whether the logs part.
+    /// Q1: fetches from the LEO, if there is a leader. The last epoch in the log lets the leader
+    /// detect divergence.
     pub(super) fn send_fetch(&self, effects: &mut Vec<Effect>) {
-        let Some(known) = &self.registration else {
+        let Some(partition) = &self.registration else {
             return;
         };
-        let Some(to) = known.leader else { return };
+        let Some(to) = partition.leader else { return };
         let fetch = FetchRequest {
             replica_id: Some(self.id),
             broker_epoch: Some(self.config.broker_epoch),
-            current_epoch: Some(known.leader_epoch),
+            current_epoch: Some(partition.leader_epoch),
             offset: self.log.leo,
             last_fetched_epoch: self.log.epochs.latest(),
             log_start: self.log.start,
@@ -26,90 +27,92 @@ impl Replica {
         effects.push(Effect::SendFetch { to, fetch });
     }
 
-    /// Q2: does this fetch still stand? Everything else is an echo of another epoch or another
-    /// log and is dropped (KAFKA-18991, B07). The epoch, if so.
-    fn stands(&self, from: BrokerId, request: &FetchRequest) -> Option<Epoch> {
-        let known = self.registration.as_ref()?;
-        let stands = self.role == Role::Follower
-            && known.leader == Some(from)
-            && request.current_epoch == Some(known.leader_epoch)
-            && request.offset == self.log.leo;
-        stands.then_some(known.leader_epoch)
-    }
-
-    /// Q2 to Q6: take in an answer and ask for more.
-    pub(super) fn on_fetch_answer(
+    /// Q2 to Q6: applies a fetch response and sends the next fetch.
+    pub(super) fn on_fetch_response(
         &mut self,
         from: BrokerId,
         request: &FetchRequest,
-        answer: FetchAnswer,
+        response: FetchResponse,
         effects: &mut Vec<Effect>,
     ) {
-        let Some(epoch) = self.stands(from, request) else {
+        let Some(epoch) = self.epoch_if_current(from, request) else {
             return;
         };
-        match (answer.error, answer.diverging) {
-            (ErrorCode::None, Some(leaders)) => self.reconcile(leaders, effects),
-            (ErrorCode::None, None) => self.replicate(epoch, answer, effects),
-            (ErrorCode::OffsetOutOfRange, _) => self.out_of_range(answer.log_start, effects),
+        match (response.error, response.diverging) {
+            (ErrorCode::None, Some(diverging)) => self.reconcile(diverging, effects),
+            (ErrorCode::None, None) => self.replicate(epoch, response, effects),
+            (ErrorCode::OffsetOutOfRange, _) => self.on_out_of_range(response.log_start, effects),
             _ => {}
         }
         self.send_fetch(effects);
     }
 
-    /// The fetch will not be answered: ask again.
+    /// Retries a fetch that will get no response.
     pub(super) fn on_fetch_lost(
         &self,
         from: BrokerId,
         request: &FetchRequest,
         effects: &mut Vec<Effect>,
     ) {
-        if self.stands(from, request).is_some() {
+        if self.epoch_if_current(from, request).is_some() {
             self.send_fetch(effects);
         }
     }
 
-    /// Q3: cut where the logs part. The high watermark of such an answer is not taken: it speaks
-    /// of records this log does not hold (KAFKA-14704).
-    fn reconcile(&mut self, leaders: (Epoch, Offset), effects: &mut Vec<Effect>) {
-        let to = truncation_offset(leaders, &self.log.epochs, self.log.leo);
+    /// Q2: the current leader epoch, or `None` if the fetch is stale: it was sent to another
+    /// leader, in another epoch or from another LEO (KAFKA-18991, B07).
+    fn epoch_if_current(&self, from: BrokerId, request: &FetchRequest) -> Option<Epoch> {
+        let partition = self.registration.as_ref()?;
+        let is_current = self.role == Role::Follower
+            && partition.leader == Some(from)
+            && request.current_epoch == Some(partition.leader_epoch)
+            && request.offset == self.log.leo;
+        is_current.then_some(partition.leader_epoch)
+    }
+
+    /// Q3: truncates to where the logs diverge. The response's high watermark is ignored, because
+    /// it covers records that this log does not have (KAFKA-14704).
+    fn reconcile(&mut self, diverging: (Epoch, Offset), effects: &mut Vec<Effect>) {
+        let to = truncation_offset(diverging, &self.log.epochs, self.log.leo);
         self.log.truncate(to, effects);
     }
 
-    /// OOR: only a log that ends before the leader's begins is given up. Anything else is asked
-    /// again, and the epochs settle it (B28).
-    fn out_of_range(&mut self, leader_start: Option<Offset>, effects: &mut Vec<Effect>) {
+    /// OFFSET_OUT_OF_RANGE: the log is discarded only if it ends before the leader's starts.
+    /// Otherwise the fetch is retried and the epoch check resolves it (B28).
+    fn on_out_of_range(&mut self, leader_start: Option<Offset>, effects: &mut Vec<Effect>) {
         if let Some(start) = leader_start.filter(|s| *s > self.log.leo && s.0 <= MAX_OFFSET) {
             self.log.truncate_fully(start, effects);
         }
     }
 
-    /// Q4: append, then the high watermark, then the log start. The high watermark only rises
-    /// here; nothing but a truncation lowers it.
-    fn replicate(&mut self, epoch: Epoch, answer: FetchAnswer, effects: &mut Vec<Effect>) {
-        let FetchAnswer { hw, log_start, batches, .. } = answer;
-        let Some(batches) = self.admit(epoch, batches) else {
+    /// Q4: appends, then updates the high watermark, then the log start. The high watermark only
+    /// rises here; only truncation lowers it.
+    fn replicate(&mut self, epoch: Epoch, response: FetchResponse, effects: &mut Vec<Effect>) {
+        let FetchResponse { hw, log_start, batches, .. } = response;
+        let Some(batches) = self.validate_batches(epoch, batches) else {
             return;
         };
         if let Some(first) = batches.first().filter(|first| first.base < self.log.leo) {
             self.log.truncate_fully(first.base, effects);
         }
         self.log.append_replicated(batches, effects);
-        let told = hw.map_or(self.log.start, |hw| hw.min(self.log.leo));
-        self.log.hw = self.log.hw.max(told);
+        let leader_hw = hw.map_or(self.log.start, |hw| hw.min(self.log.leo));
+        self.log.hw = self.log.hw.max(leader_hw);
         if let Some(start) = log_start {
             self.log.advance_start(start.min(self.log.hw), effects);
         }
     }
 
-    /// Q4a, Q4b, G1: the batches to append, or `None` if no leader could have sent this. They
-    /// follow on each other and on the LEO, and their epochs never fall. From the first batch of
-    /// an epoch above this follower's own on, all are left out (KAFKA-18723): a fetch of the next
-    /// epoch will bring them.
+    /// Q4a, Q4b, G1: the batches to append, or `None` if they are invalid. They must be contiguous
+    /// from the LEO, with non-decreasing epochs. Batches from an epoch above the follower's current
+    /// one are dropped (KAFKA-18723); it fetches them again in that epoch.
     ///
-    /// One exception (G1): into an empty log whose start lies within a batch, that batch comes
-    /// whole.
-    fn admit(&self, epoch: Epoch, mut batches: Vec<BatchShape>) -> Option<Vec<BatchShape>> {
+    /// One exception (G1): an empty log accepts a batch that straddles its start offset.
+    fn validate_batches(
+        &self,
+        epoch: Epoch,
+        mut batches: Vec<BatchShape>,
+    ) -> Option<Vec<BatchShape>> {
         let upto = batches.iter().position(|b| b.epoch > epoch).unwrap_or(batches.len());
         batches.truncate(upto);
         let (log, empty) = (&self.log, self.log.start == self.log.leo);
@@ -119,9 +122,32 @@ impl Replica {
         };
         let rising = |w: &[BatchShape]| w[0].next == w[1].base && w[0].epoch <= w[1].epoch;
         let newest = log.epochs.latest().unwrap_or(Epoch(0));
-        let sound = batches.first().is_none_or(|first| fits(first) && first.epoch >= newest)
+        let valid = batches.first().is_none_or(|first| fits(first) && first.epoch >= newest)
             && batches.iter().all(|b| b.base < b.next && b.next.0 <= MAX_OFFSET)
             && batches.windows(2).all(rising);
-        sound.then_some(batches)
+        valid.then_some(batches)
     }
+}
+
+/// The offset that a follower truncates to (T1 to T8), given the diverging epoch and its end offset
+/// from the leader's response.
+///
+/// * T3: the follower has no end offset for that epoch: the leader's end offset.
+/// * T4: both have the epoch: the smaller of the two end offsets.
+/// * T5: the follower lacks the epoch: the end of its next smaller one. The leader's end offset
+///   refers to records that the follower never had. The next fetch may diverge again, lower down.
+///
+/// The response is never undefined (T1, T2), because every record in klog has an epoch.
+pub fn truncation_offset(
+    diverging: (Epoch, Offset),
+    own_epochs: &EpochCache,
+    own_leo: Offset,
+) -> Offset {
+    let (epoch, end) = diverging;
+    let offset = match own_epochs.end_offset_for_peer(epoch, own_leo) {
+        None => end,
+        Some((own_epoch, own_end)) if own_epoch == epoch => end.min(own_end),
+        Some((_, own_end)) => own_end,
+    };
+    offset.min(own_leo)
 }

@@ -1,23 +1,164 @@
-//! What goes into the protocol core and what comes out of it.
+//! The inputs and effects of the protocol core.
 //!
-//! A shell feeds [`Input`]s to one [`Replica`](super::Replica) at a time and executes the
-//! [`Effect`]s of a step front to back, before the next step. So "append, then reply" can be read
-//! in the list. If an effect that writes fails, the shell drops the rest of the list and feeds
-//! [`Input::AppendFailed`]: a reply is never sent for a record that was not written.
+//! A shell feeds [`Input`]s to a [`Replica`](super::Replica) one at a time and executes each step's
+//! [`Effect`]s in order before the next step, so "append, then respond" is visible in the list. If
+//! a write fails, the shell drops the rest of the list and feeds [`Input::AppendFailed`]: a record
+//! that was not written is never acknowledged.
 
-pub use super::image::{BrokerImage, BrokerState, MetadataImage, PartitionImage};
+pub use crate::deprecated::replica_io::*;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Name of a waiting client or follower request. The shell gives it out and never uses one twice
-/// while the first is unanswered.
+/// Everything that can happen to a replica. All `now_ms` values come from one clock.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Input {
+    /// A metadata update. Images arrive in order; the shell may skip some.
+    Metadata { now_ms: i64, image: MetadataImage },
+    /// A producer's batch (A1 to A5).
+    Produce {
+        now_ms: i64,
+        request: RequestId,
+        /// −1 (all), 0 or 1; anything else is rejected.
+        acks: i16,
+        /// Records in the batch.
+        records: u32,
+        /// How long an acks=all produce may wait.
+        timeout_ms: i32,
+    },
+    /// A fetch arrived (F1 to F8).
+    Fetch { now_ms: i64, request: RequestId, fetch: FetchRequest },
+    /// A fetch that the shell delayed is evaluated again. All checks run, but it does not count as
+    /// follower progress (F8, F10).
+    Reread { request: RequestId, fetch: FetchRequest },
+    /// The response to this replica's fetch.
+    FetchAnswer {
+        now_ms: i64,
+        from: BrokerId,
+        /// The original request, which the shell finds by correlation id.
+        request: FetchRequest,
+        answer: FetchResponse,
+    },
+    /// This replica's fetch will get no response: the connection broke or it timed out. Each
+    /// [`Effect::SendFetch`] ends in one `Input::FetchAnswer` or one `Input::FetchLost`, unless the
+    /// leader epoch has changed meanwhile.
+    FetchLost {
+        /// The broker it was sent to.
+        from: BrokerId,
+        request: FetchRequest,
+    },
+    /// OffsetForLeaderEpoch: the end offset of `epoch`.
+    EndOffset {
+        request: RequestId,
+        /// The sender's current leader epoch, if given.
+        current_epoch: Option<Epoch>,
+        epoch: Epoch,
+    },
+    /// ListOffsets from a consumer (N2).
+    ListOffset {
+        request: RequestId,
+        /// The sender's current leader epoch, if given.
+        current_epoch: Option<Epoch>,
+        wanted: OffsetSpec,
+    },
+    /// The AlterPartition response. Each [`Effect::SendAlterPartition`] ends in exactly one.
+    AlterPartitionAnswer {
+        now_ms: i64,
+        /// The original request.
+        proposal: AlterPartitionRequest,
+        answer: AlterPartitionResponse,
+    },
+    /// Complete delayed produces (V1 to V3). The shell takes this step after every other step.
+    CompleteProduces { now_ms: i64 },
+    /// Timer: shrink the ISR if followers lag (S1), and recompute the high watermark (X4, X5).
+    CheckLag { now_ms: i64 },
+    /// Timer: resend a proposal that was lost or failed with a retriable error (R4).
+    ResendProposal { now_ms: i64 },
+    /// Timer: time out delayed produces (V4).
+    ExpireProduces { now_ms: i64 },
+    /// Delete the records below `to` (retention, DeleteRecords; G5). Ignored unless `log start < to
+    /// <= HW`.
+    AdvanceLogStart { to: Offset },
+    /// The log is durable below `upto`. The shell never reports a flush of records that have been
+    /// truncated since.
+    Flushed { upto: Offset },
+    /// A write failed (D6): this replica appends nothing and leads nothing until it is restored.
+    AppendFailed,
+}
+
+/// What the shell has to do, in order.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Effect {
+    /// Append the records of this produce at `base`, stamped with `epoch`.
+    Append { request: RequestId, base: Offset, epoch: Epoch },
+    /// Append these batches of the current fetch response, byte for byte, and drop its others
+    /// (Q4b).
+    AppendReplicated { batches: Vec<BatchShape> },
+    /// Drop every record at or above this offset (T6).
+    Truncate { to: Offset },
+    /// Drop every record; the log is empty and begins here (T7).
+    TruncateFully {
+        /// The new log start and LEO.
+        start_at: Offset,
+    },
+    /// Records below this offset may be dropped; reads below it are out of range.
+    AdvanceLogStart { to: Offset },
+    /// Replace the stored epoch cache.
+    StoreEpochs { entries: Vec<(Epoch, Offset)>, when: StoreWhen },
+    /// Send a fetch to the leader. The shell may back off first after an error response.
+    SendFetch { to: BrokerId, fetch: FetchRequest },
+    /// Send a Fetch response. The shell may delay an empty one instead (F9).
+    AnswerFetch {
+        request: RequestId,
+        error: ErrorCode,
+        /// High watermark; `None` unless this replica leads (−1 on the wire).
+        hw: Option<Offset>,
+        /// Log start; `None` unless this replica leads (−1 on the wire).
+        log_start: Option<Offset>,
+        /// The diverging epoch and its end offset (F5).
+        diverging: Option<(Epoch, Offset)>,
+        /// What to read, `None` when there is nothing.
+        read: Option<ReadRange>,
+    },
+    /// Send a Produce response. With acks=0 this occurs only for an error, and the shell closes the
+    /// connection instead, since the client expects no response.
+    AnswerProduce {
+        request: RequestId,
+        error: ErrorCode,
+        /// Offset of the first record; `None` if nothing was written or the outcome is unknown.
+        base_offset: Option<Offset>,
+    },
+    /// Send an OffsetForLeaderEpoch response.
+    AnswerEndOffset {
+        request: RequestId,
+        error: ErrorCode,
+        /// The epoch found and its end (exclusive), `None` if undefined (−1, −1 on the wire).
+        end: Option<(Epoch, Offset)>,
+    },
+    /// Send a ListOffsets response.
+    AnswerListOffset {
+        request: RequestId,
+        error: ErrorCode,
+        /// `None` on error.
+        offset: Option<Offset>,
+        /// The current leader epoch for the latest offset, the first record's epoch for the
+        /// earliest.
+        epoch: Option<Epoch>,
+    },
+    /// Request an ISR change from the controller.
+    SendAlterPartition(AlterPartitionRequest),
+}
+
+/// Pairs a request with its response. The shell assigns it and does not reuse it while the request
+/// is outstanding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
 /// The shape of a log after recovery, without its records.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LogShape {
-    /// Offset of the first record that is kept.
+    /// Log start offset.
     pub start: Offset,
     /// Log end offset: offset of the next record.
     pub leo: Offset,
@@ -25,22 +166,22 @@ pub struct LogShape {
     pub epochs: Vec<(Epoch, Offset)>,
 }
 
-/// A fetch, of a follower or of a consumer.
+/// A fetch from a follower or a consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FetchRequest {
     /// The follower, or `None` for a consumer (−1 on the wire).
     pub replica_id: Option<BrokerId>,
-    /// The follower's registered life (KIP-903), `None` if it did not say.
+    /// The follower's incarnation (KIP-903), if given.
     pub broker_epoch: Option<BrokerEpoch>,
-    /// The leader epoch the sender believes in (KIP-320), `None` if it did not say.
+    /// `current_leader_epoch` (KIP-320), if given.
     pub current_epoch: Option<Epoch>,
-    /// First offset wanted. For a follower this is its LEO: an ack of everything below (Q7).
+    /// The fetch offset. For a follower this is its LEO, and acknowledges everything below (Q7).
     pub offset: Offset,
-    /// Epoch of the last record the sender holds (KIP-595), `None` if it did not say.
+    /// Epoch of the sender's last record (KIP-595), if given.
     pub last_fetched_epoch: Option<Epoch>,
     /// The sender's own log start.
     pub log_start: Offset,
-    /// Most bytes wanted; for the shell, which cuts the read.
+    /// Size limit of the response; the shell applies it when it reads.
     pub max_bytes: u32,
 }
 
@@ -55,59 +196,56 @@ pub struct BatchShape {
     pub epoch: Epoch,
 }
 
-/// What a leader answered to a follower's fetch.
+/// A leader's response to a follower's fetch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct FetchAnswer {
-    /// The outcome; with an error the other fields but `log_start` mean nothing.
+pub struct FetchResponse {
+    /// With an error, only `log_start` is meaningful.
     pub error: ErrorCode,
-    /// The leader's high watermark, `None` if it did not say.
+    /// The leader's high watermark, if given.
     pub hw: Option<Offset>,
-    /// The leader's log start, `None` if it did not say.
+    /// The leader's log start offset, if given.
     pub log_start: Option<Offset>,
-    /// Set when the logs part: the largest epoch not above the asked one and its end (F5).
+    /// Set if the logs diverge: the leader's largest epoch not above `last_fetched_epoch`, and its
+    /// end offset (F5).
     pub diverging: Option<(Epoch, Offset)>,
     /// The records, as whole batches in order.
     pub batches: Vec<BatchShape>,
 }
 
-/// An ISR change a leader asks for (P1). Sent again, it is the same to the byte.
+/// A proposal: an ISR change that a leader requests (P1). A retry is identical to the original.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
 pub struct AlterPartitionRequest {
-    /// The leader that asks.
+    /// The requesting leader.
     pub broker: BrokerId,
-    /// Its registered life.
     pub broker_epoch: BrokerEpoch,
-    /// The epoch it leads in.
     pub leader_epoch: Epoch,
-    /// The registration it knows.
+    /// The version that the change is based on.
     pub partition_epoch: PartitionEpoch,
-    /// The ISR it wants, in ascending order, each member with the life the leader saw fetching;
-    /// `None` for a member that never fetched in this epoch.
+    /// The proposed ISR in ascending order, each member with the broker epoch of its last fetch;
+    /// `None` for a member that has not fetched in this leader epoch.
     pub isr: Vec<(BrokerId, Option<BrokerEpoch>)>,
 }
 
-/// What became of an ISR change.
+/// The result of an AlterPartition request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum AlterPartitionAnswer {
-    /// In force; this is the registration that came out of it (R1).
+#[expect(missing_docs, reason = "the names say it")]
+pub enum AlterPartitionResponse {
+    /// Applied; the fields are the partition's state after the change (R1).
     Accepted {
-        /// Leader after the change.
         leader: Option<BrokerId>,
-        /// Its epoch.
         leader_epoch: Epoch,
-        /// Partition epoch after the change.
         partition_epoch: PartitionEpoch,
-        /// ISR after the change.
         isr: BTreeSet<BrokerId>,
     },
-    /// Refused with this code (R2, R3) or to be tried again (R4).
+    /// Rejected (R2, R3), or failed with a retriable error (R4).
     Refused(ErrorCode),
-    /// No answer will come: the connection broke or the request timed out (R4).
+    /// No response will come: the connection broke or the request timed out (R4).
     Lost,
 }
 
-/// Records to read for an answer: `from..upto`, whole batches, cut by the request's `max_bytes`
-/// but never below one batch.
+/// The records to read for a response: whole batches in `from..upto`, limited by the request's
+/// `max_bytes` but at least one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadRange {
     /// First offset.
@@ -116,7 +254,7 @@ pub struct ReadRange {
     pub upto: Offset,
 }
 
-/// Which offset of a log is asked for (ListOffsets).
+/// The offset that a ListOffsets request looks up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum OffsetSpec {
     /// The first that can be read: the log start.
@@ -130,227 +268,58 @@ pub enum OffsetSpec {
 pub enum StoreWhen {
     /// Written, flushed and renamed before the next effect.
     BeforeNext,
-    /// At any later time: recovery mends a stale file by the log itself.
+    /// At any later time: recovery repairs a stale file from the log.
     Lazily,
 }
 
-/// Everything that can happen to a replica. Times are milliseconds of any one clock.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Input {
-    /// The metadata moved on to this image. Images come in order; the shell may skip any.
-    Metadata {
-        /// The time.
-        now_ms: i64,
-        /// The final state.
-        image: MetadataImage,
-    },
-    /// A producer's batch (A1 to A5).
-    Produce {
-        /// The time.
-        now_ms: i64,
-        /// To answer it by.
-        request: RequestId,
-        /// −1 (all), 0 or 1; anything else is refused.
-        acks: i16,
-        /// Records in the batch.
-        records: u32,
-        /// How long an acks=all produce may wait.
-        timeout_ms: i32,
-    },
-    /// A fetch arrived (F1 to F8).
-    Fetch {
-        /// The time.
-        now_ms: i64,
-        /// To answer it by.
-        request: RequestId,
-        /// The fetch.
-        fetch: FetchRequest,
-    },
-    /// A fetch that the shell parked is looked at again. All checks run, but it is no news of the
-    /// follower's progress (F8, F10).
-    Reread {
-        /// To answer it by.
-        request: RequestId,
-        /// The fetch as it arrived.
-        fetch: FetchRequest,
-    },
-    /// The answer to a fetch of this replica.
-    FetchAnswer {
-        /// The time.
-        now_ms: i64,
-        /// Who answered.
-        from: BrokerId,
-        /// The very request it answers (the shell keeps it by correlation id).
-        request: FetchRequest,
-        /// The answer.
-        answer: FetchAnswer,
-    },
-    /// A fetch of this replica will never be answered: the connection broke or it timed out. Each
-    /// [`Effect::SendFetch`] ends in one `FetchAnswer` or one `FetchLost`, unless the metadata
-    /// moved to a newer leader epoch meanwhile.
-    FetchLost {
-        /// Whom it was sent to.
-        from: BrokerId,
-        /// The very request.
-        request: FetchRequest,
-    },
-    /// Where does an epoch end? (OffsetForLeaderEpoch.)
-    EndOffset {
-        /// To answer it by.
-        request: RequestId,
-        /// The leader epoch the sender believes in, `None` if it did not say.
-        current_epoch: Option<Epoch>,
-        /// The epoch asked for.
-        epoch: Epoch,
-    },
-    /// Where does the log begin or end, for a consumer? (ListOffsets, N2.)
-    ListOffset {
-        /// To answer it by.
-        request: RequestId,
-        /// The leader epoch the sender believes in, `None` if it did not say.
-        current_epoch: Option<Epoch>,
-        /// Which end.
-        wanted: OffsetSpec,
-    },
-    /// What became of a proposal. Each [`Effect::SendAlterPartition`] ends in exactly one of these.
-    AlterPartitionAnswer {
-        /// The time.
-        now_ms: i64,
-        /// The very proposal it answers.
-        proposal: AlterPartitionRequest,
-        /// The answer.
-        answer: AlterPartitionAnswer,
-    },
-    /// Decide on waiting produces. A step of its own (V1 to V3); the shell takes it after each
-    /// other step.
-    CompleteProduces {
-        /// The time.
-        now_ms: i64,
-    },
-    /// Time passed: are there followers that lag (S1)? The high watermark is tried too (X4, X5).
-    CheckLag {
-        /// The time.
-        now_ms: i64,
-    },
-    /// Time passed: a proposal that got lost, or that nobody could judge, is sent again (R4).
-    ResendProposal {
-        /// The time.
-        now_ms: i64,
-    },
-    /// Time passed: what has waited long enough is answered (V4).
-    ExpireProduces {
-        /// The time.
-        now_ms: i64,
-    },
-    /// Records below this offset are to be forgotten (retention, DeleteRecords; G5). Ignored
-    /// unless `log start < to <= HW`.
-    AdvanceLogStart {
-        /// The wanted log start.
-        to: Offset,
-    },
-    /// The log is on stable storage up to here (exclusive). The shell lets no flush result cross
-    /// a truncation.
-    Flushed {
-        /// End of what is stable.
-        upto: Offset,
-    },
-    /// A write failed (D6): this replica appends nothing and leads nothing until it is restored.
-    AppendFailed,
+/// One coalesced image of the metadata: the final state after any number of records (M6).
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct MetadataImage {
+    pub partition: PartitionImage,
+    /// Every registered broker.
+    pub brokers: BTreeMap<BrokerId, BrokerImage>,
 }
 
-/// What the shell has to do, in order.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Effect {
-    /// Append the records of this produce at `base`, stamped with `epoch`.
-    Append {
-        /// Whose records.
-        request: RequestId,
-        /// Offset of the first one.
-        base: Offset,
-        /// The leader epoch.
-        epoch: Epoch,
-    },
-    /// Append these batches of the fetch answer in hand, byte for byte. Those not named are
-    /// dropped (Q4b).
-    AppendReplicated {
-        /// The batches to write, in order.
-        batches: Vec<BatchShape>,
-    },
-    /// Drop every record at or above this offset (T6).
-    Truncate {
-        /// The new LEO.
-        to: Offset,
-    },
-    /// Drop every record; the log is empty and begins here (T7).
-    TruncateFully {
-        /// The new log start and LEO.
-        start_at: Offset,
-    },
-    /// Records below this offset may be dropped; reads below it are out of range.
-    AdvanceLogStart {
-        /// The new log start.
-        to: Offset,
-    },
-    /// Replace the stored epoch cache.
-    StoreEpochs {
-        /// All entries.
-        entries: Vec<(Epoch, Offset)>,
-        /// How soon.
-        when: StoreWhen,
-    },
-    /// Send a fetch. After an error answer the shell may wait a little first.
-    SendFetch {
-        /// The leader.
-        to: BrokerId,
-        /// The fetch.
-        fetch: FetchRequest,
-    },
-    /// Answer a fetch. An empty one the shell may park instead (F9).
-    AnswerFetch {
-        /// Which.
-        request: RequestId,
-        /// The outcome.
-        error: ErrorCode,
-        /// High watermark; `None` unless this replica leads (−1 on the wire).
-        hw: Option<Offset>,
-        /// Log start; `None` unless this replica leads (−1 on the wire).
-        log_start: Option<Offset>,
-        /// Where the logs part (F5).
-        diverging: Option<(Epoch, Offset)>,
-        /// What to read, `None` when there is nothing.
-        read: Option<ReadRange>,
-    },
-    /// Answer a produce. With acks 0 there is one only for an error: the shell closes the
-    /// connection then, since there is no frame to answer in.
-    AnswerProduce {
-        /// Which.
-        request: RequestId,
-        /// The outcome.
-        error: ErrorCode,
-        /// Offset of its first record, `None` if nothing was written or its fate is not known.
-        base_offset: Option<Offset>,
-    },
-    /// Answer a question for the end of an epoch.
-    AnswerEndOffset {
-        /// Which.
-        request: RequestId,
-        /// The outcome.
-        error: ErrorCode,
-        /// The epoch found and its end (exclusive), `None` if undefined (−1, −1 on the wire).
-        end: Option<(Epoch, Offset)>,
-    },
-    /// Answer a question for the begin or the end of the log.
-    AnswerListOffset {
-        /// Which.
-        request: RequestId,
-        /// The outcome.
-        error: ErrorCode,
-        /// The offset, `None` beside an error.
-        offset: Option<Offset>,
-        /// The epoch it is known by: the leader's for the latest, that of the first record for
-        /// the earliest.
-        epoch: Option<Epoch>,
-    },
-    /// Ask the controller for an ISR change.
-    SendAlterPartition(AlterPartitionRequest),
+/// The partition's registration in the metadata.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct PartitionImage {
+    /// The leader, or `None` while there is none.
+    pub leader: Option<BrokerId>,
+    /// Grows with each change of `leader`, also to the same broker (K1).
+    pub leader_epoch: Epoch,
+    /// Grows by one with each change record (K1).
+    pub partition_epoch: PartitionEpoch,
+    /// The assignment, in order; the first is the preferred leader.
+    pub replicas: Vec<BrokerId>,
+    /// The in-sync replicas, as committed by the controller.
+    pub isr: BTreeSet<BrokerId>,
+    /// The eligible leader replicas (KIP-966).
+    pub elr: BTreeSet<BrokerId>,
+    /// The last known leader while there is no leader: an election's last resort (O2, Z3). `None`
+    /// if the ELR is disabled.
+    pub last_leader: Option<BrokerId>,
+    /// `min.insync.replicas` as configured, at least 1. It is part of the image because a change
+    /// of it must be seen together with the partition epoch it bumps (X3).
+    pub min_isr: u32,
+}
+
+/// A broker's registration in the metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct BrokerImage {
+    /// Its latest incarnation.
+    pub epoch: BrokerEpoch,
+    pub state: BrokerState,
+}
+
+/// A broker's registration state at the controller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum BrokerState {
+    /// Registered and serving: may join an ISR and may lead.
+    Active,
+    /// Registered, but without a session or not yet caught up with the metadata (B3, B4).
+    Fenced,
+    /// In controlled shutdown: may neither lead nor join an ISR (B5).
+    ShuttingDown,
 }

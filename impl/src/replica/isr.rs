@@ -1,61 +1,12 @@
-//! The leader's in-sync replicas: who is in, who is proposed, who keeps up (sections 6 to 8).
+//! The leader's view of the ISR: follower progress, who joins, and who leaves.
+//!
+//! [`IsrState::expand_isr`] decides whether a follower joins (E1), [`IsrState::shrink_isr`] whether
+//! it leaves (S1). The [`leader`](super::leader) sends the result as an AlterPartition request, and
+//! the [`controller`](crate::controller) validates and commits it.
 
 use super::io::{AlterPartitionRequest, BrokerImage, BrokerState};
-use super::progress::{LeoChange, Observation, Progress};
 use crate::types::{BrokerEpoch, BrokerId, Offset};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Whether the controller may still decide on a proposal for the first time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Outcome {
-    /// Not decided as far as is known; sent again if it got lost (R4).
-    Open,
-    /// It may or may not have been applied by an earlier try; only metadata can tell (R3).
-    Unknown,
-}
-
-/// The ISR as committed, and the one change of it that is proposed (I1).
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Membership {
-    /// Nothing is proposed.
-    Committed {
-        /// The ISR.
-        isr: BTreeSet<BrokerId>,
-    },
-    /// A change is on its way (E2, S2).
-    Pending {
-        /// The ISR last known to be committed.
-        isr: BTreeSet<BrokerId>,
-        /// The proposal, which is also its identity (R0).
-        proposal: AlterPartitionRequest,
-        /// What is known of its fate.
-        outcome: Outcome,
-    },
-}
-
-impl Membership {
-    /// The committed ISR: what min ISR is measured on (A3, H1).
-    pub fn committed(&self) -> &BTreeSet<BrokerId> {
-        match self {
-            Self::Committed { isr } | Self::Pending { isr, .. } => isr,
-        }
-    }
-
-    /// Committed and proposed members together: all that may be in the controller's ISR whatever
-    /// became of the proposal. The high watermark waits for each of them (H2).
-    pub fn maximal(&self) -> BTreeSet<BrokerId> {
-        let mut all = self.committed().clone();
-        if let Self::Pending { proposal, .. } = self {
-            all.extend(proposal.isr.iter().map(|&(member, _)| member));
-        }
-        all
-    }
-}
-
-/// The size an ISR must have: no more than there are replicas (A3).
-pub fn effective_min_isr(min_isr: u32, replicas: usize) -> u32 {
-    min_isr.min(u32::try_from(replicas).unwrap_or(u32::MAX))
-}
 
 /// The in-sync replicas and the progress of every follower, for one leader epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -69,8 +20,8 @@ pub struct IsrState {
 }
 
 impl IsrState {
-    /// The state at the begin of a leader epoch (L3). All progress is unknown, whoever led before
-    /// (X1): what a follower acknowledged in an older epoch it may have truncated since.
+    /// The state at the start of a leader epoch (L3). All progress is reset, even for a re-elected
+    /// leader (X1): a follower may have truncated what it acknowledged in an older epoch.
     pub fn new(
         leader: BrokerId,
         followers: impl IntoIterator<Item = BrokerId>,
@@ -83,8 +34,8 @@ impl IsrState {
         Self { leader, membership: Membership::Committed { isr }, followers }
     }
 
-    /// A newer registration in the same leader epoch (L2, L4): its ISR is the committed one, a
-    /// pending proposal is void (the controller refuses it with 95), followers come and go.
+    /// Applies a newer partition epoch within the same leader epoch (L2, L4). A pending proposal is
+    /// dropped, since the controller will reject it with INVALID_UPDATE_VERSION.
     pub(super) fn adopt(&mut self, replicas: &[BrokerId], isr: BTreeSet<BrokerId>) {
         self.followers.retain(|id, _| replicas.contains(id));
         for &id in replicas.iter().filter(|&&id| id != self.leader) {
@@ -93,19 +44,33 @@ impl IsrState {
         self.membership = Membership::Committed { isr };
     }
 
-    /// Take in a good fetch of a follower (U2, U3). A broker outside the assignment is no follower.
-    pub fn observe(&mut self, follower: BrokerId, seen: Observation) -> LeoChange {
-        self.followers.get_mut(&follower).map_or(LeoChange::Same, |p| p.observe(seen))
+    /// Records a valid fetch (U2, U3). Brokers outside the assignment are ignored.
+    pub fn observe(&mut self, follower: BrokerId, fetch: Observation) -> LeoChange {
+        self.followers.get_mut(&follower).map_or(LeoChange::Same, |p| p.observe(fetch))
     }
 
-    /// Whether the committed ISR is smaller than it has to be.
-    pub fn under_min_isr(&self, effective_min_isr: u32) -> bool {
-        self.membership.committed().len() < effective_min_isr as usize
+    /// E1: decides whether `follower` joins the ISR, and returns the ISR to propose if so. It must
+    /// have reached `floor` and be [eligible](is_eligible), and no change may be pending. The
+    /// caller, `update_follower_progress` in `leader.rs`, also checks its log start (X7).
+    pub fn expand_isr(
+        &self,
+        follower: BrokerId,
+        brokers: &BTreeMap<BrokerId, BrokerImage>,
+        floor: JoinFloor,
+    ) -> Option<BTreeSet<BrokerId>> {
+        let Membership::Committed { isr } = &self.membership else {
+            return None;
+        };
+        let progress = self.followers.get(&follower)?;
+        let reached = progress.leo.is_some_and(|leo| leo >= floor.hw && leo >= floor.epoch_start);
+        let joins =
+            reached && !isr.contains(&follower) && is_eligible(progress, brokers.get(&follower));
+        joins.then(|| isr.iter().copied().chain([follower]).collect())
     }
 
-    /// S1: the ISR without its laggards, or `None` if there are none or a change is pending. The
-    /// one place where a clock meets a cutoff: a member that was caught up at or after
-    /// `now_ms - lag_max_ms` stays, and the leader always does.
+    /// S1: the ISR without its lagging followers, or `None` if there are none or a change is
+    /// pending. A member that was caught up at or after `now_ms - lag_max_ms` stays, and so does
+    /// the leader.
     pub fn shrink_isr(
         &self,
         leader_leo: Offset,
@@ -124,39 +89,28 @@ impl IsrState {
         (kept != *isr).then_some(kept)
     }
 
-    /// E1: the ISR with this follower, or `None` if it may not join now.
-    pub fn expand_isr(
-        &self,
-        follower: BrokerId,
-        brokers: &BTreeMap<BrokerId, BrokerImage>,
-        floor: JoinFloor,
-    ) -> Option<BTreeSet<BrokerId>> {
-        let Membership::Committed { isr } = &self.membership else {
-            return None;
-        };
-        let progress = self.followers.get(&follower)?;
-        let reached = progress.leo.is_some_and(|leo| leo >= floor.hw && leo >= floor.epoch_start);
-        let joins =
-            reached && !isr.contains(&follower) && is_eligible(progress, brokers.get(&follower));
-        joins.then(|| isr.iter().copied().chain([follower]).collect())
+    /// Whether the committed ISR is smaller than it has to be.
+    pub fn under_min_isr(&self, effective_min_isr: u32) -> bool {
+        self.membership.committed().len() < effective_min_isr as usize
     }
 
-    /// P1: the members with the life each was seen fetching in, the leader with its own.
+    /// P1: pairs each follower with the broker epoch of its last fetch, and the leader with its
+    /// own.
     pub(super) fn with_epochs(
         &self,
         isr: &BTreeSet<BrokerId>,
         own_epoch: BrokerEpoch,
     ) -> Vec<(BrokerId, Option<BrokerEpoch>)> {
-        let life = |id: BrokerId| {
+        let epoch_of = |id: BrokerId| {
             let follower = self.followers.get(&id);
             if id == self.leader { Some(own_epoch) } else { follower.and_then(|p| p.broker_epoch) }
         };
-        isr.iter().map(|&id| (id, life(id))).collect()
+        isr.iter().map(|&id| (id, epoch_of(id))).collect()
     }
 
-    /// The followers whose LEO bounds the high watermark (H2): the maximal ISR, and those that
-    /// are about to join it, else they could never catch up with a busy leader. One that may not
-    /// join holds nobody up (KAFKA-15021).
+    /// The followers whose LEO bounds the high watermark (H2): the maximal ISR, plus those about to
+    /// join, which could otherwise never catch up with a busy leader. Ineligible followers do not
+    /// count (KAFKA-15021).
     pub(super) fn counted_for_hw(
         &self,
         brokers: &BTreeMap<BrokerId, BrokerImage>,
@@ -175,9 +129,9 @@ impl IsrState {
         counted
     }
 
-    /// Forget stamps that a clock running backwards has made worthless (B108).
-    pub(super) fn forget_future(&mut self, now_ms: i64) {
-        self.followers.values_mut().for_each(|p| p.forget_future(now_ms));
+    /// See [`Progress::drop_future_timestamps`].
+    pub(super) fn drop_future_timestamps(&mut self, now_ms: i64) {
+        self.followers.values_mut().for_each(|p| p.drop_future_timestamps(now_ms));
     }
 }
 
@@ -186,19 +140,148 @@ impl IsrState {
 pub struct JoinFloor {
     /// The leader's high watermark.
     pub hw: Offset,
-    /// Where the leader's epoch began. The high watermark of a new leader may be too low to judge
-    /// by (KAFKA-7128).
+    /// The leader epoch's start offset. A new leader's high watermark may be stale, so reaching it
+    /// is not enough (KAFKA-7128).
     pub epoch_start: Offset,
 }
 
-/// E1: may this follower be in an ISR? Its broker is active, and the life that fetched is the one
-/// the metadata knows (KIP-841, KIP-903).
+/// E1: a follower is eligible for the ISR if its broker is active and the broker epoch of its last
+/// fetch matches the metadata (KIP-841, KIP-903).
 pub fn is_eligible(progress: &Progress, broker: Option<&BrokerImage>) -> bool {
     let alive =
         |b: &BrokerImage| b.state == BrokerState::Active && progress.broker_epoch == Some(b.epoch);
     broker.is_some_and(alive)
 }
 
-#[cfg(test)]
-#[path = "tests/isr.rs"]
-mod tests;
+/// `min.insync.replicas`, capped at the replication factor (A3).
+pub fn effective_min_isr(min_isr: u32, replicas: usize) -> u32 {
+    min_isr.min(u32::try_from(replicas).unwrap_or(u32::MAX))
+}
+
+/// The committed ISR and at most one pending change (I1).
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Membership {
+    /// Nothing is proposed.
+    Committed { isr: BTreeSet<BrokerId> },
+    /// An expansion or shrink has been proposed (E2, S2).
+    Pending {
+        /// The ISR last known to be committed.
+        isr: BTreeSet<BrokerId>,
+        /// A response is matched against this request (R0).
+        proposal: AlterPartitionRequest,
+        outcome: Outcome,
+    },
+}
+
+impl Membership {
+    /// The committed ISR, which is what min ISR is checked against (A3, H1).
+    pub fn committed(&self) -> &BTreeSet<BrokerId> {
+        match self {
+            Self::Committed { isr } | Self::Pending { isr, .. } => isr,
+        }
+    }
+
+    /// The maximal ISR: committed and proposed members, any of which may be in the controller's
+    /// ISR. The high watermark waits for all of them (H2).
+    pub fn maximal(&self) -> BTreeSet<BrokerId> {
+        let mut all = self.committed().clone();
+        if let Self::Pending { proposal, .. } = self {
+            all.extend(proposal.isr.iter().map(|&(member, _)| member));
+        }
+        all
+    }
+}
+
+/// What the leader knows about its pending proposal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Outcome {
+    /// No decision is known; the request is resent if it is lost (R4).
+    Open,
+    /// An earlier attempt may have been applied; only a metadata update resolves this (R3).
+    Unknown,
+}
+
+/// A follower's progress (U1 to U4). A field is `None` while unknown in this leader epoch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Progress {
+    /// Its last fetch offset (Q7).
+    pub leo: Option<Offset>,
+    /// The largest LEO this leader had at any of its fetches.
+    pub leader_leo_at_fetch: Option<Offset>,
+    /// When it last fetched.
+    pub last_fetch_ms: Option<i64>,
+    /// When it last had everything the leader had.
+    pub last_caught_up_ms: Option<i64>,
+    /// The incarnation that sent the last fetch (KIP-903).
+    pub broker_epoch: Option<BrokerEpoch>,
+}
+
+impl Progress {
+    /// Progress at the start of a leader epoch (L3, X1). An ISR member counts as caught up at that
+    /// moment, so it has the full lag time to send its first fetch.
+    fn unknown_since(last_caught_up_ms: Option<i64>) -> Self {
+        Self { last_caught_up_ms, ..Self::default() }
+    }
+
+    /// Records a valid fetch (U2, U3). A follower that has reached the leader's LEO as of its
+    /// previous fetch counts as caught up at that time, so one that is always a round behind stays
+    /// in sync.
+    pub fn observe(&mut self, fetch: Observation) -> LeoChange {
+        self.drop_future_timestamps(fetch.now_ms);
+        let caught_up_ms = if fetch.offset >= fetch.leader_leo {
+            Some(fetch.now_ms)
+        } else if self.leader_leo_at_fetch.is_some_and(|then| fetch.offset >= then) {
+            self.last_fetch_ms
+        } else {
+            None
+        };
+        let change =
+            if self.leo == Some(fetch.offset) { LeoChange::Same } else { LeoChange::Changed };
+        *self = Self {
+            leo: Some(fetch.offset),
+            leader_leo_at_fetch: self.leader_leo_at_fetch.max(Some(fetch.leader_leo)),
+            last_fetch_ms: Some(fetch.now_ms),
+            last_caught_up_ms: self.last_caught_up_ms.max(caught_up_ms),
+            broker_epoch: fetch.broker_epoch,
+        };
+        change
+    }
+
+    /// C1: at the leader's LEO (an idle partition never shrinks, KAFKA-7152), or caught up at or
+    /// after `now_ms - lag_max_ms`.
+    pub fn is_caught_up(&self, leader_leo: Offset, now_ms: i64, lag_max_ms: i64) -> bool {
+        let cutoff = now_ms.saturating_sub(lag_max_ms);
+        let recent = |stamp: i64| (cutoff..=now_ms).contains(&stamp);
+        self.leo == Some(leader_leo) || self.last_caught_up_ms.is_some_and(recent)
+    }
+
+    /// A timestamp after `now_ms` means that the clock went back. Its age is unknown, so it is
+    /// discarded (B108).
+    pub(super) fn drop_future_timestamps(&mut self, now_ms: i64) {
+        self.last_fetch_ms = self.last_fetch_ms.filter(|&stamp| stamp <= now_ms);
+        self.last_caught_up_ms = self.last_caught_up_ms.filter(|&stamp| stamp <= now_ms);
+    }
+}
+
+/// What the leader learns from one valid fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Observation {
+    /// The fetch offset.
+    pub offset: Offset,
+    /// The follower's incarnation, if given.
+    pub broker_epoch: Option<BrokerEpoch>,
+    /// The leader's LEO at this moment.
+    pub leader_leo: Offset,
+    pub now_ms: i64,
+}
+
+/// Whether a fetch changed the follower's LEO (U4).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum LeoChange {
+    Same,
+    /// It rose, fell, or became known.
+    Changed,
+}

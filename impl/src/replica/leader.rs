@@ -1,50 +1,55 @@
-//! A leader's own work: appends, follower progress, ISR changes (sections 4, 6 and 8).
+//! The leader, in the order in which a record is committed.
+//!
+//! 1. `on_produce` appends the record and delays an acks=all response.
+//! 2. `on_fetch` serves a follower's fetch; `update_follower_progress` records how far it is.
+//! 3. `propose` asks the controller to expand or shrink the ISR, as [`isr`](super::isr) decides.
+//! 4. `recompute_hw` advances the high watermark.
+//! 5. `complete_produces` acknowledges the record.
+//!
+//! OffsetForLeaderEpoch and ListOffsets come last.
 
-use super::io::{AlterPartitionAnswer, AlterPartitionRequest, Effect, FetchRequest, RequestId};
-use super::isr::{IsrState, JoinFloor, Membership, Outcome, effective_min_isr};
-use super::pending::{Waiting, WaitingProduces, refusal};
-use super::progress::{LeoChange, Observation};
+use super::io::{
+    AlterPartitionRequest, AlterPartitionResponse, Effect, FetchRequest, OffsetSpec, ReadRange,
+    RequestId,
+};
+use super::isr::{
+    IsrState, JoinFloor, LeoChange, Membership, Observation, Outcome, effective_min_isr,
+};
 use super::{Replica, Role};
-use crate::types::{BrokerId, ErrorCode, Offset};
-use std::collections::BTreeSet;
+use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// What a replica keeps for one leader epoch.
+/// A leader's state for one leader epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Leader {
-    /// LEO at the begin of the epoch; who joins the ISR must have reached it (E1).
+    /// The LEO when the epoch began. A follower must reach it to join the ISR (E1).
     pub epoch_start: Offset,
     /// In-sync replicas and follower progress.
     pub isr: IsrState,
-    /// acks=all produces of this epoch that are not answered yet.
-    pub waiting: WaitingProduces,
-}
-
-/// One produce, as the rules see it.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Produce {
-    pub request: RequestId,
-    pub acks: i16,
-    pub records: u32,
-    pub timeout_ms: i32,
+    /// The delayed acks=all produces of this epoch (Kafka's purgatory).
+    pub waiting: DelayedProduces,
 }
 
 impl Leader {
     pub(super) fn new(epoch_start: Offset, isr: IsrState) -> Self {
-        Self { epoch_start, isr, waiting: WaitingProduces::new() }
+        Self { epoch_start, isr, waiting: DelayedProduces::new() }
     }
 }
 
 impl Replica {
-    /// A1 to A5. acks decides when the answer comes, never what is written.
+    // ---- 1. Produce ----
+
+    /// A1 to A5. `acks` determines when the response is sent, never what is written.
     pub(super) fn on_produce(&mut self, now_ms: i64, produce: Produce, effects: &mut Vec<Effect>) {
         let Produce { request, acks, records, timeout_ms } = produce;
-        if let Some(error) = self.refuse_produce(&produce) {
-            return effects.push(refusal(request, error));
+        if let Some(error) = self.check_produce(&produce) {
+            return effects.push(produce_error(request, error));
         }
-        let (Role::Leader(leader), Some(known)) = (&mut self.role, &self.registration) else {
+        let (Role::Leader(leader), Some(partition)) = (&mut self.role, &self.registration) else {
             return;
         };
-        let epoch = known.leader_epoch;
+        let epoch = partition.leader_epoch;
         let base = self.log.append(request, records, epoch, effects);
         match acks {
             0 => {}
@@ -56,14 +61,15 @@ impl Replica {
             _ => {
                 let deadline_ms = now_ms.saturating_add(timeout_ms.into());
                 let required = self.log.leo;
-                leader.waiting.insert(request, Waiting { base, required, epoch, deadline_ms });
+                let delayed = DelayedProduce { base, required, epoch, deadline_ms };
+                leader.waiting.insert(request, delayed);
             }
         }
         self.recompute_hw(now_ms);
     }
 
-    /// Why a produce is refused before anything is written, in the order of the checks.
-    fn refuse_produce(&self, produce: &Produce) -> Option<ErrorCode> {
+    /// The error that rejects a produce before anything is written, if any.
+    fn check_produce(&self, produce: &Produce) -> Option<ErrorCode> {
         let Produce { request, acks, records, .. } = *produce;
         if !(-1..=1).contains(&acks) {
             return Some(ErrorCode::InvalidRequiredAcks);
@@ -73,8 +79,8 @@ impl Replica {
             Role::Failed => return Some(ErrorCode::KafkaStorageError),
             Role::Idle | Role::Follower => return Some(ErrorCode::NotLeaderOrFollower),
         };
-        let known = self.registration.as_ref()?;
-        let min_isr = effective_min_isr(known.min_isr, known.replicas.len());
+        let partition = self.registration.as_ref()?;
+        let min_isr = effective_min_isr(partition.min_isr, partition.replicas.len());
         if acks == -1 && leader.isr.under_min_isr(min_isr) {
             return Some(ErrorCode::NotEnoughReplicas);
         }
@@ -82,14 +88,94 @@ impl Replica {
         (!fits || leader.waiting.contains_key(&request)).then_some(ErrorCode::InvalidRequest)
     }
 
-    /// U1: a fetch of a life the metadata has left behind. It must not speak for the new one.
-    pub(super) fn is_from_an_older_life(&self, follower: BrokerId, fetch: &FetchRequest) -> bool {
+    // ---- 2. Fetch ----
+
+    /// Serves a fetch from a follower or a consumer: validate, record the follower's progress,
+    /// read. The response carries the high watermark after that progress. An error or a diverging
+    /// epoch records no progress (F6).
+    pub(super) fn on_fetch(
+        &mut self,
+        request: RequestId,
+        fetch: FetchRequest,
+        pass: FetchPass,
+        effects: &mut Vec<Effect>,
+    ) {
+        let (error, diverging) = match self.check_fetch(&fetch) {
+            FetchCheck::Rejected(error) => return effects.push(fetch_error(request, error)),
+            FetchCheck::OutOfRange => (ErrorCode::OffsetOutOfRange, None),
+            FetchCheck::Diverging(epoch, end) => (ErrorCode::None, Some((epoch, end))),
+            FetchCheck::Readable => (ErrorCode::None, None),
+        };
+        let readable = error == ErrorCode::None && diverging.is_none();
+        if let (true, FetchPass::Arrival(now_ms), Some(follower)) =
+            (readable, pass, fetch.replica_id)
+        {
+            if self.has_stale_broker_epoch(follower, &fetch) {
+                return effects.push(fetch_error(request, ErrorCode::NotLeaderOrFollower));
+            }
+            self.update_follower_progress(now_ms, follower, &fetch, effects);
+        }
+        let upto = match isolation_of(fetch.replica_id) {
+            Isolation::LogEnd => self.log.leo,
+            Isolation::HighWatermark => self.log.hw,
+        };
+        let read =
+            (readable && fetch.offset < upto).then_some(ReadRange { from: fetch.offset, upto });
+        let (hw, log_start) = (Some(self.log.hw), Some(self.log.start));
+        effects.push(Effect::AnswerFetch { request, error, hw, log_start, diverging, read });
+    }
+
+    /// The order of these checks matters (KAFKA-13837, KAFKA-14078).
+    fn check_fetch(&self, fetch: &FetchRequest) -> FetchCheck {
+        if let Some(error) = self.check_leading(fetch.current_epoch) {
+            return FetchCheck::Rejected(error);
+        }
+        if let (Some(follower), Role::Leader(leader)) = (fetch.replica_id, &self.role)
+            && !leader.isr.followers.contains_key(&follower)
+        {
+            return FetchCheck::Rejected(if fetch.current_epoch.is_some() {
+                ErrorCode::UnknownLeaderEpoch
+            } else {
+                ErrorCode::NotLeaderOrFollower
+            });
+        }
+        let log = &self.log;
+        if let Some(last) = fetch.last_fetched_epoch {
+            let Some((epoch, end)) = log.epochs.end_offset_for_peer(last, log.leo) else {
+                return FetchCheck::OutOfRange;
+            };
+            let in_log = fetch.offset >= log.start;
+            if in_log && (epoch < last || end < fetch.offset) {
+                return FetchCheck::Diverging(epoch, end);
+            }
+        }
+        if fetch.offset < log.start || fetch.offset > log.leo {
+            return FetchCheck::OutOfRange;
+        }
+        FetchCheck::Readable
+    }
+
+    /// F1, F2, D6: `None` if this replica is the leader and the sender's epoch matches.
+    fn check_leading(&self, current_epoch: Option<Epoch>) -> Option<ErrorCode> {
+        if self.role == Role::Failed {
+            return Some(ErrorCode::KafkaStorageError);
+        }
+        let local = self.registration.as_ref().map(|partition| partition.leader_epoch);
+        check_epoch(current_epoch, local).or(match self.role {
+            Role::Leader(_) => None,
+            _ => Some(ErrorCode::NotLeaderOrFollower),
+        })
+    }
+
+    /// U1: a fetch from an earlier incarnation must not count as progress of the current one.
+    fn has_stale_broker_epoch(&self, follower: BrokerId, fetch: &FetchRequest) -> bool {
         let newest = self.brokers.get(&follower).map(|b| b.epoch);
         fetch.broker_epoch.zip(newest).is_some_and(|(sender, newest)| sender < newest)
     }
 
-    /// U2 to U4: store the progress, let the follower join, try the high watermark.
-    pub(super) fn count_progress(
+    /// U2 to U4: records the follower's progress, proposes it for the ISR if
+    /// [`IsrState::expand_isr`] admits it, and recomputes the high watermark.
+    fn update_follower_progress(
         &mut self,
         now_ms: i64,
         follower: BrokerId,
@@ -109,8 +195,8 @@ impl Replica {
             },
         );
         let floor = JoinFloor { hw: self.log.hw, epoch_start: leader.epoch_start };
-        // X7: below this log's start nothing says whether the follower has the same records, so it
-        // joins when it has none there.
+        // X7: divergence below the leader's log start cannot be detected, so a follower joins only
+        // once it has no records there.
         if fetch.log_start >= self.log.start
             && let Some(isr) = leader.isr.expand_isr(follower, &self.brokers, floor)
         {
@@ -121,10 +207,26 @@ impl Replica {
         }
     }
 
-    /// E2, S2, P1: propose this ISR. The broker epochs are read now and never again. Nothing is
-    /// proposed while an earlier proposal is on its way, even a void one (S3).
-    fn propose(&mut self, wanted: &BTreeSet<BrokerId>, effects: &mut Vec<Effect>) {
-        let (Role::Leader(leader), Some(known)) = (&mut self.role, &self.registration) else {
+    // ---- 3. ISR changes ----
+
+    /// S1: proposes the ISR without its lagging followers. Then recomputes the high watermark,
+    /// because a follower that was about to join may no longer count (X4, X5).
+    pub(super) fn on_check_lag(&mut self, now_ms: i64, effects: &mut Vec<Effect>) {
+        let Role::Leader(leader) = &mut self.role else {
+            return;
+        };
+        leader.isr.drop_future_timestamps(now_ms);
+        let (leo, lag) = (self.log.leo, self.config.lag_max_ms);
+        if let Some(isr) = leader.isr.shrink_isr(leo, now_ms, lag) {
+            self.propose(&isr, effects);
+        }
+        self.recompute_hw(now_ms);
+    }
+
+    /// E2, S2, P1: proposes an ISR. The broker epochs are captured once, here. Nothing is proposed
+    /// while an earlier request is in flight, even an obsolete one (S3).
+    fn propose(&mut self, new_isr: &BTreeSet<BrokerId>, effects: &mut Vec<Effect>) {
+        let (Role::Leader(leader), Some(partition)) = (&mut self.role, &self.registration) else {
             return;
         };
         if self.in_flight.is_some() {
@@ -133,9 +235,9 @@ impl Replica {
         let proposal = AlterPartitionRequest {
             broker: self.id,
             broker_epoch: self.config.broker_epoch,
-            leader_epoch: known.leader_epoch,
-            partition_epoch: known.partition_epoch,
-            isr: leader.isr.with_epochs(wanted, self.config.broker_epoch),
+            leader_epoch: partition.leader_epoch,
+            partition_epoch: partition.partition_epoch,
+            isr: leader.isr.with_epochs(new_isr, self.config.broker_epoch),
         };
         let isr = leader.isr.membership.committed().clone();
         let outcome = Outcome::Open;
@@ -148,84 +250,258 @@ impl Replica {
         effects.push(Effect::SendAlterPartition(proposal));
     }
 
-    /// R0 to R4: what became of a proposal.
-    pub(super) fn on_alter_partition_answer(
+    /// R0 to R4: commits the pending change, reverts it, or leaves it pending.
+    pub(super) fn on_alter_partition_response(
         &mut self,
         now_ms: i64,
-        answered: &AlterPartitionRequest,
-        answer: AlterPartitionAnswer,
+        request: &AlterPartitionRequest,
+        response: AlterPartitionResponse,
     ) {
-        if self.in_flight.as_ref() == Some(answered) {
+        if self.in_flight.as_ref() == Some(request) {
             self.in_flight = None;
         }
-        let (Role::Leader(leader), Some(known)) = (&mut self.role, &mut self.registration) else {
+        let (Role::Leader(leader), Some(partition)) = (&mut self.role, &mut self.registration)
+        else {
             return;
         };
         let Membership::Pending { isr, proposal, outcome } = &mut leader.isr.membership else {
             return;
         };
-        if proposal != answered {
+        if proposal != request {
             return;
         }
-        let committed = match answer {
-            AlterPartitionAnswer::Accepted { leader: _, leader_epoch, partition_epoch, isr } => {
-                let member = |id: &BrokerId| known.replicas.contains(id);
-                if leader_epoch != known.leader_epoch
-                    || partition_epoch < known.partition_epoch
+        let committed = match response {
+            AlterPartitionResponse::Accepted { leader: _, leader_epoch, partition_epoch, isr } => {
+                let member = |id: &BrokerId| partition.replicas.contains(id);
+                if leader_epoch != partition.leader_epoch
+                    || partition_epoch < partition.partition_epoch
                     || !isr.contains(&self.id)
                     || !isr.iter().all(member)
                 {
                     *outcome = Outcome::Unknown;
                     return;
                 }
-                known.partition_epoch = partition_epoch;
+                partition.partition_epoch = partition_epoch;
                 isr
             }
-            AlterPartitionAnswer::Refused(ErrorCode::IneligibleReplica) => std::mem::take(isr),
-            AlterPartitionAnswer::Refused(error) if proves_nothing(error) => {
+            AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica) => std::mem::take(isr),
+            AlterPartitionResponse::Refused(error) if is_ambiguous(error) => {
                 *outcome = Outcome::Unknown;
                 return;
             }
-            AlterPartitionAnswer::Refused(_) | AlterPartitionAnswer::Lost => return,
+            AlterPartitionResponse::Refused(_) | AlterPartitionResponse::Lost => return,
         };
         leader.isr.membership = Membership::Committed { isr: committed };
         self.recompute_hw(now_ms);
     }
 
-    /// R4: a proposal that got lost, or that the controller could not judge, is sent again here
-    /// and not at once, so that two who cannot agree do not keep each other busy. It is the same
-    /// to the byte: the controller may hold the first one still.
+    /// R4: resends a proposal that was lost or failed with a retriable error. This runs on a timer
+    /// to avoid a busy loop. The request is unchanged, because the first may still be applied.
     pub(super) fn resend_proposal(&mut self, effects: &mut Vec<Effect>) {
         let Role::Leader(leader) = &self.role else {
             return;
         };
-        let again = match &leader.isr.membership {
+        let retry = match &leader.isr.membership {
             Membership::Pending { proposal, outcome: Outcome::Open, .. } => proposal.clone(),
             _ => return,
         };
         if self.in_flight.is_none() {
-            self.send_proposal(again, effects);
+            self.send_proposal(retry, effects);
         }
     }
 
-    /// S1: propose the ISR without its laggards. Then try the high watermark: of those that were
-    /// about to join, one may not be by now (X4, X5).
-    pub(super) fn on_check_lag(&mut self, now_ms: i64, effects: &mut Vec<Effect>) {
+    // ---- 4. High watermark ----
+
+    /// Advances the high watermark if possible; it never decreases (H3).
+    ///
+    /// Runs after an append, a change of a follower's LEO, a new leader epoch and an accepted ISR
+    /// change (H5). So that the last record cannot stall, it also runs after a rejected change
+    /// (X4), after a broker's state changes (X5) and at each lag check.
+    pub(super) fn recompute_hw(&mut self, now_ms: i64) {
+        let (Role::Leader(leader), Some(partition)) = (&self.role, &self.registration) else {
+            return;
+        };
+        let (leo, lag) = (self.log.leo, self.config.lag_max_ms);
+        let counted = leader.isr.counted_for_hw(&self.brokers, leo, now_ms, lag);
+        let leos = leader.isr.followers.iter().map(|(&id, p)| (id, p.leo)).collect();
+        let committed = leader.isr.membership.committed().len();
+        let min_isr = effective_min_isr(partition.min_isr, partition.replicas.len());
+        if let Some(hw) = advance_hw(leo, &leos, &counted, committed, min_isr) {
+            self.log.hw = self.log.hw.max(hw);
+        }
+    }
+
+    // ---- 5. Delayed produces ----
+
+    /// V2, V3: responds to each delayed produce that the high watermark has reached.
+    pub(super) fn complete_produces(&mut self, effects: &mut Vec<Effect>) {
+        let Some(gate) = self.gate() else { return };
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
-        leader.isr.forget_future(now_ms);
-        let (leo, lag) = (self.log.leo, self.config.lag_max_ms);
-        if let Some(isr) = leader.isr.shrink_isr(leo, now_ms, lag) {
-            self.propose(&isr, effects);
-        }
-        self.recompute_hw(now_ms);
+        leader.waiting.retain(|&request, delayed| {
+            let (error, base_offset) = match gate.verdict(delayed.required) {
+                Verdict::NotYet => return true,
+                Verdict::Committed => (ErrorCode::None, Some(delayed.base)),
+                Verdict::NotEnoughReplicasAfterAppend => {
+                    (ErrorCode::NotEnoughReplicasAfterAppend, None)
+                }
+            };
+            effects.push(Effect::AnswerProduce { request, error, base_offset });
+            false
+        });
+    }
+
+    /// V4: times out the delayed produces that are past their deadline and cannot complete yet.
+    pub(super) fn expire_produces(&mut self, now_ms: i64, effects: &mut Vec<Effect>) {
+        let Some(gate) = self.gate() else { return };
+        let Role::Leader(leader) = &mut self.role else {
+            return;
+        };
+        leader.waiting.retain(|&request, delayed| {
+            let undecided = gate.verdict(delayed.required) == Verdict::NotYet;
+            let late = undecided && delayed.deadline_ms <= now_ms;
+            if late {
+                effects.push(produce_error(request, ErrorCode::RequestTimedOut));
+            }
+            !late
+        });
+    }
+
+    /// V1, B70: fails all delayed produces when the leader epoch ends. They must not be
+    /// acknowledged later, even if the high watermark reaches their offsets.
+    pub(super) fn fail_produces(&mut self, error: ErrorCode, effects: &mut Vec<Effect>) {
+        let Role::Leader(leader) = &mut self.role else {
+            return;
+        };
+        let delayed = std::mem::take(&mut leader.waiting);
+        effects.extend(delayed.into_keys().map(|request| produce_error(request, error)));
+    }
+
+    /// `None` unless this replica is the leader.
+    fn gate(&self) -> Option<IsrGate> {
+        let (Role::Leader(leader), Some(partition)) = (&self.role, &self.registration) else {
+            return None;
+        };
+        Some(IsrGate {
+            hw: self.log.hw,
+            maximal_isr: leader.isr.membership.maximal().len(),
+            min_isr: effective_min_isr(partition.min_isr, partition.replicas.len()),
+        })
+    }
+
+    // ---- Offset lookups ----
+
+    /// OffsetForLeaderEpoch, fenced like a fetch.
+    pub(super) fn on_end_offset(
+        &self,
+        request: RequestId,
+        current_epoch: Option<Epoch>,
+        epoch: Epoch,
+        effects: &mut Vec<Effect>,
+    ) {
+        let error = self.check_leading(current_epoch).unwrap_or(ErrorCode::None);
+        let end = (error == ErrorCode::None)
+            .then(|| self.log.epochs.end_offset_for_peer(epoch, self.log.leo))
+            .flatten();
+        effects.push(Effect::AnswerEndOffset { request, error, end });
+    }
+
+    /// ListOffsets, fenced like a fetch. N2, KIP-207: a new leader does not know its predecessor's
+    /// high watermark, so it withholds the latest offset until its own reaches the epoch start.
+    /// Consumers thus never see that offset decrease.
+    pub(super) fn on_list_offset(
+        &self,
+        request: RequestId,
+        current_epoch: Option<Epoch>,
+        spec: OffsetSpec,
+        effects: &mut Vec<Effect>,
+    ) {
+        let (log, partition) = (&self.log, self.registration.as_ref());
+        let lags = self.leader().is_some_and(|leader| log.hw < leader.epoch_start);
+        let found = match (self.check_leading(current_epoch), spec) {
+            (Some(error), _) => Err(error),
+            (None, OffsetSpec::Latest) if lags => Err(ErrorCode::OffsetNotAvailable),
+            (None, OffsetSpec::Latest) => Ok((log.hw, partition.map(|p| p.leader_epoch))),
+            (None, OffsetSpec::Earliest) => Ok((log.start, log.epochs.epoch_for_offset(log.start))),
+        };
+        effects.push(match found {
+            Ok((offset, epoch)) => {
+                let (error, offset) = (ErrorCode::None, Some(offset));
+                Effect::AnswerListOffset { request, error, offset, epoch }
+            }
+            Err(error) => Effect::AnswerListOffset { request, error, offset: None, epoch: None },
+        });
     }
 }
 
-/// R3: an earlier try of the same proposal may have been applied; only metadata can tell. So the
-/// maximal ISR stays wide.
-fn proves_nothing(error: ErrorCode) -> bool {
+// ---- Types and pure rules, in the same order ----
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Produce {
+    pub request: RequestId,
+    pub acks: i16,
+    pub records: u32,
+    pub timeout_ms: i32,
+}
+
+fn produce_error(request: RequestId, error: ErrorCode) -> Effect {
+    Effect::AnswerProduce { request, error, base_offset: None }
+}
+
+/// Only a fetch's first pass counts as follower progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FetchPass {
+    /// It has just arrived, at this time (ms).
+    Arrival(i64),
+    /// A delayed fetch is evaluated again (F8).
+    Retry,
+}
+
+/// The result of validating a fetch.
+enum FetchCheck {
+    /// F1 to F3, D6: wrong broker, wrong epoch, or a failed log.
+    Rejected(ErrorCode),
+    /// Outside the log (F5, F7): never an ack (B52).
+    OutOfRange,
+    /// F5: the logs diverge; the leader's closest epoch and its end offset.
+    Diverging(Epoch, Offset),
+    Readable,
+}
+
+/// F1: fences a request by leader epoch; `None` if it passes. To a receiver without metadata every
+/// epoch is newer.
+pub fn check_epoch(request: Option<Epoch>, local: Option<Epoch>) -> Option<ErrorCode> {
+    match request?.cmp(&local.unwrap_or(Epoch(-1))) {
+        Ordering::Less => Some(ErrorCode::FencedLeaderEpoch),
+        Ordering::Equal => None,
+        Ordering::Greater => Some(ErrorCode::UnknownLeaderEpoch),
+    }
+}
+
+/// How far a reader may read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Isolation {
+    /// Up to the LEO: a follower copies what is not committed yet.
+    LogEnd,
+    /// Up to the high watermark: a consumer sees committed records only (N1).
+    HighWatermark,
+}
+
+/// F7: a fetch with a replica id comes from a follower, one without from a consumer. The read path
+/// makes no other distinction.
+pub fn isolation_of(replica_id: Option<BrokerId>) -> Isolation {
+    if replica_id.is_some() { Isolation::LogEnd } else { Isolation::HighWatermark }
+}
+
+fn fetch_error(request: RequestId, error: ErrorCode) -> Effect {
+    let (hw, log_start, diverging, read) = (None, None, None, None);
+    Effect::AnswerFetch { request, error, hw, log_start, diverging, read }
+}
+
+/// R3: after these errors an earlier attempt may still have been applied, so the maximal ISR is
+/// kept until a metadata update resolves it.
+fn is_ambiguous(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::UnknownTopicOrPartition
@@ -235,4 +511,75 @@ fn proves_nothing(error: ErrorCode) -> bool {
             | ErrorCode::InvalidRequest
             | ErrorCode::NewLeaderElected
     )
+}
+
+/// The candidate high watermark: the smallest LEO of the leader and the `counted` followers.
+///
+/// * H1: `None` while the committed ISR is under the effective minimum.
+/// * H4: `None` while the LEO of a counted follower is unknown.
+///
+/// The result may be below the current high watermark; the caller keeps the larger.
+pub fn advance_hw(
+    leader_leo: Offset,
+    follower_leos: &BTreeMap<BrokerId, Option<Offset>>,
+    counted: &BTreeSet<BrokerId>,
+    committed_isr: usize,
+    min_isr: u32,
+) -> Option<Offset> {
+    if committed_isr < min_isr as usize {
+        return None;
+    }
+    let mut leos = counted.iter().map(|id| follower_leos.get(id).copied().flatten());
+    leos.try_fold(leader_leo, |least, leo| leo.map(|leo| least.min(leo)))
+}
+
+/// Delayed produces by request.
+pub type DelayedProduces = BTreeMap<RequestId, DelayedProduce>;
+
+/// An acks=all produce that waits for the high watermark (V1 to V4).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct DelayedProduce {
+    /// Offset of its first record.
+    pub base: Offset,
+    /// The high watermark it waits for: the offset after its last record (A5).
+    pub required: Offset,
+    /// The leader epoch it was appended in; it must not be acknowledged in any other (B70).
+    pub epoch: Epoch,
+    /// When it fails with REQUEST_TIMED_OUT (V4).
+    pub deadline_ms: i64,
+}
+
+/// Whether a delayed produce can complete, and how.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Verdict {
+    /// V2: the high watermark has not reached the required offset.
+    NotYet,
+    /// V3: committed.
+    Committed,
+    /// V3: the high watermark has reached it, but the ISR has since shrunk below its minimum.
+    NotEnoughReplicasAfterAppend,
+}
+
+/// The leader state that decides whether a delayed produce completes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IsrGate {
+    /// The leader's high watermark.
+    pub hw: Offset,
+    /// Size of the maximal ISR.
+    pub maximal_isr: usize,
+    /// See [`effective_min_isr`].
+    pub min_isr: u32,
+}
+
+impl IsrGate {
+    /// The verdict on a produce that needs the high watermark at `required` (V2, V3).
+    pub fn verdict(self, required: Offset) -> Verdict {
+        if self.hw < required {
+            Verdict::NotYet
+        } else if self.maximal_isr < self.min_isr as usize {
+            Verdict::NotEnoughReplicasAfterAppend
+        } else {
+            Verdict::Committed
+        }
+    }
 }

@@ -1,6 +1,5 @@
-//! The shape of this replica's log, as the core keeps it: offsets and epochs, never bytes.
+//! The core's view of the log: offsets and the leader epoch cache, but no record bytes.
 
-use super::epochs::{CacheChange, EpochCache};
 use super::io::{BatchShape, Effect, LogShape, RequestId, StoreWhen};
 use crate::types::{Epoch, Offset};
 
@@ -10,7 +9,7 @@ pub(super) const MAX_OFFSET: u64 = i64::MAX as u64;
 /// Log start, LEO, high watermark and epoch cache of one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LogState {
-    /// Offset of the first record that is kept.
+    /// Log start offset.
     pub start: Offset,
     /// Offset of the next record.
     pub leo: Offset,
@@ -18,14 +17,13 @@ pub struct LogState {
     pub hw: Offset,
     /// Where each epoch begins.
     pub epochs: EpochCache,
-    /// End of what is on stable storage, as far as the core was told. No rule of the protocol
-    /// waits for it (D2); it is kept for those who watch.
+    /// End of the durable prefix, as last reported. For observers only: no rule depends on it (D2).
     pub flushed: Offset,
 }
 
 impl LogState {
-    /// The log as recovery left it. The checkpoint is a hint only (D1): out of range it is moved
-    /// into the log, missing it counts as the log start.
+    /// The state after recovery. The checkpoint is only a hint (D1): it is clamped to the log, and
+    /// defaults to the log start.
     pub(super) fn restore(shape: LogShape, hw_checkpoint: Option<Offset>) -> Self {
         let LogShape { start, leo, epochs } = shape;
         assert!(start <= leo, "log start {start} above LEO {leo}");
@@ -38,7 +36,7 @@ impl LogState {
         self.leo.0 + u64::from(records) <= MAX_OFFSET
     }
 
-    /// Append a produce as the leader (A4). The cache knows the epoch since the leadership began.
+    /// Appends as the leader (A4). `begin_epoch` has already added the epoch to the cache.
     pub(super) fn append(
         &mut self,
         request: RequestId,
@@ -52,14 +50,14 @@ impl LogState {
         base
     }
 
-    /// Begin a new epoch at the LEO, also without records (L3, KAFKA-7415).
+    /// Starts an epoch at the LEO, before it has any record (L3, KAFKA-7415).
     pub(super) fn begin_epoch(&mut self, epoch: Epoch, effects: &mut Vec<Effect>) {
         if self.epochs.assign(epoch, self.leo) == CacheChange::Changed {
             self.store_epochs(StoreWhen::BeforeNext, effects);
         }
     }
 
-    /// Append batches of the leader (G2): their epochs are stored first.
+    /// Appends as a follower (G2). New epochs are checkpointed before their records.
     pub(super) fn append_replicated(
         &mut self,
         batches: Vec<BatchShape>,
@@ -80,8 +78,8 @@ impl LogState {
         }
     }
 
-    /// Truncate to `to` (T6, T7). At or above the LEO no record goes, but an epoch entry without
-    /// records does (KAFKA-10706). Below the log start nothing of the log is left.
+    /// T6, T7. At or above the LEO this removes no record, but does remove an empty epoch's entry
+    /// (KAFKA-10706). Below the log start it empties the log.
     pub(super) fn truncate(&mut self, to: Offset, effects: &mut Vec<Effect>) {
         if to < self.start {
             return self.truncate_fully(to, effects);
@@ -97,8 +95,7 @@ impl LogState {
         }
     }
 
-    /// Drop everything and begin anew at `start_at` (T7); the high watermark goes there too
-    /// (KAFKA-9491).
+    /// Empties the log and restarts it at `start_at` (T7), high watermark included (KAFKA-9491).
     pub(super) fn truncate_fully(&mut self, start_at: Offset, effects: &mut Vec<Effect>) {
         self.start = start_at;
         self.leo = start_at;
@@ -109,7 +106,7 @@ impl LogState {
         self.store_epochs(StoreWhen::BeforeNext, effects);
     }
 
-    /// Forget records below `to`, if there are any and all of them are committed (G5).
+    /// Deletes the records below `to`, provided that all of them are committed (G5).
     pub(super) fn advance_start(&mut self, to: Offset, effects: &mut Vec<Effect>) {
         if to <= self.start || to > self.hw {
             return;
@@ -121,7 +118,7 @@ impl LogState {
         }
     }
 
-    /// A flush ended (D2).
+    /// Records a completed flush (D2).
     pub(super) fn flushed(&mut self, upto: Offset) {
         self.flushed = self.flushed.max(upto.min(self.leo));
     }
@@ -131,6 +128,112 @@ impl LogState {
     }
 }
 
-#[cfg(test)]
-#[path = "tests/log_state.rs"]
-mod tests;
+/// The leader epoch cache: each epoch with its start offset, strictly increasing in both (KIP-101,
+/// KIP-279, G2). An epoch without records has an entry too, at the LEO where it began (KAFKA-7415).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct EpochCache {
+    entries: Vec<(Epoch, Offset)>,
+}
+
+impl EpochCache {
+    /// A cache with these entries. Panics unless they are strictly increasing.
+    pub fn new(entries: Vec<(Epoch, Offset)>) -> Self {
+        let cache = Self { entries };
+        assert!(cache.is_ordered(), "epoch cache out of order: {:?}", cache.entries);
+        cache
+    }
+
+    /// All entries, oldest first.
+    pub fn entries(&self) -> &[(Epoch, Offset)] {
+        &self.entries
+    }
+
+    /// The newest epoch, `None` when the cache is empty.
+    pub fn latest(&self) -> Option<Epoch> {
+        self.entries.last().map(|&(epoch, _)| epoch)
+    }
+
+    /// Whether epochs and starts both strictly increase and no epoch is negative.
+    pub(super) fn is_ordered(&self) -> bool {
+        let rising = |w: &[(Epoch, Offset)]| w[0].0 < w[1].0 && w[0].1 < w[1].1;
+        self.entries.first().is_none_or(|e| e.0 >= Epoch(0)) && self.entries.windows(2).all(rising)
+    }
+
+    /// Records that `epoch` starts at `start`, after removing trailing entries that conflict. Does
+    /// nothing if `epoch` is already the latest and starts no later.
+    pub fn assign(&mut self, epoch: Epoch, start: Offset) -> CacheChange {
+        assert!(epoch >= Epoch(0), "epoch {epoch} assigned");
+        let known = |&(e, s): &(Epoch, Offset)| e == epoch && s <= start;
+        if self.entries.last().is_some_and(known) {
+            return CacheChange::Unchanged;
+        }
+        while self.entries.pop_if(|last| last.0 >= epoch || last.1 >= start).is_some() {}
+        self.entries.push((epoch, start));
+        CacheChange::Changed
+    }
+
+    /// Removes the entries that start at or above `end`, including one without records (T6,
+    /// KAFKA-10706).
+    pub fn truncate_from_end(&mut self, end: Offset) -> CacheChange {
+        let kept = self.entries.partition_point(|&(_, start)| start < end);
+        let change = CacheChange::of(kept != self.entries.len());
+        self.entries.truncate(kept);
+        change
+    }
+
+    /// Moves the entry that covers `start` up to it and removes older entries.
+    pub fn truncate_from_start(&mut self, start: Offset) -> CacheChange {
+        let covered = self.entries.partition_point(|&(_, s)| s <= start);
+        let before = self.entries.clone();
+        if covered > 0 {
+            self.entries.drain(..covered - 1);
+            self.entries[0].1 = start;
+        }
+        CacheChange::of(before != self.entries)
+    }
+
+    fn clear(&mut self) {
+        self.entries.clear();
+    }
+
+    /// Epoch of the record at `offset`, `None` below the first entry.
+    pub fn epoch_for_offset(&self, offset: Offset) -> Option<Epoch> {
+        let upto = self.entries.partition_point(|&(_, start)| start <= offset);
+        upto.checked_sub(1).map(|at| self.entries[at].0)
+    }
+
+    /// The floor lookup (KIP-279): the largest known epoch not above `epoch`, and its end offset,
+    /// which is the next entry's start or `leo`. `None` below the first entry.
+    ///
+    /// Responses use [`Self::end_offset_for_peer`], which differs at the edges.
+    pub fn end_offset_for_epoch(&self, epoch: Epoch, leo: Offset) -> Option<(Epoch, Offset)> {
+        let upto = self.entries.partition_point(|&(e, _)| e <= epoch);
+        let end = self.entries.get(upto).map_or(leo, |&(_, start)| start);
+        upto.checked_sub(1).map(|at| (self.entries[at].0, end))
+    }
+
+    /// The end of `epoch` as reported to a peer: the floor lookup, except that an epoch above the
+    /// latest is undefined, and one below the first is echoed with the first start offset
+    /// (KAFKA-7415). `None` is (−1, −1) on the wire.
+    pub fn end_offset_for_peer(&self, epoch: Epoch, leo: Offset) -> Option<(Epoch, Offset)> {
+        let (&(_, first_start), newest) = (self.entries.first()?, self.latest()?);
+        if epoch < Epoch(0) || epoch > newest {
+            return None;
+        }
+        self.end_offset_for_epoch(epoch, leo).or(Some((epoch, first_start)))
+    }
+}
+
+/// Whether an operation changed the cache, which must then be checkpointed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum CacheChange {
+    Unchanged,
+    Changed,
+}
+
+impl CacheChange {
+    fn of(changed: bool) -> Self {
+        if changed { Self::Changed } else { Self::Unchanged }
+    }
+}

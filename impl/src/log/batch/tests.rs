@@ -6,7 +6,7 @@ use kafka_protocol::records as oracle;
 
 use super::{BatchError, BatchHeader, HEADER_BYTES, NewHeader, NewRecord, build, records};
 use super::{checksum, stamp, verify};
-use crate::log::varint;
+use super::{put_varint, take_varint, take_varlong, varint_size};
 use crate::types::{Epoch, Offset};
 
 /// Every shape of key, value and headers that a format can get wrong.
@@ -40,7 +40,7 @@ fn batches() -> Vec<Vec<NewRecord<'static>>> {
 }
 
 /// The oracle's sums of timestamps may overflow, ours wrap.
-fn tame(batch: &[NewRecord<'_>]) -> bool {
+fn fits_oracle(batch: &[NewRecord<'_>]) -> bool {
     batch.iter().all(|record| record.timestamp != i64::MAX)
 }
 
@@ -75,7 +75,7 @@ fn the_bytes_of_one_small_batch() {
 }
 
 #[test]
-fn what_is_built_reads_back() {
+fn built_batches_round_trip() {
     for batch in batches() {
         let mut bytes = build(&batch).unwrap();
         stamp(&mut bytes, Offset(40), Epoch(3));
@@ -97,7 +97,7 @@ fn what_is_built_reads_back() {
 
 #[test]
 fn the_oracle_reads_what_is_built() {
-    for batch in batches().into_iter().filter(|batch| tame(batch)) {
+    for batch in batches().into_iter().filter(|batch| fits_oracle(batch)) {
         let mut bytes = build(&batch).unwrap();
         stamp(&mut bytes, Offset(7), Epoch(2));
         let set = oracle::RecordBatchDecoder::decode(&mut bytes.as_slice()).unwrap();
@@ -135,9 +135,9 @@ fn oracle_record(offset: i64, put: &NewRecord<'_>) -> oracle::Record {
 }
 
 #[test]
-fn what_the_oracle_writes_reads_here() {
+fn the_oracles_batches_decode() {
     let mut seen = 0;
-    for batch in batches().into_iter().filter(|batch| tame(batch)) {
+    for batch in batches().into_iter().filter(|batch| fits_oracle(batch)) {
         let put: Vec<_> = (0..).zip(&batch).map(|(o, r)| oracle_record(o, r)).collect();
         let options =
             oracle::RecordEncodeOptions { version: 2, compression: oracle::Compression::None };
@@ -183,19 +183,19 @@ fn a_stamp_changes_only_what_the_checksum_does_not_cover() {
 }
 
 #[test]
-fn every_flipped_bit_under_the_checksum_and_every_cut_is_noticed() {
+fn every_flipped_bit_under_the_checksum_and_every_truncation_is_detected() {
     let good = build(&[value("one"), value("two")]).unwrap();
     for bit in 0..good.len() * 8 {
         let mut bad = good.clone();
         bad[bit / 8] ^= 1 << (bit % 8);
         let header = verify(&bad);
         match bit / 8 {
-            // Outside the checksum: noticed by the log, which knows what to expect.
+            // Outside the checksum: detected by the log, which knows what to expect.
             0..8 | 12..16 => {
                 let same = |h: BatchHeader| h.base_offset == Offset(0) && h.leader_epoch.is_none();
-                let noticed = header.map_or(true, |header| !same(header));
+                let detected = header.map_or(true, |header| !same(header));
                 // An epoch of −1 with a flipped bit that is not the sign is still "none".
-                assert!(noticed || (12..16).contains(&(bit / 8)), "bit {bit}");
+                assert!(detected || (12..16).contains(&(bit / 8)), "bit {bit}");
             }
             _ => assert!(header.is_err(), "bit {bit}"),
         }
@@ -206,8 +206,8 @@ fn every_flipped_bit_under_the_checksum_and_every_cut_is_noticed() {
     }
 }
 
-/// A batch around these record bytes, with a right length and checksum.
-fn around(records: &[u8], count: i32, last_delta: i32) -> Vec<u8> {
+/// Wraps these record bytes in a batch with a valid length and checksum.
+fn batch_around(records: &[u8], count: i32, last_delta: i32) -> Vec<u8> {
     let mut bytes = build(&[value("")]).unwrap();
     bytes.truncate(HEADER_BYTES);
     bytes.extend_from_slice(records);
@@ -227,7 +227,7 @@ fn all(bytes: &[u8]) -> Result<usize, BatchError> {
 fn numbers(all: &[i64]) -> Vec<u8> {
     let mut out = Vec::new();
     for number in all {
-        varint::put(&mut out, *number);
+        put_varint(&mut out, *number);
     }
     out
 }
@@ -242,7 +242,7 @@ const ONE: [i64; 7] = [6, 0, 0, 0, -1, -1, 0];
 #[test]
 fn a_good_checksum_does_not_make_a_bad_record_good() {
     const MANY: i64 = i32::MAX as i64;
-    assert_eq!(all(&around(&numbers(&ONE), 1, 0)), Ok(1));
+    assert_eq!(all(&batch_around(&numbers(&ONE), 1, 0)), Ok(1));
     let cases: [(&[i64], _); 11] = [
         (&[1 << 30], bad(0, "length")),
         (&[-1], bad(0, "length")),
@@ -257,36 +257,36 @@ fn a_good_checksum_does_not_make_a_bad_record_good() {
         (&[8, 0, 0, 0, -1, -1, 1, -1, -1], bad(0, "header key")),
     ];
     for (bytes, expected) in cases {
-        assert_eq!(all(&around(&numbers(bytes), 1, 0)), expected, "{bytes:?}");
+        assert_eq!(all(&batch_around(&numbers(bytes), 1, 0)), expected, "{bytes:?}");
     }
 }
 
 #[test]
-fn counts_are_held_against_the_bytes_and_the_offsets() {
+fn counts_are_checked_against_the_bytes_and_the_offsets() {
     let one = numbers(&ONE);
     // Compaction leaves fewer records than offsets.
-    assert_eq!(all(&around(&one, 1, 5)), Ok(1));
-    assert_eq!(all(&around(&one, 1, i32::MAX)), Ok(1));
+    assert_eq!(all(&batch_around(&one, 1, 5)), Ok(1));
+    assert_eq!(all(&batch_around(&one, 1, i32::MAX)), Ok(1));
     let twice = [one.clone(), one.clone()].concat();
-    assert_eq!(all(&around(&twice, 2, 1)), bad(1, "offset"));
+    assert_eq!(all(&batch_around(&twice, 2, 1)), bad(1, "offset"));
     let trailing = Err(BatchError::Trailing(one.len() as u64));
-    assert_eq!(all(&around(&twice, 1, 1)), trailing);
-    assert_eq!(all(&around(&one, 2, 1)), bad(1, "length"));
-    let many = around(&one, i32::MAX, i32::MAX - 1);
+    assert_eq!(all(&batch_around(&twice, 1, 1)), trailing);
+    assert_eq!(all(&batch_around(&one, 2, 1)), bad(1, "length"));
+    let many = batch_around(&one, i32::MAX, i32::MAX - 1);
     assert_eq!(all(&many), bad(1, "length"));
     let count = |records, offsets| Err(BatchError::Count { records, offsets });
-    assert_eq!(all(&around(&one, 2, 0)), count(2, 1));
-    assert_eq!(all(&around(&one, 0, 0)), count(0, 1));
-    assert_eq!(all(&around(&one, -1, 0)), count(-1, 1));
+    assert_eq!(all(&batch_around(&one, 2, 0)), count(2, 1));
+    assert_eq!(all(&batch_around(&one, 0, 0)), count(0, 1));
+    assert_eq!(all(&batch_around(&one, -1, 0)), count(-1, 1));
     let (base, last_delta) = (0, -1);
     let offsets = Err(BatchError::Offsets { base, last_delta });
-    assert_eq!(all(&around(&one, 1, -1)), offsets);
+    assert_eq!(all(&batch_around(&one, 1, -1)), offsets);
 }
 
 #[test]
-fn a_batch_needs_a_record_and_compressed_ones_are_not_looked_into() {
+fn empty_batches_cannot_be_built_and_compressed_ones_cannot_be_decoded() {
     assert_eq!(build(&[]), Err(BatchError::Size));
-    let mut bytes = around(&[], 1, 0);
+    let mut bytes = batch_around(&[], 1, 0);
     bytes[22] = 4;
     assert_eq!(records(&bytes).unwrap_err(), BatchError::Compressed(4));
 }
@@ -299,7 +299,43 @@ proptest::proptest! {
     ) {
         let _ = verify(&noise);
         let _ = all(&noise);
-        let _ = all(&around(&noise, count, i32::MAX));
-        let _ = all(&around(&noise, 3, 2));
+        let _ = all(&batch_around(&noise, count, i32::MAX));
+        let _ = all(&batch_around(&noise, 3, 2));
     }
+}
+
+fn edges() -> impl Iterator<Item = i64> {
+    let powers = (0..63).map(|bit| 1_i64 << bit).chain([i64::MAX]);
+    powers.flat_map(|p| [p - 1, p, -p, -p - 1]).chain(-300..300).chain([i64::MIN])
+}
+
+#[test]
+fn varints_of_every_size_round_trip() {
+    for value in edges() {
+        let mut bytes = Vec::new();
+        put_varint(&mut bytes, value);
+        assert_eq!(bytes.len(), varint_size(value), "{value}");
+        bytes.push(0xff);
+        let mut rest = bytes.as_slice();
+        assert_eq!(take_varlong(&mut rest), Some(value));
+        assert_eq!(rest, [0xff]);
+        let narrow = take_varint(&mut bytes.as_slice());
+        assert_eq!(narrow, i32::try_from(value).ok(), "{value} as 32 bits");
+    }
+}
+
+#[test]
+fn a_truncated_or_overflowing_varint_is_rejected() {
+    for value in edges() {
+        let mut bytes = Vec::new();
+        put_varint(&mut bytes, value);
+        for cut in 0..bytes.len() {
+            assert_eq!(take_varlong(&mut &bytes[..cut]), None, "{value} cut at {cut}");
+        }
+    }
+    assert_eq!(take_varlong(&mut [0xff; 10].as_slice()), None, "no end");
+    assert_eq!(take_varint(&mut [0xff, 0xff, 0xff, 0xff, 0x10].as_slice()), None, "33 bits");
+    let mut wide = [0xff; 10];
+    wide[9] = 0x02;
+    assert_eq!(take_varlong(&mut wide.as_slice()), None, "65 bits");
 }

@@ -1,17 +1,15 @@
-//! A disk that fails: the log says so, takes nothing more, and is whole when it is opened again.
+//! Disk failures: the log reports the error, rejects further writes, and recovers when reopened.
 
-use super::super::epochs_file::EPOCHS_FILE;
-use super::super::intent::INTENT_FILE;
-use super::super::start_file::START_FILE;
 use super::{
     Disk, Epoch, FIRST_LOG, FsDisk, Log, LogConfig, LogError, MemDisk, Offset, SMALL, TestDisk,
     contents, open, produced, put, replicated, values,
 };
-use crate::disk::{Fault, FaultOn, Faulty, Survives, Then};
+use crate::disk::{AfterFault, Fault, FaultOn, FaultyDisk, Survival};
+use crate::log::checkpoint::{EPOCHS_FILE, INTENT_FILE, START_FILE};
 
 /// Six batches of one record in three segments, in epochs 0 and 1, all flushed.
-fn six() -> Log<Faulty<MemDisk>> {
-    let (mut log, _) = open(Faulty::new(MemDisk::new()), SMALL);
+fn six() -> Log<FaultyDisk<MemDisk>> {
+    let (mut log, _) = open(FaultyDisk::new(MemDisk::new()), SMALL);
     for value in 0..6 {
         put(&mut log, i32::from(value > 3), &[value]);
     }
@@ -20,23 +18,23 @@ fn six() -> Log<Faulty<MemDisk>> {
 }
 
 fn fault(on: FaultOn, after: u32, tear: u64) -> Fault {
-    Fault { on, after, tear, then: Then::StaysBroken }
+    Fault { on, after, tear, then: AfterFault::StaysBroken }
 }
 
-/// How a crash ends.
+/// What survives a crash.
 #[derive(Clone, Copy, Debug)]
-enum End {
-    /// Of every file the same survives.
-    Alike(Survives),
+enum Crash {
+    /// The same for every file.
+    Uniform(Survival),
     /// Everything of this file survives, of the others only what was flushed.
     Only(&'static str),
     /// Of this file only what was flushed survives, of the others everything.
     AllBut(&'static str),
 }
 
-/// The process alone dies, or the power goes: nothing more, names only, some bytes, and the file
-/// system wrote one file back before or after all others.
-fn ends() -> Vec<End> {
+/// A process crash, and power losses that keep nothing unflushed, only directory entries, some
+/// bytes, only one file, or all files but one.
+fn crashes() -> Vec<Crash> {
     let names = [
         INTENT_FILE,
         EPOCHS_FILE,
@@ -47,43 +45,43 @@ fn ends() -> Vec<End> {
         "00000000000000000004.log",
         "00000000000000000020.log",
     ];
-    let alike = [Survives::ALL, Survives::FLUSHED, Survives::bytes(0), Survives::bytes(80)];
-    let mut ends = alike.map(End::Alike).to_vec();
-    ends.extend(names.map(End::Only));
-    ends.extend(names.map(End::AllBut));
-    ends
+    let alike = [Survival::ALL, Survival::FLUSHED, Survival::bytes(0), Survival::bytes(80)];
+    let mut crashes = alike.map(Crash::Uniform).to_vec();
+    crashes.extend(names.map(Crash::Only));
+    crashes.extend(names.map(Crash::AllBut));
+    crashes
 }
 
-impl End {
-    fn survives(self, name: &str) -> Survives {
+impl Crash {
+    fn survives(self, name: &str) -> Survival {
         match self {
-            Self::Alike(survives) => survives,
-            Self::Only(one) if name == one => Survives::ALL,
-            Self::AllBut(one) if name != one => Survives::ALL,
-            Self::Only(_) | Self::AllBut(_) => Survives::FLUSHED,
+            Self::Uniform(survives) => survives,
+            Self::Only(one) if name == one => Survival::ALL,
+            Self::AllBut(one) if name != one => Survival::ALL,
+            Self::Only(_) | Self::AllBut(_) => Survival::FLUSHED,
         }
     }
 }
 
-type Change = fn(&mut Log<Faulty<MemDisk>>) -> Result<(), LogError>;
+type Change = fn(&mut Log<FaultyDisk<MemDisk>>) -> Result<(), LogError>;
 
-/// Breaks `change` at each of its calls in turn, ends the process in each way, opens again.
-/// Returns how many calls there were.
-fn break_each(change: Change, judge: impl Fn(&Log<MemDisk>, u32)) -> u32 {
+/// Fails `change` at each of its disk calls in turn, crashes in every way, and reopens the log.
+/// Returns the number of calls.
+fn fail_each_call(change: Change, check: impl Fn(&Log<MemDisk>, u32)) -> u32 {
     for after in 0.. {
         for tear in [0, 1, 40, 1000] {
-            for end in ends() {
+            for crash in crashes() {
                 let mut log = six();
                 log.disk_mut().arm(fault(FaultOn::Change, after, tear));
                 match change(&mut log) {
                     Ok(()) => return after,
                     Err(error) => assert!(matches!(error, LogError::Disk(_)), "{error}"),
                 }
-                refuses_everything(&mut log);
+                rejects_every_write(&mut log);
                 let mut disk = log.into_disk().into_inner();
-                disk.power_loss(|file| end.survives(file.name));
+                disk.power_loss(|file| crash.survives(file.name));
                 let (log, _) = open(disk, SMALL);
-                judge(&log, after);
+                check(&log, after);
                 let disk = log.clone().into_disk();
                 let (mut again, recovery) = open(disk, SMALL);
                 assert_eq!(recovery, super::Recovery::default(), "call {after}");
@@ -95,11 +93,11 @@ fn break_each(change: Change, judge: impl Fn(&Log<MemDisk>, u32)) -> u32 {
     unreachable!("some number of calls is enough")
 }
 
-fn refuses_everything<D: Disk>(log: &mut Log<Faulty<D>>) {
+fn rejects_every_write<D: Disk>(log: &mut Log<FaultyDisk<D>>) {
     log.disk_mut().heal();
     let before = contents(log.disk());
     let leo = log.leo();
-    let refused = [
+    let rejected = [
         log.append_leader(&produced(&[1]), leo, Epoch(9)),
         log.append_follower(&replicated(leo.0, 9, &[1])),
         log.truncate_to(Offset(0)),
@@ -107,8 +105,8 @@ fn refuses_everything<D: Disk>(log: &mut Log<Faulty<D>>) {
         log.flush(),
         log.assign_epoch(Epoch(9), leo).map(|()| leo),
     ];
-    for refused in refused {
-        assert!(matches!(refused, Err(LogError::Fenced)), "{refused:?}");
+    for rejected in rejected {
+        assert!(matches!(rejected, Err(LogError::Fenced)), "{rejected:?}");
     }
     assert_eq!(contents(log.disk()), before);
 }
@@ -118,7 +116,7 @@ fn six_values() -> Vec<(i32, u8)> {
 }
 
 #[test]
-fn a_truncation_over_segments_is_whole_wherever_it_breaks() {
+fn a_multi_segment_truncation_is_atomic_at_every_failure_point() {
     for to in 0..6_u64 {
         let change: Change = match to {
             0 => |log| log.truncate_to(Offset(0)).map(drop),
@@ -128,7 +126,7 @@ fn a_truncation_over_segments_is_whole_wherever_it_breaks() {
             4 => |log| log.truncate_to(Offset(4)).map(drop),
             _ => |log| log.truncate_to(Offset(5)).map(drop),
         };
-        let calls = break_each(change, |log, after| {
+        let calls = fail_each_call(change, |log, after| {
             let left = values(log, 0);
             let all = six_values();
             let whole = left == all || left == all[..to as usize];
@@ -140,8 +138,8 @@ fn a_truncation_over_segments_is_whole_wherever_it_breaks() {
 }
 
 #[test]
-fn a_log_that_starts_anew_is_the_old_or_the_new_one_wherever_it_breaks() {
-    let calls = break_each(
+fn a_full_truncation_is_atomic_at_every_failure_point() {
+    let calls = fail_each_call(
         |log| log.truncate_fully(Offset(20)).map(drop),
         |log, after| {
             let old = log.start() == Offset(0) && values(log, 0) == six_values();
@@ -154,8 +152,8 @@ fn a_log_that_starts_anew_is_the_old_or_the_new_one_wherever_it_breaks() {
 }
 
 #[test]
-fn a_log_start_is_the_old_or_the_new_one_wherever_it_breaks() {
-    let calls = break_each(
+fn advancing_the_log_start_is_atomic_at_every_failure_point() {
+    let calls = fail_each_call(
         |log| log.advance_start(Offset(3)),
         |log, after| {
             let start = log.start().0;
@@ -167,8 +165,8 @@ fn a_log_start_is_the_old_or_the_new_one_wherever_it_breaks() {
 }
 
 #[test]
-fn an_append_leaves_whole_batches_wherever_it_breaks() {
-    let calls = break_each(
+fn an_append_leaves_whole_batches_at_every_failure_point() {
+    let calls = fail_each_call(
         |log| {
             let batches = (6..10).map(|i| replicated(i, 2, &[i as u8]));
             log.append_follower(&batches.collect::<Vec<_>>().concat()).map(drop)
@@ -187,14 +185,14 @@ fn an_append_leaves_whole_batches_wherever_it_breaks() {
 #[test]
 fn a_full_disk_leaves_no_hole() {
     for tear in 0..=produced(&[6]).len() as u64 {
-        let (mut log, _) = open(Faulty::new(MemDisk::new()), LogConfig::default());
+        let (mut log, _) = open(FaultyDisk::new(MemDisk::new()), LogConfig::default());
         put(&mut log, 0, &[5]);
-        log.disk_mut().arm(Fault { on: FaultOn::Write, after: 0, tear, then: Then::Works });
+        log.disk_mut().arm(Fault { on: FaultOn::Write, after: 0, tear, then: AfterFault::Works });
         let leo = log.leo();
         let error = log.append_leader(&produced(&[6]), leo, Epoch(0)).unwrap_err();
         assert!(error.to_string().starts_with("cannot append to memory/"), "{error}");
         assert_eq!((log.leo(), values(&log, 0)), (leo, vec![(0, 5)]), "what was there is read");
-        refuses_everything(&mut log);
+        rejects_every_write(&mut log);
         let (mut log, recovery) = open(log.into_disk(), LogConfig::default());
         let whole = tear == produced(&[6]).len() as u64;
         assert_eq!(recovery.cut.is_some(), tear > 0 && !whole);
@@ -205,28 +203,28 @@ fn a_full_disk_leaves_no_hole() {
 }
 
 #[test]
-fn a_failed_flush_claims_nothing() {
-    let (mut log, _) = open(Faulty::new(MemDisk::new()), LogConfig::default());
+fn a_failed_flush_does_not_advance_the_flushed_offset() {
+    let (mut log, _) = open(FaultyDisk::new(MemDisk::new()), LogConfig::default());
     put(&mut log, 0, &[1]);
     log.flush().unwrap();
     put(&mut log, 0, &[2]);
     log.disk_mut().arm(fault(FaultOn::Sync, 0, 0));
     assert!(matches!(log.flush(), Err(LogError::Disk(_))));
     assert_eq!(log.flushed(), Offset(1));
-    refuses_everything(&mut log);
+    rejects_every_write(&mut log);
     let mut disk = log.into_disk().into_inner();
-    disk.power_loss(|_| Survives::FLUSHED);
+    disk.power_loss(|_| Survival::FLUSHED);
     assert_eq!(values(&open(disk, LogConfig::default()).0, 0), [(0, 1)]);
 }
 
 #[test]
-fn a_recovery_that_breaks_can_be_done_again() {
+fn an_interrupted_recovery_can_be_repeated() {
     let mut torn = six().into_disk().into_inner();
     torn.append("00000000000000000004.log", &[1; 30]).unwrap();
     torn.remove("00000000000000000002.index").unwrap();
     for after in 0.. {
-        for end in ends() {
-            let mut disk = Faulty::new(torn.clone());
+        for crash in crashes() {
+            let mut disk = FaultyDisk::new(torn.clone());
             disk.arm(fault(FaultOn::Change, after, 1));
             let opened = Log::open(&mut disk, SMALL);
             if let Ok((log, recovery)) = opened {
@@ -236,7 +234,7 @@ fn a_recovery_that_breaks_can_be_done_again() {
                 return;
             }
             let mut disk = disk.into_inner();
-            disk.power_loss(|file| end.survives(file.name));
+            disk.power_loss(|file| crash.survives(file.name));
             assert_eq!(values(&open(disk, SMALL).0, 0), six_values(), "call {after}");
         }
     }
@@ -244,12 +242,12 @@ fn a_recovery_that_breaks_can_be_done_again() {
 
 #[test]
 fn a_real_directory_is_fenced_as_well() {
-    let (disk, _place) = FsDisk::fresh();
-    let (mut log, _) = open(Faulty::new(disk), SMALL);
+    let (disk, _guard) = FsDisk::fresh();
+    let (mut log, _) = open(FaultyDisk::new(disk), SMALL);
     put(&mut log, 0, &[1]);
-    log.disk_mut().arm(Fault { on: FaultOn::Write, after: 0, tear: 30, then: Then::Works });
+    log.disk_mut().arm(Fault { on: FaultOn::Write, after: 0, tear: 30, then: AfterFault::Works });
     assert!(log.append_leader(&produced(&[2]), Offset(1), Epoch(0)).is_err());
-    refuses_everything(&mut log);
+    rejects_every_write(&mut log);
     let (mut log, recovery) = open(log.into_disk(), SMALL);
     assert_eq!(recovery.cut.expect("a torn tail").bytes, 30);
     put(&mut log, 0, &[3]);

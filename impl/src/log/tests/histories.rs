@@ -1,30 +1,29 @@
-//! Every short history against a dumb twin.
+//! Every short history of operations, compared with a naive oracle.
 
 use super::{
     Disk, FsDisk, Log, LogConfig, MemDisk, Offset, Recovery, SMALL, TestDisk, epochs, open, put,
     replicated, shape, values,
 };
 
-/// What can happen.
 #[derive(Clone, Copy, Debug)]
 enum Op {
-    /// The leader appends a batch of so many records.
+    /// The leader appends a batch of this many records.
     Lead(u8),
     /// A new leader's two batches are replicated.
     Follow,
-    /// So many records are cut off.
-    Cut(u64),
+    /// Truncates this many records.
+    Truncate(u64),
     Restart(u64),
     Flush,
     /// The process dies.
     Crash,
-    /// The power goes, and so many unflushed records survive.
+    /// A power loss that this many unflushed records survive.
     PowerLoss(u64),
 }
 
 /// A log as a list. Each batch: first offset, epoch, values.
 #[derive(Clone, Debug, Default)]
-struct Twin {
+struct Oracle {
     start: u64,
     batches: Vec<(u64, i32, Vec<u8>)>,
     epoch: i32,
@@ -33,7 +32,7 @@ struct Twin {
     flushed: u64,
 }
 
-impl Twin {
+impl Oracle {
     fn leo(&self) -> u64 {
         self.batches.last().map_or(self.start, |(base, _, values)| base + values.len() as u64)
     }
@@ -46,7 +45,7 @@ impl Twin {
     }
 
     /// Drops the batches that reach beyond `to`.
-    fn cut(&mut self, to: u64) {
+    fn truncate(&mut self, to: u64) {
         self.batches.retain(|(base, _, values)| base + values.len() as u64 <= to);
     }
 
@@ -68,54 +67,54 @@ impl Twin {
     }
 }
 
-fn check<D: Disk>(log: &Log<D>, twin: &Twin, history: &[Op]) {
-    assert_eq!((log.start().0, log.leo().0), (twin.start, twin.leo()), "{history:?}");
+fn check<D: Disk>(log: &Log<D>, oracle: &Oracle, history: &[Op]) {
+    assert_eq!((log.start().0, log.leo().0), (oracle.start, oracle.leo()), "{history:?}");
     assert!(log.flushed() <= log.leo(), "{history:?}");
-    assert_eq!(values(log, twin.start), twin.values(), "{history:?}");
-    assert_eq!(log.epochs(), epochs(&twin.epochs()), "{history:?}");
+    assert_eq!(values(log, oracle.start), oracle.values(), "{history:?}");
+    assert_eq!(log.epochs(), epochs(&oracle.epochs()), "{history:?}");
     let shapes = log.batches(log.start(), log.leo()).unwrap();
     let each = |(base, epoch, values): &(u64, i32, Vec<u8>)| {
         shape(*base, base + values.len() as u64, *epoch)
     };
-    assert_eq!(shapes, twin.batches.iter().map(each).collect::<Vec<_>>(), "{history:?}");
+    assert_eq!(shapes, oracle.batches.iter().map(each).collect::<Vec<_>>(), "{history:?}");
 }
 
-/// What an operation does that both disks can do. False for a power loss.
-fn apply<D: Disk>(op: Op, log: &mut Log<D>, twin: &mut Twin) -> bool {
+/// Applies an operation. False for a crash or power loss, which the caller handles.
+fn apply<D: Disk>(op: Op, log: &mut Log<D>, oracle: &mut Oracle) -> bool {
     match op {
         Op::Lead(count) => {
-            let values = twin.push(count);
-            put(log, twin.epoch, &values);
+            let values = oracle.push(count);
+            put(log, oracle.epoch, &values);
         }
         Op::Follow => {
-            twin.epoch += 1;
-            let base = twin.leo();
-            let mut bytes = replicated(base, twin.epoch, &twin.push(1));
-            bytes.extend(replicated(base + 1, twin.epoch, &twin.push(2)));
+            oracle.epoch += 1;
+            let base = oracle.leo();
+            let mut bytes = replicated(base, oracle.epoch, &oracle.push(1));
+            bytes.extend(replicated(base + 1, oracle.epoch, &oracle.push(2)));
             log.append_follower(&bytes).unwrap();
         }
-        Op::Cut(count) => {
-            let to = twin.leo().saturating_sub(count).max(twin.start);
-            let before = twin.leo();
-            twin.cut(to);
-            if twin.leo() < before {
-                twin.flushed = twin.leo();
+        Op::Truncate(count) => {
+            let to = oracle.leo().saturating_sub(count).max(oracle.start);
+            let before = oracle.leo();
+            oracle.truncate(to);
+            if oracle.leo() < before {
+                oracle.flushed = oracle.leo();
             }
-            assert_eq!(log.truncate_to(Offset(to)).unwrap(), Offset(twin.leo()));
-            twin.epoch += 1;
+            assert_eq!(log.truncate_to(Offset(to)).unwrap(), Offset(oracle.leo()));
+            oracle.epoch += 1;
         }
         Op::Restart(start) => {
-            twin.batches.clear();
-            (twin.start, twin.flushed) = (start, start);
+            oracle.batches.clear();
+            (oracle.start, oracle.flushed) = (start, start);
             log.truncate_fully(Offset(start)).unwrap();
         }
         Op::Flush => {
-            twin.flushed = twin.leo();
+            oracle.flushed = oracle.leo();
             assert_eq!(log.flush().unwrap(), log.leo());
         }
         Op::Crash | Op::PowerLoss(_) => return false,
     }
-    assert!(log.flushed().0 >= twin.flushed);
+    assert!(log.flushed().0 >= oracle.flushed);
     true
 }
 
@@ -124,52 +123,52 @@ fn explore(
     ops: &[Op],
     config: LogConfig,
     log: &Log<MemDisk>,
-    twin: &Twin,
+    oracle: &Oracle,
     history: &mut Vec<Op>,
 ) -> u64 {
-    check(log, twin, history);
-    // Whatever happened, a start finds the same log and has nothing to do.
+    check(log, oracle, history);
+    // Recovery always finds the same log and has nothing to repair.
     let (again, recovery) = open(log.clone().process_crash(), config);
     assert_eq!(recovery, Recovery::default(), "{history:?}");
-    check(&again, twin, history);
+    check(&again, oracle, history);
     let durable = log.durable().unwrap();
     assert!(log.flushed() <= durable && durable <= log.leo(), "{history:?}");
     if depth == 0 {
         return 1;
     }
-    let mut seen = 1;
+    let mut visited = 1;
     for op in ops {
-        let (mut log, mut twin) = (log.clone(), twin.clone());
+        let (mut log, mut oracle) = (log.clone(), oracle.clone());
         history.push(*op);
-        if !apply(*op, &mut log, &mut twin) {
+        if !apply(*op, &mut log, &mut oracle) {
             let disk = match *op {
                 Op::PowerLoss(survive) => {
                     let keep = durable.0 + survive;
-                    twin.cut(keep);
+                    oracle.truncate(keep);
                     log.power_loss(Offset(keep)).unwrap()
                 }
                 _ => log.process_crash(),
             };
             // A process that dies forgets what it knew to be flushed; the disk does not.
             log = open(disk, config).0;
-            twin.flushed = log.flushed().0;
+            oracle.flushed = log.flushed().0;
             if matches!(op, Op::PowerLoss(_)) {
                 assert_eq!(log.durable().unwrap(), log.leo(), "{history:?}");
             }
         }
-        seen += explore(depth - 1, ops, config, &log, &twin, history);
+        visited += explore(depth - 1, ops, config, &log, &oracle, history);
         history.pop();
     }
-    seen
+    visited
 }
 
 const ALL: [Op; 12] = [
     Op::Lead(1),
     Op::Lead(2),
     Op::Follow,
-    Op::Cut(0),
-    Op::Cut(1),
-    Op::Cut(3),
+    Op::Truncate(0),
+    Op::Truncate(1),
+    Op::Truncate(3),
     Op::Restart(4),
     Op::Flush,
     Op::Crash,
@@ -181,35 +180,35 @@ const ALL: [Op; 12] = [
 const BIG: LogConfig = LogConfig { segment_bytes: 1 << 20, ..SMALL };
 
 #[test]
-fn every_history_of_four_steps_is_the_twins_in_one_segment() {
+fn every_four_step_history_matches_the_oracle_in_one_segment() {
     let (log, _) = open(MemDisk::new(), BIG);
-    let seen = explore(4, &ALL, BIG, &log, &Twin::default(), &mut Vec::new());
-    assert_eq!(seen, (0..=4).map(|n| 12_u64.pow(n)).sum::<u64>());
+    let visited = explore(4, &ALL, BIG, &log, &Oracle::default(), &mut Vec::new());
+    assert_eq!(visited, (0..=4).map(|n| 12_u64.pow(n)).sum::<u64>());
 }
 
 #[test]
-fn every_history_of_four_steps_is_the_twins_in_many_segments() {
+fn every_four_step_history_matches_the_oracle_in_many_segments() {
     for segment_bytes in [1, 150] {
         let config = LogConfig { segment_bytes, ..SMALL };
         let (log, _) = open(MemDisk::new(), config);
-        let seen = explore(4, &ALL, config, &log, &Twin::default(), &mut Vec::new());
-        assert_eq!(seen, (0..=4).map(|n| 12_u64.pow(n)).sum::<u64>());
+        let visited = explore(4, &ALL, config, &log, &Oracle::default(), &mut Vec::new());
+        assert_eq!(visited, (0..=4).map(|n| 12_u64.pow(n)).sum::<u64>());
     }
 }
 
 #[test]
-fn every_history_of_six_steps_of_few_kinds_is_the_twins() {
-    let few = [Op::Lead(2), Op::Follow, Op::Cut(3), Op::Flush, Op::PowerLoss(1)];
+fn every_six_step_history_of_few_operations_matches_the_oracle() {
+    let few = [Op::Lead(2), Op::Follow, Op::Truncate(3), Op::Flush, Op::PowerLoss(1)];
     for config in [BIG, SMALL] {
         let (log, _) = open(MemDisk::new(), config);
-        let seen = explore(6, &few, config, &log, &Twin::default(), &mut Vec::new());
-        assert_eq!(seen, (0..=6).map(|n| 5_u64.pow(n)).sum::<u64>());
+        let visited = explore(6, &few, config, &log, &Oracle::default(), &mut Vec::new());
+        assert_eq!(visited, (0..=6).map(|n| 5_u64.pow(n)).sum::<u64>());
     }
 }
 
 #[test]
-fn nothing_flushed_is_lost_and_nothing_cut_comes_back() {
-    // The twin knows exactly what is flushed if there is one segment.
+fn nothing_flushed_is_lost_and_nothing_truncated_comes_back() {
+    // With one segment, the flushed offset is exact.
     let (mut log, _) = open(MemDisk::new(), BIG);
     put(&mut log, 0, &[1, 2]);
     log.flush().unwrap();
@@ -220,23 +219,23 @@ fn nothing_flushed_is_lost_and_nothing_cut_comes_back() {
         let (lost, _) = open(log.clone().power_loss(Offset(keep)).unwrap(), BIG);
         assert_eq!(lost.leo(), Offset(left), "keep {keep}");
     }
-    // B77: a cut is durable at once, so the tail cannot come back.
+    // B77: a truncation is durable at once, so the tail cannot come back.
     log.truncate_to(Offset(2)).unwrap();
     let (log, _) = open(log.power_loss(Offset(9)).unwrap(), BIG);
     assert_eq!(values(&log, 0), [(0, 1), (0, 2)]);
 }
 
-/// D3, T6: what is written over a cut is not flushed by a flush that began before.
+/// D3, T6: a flush does not cover records appended after a later truncation.
 #[test]
-fn a_flush_beside_the_log_covers_what_was_there_and_was_not_cut_since() {
+fn a_background_flush_covers_only_earlier_records_that_were_not_truncated() {
     let (mut log, _) = open(MemDisk::new(), BIG);
     put(&mut log, 0, &[1]);
     put(&mut log, 0, &[2]);
     let file = log.begin_flush().unwrap();
     put(&mut log, 0, &[3]);
     assert_eq!((log.flushed(), log.flushing()), (Offset(0), Some(Offset(2))));
-    let mut uncut = log.clone();
-    assert_eq!((uncut.end_flush(), uncut.flushing()), (Offset(2), None));
+    let mut untruncated = log.clone();
+    assert_eq!((untruncated.end_flush(), untruncated.flushing()), (Offset(2), None));
     log.truncate_to(Offset(1)).unwrap();
     put(&mut log, 1, &[4]);
     assert_eq!((log.end_flush(), log.leo()), (Offset(1), Offset(2)));
@@ -247,26 +246,26 @@ fn a_flush_beside_the_log_covers_what_was_there_and_was_not_cut_since() {
     assert!(log.disk().len(&file).unwrap().is_none(), "and its file is gone");
 }
 
-/// The same histories on a real directory, fewer of them: each is played from its beginning.
+/// Fewer histories on a real directory, since each is replayed from the beginning.
 #[test]
-fn every_history_of_three_steps_is_the_twins_in_a_directory() {
-    let ops = [Op::Lead(2), Op::Follow, Op::Cut(1), Op::Restart(4), Op::Flush, Op::Crash];
+fn every_three_step_history_matches_the_oracle_in_a_directory() {
+    let ops = [Op::Lead(2), Op::Follow, Op::Truncate(1), Op::Restart(4), Op::Flush, Op::Crash];
     for number in 0..ops.len().pow(3) {
         let history: Vec<Op> =
             [1, 6, 36].map(|weight| ops[number / weight % ops.len()]).into_iter().collect();
-        let (disk, _place) = FsDisk::fresh();
+        let (disk, _guard) = FsDisk::fresh();
         let (mut log, _) = open(disk, SMALL);
-        let mut twin = Twin::default();
+        let mut oracle = Oracle::default();
         for op in &history {
-            if !apply(*op, &mut log, &mut twin) {
+            if !apply(*op, &mut log, &mut oracle) {
                 let (again, recovery) = open(log.into_disk(), SMALL);
                 assert_eq!(recovery, Recovery::default(), "{history:?}");
                 log = again;
             }
-            check(&log, &twin, &history);
+            check(&log, &oracle, &history);
         }
         let (log, recovery) = open(log.into_disk(), SMALL);
         assert_eq!(recovery, Recovery::default(), "{history:?}");
-        check(&log, &twin, &history);
+        check(&log, &oracle, &history);
     }
 }

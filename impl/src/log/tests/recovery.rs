@@ -1,18 +1,18 @@
-//! Damage: a cut and a flipped bit at every byte.
+//! Recovery from a file that is torn, or has a flipped bit, at every byte.
 
 use super::{
     FIRST_INDEX, FIRST_LOG, Log, LogConfig, LogError, Offset, Recovery, TestDisk, contents, epochs,
-    is_log, open, put, values,
+    is_segment, open, put, values,
 };
-use crate::disk::{Disk, FsDisk, MemDisk, Survives};
+use crate::disk::{Disk, FsDisk, MemDisk, Survival};
 
 /// One segment, an index entry for each batch but the first.
 const ONE_SEGMENT: LogConfig =
     LogConfig { segment_bytes: 1 << 20, index_interval_bytes: 1, recovery_point: Offset(0) };
 
 /// Four batches in one segment, and where each begins and ends: (offset, byte).
-fn four<D: TestDisk>() -> (D, D::Place, Vec<(u64, u64)>) {
-    let (disk, place) = D::fresh();
+fn four<D: TestDisk>() -> (D, D::Guard, Vec<(u64, u64)>) {
+    let (disk, guard) = D::fresh();
     let (mut log, _) = open(disk, ONE_SEGMENT);
     let mut bounds = vec![(0, 0)];
     for (epoch, batch) in [(1, [1].as_slice()), (1, &[2, 3]), (3, &[4]), (3, &[5, 6])] {
@@ -20,16 +20,16 @@ fn four<D: TestDisk>() -> (D, D::Place, Vec<(u64, u64)>) {
         let bytes = log.disk().len(FIRST_LOG).unwrap().unwrap();
         bounds.push((leo.0, bytes));
     }
-    (log.into_disk(), place, bounds)
+    (log.into_disk(), guard, bounds)
 }
 
 const ALL: [(i32, u8); 6] = [(1, 1), (1, 2), (1, 3), (3, 4), (3, 5), (3, 6)];
 
-fn a_tail_cut_at_every_byte_is_cut_to_the_batch_before<D: TestDisk>() {
-    let (_, _place, bounds) = four::<D>();
+fn a_tail_torn_at_any_byte_is_truncated<D: TestDisk>() {
+    let (_, _guard, bounds) = four::<D>();
     let [.., (kept, from), (_, to)] = bounds[..] else { unreachable!() };
     for end in from..=to {
-        let (mut disk, _place, _) = four::<D>();
+        let (mut disk, _guard, _) = four::<D>();
         disk.truncate(FIRST_LOG, end).unwrap();
         let (log, recovery) = open(disk, ONE_SEGMENT);
         let left = if end == to { 6 } else { kept };
@@ -42,7 +42,7 @@ fn a_tail_cut_at_every_byte_is_cut_to_the_batch_before<D: TestDisk>() {
             assert_eq!((cut.offset, cut.position), (Offset(kept), from));
             assert_eq!(cut.bytes, end - from);
             assert!(cut.file.ends_with(FIRST_LOG));
-            assert_eq!(log.flushed(), log.leo(), "the cut was flushed");
+            assert_eq!(log.flushed(), log.leo(), "the truncation was flushed");
         }
         let before = contents(log.disk());
         let (mut log, recovery) = open(log.into_disk(), ONE_SEGMENT);
@@ -54,17 +54,17 @@ fn a_tail_cut_at_every_byte_is_cut_to_the_batch_before<D: TestDisk>() {
 }
 
 #[test]
-fn a_tail_cut_at_every_byte_is_cut_in_memory() {
-    a_tail_cut_at_every_byte_is_cut_to_the_batch_before::<MemDisk>();
+fn a_tail_torn_at_any_byte_is_truncated_in_memory() {
+    a_tail_torn_at_any_byte_is_truncated::<MemDisk>();
 }
 
 #[test]
-fn a_tail_cut_at_every_byte_is_cut_in_a_directory() {
-    a_tail_cut_at_every_byte_is_cut_to_the_batch_before::<FsDisk>();
+fn a_tail_torn_at_any_byte_is_truncated_in_a_directory() {
+    a_tail_torn_at_any_byte_is_truncated::<FsDisk>();
 }
 
 #[test]
-fn a_torn_tail_of_zeros_or_of_noise_is_cut_too() {
+fn a_torn_tail_of_zeros_or_noise_is_truncated() {
     for noise in [0_u8, 2, 0x5a, 0xff] {
         for length in [1, 11, 12, 60, 61, 62, 500] {
             let (mut disk, (), bounds) = four::<MemDisk>();
@@ -78,16 +78,16 @@ fn a_torn_tail_of_zeros_or_of_noise_is_cut_too() {
 }
 
 #[test]
-fn a_cut_tail_does_not_come_back_with_a_power_loss() {
+fn a_truncated_tail_does_not_come_back_after_a_power_loss() {
     let (mut disk, (), bounds) = four::<MemDisk>();
     disk.append(FIRST_LOG, &[7; 30]).unwrap();
-    // The torn tail reached the platter.
-    disk.power_loss(|_| Survives::ALL);
+    // The torn tail is durable.
+    disk.power_loss(|_| Survival::ALL);
     let (log, recovery) = open(disk, ONE_SEGMENT);
     assert_eq!(recovery.cut.map(|cut| cut.position), Some(bounds[4].1));
     assert_eq!(log.durable().unwrap(), log.leo());
     let mut disk = log.into_disk();
-    disk.power_loss(|_| Survives::FLUSHED);
+    disk.power_loss(|_| Survival::FLUSHED);
     let (log, recovery) = open(disk, ONE_SEGMENT);
     assert_eq!(recovery, Recovery::default());
     assert_eq!(values(&log, 0), ALL);
@@ -97,30 +97,30 @@ fn corrupt_at(error: &LogError) -> u64 {
     let LogError::Corrupt { file, position, expected, found, remedy } = error else {
         panic!("{error}")
     };
-    assert!(is_log(file.trim_start_matches("memory/")) || file.ends_with(FIRST_LOG), "{file}");
+    assert!(is_segment(file.trim_start_matches("memory/")) || file.ends_with(FIRST_LOG), "{file}");
     assert!(!expected.is_empty() && !found.is_empty(), "{error}");
     assert!(remedy.contains("nothing was changed"), "{remedy}");
     *position
 }
 
-/// Flips each bit in `bytes` of the first segment and looks at what opening says.
+/// Calls `check` with each of these bits flipped in turn in the first segment.
 fn flip_each<D: TestDisk>(
     disk: &mut D,
     bytes: std::ops::Range<u64>,
     bits: &[u8],
-    mut judge: impl FnMut(&mut D, u64),
+    mut check: impl FnMut(&mut D, u64),
 ) {
     for byte in bytes {
         for bit in bits {
             disk.flip(FIRST_LOG, byte, 1 << bit);
-            judge(disk, byte);
+            check(disk, byte);
             disk.flip(FIRST_LOG, byte, 1 << bit);
         }
     }
 }
 
 fn a_flipped_bit_in_the_middle_is_an_error_and_changes_nothing<D: TestDisk>(bits: &[u8]) {
-    let (mut disk, _place, bounds) = four::<D>();
+    let (mut disk, _guard, bounds) = four::<D>();
     for batch in 0..3 {
         let (from, to) = (bounds[batch].1, bounds[batch + 1].1);
         flip_each(&mut disk, from..to, bits, |disk, byte| {
@@ -147,12 +147,12 @@ fn a_flipped_bit_at_every_byte_in_the_middle_is_an_error_in_a_directory() {
 }
 
 #[test]
-fn every_flipped_bit_of_the_last_batch_is_cut_or_refused_and_nothing_else() {
+fn a_flipped_bit_in_the_last_batch_is_a_torn_tail_or_an_error() {
     let (mut disk, (), bounds) = four::<MemDisk>();
     let all = [0, 1, 2, 3, 4, 5, 6, 7];
     flip_each(&mut disk, bounds[3].1..bounds[4].1, &all, |disk, byte| {
-        // The base offset lies outside the checksum: records that are whole are never cut. A
-        // negative one is no header at all.
+        // The checksum does not cover the base offset, and intact records are never truncated. A
+        // negative base offset makes the header invalid.
         let negative = disk.read_at(FIRST_LOG, bounds[3].1, 1).unwrap()[0] >= 0x80;
         if byte < bounds[3].1 + 8 && !negative {
             let error = Log::open(disk.clone(), ONE_SEGMENT).unwrap_err();
@@ -193,7 +193,7 @@ fn damage_below_the_last_segment_is_never_a_torn_tail() {
         put(&mut log, 0, &[value]);
     }
     let whole = log.into_disk();
-    let logs: Vec<_> = whole.list().unwrap().into_iter().filter(|n| is_log(n)).collect();
+    let logs: Vec<_> = whole.list().unwrap().into_iter().filter(|n| is_segment(n)).collect();
     assert_eq!(logs.len(), 3);
     for name in &logs[..2] {
         let bytes = whole.len(name).unwrap().unwrap();
@@ -226,18 +226,18 @@ fn damage_below_the_last_segment_is_never_a_torn_tail() {
 }
 
 #[test]
-fn the_error_of_a_damaged_segment_can_be_understood() {
+fn a_corruption_error_names_file_position_and_remedy() {
     let (mut disk, (), bounds) = four::<MemDisk>();
     disk.flip(FIRST_LOG, bounds[1].1 + 64, 1);
     let text = Log::open(disk, ONE_SEGMENT).unwrap_err().to_string();
     let start = format!("memory/{FIRST_LOG}: at byte {} expected CRC-32C 0x", bounds[1].1);
     assert!(text.starts_with(&start), "{text}");
-    assert!(text.contains(&format!("(and a good batch after it at byte {})", bounds[2].1)));
+    assert!(text.contains(&format!("(and a valid batch after it at byte {})", bounds[2].1)));
     assert!(text.ends_with("or restore the file from a backup"), "{text}");
 }
 
 #[test]
-fn a_wrong_index_is_written_anew_whatever_is_in_it() {
+fn any_wrong_index_is_rebuilt() {
     let (disk, (), _) = four::<MemDisk>();
     let good = disk.read_file(FIRST_INDEX).unwrap().unwrap().into_owned();
     assert_eq!(good.len(), 24);

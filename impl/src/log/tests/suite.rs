@@ -1,26 +1,47 @@
-//! What the log does, on both disks.
+//! The log's operations and file layout, on both disks.
 
 use super::{
     BOUNDS, Epoch, FIRST_INDEX, FIRST_LOG, FsDisk, Log, LogConfig, LogError, MemDisk, Offset,
-    Recovery, SMALL, TestDisk, contents, epochs, filled, on_both_disks, open, produced, put,
+    Recovery, SMALL, TestDisk, contents, epochs, filled, is_segment, open, produced, put,
     replicated, shape, values,
 };
+use crate::disk::Disk;
 use crate::log::batch::{self, BatchError};
+use crate::log::checkpoint::{self, START_FILE};
 
-on_both_disks! {
-    a_new_log_is_empty_and_its_names_are_made
-    what_is_appended_is_read_by_offset
-    a_read_ends_before_its_limit_and_holds_whole_batches
-    a_follower_takes_the_leaders_bytes_as_they_are
-    a_refused_batch_writes_nothing
-    truncation_works_at_every_offset
-    a_log_starts_anew_where_it_is_told
-    epochs_are_stored_before_records_and_cut_with_them
-    epochs_that_were_stored_first_stay_as_they_are
+macro_rules! on_both_disks {
+    ($($name:ident)*) => {
+        mod memory {
+            $(#[test] fn $name() { super::$name::<super::MemDisk>(); })*
+        }
+        mod directory {
+            $(#[test] fn $name() { super::$name::<super::FsDisk>(); })*
+        }
+    };
 }
 
-fn a_new_log_is_empty_and_its_names_are_made<D: TestDisk>() {
-    let (disk, _place) = D::fresh();
+on_both_disks! {
+    a_new_log_is_empty_and_creates_its_files
+    what_is_appended_is_read_by_offset
+    a_read_ends_before_its_limit_and_holds_whole_batches
+    a_follower_appends_the_leaders_bytes_unchanged
+    a_rejected_batch_writes_nothing
+    truncation_works_at_every_offset
+    a_full_truncation_restarts_the_log_at_the_given_offset
+    epochs_are_stored_before_records_and_truncated_with_them
+    epochs_that_were_stored_first_stay_as_they_are
+
+    a_deleted_record_is_not_read_again
+    a_log_that_ends_below_its_start_is_recovered_empty
+    an_older_epoch_may_follow_deleted_records
+
+    segments_and_indexes_have_kafkas_format
+    recovery_skips_segments_below_the_recovery_point
+    left_over_files_are_removed_and_others_are_kept
+}
+
+fn a_new_log_is_empty_and_creates_its_files<D: TestDisk>() {
+    let (disk, _guard) = D::fresh();
     let (mut log, recovery) = open(disk, LogConfig::default());
     assert_eq!(recovery, Recovery::default());
     let zero = Offset(0);
@@ -33,7 +54,7 @@ fn a_new_log_is_empty_and_its_names_are_made<D: TestDisk>() {
 }
 
 fn what_is_appended_is_read_by_offset<D: TestDisk>() {
-    let (log, _place) = filled::<D>();
+    let (log, _guard) = filled::<D>();
     let all = [(0, 1), (0, 2), (0, 3), (2, 4), (2, 5), (2, 6), (2, 7), (2, 8)];
     for from in 0..=8 {
         let first = BOUNDS.into_iter().rev().find(|base| *base <= from).unwrap();
@@ -52,7 +73,7 @@ fn what_is_appended_is_read_by_offset<D: TestDisk>() {
 }
 
 fn a_read_ends_before_its_limit_and_holds_whole_batches<D: TestDisk>() {
-    let (log, _place) = filled::<D>();
+    let (log, _guard) = filled::<D>();
     let whole = log.read(Offset(0), Offset(8), u32::MAX).unwrap();
     let mut starts = vec![0];
     while starts[starts.len() - 1] < whole.len() {
@@ -65,7 +86,7 @@ fn a_read_ends_before_its_limit_and_holds_whole_batches<D: TestDisk>() {
             let first = BOUNDS.into_iter().rposition(|b| b <= from).unwrap();
             let end = BOUNDS.into_iter().rposition(|b| b <= upto).unwrap();
             for max in [0, 1, 68, 69, 70, 139, 140, 141, 200, 1000] {
-                // The dumb way: one batch, then more as long as they fit.
+                // Naively: one batch, then more as long as they fit.
                 let mut last = first;
                 while last < end && (last == first || starts[last + 1] - starts[first] <= max) {
                     last += 1;
@@ -82,16 +103,16 @@ fn a_read_ends_before_its_limit_and_holds_whole_batches<D: TestDisk>() {
     }
 }
 
-fn a_follower_takes_the_leaders_bytes_as_they_are<D: TestDisk>() {
-    let (leader, _place) = filled::<D>();
+fn a_follower_appends_the_leaders_bytes_unchanged<D: TestDisk>() {
+    let (leader, _guard) = filled::<D>();
     let bytes = leader.read(Offset(0), Offset(8), u32::MAX).unwrap();
-    let (disk, _place) = D::fresh();
+    let (disk, _guard) = D::fresh();
     let (mut follower, _) = open(disk, SMALL);
     assert_eq!(follower.append_follower(&[]).unwrap(), Offset(0));
     assert_eq!(follower.append_follower(&bytes).unwrap(), Offset(8));
     assert_eq!(follower.epochs(), leader.epochs());
     assert_eq!(contents(follower.disk()), contents(leader.disk()));
-    let (disk, _place) = D::fresh();
+    let (disk, _guard) = D::fresh();
     let (mut slow, _) = open(disk, SMALL);
     while slow.leo() < leader.leo() {
         let some = leader.read(slow.leo(), leader.leo(), 150).unwrap();
@@ -100,35 +121,35 @@ fn a_follower_takes_the_leaders_bytes_as_they_are<D: TestDisk>() {
     assert_eq!(contents(slow.disk()), contents(leader.disk()));
 }
 
-fn a_refused_batch_writes_nothing<D: TestDisk>() {
-    let (mut log, _place) = filled::<D>();
+fn a_rejected_batch_writes_nothing<D: TestDisk>() {
+    let (mut log, _guard) = filled::<D>();
     let before = contents(log.disk());
-    let mut refused = |bytes: &[u8]| log.append_follower(bytes).unwrap_err();
+    let mut rejected = |bytes: &[u8]| log.append_follower(bytes).unwrap_err();
     let good = replicated(8, 2, &[9]);
     let two = |second: &[u8]| [good.as_slice(), second].concat();
     for base in [0, 7, 9] {
-        let error = refused(&replicated(base, 2, &[9]));
+        let error = rejected(&replicated(base, 2, &[9]));
         assert!(
             matches!(error, LogError::NotNext { expected: Offset(8), found } if found.0 == base)
         );
     }
-    let gap = refused(&two(&replicated(10, 2, &[9])));
+    let gap = rejected(&two(&replicated(10, 2, &[9])));
     assert!(matches!(gap, LogError::NotNext { expected: Offset(9), .. }));
     for older in [1, -1] {
-        let error = refused(&replicated(8, older, &[9]));
+        let error = rejected(&replicated(8, older, &[9]));
         assert!(matches!(error, LogError::EpochWentBack { .. }), "{error}");
-        let error = refused(&two(&replicated(9, older, &[9])));
+        let error = rejected(&two(&replicated(9, older, &[9])));
         assert!(matches!(error, LogError::EpochWentBack { .. }), "{error}");
     }
     for byte in 16..good.len() {
         let mut bad = two(&replicated(9, 2, &[9]));
         bad[good.len() + byte] ^= 0x10;
-        let error = refused(&bad);
+        let error = rejected(&bad);
         let at = good.len() as u64;
         assert!(matches!(error, LogError::BadBatch { position, .. } if position == at));
     }
     for cut in 1..good.len() {
-        assert!(matches!(refused(&good[..cut]), LogError::BadBatch { position: 0, .. }));
+        assert!(matches!(rejected(&good[..cut]), LogError::BadBatch { position: 0, .. }));
     }
     let (leo, epoch) = (log.leo(), Epoch(2));
     let mut produce = |bytes: &[u8], base| log.append_leader(bytes, base, epoch).unwrap_err();
@@ -145,7 +166,7 @@ fn a_refused_batch_writes_nothing<D: TestDisk>() {
 fn truncation_works_at_every_offset<D: TestDisk>() {
     for to in 0..10_u64 {
         for then in [1, 4] {
-            let (mut log, _place) = filled::<D>();
+            let (mut log, _guard) = filled::<D>();
             let all = values(&log, 0);
             let end = BOUNDS.into_iter().rev().find(|b| *b <= to).unwrap();
             assert_eq!(log.truncate_to(Offset(to)).unwrap(), Offset(end));
@@ -169,9 +190,9 @@ fn truncation_works_at_every_offset<D: TestDisk>() {
     }
 }
 
-fn a_log_starts_anew_where_it_is_told<D: TestDisk>() {
+fn a_full_truncation_restarts_the_log_at_the_given_offset<D: TestDisk>() {
     for start in [0, 3, 5, 8, 1 << 40] {
-        let (mut log, _place) = filled::<D>();
+        let (mut log, _guard) = filled::<D>();
         assert_eq!(log.truncate_fully(Offset(start)).unwrap(), Offset(start));
         let check = |log: &Log<D>| {
             let at = Offset(start);
@@ -194,21 +215,21 @@ fn a_log_starts_anew_where_it_is_told<D: TestDisk>() {
     }
 }
 
-fn epochs_are_stored_before_records_and_cut_with_them<D: TestDisk>() {
-    let (disk, _place) = D::fresh();
+fn epochs_are_stored_before_records_and_truncated_with_them<D: TestDisk>() {
+    let (disk, _guard) = D::fresh();
     let (mut log, _) = open(disk, SMALL);
     log.assign_epoch(Epoch(1), Offset(0)).unwrap();
     log.assign_epoch(Epoch(1), Offset(9)).unwrap();
     assert_eq!(log.epochs(), epochs(&[(1, 0)]), "known already");
     log.assign_epoch(Epoch(2), Offset(0)).unwrap();
-    assert_eq!(log.epochs(), epochs(&[(2, 0)]), "the empty one before gives way");
+    assert_eq!(log.epochs(), epochs(&[(2, 0)]), "the empty epoch is replaced");
     put(&mut log, 2, &[1]);
     log.assign_epoch(Epoch(4), Offset(1)).unwrap();
     assert_eq!(log.epochs(), epochs(&[(2, 0), (4, 1)]));
-    // An entry without a record does not outlive a truncation at its place (KAFKA-10706) ...
+    // An entry without records survives neither a truncation to its offset (KAFKA-10706) ...
     log.truncate_to(Offset(1)).unwrap();
     assert_eq!(log.epochs(), epochs(&[(2, 0)]));
-    // ... nor a start (KAFKA-16541).
+    // ... nor a restart (KAFKA-16541).
     log.assign_epoch(Epoch(4), Offset(1)).unwrap();
     let (mut log, recovery) = open(log.into_disk(), SMALL);
     assert_eq!(recovery.stale_epochs, epochs(&[(4, 1)]));
@@ -217,14 +238,14 @@ fn epochs_are_stored_before_records_and_cut_with_them<D: TestDisk>() {
     assert_eq!(log.epochs(), epochs(&[(2, 0), (3, 1), (5, 2)]));
     log.store_epochs(&epochs(&[(2, 0), (3, 1), (5, 2), (8, 3)])).unwrap();
     let mut disk = log.into_disk();
-    // Without the file, the batches say it, epoch 0 and all (B21).
+    // Without the file, the epochs are rebuilt from the batches, including epoch 0 (B21).
     disk.remove("leader-epoch-checkpoint").unwrap();
     let (log, recovery) = open(disk, SMALL);
     assert_eq!(recovery.found_epochs, epochs(&[(2, 0), (3, 1), (5, 2)]));
     let (log, recovery) = open(log.into_disk(), SMALL);
     assert_eq!(recovery, Recovery::default());
     assert_eq!(log.epochs(), epochs(&[(2, 0), (3, 1), (5, 2)]));
-    let (disk, _place) = D::fresh();
+    let (disk, _guard) = D::fresh();
     let (mut zero, _) = open(disk, SMALL);
     put(&mut zero, 0, &[1]);
     let mut disk = zero.into_disk();
@@ -233,7 +254,7 @@ fn epochs_are_stored_before_records_and_cut_with_them<D: TestDisk>() {
 }
 
 #[test]
-fn the_last_offsets_there_are_can_be_used() {
+fn the_largest_offsets_can_be_used() {
     let last = i64::MAX as u64;
     let (mut log, _) = open(MemDisk::new(), SMALL);
     log.truncate_fully(Offset(last - 2)).unwrap();
@@ -244,17 +265,225 @@ fn the_last_offsets_there_are_can_be_used() {
     assert_eq!(values(&log, last - 2), [(0, 1), (0, 2)]);
 }
 
-/// The core stores the epochs of all batches in an answer before any of them is appended. The
-/// first batch goes on with an epoch that began before it.
+/// The core stores the epochs of all batches in a response before appending any. The first batch
+/// continues an earlier epoch.
 fn epochs_that_were_stored_first_stay_as_they_are<D: TestDisk>() {
-    let (disk, _place) = D::fresh();
+    let (disk, _guard) = D::fresh();
     let (mut log, _) = open(disk, SMALL);
     log.append_follower(&replicated(0, 2, &[1])).unwrap();
     let stored = epochs(&[(2, 0), (3, 2), (5, 3)]);
     log.store_epochs(&stored).unwrap();
-    let answer = [replicated(1, 2, &[2]), replicated(2, 3, &[3]), replicated(3, 5, &[4])];
-    log.append_follower(&answer.concat()).unwrap();
+    let response = [replicated(1, 2, &[2]), replicated(2, 3, &[3]), replicated(3, 5, &[4])];
+    log.append_follower(&response.concat()).unwrap();
     assert_eq!(log.epochs(), stored);
     let (log, recovery) = open(log.into_disk(), SMALL);
     assert_eq!((log.epochs(), recovery), (&stored[..], Recovery::default()));
+}
+
+// ---- Log start ----
+
+fn a_deleted_record_is_not_read_again<D: TestDisk>() {
+    for start in 0..=8 {
+        let (mut log, _guard) = filled::<D>();
+        let all = values(&log, 0);
+        log.advance_start(Offset(start)).unwrap();
+        for _ in 0..2 {
+            assert_eq!((log.start(), log.leo()), (Offset(start), Offset(8)));
+            assert!(matches!(
+                log.read(Offset(start.wrapping_sub(1)), log.leo(), 1),
+                Err(LogError::OutOfRange { .. })
+            ));
+            // The batch that holds the first one is read whole.
+            assert!(all.ends_with(&values(&log, start)));
+            log = open(log.into_disk(), SMALL).0;
+        }
+        let (mut log, recovery) = open(log.into_disk(), SMALL);
+        assert_eq!(recovery, Recovery::default(), "start {start}");
+        put(&mut log, 9, &[1]);
+        assert_eq!(values(&log, 8), [(9, 1)]);
+        // A full truncation removes the log start file.
+        log.truncate_fully(Offset(1)).unwrap();
+        assert_eq!(log.disk().read_file(START_FILE).unwrap(), None);
+        assert_eq!(open(log.into_disk(), SMALL).0.start(), Offset(1));
+    }
+}
+
+fn a_log_that_ends_below_its_start_is_recovered_empty<D: TestDisk>() {
+    let (disk, _guard) = D::fresh();
+    let (mut log, _) = open(disk, LogConfig::default());
+    for value in 0..3 {
+        put(&mut log, 0, &[value]);
+    }
+    log.advance_start(Offset(2)).unwrap();
+    let kept = log.bytes_below(Offset(1)).unwrap();
+    let mut disk = log.into_disk();
+    for (name, bytes) in kept {
+        disk.truncate(&name, bytes).unwrap();
+    }
+    let (log, _) = open(disk, SMALL);
+    assert_eq!((log.start(), log.leo()), (Offset(2), Offset(2)));
+    assert!(log.epochs().is_empty());
+    assert_eq!(open(log.into_disk(), SMALL).1, Recovery::default());
+}
+
+/// All of a log is deleted, and an unclean election brings back an older epoch.
+fn an_older_epoch_may_follow_deleted_records<D: TestDisk>() {
+    let (disk, _guard) = D::fresh();
+    let (mut log, _) = open(disk, LogConfig::default());
+    put(&mut log, 9, &[1]);
+    put(&mut log, 10, &[2]);
+    log.advance_start(Offset(2)).unwrap();
+    log.store_epochs(&[]).unwrap();
+    put(&mut log, 9, &[3]);
+    put(&mut log, 11, &[4]);
+    let (mut log, recovery) = open(log.into_disk(), LogConfig::default());
+    assert_eq!(recovery, Recovery::default());
+    assert_eq!(values(&log, 2), [(9, 3), (11, 4)]);
+    assert_eq!(log.epochs(), epochs(&[(9, 2), (11, 3)]));
+    log.disk_mut().remove("leader-epoch-checkpoint").unwrap();
+    let log = open(log.into_disk(), LogConfig::default()).0;
+    assert_eq!(log.epochs(), epochs(&[(9, 2), (11, 3)]));
+}
+
+#[test]
+fn rebuilt_epochs_cover_only_retained_records() {
+    for (start, kept) in [(1, vec![(0, 1), (2, 3)]), (4, vec![(2, 4)]), (8, vec![])] {
+        let (mut log, _guard) = filled::<MemDisk>();
+        log.advance_start(Offset(start)).unwrap();
+        let mut disk = log.into_disk();
+        disk.remove("leader-epoch-checkpoint").unwrap();
+        let (log, recovery) = open(disk, SMALL);
+        assert_eq!((log.epochs(), &recovery.found_epochs), (&epochs(&kept)[..], &epochs(&kept)));
+    }
+}
+
+// ---- File layout ----
+
+fn segments_and_indexes_have_kafkas_format<D: TestDisk>() {
+    let (log, _guard) = filled::<D>();
+    let files = contents(log.disk());
+    let bytes = log.read(Offset(0), Offset(8), u32::MAX).unwrap();
+    let name = |base: u64, kind: &str| format!("{base:020}.{kind}");
+    let logs: Vec<_> = files.keys().filter(|n| is_segment(n)).collect();
+    assert_eq!(logs, [&name(0, "log"), &name(3, "log"), &name(6, "log")]);
+    let joined: Vec<u8> = logs.iter().flat_map(|n| files[*n].clone()).collect();
+    assert_eq!(joined, bytes, "nothing but batches, in the order of their offsets");
+    // The second batch of a segment has an entry: its last offset, relative, and its position.
+    let first = batch::verify(&bytes).unwrap().bytes as u8;
+    assert_eq!(files[&name(0, "index")], [0, 0, 0, 2, 0, 0, 0, first]);
+    assert!(files[&name(3, "index")].is_empty());
+    assert_eq!(files[&name(6, "index")], [0, 0, 0, 1, 0, 0, 0, first]);
+    assert_eq!(files["leader-epoch-checkpoint"], b"0\n2\n0 0\n2 3\n");
+}
+
+fn recovery_skips_segments_below_the_recovery_point<D: TestDisk>() {
+    for recovery_point in (0..=8).map(Offset) {
+        let (log, _guard) = filled::<D>();
+        let all = values(&log, 0);
+        let mut disk = log.into_disk();
+        // The second byte of the first record's value length: only a checksum sees it.
+        disk.flip(FIRST_LOG, 67, 1);
+        let config = LogConfig { recovery_point, ..SMALL };
+        let opened = Log::open(&mut disk, config);
+        // The first segment ends at offset 3.
+        if recovery_point < Offset(3) {
+            assert!(matches!(opened, Err(LogError::Corrupt { .. })), "{recovery_point}");
+        } else {
+            let (log, recovery) = opened.unwrap();
+            assert_eq!((recovery, log.leo()), (Recovery::default(), Offset(8)));
+            assert_eq!(log.flushed(), recovery_point.max(Offset(6)));
+            assert_eq!(values(&log, 3), all[3..]);
+        }
+        // An intact log opens with any recovery point.
+        disk.flip(FIRST_LOG, 67, 1);
+        let (log, recovery) = open(disk, config);
+        assert_eq!(recovery, Recovery::default());
+        assert_eq!(values(&log, 0), all);
+    }
+}
+
+fn left_over_files_are_removed_and_others_are_kept<D: TestDisk>() {
+    let (log, _guard) = filled::<D>();
+    let all = values(&log, 0);
+    let mut disk = log.into_disk();
+    let others = ["notes.txt", "00000000000000000003.timeindex", "3.log"];
+    let left_over = ["00000000000000000099.index", "leader-epoch-checkpoint.tmp"];
+    for name in others.into_iter().chain(left_over) {
+        disk.create(name).unwrap();
+    }
+    let offsets = checkpoint::Offsets::from([(("orders".to_owned(), 0), Offset(4))]);
+    checkpoint::write_offsets(&mut disk, checkpoint::HW_FILE, &offsets).unwrap();
+    disk.remove("00000000000000000006.index").unwrap();
+    let (log, recovery) = open(disk, SMALL);
+    let mut removed = recovery.removed;
+    removed.sort();
+    assert_eq!(removed, left_over);
+    assert_eq!(recovery.indexes, [Offset(6)]);
+    assert_eq!(values(&log, 0), all);
+    let names = log.disk().list().unwrap();
+    assert!(others.iter().all(|name| names.contains(&(*name).to_owned())));
+    assert!(!left_over.iter().any(|name| names.contains(&(*name).to_owned())));
+    assert_eq!(checkpoint::read_offsets(log.disk(), checkpoint::HW_FILE).unwrap(), offsets);
+    assert_eq!(open(log.into_disk(), SMALL).1, Recovery::default());
+}
+
+#[test]
+fn a_big_batch_has_a_segment_of_its_own_and_any_setting_works() {
+    for segment_bytes in [0, 1, 69, 70, 138, 139, 140, 141, 1000, u32::MAX] {
+        for index_interval_bytes in [0, 1, 69, 70, 71, 150, u32::MAX] {
+            let config =
+                LogConfig { segment_bytes, index_interval_bytes, recovery_point: Offset(0) };
+            let (mut log, _) = open(MemDisk::new(), config);
+            let mut all = Vec::new();
+            for i in 0..12 {
+                let values = vec![i; 1 + usize::from(i % 4)];
+                all.extend(values.iter().map(|v| (0, *v)));
+                put(&mut log, 0, &values);
+            }
+            for from in 0..all.len() {
+                let read = values(&log, from as u64);
+                assert!(all.ends_with(&read) && read.len() >= all.len() - from);
+            }
+            let (again, recovery) = open(log.clone().into_disk(), config);
+            assert_eq!(recovery, Recovery::default(), "the index is as a scan builds it");
+            assert_eq!(again.bytes_below(Offset(9)).unwrap(), log.bytes_below(Offset(9)).unwrap());
+        }
+    }
+}
+
+#[test]
+fn a_segment_never_spans_more_offsets_than_its_index_can_hold() {
+    // A compacted batch of one record may cover 2^31 offsets.
+    let wide = |base: u64| {
+        let mut bytes = replicated(base, 0, &[1]);
+        bytes[23..27].copy_from_slice(&i32::MAX.to_be_bytes());
+        let crc = crc_fast::crc32_iscsi(&bytes[21..]);
+        bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+        bytes
+    };
+    let config = LogConfig { segment_bytes: 1 << 20, ..SMALL };
+    let (mut log, _) = open(MemDisk::new(), config);
+    let span = 1_u64 << 31;
+    log.append_follower(&replicated(0, 0, &[1])).unwrap();
+    log.append_follower(&[wide(1), wide(1 + span)].concat()).unwrap();
+    assert_eq!(log.leo(), Offset(1 + 2 * span));
+    let bases: Vec<_> = log.segments.iter().map(|s| s.base.0).collect();
+    assert_eq!(bases, [0, 1, 1 + span]);
+    let (log, recovery) = open(log.into_disk(), config);
+    assert_eq!(recovery, Recovery::default());
+    assert_eq!(log.batches(Offset(span), log.leo()).unwrap().len(), 2);
+}
+
+#[test]
+fn an_index_entry_is_added_once_the_interval_is_exceeded() {
+    let batch = produced(&[1]).len() as u32;
+    for (interval, entries) in [(batch - 1, [1, 2, 3]), (batch, [2, 4, 6])] {
+        let config = LogConfig { index_interval_bytes: interval, ..LogConfig::default() };
+        let (mut log, _) = open(MemDisk::new(), config);
+        for value in 0..7 {
+            put(&mut log, 0, &[value]);
+        }
+        let lasts: Vec<u32> = log.segments[0].index.iter().map(|e| e.last).collect();
+        assert_eq!(lasts[..3], entries, "interval {interval}");
+    }
 }

@@ -1,20 +1,15 @@
-//! Where klog departs from Kafka (last table of docs/protocol.md): the scripts that break Kafka's
-//! rules.
+//! Where klog departs from Kafka (the X rules of docs/protocol.md): schedules that go wrong under
+//! Kafka's rules.
 
-use super::harness::World;
+use super::{World, ids};
 use crate::controller::ControllerInput;
-use crate::replica::io::{AlterPartitionAnswer, Input};
+use crate::replica::io::{AlterPartitionResponse, Input};
+use crate::replica::isr::Progress;
 use crate::replica::isr::{Membership, Outcome};
-use crate::replica::progress::Progress;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
-use std::collections::BTreeSet;
-
-fn ids(of: &[i32]) -> BTreeSet<BrokerId> {
-    of.iter().map(|&id| BrokerId(id)).collect()
-}
 
 #[test]
-fn x1_a_leader_elected_again_has_forgotten_what_followers_acknowledged() {
+fn x1_a_re_elected_leader_resets_follower_progress() {
     // In the order of the assignment: C is 1, A is 2, B is 3.
     let mut w = World::new(3, 2);
     w.move_leader(2);
@@ -38,7 +33,7 @@ fn x1_a_leader_elected_again_has_forgotten_what_followers_acknowledged() {
     let grace = Progress { last_caught_up_ms: Some(w.now), ..Progress::default() };
     assert_eq!(w.leader(2).isr.followers[&BrokerId(3)], grace);
     assert_eq!(w.at(2), (1, 0));
-    assert_eq!(w.answered[&v0].0, ErrorCode::NotLeaderOrFollower);
+    assert_eq!(w.completed[&v0].0, ErrorCode::NotLeaderOrFollower);
     w.apply(3);
     w.round(3);
     assert_eq!(w.at(2), (1, 0));
@@ -51,8 +46,8 @@ fn x2_a_partition_epoch_already_known_cancels_nothing() {
     let mut w = World::new(2, 1);
     w.now += 30_001;
     w.tick(1);
-    w.decide();
-    w.hear(1);
+    w.deliver_proposal();
+    w.deliver_decision(1);
     assert_eq!(w.leader(1).isr.membership, Membership::Committed { isr: ids(&[1]) });
     w.deliver_fetch(2);
     let proposed = w.leader(1).isr.membership.clone();
@@ -61,7 +56,7 @@ fn x2_a_partition_epoch_already_known_cancels_nothing() {
     w.apply(1);
     assert_eq!(w.leader(1).isr.membership, proposed);
     assert_eq!((w.at(1), w.error_of(1, v1)), ((1, 0), None));
-    w.decide();
+    w.deliver_proposal();
     assert_eq!(w.controller.partition().isr, ids(&[1, 2]));
     w.deliver_reply(2);
     w.round(2);
@@ -72,7 +67,7 @@ fn x2_a_partition_epoch_already_known_cancels_nothing() {
 }
 
 #[test]
-fn a_newer_partition_epoch_cancels_what_was_proposed_before_it() {
+fn a_newer_partition_epoch_cancels_a_pending_proposal() {
     let mut w = World::new(3, 1);
     w.produce(1, 1);
     w.round(2);
@@ -85,34 +80,37 @@ fn a_newer_partition_epoch_cancels_what_was_proposed_before_it() {
     w.apply(1);
     assert_eq!(w.leader(1).isr.membership, Membership::Committed { isr: ids(&[1, 2]) });
     assert_eq!(w.leader(1).isr.followers[&BrokerId(2)].leo, Some(Offset(1)), "progress is kept");
-    w.decide();
-    let refused = AlterPartitionAnswer::Refused(ErrorCode::InvalidUpdateVersion);
-    assert_eq!(w.hear(1), refused);
+    w.deliver_proposal();
+    let rejected = AlterPartitionResponse::Refused(ErrorCode::InvalidUpdateVersion);
+    assert_eq!(w.deliver_decision(1), rejected);
     assert_eq!(w.leader(1).isr.membership, Membership::Committed { isr: ids(&[1, 2]) });
 }
 
 #[test]
-fn x3_a_proposal_made_under_another_minimum_is_refused() {
+fn x3_a_proposal_made_under_another_min_isr_is_rejected() {
     let mut w = World::new(2, 1);
     let v1 = w.produce(1, -1);
     w.now += 30_001;
     w.tick(1);
     w.control(ControllerInput::ChangeMinIsr { min_isr: 2 });
-    w.decide();
-    assert_eq!(w.hear(1), AlterPartitionAnswer::Refused(ErrorCode::InvalidUpdateVersion));
+    w.deliver_proposal();
+    assert_eq!(
+        w.deliver_decision(1),
+        AlterPartitionResponse::Refused(ErrorCode::InvalidUpdateVersion)
+    );
     assert_eq!((w.at(1), w.error_of(1, v1)), ((1, 0), None));
     assert_eq!(w.leader(1).isr.membership.maximal(), ids(&[1, 2]), "still pending (R3)");
     w.apply(1);
     assert_eq!(w.leader(1).isr.membership, Membership::Committed { isr: ids(&[1, 2]) });
     w.tick(1);
-    w.decide();
-    w.hear(1);
+    w.deliver_proposal();
+    w.deliver_decision(1);
     assert_eq!(w.controller.partition().elr, ids(&[2]));
     assert_eq!((w.at(1), w.error_of(1, v1)), ((1, 0), None), "under the minimum (H1)");
 }
 
-/// The second broker is out of the ISR and proposed again, one produce waits for it, and it is
-/// fenced at the controller.
+/// Broker 2 has left the ISR and is proposed again, but the controller has fenced it. One delayed
+/// produce waits for it.
 fn proposed_and_fenced() -> (World, u64) {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
@@ -122,54 +120,57 @@ fn proposed_and_fenced() -> (World, u64) {
     assert_eq!(w.proposals.len(), 1);
     let v = w.produce(1, -1);
     w.fence(2);
-    w.decide();
+    w.deliver_proposal();
     assert_eq!(w.error_of(1, v), None);
     (w, v)
 }
 
-/// The refusal is a new version of the registration (X6), which alone would be enough; so the
-/// leader has not heard of it yet.
-fn apply_all_but_the_refusal(w: &mut World) {
+/// The rejection bumps the partition epoch (X6), which alone would advance the high watermark, so
+/// the leader applies only the image before it.
+fn apply_all_but_the_rejection(w: &mut World) {
     let before = w.images.len() - 2;
     w.apply_image(1, before);
 }
 
 #[test]
-fn x4_a_refused_proposal_is_enough_to_commit() {
+fn x4_a_rejected_proposal_advances_the_hw() {
     let (mut w, v) = proposed_and_fenced();
-    apply_all_but_the_refusal(&mut w);
+    apply_all_but_the_rejection(&mut w);
     assert_eq!(w.error_of(1, v), None, "still in the maximal ISR");
-    assert_eq!(w.hear(1), AlterPartitionAnswer::Refused(ErrorCode::IneligibleReplica));
+    assert_eq!(
+        w.deliver_decision(1),
+        AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica)
+    );
     assert_eq!((w.at(1), w.error_of(1, v)), ((2, 2), Some(ErrorCode::None)));
 }
 
 #[test]
-fn x5_a_change_of_a_broker_is_enough_to_commit() {
+fn x5_a_broker_state_change_advances_the_hw() {
     let (mut w, v) = proposed_and_fenced();
-    w.hear(1);
+    w.deliver_decision(1);
     assert_eq!(w.error_of(1, v), None, "about to join, as far as the leader knows");
     let known = w.node(1).replica.registration().cloned();
-    apply_all_but_the_refusal(&mut w);
-    assert_eq!(w.node(1).replica.registration().cloned(), known, "nothing new of the partition");
+    apply_all_but_the_rejection(&mut w);
+    assert_eq!(w.node(1).replica.registration().cloned(), known, "the partition is unchanged");
     assert_eq!((w.at(1), w.error_of(1, v)), ((2, 2), Some(ErrorCode::None)));
 }
 
 #[test]
-fn x5_a_new_life_of_a_broker_is_enough_to_commit() {
+fn x5_a_new_broker_epoch_advances_the_hw() {
     let (mut w, v) = proposed_and_fenced();
     let (broker, clean_shutdown) = (BrokerId(2), Some(BrokerEpoch(2)));
     w.control(ControllerInput::Register { broker, clean_shutdown });
     w.unfence(2);
-    w.hear(1);
+    w.deliver_decision(1);
     assert_eq!(w.error_of(1, v), None);
     w.apply(1);
     assert_eq!(w.error_of(1, v), Some(ErrorCode::None));
 }
 
 #[test]
-fn x5_time_alone_is_enough_to_commit() {
+fn x5_a_lag_check_advances_the_hw() {
     let (mut w, v) = proposed_and_fenced();
-    w.hear(1);
+    w.deliver_decision(1);
     w.now += 29_999;
     w.tick(1);
     assert_eq!(w.at(1), (2, 1));
@@ -179,7 +180,7 @@ fn x5_time_alone_is_enough_to_commit() {
 }
 
 #[test]
-fn x7_who_may_have_other_records_joins_when_it_has_deleted_them() {
+fn x7_a_follower_joins_only_after_deleting_records_below_the_leaders_start() {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
     w.move_leader(2);
@@ -189,30 +190,37 @@ fn x7_who_may_have_other_records_joins_when_it_has_deleted_them() {
     assert_eq!((w.at(1), w.at(2)), ((1, 0), (1, 1)), "two records at offset 0, one committed");
     w.step(2, Input::AdvanceLogStart { to: Offset(1) });
 
-    let told = w.deliver_fetch(1);
-    assert_eq!((told.error, told.diverging), (ErrorCode::None, None), "no epoch tells them apart");
+    let result = w.deliver_fetch(1);
+    assert_eq!(
+        (result.error, result.diverging),
+        (ErrorCode::None, None),
+        "no epoch tells them apart"
+    );
     assert_eq!(w.proposals, []);
     w.deliver_reply(1);
     assert_eq!(w.node(1).replica.log().start, Offset(1));
     w.round(1);
-    w.decide();
+    w.deliver_proposal();
     assert_eq!(w.controller.partition().isr, ids(&[1, 2]));
 }
 
 #[test]
-fn what_proves_nothing_leaves_the_maximal_isr_wide_until_metadata_tells() {
+fn an_ambiguous_error_keeps_the_maximal_isr_until_a_metadata_update() {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
     w.now += 30_001;
     w.tick(1);
     let sent = w.proposals[0].clone();
-    w.decide();
+    w.deliver_proposal();
     w.decisions.clear();
-    w.hear_of(1, sent.clone(), AlterPartitionAnswer::Lost);
+    w.respond_to_proposal(1, sent.clone(), AlterPartitionResponse::Lost);
     w.tick(1);
     assert_eq!(w.proposals, [sent], "the same again (R4)");
-    w.decide();
-    assert_eq!(w.hear(1), AlterPartitionAnswer::Refused(ErrorCode::InvalidUpdateVersion));
+    w.deliver_proposal();
+    assert_eq!(
+        w.deliver_decision(1),
+        AlterPartitionResponse::Refused(ErrorCode::InvalidUpdateVersion)
+    );
     let pending = &w.leader(1).isr.membership;
     assert!(matches!(pending, Membership::Pending { outcome: Outcome::Unknown, .. }));
     w.tick(1);
@@ -223,7 +231,7 @@ fn what_proves_nothing_leaves_the_maximal_isr_wide_until_metadata_tells() {
 }
 
 #[test]
-fn x8_a_lower_minimum_is_enough_to_commit() {
+fn x8_a_lower_min_isr_advances_the_hw() {
     let mut w = World::new(2, 2);
     let v = w.produce(1, -1);
     w.fence(2);

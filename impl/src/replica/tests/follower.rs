@@ -1,26 +1,28 @@
-//! A follower's rules, one by one.
+//! The follower's rules, one by one, and truncation over all small pairs of logs.
 
-use super::harness::World;
+use super::World;
 use crate::controller::ControllerInput;
 use crate::replica::Role;
+use crate::replica::follower::truncation_offset;
 use crate::replica::io::{
-    BatchShape, BrokerState, Effect, FetchAnswer, FetchRequest, Input, MetadataImage, StoreWhen,
+    BatchShape, BrokerState, Effect, FetchRequest, FetchResponse, Input, MetadataImage, StoreWhen,
 };
+use crate::replica::log_state::EpochCache;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 
 fn batch(base: u64, next: u64, epoch: i32) -> BatchShape {
     BatchShape { base: Offset(base), next: Offset(next), epoch: Epoch(epoch) }
 }
 
-fn good(hw: u64, batches: &[BatchShape]) -> FetchAnswer {
+fn good(hw: u64, batches: &[BatchShape]) -> FetchResponse {
     let (hw, log_start) = (Some(Offset(hw)), Some(Offset(0)));
     let batches = batches.to_vec();
-    FetchAnswer { error: ErrorCode::None, hw, log_start, diverging: None, batches }
+    FetchResponse { error: ErrorCode::None, hw, log_start, diverging: None, batches }
 }
 
-/// The answer to the newest fetch of broker 2, from broker 1, given to the core alone: what comes
-/// of it, the fetch at the end left out.
-fn answer(w: &World, answer: FetchAnswer) -> (Vec<Effect>, (u64, u64)) {
+/// Gives a copy of broker 2 this response from broker 1 to its latest fetch. Returns the effects,
+/// without the next fetch, and its LEO and high watermark.
+fn respond(w: &World, answer: FetchResponse) -> (Vec<Effect>, (u64, u64)) {
     let mut replica = w.node(2).replica.clone();
     let (_, request) = w.node(2).fetch.unwrap();
     let (now_ms, from) = (w.now, BrokerId(1));
@@ -28,7 +30,7 @@ fn answer(w: &World, answer: FetchAnswer) -> (Vec<Effect>, (u64, u64)) {
     replica.step(Input::FetchAnswer { now_ms, from, request, answer }, &mut effects);
     match effects.pop() {
         Some(Effect::SendFetch { fetch, .. }) => assert_eq!(fetch.offset, replica.leo()),
-        other => panic!("each answer is followed by a fetch, not by {other:?}"),
+        other => panic!("each response is followed by a fetch, not by {other:?}"),
     }
     (effects, (replica.leo().0, replica.hw().0))
 }
@@ -51,7 +53,7 @@ fn image_with(w: &World, change: impl Fn(&mut MetadataImage)) -> Input {
 }
 
 #[test]
-fn it_asks_a_new_leader_at_once_and_cuts_nothing_by_itself() {
+fn a_follower_fetches_from_a_new_leader_at_once_without_truncating() {
     let mut w = following();
     w.move_leader(2);
     w.move_leader(1);
@@ -62,13 +64,13 @@ fn it_asks_a_new_leader_at_once_and_cuts_nothing_by_itself() {
     assert_eq!(fetch.broker_epoch, Some(BrokerEpoch(2)));
     assert_eq!(w.at(2), (2, 1), "M4");
     w.control(ControllerInput::ChangeMinIsr { min_isr: 2 });
-    assert_eq!(w.apply(2), [], "the same epoch: the fetch that is out stays out");
+    assert_eq!(w.apply(2), [], "the same epoch: the fetch stays in flight");
     let known = w.node(2).replica.registration().unwrap();
     assert_eq!((known.min_isr, known.partition_epoch), (2, PartitionEpoch(3)));
 }
 
 #[test]
-fn without_a_leader_nothing_is_asked() {
+fn no_fetch_is_sent_without_a_leader() {
     let mut w = following();
     let leaderless = image_with(&w, |image| {
         image.partition.leader = None;
@@ -83,38 +85,38 @@ fn without_a_leader_nothing_is_asked() {
     assert_eq!(w.step(2, late), []);
 }
 
-/// The answer to `request` as if `from` had sent it; what broker `id` does about it.
-fn hand(w: &mut World, id: i32, from: i32, request: FetchRequest) -> Vec<Effect> {
+/// Delivers a response to `request` from broker `from` to broker `id`.
+fn deliver(w: &mut World, id: i32, from: i32, request: FetchRequest) -> Vec<Effect> {
     let (now_ms, answer) = (w.now, good(2, &[batch(2, 3, 0)]));
     w.step(id, Input::FetchAnswer { now_ms, from: BrokerId(from), request, answer })
 }
 
 #[test]
-fn an_answer_stands_only_for_this_epoch_this_leader_and_this_leo() {
+fn a_response_counts_only_for_the_current_epoch_leader_and_leo() {
     let mut w = following();
     let (_, request) = w.node(2).fetch.unwrap();
     let before = w.node(2).replica.clone();
     for current_epoch in [None, Some(Epoch(1)), Some(Epoch(-1))] {
         let request = FetchRequest { current_epoch, ..request };
-        assert_eq!(hand(&mut w, 2, 1, request), []);
+        assert_eq!(deliver(&mut w, 2, 1, request), []);
         let from = BrokerId(1);
         assert_eq!(w.step(2, Input::FetchLost { from, request }), []);
     }
     for offset in [0, 1, 3].map(Offset) {
-        assert_eq!(hand(&mut w, 2, 1, FetchRequest { offset, ..request }), []);
+        assert_eq!(deliver(&mut w, 2, 1, FetchRequest { offset, ..request }), []);
     }
     for from in [0, 2, 3] {
-        assert_eq!(hand(&mut w, 2, from, request), []);
+        assert_eq!(deliver(&mut w, 2, from, request), []);
     }
     assert_eq!(w.node(2).replica, before);
-    assert_eq!(hand(&mut w, 1, 1, request), [], "a leader has asked nobody");
+    assert_eq!(deliver(&mut w, 1, 1, request), [], "a leader does not fetch");
     let from = BrokerId(1);
     let effects = w.step(2, Input::FetchLost { from, request });
     assert_eq!(effects, [Effect::SendFetch { to: from, fetch: request }]);
 }
 
 #[test]
-fn an_error_is_asked_again() {
+fn a_failed_fetch_is_retried() {
     let w = following();
     for error in [
         ErrorCode::UnknownLeaderEpoch,
@@ -123,15 +125,15 @@ fn an_error_is_asked_again() {
         ErrorCode::OffsetOutOfRange,
         ErrorCode::KafkaStorageError,
     ] {
-        let mut refused = good(2, &[batch(2, 3, 0)]);
-        refused.error = error;
-        refused.diverging = Some((Epoch(0), Offset(0)));
-        assert_eq!(answer(&w, refused), (vec![], (2, 1)), "{error:?}");
+        let mut rejected = good(2, &[batch(2, 3, 0)]);
+        rejected.error = error;
+        rejected.diverging = Some((Epoch(0), Offset(0)));
+        assert_eq!(respond(&w, rejected), (vec![], (2, 1)), "{error:?}");
     }
 }
 
 #[test]
-fn the_watermark_rises_to_what_both_know_and_never_falls_here() {
+fn the_hw_follows_the_leaders_up_to_the_leo_and_never_falls() {
     let w = following();
     for (hw, batches, expected) in [
         (0, vec![], (2, 1)),
@@ -141,37 +143,37 @@ fn the_watermark_rises_to_what_both_know_and_never_falls_here() {
         (2, vec![batch(2, 3, 0)], (3, 2)),
         (9, vec![batch(2, 3, 0)], (3, 3)),
     ] {
-        assert_eq!(answer(&w, good(hw, &batches)).1, expected);
+        assert_eq!(respond(&w, good(hw, &batches)).1, expected);
     }
     let mut silent = good(0, &[]);
     silent.hw = None;
-    assert_eq!(answer(&w, silent).1, (2, 1));
+    assert_eq!(respond(&w, silent).1, (2, 1));
 }
 
 #[test]
-fn the_watermark_of_a_diverging_answer_is_not_taken() {
+fn the_hw_of_a_diverging_response_is_ignored() {
     let w = following();
-    let mut parting = good(2, &[]);
-    parting.diverging = Some((Epoch(0), Offset(1)));
-    let (effects, at) = answer(&w, parting);
+    let mut divergent = good(2, &[]);
+    divergent.diverging = Some((Epoch(0), Offset(1)));
+    let (effects, at) = respond(&w, divergent);
     assert_eq!(effects, [Effect::Truncate { to: Offset(1) }]);
     assert_eq!(at, (1, 1));
     let mut deeper = good(2, &[]);
     deeper.diverging = Some((Epoch(0), Offset(0)));
-    let (effects, at) = answer(&w, deeper);
+    let (effects, at) = respond(&w, deeper);
     assert_eq!(at, (0, 0), "only a truncation lowers it");
     let (entries, when) = (vec![], StoreWhen::Lazily);
     assert_eq!(effects[1], Effect::StoreEpochs { entries, when });
 }
 
 #[test]
-fn batches_of_an_epoch_above_mine_are_left_out_with_all_that_follow() {
+fn batches_from_a_future_epoch_are_dropped() {
     let w = following();
     let sent = [batch(2, 3, 0), batch(3, 4, 1), batch(4, 5, 1)];
-    let (effects, at) = answer(&w, good(9, &sent));
+    let (effects, at) = respond(&w, good(9, &sent));
     assert_eq!(effects, [Effect::AppendReplicated { batches: sent[..1].to_vec() }]);
     assert_eq!(at, (3, 3));
-    assert_eq!(answer(&w, good(2, &sent[1..])).0, [], "even the first");
+    assert_eq!(respond(&w, good(2, &sent[1..])).0, [], "even the first");
 }
 
 #[test]
@@ -181,7 +183,7 @@ fn new_epochs_are_stored_before_their_records() {
     w.move_leader(1);
     w.apply(2);
     let sent = [batch(2, 3, 0), batch(3, 4, 1), batch(4, 6, 2)];
-    let (effects, at) = answer(&w, good(0, &sent));
+    let (effects, at) = respond(&w, good(0, &sent));
     let entries = vec![(Epoch(0), Offset(0)), (Epoch(1), Offset(3)), (Epoch(2), Offset(4))];
     let stored = Effect::StoreEpochs { entries, when: StoreWhen::BeforeNext };
     assert_eq!(effects, [stored, Effect::AppendReplicated { batches: sent.to_vec() }]);
@@ -189,7 +191,7 @@ fn new_epochs_are_stored_before_their_records() {
 }
 
 #[test]
-fn what_no_leader_could_have_sent_is_not_taken() {
+fn invalid_batches_are_not_appended() {
     let w = following();
     for (why, batches) in [
         ("a gap", vec![batch(3, 4, 0)]),
@@ -200,24 +202,24 @@ fn what_no_leader_could_have_sent_is_not_taken() {
         ("an offset beyond the wire", vec![batch(2, u64::MAX, 0)]),
         ("no epoch", vec![batch(2, 3, -1)]),
     ] {
-        assert_eq!(answer(&w, good(9, &batches)), (vec![], (2, 1)), "{why}");
+        assert_eq!(respond(&w, good(9, &batches)), (vec![], (2, 1)), "{why}");
     }
     let mut w = following();
     w.move_leader(2);
     w.move_leader(1);
     w.apply(2);
     let falling = [batch(2, 3, 1), batch(3, 4, 0)];
-    assert_eq!(answer(&w, good(9, &falling)), (vec![], (2, 1)), "falling epochs");
+    assert_eq!(respond(&w, good(9, &falling)), (vec![], (2, 1)), "falling epochs");
 }
 
 #[test]
 fn a_log_that_ends_before_the_leaders_begins_starts_over_there() {
     let w = following();
     for (start, expected) in [(3, (3, 3)), (2, (2, 1)), (u64::MAX, (2, 1))] {
-        let mut refused = good(9, &[]);
-        refused.error = ErrorCode::OffsetOutOfRange;
-        refused.log_start = Some(Offset(start));
-        let (effects, at) = answer(&w, refused);
+        let mut rejected = good(9, &[]);
+        rejected.error = ErrorCode::OffsetOutOfRange;
+        rejected.log_start = Some(Offset(start));
+        let (effects, at) = respond(&w, rejected);
         assert_eq!(at, expected, "log start {start}");
         assert_eq!(effects.is_empty(), expected == (2, 1));
     }
@@ -238,30 +240,30 @@ fn the_log_start_follows_the_leaders() {
 }
 
 #[test]
-fn below_its_own_log_start_nothing_of_the_log_is_left() {
+fn truncating_below_the_log_start_empties_the_log() {
     let mut w = following();
     w.round(2);
     w.step(2, Input::AdvanceLogStart { to: Offset(2) });
-    let mut parting = good(2, &[]);
-    parting.diverging = Some((Epoch(0), Offset(1)));
-    let (effects, at) = answer(&w, parting);
+    let mut divergent = good(2, &[]);
+    divergent.diverging = Some((Epoch(0), Offset(1)));
+    let (effects, at) = respond(&w, divergent);
     assert_eq!(effects[0], Effect::TruncateFully { start_at: Offset(1) });
     assert_eq!(at, (1, 1));
 }
 
 #[test]
-fn into_an_empty_log_a_batch_comes_whole() {
+fn an_empty_log_accepts_a_batch_that_straddles_its_start() {
     let mut w = World::new(2, 1);
     let (_, request) = w.node(2).fetch.unwrap();
-    let mut refused = good(9, &[]);
-    refused.error = ErrorCode::OffsetOutOfRange;
-    refused.log_start = Some(Offset(5));
+    let mut rejected = good(9, &[]);
+    rejected.error = ErrorCode::OffsetOutOfRange;
+    rejected.log_start = Some(Offset(5));
     let (now_ms, from) = (w.now, BrokerId(1));
-    w.step(2, Input::FetchAnswer { now_ms, from, request, answer: refused });
+    w.step(2, Input::FetchAnswer { now_ms, from, request, answer: rejected });
     assert_eq!(w.at(2), (5, 5));
     let mut whole = good(8, &[batch(3, 8, 0)]);
     whole.log_start = Some(Offset(5));
-    let (effects, at) = answer(&w, whole);
+    let (effects, at) = respond(&w, whole);
     assert_eq!(effects[0], Effect::TruncateFully { start_at: Offset(3) });
     assert!(matches!(effects[3], Effect::AppendReplicated { .. }), "{effects:?}");
     assert_eq!(effects[4], Effect::AdvanceLogStart { to: Offset(5) });
@@ -288,13 +290,13 @@ fn a_restarted_broker_resumes_no_epoch() {
     assert_eq!(w.node(1).replica.role(), &Role::Idle);
 }
 
-/// One thing wrong with an image.
-type Break = fn(&mut MetadataImage);
+/// Makes an image invalid in one way.
+type Corruption = fn(&mut MetadataImage);
 
 #[test]
-fn an_image_that_no_controller_wrote_is_not_acted_on() {
+fn an_invalid_image_is_ignored() {
     let w = following();
-    let breaks: [(&str, Break); 9] = [
+    let corruptions: [(&str, Corruption); 9] = [
         ("a replica twice", |i| {
             i.partition.replicas.push(BrokerId(1));
         }),
@@ -314,15 +316,15 @@ fn an_image_that_no_controller_wrote_is_not_acted_on() {
         ("the partition epoch gone back", |i| {
             i.partition.partition_epoch = PartitionEpoch(0);
         }),
-        ("another life of mine", |i| {
+        ("another broker epoch", |i| {
             let epoch = BrokerEpoch(7);
             i.brokers.get_mut(&BrokerId(2)).unwrap().epoch = epoch;
         }),
-        ("me unknown", |i| {
+        ("this broker is not registered", |i| {
             i.brokers.retain(|&id, _| id == BrokerId(1));
         }),
     ];
-    for (why, change) in breaks {
+    for (why, change) in corruptions {
         let mut replica = w.node(2).replica.clone();
         let input = image_with(&w, |image| {
             image.partition.partition_epoch = PartitionEpoch(1);
@@ -348,11 +350,134 @@ fn joining_and_leaving_the_assignment_in_one_epoch() {
     assert_eq!(w.step(3, without.clone()), []);
     assert_eq!(w.node(3).replica.role(), &Role::Idle);
     w.step(1, without);
-    assert_eq!(w.ask(1, request).error, ErrorCode::UnknownLeaderEpoch, "F3");
+    assert_eq!(w.fetch(1, request).error, ErrorCode::UnknownLeaderEpoch, "F3");
     let again = image_with(&w, |image| {
         image.partition.partition_epoch = PartitionEpoch(2);
     });
     assert!(matches!(w.step(3, again.clone())[..], [Effect::SendFetch { .. }]));
     w.step(1, again);
-    assert_eq!(w.ask(1, request).error, ErrorCode::None);
+    assert_eq!(w.fetch(1, request).error, ErrorCode::None);
+}
+
+/// Every log of up to `most` records over the epochs 0..`epochs`.
+fn logs(most: usize, epochs: i32) -> Vec<Vec<i32>> {
+    let mut all = vec![vec![]];
+    let mut last = all.clone();
+    for _ in 0..most {
+        let longer = |log: &Vec<i32>| {
+            let from = log.last().copied().unwrap_or(0);
+            (from..epochs).map(|e| [&log[..], &[e]].concat()).collect::<Vec<_>>()
+        };
+        last = last.iter().flat_map(longer).collect();
+        all.extend(last.clone());
+    }
+    all
+}
+
+fn start_of(epoch: i32, log: &[i32]) -> Option<usize> {
+    log.iter().position(|&e| e == epoch)
+}
+
+/// One leader wrote each epoch, on top of one log: where both logs hold an epoch, it begins at
+/// the same offset on the same records.
+fn of_one_history(a: &[i32], b: &[i32]) -> bool {
+    a.iter().all(|&epoch| match (start_of(epoch, a), start_of(epoch, b)) {
+        (Some(at), Some(there)) => at == there && a[..at] == b[..at],
+        _ => true,
+    })
+}
+
+fn common_prefix(a: &[i32], b: &[i32]) -> usize {
+    a.iter().zip(b).take_while(|(x, y)| x == y).count()
+}
+
+fn cache_of(log: &[i32]) -> EpochCache {
+    let mut cache = EpochCache::default();
+    for (&epoch, at) in log.iter().zip(0..) {
+        cache.assign(Epoch(epoch), Offset(at));
+    }
+    cache
+}
+
+/// Runs fetch rounds until the leader no longer reports divergence (F5, T3 to T6). Returns the
+/// follower's LEO and the number of rounds.
+fn reconcile(leader: &[i32], mut follower: EpochCache, leo: usize) -> (usize, usize) {
+    let (leaders, leaders_leo) = (cache_of(leader), Offset(leader.len() as u64));
+    let mut leo = Offset(leo as u64);
+    for round in 0..10 {
+        let Some(last) = follower.latest() else {
+            return (leo.0 as usize, round);
+        };
+        let (epoch, end) =
+            leaders.end_offset_for_peer(last, leaders_leo).expect("F5: a known epoch");
+        if epoch == last && end >= leo {
+            return (leo.0 as usize, round);
+        }
+        leo = truncation_offset((epoch, end), &follower, leo);
+        follower.truncate_from_end(leo);
+    }
+    panic!("no end of {follower:?} at {leo} under {leader:?}");
+}
+
+#[test]
+fn a_follower_truncates_exactly_where_the_logs_diverge() {
+    let (mut pairs, mut most_rounds) = (0, 0);
+    // The leader's own epoch is above all of them, as L3 makes it.
+    let leaders = logs(4, 4).into_iter().map(|log| [log, vec![4]].concat());
+    for leader in leaders {
+        for follower in logs(5, 4) {
+            if !of_one_history(&leader, &follower) {
+                continue;
+            }
+            let (end, rounds) = reconcile(&leader, cache_of(&follower), follower.len());
+            assert_eq!(end, common_prefix(&leader, &follower), "{follower:?} under {leader:?}");
+            let mut epochs = follower.clone();
+            epochs.dedup();
+            assert!(rounds <= epochs.len(), "{rounds} rounds of {follower:?} under {leader:?}");
+            pairs += 1;
+            most_rounds = most_rounds.max(rounds);
+        }
+    }
+    assert!(pairs > 1_000, "only {pairs} pairs");
+    assert_eq!(most_rounds, 2, "a truncation in two rounds (T5)");
+}
+
+#[test]
+fn an_empty_epochs_entry_is_removed_in_at_most_one_round() {
+    for log in logs(4, 3) {
+        // The follower led epoch 3 and wrote nothing; the leader leads epoch 4.
+        let mut follower = cache_of(&log);
+        follower.assign(Epoch(3), Offset(log.len() as u64));
+        let leader = [&log[..], &[4]].concat();
+        // No divergence is reported below the leader's first epoch; the first appended record
+        // replaces the entry.
+        let rounds = usize::from(!log.is_empty());
+        assert_eq!(reconcile(&leader, follower, log.len()), (log.len(), rounds), "{log:?}");
+    }
+}
+
+#[test]
+fn the_seven_textbook_cases() {
+    let rows: [(&str, &[i32], &[i32], usize); 7] = [
+        ("A: same epoch, shorter", &[1, 1, 1, 4], &[1, 1], 2),
+        ("B: leader has a later epoch", &[1, 1, 2, 4], &[1, 1], 2),
+        ("C: same latest epoch, longer", &[1, 1, 4], &[1, 1, 1], 2),
+        ("D: records of an epoch the leader lacks", &[1, 1, 3, 4], &[1, 1, 2], 2),
+        ("E: a fork after a common prefix", &[1, 1, 3, 3, 4], &[1, 1, 2, 2, 2], 2),
+        ("F: a fork, the leader's common epoch is longer", &[1, 1, 1, 3, 4], &[1, 1, 2], 2),
+        ("G: no epoch in common", &[2, 2, 4], &[1, 1, 1], 0),
+    ];
+    for (name, leader, follower, end) in rows {
+        assert_eq!(reconcile(leader, cache_of(follower), follower.len()).0, end, "{name}");
+    }
+}
+
+#[test]
+fn the_leaders_end_offset_is_ignored_for_an_epoch_the_follower_lacks() {
+    // The leader has 1, 2, ...; the follower 1, 1, 1, 3. For epoch 3 the leader reports (2, 2).
+    let own = cache_of(&[1, 1, 1, 3]);
+    for end in [1, 2, 3, 9] {
+        let truncated = truncation_offset((Epoch(2), Offset(end)), &own, Offset(4));
+        assert_eq!(truncated, Offset(3), "T5: the end of the follower's epoch 1");
+    }
 }

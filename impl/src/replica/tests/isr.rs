@@ -1,16 +1,14 @@
-//! Joining and leaving the ISR, over every combination of what the rules look at.
+//! Joining and leaving the ISR over all combinations of inputs, and follower progress.
 
-use super::*;
-use crate::types::{Epoch, PartitionEpoch};
+use super::{T0, ids};
+use crate::replica::io::{AlterPartitionRequest, BrokerImage, BrokerState};
+use crate::replica::isr::*;
+use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset, PartitionEpoch};
+use std::collections::BTreeMap;
 
-const T0: i64 = 1_700_000_000_000;
 const LAG: i64 = 30_000;
 
-fn ids(of: &[i32]) -> BTreeSet<BrokerId> {
-    of.iter().map(|&id| BrokerId(id)).collect()
-}
-
-fn seen(offset: u64, leader_leo: u64, now_ms: i64) -> Observation {
+fn observation(offset: u64, leader_leo: u64, now_ms: i64) -> Observation {
     let broker_epoch = Some(BrokerEpoch(2));
     Observation { offset: Offset(offset), broker_epoch, leader_leo: Offset(leader_leo), now_ms }
 }
@@ -29,14 +27,14 @@ fn proposal(isr: &[i32]) -> AlterPartitionRequest {
     }
 }
 
-fn pending(isr: &[i32], wanted: &[i32]) -> Membership {
-    Membership::Pending { isr: ids(isr), proposal: proposal(wanted), outcome: Outcome::Open }
+fn pending(isr: &[i32], proposed: &[i32]) -> Membership {
+    Membership::Pending { isr: ids(isr), proposal: proposal(proposed), outcome: Outcome::Open }
 }
 
 #[test]
 fn a_follower_leaves_one_millisecond_after_its_time_is_up() {
     let mut isr = state(&[1, 2]);
-    isr.observe(BrokerId(2), seen(1, 1, T0));
+    isr.observe(BrokerId(2), observation(1, 1, T0));
     let shrink = |now| isr.shrink_isr(Offset(2), now, LAG);
     assert_eq!(shrink(T0 + LAG), None);
     assert_eq!(shrink(T0 + LAG + 1), Some(ids(&[1])));
@@ -47,7 +45,7 @@ fn a_follower_leaves_one_millisecond_after_its_time_is_up() {
 }
 
 #[test]
-fn a_member_that_never_fetched_has_the_full_time_from_the_begin() {
+fn a_member_that_never_fetched_gets_the_full_lag_time() {
     let isr = state(&[1, 2]);
     assert_eq!(isr.shrink_isr(Offset(0), T0 + LAG, LAG), None);
     assert_eq!(isr.followers[&BrokerId(3)], Progress::default(), "no member, no grace");
@@ -55,12 +53,12 @@ fn a_member_that_never_fetched_has_the_full_time_from_the_begin() {
 }
 
 #[test]
-fn all_laggards_leave_at_once_and_the_leader_never() {
+fn all_lagging_followers_leave_at_once_and_the_leader_stays() {
     for members in [&[1][..], &[1, 2], &[1, 3], &[1, 2, 3]] {
         for fresh in [&[][..], &[2], &[3], &[2, 3]] {
             let mut isr = state(members);
             for &id in fresh {
-                isr.observe(BrokerId(id), seen(5, 5, T0 + LAG));
+                isr.observe(BrokerId(id), observation(5, 5, T0 + LAG));
             }
             let stay = |id: &&i32| **id == 1 || fresh.contains(id);
             let kept: Vec<i32> = members.iter().filter(stay).copied().collect();
@@ -73,7 +71,7 @@ fn all_laggards_leave_at_once_and_the_leader_never() {
 }
 
 #[test]
-fn who_may_join_is_exactly_e1() {
+fn a_follower_joins_exactly_under_the_conditions_of_e1() {
     let states = [BrokerState::Active, BrokerState::Fenced, BrokerState::ShuttingDown];
     let mut joined = 0;
     for stored in [None, Some(1), Some(2), Some(3)] {
@@ -83,7 +81,7 @@ fn who_may_join_is_exactly_e1() {
                     let members: &[i32] = if member { &[1, 2] } else { &[1] };
                     let mut isr = state(members);
                     let epoch = stored.map(BrokerEpoch);
-                    let observed = Observation { broker_epoch: epoch, ..seen(leo, 2, T0) };
+                    let observed = Observation { broker_epoch: epoch, ..observation(leo, 2, T0) };
                     isr.observe(BrokerId(2), observed);
                     if busy {
                         isr.membership = pending(members, &[1, 3]);
@@ -98,8 +96,8 @@ fn who_may_join_is_exactly_e1() {
                         && leo >= start
                         && !member
                         && !busy;
-                    let wanted = isr.expand_isr(BrokerId(2), &brokers, floor);
-                    assert_eq!(wanted, may.then(|| ids(&[1, 2])));
+                    let proposed = isr.expand_isr(BrokerId(2), &brokers, floor);
+                    assert_eq!(proposed, may.then(|| ids(&[1, 2])));
                     joined += usize::from(may);
                 }
             }
@@ -107,28 +105,31 @@ fn who_may_join_is_exactly_e1() {
     }
     assert!(joined > 0);
     let floor = JoinFloor { hw: Offset(0), epoch_start: Offset(0) };
-    let unheard = state(&[1]).expand_isr(BrokerId(2), &BTreeMap::new(), floor);
-    assert_eq!(unheard, None, "its LEO is not known");
+    let never_fetched = state(&[1]).expand_isr(BrokerId(2), &BTreeMap::new(), floor);
+    assert_eq!(never_fetched, None, "its LEO is not known");
 }
 
 #[test]
 fn the_maximal_isr_holds_both_the_committed_and_the_proposed() {
     for committed in [&[1][..], &[1, 2], &[1, 3], &[1, 2, 3]] {
-        for wanted in [&[1][..], &[1, 2], &[1, 3], &[1, 2, 3]] {
-            let membership = pending(committed, wanted);
-            let both = ids(&[committed, wanted].concat());
+        for proposed in [&[1][..], &[1, 2], &[1, 3], &[1, 2, 3]] {
+            let membership = pending(committed, proposed);
+            let both = ids(&[committed, proposed].concat());
             assert_eq!((membership.maximal(), membership.committed()), (both, &ids(committed)));
         }
     }
 }
 
 #[test]
-fn a_proposal_names_the_life_each_member_fetched_in() {
+fn a_proposal_carries_the_broker_epoch_of_each_members_last_fetch() {
     let mut isr = state(&[1, 2]);
-    isr.observe(BrokerId(3), seen(0, 0, T0));
+    isr.observe(BrokerId(3), observation(0, 0, T0));
     let named = isr.with_epochs(&ids(&[1, 2, 3]), BrokerEpoch(9));
-    let lives = [(1, Some(9)), (2, None), (3, Some(2))];
-    assert_eq!(named, lives.map(|(id, life)| (BrokerId(id), life.map(BrokerEpoch))));
+    let incarnations = [(1, Some(9)), (2, None), (3, Some(2))];
+    assert_eq!(
+        named,
+        incarnations.map(|(id, incarnation)| (BrokerId(id), incarnation.map(BrokerEpoch)))
+    );
 }
 
 #[test]
@@ -142,11 +143,106 @@ fn the_minimum_is_no_larger_than_the_assignment() {
 #[test]
 fn a_newer_registration_keeps_progress_and_follows_the_assignment() {
     let mut isr = state(&[1, 2]);
-    isr.observe(BrokerId(2), seen(1, 1, T0));
+    isr.observe(BrokerId(2), observation(1, 1, T0));
     isr.membership = pending(&[1, 2], &[1]);
     isr.adopt(&[1, 2, 4].map(BrokerId), ids(&[1, 2]));
     assert_eq!(isr.membership, Membership::Committed { isr: ids(&[1, 2]) });
     assert_eq!(isr.followers[&BrokerId(2)].leo, Some(Offset(1)));
     assert_eq!(isr.followers[&BrokerId(4)], Progress::default());
     assert_eq!(isr.followers.len(), 2);
+}
+
+/// U2 from the whole history: the latest time at which the follower had all the leader had.
+fn caught_up_oracle(fetches: &[Observation]) -> Option<i64> {
+    let known_at = |nth: usize| {
+        let fetch = fetches[nth];
+        let leader_before = fetches[..nth].iter().map(|f| f.leader_leo).max();
+        if fetch.offset >= fetch.leader_leo {
+            Some(fetch.now_ms)
+        } else if leader_before.is_some_and(|leo| fetch.offset >= leo) {
+            Some(fetches[nth - 1].now_ms)
+        } else {
+            None
+        }
+    };
+    (0..fetches.len()).filter_map(known_at).max()
+}
+
+#[test]
+fn the_caught_up_time_matches_the_fetch_history() {
+    let mut histories: Vec<Vec<Observation>> = vec![vec![]];
+    for _ in 0..5 {
+        let longer = |history: &Vec<Observation>| {
+            let (leo, now) = history.last().map_or((0, 0), |f| (f.leader_leo.0, f.now_ms));
+            let mut all = Vec::new();
+            for leader_leo in leo..=2 {
+                for offset in 0..=leader_leo {
+                    for now_ms in [now, now + 10] {
+                        let next = observation(offset, leader_leo, now_ms);
+                        all.push([&history[..], &[next]].concat());
+                    }
+                }
+            }
+            all
+        };
+        histories = histories.iter().flat_map(longer).collect();
+    }
+    assert!(histories.len() > 5_000);
+    for history in histories {
+        let mut progress = Progress::default();
+        for (nth, &fetch) in history.iter().enumerate() {
+            let before = progress.leo;
+            let change = progress.observe(fetch);
+            assert_eq!(change == LeoChange::Changed, before != Some(fetch.offset));
+            assert_eq!(progress.leo, Some(fetch.offset), "also down (U3)");
+            assert_eq!(progress.last_caught_up_ms, caught_up_oracle(&history[..=nth]));
+            let most = history[..=nth].iter().map(|f| f.leader_leo).max();
+            assert_eq!(progress.leader_leo_at_fetch, most);
+        }
+    }
+}
+
+#[test]
+fn a_follower_always_one_round_behind_stays_caught_up() {
+    let mut progress = Progress::default();
+    for round in 0..100 {
+        progress.observe(observation(round, round + 1, 20_000 * round as i64));
+    }
+    let now = 20_000 * 100;
+    assert!(!progress.is_caught_up(Offset(100), now, 30_000), "last known at round 98");
+    assert!(progress.is_caught_up(Offset(100), now - 10_000, 30_000));
+}
+
+#[test]
+fn a_follower_is_caught_up_by_offset_or_by_time() {
+    let mut progress = Progress::default();
+    progress.observe(observation(3, 3, 1_000));
+    for (leader_leo, now_ms, expected) in [
+        (3, 1_000, true),
+        (3, 900_000, true),
+        (4, 31_000, true),
+        (4, 31_001, false),
+        (4, i64::MAX, false),
+    ] {
+        let is = progress.is_caught_up(Offset(leader_leo), now_ms, 30_000);
+        assert_eq!(is, expected, "leader at {leader_leo}, now {now_ms}");
+    }
+    assert!(!Progress::default().is_caught_up(Offset(0), 0, 30_000), "never fetched");
+}
+
+#[test]
+fn future_timestamps_do_not_count_as_caught_up() {
+    let mut progress = Progress::default();
+    progress.observe(observation(3, 3, 1_000_000));
+    assert!(!progress.is_caught_up(Offset(4), 999_999, 30_000), "a future timestamp");
+    assert!(!progress.is_caught_up(Offset(4), i64::MIN, 30_000));
+    // The timestamp stays invalid when the clock reaches it again.
+    progress.drop_future_timestamps(999_999);
+    assert!(!progress.is_caught_up(Offset(4), 1_000_000, 30_000));
+    // A fetch under the new clock counts as usual, but only if it reaches the leader's LEO.
+    let mut late = progress;
+    late.observe(observation(3, 4, 5_000));
+    assert_eq!(late.last_caught_up_ms, None, "the previous fetch time was dropped");
+    progress.observe(observation(4, 4, 5_000));
+    assert!(progress.is_caught_up(Offset(5), 35_000, 30_000));
 }

@@ -1,23 +1,23 @@
-//! A leader's answers, check by check.
+//! The leader's rules, check by check.
 
-use super::harness::{T0, Told, World};
+use super::{FetchResult, T0, World, fetch_result};
 use crate::replica::Role;
-use crate::replica::fetch::{Isolation, check_epoch, isolation_of};
 use crate::replica::io::{
-    AlterPartitionAnswer, AlterPartitionRequest, Effect, FetchRequest, Input, OffsetSpec,
+    AlterPartitionRequest, AlterPartitionResponse, Effect, FetchRequest, Input, OffsetSpec,
     ReadRange, RequestId,
 };
 use crate::replica::isr::Membership;
+use crate::replica::leader::{Isolation, IsrGate, Verdict, advance_hw, check_epoch, isolation_of};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 fn produce(acks: i16, records: u32) -> Input {
     let (now_ms, request) = (T0, RequestId(900));
     Input::Produce { now_ms, request, acks, records, timeout_ms: 1_000 }
 }
 
-/// The only answer among the effects, and how many appends there are.
-fn answer(effects: &[Effect]) -> (Option<ErrorCode>, usize) {
+/// The error code of the produce response, if any, and the number of appends.
+fn outcome(effects: &[Effect]) -> (Option<ErrorCode>, usize) {
     let of = |e: &Effect| match e {
         Effect::AnswerProduce { error, .. } => Some(*error),
         _ => None,
@@ -27,18 +27,18 @@ fn answer(effects: &[Effect]) -> (Option<ErrorCode>, usize) {
 }
 
 #[test]
-fn acks_decides_when_the_answer_comes_and_never_what_is_written() {
+fn acks_determines_when_the_response_is_sent_but_not_what_is_written() {
     for (acks, at_once) in [(0, None), (1, Some(ErrorCode::None)), (-1, None)] {
         let mut w = World::new(2, 1);
         let effects = w.step(1, produce(acks, 1));
-        assert_eq!(answer(&effects), (at_once, 1), "acks {acks}");
+        assert_eq!(outcome(&effects), (at_once, 1), "acks {acks}");
         assert!(matches!(effects[0], Effect::Append { base: Offset(0), .. }), "append first");
         assert_eq!(w.leader(1).waiting.len(), usize::from(acks == -1));
     }
 }
 
 #[test]
-fn a_refused_produce_writes_nothing() {
+fn a_rejected_produce_writes_nothing() {
     let mut alone = World::new(2, 2);
     alone.produce(1, 1);
     alone.shrink(1);
@@ -52,52 +52,52 @@ fn a_refused_produce_writes_nothing() {
         (0, 1, None, 1),
     ] {
         let before = alone.at(1).0;
-        alone.answered.clear();
+        alone.completed.clear();
         let effects = alone.step(1, produce(acks, records));
-        assert_eq!(answer(&effects), (error, appends), "acks {acks}, {records} records");
-        assert_eq!(alone.at(1), (before + appends as u64, 0), "the watermark stands still (H1)");
+        assert_eq!(outcome(&effects), (error, appends), "acks {acks}, {records} records");
+        assert_eq!(alone.at(1), (before + appends as u64, 0), "the HW does not advance (H1)");
     }
     for acks in [-1, 0, 1] {
-        alone.answered.clear();
+        alone.completed.clear();
         let effects = alone.step(2, produce(acks, 1));
-        assert_eq!(answer(&effects), (Some(ErrorCode::NotLeaderOrFollower), 0));
+        assert_eq!(outcome(&effects), (Some(ErrorCode::NotLeaderOrFollower), 0));
     }
-    alone.answered.clear();
+    alone.completed.clear();
     let effects = alone.step(2, produce(7, 1));
-    assert_eq!(answer(&effects), (Some(ErrorCode::InvalidRequiredAcks), 0), "A1 before A2");
+    assert_eq!(outcome(&effects), (Some(ErrorCode::InvalidRequiredAcks), 0), "A1 before A2");
 }
 
 #[test]
-fn a_request_that_waits_already_is_not_taken_twice() {
+fn the_request_id_of_a_delayed_produce_cannot_be_reused() {
     let mut w = World::new(2, 1);
     w.step(1, produce(-1, 1));
     let effects = w.step(1, produce(-1, 1));
-    assert_eq!(answer(&effects), (Some(ErrorCode::InvalidRequest), 0));
+    assert_eq!(outcome(&effects), (Some(ErrorCode::InvalidRequest), 0));
 }
 
 #[test]
-fn a_produce_waits_no_longer_than_it_said() {
+fn a_delayed_produce_times_out_at_its_deadline() {
     let mut w = World::new(2, 1);
     w.step(1, produce(-1, 1));
     w.now = T0 + 999;
-    assert_eq!(answer(&w.tick(1)), (None, 0));
+    assert_eq!(outcome(&w.tick(1)), (None, 0));
     w.now = T0 + 1_000;
-    assert_eq!(answer(&w.tick(1)), (Some(ErrorCode::RequestTimedOut), 0));
+    assert_eq!(outcome(&w.tick(1)), (Some(ErrorCode::RequestTimedOut), 0));
     assert!(w.leader(1).waiting.is_empty());
 
-    // One that is decided only waits to be told so.
-    w.answered.clear();
+    // A produce that can already complete does not time out.
+    w.completed.clear();
     w.step(1, produce(-1, 1));
     w.round(2);
     w.round(2);
     w.now = T0 + 2_000;
-    assert_eq!(answer(&w.tick(1)), (None, 0));
+    assert_eq!(outcome(&w.tick(1)), (None, 0));
     assert_eq!(w.error_of(1, 900), Some(ErrorCode::None));
-    assert_eq!(w.answered[&900].1, Some(Offset(1)));
+    assert_eq!(w.completed[&900].1, Some(Offset(1)));
 }
 
 #[test]
-fn a_shrink_between_watermark_and_verdict_is_error_20() {
+fn a_shrink_between_hw_advance_and_completion_is_error_20() {
     let mut w = World::new(2, 2);
     let m = w.produce(1, -1);
     w.round(2);
@@ -125,8 +125,8 @@ fn the_isr_shrinks_one_millisecond_after_the_limit() {
         isr: vec![(BrokerId(1), Some(BrokerEpoch(1)))],
     };
     assert_eq!(effects, [Effect::SendAlterPartition(expected)]);
-    w.decide();
-    w.hear(1);
+    w.deliver_proposal();
+    w.deliver_decision(1);
     assert!(w.leader(1).isr.under_min_isr(2));
 }
 
@@ -140,22 +140,22 @@ fn a_clock_that_jumps_back_keeps_no_one_in_sync() {
     assert_eq!(w.proposals.len(), 1);
     let progress = w.leader(1).isr.followers[&BrokerId(2)];
     let stamps = (progress.last_caught_up_ms, progress.last_fetch_ms);
-    assert_eq!(stamps, (None, None), "nor when the clock is there again (B108)");
+    assert_eq!(stamps, (None, None), "even after the clock catches up (B108)");
 }
 
 fn follower_fetch(w: &World, id: i32) -> FetchRequest {
-    w.node(id).fetch.expect("a fetch on its way").1
+    w.node(id).fetch.expect("a fetch in flight").1
 }
 
 #[test]
-fn the_checks_of_a_fetch_come_in_their_order() {
+fn fetch_checks_run_in_order() {
     let mut w = World::new(3, 1);
     w.move_leader(2);
     (1..=3).for_each(|id| drop(w.apply(id)));
     let fetch = follower_fetch(&w, 1);
     let (fenced, unknown) = (ErrorCode::FencedLeaderEpoch, ErrorCode::UnknownLeaderEpoch);
     let not_leader = ErrorCode::NotLeaderOrFollower;
-    // F1 before F2 (KAFKA-14078): a follower asked by another compares epochs first.
+    // F1 before F2 (KAFKA-14078): a follower that receives a fetch compares epochs first.
     for (to, from, epoch, error) in [
         (3, 1, Some(0), fenced),
         (3, 1, Some(1), not_leader),
@@ -165,7 +165,7 @@ fn the_checks_of_a_fetch_come_in_their_order() {
         (2, 1, Some(1), ErrorCode::None),
         (2, 1, Some(2), unknown),
         (2, 1, None, ErrorCode::None),
-        // F3: not in the assignment, and the leader itself is no follower of its own.
+        // F3: the sender is outside the assignment, or is the leader itself.
         (2, 9, Some(1), unknown),
         (2, 9, None, not_leader),
         (2, 9, Some(0), fenced),
@@ -173,11 +173,11 @@ fn the_checks_of_a_fetch_come_in_their_order() {
     ] {
         let replica_id = Some(BrokerId(from));
         let current_epoch = epoch.map(Epoch);
-        let told = w.ask(to, FetchRequest { replica_id, current_epoch, ..fetch });
-        assert_eq!(told.error, error, "{from} asks {to} with epoch {epoch:?}");
+        let result = w.fetch(to, FetchRequest { replica_id, current_epoch, ..fetch });
+        assert_eq!(result.error, error, "{from} asks {to} with epoch {epoch:?}");
         if error != ErrorCode::None {
             let (hw, log_start, diverging, read) = (None, None, None, None);
-            assert_eq!(told, Told { error, hw, log_start, diverging, read });
+            assert_eq!(result, FetchResult { error, hw, log_start, diverging, read });
         }
     }
 }
@@ -192,7 +192,7 @@ fn every_epoch_is_newer_than_none() {
 }
 
 #[test]
-fn below_the_log_start_is_out_of_range_even_if_the_logs_part() {
+fn below_the_log_start_is_out_of_range_even_if_the_logs_diverge() {
     let mut w = World::new(2, 1);
     for _ in 0..3 {
         w.produce(1, 1);
@@ -217,11 +217,12 @@ fn below_the_log_start_is_out_of_range_even_if_the_logs_part() {
         (4, Some(2), ErrorCode::None),
     ] {
         let last_fetched_epoch = last.map(Epoch);
-        let told = w.ask(1, FetchRequest { offset: Offset(offset), last_fetched_epoch, ..fetch });
-        assert_eq!(told.error, error, "@{offset}, last epoch {last:?}");
-        assert_eq!(told.diverging.is_some(), error == ErrorCode::None);
-        assert_eq!((told.hw, told.log_start), (Some(Offset(3)), Some(Offset(2))));
-        assert_eq!(w.leader(1), &before, "neither an error nor a diverging answer is an ack (F6)");
+        let result =
+            w.fetch(1, FetchRequest { offset: Offset(offset), last_fetched_epoch, ..fetch });
+        assert_eq!(result.error, error, "@{offset}, last epoch {last:?}");
+        assert_eq!(result.diverging.is_some(), error == ErrorCode::None);
+        assert_eq!((result.hw, result.log_start), (Some(Offset(3)), Some(Offset(2))));
+        assert_eq!(w.leader(1), &before, "neither an error nor divergence is an ack (F6)");
     }
 }
 
@@ -238,15 +239,19 @@ fn a_consumer_reads_what_is_committed_and_a_follower_all() {
     let read = |from, upto| Some(ReadRange { from: Offset(from), upto: Offset(upto) });
     assert_eq!(w.consume(1, 0).read, read(0, 1));
     for offset in [1, 2] {
-        let told = w.consume(1, offset);
-        assert_eq!((told.error, told.read), (ErrorCode::None, None), "empty, not an error (B72)");
+        let result = w.consume(1, offset);
+        assert_eq!(
+            (result.error, result.read),
+            (ErrorCode::None, None),
+            "empty, not an error (B72)"
+        );
     }
     assert_eq!(w.consume(1, 3).error, ErrorCode::OffsetOutOfRange);
     let before = w.leader(1).clone();
     w.consume(1, 2);
     assert_eq!(w.leader(1), &before, "a consumer acknowledges nothing");
     let fetch = w.node(2).reply.as_ref().unwrap().request;
-    assert_eq!(w.ask(1, FetchRequest { offset: Offset(0), ..fetch }).read, read(0, 2));
+    assert_eq!(w.fetch(1, FetchRequest { offset: Offset(0), ..fetch }).read, read(0, 2));
 }
 
 #[test]
@@ -264,14 +269,14 @@ fn a_consumer_that_names_epochs_is_checked_like_a_follower() {
         log_start: Offset(0),
         max_bytes: 1,
     };
-    assert_eq!(w.ask(2, of_epoch_0).diverging, Some((Epoch(0), Offset(0))), "F5");
+    assert_eq!(w.fetch(2, of_epoch_0).diverging, Some((Epoch(0), Offset(0))), "F5");
 }
 
 #[test]
-fn a_parked_fetch_is_no_news_of_its_follower() {
+fn a_delayed_fetch_does_not_count_as_progress() {
     let mut w = World::new(2, 1);
     let fetch = follower_fetch(&w, 2);
-    w.ask(1, fetch);
+    w.fetch(1, fetch);
     w.produce(1, 1);
     w.now += 30_001;
     let before = w.leader(1).clone();
@@ -282,11 +287,11 @@ fn a_parked_fetch_is_no_news_of_its_follower() {
     w.move_leader(2);
     w.apply(1);
     let effects = w.step(1, Input::Reread { request, fetch });
-    assert_eq!(super::harness::told(&effects).error, ErrorCode::FencedLeaderEpoch);
+    assert_eq!(fetch_result(&effects).error, ErrorCode::FencedLeaderEpoch);
 }
 
 #[test]
-fn the_end_of_an_epoch_is_told_by_the_leader_only() {
+fn only_the_leader_serves_offset_for_leader_epoch() {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
     w.move_leader(2);
@@ -309,10 +314,10 @@ fn the_end_of_an_epoch_is_told_by_the_leader_only() {
     assert_eq!(end(&mut w, 1, Some(1), 1), (ErrorCode::NotLeaderOrFollower, None));
 }
 
-/// Error, offset and epoch of the answer to a question for an end of the log.
-type Listed = (ErrorCode, Option<u64>, Option<i32>);
+/// Error, offset and epoch of a ListOffsets response.
+type ListOffsetsResult = (ErrorCode, Option<u64>, Option<i32>);
 
-fn list(w: &mut World, id: i32, current: Option<i32>, wanted: OffsetSpec) -> Listed {
+fn list(w: &mut World, id: i32, current: Option<i32>, wanted: OffsetSpec) -> ListOffsetsResult {
     let (request, current_epoch) = (RequestId(900), current.map(Epoch));
     match w.step(id, Input::ListOffset { request, current_epoch, wanted })[..] {
         [Effect::AnswerListOffset { request: RequestId(900), error, offset, epoch }] => {
@@ -323,7 +328,7 @@ fn list(w: &mut World, id: i32, current: Option<i32>, wanted: OffsetSpec) -> Lis
 }
 
 #[test]
-fn the_ends_of_the_log_are_told_by_the_leader_under_the_checks_of_a_fetch() {
+fn list_offsets_is_fenced_like_a_fetch() {
     let mut w = World::new(2, 1);
     w.move_leader(2);
     w.apply(2);
@@ -333,31 +338,31 @@ fn the_ends_of_the_log_are_told_by_the_leader_under_the_checks_of_a_fetch() {
         w.round(1);
     }
     w.step(2, Input::AdvanceLogStart { to: Offset(1) });
-    let refused = |error| (error, None, None);
+    let rejected = |error| (error, None, None);
     for (wanted, offset) in [(OffsetSpec::Latest, 2), (OffsetSpec::Earliest, 1)] {
-        for (current, answer) in [
+        for (current, response) in [
             (Some(1), (ErrorCode::None, Some(offset), Some(1))),
             (None, (ErrorCode::None, Some(offset), Some(1))),
-            (Some(0), refused(ErrorCode::FencedLeaderEpoch)),
-            (Some(2), refused(ErrorCode::UnknownLeaderEpoch)),
+            (Some(0), rejected(ErrorCode::FencedLeaderEpoch)),
+            (Some(2), rejected(ErrorCode::UnknownLeaderEpoch)),
         ] {
-            assert_eq!(list(&mut w, 2, current, wanted), answer, "{wanted:?}, {current:?}");
+            assert_eq!(list(&mut w, 2, current, wanted), response, "{wanted:?}, {current:?}");
         }
-        let not_leader = refused(ErrorCode::NotLeaderOrFollower);
+        let not_leader = rejected(ErrorCode::NotLeaderOrFollower);
         assert_eq!(list(&mut w, 1, Some(1), wanted), not_leader);
-        assert_eq!(list(&mut w, 1, Some(0), wanted), refused(ErrorCode::FencedLeaderEpoch));
+        assert_eq!(list(&mut w, 1, Some(0), wanted), rejected(ErrorCode::FencedLeaderEpoch));
     }
     let before = w.leader(2).clone();
     list(&mut w, 2, None, OffsetSpec::Latest);
-    assert_eq!(w.leader(2), &before, "it is no news of anybody");
+    assert_eq!(w.leader(2), &before, "it records no progress");
     w.step(2, Input::AppendFailed);
     for wanted in [OffsetSpec::Latest, OffsetSpec::Earliest] {
-        assert_eq!(list(&mut w, 2, None, wanted), refused(ErrorCode::KafkaStorageError), "D6");
+        assert_eq!(list(&mut w, 2, None, wanted), rejected(ErrorCode::KafkaStorageError), "D6");
     }
 }
 
 #[test]
-fn b66_a_new_leader_names_no_end_until_its_watermark_has_reached_its_epoch() {
+fn b66_a_new_leader_withholds_the_latest_offset_until_its_hw_reaches_the_epoch_start() {
     let mut w = World::new(2, 1);
     for _ in 0..3 {
         w.produce(1, 1);
@@ -366,8 +371,8 @@ fn b66_a_new_leader_names_no_end_until_its_watermark_has_reached_its_epoch() {
     let latest = |w: &mut World, id| list(w, id, None, OffsetSpec::Latest);
     assert_eq!(latest(&mut w, 1), (ErrorCode::None, Some(2), Some(0)));
     w.round(2);
-    assert_eq!(latest(&mut w, 1), (ErrorCode::None, Some(3), Some(0)), "told to a consumer");
-    // The new leader has all three and knows of one less: it must not tell the consumer so.
+    assert_eq!(latest(&mut w, 1), (ErrorCode::None, Some(3), Some(0)), "seen by a consumer");
+    // The new leader has every record but a lower high watermark, which consumers must not see.
     w.produce(1, 1);
     w.round(2);
     w.deliver_fetch(2);
@@ -381,7 +386,7 @@ fn b66_a_new_leader_names_no_end_until_its_watermark_has_reached_its_epoch() {
     w.produce(2, 1);
     assert_eq!(latest(&mut w, 2), not_yet, "a record more does not help");
     let earliest = list(&mut w, 2, None, OffsetSpec::Earliest);
-    assert_eq!(earliest, (ErrorCode::None, Some(0), Some(0)), "the begin is known at any time");
+    assert_eq!(earliest, (ErrorCode::None, Some(0), Some(0)), "the start is always available");
     assert_eq!(list(&mut w, 2, Some(0), OffsetSpec::Latest).0, ErrorCode::FencedLeaderEpoch);
     w.round(1);
     assert_eq!(w.at(2), (5, 4));
@@ -389,20 +394,20 @@ fn b66_a_new_leader_names_no_end_until_its_watermark_has_reached_its_epoch() {
 }
 
 #[test]
-fn a_lost_proposal_is_sent_again_to_the_byte() {
+fn a_lost_proposal_is_resent_unchanged() {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
     w.shrink(1);
     w.round(2);
     w.round(2);
     let sent = w.proposals.remove(0);
-    for answer in [
-        AlterPartitionAnswer::Lost,
-        AlterPartitionAnswer::Refused(ErrorCode::NotController),
-        AlterPartitionAnswer::Refused(ErrorCode::StaleBrokerEpoch),
+    for response in [
+        AlterPartitionResponse::Lost,
+        AlterPartitionResponse::Refused(ErrorCode::NotController),
+        AlterPartitionResponse::Refused(ErrorCode::StaleBrokerEpoch),
     ] {
-        assert_eq!(w.hear_of(1, sent.clone(), answer), [], "not at once");
-        // A new life of the member shows itself meanwhile: the proposal still names the old one.
+        assert_eq!(w.respond_to_proposal(1, sent.clone(), response), [], "not at once");
+        // A new incarnation of the member fetches meanwhile; the proposal still names the old one.
         w.crash(2);
         w.unfence(2);
         w.apply(1);
@@ -413,12 +418,12 @@ fn a_lost_proposal_is_sent_again_to_the_byte() {
         assert_eq!(w.tick(1).iter().filter(|e| sends(e)).count(), 1);
         assert_eq!(w.proposals.pop().as_ref(), Some(&sent));
         w.tick(1);
-        assert_eq!(w.proposals, [], "once, until it is answered");
+        assert_eq!(w.proposals, [], "once, until the response");
     }
 }
 
 #[test]
-fn each_look_at_the_clock_does_its_own_work() {
+fn each_timer_does_only_its_own_work() {
     let mut w = World::new(2, 1);
     w.round(2);
     w.step(1, produce(-1, 1));
@@ -430,25 +435,25 @@ fn each_look_at_the_clock_does_its_own_work() {
         Input::ExpireProduces { now_ms },
     );
     assert_eq!(w.step(1, resend.clone()), [], "nothing is proposed");
-    assert_eq!(answer(&w.step(1, expire.clone())), (Some(ErrorCode::RequestTimedOut), 0));
+    assert_eq!(outcome(&w.step(1, expire.clone())), (Some(ErrorCode::RequestTimedOut), 0));
     assert_eq!(w.proposals, [], "a timeout proposes nothing");
-    w.answered.clear();
+    w.completed.clear();
     w.step(1, produce(-1, 1));
     assert!(matches!(w.step(1, lag.clone())[..], [Effect::SendAlterPartition(_)]));
     let sent = w.proposals.remove(0);
     w.now += 1_000;
     for input in [&lag, &resend] {
-        assert_eq!(w.step(1, input.clone()), [], "on its way, and no timeout");
+        assert_eq!(w.step(1, input.clone()), [], "in flight, and no timeout");
     }
-    w.hear_of(1, sent.clone(), AlterPartitionAnswer::Lost);
+    w.respond_to_proposal(1, sent.clone(), AlterPartitionResponse::Lost);
     let timed_out = (Some(ErrorCode::RequestTimedOut), 0);
     assert_eq!(w.step(1, lag.clone()), [], "not its work");
-    assert_eq!(answer(&w.step(1, expire.clone())), timed_out);
+    assert_eq!(outcome(&w.step(1, expire.clone())), timed_out);
     assert_eq!(w.proposals, [], "nor that of the timeouts");
     assert_eq!(w.step(1, resend.clone()), [Effect::SendAlterPartition(sent.clone())]);
-    // What is void, or what only metadata can tell, is not sent again.
-    let refused = AlterPartitionAnswer::Refused(ErrorCode::InvalidUpdateVersion);
-    w.hear_of(1, sent, refused);
+    // A proposal that is obsolete, or whose outcome is unknown, is not resent.
+    let rejected = AlterPartitionResponse::Refused(ErrorCode::InvalidUpdateVersion);
+    w.respond_to_proposal(1, sent, rejected);
     assert_eq!(w.step(1, resend.clone()), []);
     for input in [lag, resend, expire] {
         assert_eq!(w.step(2, input), [], "not the leader");
@@ -456,7 +461,7 @@ fn each_look_at_the_clock_does_its_own_work() {
 }
 
 #[test]
-fn an_answer_of_another_epoch_or_out_of_this_world_changes_no_isr() {
+fn an_inconsistent_alter_partition_response_leaves_the_isr_unchanged() {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
     w.now += 30_001;
@@ -466,25 +471,25 @@ fn an_answer_of_another_epoch_or_out_of_this_world_changes_no_isr() {
     for (epoch, partition_epoch, members) in
         [(1, 1, isr(&[1])), (0, -1, isr(&[1])), (0, 1, isr(&[2])), (0, 1, isr(&[1, 9]))]
     {
-        let answer = AlterPartitionAnswer::Accepted {
+        let response = AlterPartitionResponse::Accepted {
             leader: Some(BrokerId(1)),
             leader_epoch: Epoch(epoch),
             partition_epoch: PartitionEpoch(partition_epoch),
             isr: members,
         };
-        w.hear_of(1, sent.clone(), answer);
+        w.respond_to_proposal(1, sent.clone(), response);
         assert!(matches!(w.leader(1).isr.membership, Membership::Pending { .. }));
         assert_eq!(w.at(1), (1, 0));
     }
 }
 
 #[test]
-fn after_a_failed_write_it_leads_nothing_and_takes_nothing() {
+fn a_replica_serves_nothing_after_a_failed_write() {
     let mut w = World::new(2, 1);
     let m = w.produce(1, -1);
     w.step(1, Input::AppendFailed);
-    assert_eq!(w.answered[&m].0, ErrorCode::KafkaStorageError);
-    assert_eq!(answer(&w.step(1, produce(1, 1))), (Some(ErrorCode::KafkaStorageError), 0));
+    assert_eq!(w.completed[&m].0, ErrorCode::KafkaStorageError);
+    assert_eq!(outcome(&w.step(1, produce(1, 1))), (Some(ErrorCode::KafkaStorageError), 0));
     assert_eq!(w.consume(1, 0).error, ErrorCode::KafkaStorageError);
     w.move_leader(2);
     w.move_leader(1);
@@ -512,4 +517,56 @@ fn the_watermark_of_a_new_leader_is_neither_raised_nor_lowered() {
     w.fence(1);
     w.apply(2);
     assert_eq!(w.at(2), (2, 2), "alone in the ISR");
+}
+
+#[test]
+fn the_hw_candidate_is_the_minimum_counted_leo() {
+    let leos = [None, Some(0), Some(1), Some(2), Some(3)];
+    let mut proposed = 0;
+    for leader in 0..4 {
+        for (second, third) in leos.into_iter().flat_map(|a| leos.map(|b| (a, b))) {
+            for (counts, committed, min_isr) in (0..48).map(|n| (n % 4, n / 4 % 4, n as u32 / 16)) {
+                let followers = BTreeMap::from([(BrokerId(2), second), (BrokerId(3), third)]);
+                let followers: BTreeMap<_, _> =
+                    followers.into_iter().map(|(id, leo)| (id, leo.map(Offset))).collect();
+                let members = [(1, BrokerId(2)), (2, BrokerId(3))];
+                let counted: BTreeSet<_> =
+                    members.iter().filter(|m| counts & m.0 != 0).map(|m| m.1).collect();
+                let mut list = vec![Some(leader)];
+                list.extend((counts & 1 != 0).then_some(second));
+                list.extend((counts & 2 != 0).then_some(third));
+                list.sort_unstable(); // an unknown LEO (`None`) comes first
+                let blocked = committed < min_isr as usize;
+                let oracle = if blocked { None } else { list[0].map(Offset) };
+                let hw = advance_hw(Offset(leader), &followers, &counted, committed, min_isr);
+                assert_eq!(hw, oracle, "{leader} {followers:?} {counted:?} {committed}/{min_isr}");
+                proposed += usize::from(hw.is_some());
+            }
+        }
+    }
+    assert!(proposed > 0);
+}
+
+#[test]
+fn a_counted_broker_without_progress_blocks_the_hw() {
+    let counted = BTreeSet::from([BrokerId(9)]);
+    assert_eq!(advance_hw(Offset(3), &BTreeMap::new(), &counted, 2, 1), None);
+}
+
+#[test]
+fn completion_checks_the_hw_first_and_the_isr_size_second() {
+    let mut counts = [0; 3];
+    for (hw, required) in (0..16).map(|n| (n % 4, n / 4)) {
+        for (maximal_isr, min_isr) in (0..16).map(|n| (n % 4, n as u32 / 4)) {
+            let gate = IsrGate { hw: Offset(hw), maximal_isr, min_isr };
+            let oracle = match (required <= hw, min_isr <= maximal_isr as u32) {
+                (false, _) => Verdict::NotYet,
+                (true, true) => Verdict::Committed,
+                (true, false) => Verdict::NotEnoughReplicasAfterAppend,
+            };
+            assert_eq!(gate.verdict(Offset(required)), oracle);
+            counts[oracle as usize] += 1;
+        }
+    }
+    assert!(counts.iter().all(|&n| n > 0));
 }

@@ -1,6 +1,9 @@
-//! The log's shape: what recovery, flushes and truncations do to its offsets.
+//! The log's offsets under recovery, flush and truncation, and every epoch cache of up to four
+//! entries against an oracle that stores the epoch of each record.
 
-use super::*;
+use crate::replica::io::{Effect, LogShape, RequestId};
+use crate::replica::log_state::{CacheChange, EpochCache, LogState, MAX_OFFSET};
+use crate::types::{Epoch, Offset};
 
 fn log(start: u64, leo: u64, hw: Option<u64>) -> LogState {
     let epochs = vec![(Epoch(0), Offset(start))];
@@ -9,14 +12,14 @@ fn log(start: u64, leo: u64, hw: Option<u64>) -> LogState {
 }
 
 #[test]
-fn the_checkpoint_is_moved_into_the_log() {
+fn the_hw_checkpoint_is_clamped_to_the_log() {
     for (checkpoint, hw) in [(None, 2), (Some(0), 2), (Some(3), 3), (Some(5), 5), (Some(9), 5)] {
         assert_eq!(log(2, 5, checkpoint).hw, Offset(hw), "checkpoint {checkpoint:?} (D1)");
     }
 }
 
 #[test]
-fn a_flush_says_nothing_of_records_that_are_not_there() {
+fn the_flushed_offset_never_exceeds_the_leo() {
     let mut log = log(2, 5, None);
     assert_eq!(log.flushed, Offset(2), "nothing is known after recovery");
     for (upto, flushed) in [(3, 3), (2, 3), (9, 5)] {
@@ -39,16 +42,239 @@ fn a_truncation_lowers_only_what_lies_above_it() {
         let mut effects = vec![];
         log.truncate(Offset(to), &mut effects);
         assert_eq!((log.leo, log.hw), (Offset(to.min(5)), Offset(hw.min(to))));
-        let cut = effects.contains(&Effect::Truncate { to: Offset(to) });
-        assert_eq!(cut, to < 5, "nothing to cut at or above the LEO");
+        let truncated = effects.contains(&Effect::Truncate { to: Offset(to) });
+        assert_eq!(truncated, to < 5, "nothing to truncate at or above the LEO");
     }
 }
 
 #[test]
-fn an_offset_beyond_the_wire_is_never_reached() {
+fn offsets_never_exceed_the_wire_maximum() {
     let mut log = log(0, MAX_OFFSET - 3, None);
     assert!(log.has_room_for(3) && !log.has_room_for(4) && !log.has_room_for(u32::MAX));
     let base = log.append(RequestId(1), 3, Epoch(0), &mut vec![]);
     assert_eq!((base, log.leo), (Offset(MAX_OFFSET - 3), Offset(MAX_OFFSET)));
     assert!(log.has_room_for(0) && !log.has_room_for(1));
+}
+
+/// A log as the plain list of its records' epochs, and an epoch that has begun without a record.
+#[derive(Clone, Debug)]
+struct Oracle {
+    first: u64,
+    records: Vec<i32>,
+    begun: Option<i32>,
+}
+
+impl Oracle {
+    fn of(entries: &[(Epoch, Offset)], leo: u64) -> Self {
+        let first = entries.first().map_or(leo, |e| e.1.0);
+        let covering = |at: u64| entries.iter().rev().find(|e| e.1.0 <= at).unwrap().0.0;
+        let begun = entries.last().filter(|e| e.1.0 == leo).map(|e| e.0.0);
+        Self { first, records: (first..leo).map(covering).collect(), begun }
+    }
+
+    fn leo(&self) -> u64 {
+        self.first + self.records.len() as u64
+    }
+
+    fn epochs(&self) -> Vec<i32> {
+        let mut all: Vec<i32> = self.records.iter().copied().chain(self.begun).collect();
+        all.dedup();
+        all
+    }
+
+    fn entries(&self) -> Vec<(Epoch, Offset)> {
+        let mut entries: Vec<(Epoch, Offset)> = Vec::new();
+        let offsets = self.first..=self.leo();
+        for (&epoch, at) in self.records.iter().chain(&self.begun).zip(offsets) {
+            if entries.last().is_none_or(|last| last.0.0 != epoch) {
+                entries.push((Epoch(epoch), Offset(at)));
+            }
+        }
+        entries
+    }
+
+    /// The largest epoch not above the requested one, and the first record after it, or the LEO.
+    fn floor(&self, requested: i32) -> Option<(i32, u64)> {
+        let found = self.epochs().into_iter().filter(|&e| e <= requested).max()?;
+        let above = self.records.iter().position(|&e| e > requested);
+        Some((found, above.map_or(self.leo(), |at| self.first + at as u64)))
+    }
+
+    /// The end offset reported to a peer, case by case.
+    fn for_peer(&self, requested: i32) -> Option<(i32, u64)> {
+        let epochs = self.epochs();
+        match (epochs.first(), epochs.last()) {
+            _ if requested == -1 => None,
+            (_, Some(&latest)) if requested == latest => Some((requested, self.leo())),
+            (None, _) => None,
+            (_, Some(&latest)) if requested > latest => None,
+            (Some(&first), _) if requested < first => Some((requested, self.first)),
+            _ => self.floor(requested),
+        }
+    }
+
+    fn without_records_from(&self, end: u64) -> Self {
+        let mut oracle = self.clone();
+        if end <= self.leo() {
+            oracle.records.truncate(end.saturating_sub(self.first) as usize);
+            oracle.begun = None;
+        }
+        oracle
+    }
+}
+
+fn subsets(of: u32, size: u32) -> impl Iterator<Item = Vec<u32>> {
+    let picked = move |mask: u32| (0..of).filter(|bit| mask >> bit & 1 == 1).collect();
+    (0..1_u32 << of).filter(move |mask| mask.count_ones() == size).map(picked)
+}
+
+/// Every cache with epochs in 0..6 and starts in 0..6, with every LEO up to 6 that fits.
+fn every_log(mut test: impl FnMut(&EpochCache, u64)) -> usize {
+    let mut logs = 0;
+    for size in 0..=4 {
+        for epochs in subsets(6, size) {
+            for starts in subsets(6, size) {
+                let entry = |(&e, &s): (&u32, &u32)| (Epoch(e as i32), Offset(u64::from(s)));
+                let entries: Vec<_> = epochs.iter().zip(&starts).map(entry).collect();
+                let lowest = entries.last().map_or(0, |e| e.1.0);
+                for leo in lowest..=6 {
+                    test(&EpochCache::new(entries.clone()), leo);
+                    logs += 1;
+                }
+            }
+        }
+    }
+    logs
+}
+
+fn typed(found: Option<(i32, u64)>) -> Option<(Epoch, Offset)> {
+    found.map(|(epoch, end)| (Epoch(epoch), Offset(end)))
+}
+
+#[test]
+fn both_lookups_agree_with_the_records() {
+    let logs = every_log(|cache, leo| {
+        let oracle = Oracle::of(cache.entries(), leo);
+        assert_eq!(cache.entries(), oracle.entries(), "the oracle describes another log");
+        for requested in -1..=7 {
+            let (epoch, at) = (Epoch(requested), Offset(leo));
+            let floor = cache.end_offset_for_epoch(epoch, at);
+            assert_eq!(
+                floor,
+                typed(oracle.floor(requested)),
+                "floor of {requested} in {cache:?}, {leo}"
+            );
+            let for_peer = cache.end_offset_for_peer(epoch, at);
+            assert_eq!(
+                for_peer,
+                typed(oracle.for_peer(requested)),
+                "end of {requested} in {cache:?}, {leo}"
+            );
+        }
+    });
+    assert!(logs > 1_500, "only {logs} logs");
+}
+
+#[test]
+fn the_floor_and_peer_lookups_differ_only_at_the_edges() {
+    every_log(|cache, leo| {
+        let (first, latest) = (cache.entries().first(), cache.latest());
+        for requested in (-1..=7).map(Epoch) {
+            let floor = cache.end_offset_for_epoch(requested, Offset(leo));
+            let for_peer = cache.end_offset_for_peer(requested, Offset(leo));
+            if latest.is_some_and(|latest| requested > latest) {
+                // Above the latest: the floor is the latest, a peer gets "undefined".
+                assert_eq!((floor.map(|f| f.0), for_peer), (latest, None));
+            } else if let Some(&(_, start)) =
+                first.filter(|f| requested >= Epoch(0) && requested < f.0)
+            {
+                // Below the first: there is no floor, a peer gets its own epoch echoed.
+                assert_eq!((floor, for_peer), (None, Some((requested, start))));
+            } else {
+                // Everything else, −1 and the empty cache included: the same.
+                assert_eq!(floor, for_peer, "{requested} in {cache:?}, LEO {leo}");
+            }
+        }
+    });
+}
+
+#[test]
+fn epoch_lookup_examples() {
+    let cache = |entries: &[(i32, u64)]| {
+        EpochCache::new(entries.iter().map(|&(e, s)| (Epoch(e), Offset(s))).collect())
+    };
+    let chapter = cache(&[(0, 0), (1, 5), (3, 6)]);
+    let rows = [Some((0, 5)), Some((1, 6)), Some((1, 6)), Some((3, 6)), Some((3, 6))];
+    for (requested, row) in (0..).zip(rows) {
+        assert_eq!(chapter.end_offset_for_epoch(Epoch(requested), Offset(6)), typed(row));
+    }
+    assert_eq!(chapter.end_offset_for_epoch(Epoch(-1), Offset(6)), None);
+    let wire = cache(&[(2, 0), (4, 6), (7, 10)]);
+    let rows = [(1, 0), (2, 6), (2, 6), (4, 10), (4, 10), (4, 10), (7, 12)];
+    for (requested, row) in (1..).zip(rows) {
+        assert_eq!(wire.end_offset_for_peer(Epoch(requested), Offset(12)), typed(Some(row)));
+    }
+    assert_eq!(wire.end_offset_for_peer(Epoch(8), Offset(12)), None);
+    assert_eq!(wire.end_offset_for_peer(Epoch(-1), Offset(12)), None);
+    let late = cache(&[(5, 10)]);
+    assert_eq!(late.end_offset_for_peer(Epoch(4), Offset(10)), typed(Some((4, 10))));
+}
+
+#[test]
+fn an_offset_has_the_epoch_of_its_record() {
+    every_log(|cache, leo| {
+        let oracle = Oracle::of(cache.entries(), leo);
+        for at in 0..leo {
+            let record = at.checked_sub(oracle.first).map(|nth| oracle.records[nth as usize]);
+            assert_eq!(cache.epoch_for_offset(Offset(at)), record.map(Epoch));
+        }
+    });
+}
+
+#[test]
+fn truncation_leaves_the_epochs_of_what_remains() {
+    every_log(|cache, leo| {
+        let oracle = Oracle::of(cache.entries(), leo);
+        for at in 0..=7 {
+            let mut truncated = cache.clone();
+            let change = truncated.truncate_from_end(Offset(at));
+            assert_eq!(
+                truncated.entries(),
+                oracle.without_records_from(at).entries(),
+                "{cache:?} to {at}"
+            );
+            assert_eq!(change == CacheChange::Changed, truncated != *cache);
+        }
+        for at in 0..=leo {
+            let mut truncated = cache.clone();
+            let change = truncated.truncate_from_start(Offset(at));
+            let mut kept = oracle.clone();
+            if at > oracle.first {
+                kept.records.drain(..(at - oracle.first) as usize);
+                kept.first = at;
+                // An empty log still knows its newest epoch.
+                kept.begun = kept.begun.or(oracle.epochs().last().copied().filter(|_| at == leo));
+            }
+            assert_eq!(truncated.entries(), kept.entries(), "{cache:?} from {at}");
+            assert_eq!(change == CacheChange::Changed, truncated != *cache);
+        }
+    });
+}
+
+#[test]
+fn assigning_an_epoch_removes_conflicting_entries() {
+    every_log(|cache, leo| {
+        for (epoch, at) in (0..=7).flat_map(|e| (0..=leo).map(move |at| (Epoch(e), Offset(at)))) {
+            let mut assigned = cache.clone();
+            let change = assigned.assign(epoch, at);
+            let known = cache.entries().last().is_some_and(|l| l.0 == epoch && l.1 <= at);
+            let older = |e: &&(Epoch, Offset)| e.0 < epoch && e.1 < at;
+            let mut oracle: Vec<_> = cache.entries().iter().filter(older).copied().collect();
+            oracle.push((epoch, at));
+            let expected = if known { cache.entries().to_vec() } else { oracle };
+            assert_eq!(assigned.entries(), expected, "({epoch}, {at}) into {cache:?}");
+            assert!(assigned.is_ordered());
+            assert_eq!(change == CacheChange::Changed, !known);
+        }
+    });
 }

@@ -1,10 +1,11 @@
-//! Input nobody would send, and histories nobody thought of.
+//! Property tests: arbitrary input to one replica, and random histories of a whole partition.
 
-use super::harness::{Record, World};
+use super::{Record, World};
 use crate::controller::{Controller, ControllerEffect, ControllerInput, Elr, UncleanElection};
 use crate::replica::io::{
-    AlterPartitionAnswer, AlterPartitionRequest, BatchShape, BrokerImage, BrokerState, FetchAnswer,
-    FetchRequest, Input, LogShape, MetadataImage, OffsetSpec, PartitionImage, RequestId,
+    AlterPartitionRequest, AlterPartitionResponse, BatchShape, BrokerImage, BrokerState,
+    FetchRequest, FetchResponse, Input, LogShape, MetadataImage, OffsetSpec, PartitionImage,
+    RequestId,
 };
 use crate::replica::{Config, Replica, Role};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
@@ -19,9 +20,9 @@ fn config(cases: u32) -> ProptestConfig {
 }
 
 /// Bytes as a source of choices; zeros when they run out.
-struct Dice<'a>(std::slice::Iter<'a, u8>);
+struct ByteRng<'a>(std::slice::Iter<'a, u8>);
 
-impl Dice<'_> {
+impl ByteRng<'_> {
     fn below(&mut self, n: u8) -> u8 {
         self.0.next().copied().unwrap_or(0) % n
     }
@@ -50,7 +51,7 @@ impl Dice<'_> {
         BrokerId(i32::from(self.below(4)))
     }
 
-    fn life(&mut self) -> BrokerEpoch {
+    fn incarnation(&mut self) -> BrokerEpoch {
         BrokerEpoch(i64::from(self.below(3)))
     }
 
@@ -68,151 +69,152 @@ impl Dice<'_> {
     }
 }
 
-fn some_image(dice: &mut Dice<'_>) -> MetadataImage {
+fn some_image(rng: &mut ByteRng<'_>) -> MetadataImage {
     let states = [BrokerState::Active, BrokerState::Fenced, BrokerState::ShuttingDown];
     let mut brokers = BTreeMap::new();
-    for id in dice.brokers() {
-        let (epoch, state) = (dice.life(), states[usize::from(dice.below(3))]);
+    for id in rng.brokers() {
+        let (epoch, state) = (rng.incarnation(), states[usize::from(rng.below(3))]);
         brokers.insert(id, BrokerImage { epoch, state });
     }
-    if !dice.one_in(8) {
+    if !rng.one_in(8) {
         let own = BrokerImage { epoch: BrokerEpoch(1), state: BrokerState::Active };
         brokers.insert(BrokerId(1), own);
     }
-    let leader = dice.broker();
-    let leader = dice.maybe(leader);
-    let mut isr = dice.brokers();
+    let leader = rng.broker();
+    let leader = rng.maybe(leader);
+    let mut isr = rng.brokers();
     let mut replicas: Vec<BrokerId> = (0..4).map(BrokerId).collect();
-    if !dice.one_in(8) {
+    if !rng.one_in(8) {
         isr.extend(leader);
-    } else if dice.one_in(2) {
-        replicas.push(dice.broker());
+    } else if rng.one_in(2) {
+        replicas.push(rng.broker());
     } else {
-        replicas.truncate(usize::from(dice.below(4)));
+        replicas.truncate(usize::from(rng.below(4)));
     }
     let partition = PartitionImage {
         leader,
-        leader_epoch: dice.epoch(),
-        partition_epoch: PartitionEpoch(i32::from(dice.below(9)) - 1),
+        leader_epoch: rng.epoch(),
+        partition_epoch: PartitionEpoch(i32::from(rng.below(9)) - 1),
         replicas,
         isr,
-        elr: dice.brokers(),
-        last_leader: dice.one_in(4).then_some(BrokerId(1)),
-        min_isr: u32::from(dice.below(4)),
+        elr: rng.brokers(),
+        last_leader: rng.one_in(4).then_some(BrokerId(1)),
+        min_isr: u32::from(rng.below(4)),
     };
     MetadataImage { partition, brokers }
 }
 
-fn some_fetch(dice: &mut Dice<'_>, replica: &Replica) -> FetchRequest {
+fn some_fetch(rng: &mut ByteRng<'_>, replica: &Replica) -> FetchRequest {
     let known = replica.registration().map_or(Epoch(0), |known| known.leader_epoch);
-    let (id, life, epoch, last) = (dice.broker(), dice.life(), dice.epoch(), dice.epoch());
-    let (far, log_start) = (dice.offset(), dice.offset());
+    let (id, incarnation, epoch, last) =
+        (rng.broker(), rng.incarnation(), rng.epoch(), rng.epoch());
+    let (far, log_start) = (rng.offset(), rng.offset());
     FetchRequest {
-        replica_id: dice.maybe(id),
-        broker_epoch: dice.maybe(life),
-        current_epoch: if dice.one_in(3) { dice.maybe(epoch) } else { Some(known) },
-        offset: if dice.one_in(2) { far } else { replica.leo() },
-        last_fetched_epoch: dice.maybe(last),
+        replica_id: rng.maybe(id),
+        broker_epoch: rng.maybe(incarnation),
+        current_epoch: if rng.one_in(3) { rng.maybe(epoch) } else { Some(known) },
+        offset: if rng.one_in(2) { far } else { replica.leo() },
+        last_fetched_epoch: rng.maybe(last),
         log_start,
         max_bytes: 1,
     }
 }
 
-fn some_fetch_answer(dice: &mut Dice<'_>, replica: &Replica) -> FetchAnswer {
+fn some_fetch_response(rng: &mut ByteRng<'_>, replica: &Replica) -> FetchResponse {
     let mut at = replica.leo();
     let mut batches = vec![];
-    for _ in 0..dice.below(4) {
-        let base = if dice.one_in(8) { dice.offset() } else { at };
-        let next = Offset(base.0.wrapping_add(u64::from(dice.below(3))));
+    for _ in 0..rng.below(4) {
+        let base = if rng.one_in(8) { rng.offset() } else { at };
+        let next = Offset(base.0.wrapping_add(u64::from(rng.below(3))));
         let newest = replica.log().epochs.latest().unwrap_or(Epoch(0));
-        let epoch = if dice.one_in(3) { dice.epoch() } else { newest };
+        let epoch = if rng.one_in(3) { rng.epoch() } else { newest };
         batches.push(BatchShape { base, next, epoch });
         at = next;
     }
-    let (hw, log_start, parting) = (dice.offset(), dice.offset(), (dice.epoch(), dice.offset()));
-    let diverging = dice.one_in(3).then_some(parting);
-    let error = if dice.one_in(3) { dice.error() } else { ErrorCode::None };
-    FetchAnswer { error, hw: dice.maybe(hw), log_start: dice.maybe(log_start), diverging, batches }
+    let (hw, log_start, divergent) = (rng.offset(), rng.offset(), (rng.epoch(), rng.offset()));
+    let diverging = rng.one_in(3).then_some(divergent);
+    let error = if rng.one_in(3) { rng.error() } else { ErrorCode::None };
+    FetchResponse { error, hw: rng.maybe(hw), log_start: rng.maybe(log_start), diverging, batches }
 }
 
-fn some_alter_answer(dice: &mut Dice<'_>, replica: &Replica) -> AlterPartitionAnswer {
-    if dice.one_in(4) {
-        return AlterPartitionAnswer::Lost;
+fn some_alter_response(rng: &mut ByteRng<'_>, replica: &Replica) -> AlterPartitionResponse {
+    if rng.one_in(4) {
+        return AlterPartitionResponse::Lost;
     }
-    if dice.one_in(2) {
-        return AlterPartitionAnswer::Refused(dice.error());
+    if rng.one_in(2) {
+        return AlterPartitionResponse::Refused(rng.error());
     }
     let known = replica.registration();
     let (epoch, version) = known.map_or((Epoch(0), PartitionEpoch(0)), |known| {
         (known.leader_epoch, PartitionEpoch(known.partition_epoch.0 + 1))
     });
-    let mut isr = dice.brokers();
-    isr.extend(dice.maybe(BrokerId(1)));
-    let leader = dice.maybe(BrokerId(1));
-    let leader_epoch = if dice.one_in(4) { dice.epoch() } else { epoch };
-    let partition_epoch = if dice.one_in(4) { PartitionEpoch(0) } else { version };
-    AlterPartitionAnswer::Accepted { leader, leader_epoch, partition_epoch, isr }
+    let mut isr = rng.brokers();
+    isr.extend(rng.maybe(BrokerId(1)));
+    let leader = rng.maybe(BrokerId(1));
+    let leader_epoch = if rng.one_in(4) { rng.epoch() } else { epoch };
+    let partition_epoch = if rng.one_in(4) { PartitionEpoch(0) } else { version };
+    AlterPartitionResponse::Accepted { leader, leader_epoch, partition_epoch, isr }
 }
 
-fn some_input(dice: &mut Dice<'_>, replica: &Replica) -> Input {
-    let now_ms = dice.now();
-    match dice.below(16) {
-        0..=2 => Input::Metadata { now_ms, image: some_image(dice) },
-        3..=8 => some_request(dice, replica, now_ms),
-        9..=12 => some_answer(dice, replica, now_ms),
+fn some_input(rng: &mut ByteRng<'_>, replica: &Replica) -> Input {
+    let now_ms = rng.now();
+    match rng.below(16) {
+        0..=2 => Input::Metadata { now_ms, image: some_image(rng) },
+        3..=8 => some_request(rng, replica, now_ms),
+        9..=12 => some_response(rng, replica, now_ms),
         13 => Input::CompleteProduces { now_ms },
-        14 => some_look_at_the_clock(dice, now_ms),
-        _ if dice.one_in(12) => Input::AppendFailed,
-        _ if dice.one_in(2) => Input::Flushed { upto: dice.offset() },
-        _ => Input::AdvanceLogStart { to: dice.offset() },
+        14 => some_timer(rng, now_ms),
+        _ if rng.one_in(12) => Input::AppendFailed,
+        _ if rng.one_in(2) => Input::Flushed { upto: rng.offset() },
+        _ => Input::AdvanceLogStart { to: rng.offset() },
     }
 }
 
-fn some_look_at_the_clock(dice: &mut Dice<'_>, now_ms: i64) -> Input {
-    match dice.below(3) {
+fn some_timer(rng: &mut ByteRng<'_>, now_ms: i64) -> Input {
+    match rng.below(3) {
         0 => Input::CheckLag { now_ms },
         1 => Input::ResendProposal { now_ms },
         _ => Input::ExpireProduces { now_ms },
     }
 }
 
-fn some_request(dice: &mut Dice<'_>, replica: &Replica, now_ms: i64) -> Input {
-    let request = RequestId(u64::from(dice.below(8)));
-    match dice.below(7) {
+fn some_request(rng: &mut ByteRng<'_>, replica: &Replica, now_ms: i64) -> Input {
+    let request = RequestId(u64::from(rng.below(8)));
+    match rng.below(7) {
         0 | 1 => {
-            let acks = i16::from(dice.below(5)) - 2;
-            let records = if dice.one_in(16) { u32::MAX } else { u32::from(dice.below(3)) };
-            let timeout_ms = if dice.one_in(2) { i32::MAX } else { -1 };
+            let acks = i16::from(rng.below(5)) - 2;
+            let records = if rng.one_in(16) { u32::MAX } else { u32::from(rng.below(3)) };
+            let timeout_ms = if rng.one_in(2) { i32::MAX } else { -1 };
             Input::Produce { now_ms, request, acks, records, timeout_ms }
         }
-        2 | 3 => Input::Fetch { now_ms, request, fetch: some_fetch(dice, replica) },
-        4 => Input::Reread { request, fetch: some_fetch(dice, replica) },
+        2 | 3 => Input::Fetch { now_ms, request, fetch: some_fetch(rng, replica) },
+        4 => Input::Reread { request, fetch: some_fetch(rng, replica) },
         5 => {
-            let wanted = [OffsetSpec::Earliest, OffsetSpec::Latest][usize::from(dice.below(2))];
-            Input::ListOffset { request, current_epoch: Some(dice.epoch()), wanted }
+            let wanted = [OffsetSpec::Earliest, OffsetSpec::Latest][usize::from(rng.below(2))];
+            Input::ListOffset { request, current_epoch: Some(rng.epoch()), wanted }
         }
         _ => {
-            let current_epoch = Some(dice.epoch());
-            Input::EndOffset { request, current_epoch, epoch: dice.epoch() }
+            let current_epoch = Some(rng.epoch());
+            Input::EndOffset { request, current_epoch, epoch: rng.epoch() }
         }
     }
 }
 
-fn some_answer(dice: &mut Dice<'_>, replica: &Replica, now_ms: i64) -> Input {
-    match dice.below(4) {
+fn some_response(rng: &mut ByteRng<'_>, replica: &Replica, now_ms: i64) -> Input {
+    match rng.below(4) {
         0 | 1 => {
             let leader = replica.registration().and_then(|known| known.leader);
-            let from = leader.filter(|_| !dice.one_in(4)).unwrap_or(BrokerId(3));
-            let answer = some_fetch_answer(dice, replica);
-            Input::FetchAnswer { now_ms, from, request: some_fetch(dice, replica), answer }
+            let from = leader.filter(|_| !rng.one_in(4)).unwrap_or(BrokerId(3));
+            let answer = some_fetch_response(rng, replica);
+            Input::FetchAnswer { now_ms, from, request: some_fetch(rng, replica), answer }
         }
-        2 => Input::FetchLost { from: dice.broker(), request: some_fetch(dice, replica) },
+        2 => Input::FetchLost { from: rng.broker(), request: some_fetch(rng, replica) },
         _ => {
-            let answer = some_alter_answer(dice, replica);
+            let answer = some_alter_response(rng, replica);
             let made_up = AlterPartitionRequest {
                 broker: BrokerId(1),
                 broker_epoch: BrokerEpoch(1),
-                leader_epoch: dice.epoch(),
+                leader_epoch: rng.epoch(),
                 partition_epoch: PartitionEpoch(0),
                 isr: vec![],
             };
@@ -222,35 +224,35 @@ fn some_answer(dice: &mut Dice<'_>, replica: &Replica, now_ms: i64) -> Input {
     }
 }
 
-fn some_replica(dice: &mut Dice<'_>) -> Replica {
-    let start = u64::from(dice.below(3));
-    let leo = start + u64::from(dice.below(4));
-    let epochs = vec![(Epoch(i32::from(dice.below(3))), Offset(start))];
-    let hw = dice.offset();
+fn some_replica(rng: &mut ByteRng<'_>) -> Replica {
+    let start = u64::from(rng.below(3));
+    let leo = start + u64::from(rng.below(4));
+    let epochs = vec![(Epoch(i32::from(rng.below(3))), Offset(start))];
+    let hw = rng.offset();
     let shape = LogShape { start: Offset(start), leo: Offset(leo), epochs };
-    Replica::restore(BrokerId(1), Config::new(BrokerEpoch(1)), shape, dice.maybe(hw))
+    Replica::restore(BrokerId(1), Config::new(BrokerEpoch(1)), shape, rng.maybe(hw))
 }
 
-/// Feeds whatever the bytes say; the core asserts its invariants itself. Returns the roles seen.
-fn feed_nonsense(bytes: &[u8]) -> BTreeSet<&'static str> {
-    let mut dice = Dice(bytes.iter());
-    let mut replica = some_replica(&mut dice);
-    let mut twin = replica.clone();
-    let mut seen = BTreeSet::new();
-    while dice.0.len() > 0 {
-        let input = some_input(&mut dice, &replica);
+/// Feeds arbitrary inputs; the core asserts its own invariants. Returns the roles reached.
+fn feed_arbitrary(bytes: &[u8]) -> BTreeSet<&'static str> {
+    let mut rng = ByteRng(bytes.iter());
+    let mut replica = some_replica(&mut rng);
+    let mut copy = replica.clone();
+    let mut coverage = BTreeSet::new();
+    while rng.0.len() > 0 {
+        let input = some_input(&mut rng, &replica);
         let (mut effects, mut again) = (vec![], vec![]);
         let before = replica.hw();
         let epoch = replica.leader().and(replica.registration().map(|known| known.leader_epoch));
         replica.step(input.clone(), &mut effects);
-        twin.step(input, &mut again);
-        assert_eq!((&replica, &effects), (&twin, &again), "same input, same step");
+        copy.step(input, &mut again);
+        assert_eq!((&replica, &effects), (&copy, &again), "same input, same step");
         let now = replica.leader().and(replica.registration().map(|known| known.leader_epoch));
         assert!(epoch.is_none() || epoch != now || before <= replica.hw(), "H3");
-        seen.insert(match replica.role() {
+        coverage.insert(match replica.role() {
             Role::Idle => "idle",
             Role::Follower => "follower",
-            Role::Leader(leader) if !leader.waiting.is_empty() => "leader with waiting produces",
+            Role::Leader(leader) if !leader.waiting.is_empty() => "leader with delayed produces",
             Role::Leader(leader) if replica.in_flight().is_some() => {
                 assert!(leader.isr.membership.committed().contains(&BrokerId(1)));
                 "leader with a proposal"
@@ -259,23 +261,23 @@ fn feed_nonsense(bytes: &[u8]) -> BTreeSet<&'static str> {
             Role::Failed => "failed",
         });
     }
-    seen
+    coverage
 }
 
 #[test]
 fn no_input_breaks_a_replica() {
     let mut runner = proptest::test_runner::TestRunner::new(config(4_000));
-    let seen = std::cell::RefCell::new(BTreeSet::new());
+    let coverage = std::cell::RefCell::new(BTreeSet::new());
     let bytes = prop::collection::vec(any::<u8>(), 0..600);
     let run = runner.run(&bytes, |bytes| {
-        seen.borrow_mut().extend(feed_nonsense(&bytes));
+        coverage.borrow_mut().extend(feed_arbitrary(&bytes));
         Ok(())
     });
     run.unwrap_or_else(|failure| panic!("{failure}"));
-    assert_eq!(seen.borrow().len(), 6, "{:?}", seen.borrow());
+    assert_eq!(coverage.borrow().len(), 6, "{:?}", coverage.borrow());
 }
 
-/// A history of a whole partition and what has been promised in it.
+/// A history of a whole partition, with the records committed in it.
 struct History {
     w: World,
     brokers: i32,
@@ -285,60 +287,60 @@ struct History {
     /// Which image each broker has applied.
     applied: BTreeMap<i32, usize>,
     /// Records that were acknowledged with acks=all or readable below a leader's watermark.
-    promised: BTreeMap<u64, Record>,
-    /// Whether promises still bind: not after an election of one that may lack what was promised.
-    binding: bool,
-    seen: Seen,
+    committed: BTreeMap<u64, Record>,
+    /// Whether committed records must still survive: false after an election that may lose some.
+    must_be_durable: bool,
+    coverage: Coverage,
 }
 
 /// How often something happened in a history.
 #[derive(Clone, Copy, Debug, Default)]
-struct Seen {
-    promised: usize,
+struct Coverage {
+    committed: usize,
     elections: usize,
     unclean_elections: usize,
-    refused_registrations: usize,
-    /// Lives that ended in order and left their broker in the ELR.
-    kept_places: usize,
+    rejected_registrations: usize,
+    /// Clean shutdowns after which the broker stayed in the ELR.
+    stayed_in_elr: usize,
 }
 
 /// How a process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
-    /// In order, with everything on its disk.
-    InOrder,
+enum Exit {
+    /// A clean shutdown.
+    Clean,
     /// Killed; what it wrote is on its disk.
     Killed,
-    /// With its power; some of what it wrote is gone.
+    /// A power loss; some of what it wrote is gone.
     PowerLost,
 }
 
 impl History {
     fn new(Setting { brokers, min_isr, elr, unclean }: Setting) -> Self {
         let controller = Controller::new((1..=brokers).map(BrokerId).collect(), min_isr, elr);
-        let w = World::under(controller.with_unclean_election(unclean));
+        let w = World::with_controller(controller.with_unclean_election(unclean));
         let applied = (1..=brokers).map(|id| (id, 0)).collect();
         // The claim: fewer than min ISR brokers lose records to a power loss.
         let may_lose = min_isr > 1 && elr == Elr::On;
-        let (lost, promised, seen) = (BTreeSet::new(), BTreeMap::new(), Seen::default());
-        Self { w, brokers, may_lose, lost, applied, promised, binding: true, seen }
+        let (lost, committed, coverage) = (BTreeSet::new(), BTreeMap::new(), Coverage::default());
+        Self { w, brokers, may_lose, lost, applied, committed, must_be_durable: true, coverage }
     }
 
-    fn act(&mut self, dice: &mut Dice<'_>) {
-        let id = 1 + i32::from(dice.below(self.brokers as u8));
+    fn act(&mut self, rng: &mut ByteRng<'_>) {
+        let id = 1 + i32::from(rng.below(self.brokers as u8));
         let broker = BrokerId(id);
-        match dice.below(24) {
+        match rng.below(24) {
             0..=2 if self.w.node(id).replica.leader().is_some() => {
-                let acks = if dice.one_in(3) { 1 } else { -1 };
+                let acks = if rng.one_in(3) { 1 } else { -1 };
                 self.w.produce(id, acks);
             }
             3..=7 if self.w.node(id).fetch.is_some() => drop(self.w.deliver_fetch(id).read),
             8..=12 if self.w.node(id).reply.is_some() => drop(self.w.deliver_reply(id)),
-            13 if !self.w.proposals.is_empty() => self.w.decide(),
-            14 if !self.w.decisions.is_empty() => self.hear(!dice.one_in(4)),
+            13 if !self.w.proposals.is_empty() => self.w.deliver_proposal(),
+            14 if !self.w.decisions.is_empty() => self.deliver_decision(!rng.one_in(4)),
             15 | 16 => {
                 let from = self.applied[&id];
-                let nth = from + usize::from(dice.below((self.w.images.len() - from) as u8));
+                let nth = from + usize::from(rng.below((self.w.images.len() - from) as u8));
                 self.w.apply_image(id, nth);
                 self.applied.insert(id, nth);
             }
@@ -346,31 +348,31 @@ impl History {
             18 => drop(self.control(ControllerInput::SessionExpired { broker })),
             19 => self.unfence(broker),
             20 => {
-                self.w.now += i64::from(dice.below(4)) * 15_001;
-                let look = some_look_at_the_clock(dice, self.w.now);
-                self.w.step(id, look);
+                self.w.now += i64::from(rng.below(4)) * 15_001;
+                let timer = some_timer(rng, self.w.now);
+                self.w.step(id, timer);
             }
             21 => self.w.complete(id),
-            22 if dice.one_in(3) => {
-                let ends = [End::InOrder, End::Killed];
-                self.restart(id, ends[usize::from(dice.below(2))]);
+            22 if rng.one_in(3) => {
+                let ends = [Exit::Clean, Exit::Killed];
+                self.restart(id, ends[usize::from(rng.below(2))]);
             }
-            23 if self.may_lose && dice.one_in(3) => {
+            23 if self.may_lose && rng.one_in(3) => {
                 self.may_lose = false;
-                let kept = dice.below(4);
+                let kept = rng.below(4);
                 let node = self.w.nodes.get_mut(&id).unwrap();
                 node.records.truncate(usize::from(kept));
-                self.restart(id, End::PowerLost);
+                self.restart(id, Exit::PowerLost);
                 self.lost.insert(id);
             }
             _ => {}
         }
     }
 
-    fn hear(&mut self, arrives: bool) {
+    fn deliver_decision(&mut self, arrives: bool) {
         let (proposal, answer) = self.w.decisions.remove(0);
-        let answer = if arrives { answer } else { AlterPartitionAnswer::Lost };
-        self.w.hear_of(proposal.broker.0, proposal, answer);
+        let answer = if arrives { answer } else { AlterPartitionResponse::Lost };
+        self.w.respond_to_proposal(proposal.broker.0, proposal, answer);
     }
 
     fn unfence(&mut self, broker: BrokerId) {
@@ -378,8 +380,8 @@ impl History {
         self.control(ControllerInput::Unfence { broker, epoch });
     }
 
-    /// One event of the controller, and what its election means for the promises. The last known
-    /// leader holds them all, unless its log got shorter since.
+    /// Steps the controller and notes whether an election may have lost committed records. The last
+    /// known leader has them all, unless it has lost data since.
     fn control(&mut self, input: ControllerInput) -> Vec<ControllerEffect> {
         let before = self.w.controller.partition().clone();
         let effects = self.w.control(input);
@@ -388,39 +390,39 @@ impl History {
             && !before.isr.contains(&leader)
             && !before.elr.contains(&leader)
         {
-            self.seen.unclean_elections += 1;
-            self.binding &= before.last_leader == Some(leader) && !self.lost.contains(&leader.0);
+            self.coverage.unclean_elections += 1;
+            self.must_be_durable &=
+                before.last_leader == Some(leader) && !self.lost.contains(&leader.0);
         }
         self.lost.retain(|&id| !after.isr.contains(&BrokerId(id)));
         effects
     }
 
-    /// The process ends and a new one registers, at first perhaps before the old one's session is
-    /// over.
-    fn restart(&mut self, id: i32, end: End) {
+    /// Restarts a broker. Its first registration may come before the old session has expired.
+    fn restart(&mut self, id: i32, end: Exit) {
         let broker = BrokerId(id);
         let epoch = self.w.node(id).replica.config().broker_epoch;
-        if end == End::InOrder {
+        if end == Exit::Clean {
             self.control(ControllerInput::ShutDown { broker, epoch });
         }
-        let clean_shutdown = (end == End::InOrder).then_some(epoch);
+        let clean_shutdown = (end == Exit::Clean).then_some(epoch);
         let register = ControllerInput::Register { broker, clean_shutdown };
         let mut effects = self.control(register.clone());
         if matches!(effects[..], [ControllerEffect::RegistrationRefused { .. }]) {
-            self.seen.refused_registrations += 1;
+            self.coverage.rejected_registrations += 1;
             self.control(ControllerInput::SessionExpired { broker });
             effects = self.control(register);
         }
         assert!(matches!(effects[0], ControllerEffect::Registered { .. }), "{effects:?}");
         let keeps = self.w.controller.partition().elr.contains(&broker);
-        assert!(end == End::InOrder || !keeps, "an unclean life stays eligible (B2)");
-        self.seen.kept_places += usize::from(keeps);
+        assert!(end == Exit::Clean || !keeps, "eligible after an unclean shutdown (B2)");
+        self.coverage.stayed_in_elr += usize::from(keeps);
         self.w.restart(id);
     }
 
-    /// What was promised so far, and whether it is kept.
+    /// Collects the committed records and checks that none is lost or changed.
     fn check(&mut self) {
-        if !self.binding {
+        if !self.must_be_durable {
             return;
         }
         for node in self.w.nodes.values() {
@@ -429,28 +431,28 @@ impl History {
             }
             let committed = node.records.iter().take(node.replica.hw().0 as usize);
             for (at, record) in (0..).zip(committed) {
-                let promised = self.promised.entry(at).or_insert(*record);
-                assert_eq!(promised, record, "two records at {at}");
+                let committed = self.committed.entry(at).or_insert(*record);
+                assert_eq!(committed, record, "two records at {at}");
             }
         }
         let newest = self.w.controller.partition();
         for node in self.w.nodes.values() {
             let known = node.replica.registration().map(|known| known.leader_epoch);
             if node.replica.leader().is_some() && known == Some(newest.leader_epoch) {
-                for (&at, record) in &self.promised {
+                for (&at, record) in &self.committed {
                     assert_eq!(node.records.get(at as usize), Some(record), "lost at {at}");
                 }
             }
             let below = node.records.iter().take(node.replica.hw().0 as usize);
             for (at, record) in (0..).zip(below) {
-                assert_eq!(self.promised.get(&at), Some(record), "not committed at {at}");
+                assert_eq!(self.committed.get(&at), Some(record), "not committed at {at}");
             }
         }
     }
 
-    /// Deliver everything, let everybody live: all must end in the ISR with the same log, all of
-    /// it committed and nobody waiting.
-    fn settle(&mut self) {
+    /// Unfences all brokers and delivers everything. All must end up in the ISR with the same,
+    /// fully committed log and no delayed produce.
+    fn converge(&mut self) {
         for _ in 0..60 {
             for id in 1..=self.brokers {
                 self.unfence(BrokerId(id));
@@ -468,20 +470,20 @@ impl History {
                 self.w.complete(id);
             }
             while !self.w.proposals.is_empty() {
-                self.w.decide();
+                self.w.deliver_proposal();
             }
             while !self.w.decisions.is_empty() {
-                self.hear(true);
+                self.deliver_decision(true);
             }
             self.check();
-            if self.is_settled() {
+            if self.has_converged() {
                 return;
             }
         }
         panic!("not settled: {:#?}", self.w.nodes);
     }
 
-    fn is_settled(&self) -> bool {
+    fn has_converged(&self) -> bool {
         let (leo, records) = (self.w.node(1).replica.leo(), &self.w.node(1).records);
         self.w.controller.partition().isr.len() == self.brokers as usize
             && self.w.nodes.values().all(|node| {
@@ -492,7 +494,7 @@ impl History {
     }
 }
 
-/// What a history is played in.
+/// The cluster configuration of a history.
 #[derive(Clone, Copy)]
 struct Setting {
     brokers: i32,
@@ -501,61 +503,61 @@ struct Setting {
     unclean: UncleanElection,
 }
 
-fn run_histories(setting: Setting) -> Seen {
+fn run_histories(setting: Setting) -> Coverage {
     const CASES: u32 = 400;
     let mut runner = proptest::test_runner::TestRunner::new(config(CASES));
-    let totals = std::cell::RefCell::new(Seen::default());
+    let totals = std::cell::RefCell::new(Coverage::default());
     let run = runner.run(&prop::collection::vec(any::<u8>(), 0..900), |bytes| {
-        let mut dice = Dice(bytes.iter());
+        let mut rng = ByteRng(bytes.iter());
         let mut history = History::new(setting);
-        while dice.0.len() > 0 {
-            history.act(&mut dice);
+        while rng.0.len() > 0 {
+            history.act(&mut rng);
             history.check();
         }
-        history.settle();
+        history.converge();
         let mut totals = totals.borrow_mut();
-        totals.promised += history.promised.len();
+        totals.committed += history.committed.len();
         totals.elections += history.w.controller.partition().leader_epoch.0 as usize;
-        totals.unclean_elections += history.seen.unclean_elections;
-        totals.refused_registrations += history.seen.refused_registrations;
-        totals.kept_places += history.seen.kept_places;
+        totals.unclean_elections += history.coverage.unclean_elections;
+        totals.rejected_registrations += history.coverage.rejected_registrations;
+        totals.stayed_in_elr += history.coverage.stayed_in_elr;
         Ok(())
     });
     run.unwrap_or_else(|failure| panic!("{failure}"));
-    let seen = *totals.borrow();
-    let binding = setting.unclean == UncleanElection::Forbidden;
-    assert!(seen.promised > CASES as usize || !binding, "{seen:?}");
-    assert!(seen.elections > CASES as usize, "{seen:?}");
-    assert!(seen.refused_registrations > 50, "{seen:?}");
-    seen
+    let coverage = *totals.borrow();
+    let must_be_durable = setting.unclean == UncleanElection::Forbidden;
+    assert!(coverage.committed > CASES as usize || !must_be_durable, "{coverage:?}");
+    assert!(coverage.elections > CASES as usize, "{coverage:?}");
+    assert!(coverage.rejected_registrations > 50, "{coverage:?}");
+    coverage
 }
 
 const ELR_ON: Setting =
     Setting { brokers: 3, min_isr: 2, elr: Elr::On, unclean: UncleanElection::Forbidden };
 
 #[test]
-fn histories_of_three_brokers_keep_their_promises_and_settle() {
-    let seen = run_histories(ELR_ON);
-    assert!(seen.kept_places > 10 && seen.unclean_elections > 10, "{seen:?}");
+fn histories_of_three_brokers_keep_committed_records_and_converge() {
+    let coverage = run_histories(ELR_ON);
+    assert!(coverage.stayed_in_elr > 10 && coverage.unclean_elections > 10, "{coverage:?}");
 }
 
 #[test]
-fn histories_of_two_brokers_keep_their_promises_and_settle() {
-    let seen = run_histories(Setting { brokers: 2, min_isr: 1, ..ELR_ON });
-    assert!(seen.kept_places > 10 && seen.unclean_elections > 10, "{seen:?}");
+fn histories_of_two_brokers_keep_committed_records_and_converge() {
+    let coverage = run_histories(Setting { brokers: 2, min_isr: 1, ..ELR_ON });
+    assert!(coverage.stayed_in_elr > 10 && coverage.unclean_elections > 10, "{coverage:?}");
 }
 
 #[test]
-fn histories_without_an_elr_keep_their_promises_and_settle() {
-    let seen = run_histories(Setting { min_isr: 1, elr: Elr::Off, ..ELR_ON });
-    assert_eq!((seen.kept_places, seen.unclean_elections), (0, 0), "{seen:?}");
+fn histories_without_an_elr_keep_committed_records_and_converge() {
+    let coverage = run_histories(Setting { min_isr: 1, elr: Elr::Off, ..ELR_ON });
+    assert_eq!((coverage.stayed_in_elr, coverage.unclean_elections), (0, 0), "{coverage:?}");
 }
 
 #[test]
-fn histories_with_unclean_elections_settle() {
+fn histories_with_unclean_elections_converge() {
     for elr in [Elr::On, Elr::Off] {
         let unclean = UncleanElection::Allowed;
-        let seen = run_histories(Setting { elr, unclean, ..ELR_ON });
-        assert!(seen.unclean_elections > 50, "{seen:?}");
+        let coverage = run_histories(Setting { elr, unclean, ..ELR_ON });
+        assert!(coverage.unclean_elections > 50, "{coverage:?}");
     }
 }

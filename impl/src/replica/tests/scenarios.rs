@@ -1,16 +1,12 @@
-//! Public faults of replicated logs, as scripts with the right outcome (bug numbers in the names'
-//! comments; rules in kind).
+//! Publicly reported replication bugs as regression tests. The prefix of a name is the case's
+//! number in `check list cases`.
 
-use super::harness::World;
+use super::{World, ids};
 use crate::controller::ControllerInput;
-use crate::replica::io::{AlterPartitionAnswer, Effect, FetchAnswer, FetchRequest, Input};
+use crate::replica::io::{AlterPartitionResponse, Effect, FetchRequest, FetchResponse, Input};
 use crate::replica::isr::Membership;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use std::collections::BTreeSet;
-
-fn ids(of: &[i32]) -> BTreeSet<BrokerId> {
-    of.iter().map(|&id| BrokerId(id)).collect()
-}
 
 fn committed(of: &[i32]) -> Membership {
     Membership::Committed { isr: ids(of) }
@@ -39,26 +35,26 @@ fn leader_alone() -> World {
 }
 
 #[test]
-fn knowledge_of_committed_lags_one_round() {
+fn the_hw_lags_one_fetch_round() {
     let mut w = World::new(2, 2);
     for round in 1..=4 {
         w.produce(1, 1);
-        let told = w.round(2);
-        let shipped = told.read.map_or(0, |r| r.upto.0 - r.from.0);
+        let result = w.round(2);
+        let shipped = result.read.map_or(0, |r| r.upto.0 - r.from.0);
         assert_eq!(w.at(1), (round, round - 1));
         assert_eq!(w.at(2), (round, round - 1));
-        assert_eq!((shipped, told.hw), (1, Some(Offset(round - 1))));
+        assert_eq!((shipped, result.hw), (1, Some(Offset(round - 1))));
     }
     let mut w = World::new(2, 2);
     w.produce(1, 1);
     w.round(2);
     assert_eq!((w.at(1), w.at(2)), ((1, 0), (1, 0)));
-    let told = w.round(2);
-    assert_eq!((w.at(1), w.at(2), told.read), ((1, 1), (1, 1), None));
+    let result = w.round(2);
+    assert_eq!((w.at(1), w.at(2), result.read), ((1, 1), (1, 1), None));
 }
 
 #[test]
-fn b07_an_answer_of_an_older_epoch_truncates_nothing() {
+fn b07_a_response_from_an_older_epoch_truncates_nothing() {
     let mut w = World::new(3, 1);
     w.move_leader(2);
     (1..=3).for_each(|id| drop(w.apply(id)));
@@ -75,8 +71,8 @@ fn b07_an_answer_of_an_older_epoch_truncates_nothing() {
     w.move_leader(1);
     w.apply(1);
     w.apply(2);
-    let told = w.deliver_fetch(2);
-    assert_eq!(told.diverging, Some((Epoch(1), Offset(3))));
+    let result = w.deliver_fetch(2);
+    assert_eq!(result.diverging, Some((Epoch(1), Offset(3))));
     let late = w.node(2).reply.clone().unwrap();
 
     w.move_leader(3);
@@ -86,15 +82,15 @@ fn b07_an_answer_of_an_older_epoch_truncates_nothing() {
     for from in [1, 3] {
         let (from, request, answer) = (BrokerId(from), late.request, late.answer.clone());
         let effects = w.step(2, Input::FetchAnswer { now_ms, from, request, answer });
-        assert_eq!((effects, w.at(2).0), (vec![], 5), "dropped without a word");
+        assert_eq!((effects, w.at(2).0), (vec![], 5), "silently dropped");
     }
     w.deliver_fetch(2);
     assert!(w.node(2).reply.as_ref().unwrap().answer.diverging.is_none());
 }
 
-/// Broker 2 has five records, knows an answer that says to cut to three, and leads by now.
+/// Broker 2 has five records and has become leader when a response says to truncate to three.
 #[test]
-fn b10_a_broker_that_leads_by_now_is_not_cut_by_a_late_answer() {
+fn b10_a_late_response_does_not_truncate_a_new_leader() {
     let mut w = World::new(2, 1);
     w.move_leader(2);
     (1..=2).for_each(|id| drop(w.apply(id)));
@@ -138,9 +134,9 @@ fn b14_a_diverging_fetch_is_not_an_ack() {
         w.produce(2, 1);
     }
     w.apply(1);
-    let told = w.deliver_fetch(1);
-    assert_eq!((told.error, told.diverging), (ErrorCode::None, Some((Epoch(0), Offset(0)))));
-    assert_eq!(told.read, None, "no records with it");
+    let result = w.deliver_fetch(1);
+    assert_eq!((result.error, result.diverging), (ErrorCode::None, Some((Epoch(0), Offset(0)))));
+    assert_eq!(result.read, None, "no records with it");
     assert_eq!(w.leader(2).isr.followers[&BrokerId(1)].leo, None);
     assert_eq!(w.at(2), (5, 0));
     w.deliver_reply(1);
@@ -152,7 +148,7 @@ fn b14_a_diverging_fetch_is_not_an_ack() {
 }
 
 #[test]
-fn b15_a_fetch_that_fails_leaves_what_is_known() {
+fn b15_a_failed_fetch_leaves_progress_unchanged() {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
     w.round(2);
@@ -166,7 +162,7 @@ fn b15_a_fetch_that_fails_leaves_what_is_known() {
     for (fetch, error) in
         [(newer, ErrorCode::UnknownLeaderEpoch), (above, ErrorCode::OffsetOutOfRange)]
     {
-        assert_eq!(w.ask(1, fetch).error, error);
+        assert_eq!(w.fetch(1, fetch).error, error);
         assert_eq!(w.leader(1), &known);
     }
 }
@@ -184,8 +180,8 @@ fn b18_an_epoch_without_records_ends_the_one_before() {
     w.crash(2);
     w.apply(2);
     assert_eq!(w.node(2).fetch.unwrap().1.last_fetched_epoch, Some(Epoch(1)));
-    let told = w.round(2);
-    assert_eq!(told.diverging, Some((Epoch(0), Offset(1))));
+    let result = w.round(2);
+    assert_eq!(result.diverging, Some((Epoch(0), Offset(1))));
     assert_eq!(w.at(2).0, 1, "the record that was not committed is gone, the other is not");
     assert_eq!(w.round(2).error, ErrorCode::None);
     assert_eq!(w.node(1).records, w.node(2).records);
@@ -199,8 +195,8 @@ fn b19_an_entry_without_records_is_dropped_and_costs_one_round() {
     w.move_leader(1);
     w.apply(1);
     w.apply(2);
-    let told = w.deliver_fetch(2);
-    assert_eq!(told.diverging, Some((Epoch(0), Offset(5))));
+    let result = w.deliver_fetch(2);
+    assert_eq!(result.diverging, Some((Epoch(0), Offset(5))));
     let effects = w.deliver_reply(2);
     assert!(!effects.iter().any(|e| matches!(e, Effect::Truncate { .. })));
     assert_eq!((w.at(2), w.node(2).replica.log().epochs.latest()), ((5, 5), Some(Epoch(0))));
@@ -208,13 +204,13 @@ fn b19_an_entry_without_records_is_dropped_and_costs_one_round() {
 }
 
 #[test]
-fn b28_a_leader_that_has_moved_past_me_is_no_reason_to_start_over() {
+fn b28_out_of_range_keeps_a_log_that_reaches_the_leaders_start() {
     let mut w = pair_with(2);
     for log_start in [None, Some(0), Some(1), Some(2)] {
         let (_, request) = w.node(2).fetch.unwrap();
         let (error, log_start) = (ErrorCode::OffsetOutOfRange, log_start.map(Offset));
         let (hw, diverging, batches) = (Some(Offset(105)), None, vec![]);
-        let answer = FetchAnswer { error, hw, log_start, diverging, batches };
+        let answer = FetchResponse { error, hw, log_start, diverging, batches };
         let (now_ms, from) = (w.now, BrokerId(1));
         let effects = w.step(2, Input::FetchAnswer { now_ms, from, request, answer });
         assert!(matches!(effects[..], [Effect::SendFetch { .. }]), "{effects:?}");
@@ -223,7 +219,7 @@ fn b28_a_leader_that_has_moved_past_me_is_no_reason_to_start_over() {
 }
 
 #[test]
-fn b32_to_join_is_to_have_reached_the_begin_of_the_epoch() {
+fn b32_a_follower_must_reach_the_epoch_start_to_join() {
     let mut w = World::new(3, 1);
     w.produce(1, 1);
     for _ in 0..2 {
@@ -235,8 +231,8 @@ fn b32_to_join_is_to_have_reached_the_begin_of_the_epoch() {
     w.now += 30_001;
     w.round(2);
     w.tick(1);
-    w.decide();
-    w.hear(1);
+    w.deliver_proposal();
+    w.deliver_decision(1);
     assert_eq!((w.at(1), w.at(2), w.at(3).0), ((2, 2), (2, 1), 1));
 
     w.move_leader(2);
@@ -245,21 +241,21 @@ fn b32_to_join_is_to_have_reached_the_begin_of_the_epoch() {
     w.deliver_fetch(3);
     assert_eq!(w.at(2), (2, 1), "the first replica is silent");
     assert_eq!(w.leader(2).isr.followers[&BrokerId(3)].leo, Some(Offset(1)), "at the watermark");
-    assert_eq!(w.proposals, [], "but below the begin of the epoch");
+    assert_eq!(w.proposals, [], "but below the start of the epoch");
     w.deliver_reply(3);
     w.deliver_fetch(3);
     assert_eq!(w.proposals.len(), 1);
 }
 
 #[test]
-fn b33_a_proposed_member_counts_from_the_moment_of_asking() {
+fn b33_a_member_counts_as_soon_as_it_is_proposed() {
     let mut w = leader_alone();
     w.round(2);
     w.round(2);
     assert_eq!(w.leader(1).isr.membership.maximal(), ids(&[1, 2]));
-    w.decide();
+    w.deliver_proposal();
     let lost = w.decisions.pop();
-    assert!(matches!(lost, Some((_, AlterPartitionAnswer::Accepted { .. }))));
+    assert!(matches!(lost, Some((_, AlterPartitionResponse::Accepted { .. }))));
     let m = w.produce(1, -1);
     assert_eq!((w.at(1), w.error_of(1, m)), ((2, 1), None));
     w.round(2);
@@ -282,7 +278,7 @@ fn b33_a_member_to_be_removed_counts_until_it_is() {
 }
 
 #[test]
-fn b35_an_accepted_change_is_enough_to_commit() {
+fn b35_an_accepted_isr_change_advances_the_hw() {
     let mut w = World::new(2, 1);
     let m = w.produce(1, -1);
     w.shrink(1);
@@ -290,41 +286,41 @@ fn b35_an_accepted_change_is_enough_to_commit() {
 }
 
 #[test]
-fn b36_an_answer_is_for_its_own_proposal_and_an_equal_version_is_success() {
+fn b36_a_response_matches_only_its_proposal_and_an_equal_partition_epoch_is_success() {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
     w.now += 30_001;
     w.tick(1);
-    w.decide();
-    // The metadata is faster than the answer.
+    w.deliver_proposal();
+    // The metadata update overtakes the response.
     w.apply(1);
     assert_eq!(w.leader(1).isr.membership, committed(&[1]));
     w.round(2);
     w.round(2);
-    assert_eq!(w.proposals, [], "the first one's answer is still on its way (S3)");
+    assert_eq!(w.proposals, [], "the first response is still in flight (S3)");
     let (old, answer) = w.decisions[0].clone();
-    w.hear(1);
+    w.deliver_decision(1);
     assert_eq!(w.leader(1).isr.membership, committed(&[1]));
     w.round(2);
     assert_eq!(w.proposals.len(), 1);
-    w.hear_of(1, old, answer);
+    w.respond_to_proposal(1, old, answer);
     let Membership::Pending { proposal, .. } = &w.leader(1).isr.membership else {
-        panic!("an old answer was taken for the new proposal");
+        panic!("an old response was matched with the new proposal");
     };
-    // The controller answers with the version it already had: nothing had to be written.
+    // The controller responds with an unchanged partition epoch: nothing had to be written.
     let proposal = proposal.clone();
-    let answer = AlterPartitionAnswer::Accepted {
+    let answer = AlterPartitionResponse::Accepted {
         leader: Some(BrokerId(1)),
         leader_epoch: proposal.leader_epoch,
         partition_epoch: proposal.partition_epoch,
         isr: ids(&[1, 2]),
     };
-    w.hear_of(1, proposal, answer);
+    w.respond_to_proposal(1, proposal, answer);
     assert_eq!(w.leader(1).isr.membership, committed(&[1, 2]));
 }
 
 #[test]
-fn b39_nobody_waits_for_one_that_may_not_join() {
+fn b39_the_hw_does_not_wait_for_an_ineligible_follower() {
     let mut w = World::new(3, 2);
     w.round(2);
     w.round(3);
@@ -337,7 +333,7 @@ fn b39_nobody_waits_for_one_that_may_not_join() {
 }
 
 /// One of nine things that can happen to a leader's ISR, or to the controller's.
-fn turn(w: &mut World, nth: usize) {
+fn apply_event(w: &mut World, nth: usize) {
     match nth {
         0 => {
             w.round(2);
@@ -346,13 +342,13 @@ fn turn(w: &mut World, nth: usize) {
             w.now += 30_001;
             w.tick(1);
         }
-        2 if !w.proposals.is_empty() => w.decide(),
+        2 if !w.proposals.is_empty() => w.deliver_proposal(),
         3 if !w.decisions.is_empty() => {
-            w.hear(1);
+            w.deliver_decision(1);
         }
         4 if !w.decisions.is_empty() => {
             let (proposal, _) = w.decisions.remove(0);
-            w.hear_of(1, proposal, AlterPartitionAnswer::Lost);
+            w.respond_to_proposal(1, proposal, AlterPartitionResponse::Lost);
         }
         5 => {
             w.apply(1);
@@ -367,15 +363,15 @@ fn turn(w: &mut World, nth: usize) {
     }
 }
 
-/// Every order of five turns. Whatever the leader holds for committed is what the controller wrote
-/// under the version that the leader names, and the leader has it when it has heard all.
+/// Every sequence of five events. The leader's committed ISR is always what the controller wrote at
+/// that partition epoch, and matches the controller's after the last metadata update.
 #[test]
-fn b43_one_version_of_the_registration_has_one_isr() {
+fn b43_one_partition_epoch_has_one_isr() {
     let mut followed = 0;
     for number in 0..9_usize.pow(5) {
         let mut w = leader_alone();
         for nth in 0..5 {
-            turn(&mut w, number / 9_usize.pow(nth) % 9);
+            apply_event(&mut w, number / 9_usize.pow(nth) % 9);
             let known = w.node(1).replica.registration().unwrap();
             let version = known.partition_epoch;
             let written = w.images.iter().filter(|i| i.partition.partition_epoch == version);
@@ -387,11 +383,11 @@ fn b43_one_version_of_the_registration_has_one_isr() {
         w.apply(1);
         assert_eq!(w.leader(1).isr.membership.committed(), &w.controller.partition().isr);
     }
-    assert!(followed > 10, "2 came in {followed} times only");
+    assert!(followed > 10, "2 joined {followed} times only");
 }
 
 #[test]
-fn b47_a_new_life_does_not_join_on_the_word_of_the_old() {
+fn b47_a_proposal_for_an_old_incarnation_does_not_admit_the_new_one() {
     let mut w = leader_alone();
     w.round(2);
     w.deliver_fetch(2);
@@ -400,24 +396,24 @@ fn b47_a_new_life_does_not_join_on_the_word_of_the_old() {
     let (broker, clean_shutdown) = (BrokerId(2), None);
     w.control(ControllerInput::Register { broker, clean_shutdown });
     w.unfence(2);
-    w.decide();
-    let answer = w.hear(1);
-    assert_eq!(answer, AlterPartitionAnswer::Refused(ErrorCode::IneligibleReplica));
+    w.deliver_proposal();
+    let answer = w.deliver_decision(1);
+    assert_eq!(answer, AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica));
     assert_eq!(w.controller.partition().isr, ids(&[1]));
     assert_eq!(w.leader(1).isr.membership, committed(&[1]));
-    // And once the leader knows the new life, the old one cannot speak for it (U1).
+    // Once the leader knows the new broker epoch, it rejects fetches with the old one (U1).
     let (_, stale) = (1, w.node(2).reply.as_ref().unwrap().request);
     w.apply(1);
     let before = w.leader(1).clone();
-    assert_eq!(w.ask(1, stale).error, ErrorCode::NotLeaderOrFollower);
+    assert_eq!(w.fetch(1, stale).error, ErrorCode::NotLeaderOrFollower);
     assert_eq!(w.leader(1), &before);
 }
 
-/// Each order of these: a fetch of the old life of broker 2, from the high watermark; a fetch of
-/// its new life, whose disk is empty; the leader hears of the new life. The new life is proposed
-/// only when it has fetched from the high watermark itself.
+/// Every order of three events: broker 2's old incarnation fetches at the high watermark; its new
+/// one fetches with an empty disk; the leader learns the new broker epoch. The new incarnation is
+/// proposed only after it has reached the high watermark itself.
 #[test]
-fn b48_a_new_life_does_not_join_by_what_the_old_one_had() {
+fn b48_a_new_incarnation_does_not_inherit_progress() {
     let orders = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
     let mut proposed_old = 0;
     for order in orders {
@@ -436,45 +432,48 @@ fn b48_a_new_life_does_not_join_by_what_the_old_one_had() {
         };
         for event in order {
             match event {
-                0 => assert_eq!(w.ask(1, stale).diverging, None),
-                1 => assert_eq!(w.ask(1, fresh).diverging, None),
+                0 => assert_eq!(w.fetch(1, stale).diverging, None),
+                1 => assert_eq!(w.fetch(1, fresh).diverging, None),
                 _ => drop(w.apply(1)),
             }
             let known = &w.leader(1).isr.followers[&BrokerId(2)];
             let mixed = (Some(stale.offset), Some(new));
-            assert_ne!((known.leo, known.broker_epoch), mixed, "two lives in one: {order:?}");
+            assert_ne!((known.leo, known.broker_epoch), mixed, "mixed incarnations: {order:?}");
             w.tick(1);
-            let lives: Vec<_> = w.proposals.iter().flat_map(|p| &p.isr).collect();
-            let life = |epoch| (BrokerId(2), Some(epoch));
-            assert!(!lives.contains(&&life(new)), "{order:?}");
-            if lives.contains(&&life(BrokerEpoch(2))) {
+            let incarnations: Vec<_> = w.proposals.iter().flat_map(|p| &p.isr).collect();
+            let incarnation = |epoch| (BrokerId(2), Some(epoch));
+            assert!(!incarnations.contains(&&incarnation(new)), "{order:?}");
+            if incarnations.contains(&&incarnation(BrokerEpoch(2))) {
                 proposed_old += 1;
-                w.decide();
-                let refused = AlterPartitionAnswer::Refused(ErrorCode::IneligibleReplica);
-                assert_eq!(w.hear(1), refused, "{order:?}");
+                w.deliver_proposal();
+                let rejected = AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica);
+                assert_eq!(w.deliver_decision(1), rejected, "{order:?}");
             }
             assert_eq!(w.controller.partition().isr, ids(&[1]));
         }
         w.apply(1);
-        w.ask(1, FetchRequest { offset: Offset(1), ..fresh });
+        w.fetch(1, FetchRequest { offset: Offset(1), ..fresh });
         assert_eq!(w.proposals[0].isr[1], (BrokerId(2), Some(new)), "{order:?}");
-        w.decide();
+        w.deliver_proposal();
         assert_eq!(w.controller.partition().isr, ids(&[1, 2]));
     }
-    assert!(proposed_old > 0, "the old life was never believed");
+    assert!(proposed_old > 0, "the old incarnation was never proposed");
 }
 
 #[test]
 fn b49_a_fenced_broker_does_not_join() {
     let mut w = leader_alone();
     w.fence(2);
-    // The leader does not know yet: it asks, is refused, and goes back.
+    // The leader does not know yet: it proposes, is rejected, and reverts.
     w.round(2);
     w.round(2);
-    w.decide();
-    assert_eq!(w.hear(1), AlterPartitionAnswer::Refused(ErrorCode::IneligibleReplica));
+    w.deliver_proposal();
+    assert_eq!(
+        w.deliver_decision(1),
+        AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica)
+    );
     assert_eq!(w.leader(1).isr.membership, committed(&[1]));
-    // It knows: it does not ask.
+    // Once it knows, it does not propose.
     w.apply(1);
     w.round(2);
     assert_eq!(w.proposals, []);
@@ -482,15 +481,15 @@ fn b49_a_fenced_broker_does_not_join() {
     w.unfence(2);
     w.apply(1);
     w.round(2);
-    w.decide();
-    w.hear(1);
+    w.deliver_proposal();
+    w.deliver_decision(1);
     assert_eq!(w.controller.partition().isr, ids(&[1, 2]));
     assert_eq!(w.leader(1).isr.membership, committed(&[1, 2]));
 }
 
-/// Both ways for the leadership to leave broker 1 and to come back before it hears of either.
+/// Two ways for broker 1 to lose and regain the leadership between two metadata updates.
 #[test]
-fn b51_a_leader_that_was_away_unseen_leads_in_a_new_epoch() {
+fn b51_a_re_elected_leader_that_skipped_updates_starts_a_new_epoch() {
     let moved: fn(&mut World) = |w| [2, 1].into_iter().for_each(|to| w.move_leader(to));
     let fenced: fn(&mut World) = |w| {
         w.fence(2);
@@ -523,10 +522,10 @@ fn b52_an_offset_above_the_log_is_no_ack() {
         fetch.offset = Offset(offset);
         for last in [None, Some(Epoch(0))] {
             fetch.last_fetched_epoch = last;
-            let told = w.ask(1, fetch);
+            let result = w.fetch(1, fetch);
             let diverging = last.map(|epoch| (epoch, Offset(1)));
             let error = last.map_or(ErrorCode::OffsetOutOfRange, |_| ErrorCode::None);
-            assert_eq!((told.error, told.diverging), (error, diverging));
+            assert_eq!((result.error, result.diverging), (error, diverging));
         }
     }
     assert_eq!(w.leader(1).isr.followers[&BrokerId(2)].leo, None);
@@ -534,14 +533,14 @@ fn b52_an_offset_above_the_log_is_no_ack() {
 }
 
 #[test]
-fn b70_a_produce_is_not_answered_out_of_another_epoch() {
+fn b70_a_produce_is_not_acknowledged_in_another_epoch() {
     let mut w = pair_with(1);
     let c1 = w.produce(1, -1);
     w.move_leader(2);
     w.apply(2);
     w.produce(2, 1);
     w.apply(1);
-    assert_eq!(w.answered[&c1], (ErrorCode::NotLeaderOrFollower, None), "in that very step");
+    assert_eq!(w.completed[&c1], (ErrorCode::NotLeaderOrFollower, None), "in that very step");
     for _ in 0..3 {
         w.round(1);
     }
@@ -553,6 +552,6 @@ fn b70_a_produce_is_not_answered_out_of_another_epoch() {
     w.move_leader(2);
     w.move_leader(1);
     w.apply(1);
-    assert_eq!(w.answered[&c1].0, ErrorCode::NotLeaderOrFollower);
+    assert_eq!(w.completed[&c1].0, ErrorCode::NotLeaderOrFollower);
     assert!(w.leader(1).waiting.is_empty());
 }

@@ -1,4 +1,4 @@
-//! Metadata: taking over an image, and the role that follows from it (sections 11 and 12).
+//! Metadata updates, and the role changes that follow from them.
 
 use super::io::{Effect, MetadataImage, PartitionImage};
 use super::isr::IsrState;
@@ -7,15 +7,14 @@ use super::{Replica, Role};
 use crate::types::{BrokerId, Epoch, ErrorCode, PartitionEpoch};
 use std::collections::BTreeSet;
 
-/// The registration this replica acts on. A leader may know a newer partition epoch than its
-/// metadata, from the answer to its own ISR change (R1).
+/// The partition state that this replica acts on. A leader's partition epoch may be ahead of its
+/// metadata, from an AlterPartition response (R1).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
 pub struct Registration {
     /// The leader, `None` while there is none.
     pub leader: Option<BrokerId>,
-    /// Its epoch.
     pub leader_epoch: Epoch,
-    /// Version of the registration.
     pub partition_epoch: PartitionEpoch,
     /// The assignment.
     pub replicas: Vec<BrokerId>,
@@ -23,21 +22,20 @@ pub struct Registration {
     pub min_isr: u32,
 }
 
-/// What an image says beside the registration already known.
-enum News {
-    /// Nothing, or nothing that can be believed.
-    Nothing,
-    /// A newer registration of the same leader epoch.
-    SameReign,
-    /// A newer leader epoch.
-    NewReign,
+/// How an image relates to the current registration.
+enum PartitionUpdate {
+    /// Stale, already applied, or inconsistent.
+    Ignored,
+    /// A newer partition epoch in the same leader epoch.
+    SameEpoch,
+    NewEpoch,
 }
 
 impl Replica {
-    /// Take over an image. Broker states always count, also when the partition is no news (X5).
+    /// Applies an image. Broker states are updated even if the partition is unchanged (X5).
     ///
-    /// An image that does not hold this very life of the broker is older than its registration
-    /// (or meant for a later life): acting on it could resume an epoch of the life before.
+    /// An image with another broker epoch for this broker is ignored: acting on it could resume a
+    /// leader epoch of the previous incarnation.
     pub(super) fn on_metadata(
         &mut self,
         now_ms: i64,
@@ -46,45 +44,45 @@ impl Replica {
     ) {
         let MetadataImage { partition, brokers } = image;
         let own = brokers.get(&self.id).map(|b| b.epoch);
-        if own != Some(self.config.broker_epoch) || !is_sound(&partition) {
+        if own != Some(self.config.broker_epoch) || !is_valid(&partition) {
             return;
         }
         let brokers_changed = self.brokers != brokers;
         self.brokers = brokers;
-        match self.news_in(&partition) {
-            News::Nothing if !brokers_changed => return,
-            News::Nothing => {}
-            News::SameReign => self.continue_reign(partition, effects),
-            News::NewReign => self.begin_reign(now_ms, partition, effects),
+        match self.classify_update(&partition) {
+            PartitionUpdate::Ignored if !brokers_changed => return,
+            PartitionUpdate::Ignored => {}
+            PartitionUpdate::SameEpoch => self.update_within_epoch(partition, effects),
+            PartitionUpdate::NewEpoch => self.enter_leader_epoch(now_ms, partition, effects),
         }
         self.recompute_hw(now_ms);
     }
 
-    /// L1, M1, X2: an older partition epoch is ignored, an equal one tells nothing new. A broker
-    /// never acts on an epoch below those in its log, and never leads in one it has seen before.
-    fn news_in(&self, image: &PartitionImage) -> News {
+    /// L1, M1, X2: only a newer partition epoch counts. A broker never acts on a leader epoch below
+    /// those in its log, and never leads one that is already in its log.
+    fn classify_update(&self, image: &PartitionImage) -> PartitionUpdate {
         if let Some(known) = &self.registration {
             if image.partition_epoch <= known.partition_epoch
                 || image.leader_epoch < known.leader_epoch
             {
-                return News::Nothing;
+                return PartitionUpdate::Ignored;
             }
             if image.leader_epoch == known.leader_epoch {
                 let same = image.leader == known.leader;
-                return if same { News::SameReign } else { News::Nothing };
+                return if same { PartitionUpdate::SameEpoch } else { PartitionUpdate::Ignored };
             }
         }
         let leads = image.leader == Some(self.id);
         match self.log.epochs.latest() {
-            Some(seen) if image.leader_epoch < seen => News::Nothing,
-            Some(seen) if image.leader_epoch == seen && leads => News::Nothing,
-            _ => News::NewReign,
+            Some(last) if image.leader_epoch < last => PartitionUpdate::Ignored,
+            Some(last) if image.leader_epoch == last && leads => PartitionUpdate::Ignored,
+            _ => PartitionUpdate::NewEpoch,
         }
     }
 
-    /// L2, L4, M2: same leader, same epoch. Progress is kept and no fetch is sent anew, unless
-    /// this broker joins the assignment only now.
-    fn continue_reign(&mut self, image: PartitionImage, effects: &mut Vec<Effect>) {
+    /// L2, L4, M2: same leader, same epoch. Progress is kept, and no new fetch is sent unless this
+    /// broker has just been added to the assignment.
+    fn update_within_epoch(&mut self, image: PartitionImage, effects: &mut Vec<Effect>) {
         let (known, isr) = split(image);
         let assigned = known.replicas.contains(&self.id);
         if let Role::Leader(leader) = &mut self.role {
@@ -92,15 +90,20 @@ impl Replica {
         }
         self.registration = Some(known);
         match self.role {
-            Role::Idle if assigned => self.follow(effects),
+            Role::Idle if assigned => self.become_follower(effects),
             Role::Follower if !assigned => self.role = Role::Idle,
             _ => {}
         }
     }
 
-    /// L3, M2, M4, X1: a newer epoch. What waited is over, progress is unknown again, a follower
-    /// asks its leader at once and truncates only by what that one answers.
-    fn begin_reign(&mut self, now_ms: i64, image: PartitionImage, effects: &mut Vec<Effect>) {
+    /// L3, M2, M4, X1: a new leader epoch. Delayed produces fail and progress is reset. A follower
+    /// fetches at once, and truncates only when the response says that the logs diverge.
+    fn enter_leader_epoch(
+        &mut self,
+        now_ms: i64,
+        image: PartitionImage,
+        effects: &mut Vec<Effect>,
+    ) {
         let (known, isr) = split(image);
         let (epoch, leads) = (known.leader_epoch, known.leader == Some(self.id));
         let replicas = known.replicas.clone();
@@ -114,22 +117,20 @@ impl Replica {
             let isr = IsrState::new(self.id, replicas, isr, now_ms);
             self.role = Role::Leader(Leader::new(self.log.leo, isr));
         } else if replicas.contains(&self.id) {
-            self.follow(effects);
+            self.become_follower(effects);
         } else {
             self.role = Role::Idle;
         }
     }
 
-    /// Follow the registered leader, if there is one.
-    fn follow(&mut self, effects: &mut Vec<Effect>) {
+    fn become_follower(&mut self, effects: &mut Vec<Effect>) {
         self.role = Role::Follower;
         self.send_fetch(effects);
     }
 }
 
-/// Whether a controller could have written this: it comes from the wire, so nothing is taken for
-/// granted.
-fn is_sound(image: &PartitionImage) -> bool {
+/// Whether the image is self-consistent. It comes from the network, so it is not trusted.
+fn is_valid(image: &PartitionImage) -> bool {
     let replicas: BTreeSet<BrokerId> = image.replicas.iter().copied().collect();
     replicas.len() == image.replicas.len()
         && image.min_isr >= 1

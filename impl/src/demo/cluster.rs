@@ -1,13 +1,11 @@
-//! Brokers, a controller and the links between them, in one process and one thread.
+//! A single-threaded cluster: brokers, a controller and the links between them.
 //!
-//! Frames wait in their link until the demo delivers them, so that it decides what happens first,
-//! what never arrives, and who is dead by then.
+//! Frames are queued until a scenario delivers them, so it controls ordering, loss and crashes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 
-use super::answers::{Produced, Shipped, body, produced, shipped};
-use super::claims::DemoError;
+use super::DemoError;
 use crate::controller::{Controller, ControllerInput, Elr};
 use crate::disk::FsDisk;
 use crate::log::LogConfig;
@@ -18,7 +16,7 @@ use crate::node::{
 };
 use crate::replica;
 use crate::replica::io::MetadataImage;
-use crate::types::{BrokerEpoch, BrokerId, Offset};
+use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
 use crate::wire::{self, CorrelationId, TopicId};
 
 /// The topic, of one partition.
@@ -28,47 +26,44 @@ const TOPIC_ID: TopicId = TopicId(*b"kaen-log demo id");
 const PARTITION: i32 = 0;
 const CLIENT: Peer = Peer::Client(ClientId(0));
 
-/// The two brokers of most scenes.
+/// The two brokers of most scenarios.
 pub(super) const ONE: BrokerId = BrokerId(1);
-/// See [`ONE`].
 pub(super) const TWO: BrokerId = BrokerId(2);
 
-/// Whether the answer to a fetch arrives.
+/// Whether a fetch response is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum Delivery {
     Arrives,
-    IsLost,
+    Lost,
 }
 
-/// When a broker decides on the produces that wait.
+/// When a broker completes delayed produces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdicts {
+pub(super) enum Completion {
     /// After each step, as a server does.
     AfterEachStep,
-    /// When the demo says so.
-    HeldBack,
+    /// Not until the scenario switches back.
+    Deferred,
 }
 
-/// Frames under way, oldest first.
+/// Frames in flight, oldest first.
 type Link = VecDeque<(Way, Vec<u8>)>;
 
-/// One cluster.
-pub(super) struct Stage {
+pub(super) struct Cluster {
     root: PathBuf,
     now_ms: i64,
     controller: ControllerNode,
     nodes: BTreeMap<BrokerId, Node<FsDisk>>,
-    /// Frames under way, by sender and receiver.
+    /// By sender and receiver.
     links: BTreeMap<(Peer, Peer), Link>,
-    /// When verdicts fall.
-    pub verdicts: Verdicts,
-    /// Answers that producers got.
-    pub answered: Vec<Produced>,
+    pub completion: Completion,
+    /// The responses that producers have received.
+    pub responses: Vec<ProduceResult>,
 }
 
-impl Stage {
-    /// A new cluster of these brokers with logs under `root`. All are in the ISR, the first leads
-    /// epoch 0, and each follower has a fetch under way.
+impl Cluster {
+    /// A new cluster with logs under `root`. All brokers are in the ISR, the first leads epoch 0,
+    /// and each follower has a fetch in flight.
     pub fn open(
         root: &Path,
         brokers: &[i32],
@@ -77,21 +72,21 @@ impl Stage {
     ) -> Result<Self, DemoError> {
         let replicas = brokers.iter().map(|id| BrokerId(*id)).collect();
         let controller = Controller::new(replicas, min_isr, Elr::On);
-        let mut stage = Self {
+        let mut cluster = Self {
             root: root.to_owned(),
             now_ms,
             controller: ControllerNode::new(controller, TOPIC_ID, PARTITION),
             nodes: BTreeMap::new(),
             links: BTreeMap::new(),
-            verdicts: Verdicts::AfterEachStep,
-            answered: Vec::new(),
+            completion: Completion::AfterEachStep,
+            responses: Vec::new(),
         };
-        let image = stage.controller.controller().image();
+        let image = cluster.controller.controller().image();
         for (&id, broker) in &image.brokers {
-            stage.open_node(id, broker.epoch)?;
+            cluster.open_node(id, broker.epoch)?;
         }
-        stage.spread(&image)?;
-        Ok(stage)
+        cluster.publish(&image)?;
+        Ok(cluster)
     }
 
     fn open_node(&mut self, id: BrokerId, epoch: BrokerEpoch) -> Result<(), DemoError> {
@@ -114,29 +109,28 @@ impl Stage {
         self.root.join(format!("broker-{id}")).join(format!("{TOPIC}-{PARTITION}"))
     }
 
-    /// A broker that runs.
+    /// A running broker.
     pub fn node(&self, id: BrokerId) -> &Node<FsDisk> {
         &self.nodes[&id]
     }
 
-    /// Log end offset and high watermark of a broker that runs.
+    /// LEO and high watermark of a running broker.
     pub fn position(&self, id: BrokerId) -> (Offset, Offset) {
         let replica = self.node(id).replica();
         (replica.leo(), replica.hw())
     }
 
-    /// The controller's word on the partition.
+    /// The ISR at the controller.
     pub fn isr(&self) -> Vec<i32> {
-        super::report::plain(self.controller.controller().partition().isr.iter().copied())
+        super::report::raw_ids(self.controller.controller().partition().isr.iter().copied())
     }
 
-    /// Time moves on.
     pub fn set_now(&mut self, now_ms: i64) {
         self.now_ms = now_ms;
     }
 
-    /// Gives an image to every broker that runs.
-    fn spread(&mut self, image: &MetadataImage) -> Result<(), DemoError> {
+    /// Delivers an image to every running broker.
+    fn publish(&mut self, image: &MetadataImage) -> Result<(), DemoError> {
         let ids: Vec<BrokerId> = self.nodes.keys().copied().collect();
         for id in ids {
             self.run(id, |node, now_ms, out| {
@@ -146,8 +140,8 @@ impl Stage {
         Ok(())
     }
 
-    /// One step of a broker, then the verdicts on what waits, unless they are held back. A broker
-    /// whose disk failed goes on without its log, but nothing that a scene shows would be true.
+    /// Runs one step of a broker, then completes delayed produces unless that is deferred. A disk
+    /// failure is an error here, because it would invalidate the scenario.
     fn run(
         &mut self,
         id: BrokerId,
@@ -158,7 +152,7 @@ impl Stage {
         };
         let mut out = Vec::new();
         step(node, self.now_ms, &mut out);
-        if self.verdicts == Verdicts::AfterEachStep {
+        if self.completion == Completion::AfterEachStep {
             node.complete_produces(self.now_ms, &mut out);
         }
         if let Some(reason) = node.failure() {
@@ -171,7 +165,9 @@ impl Stage {
     fn send(&mut self, from: Peer, out: Vec<Outgoing>) {
         for outgoing in out {
             match outgoing {
-                Outgoing::Frame { to: CLIENT, bytes, .. } => self.answered.extend(produced(&bytes)),
+                Outgoing::Frame { to: CLIENT, bytes, .. } => {
+                    self.responses.extend(produce_result(&bytes));
+                }
                 Outgoing::Frame { to, way, bytes } => {
                     self.links.entry((from, to)).or_default().push_back((way, bytes));
                 }
@@ -180,13 +176,13 @@ impl Stage {
         }
     }
 
-    /// Sends one record to a broker; the answer, if it came at once.
+    /// Produces one record. Returns the response unless it is delayed.
     pub fn produce(
         &mut self,
         to: BrokerId,
         value: &str,
         acks: i16,
-    ) -> Result<Option<Produced>, DemoError> {
+    ) -> Result<Option<ProduceResult>, DemoError> {
         let record = NewRecord {
             value: Some(value.as_bytes()),
             timestamp: self.now_ms,
@@ -203,12 +199,12 @@ impl Stage {
         };
         let mut frame = Vec::new();
         wire::encode_request(&mut frame, CorrelationId(0), Some("demo"), &request);
-        let before = self.answered.len();
+        let before = self.responses.len();
         self.receive(to, CLIENT, Way::Request, &frame)?;
-        Ok(self.answered.get(before).copied())
+        Ok(self.responses.get(before).copied())
     }
 
-    /// Asks a broker where an epoch ends, as a follower would in a frame of its own.
+    /// Sends an OffsetForLeaderEpoch request.
     pub fn end_offset(
         &mut self,
         to: BrokerId,
@@ -249,26 +245,26 @@ impl Stage {
         Ok(result?)
     }
 
-    /// Delivers the fetch that `follower` has under way to `leader`, then the answer.
+    /// Delivers the follower's in-flight fetch to `leader`, then the response.
     pub fn fetch(
         &mut self,
         follower: BrokerId,
         leader: BrokerId,
-        answer: Answer,
-    ) -> Result<Shipped, DemoError> {
-        let (there, back) = (Peer::Broker(leader), Peer::Broker(follower));
-        let nothing = Shipped { records: 0, hw: None };
-        let Some(request) = self.take(back, there, Way::Request) else {
+        delivery: Delivery,
+    ) -> Result<FetchResult, DemoError> {
+        let (server, client) = (Peer::Broker(leader), Peer::Broker(follower));
+        let nothing = FetchResult { records: 0, hw: None };
+        let Some(request) = self.take(client, server, Way::Request) else {
             return Ok(nothing);
         };
-        self.receive(leader, back, Way::Request, &request)?;
-        let Some(response) = self.take(there, back, Way::Response) else {
+        self.receive(leader, client, Way::Request, &request)?;
+        let Some(response) = self.take(server, client, Way::Response) else {
             return Ok(nothing);
         };
-        if answer == Answer::Arrives {
-            self.receive(follower, there, Way::Response, &response)?;
+        if delivery == Delivery::Arrives {
+            self.receive(follower, server, Way::Response, &response)?;
         }
-        Ok(shipped(&response))
+        Ok(fetch_result(&response))
     }
 
     fn take(&mut self, from: Peer, to: Peer, way: Way) -> Option<Vec<u8>> {
@@ -277,49 +273,48 @@ impl Stage {
         link.remove(at).map(|(_, frame)| frame)
     }
 
-    /// A broker looks at the clock. Its ISR change, if it wants one, goes to the controller and
-    /// the answer comes back.
+    /// Fires a broker's timers, and delivers any AlterPartition request and its response.
     pub fn tick(&mut self, id: BrokerId) -> Result<(), DemoError> {
         self.run(id, Node::tick)?;
         while let Some(frame) = self.take(Peer::Broker(id), Peer::Controller, Way::Request) {
             let mut out = Vec::new();
             self.controller.receive(id, &frame, &mut out)?;
-            self.carry_out(out)?;
-            while let Some(answer) = self.take(Peer::Controller, Peer::Broker(id), Way::Response) {
-                self.receive(id, Peer::Controller, Way::Response, &answer)?;
+            self.execute(out)?;
+            while let Some(response) = self.take(Peer::Controller, Peer::Broker(id), Way::Response)
+            {
+                self.receive(id, Peer::Controller, Way::Response, &response)?;
             }
         }
         Ok(())
     }
 
-    /// The controller takes something in; whatever follows reaches every broker.
+    /// Steps the controller and delivers its outputs.
     pub fn control(&mut self, input: ControllerInput) -> Result<(), DemoError> {
         let mut out = Vec::new();
         self.controller.step(input, &mut out);
-        self.carry_out(out)
+        self.execute(out)
     }
 
-    /// A broker shows the controller that it lives.
     pub fn heartbeat(&mut self, broker: BrokerId) -> Result<(), DemoError> {
-        let (now_ms, epoch) = (self.now_ms, self.life_of(broker));
+        let (now_ms, epoch) = (self.now_ms, self.broker_epoch(broker));
         self.control(ControllerInput::Heartbeat { now_ms, broker, epoch })
     }
 
     /// A broker has caught up with the metadata and may serve again.
     pub fn unfence(&mut self, broker: BrokerId) -> Result<(), DemoError> {
-        let epoch = self.life_of(broker);
+        let epoch = self.broker_epoch(broker);
         self.control(ControllerInput::Unfence { broker, epoch })
     }
 
-    fn life_of(&self, broker: BrokerId) -> BrokerEpoch {
+    fn broker_epoch(&self, broker: BrokerId) -> BrokerEpoch {
         self.node(broker).config().replica.broker_epoch
     }
 
-    fn carry_out(&mut self, outputs: Vec<ControllerOutput>) -> Result<(), DemoError> {
+    fn execute(&mut self, outputs: Vec<ControllerOutput>) -> Result<(), DemoError> {
         for output in outputs {
             match output {
                 ControllerOutput::Send(outgoing) => self.send(Peer::Controller, vec![outgoing]),
-                ControllerOutput::Metadata(image) => self.spread(&image)?,
+                ControllerOutput::Metadata(image) => self.publish(&image)?,
                 ControllerOutput::Registered { broker, epoch } => self.open_node(broker, epoch)?,
                 ControllerOutput::LeaderMove { .. }
                 | ControllerOutput::RegistrationRefused { .. } => {}
@@ -328,7 +323,7 @@ impl Stage {
         Ok(())
     }
 
-    /// The process of a broker dies; what it wrote stays. Frames from it and to it are gone.
+    /// Kills a broker's process. Its files stay; frames from and to it are lost.
     pub fn kill(&mut self, id: BrokerId) -> Result<(), DemoError> {
         self.nodes.remove(&id);
         let gone = Peer::Broker(id);
@@ -342,17 +337,16 @@ impl Stage {
         Ok(())
     }
 
-    /// A broker that was killed starts again and registers. What it says of the life before is
-    /// what that one left on the disk.
+    /// Restarts a killed broker, which registers with the clean shutdown marker on its disk, if
+    /// any.
     pub fn register(&mut self, broker: BrokerId) -> Result<(), DemoError> {
         let mut disk = FsDisk::open(self.dir_of(broker))?;
         let clean_shutdown = take_clean_shutdown(&mut disk)?;
         self.control(ControllerInput::Register { broker, clean_shutdown })
     }
 
-    /// A broker that was killed is back before its session has ended, and nobody has noticed: it
-    /// goes on in the life it was registered with, as brokers did in the releases that KIP-101
-    /// speaks of.
+    /// Restarts a killed broker within its session. It keeps its broker epoch, as brokers did at
+    /// the time of KIP-101.
     pub fn resume(&mut self, broker: BrokerId) -> Result<(), DemoError> {
         let image = self.controller.controller().image();
         self.open_node(broker, image.brokers[&broker].epoch)?;
@@ -377,4 +371,45 @@ impl Stage {
         .map_err(crate::node::NodeError::from)?;
         Ok(values)
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ProduceResult {
+    pub error: ErrorCode,
+    pub base_offset: Option<Offset>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct FetchResult {
+    pub records: u64,
+    pub hw: Option<Offset>,
+}
+
+/// Decodes a response that one of our own nodes has just encoded.
+fn body<'a, M: wire::ResponseMessage<'a>>(frame: &'a [u8]) -> M {
+    let response = wire::decode_response(frame).and_then(wire::Response::body);
+    response.expect("a node's own response can be read")
+}
+
+/// Decodes the response to a produce of one batch.
+fn produce_result(frame: &[u8]) -> Option<ProduceResult> {
+    let response: wire::ProduceResponse<'_> = body(frame);
+    let partition = response.topics.first()?.partitions.first()?;
+    Some(ProduceResult { error: partition.error, base_offset: partition.base_offset })
+}
+
+/// Decodes the response to a fetch of one partition.
+fn fetch_result(frame: &[u8]) -> FetchResult {
+    let response: wire::FetchResponse<'_> = body(frame);
+    let partition = response.topics.first().and_then(|topic| topic.partitions.first());
+    let Some(partition) = partition else {
+        return FetchResult { records: 0, hw: None };
+    };
+    let mut rest = partition.records.unwrap_or_default();
+    let mut records = 0;
+    while let Ok(header) = batch::verify(rest) {
+        records += u64::from(header.records);
+        rest = &rest[header.bytes as usize..];
+    }
+    FetchResult { records, hw: partition.high_watermark }
 }

@@ -1,21 +1,23 @@
-//! `klog` with known mistakes, each of which can be made at run time.
+//! `klog` with mutants that can be enabled at run time.
 //!
-//! The build script takes the sources of `klog` as they are and puts the mistakes of
-//! `build/table` beside the right text. Only the conformance tests depend on this, behind a feature
-//! that no release build can have.
+//! The build script weaves the mutants of `build/table.rs` into the sources of `klog`. Only the
+//! conformance tests depend on this crate, behind a feature that release builds reject.
 
-// The text is that of `klog`, where the lints are kept, with a choice in the middle of it.
+// The unit tests in these sources belong to `klog`. `test = false` is not enough to skip them:
+// `cargo test --lib` and `cargo test NAME` override it.
+#![cfg(not(test))]
 #![allow(
     clippy::all,
     clippy::pedantic,
+    deprecated,
     missing_docs,
     unused,
     unused_comparisons,
-    reason = "see above"
+    reason = "generated from the sources of `klog`, which are linted there"
 )]
 
 #[cfg(not(debug_assertions))]
-compile_error!("klog-mutated makes mistakes on purpose: build it without --release");
+compile_error!("klog-mutated has deliberate bugs: build it without --release");
 
 pub mod mutant;
 

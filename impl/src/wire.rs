@@ -1,58 +1,292 @@
-//! Kafka's own messages, the subset that brokers of this crate speak, with total decoders.
+//! Kafka's wire protocol: frames, headers, and the messages that this crate supports ([`Api`]).
 //!
-//! Versions: Fetch 15, Produce 9, ListOffsets 7, OffsetForLeaderEpoch 4, AlterPartition 3; request
-//! header 2, response header 1. A frame is a 4-byte big-endian length and that many bytes.
+//! A frame is a 4-byte big-endian length, a header and a message. Each message is described once,
+//! in `wire/messages.rs`; `wire/schema.rs` derives its structs and codec from that description, and
+//! `wire/codec.rs` encodes the field types.
 //!
-//! What a decoder promises for any bytes at all: it never panics, it checks each count and length
-//! against the bytes that are left before it allocates, it skips unknown tagged fields within
-//! their bounds, and it refuses trailing bytes. Records and strings are borrowed; the arrays around
-//! them take at most 22 bytes of memory per byte of the frame, so the receiver's limit of a frame
-//! ([`next_frame`]) is also one of memory. "Undefined" is `None` in memory and −1 only here.
+//! For any input, a decoder does not panic, checks each count and length against the remaining
+//! bytes before it allocates, skips unknown tagged fields within their bounds, and rejects trailing
+//! bytes. Records and strings are borrowed, and arrays take at most 22 bytes of memory per byte of
+//! the frame, so the receiver's frame size limit ([`next_frame`]) also limits memory. An undefined
+//! number is `None` in memory and −1 only on the wire.
 //!
-//! What an encoder asserts of its caller: an offset fits in an `i64`, a string in 32,767 bytes
-//! and a frame in [`MAX_FRAME_BYTES`].
+//! An encoder panics unless the version is supported, each offset fits in an `i64`, each string in
+//! 32,767 bytes and the frame in [`MAX_FRAME_BYTES`].
 
-mod alter_partition;
-mod epoch_end;
+mod codec;
+pub(crate) mod deprecated;
 mod error;
-mod fetch;
-mod fetch_answer;
-mod frame;
-mod list_offsets;
-mod message;
-mod part;
-mod produce;
-mod reader;
-mod writer;
-
+mod messages;
+mod schema;
 #[cfg(test)]
 mod tests;
 
-pub use alter_partition::{
-    AlterPartition, AlterPartitionRequest, AlterPartitionResponse, AlterTopic, AlteredPartition,
-    AlteredTopic, IsrMember, LeaderRecoveryState,
-};
-pub use epoch_end::{
-    AskedEpoch, AskedTopic, EpochEnd, EpochEndAnswer, EpochEndTopic, OffsetForLeaderEpochRequest,
-    OffsetForLeaderEpochResponse,
-};
+pub use codec::{EpochEnd, IsolationLevel, LeaderRecoveryState, TopicId};
+pub use deprecated::wire::*;
 pub use error::{DecodeError, Reason};
-pub use fetch::{
-    FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, IsolationLevel, ReplicaState,
-};
-pub use fetch_answer::{
-    AbortedTransaction, CurrentLeader, FetchResponse, FetchedPartition, FetchedTopic,
-};
-pub use frame::{CorrelationId, Cut, MAX_FRAME_BYTES, RequestHeader, TopicId, next_frame};
-pub use list_offsets::{
-    EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ListOffsetsRequest, ListOffsetsResponse, ListPartition,
-    ListTopic, ListedPartition, ListedTopic,
-};
-pub use message::{
-    Api, Request, RequestMessage, Response, ResponseMessage, decode_request, decode_response,
-    encode_request, encode_response,
-};
-pub use produce::{
-    ProducePartition, ProduceRequest, ProduceResponse, ProduceTopic, ProducedPartition,
-    ProducedTopic, RecordError,
-};
+pub use messages::*;
+
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use codec::{Codec, Decoded, Reader, Version, write_varint};
+
+/// The longest frame accepted or sent, in bytes after the length prefix: Kafka's default of
+/// `socket.request.max.bytes`.
+pub const MAX_FRAME_BYTES: u32 = 100 * 1024 * 1024;
+
+/// Bytes of the length prefix.
+const PREFIX: usize = 4;
+
+/// The encoding of a header's fields: even a flexible header has an INT16 length for its client id.
+const HEADER_FIELDS: Version = Version { number: 0, flexible: false };
+
+const API_VERSIONS_KEY: i16 = 18;
+
+impl Api {
+    /// Kafka's API key.
+    pub fn key(self) -> i16 {
+        self.spec().key
+    }
+
+    /// The latest supported version, which is used unless another one is given.
+    pub fn version(self) -> i16 {
+        self.spec().max
+    }
+
+    /// All supported versions.
+    pub fn versions(self) -> RangeInclusive<i16> {
+        self.spec().min..=self.spec().max
+    }
+
+    #[inline]
+    fn encoding(self, version: i16) -> Version {
+        assert!(self.versions().contains(&version), "{self:?} version {version} is not supported");
+        self.spec().version(version)
+    }
+
+    /// The ApiVersions response header is never flexible, so that any client can read it (KIP-511).
+    #[inline]
+    fn response_header(self, version: Version) -> Version {
+        Version { flexible: version.flexible && self.key() != API_VERSIONS_KEY, ..version }
+    }
+}
+
+/// A message that can be sent as a request.
+pub trait RequestMessage<'a>: Codec<'a> {
+    /// The API it belongs to.
+    const API: Api;
+}
+
+/// A message that can be sent as a response.
+pub trait ResponseMessage<'a>: Codec<'a> {
+    /// The API it belongs to.
+    const API: Api;
+    /// The name that decode errors report.
+    const NAME: &'static str;
+}
+
+/// Number by which a response is matched to its request. Chosen by the requester; any value is
+/// legal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct CorrelationId(pub i32);
+
+impl fmt::Display for CorrelationId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.0)
+    }
+}
+
+/// Request header, version 2 before a flexible message and version 1 before any other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RequestHeader<'a> {
+    /// The message that follows.
+    pub api: Api,
+    /// Repeated in the response header.
+    pub correlation_id: CorrelationId,
+    /// Name that the requester gives itself.
+    pub client_id: Option<&'a str>,
+}
+
+/// Appends one request frame to `out`, in the latest supported version.
+pub fn encode_request<'a, M: RequestMessage<'a>>(
+    out: &mut Vec<u8>,
+    correlation_id: CorrelationId,
+    client_id: Option<&str>,
+    message: &M,
+) {
+    encode_versioned_request(out, M::API.version(), correlation_id, client_id, message);
+}
+
+/// Appends one request frame to `out`, omitting the fields that `version` lacks.
+pub fn encode_versioned_request<'a, M: RequestMessage<'a>>(
+    out: &mut Vec<u8>,
+    version: i16,
+    correlation_id: CorrelationId,
+    client_id: Option<&str>,
+    message: &M,
+) {
+    let version = M::API.encoding(version);
+    write_frame(out, |out| {
+        i16::write(&M::API.key(), out, HEADER_FIELDS);
+        i16::write(&version.number, out, HEADER_FIELDS);
+        i32::write(&correlation_id.0, out, HEADER_FIELDS);
+        Option::<&str>::write(&client_id, out, HEADER_FIELDS);
+        if version.flexible {
+            write_varint(out, 0);
+        }
+        M::write(message, out, version);
+    });
+}
+
+/// Reads one request frame, length prefix included.
+pub fn decode_request(frame: &[u8]) -> Result<(RequestHeader<'_>, Request<'_>), DecodeError> {
+    decode_versioned_request(frame).map(|(header, _, request)| (header, request))
+}
+
+/// Like [`decode_request`], and also returns the request's version, which the response must use.
+#[inline]
+pub fn decode_versioned_request(
+    frame: &[u8],
+) -> Result<(RequestHeader<'_>, i16, Request<'_>), DecodeError> {
+    let mut reader = open_frame(frame, "RequestHeader")?;
+    let (header, version) = read_request_header(&mut reader)?;
+    Ok((header, version, Request::read(&mut reader, header.api, version)?))
+}
+
+fn read_request_header<'a>(reader: &mut Reader<'a>) -> Decoded<(RequestHeader<'a>, i16)> {
+    let key = i16::read(reader, "api key", HEADER_FIELDS)?;
+    let version = i16::read(reader, "api version", HEADER_FIELDS)?;
+    let Some(api) = Api::find(key, version) else {
+        return Err(reader.error("api version", Reason::UnsupportedApi { key, version }));
+    };
+    let correlation_id = CorrelationId(i32::read(reader, "correlation id", HEADER_FIELDS)?);
+    let client_id = Option::<&str>::read(reader, "client id", HEADER_FIELDS)?;
+    reader.skip_tagged_fields(api.spec().version(version))?;
+    Ok((RequestHeader { api, correlation_id, client_id }, version))
+}
+
+/// Appends one response frame to `out`, in the latest supported version.
+pub fn encode_response<'a, M: ResponseMessage<'a>>(
+    out: &mut Vec<u8>,
+    correlation_id: CorrelationId,
+    message: &M,
+) {
+    encode_versioned_response(out, M::API.version(), correlation_id, message);
+}
+
+/// Appends one response frame to `out`, omitting the fields that `version` lacks.
+pub fn encode_versioned_response<'a, M: ResponseMessage<'a>>(
+    out: &mut Vec<u8>,
+    version: i16,
+    correlation_id: CorrelationId,
+    message: &M,
+) {
+    let version = M::API.encoding(version);
+    write_frame(out, |out| {
+        i32::write(&correlation_id.0, out, HEADER_FIELDS);
+        if M::API.response_header(version).flexible {
+            write_varint(out, 0);
+        }
+        M::write(message, out, version);
+    });
+}
+
+/// Reads the flexible header of one response frame, length prefix included. The frame does not say
+/// which message follows: the receiver knows that from the request with this correlation id.
+pub fn decode_response(frame: &[u8]) -> Result<Response<'_>, DecodeError> {
+    read_response_header(frame, Version { number: 1, flexible: true })
+}
+
+/// Reads a whole response frame of a known API and version, whether its header is flexible or not.
+/// Panics if `version` is not supported.
+pub fn decode_versioned_response<'a, M: ResponseMessage<'a>>(
+    frame: &'a [u8],
+    version: i16,
+) -> Result<(CorrelationId, M), DecodeError> {
+    let version = M::API.encoding(version);
+    let mut response = read_response_header(frame, M::API.response_header(version))?;
+    Ok((response.correlation_id, response.body.message(M::NAME, version)?))
+}
+
+fn read_response_header(frame: &[u8], header: Version) -> Decoded<Response<'_>> {
+    let mut body = open_frame(frame, "ResponseHeader")?;
+    let correlation_id = CorrelationId(i32::read(&mut body, "correlation id", HEADER_FIELDS)?);
+    body.skip_tagged_fields(header)?;
+    Ok(Response { correlation_id, body })
+}
+
+/// A response whose body has not been read yet.
+pub struct Response<'a> {
+    /// The correlation id of its request.
+    pub correlation_id: CorrelationId,
+    body: Reader<'a>,
+}
+
+impl<'a> Response<'a> {
+    /// Reads the body as the message `M`, in the latest supported version.
+    pub fn body<M: ResponseMessage<'a>>(mut self) -> Result<M, DecodeError> {
+        self.body.message(M::NAME, M::API.encoding(M::API.version()))
+    }
+}
+
+/// Appends a length prefix, and the bytes that `write` appends.
+fn write_frame(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+    let start = out.len();
+    out.extend_from_slice(&[0; PREFIX]);
+    write(out);
+    let length = out.len() - start - PREFIX;
+    assert!(length <= MAX_FRAME_BYTES as usize, "a frame of {length} bytes is too large");
+    out[start..start + PREFIX].copy_from_slice(&(length as u32).to_be_bytes());
+}
+
+/// The first frame of a stream and what follows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FrameSplit<'a> {
+    /// The frame, with its length prefix.
+    pub frame: &'a [u8],
+    /// The bytes after it.
+    pub rest: &'a [u8],
+}
+
+/// Splits the first frame off a byte stream; `Ok(None)` while it is incomplete.
+///
+/// A length that is negative or above `limit` is an error immediately, so the receiver need not
+/// buffer a frame that it will reject.
+pub fn next_frame(stream: &[u8], limit: u32) -> Result<Option<FrameSplit<'_>>, DecodeError> {
+    let Some(length) = length_prefix(stream, limit)? else {
+        return Ok(None);
+    };
+    let split = stream.split_at_checked(PREFIX + length);
+    Ok(split.map(|(frame, rest)| FrameSplit { frame, rest }))
+}
+
+/// Checks that the frame is as long as its prefix says, and returns a reader at the header.
+fn open_frame<'a>(frame: &'a [u8], header: &'static str) -> Result<Reader<'a>, DecodeError> {
+    let mut reader = Reader::new(frame, header);
+    let length = length_prefix(frame, MAX_FRAME_BYTES)?;
+    reader.fixed::<PREFIX>("length prefix")?;
+    let (needed, left) = (length.unwrap_or(0) as u64, (frame.len() - PREFIX) as u64);
+    match left.cmp(&needed) {
+        std::cmp::Ordering::Equal => Ok(reader),
+        std::cmp::Ordering::Less => Err(reader.error("frame", Reason::Truncated { needed, left })),
+        std::cmp::Ordering::Greater => {
+            let count = left - needed;
+            Err(reader.error("frame", Reason::TrailingBytes { count }))
+        }
+    }
+}
+
+/// The length in the prefix, or `None` if the prefix is not complete.
+fn length_prefix(bytes: &[u8], limit: u32) -> Result<Option<usize>, DecodeError> {
+    let Some(prefix) = bytes.first_chunk::<PREFIX>() else {
+        return Ok(None);
+    };
+    // A negative length reads as one above 2^31, which no limit allows.
+    let length = u32::from_be_bytes(*prefix);
+    if length > limit.min(i32::MAX as u32) {
+        let reason = Reason::FrameTooLarge { length: length.into(), limit: limit.into() };
+        return Err(Reader::new(bytes, "frame").error("length prefix", reason));
+    }
+    Ok(Some(length as usize))
+}

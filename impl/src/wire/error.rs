@@ -1,8 +1,8 @@
-//! Why bytes from the wire are not a message.
+//! Decode errors.
 
 use std::fmt;
 
-/// A frame that cannot be read: which message, which field, where and why (B109).
+/// A malformed frame: which message, which field, where and why (B109).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DecodeError {
     /// The message being read, for example `FetchRequest`.
@@ -17,55 +17,29 @@ pub struct DecodeError {
 
 /// What is wrong with the bytes of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
 pub enum Reason {
     /// The field needs more bytes than the frame, or the tagged field around it, still has.
     /// Both counts are bytes; for an array, `needed` is the least that its elements can take.
-    Truncated {
-        /// Bytes the field needs.
-        needed: u64,
-        /// Bytes that are left.
-        left: u64,
-    },
-    /// The message, or a tagged field, ended before its bytes did.
-    TrailingBytes {
-        /// Bytes that nothing read.
-        count: u64,
-    },
-    /// A variable-length number with more than 32 bits.
+    Truncated { needed: u64, left: u64 },
+    /// `count` unread bytes follow the message, or the value of a tagged field.
+    TrailingBytes { count: u64 },
+    /// A varint with more than 32 bits.
     VarintOverflow,
     /// A number outside the range of its field.
-    OutOfRange {
-        /// The number read.
-        value: i64,
-    },
+    OutOfRange { value: i64 },
     /// Null where the field may not be null.
     UnexpectedNull,
     /// A string that is not UTF-8.
     NotUtf8,
-    /// Tagged fields out of order, or one of them twice.
-    TagOrder {
-        /// The tag that is not greater than the one before it.
-        tag: u32,
-    },
+    /// A tag that is not greater than the one before it.
+    TagOrder { tag: u32 },
     /// An error code that this crate does not know.
-    UnknownErrorCode {
-        /// The code read.
-        code: i16,
-    },
-    /// A request that this crate does not serve.
-    UnsupportedApi {
-        /// The API key read.
-        key: i16,
-        /// The version read.
-        version: i16,
-    },
-    /// A frame larger than the receiver's limit.
-    FrameTooLarge {
-        /// The length that the prefix announces, in bytes.
-        length: u64,
-        /// The largest length accepted, in bytes.
-        limit: u64,
-    },
+    UnknownErrorCode { code: i16 },
+    /// An API, or a version of it, that this crate does not support.
+    UnsupportedApi { key: i16, version: i16 },
+    /// A length prefix above the receiver's limit; both are in bytes.
+    FrameTooLarge { length: u64, limit: u64 },
 }
 
 impl fmt::Display for DecodeError {

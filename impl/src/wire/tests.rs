@@ -3,14 +3,16 @@
 mod hostile;
 mod oracle;
 mod samples;
+mod versions;
 
 use proptest::prelude::*;
 
-use super::part::Part;
 use super::*;
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
 
 const ID: CorrelationId = CorrelationId(-7);
+/// Each struct clamps this to the latest version of its API.
+const LATEST: Version = Version { number: i16::MAX, flexible: true };
 const CLIENT: Option<&str> = Some("broker-2");
 
 fn request_frame<'a, M: RequestMessage<'a>>(message: &M) -> Vec<u8> {
@@ -138,25 +140,23 @@ agree!(
     alter_partition_response
 );
 
-fn check<'a, T: Part<'a>>(smallest: &T) {
+fn check<'a, T: Codec<'a>>(smallest: &T) {
     let mut out = Vec::new();
-    let mut writer = writer::Writer::start(&mut out);
-    smallest.write(&mut writer);
-    writer.finish();
-    assert_eq!(out.len() - 4, T::MIN, "{}", std::any::type_name::<T>());
+    T::write(smallest, &mut out, LATEST);
+    assert_eq!(out.len(), T::min_size(LATEST), "{}", std::any::type_name::<T>());
 }
 
 #[test]
-fn the_smallest_of_each_structure_is_as_small_as_its_count_check_assumes() {
+fn min_size_is_exact_for_client_messages() {
     let topic_id = TopicId::default();
-    check(&samples::least_fetch_request());
+    check(&samples::minimal_fetch_request());
     check(&FetchTopic { topic_id, partitions: vec![] });
-    check(&samples::least_fetch_partition());
+    check(&samples::minimal_fetch_partition());
     check(&ForgottenTopic { topic_id, partitions: vec![] });
     check(&ReplicaState::default());
-    check(&samples::least_fetch_response());
+    check(&samples::minimal_fetch_response());
     check(&FetchedTopic { topic_id, partitions: vec![] });
-    check(&samples::least_fetched_partition());
+    check(&samples::minimal_fetched_partition());
     check(&AbortedTransaction { producer_id: 0, first_offset: Offset(0) });
     check(&CurrentLeader::default());
     check(&ProduceRequest { transactional_id: None, acks: 0, timeout_ms: 0, topics: vec![] });
@@ -164,7 +164,7 @@ fn the_smallest_of_each_structure_is_as_small_as_its_count_check_assumes() {
     check(&ProducePartition { partition: 0, records: None });
     check(&ProduceResponse { topics: vec![], throttle_time_ms: 0 });
     check(&ProducedTopic { name: "", partitions: vec![] });
-    check(&samples::least_produced_partition());
+    check(&samples::minimal_produced_partition());
     check(&RecordError { batch_index: 0, message: None });
     let isolation_level = IsolationLevel::ReadUncommitted;
     check(&ListOffsetsRequest { replica_id: None, isolation_level, topics: vec![] });
@@ -172,31 +172,33 @@ fn the_smallest_of_each_structure_is_as_small_as_its_count_check_assumes() {
     check(&ListPartition { partition: 0, current_leader_epoch: None, timestamp: 0 });
     check(&ListOffsetsResponse { throttle_time_ms: 0, topics: vec![] });
     check(&ListedTopic { name: "", partitions: vec![] });
-    check(&samples::least_listed_partition());
+    check(&samples::minimal_listed_partition());
 }
 
 #[test]
-fn the_smallest_of_each_structure_for_replicas_is_as_small_as_its_count_check_assumes() {
+fn min_size_is_exact_for_replica_messages() {
     let topic_id = TopicId::default();
     check(&OffsetForLeaderEpochRequest { replica_id: None, topics: vec![] });
-    check(&AskedTopic { topic: "", partitions: vec![] });
-    check(&AskedEpoch { partition: 0, current_leader_epoch: None, leader_epoch: None });
+    check(&OffsetForLeaderTopic { topic: "", partitions: vec![] });
+    check(&OffsetForLeaderPartition {
+        partition: 0,
+        current_leader_epoch: None,
+        leader_epoch: None,
+    });
     check(&OffsetForLeaderEpochResponse { throttle_time_ms: 0, topics: vec![] });
     check(&EpochEndTopic { topic: "", partitions: vec![] });
-    check(&EpochEndAnswer { error: ErrorCode::None, partition: 0, end: None });
+    check(&EpochEndOffset { error: ErrorCode::None, partition: 0, end: None });
     check(&AlterPartitionRequest {
         broker_id: BrokerId(0),
         broker_epoch: BrokerEpoch(0),
         topics: vec![],
     });
     check(&AlterTopic { topic_id, partitions: vec![] });
-    check(&samples::least_alter_partition());
+    check(&samples::minimal_alter_partition());
     check(&IsrMember { broker_id: BrokerId(0), broker_epoch: None });
     check(&AlterPartitionResponse { throttle_time_ms: 0, error: ErrorCode::None, topics: vec![] });
     check(&AlteredTopic { topic_id, partitions: vec![] });
-    check(&samples::least_altered_partition());
-    check(&RequestHeader { api: Api::Fetch, correlation_id: ID, client_id: None });
-    check(&ID);
+    check(&samples::minimal_altered_partition());
     check(&BrokerId(0));
     check(&0i32);
 }

@@ -1,53 +1,39 @@
-//! Bytes that no honest peer sends: a decoder answers each with a message or an error, in bounds.
+//! Malformed input: a decoder returns a message or an error, within its memory bound.
 
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
-use super::super::frame::open;
-use super::super::part::Part;
-use super::super::reader::Reader;
-use super::{ID, request_frame, response_frame, samples};
+use super::{ID, LATEST, request_frame, response_frame, samples};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use crate::wire::*;
 
 /// Bytes of memory that a decoder may reserve for arrays, per byte of the frame. An element may
-/// be larger in memory than its least form on the wire, and three arrays nest at most: topics
-/// (40 bytes for 3), partitions (120 for 33), refused batches (24 for 6).
+/// be larger in memory than its smallest encoding, and three arrays nest at most: topics
+/// (40 bytes for 3), partitions (120 for 33), rejected batches (24 for 6).
 const MEMORY_PER_BYTE: usize = 22;
 
 /// How a frame is read, reporting what was reserved for arrays.
 type Decode = fn(&[u8]) -> (Result<(), DecodeError>, usize);
 
 fn read_request(frame: &[u8]) -> (Result<(), DecodeError>, usize) {
-    let mut reader = match open(frame, "RequestHeader") {
+    let mut reader = match open_frame(frame, "RequestHeader") {
         Ok(reader) => reader,
         Err(error) => return (Err(error), 0),
     };
-    let result = RequestHeader::read(&mut reader).and_then(|header| {
-        match header.api {
-            Api::Produce => ProduceRequest::read(&mut reader).map(drop),
-            Api::Fetch => FetchRequest::read(&mut reader).map(drop),
-            Api::ListOffsets => ListOffsetsRequest::read(&mut reader).map(drop),
-            Api::OffsetForLeaderEpoch => OffsetForLeaderEpochRequest::read(&mut reader).map(drop),
-            Api::AlterPartition => AlterPartitionRequest::read(&mut reader).map(drop),
-        }?;
-        reader.end("end of message")
-    });
+    let result = read_request_header(&mut reader)
+        .and_then(|(header, version)| Request::read(&mut reader, header.api, version).map(drop));
     let whole = decode_request(frame).map(drop);
-    assert_eq!(whole.map_err(|error| error.reason), result.map_err(|error| error.reason));
+    assert_eq!(whole, result);
     (result, reader.reserved)
 }
 
 fn read_response<'a, M: ResponseMessage<'a>>(frame: &'a [u8]) -> (Result<(), DecodeError>, usize) {
-    let mut reader = match open(frame, "ResponseHeader") {
-        Ok(reader) => reader,
+    let mut reader = match decode_response(frame) {
+        Ok(response) => response.body,
         Err(error) => return (Err(error), 0),
     };
-    let result = CorrelationId::read(&mut reader).and_then(|_| {
-        M::read(&mut reader)?;
-        reader.end("end of message")
-    });
+    let result = reader.message::<M>(M::NAME, LATEST).map(drop);
     (result, reader.reserved)
 }
 
@@ -87,7 +73,7 @@ fn frames() -> Vec<(Vec<u8>, Decode)> {
     frames
 }
 
-/// Gives `frame` a length prefix that is true.
+/// Corrects the length prefix of `frame`.
 fn reframe(frame: &mut [u8]) {
     let length = (frame.len() - 4) as u32;
     frame[..4].copy_from_slice(&length.to_be_bytes());
@@ -104,7 +90,7 @@ fn in_bounds(frame: &[u8], decode: Decode) -> Result<(), DecodeError> {
 }
 
 #[test]
-fn samples_are_legal() {
+fn samples_are_valid() {
     for (frame, decode) in frames() {
         assert_eq!(in_bounds(&frame, decode), Ok(()));
     }
@@ -115,12 +101,12 @@ fn every_truncation_is_an_error() {
     for (frame, decode) in frames() {
         for end in 0..frame.len() {
             // With the old prefix: half a frame.
-            let mut cut = frame[..end].to_vec();
-            assert!(in_bounds(&cut, decode).is_err(), "{end} of {frame:?}");
+            let mut truncated = frame[..end].to_vec();
+            assert!(in_bounds(&truncated, decode).is_err(), "{end} of {frame:?}");
             // With a prefix that agrees: half a message.
             if end >= 4 {
-                reframe(&mut cut);
-                assert!(in_bounds(&cut, decode).is_err(), "{end} of {frame:?}");
+                reframe(&mut truncated);
+                assert!(in_bounds(&truncated, decode).is_err(), "{end} of {frame:?}");
             }
         }
     }
@@ -139,7 +125,7 @@ fn every_trailing_byte_is_an_error() {
 
 #[test]
 fn every_corruption_of_one_byte_stays_in_bounds() {
-    let mut refused = 0u64;
+    let mut rejected = 0u64;
     let mut accepted = 0u64;
     for (mut frame, decode) in frames() {
         for at in 0..frame.len() {
@@ -148,19 +134,19 @@ fn every_corruption_of_one_byte_stays_in_bounds() {
                 frame[at] = byte;
                 match in_bounds(&frame, decode) {
                     Ok(()) => accepted += 1,
-                    Err(_) => refused += 1,
+                    Err(_) => rejected += 1,
                 }
             }
             frame[at] = original;
         }
     }
-    // Both happen: otherwise the frames reach nothing.
-    assert!(refused > 10_000 && accepted > 10_000, "{refused} refused, {accepted} accepted");
+    // Both must happen, or the test is vacuous.
+    assert!(rejected > 10_000 && accepted > 10_000, "{rejected} rejected, {accepted} accepted");
 }
 
-/// B109: a count from the wire asked a decoder for gigabytes before it looked at the bytes left.
+/// B109: a count from the wire made a decoder allocate gigabytes before it checked the bytes left.
 #[test]
-fn the_bytes_of_b109_and_their_kind_are_refused_wherever_they_stand() {
+fn b109_huge_counts_stay_in_bounds_at_every_position() {
     let bombs: [&[u8]; 6] = [
         &[0x03, 0x00, 0x00, 0x03, 0x3c, 0x0c, 0x00, 0xb6],
         &[0xff, 0xff, 0xff, 0xff, 0x0f],
@@ -190,12 +176,12 @@ fn the_bytes_of_b109_and_their_kind_are_refused_wherever_they_stand() {
 }
 
 #[test]
-fn each_array_of_four_billion_elements_is_refused_before_it_is_reserved() {
-    fn bomb<'a, T: Part<'a>>() {
+fn each_array_of_four_billion_elements_is_rejected_before_it_is_reserved() {
+    fn bomb<'a, T: Codec<'a>>() {
         let bytes: &'static [u8] = &[0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0, 0];
         let mut reader = Reader::new(bytes, "bomb");
-        let Err(error) = reader.array::<T>("array") else { panic!("accepted") };
-        let needed = u64::from(u32::MAX - 1) * T::MIN as u64;
+        let Err(error) = Vec::<T>::read(&mut reader, "array", LATEST) else { panic!("accepted") };
+        let needed = u64::from(u32::MAX - 1) * T::min_size(LATEST) as u64;
         assert_eq!(error.reason, Reason::Truncated { needed, left: 3 });
         assert_eq!((error.position, reader.reserved), (5, 0));
     }
@@ -214,10 +200,10 @@ fn each_array_of_four_billion_elements_is_refused_before_it_is_reserved() {
     bomb::<ListPartition>();
     bomb::<ListedTopic>();
     bomb::<ListedPartition>();
-    bomb::<AskedTopic>();
-    bomb::<AskedEpoch>();
+    bomb::<OffsetForLeaderTopic>();
+    bomb::<OffsetForLeaderPartition>();
     bomb::<EpochEndTopic>();
-    bomb::<EpochEndAnswer>();
+    bomb::<EpochEndOffset>();
     bomb::<AlterTopic>();
     bomb::<AlterPartition>();
     bomb::<IsrMember>();
@@ -239,12 +225,12 @@ proptest! {
 
 fn fetch_frame(partition: FetchPartition) -> Vec<u8> {
     let topics = vec![FetchTopic { topic_id: TopicId([7; 16]), partitions: vec![partition] }];
-    request_frame(&FetchRequest { topics, ..samples::least_fetch_request() })
+    request_frame(&FetchRequest { topics, ..samples::minimal_fetch_request() })
 }
 
 #[test]
 fn an_error_names_the_message_the_field_and_the_byte() {
-    let partition = samples::least_fetch_partition();
+    let partition = samples::minimal_fetch_partition();
     let good = fetch_frame(partition);
     let other = fetch_frame(FetchPartition { fetch_offset: Offset(i64::MAX as u64), ..partition });
     let at = good.iter().zip(&other).position(|(a, b)| a != b).unwrap();
@@ -261,8 +247,8 @@ fn an_error_names_the_message_the_field_and_the_byte() {
 }
 
 #[test]
-fn a_future_version_and_an_unknown_request_are_refused_by_name() {
-    let good = fetch_frame(samples::least_fetch_partition());
+fn a_future_version_and_an_unknown_request_are_rejected_by_name() {
+    let good = fetch_frame(samples::minimal_fetch_partition());
     for (at, key, version) in [(5, 2, 15), (7, 1, 16)] {
         let mut frame = good.clone();
         frame[at] += 1;
@@ -272,19 +258,20 @@ fn a_future_version_and_an_unknown_request_are_refused_by_name() {
 }
 
 #[test]
-fn an_error_code_from_elsewhere_is_refused() {
-    let mut frame = response_frame(&samples::least_fetch_response());
-    let at = 4 + CorrelationId::MIN + 4;
+fn an_unknown_error_code_is_rejected() {
+    let mut frame = response_frame(&samples::minimal_fetch_response());
+    // After the length prefix, the header and the throttle time.
+    let at = 4 + 5 + 4;
     frame[at..at + 2].copy_from_slice(&9i16.to_be_bytes());
     let error = decode_response(&frame).unwrap().body::<FetchResponse>().unwrap_err();
     assert_eq!((error.position, error.reason), (at, Reason::UnknownErrorCode { code: 9 }));
 }
 
 #[test]
-fn half_an_epoch_end_is_refused() {
+fn half_an_epoch_end_is_rejected() {
     let end = Some(EpochEnd { epoch: Epoch(5), end_offset: Offset(6) });
-    let answer = EpochEndAnswer { error: ErrorCode::None, partition: 0, end };
-    let topics = vec![EpochEndTopic { topic: "t", partitions: vec![answer] }];
+    let partition = EpochEndOffset { error: ErrorCode::None, partition: 0, end };
+    let topics = vec![EpochEndTopic { topic: "t", partitions: vec![partition] }];
     let frame = response_frame(&OffsetForLeaderEpochResponse { throttle_time_ms: 0, topics });
     let tail = frame.len() - 3;
     for half in [tail - 12..tail - 8, tail - 8..tail] {
@@ -297,7 +284,7 @@ fn half_an_epoch_end_is_refused() {
 }
 
 #[test]
-fn a_debugging_consumer_is_no_replica() {
+fn a_debugging_consumer_is_not_a_replica() {
     let mut frame =
         request_frame(&OffsetForLeaderEpochRequest { replica_id: None, topics: vec![] });
     let at = frame.len() - 6;
@@ -340,11 +327,11 @@ fn every_timestamp_is_legal_and_an_isolation_level_must_be_known() {
 #[test]
 fn tagged_fields_keep_their_order_and_their_bounds() {
     let state = ReplicaState { replica_id: Some(BrokerId(2)), replica_epoch: Some(BrokerEpoch(9)) };
-    let least = samples::least_fetch_request();
-    let bare = request_frame(&least);
+    let minimal = samples::minimal_fetch_request();
+    let bare = request_frame(&minimal);
     let state =
-        request_frame(&FetchRequest { replica_state: state, ..least })[bare.len()..].to_vec();
-    // `state` is tag, size and value: the count byte stands where `bare` ends with a zero.
+        request_frame(&FetchRequest { replica_state: state, ..minimal })[bare.len()..].to_vec();
+    // `state` is tag, size and value: the count byte is where `bare` ends with a zero.
     let read = |tags: &[&[u8]]| {
         let mut frame = bare[..bare.len() - 1].to_vec();
         frame.push(tags.len() as u8);
@@ -373,9 +360,9 @@ fn tagged_fields_keep_their_order_and_their_bounds() {
 }
 
 #[test]
-fn a_stream_is_cut_into_frames_and_an_oversize_one_is_refused_at_its_prefix() {
-    let one = fetch_frame(samples::least_fetch_partition());
-    let two = response_frame(&samples::least_fetch_response());
+fn a_stream_is_split_into_frames_and_an_oversize_one_is_rejected_at_its_prefix() {
+    let one = fetch_frame(samples::minimal_fetch_partition());
+    let two = response_frame(&samples::minimal_fetch_response());
     let stream = [one.clone(), two.clone()].concat();
     let limit = one.len() as u32;
     let first = next_frame(&stream, limit).unwrap().unwrap();
@@ -400,8 +387,8 @@ fn a_stream_is_cut_into_frames_and_an_oversize_one_is_refused_at_its_prefix() {
 #[test]
 fn a_buffer_is_reused() {
     let mut buffer = Vec::new();
-    encode_response(&mut buffer, ID, &samples::least_fetch_response());
+    encode_response(&mut buffer, ID, &samples::minimal_fetch_response());
     let first = buffer.clone();
-    encode_response(&mut buffer, ID, &samples::least_fetch_response());
+    encode_response(&mut buffer, ID, &samples::minimal_fetch_response());
     assert_eq!(buffer, [first.clone(), first].concat());
 }

@@ -33,7 +33,7 @@ impl Tags {
 }
 
 /// A message of the oracle and the frame it makes of it.
-pub struct Theirs<H, M> {
+pub struct OracleMessage<H, M> {
     header: H,
     header_version: i16,
     message: M,
@@ -41,7 +41,7 @@ pub struct Theirs<H, M> {
     pub frame: Vec<u8>,
 }
 
-impl<H, M> Theirs<H, M>
+impl<H, M> OracleMessage<H, M>
 where
     H: Encodable + Decodable + PartialEq + Debug,
     M: Encodable + Decodable + PartialEq + Debug,
@@ -68,25 +68,25 @@ fn request<M: Encodable + Decodable + PartialEq + Debug>(
     (key, version): (i16, i16),
     message: M,
     tags: Tags,
-) -> Theirs<kp::RequestHeader, M> {
+) -> OracleMessage<kp::RequestHeader, M> {
     let header = kp::RequestHeader::default()
         .with_request_api_key(key)
         .with_request_api_version(version)
         .with_correlation_id(ID.0)
         .with_client_id(CLIENT.map(StrBytes::from_static_str))
         .with_unknown_tagged_fields(tags.map());
-    Theirs::new(header, 2, message, version)
+    OracleMessage::new(header, 2, message, version)
 }
 
 fn response<M: Encodable + Decodable + PartialEq + Debug>(
     version: i16,
     message: M,
     tags: Tags,
-) -> Theirs<kp::ResponseHeader, M> {
+) -> OracleMessage<kp::ResponseHeader, M> {
     let header = kp::ResponseHeader::default()
         .with_correlation_id(ID.0)
         .with_unknown_tagged_fields(tags.map());
-    Theirs::new(header, 1, message, version)
+    OracleMessage::new(header, 1, message, version)
 }
 
 fn offset(offset: Option<Offset>) -> i64 {
@@ -113,8 +113,8 @@ fn text(text: &'static str) -> StrBytes {
     StrBytes::from_static_str(text)
 }
 
-fn all<T, U>(parts: &[T], convert: impl Fn(&T) -> U) -> Vec<U> {
-    parts.iter().map(convert).collect()
+fn all<T, U>(items: &[T], convert: impl Fn(&T) -> U) -> Vec<U> {
+    items.iter().map(convert).collect()
 }
 
 fn recovery(state: LeaderRecoveryState) -> i8 {
@@ -124,27 +124,27 @@ fn recovery(state: LeaderRecoveryState) -> i8 {
 pub fn fetch_request(
     ours: &FetchRequest<'static>,
     tags: Tags,
-) -> Theirs<kp::RequestHeader, kp::FetchRequest> {
-    let partition = |part: &FetchPartition| {
+) -> OracleMessage<kp::RequestHeader, kp::FetchRequest> {
+    let partition = |item: &FetchPartition| {
         fq::FetchPartition::default()
-            .with_partition(part.partition)
-            .with_current_leader_epoch(epoch(part.current_leader_epoch))
-            .with_fetch_offset(part.fetch_offset.0 as i64)
-            .with_last_fetched_epoch(epoch(part.last_fetched_epoch))
-            .with_log_start_offset(offset(part.log_start_offset))
-            .with_partition_max_bytes(part.partition_max_bytes)
+            .with_partition(item.partition)
+            .with_current_leader_epoch(epoch(item.current_leader_epoch))
+            .with_fetch_offset(item.fetch_offset.0 as i64)
+            .with_last_fetched_epoch(epoch(item.last_fetched_epoch))
+            .with_log_start_offset(offset(item.log_start_offset))
+            .with_partition_max_bytes(item.partition_max_bytes)
             .with_unknown_tagged_fields(tags.map())
     };
-    let topic = |part: &FetchTopic| {
+    let topic = |item: &FetchTopic| {
         fq::FetchTopic::default()
-            .with_topic_id(uuid(part.topic_id))
-            .with_partitions(all(&part.partitions, partition))
+            .with_topic_id(uuid(item.topic_id))
+            .with_partitions(all(&item.partitions, partition))
             .with_unknown_tagged_fields(tags.map())
     };
-    let forgotten = |part: &ForgottenTopic| {
+    let forgotten = |item: &ForgottenTopic| {
         fq::ForgottenTopic::default()
-            .with_topic_id(uuid(part.topic_id))
-            .with_partitions(part.partitions.clone())
+            .with_topic_id(uuid(item.topic_id))
+            .with_partitions(item.partitions.clone())
             .with_unknown_tagged_fields(tags.map())
     };
     let state = fq::ReplicaState::default()
@@ -174,46 +174,46 @@ pub fn fetch_request(
 pub fn fetch_response(
     ours: &FetchResponse<'static>,
     tags: Tags,
-) -> Theirs<kp::ResponseHeader, kp::FetchResponse> {
-    let aborted = |part: &AbortedTransaction| {
+) -> OracleMessage<kp::ResponseHeader, kp::FetchResponse> {
+    let aborted = |item: &AbortedTransaction| {
         fs::AbortedTransaction::default()
-            .with_producer_id(part.producer_id.into())
-            .with_first_offset(part.first_offset.0 as i64)
+            .with_producer_id(item.producer_id.into())
+            .with_first_offset(item.first_offset.0 as i64)
             .with_unknown_tagged_fields(tags.map())
     };
-    let partition = |part: &FetchedPartition<'static>| {
+    let partition = |item: &FetchedPartition<'static>| {
         let diverging = fs::EpochEndOffset::default()
-            .with_epoch(epoch(part.diverging_epoch.map(|end| end.epoch)))
-            .with_end_offset(offset(part.diverging_epoch.map(|end| end.end_offset)))
+            .with_epoch(epoch(item.diverging_epoch.map(|end| end.epoch)))
+            .with_end_offset(offset(item.diverging_epoch.map(|end| end.end_offset)))
             .with_unknown_tagged_fields(tags.map());
         let leader = fs::LeaderIdAndEpoch::default()
-            .with_leader_id(broker(part.current_leader.leader_id))
-            .with_leader_epoch(epoch(part.current_leader.leader_epoch))
+            .with_leader_id(broker(item.current_leader.leader_id))
+            .with_leader_epoch(epoch(item.current_leader.leader_epoch))
             .with_unknown_tagged_fields(tags.map());
         let snapshot = match tags {
             Tags::None => fs::SnapshotId::default(),
             Tags::Unknown => fs::SnapshotId::default().with_epoch(3).with_end_offset(9),
         };
         fs::PartitionData::default()
-            .with_partition_index(part.partition)
-            .with_error_code(part.error.code())
-            .with_high_watermark(offset(part.high_watermark))
-            .with_last_stable_offset(offset(part.last_stable_offset))
-            .with_log_start_offset(offset(part.log_start_offset))
+            .with_partition_index(item.partition)
+            .with_error_code(item.error.code())
+            .with_high_watermark(offset(item.high_watermark))
+            .with_last_stable_offset(offset(item.last_stable_offset))
+            .with_log_start_offset(offset(item.log_start_offset))
             .with_aborted_transactions(
-                part.aborted_transactions.as_ref().map(|parts| all(parts, aborted)),
+                item.aborted_transactions.as_ref().map(|items| all(items, aborted)),
             )
-            .with_preferred_read_replica(broker(part.preferred_read_replica))
-            .with_records(part.records.map(Into::into))
+            .with_preferred_read_replica(broker(item.preferred_read_replica))
+            .with_records(item.records.map(Into::into))
             .with_diverging_epoch(diverging)
             .with_current_leader(leader)
             .with_snapshot_id(snapshot)
             .with_unknown_tagged_fields(tags.map())
     };
-    let topic = |part: &FetchedTopic<'static>| {
+    let topic = |item: &FetchedTopic<'static>| {
         fs::FetchableTopicResponse::default()
-            .with_topic_id(uuid(part.topic_id))
-            .with_partitions(all(&part.partitions, partition))
+            .with_topic_id(uuid(item.topic_id))
+            .with_partitions(all(&item.partitions, partition))
             .with_unknown_tagged_fields(tags.map())
     };
     let message = kp::FetchResponse::default()
@@ -228,17 +228,17 @@ pub fn fetch_response(
 pub fn produce_request(
     ours: &ProduceRequest<'static>,
     tags: Tags,
-) -> Theirs<kp::RequestHeader, kp::ProduceRequest> {
-    let partition = |part: &ProducePartition<'static>| {
+) -> OracleMessage<kp::RequestHeader, kp::ProduceRequest> {
+    let partition = |item: &ProducePartition<'static>| {
         pq::PartitionProduceData::default()
-            .with_index(part.partition)
-            .with_records(part.records.map(Into::into))
+            .with_index(item.partition)
+            .with_records(item.records.map(Into::into))
             .with_unknown_tagged_fields(tags.map())
     };
-    let topic = |part: &ProduceTopic<'static>| {
+    let topic = |item: &ProduceTopic<'static>| {
         pq::TopicProduceData::default()
-            .with_name(text(part.name).into())
-            .with_partition_data(all(&part.partitions, partition))
+            .with_name(text(item.name).into())
+            .with_partition_data(all(&item.partitions, partition))
             .with_unknown_tagged_fields(tags.map())
     };
     let message = kp::ProduceRequest::default()
@@ -253,28 +253,28 @@ pub fn produce_request(
 pub fn produce_response(
     ours: &ProduceResponse<'static>,
     tags: Tags,
-) -> Theirs<kp::ResponseHeader, kp::ProduceResponse> {
-    let record = |part: &RecordError<'static>| {
+) -> OracleMessage<kp::ResponseHeader, kp::ProduceResponse> {
+    let record = |item: &RecordError<'static>| {
         ps::BatchIndexAndErrorMessage::default()
-            .with_batch_index(part.batch_index)
-            .with_batch_index_error_message(part.message.map(text))
+            .with_batch_index(item.batch_index)
+            .with_batch_index_error_message(item.message.map(text))
             .with_unknown_tagged_fields(tags.map())
     };
-    let partition = |part: &ProducedPartition<'static>| {
+    let partition = |item: &ProducedPartition<'static>| {
         ps::PartitionProduceResponse::default()
-            .with_index(part.partition)
-            .with_error_code(part.error.code())
-            .with_base_offset(offset(part.base_offset))
-            .with_log_append_time_ms(part.log_append_time_ms.unwrap_or(-1))
-            .with_log_start_offset(offset(part.log_start_offset))
-            .with_record_errors(all(&part.record_errors, record))
-            .with_error_message(part.error_message.map(text))
+            .with_index(item.partition)
+            .with_error_code(item.error.code())
+            .with_base_offset(offset(item.base_offset))
+            .with_log_append_time_ms(item.log_append_time_ms.unwrap_or(-1))
+            .with_log_start_offset(offset(item.log_start_offset))
+            .with_record_errors(all(&item.record_errors, record))
+            .with_error_message(item.error_message.map(text))
             .with_unknown_tagged_fields(tags.map())
     };
-    let topic = |part: &ProducedTopic<'static>| {
+    let topic = |item: &ProducedTopic<'static>| {
         ps::TopicProduceResponse::default()
-            .with_name(text(part.name).into())
-            .with_partition_responses(all(&part.partitions, partition))
+            .with_name(text(item.name).into())
+            .with_partition_responses(all(&item.partitions, partition))
             .with_unknown_tagged_fields(tags.map())
     };
     let message = kp::ProduceResponse::default()
@@ -287,18 +287,18 @@ pub fn produce_response(
 pub fn list_offsets_request(
     ours: &ListOffsetsRequest<'static>,
     tags: Tags,
-) -> Theirs<kp::RequestHeader, kp::ListOffsetsRequest> {
-    let partition = |part: &ListPartition| {
+) -> OracleMessage<kp::RequestHeader, kp::ListOffsetsRequest> {
+    let partition = |item: &ListPartition| {
         lq::ListOffsetsPartition::default()
-            .with_partition_index(part.partition)
-            .with_current_leader_epoch(epoch(part.current_leader_epoch))
-            .with_timestamp(part.timestamp)
+            .with_partition_index(item.partition)
+            .with_current_leader_epoch(epoch(item.current_leader_epoch))
+            .with_timestamp(item.timestamp)
             .with_unknown_tagged_fields(tags.map())
     };
-    let topic = |part: &ListTopic<'static>| {
+    let topic = |item: &ListTopic<'static>| {
         lq::ListOffsetsTopic::default()
-            .with_name(text(part.name).into())
-            .with_partitions(all(&part.partitions, partition))
+            .with_name(text(item.name).into())
+            .with_partitions(all(&item.partitions, partition))
             .with_unknown_tagged_fields(tags.map())
     };
     let message = kp::ListOffsetsRequest::default()
@@ -312,20 +312,20 @@ pub fn list_offsets_request(
 pub fn list_offsets_response(
     ours: &ListOffsetsResponse<'static>,
     tags: Tags,
-) -> Theirs<kp::ResponseHeader, kp::ListOffsetsResponse> {
-    let partition = |part: &ListedPartition| {
+) -> OracleMessage<kp::ResponseHeader, kp::ListOffsetsResponse> {
+    let partition = |item: &ListedPartition| {
         ls::ListOffsetsPartitionResponse::default()
-            .with_partition_index(part.partition)
-            .with_error_code(part.error.code())
-            .with_timestamp(part.timestamp_ms.unwrap_or(-1))
-            .with_offset(offset(part.offset))
-            .with_leader_epoch(epoch(part.leader_epoch))
+            .with_partition_index(item.partition)
+            .with_error_code(item.error.code())
+            .with_timestamp(item.timestamp_ms.unwrap_or(-1))
+            .with_offset(offset(item.offset))
+            .with_leader_epoch(epoch(item.leader_epoch))
             .with_unknown_tagged_fields(tags.map())
     };
-    let topic = |part: &ListedTopic<'static>| {
+    let topic = |item: &ListedTopic<'static>| {
         ls::ListOffsetsTopicResponse::default()
-            .with_name(text(part.name).into())
-            .with_partitions(all(&part.partitions, partition))
+            .with_name(text(item.name).into())
+            .with_partitions(all(&item.partitions, partition))
             .with_unknown_tagged_fields(tags.map())
     };
     let message = kp::ListOffsetsResponse::default()
@@ -338,18 +338,18 @@ pub fn list_offsets_response(
 pub fn epoch_end_request(
     ours: &OffsetForLeaderEpochRequest<'static>,
     tags: Tags,
-) -> Theirs<kp::RequestHeader, kp::OffsetForLeaderEpochRequest> {
-    let partition = |part: &AskedEpoch| {
+) -> OracleMessage<kp::RequestHeader, kp::OffsetForLeaderEpochRequest> {
+    let partition = |item: &OffsetForLeaderPartition| {
         oq::OffsetForLeaderPartition::default()
-            .with_partition(part.partition)
-            .with_current_leader_epoch(epoch(part.current_leader_epoch))
-            .with_leader_epoch(epoch(part.leader_epoch))
+            .with_partition(item.partition)
+            .with_current_leader_epoch(epoch(item.current_leader_epoch))
+            .with_leader_epoch(epoch(item.leader_epoch))
             .with_unknown_tagged_fields(tags.map())
     };
-    let topic = |part: &AskedTopic<'static>| {
+    let topic = |item: &OffsetForLeaderTopic<'static>| {
         oq::OffsetForLeaderTopic::default()
-            .with_topic(text(part.topic).into())
-            .with_partitions(all(&part.partitions, partition))
+            .with_topic(text(item.topic).into())
+            .with_partitions(all(&item.partitions, partition))
             .with_unknown_tagged_fields(tags.map())
     };
     let message = kp::OffsetForLeaderEpochRequest::default()
@@ -362,19 +362,19 @@ pub fn epoch_end_request(
 pub fn epoch_end_response(
     ours: &OffsetForLeaderEpochResponse<'static>,
     tags: Tags,
-) -> Theirs<kp::ResponseHeader, kp::OffsetForLeaderEpochResponse> {
-    let partition = |part: &EpochEndAnswer| {
+) -> OracleMessage<kp::ResponseHeader, kp::OffsetForLeaderEpochResponse> {
+    let partition = |item: &EpochEndOffset| {
         os::EpochEndOffset::default()
-            .with_error_code(part.error.code())
-            .with_partition(part.partition)
-            .with_leader_epoch(epoch(part.end.map(|end| end.epoch)))
-            .with_end_offset(offset(part.end.map(|end| end.end_offset)))
+            .with_error_code(item.error.code())
+            .with_partition(item.partition)
+            .with_leader_epoch(epoch(item.end.map(|end| end.epoch)))
+            .with_end_offset(offset(item.end.map(|end| end.end_offset)))
             .with_unknown_tagged_fields(tags.map())
     };
-    let topic = |part: &EpochEndTopic<'static>| {
+    let topic = |item: &EpochEndTopic<'static>| {
         os::OffsetForLeaderTopicResult::default()
-            .with_topic(text(part.topic).into())
-            .with_partitions(all(&part.partitions, partition))
+            .with_topic(text(item.topic).into())
+            .with_partitions(all(&item.partitions, partition))
             .with_unknown_tagged_fields(tags.map())
     };
     let message = kp::OffsetForLeaderEpochResponse::default()
@@ -387,26 +387,26 @@ pub fn epoch_end_response(
 pub fn alter_partition_request(
     ours: &AlterPartitionRequest,
     tags: Tags,
-) -> Theirs<kp::RequestHeader, kp::AlterPartitionRequest> {
-    let member = |part: &IsrMember| {
+) -> OracleMessage<kp::RequestHeader, kp::AlterPartitionRequest> {
+    let member = |item: &IsrMember| {
         apq::BrokerState::default()
-            .with_broker_id(broker(Some(part.broker_id)))
-            .with_broker_epoch(broker_epoch(part.broker_epoch))
+            .with_broker_id(broker(Some(item.broker_id)))
+            .with_broker_epoch(broker_epoch(item.broker_epoch))
             .with_unknown_tagged_fields(tags.map())
     };
-    let partition = |part: &AlterPartition| {
+    let partition = |item: &AlterPartition| {
         apq::PartitionData::default()
-            .with_partition_index(part.partition)
-            .with_leader_epoch(part.leader_epoch.0)
-            .with_new_isr_with_epochs(all(&part.new_isr, member))
-            .with_leader_recovery_state(recovery(part.leader_recovery_state))
-            .with_partition_epoch(part.partition_epoch.0)
+            .with_partition_index(item.partition)
+            .with_leader_epoch(item.leader_epoch.0)
+            .with_new_isr_with_epochs(all(&item.new_isr, member))
+            .with_leader_recovery_state(recovery(item.leader_recovery_state))
+            .with_partition_epoch(item.partition_epoch.0)
             .with_unknown_tagged_fields(tags.map())
     };
-    let topic = |part: &AlterTopic| {
+    let topic = |item: &AlterTopic| {
         apq::TopicData::default()
-            .with_topic_id(uuid(part.topic_id))
-            .with_partitions(all(&part.partitions, partition))
+            .with_topic_id(uuid(item.topic_id))
+            .with_partitions(all(&item.partitions, partition))
             .with_unknown_tagged_fields(tags.map())
     };
     let message = kp::AlterPartitionRequest::default()
@@ -420,22 +420,22 @@ pub fn alter_partition_request(
 pub fn alter_partition_response(
     ours: &AlterPartitionResponse,
     tags: Tags,
-) -> Theirs<kp::ResponseHeader, kp::AlterPartitionResponse> {
-    let partition = |part: &AlteredPartition| {
+) -> OracleMessage<kp::ResponseHeader, kp::AlterPartitionResponse> {
+    let partition = |item: &AlteredPartition| {
         aps::PartitionData::default()
-            .with_partition_index(part.partition)
-            .with_error_code(part.error.code())
-            .with_leader_id(broker(part.leader_id))
-            .with_leader_epoch(epoch(part.leader_epoch))
-            .with_isr(all(&part.isr, |id| broker(Some(*id))))
-            .with_leader_recovery_state(recovery(part.leader_recovery_state))
-            .with_partition_epoch(part.partition_epoch.0)
+            .with_partition_index(item.partition)
+            .with_error_code(item.error.code())
+            .with_leader_id(broker(item.leader_id))
+            .with_leader_epoch(epoch(item.leader_epoch))
+            .with_isr(all(&item.isr, |id| broker(Some(*id))))
+            .with_leader_recovery_state(recovery(item.leader_recovery_state))
+            .with_partition_epoch(item.partition_epoch.0)
             .with_unknown_tagged_fields(tags.map())
     };
-    let topic = |part: &AlteredTopic| {
+    let topic = |item: &AlteredTopic| {
         aps::TopicData::default()
-            .with_topic_id(uuid(part.topic_id))
-            .with_partitions(all(&part.partitions, partition))
+            .with_topic_id(uuid(item.topic_id))
+            .with_partitions(all(&item.partitions, partition))
             .with_unknown_tagged_fields(tags.map())
     };
     let message = kp::AlterPartitionResponse::default()

@@ -266,40 +266,40 @@ prop_compose! {
 }
 
 prop_compose! {
-    fn asked_epoch()(
+    fn epoch_partition()(
         partition in any::<i32>(), current_leader_epoch in of(epoch()), leader_epoch in of(epoch()),
-    ) -> AskedEpoch {
-        AskedEpoch { partition, current_leader_epoch, leader_epoch }
+    ) -> OffsetForLeaderPartition {
+        OffsetForLeaderPartition { partition, current_leader_epoch, leader_epoch }
     }
 }
 
 prop_compose! {
-    fn asked_topic()(
-        topic in text(), partitions in vec(asked_epoch(), 0..4),
-    ) -> AskedTopic<'static> {
-        AskedTopic { topic, partitions }
+    fn epoch_topic()(
+        topic in text(), partitions in vec(epoch_partition(), 0..4),
+    ) -> OffsetForLeaderTopic<'static> {
+        OffsetForLeaderTopic { topic, partitions }
     }
 }
 
 prop_compose! {
     pub fn epoch_end_request()(
-        replica_id in of(broker()), topics in vec(asked_topic(), 0..3),
+        replica_id in of(broker()), topics in vec(epoch_topic(), 0..3),
     ) -> OffsetForLeaderEpochRequest<'static> {
         OffsetForLeaderEpochRequest { replica_id, topics }
     }
 }
 
 prop_compose! {
-    fn epoch_end_answer()(
+    fn epoch_end_offset()(
         error in error(), partition in any::<i32>(), end in of(end()),
-    ) -> EpochEndAnswer {
-        EpochEndAnswer { error, partition, end }
+    ) -> EpochEndOffset {
+        EpochEndOffset { error, partition, end }
     }
 }
 
 prop_compose! {
     fn epoch_end_topic()(
-        topic in text(), partitions in vec(epoch_end_answer(), 0..4),
+        topic in text(), partitions in vec(epoch_end_offset(), 0..4),
     ) -> EpochEndTopic<'static> {
         EpochEndTopic { topic, partitions }
     }
@@ -376,7 +376,7 @@ prop_compose! {
     }
 }
 
-pub fn least_fetch_request() -> FetchRequest<'static> {
+pub fn minimal_fetch_request() -> FetchRequest<'static> {
     FetchRequest {
         max_wait_ms: 0,
         min_bytes: 0,
@@ -391,7 +391,7 @@ pub fn least_fetch_request() -> FetchRequest<'static> {
     }
 }
 
-pub fn least_fetch_partition() -> FetchPartition {
+pub fn minimal_fetch_partition() -> FetchPartition {
     FetchPartition {
         partition: 0,
         current_leader_epoch: None,
@@ -402,11 +402,11 @@ pub fn least_fetch_partition() -> FetchPartition {
     }
 }
 
-pub fn least_fetch_response() -> FetchResponse<'static> {
+pub fn minimal_fetch_response() -> FetchResponse<'static> {
     FetchResponse { throttle_time_ms: 0, error: ErrorCode::None, session_id: 0, topics: vec![] }
 }
 
-pub fn least_fetched_partition() -> FetchedPartition<'static> {
+pub fn minimal_fetched_partition() -> FetchedPartition<'static> {
     FetchedPartition {
         partition: 0,
         error: ErrorCode::None,
@@ -421,7 +421,7 @@ pub fn least_fetched_partition() -> FetchedPartition<'static> {
     }
 }
 
-pub fn least_produced_partition() -> ProducedPartition<'static> {
+pub fn minimal_produced_partition() -> ProducedPartition<'static> {
     ProducedPartition {
         partition: 0,
         error: ErrorCode::None,
@@ -433,7 +433,7 @@ pub fn least_produced_partition() -> ProducedPartition<'static> {
     }
 }
 
-pub fn least_listed_partition() -> ListedPartition {
+pub fn minimal_listed_partition() -> ListedPartition {
     ListedPartition {
         partition: 0,
         error: ErrorCode::None,
@@ -443,7 +443,7 @@ pub fn least_listed_partition() -> ListedPartition {
     }
 }
 
-pub fn least_alter_partition() -> AlterPartition {
+pub fn minimal_alter_partition() -> AlterPartition {
     AlterPartition {
         partition: 0,
         leader_epoch: Epoch(0),
@@ -453,7 +453,7 @@ pub fn least_alter_partition() -> AlterPartition {
     }
 }
 
-pub fn least_altered_partition() -> AlteredPartition {
+pub fn minimal_altered_partition() -> AlteredPartition {
     AlteredPartition {
         partition: 0,
         error: ErrorCode::None,

@@ -1,0 +1,236 @@
+//! The macro that turns a message description into structs, codecs and dispatch.
+//!
+//! The notation is explained at the top of `messages.rs`. `messages!` generates what exists once
+//! per API, and passes the API's structs on to `structs!`.
+
+use super::codec::Version;
+
+/// The head of one of Kafka's JSON specs, narrowed to the versions supported here.
+#[derive(Clone, Copy)]
+pub(super) struct ApiSpec {
+    pub key: i16,
+    pub min: i16,
+    pub max: i16,
+    pub first_flexible: i16,
+}
+
+impl ApiSpec {
+    /// The encoding of a supported version. The clamp changes no such number; it gives the
+    /// compiler the range, so that version checks with only one outcome are optimised away.
+    #[inline]
+    pub fn version(self, number: i16) -> Version {
+        let number = number.clamp(self.min, self.max);
+        Version { number, flexible: number >= self.first_flexible }
+    }
+}
+
+macro_rules! messages {
+    ($(
+        $(#[$doc:meta])*
+        api $api:ident(key $key:literal, versions $min:literal..=$max:literal,
+            flexible $flexible:literal..)
+        {
+            request $request:ident $(<$request_lifetime:lifetime>)?
+                $(, partitions in $topics:ident.$partitions:ident)?;
+            response $response:ident $(<$response_lifetime:lifetime>)?;
+            $($structs:tt)*
+        }
+    )*) => {
+        /// The Kafka APIs that this crate supports.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum Api {
+            $(
+                $(#[$doc])*
+                #[doc = concat!("Key ", $key, ", versions ", $min, " to ", $max, ".")]
+                $api,
+            )*
+        }
+
+        impl Api {
+            /// Every supported API.
+            pub const ALL: &[Self] = &[$(Self::$api),*];
+
+            #[inline]
+            pub(super) const fn spec(self) -> ApiSpec {
+                match self {
+                    $(Self::$api => {
+                        ApiSpec { key: $key, min: $min, max: $max, first_flexible: $flexible }
+                    })*
+                }
+            }
+
+            /// The API with this key, if it supports this version.
+            pub(super) fn find(key: i16, version: i16) -> Option<Self> {
+                match (key, version) {
+                    $(($key, $min..=$max) => Some(Self::$api),)*
+                    _ => None,
+                }
+            }
+        }
+
+        /// A request, borrowed from its frame.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub enum Request<'a> {
+            $(
+                #[doc = concat!("See [`", stringify!($request), "`].")]
+                $api($request $(<$request_lifetime>)?),
+            )*
+        }
+
+        impl<'a> Request<'a> {
+            pub(super) fn read(reader: &mut Reader<'a>, api: Api, version: i16) -> Decoded<Self> {
+                match api {
+                    $(Api::$api => {
+                        let version = api.spec().version(version);
+                        reader.message(stringify!($request), version).map(Self::$api)
+                    })*
+                }
+            }
+
+            /// How many partitions the request names, over all its topics.
+            pub fn partitions(&self) -> usize {
+                $($(if let Self::$api(request) = self {
+                    return request.$topics.iter().map(|topic| topic.$partitions.len()).sum();
+                })?)*
+                0
+            }
+        }
+
+        $(
+            impl<'a> RequestMessage<'a> for $request $(<$request_lifetime>)? {
+                const API: Api = Api::$api;
+            }
+
+            impl<'a> ResponseMessage<'a> for $response $(<$response_lifetime>)? {
+                const API: Api = Api::$api;
+                const NAME: &'static str = stringify!($response);
+            }
+
+            structs! { Api::$api.spec(); $($structs)* }
+        )*
+    };
+}
+
+/// Generates each struct of one API, and its `Codec`.
+macro_rules! structs {
+    ($spec:expr; $(
+        $(#[$meta:meta])*
+        struct $name:ident $(<$lifetime:lifetime>)? {$(
+            $(#[$doc:meta])*
+            [$versions:pat] $field:ident $($label:literal)?: $ty:ty
+                $(as $codec:ty)? $(= $default:expr)?,
+        )*}
+        $(tagged {$(
+            $(#[$t_doc:meta])*
+            [$t_versions:pat] tag $tag:literal $t_field:ident: $t_ty:ty
+                $(as $t_codec:ty)? = $t_default:expr,
+        )*})?
+    )*) => {$(
+        $(#[$meta])*
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub struct $name $(<$lifetime>)? {
+            $(
+                $(#[$doc])*
+                #[doc = concat!("Versions `", stringify!($versions), "`.")]
+                pub $field: $ty,
+            )*
+            $($(
+                $(#[$t_doc])*
+                #[doc = concat!("Tag ", $tag, ", versions `", stringify!($t_versions), "`.")]
+                pub $t_field: $t_ty,
+            )*)?
+        }
+
+        $(const _: () = assert!(ascending(&[$($tag),*]), "list the tags in ascending order");)?
+
+        impl<'a> Codec<'a> for $name $(<$lifetime>)? {
+            #[inline]
+            fn min_size(version: Version) -> usize {
+                let version = $spec.version(version.number);
+                let tag_count = usize::from(version.flexible);
+                tag_count $(+ match version.number {
+                    $versions => <codec!($ty $(as $codec)?)>::min_size(version),
+                    _ => 0,
+                })*
+            }
+
+            fn read(reader: &mut Reader<'a>, _: &'static str, version: Version) -> Decoded<Self> {
+                let version = $spec.version(version.number);
+                #[allow(unused_mut, reason = "only tagged fields are assigned later")]
+                let mut value = Self {
+                    $($field: match version.number {
+                        $versions => {
+                            let label = [$($label,)? stringify!($field)][0];
+                            <codec!($ty $(as $codec)?)>::read(reader, label, version)?
+                        }
+                        _ => field_default!($spec, $versions, $field $(= $default)?),
+                    },)*
+                    $($($t_field: $t_default,)*)?
+                };
+                #[allow(unused_variables, reason = "most structs have no tagged field")]
+                reader.tagged_fields(version, |tag, reader| {
+                    $($(if matches!((tag, version.number), ($tag, $t_versions)) {
+                        let label = stringify!($t_field);
+                        value.$t_field =
+                            <codec!($t_ty $(as $t_codec)?)>::read(reader, label, version)?;
+                        return Ok(true);
+                    })*)?
+                    Ok(false)
+                })?;
+                Ok(value)
+            }
+
+            fn write(value: &Self, out: &mut Vec<u8>, version: Version) {
+                let version = $spec.version(version.number);
+                $(if matches!(version.number, $versions) {
+                    <codec!($ty $(as $codec)?)>::write(&value.$field, out, version);
+                })*
+                if version.flexible {
+                    // As in Kafka, a tagged field is sent only if it differs from its default.
+                    $($(let $t_field =
+                        matches!(version.number, $t_versions) && value.$t_field != $t_default;)*)?
+                    write_varint(out, 0 $($(+ u32::from($t_field))*)?);
+                    $($(if $t_field {
+                        write_tagged_field(out, $tag, |out| {
+                            <codec!($t_ty $(as $t_codec)?)>::write(&value.$t_field, out, version);
+                        });
+                    })*)?
+                }
+            }
+        }
+    )*};
+}
+
+/// The type whose `Codec` encodes a field: the one after `as`, or else the field's own.
+macro_rules! codec {
+    ($ty:ty) => {
+        $ty
+    };
+    ($ty:ty as $codec:ty) => {
+        $codec
+    };
+}
+
+/// The value of a field in a version that lacks it. A missing default is a compile error, unless
+/// every supported version has the field.
+macro_rules! field_default {
+    ($spec:expr, $versions:pat, $field:ident = $default:expr) => {
+        $default
+    };
+    ($spec:expr, $versions:pat, $field:ident) => {{
+        const _: () = assert!(
+            matches!(($spec.min, $spec.max), ($versions, $versions)),
+            concat!("a supported version lacks `", stringify!($field), "`: give it a default"),
+        );
+        unreachable!()
+    }};
+}
+
+pub(super) const fn ascending(tags: &[u32]) -> bool {
+    match tags {
+        [first, rest @ ..] if !rest.is_empty() => *first < rest[0] && ascending(rest),
+        _ => true,
+    }
+}
+
+pub(super) use {codec, field_default, messages, structs};

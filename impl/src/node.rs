@@ -1,50 +1,90 @@
-//! One broker's shell around one partition: real frames, a real log, and the core in between.
+//! A broker's shell around one partition: it connects the protocol core to frames and a log.
 //!
-//! [`Node`] holds the [`Replica`](crate::replica::Replica), its [`Log`], the checkpoint of the high
-//! watermark and the tables of who waits for whom. It turns frames into inputs, executes the
-//! effects of each step front to back before the next, and gives back frames to send. It opens no
-//! connection and reads no clock: the caller carries the frames and says the time, in
-//! milliseconds.
+//! [`Node`] owns the [`Replica`], its [`Log`], the high watermark checkpoint and the tables of open
+//! requests. `node/handlers.rs` turns a frame into an input of the core; `step`, in this file, runs
+//! the core and executes its effects in order; the frames to send are appended to `out`. A node
+//! opens no connection and reads no clock: the caller delivers frames and passes the time.
 //!
-//! Every fetch is answered at once; parking it (F9) is for the server around the node. Waiting
-//! produces are decided in [`Node::complete_produces`] only, which a server calls after each step.
+//! Every fetch gets an immediate response; delaying it (F9) is up to the server around the node.
+//! Delayed produces complete only in [`Node::complete_produces`], which a server calls after each
+//! step.
 //!
-//! A crash of the process is dropping the node and opening it again on the same disk. A life that
-//! ends in order ends in [`Node::shut_down`], and the next one learns of it from
-//! [`take_clean_shutdown`].
+//! To simulate a process crash, drop the node and reopen it on the same disk. A clean shutdown is
+//! [`Node::shut_down`], which the next incarnation detects with [`take_clean_shutdown`].
 
 mod controller;
-mod effects;
 mod error;
-mod frames;
-mod links;
-mod peer;
-mod receive;
+mod handlers;
 mod records;
-mod serve;
 #[cfg(test)]
 mod tests;
 
-pub use controller::{ControllerNode, ControllerOutput, Standing};
+pub use crate::wire::deprecated::node::*;
+pub use controller::{ControllerNode, ControllerOutput, Leadership};
 pub use error::NodeError;
-pub use links::Sent;
-pub use peer::{ClientId, Outgoing, Peer, Way};
+pub use handlers::InFlightRequest;
 
+use std::fmt;
 use std::sync::Arc;
 
 use crate::disk::{Disk, DiskError};
-use crate::log::{Log, LogConfig, LogError, Recovery, hw_file, shutdown_file};
-use crate::replica::io::{Effect, Input, LogShape, MetadataImage, RequestId};
+use crate::log::{EpochStart, Log, LogConfig, LogError, Recovery, hw_file, shutdown_file};
+use crate::replica::io::{BatchShape, Effect, Input, LogShape, MetadataImage};
 use crate::replica::{self, Replica};
-use crate::types::{BrokerEpoch, BrokerId, Offset};
-use crate::wire::{CorrelationId, TopicId};
-use effects::{Failure, InHand};
-use links::Links;
+use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset};
+use crate::wire::TopicId;
+use handlers::{FetchResult, OpenRequests};
+use records::BatchSpan;
 
-/// What does not change during one life of a node.
+/// Identifies a client's connection to this node; assigned by the caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ClientId(pub u64);
+
+/// The other end of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Peer {
+    /// Another broker.
+    Broker(BrokerId),
+    /// The controller.
+    Controller,
+    /// A producer or a consumer.
+    Client(ClientId),
+}
+
+impl fmt::Display for Peer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Broker(id) => write!(f, "broker {id}"),
+            Self::Controller => f.write_str("the controller"),
+            Self::Client(ClientId(number)) => write!(f, "client connection {number}"),
+        }
+    }
+}
+
+/// Whether a frame is a request or a response. Its bytes do not say: two brokers have one
+/// connection in each direction, and responses arrive on the one that the receiver opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Direction {
+    /// From the side that opened the connection.
+    Request,
+    /// To the side that opened the connection.
+    Response,
+}
+
+/// An action on a connection, for the caller to carry out.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Outgoing {
+    /// Send `bytes`, a whole frame with its length prefix; `way` is its direction.
+    Frame { to: Peer, way: Direction, bytes: Vec<u8> },
+    /// Close the connection: a produce with acks=0 failed, and has no response to report that in.
+    Close { to: Peer },
+}
+
+/// Settings that are fixed for one incarnation of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct NodeConfig {
-    /// The broker.
+    /// Kafka's `broker.id`.
     pub id: BrokerId,
     /// Name of the topic, as producers use it.
     pub topic: String,
@@ -52,16 +92,15 @@ pub struct NodeConfig {
     pub topic_id: TopicId,
     /// Index of the partition.
     pub partition: i32,
-    /// Settings of the core, this life's broker epoch among them.
+    /// Settings of the core, including this incarnation's broker epoch.
     pub replica: replica::Config,
     /// Settings of the log.
     pub log: LogConfig,
 }
 
-/// What this disk says of the life before: its broker epoch if it ended in order, `None` if it did
-/// not or if there was none (D3). A starting broker asks before it opens anything and registers
-/// with the answer (B1, B2). The word is taken off the disk, durably: a start that dies after this
-/// was an unclean life.
+/// The previous incarnation's broker epoch if it shut down cleanly, otherwise `None` (D3). A
+/// starting broker calls this before it opens anything, and registers with the result (B1, B2). The
+/// marker is removed durably, so a crash during startup counts as an unclean shutdown.
 pub fn take_clean_shutdown<D: Disk>(disk: &mut D) -> Result<Option<BrokerEpoch>, NodeError> {
     Ok(shutdown_file::take(disk)?)
 }
@@ -72,18 +111,39 @@ pub struct Node<D> {
     config: NodeConfig,
     replica: Replica,
     log: Log<D>,
-    links: Links,
+    requests: OpenRequests,
     /// Why the disk failed, if it did (D6).
     failure: Option<String>,
-    /// Room for the effects of a step; empty between steps.
+    /// Reused buffer for the effects of a step; empty between steps.
     effects: Vec<Effect>,
 }
 
+/// The error message of a failed write.
+struct WriteFailure(String);
+
+impl From<LogError> for WriteFailure {
+    fn from(error: LogError) -> Self {
+        Self(error.to_string())
+    }
+}
+
+/// The record bytes that accompany an input. The core never sees them.
+#[derive(Clone, Copy)]
+enum Payload<'a> {
+    None,
+    /// The validated batch of a produce request.
+    Produced(&'a [u8]),
+    /// The validated records of a fetch response.
+    Fetched {
+        bytes: &'a [u8],
+        spans: &'a [BatchSpan],
+    },
+}
+
 impl<D: Disk> Node<D> {
-    /// Opens the log on this disk, mends what a crash left, and takes the checkpoint of the high
-    /// watermark as a hint (D1, D4). The replica idles until metadata arrives: a start never
-    /// resumes an epoch. A word of a clean shutdown that nobody has taken goes first of all: this
-    /// life may write, so it is not true any more (D3).
+    /// Opens and recovers the log, and takes the high watermark checkpoint as a hint (D1, D4). The
+    /// replica is idle until metadata arrives: a restart never resumes a leader epoch. A leftover
+    /// clean-shutdown marker is removed first, because this incarnation may write (D3).
     pub fn open(mut disk: D, config: NodeConfig) -> Result<(Self, Recovery), NodeError> {
         shutdown_file::take(&mut disk)?;
         let (log, recovery) = Log::open(disk, config.log)?;
@@ -92,76 +152,76 @@ impl<D: Disk> Node<D> {
         let epochs = log.epochs().iter().map(|entry| (entry.epoch, entry.start));
         let shape = LogShape { start: log.start(), leo: log.leo(), epochs: epochs.collect() };
         let replica = Replica::restore(config.id, config.replica, shape, hw);
-        let (links, failure, effects) = (Links::default(), None, Vec::new());
-        Ok((Self { config, replica, log, links, failure, effects }, recovery))
+        let (requests, failure, effects) = (OpenRequests::default(), None, Vec::new());
+        Ok((Self { config, replica, log, requests, failure, effects }, recovery))
     }
 
-    /// The metadata moved on to this image (M6).
+    /// Applies a metadata update (M6).
     pub fn metadata(&mut self, image: MetadataImage, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(Input::Metadata { now_ms, image }, InHand::Nothing, out);
+        self.step(Input::Metadata { now_ms, image }, Payload::None, out);
     }
 
-    /// Decides on the produces that wait (V1 to V3).
+    /// Completes the delayed produces whose outcome is known (V1 to V3).
     pub fn complete_produces(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(Input::CompleteProduces { now_ms }, InHand::Nothing, out);
+        self.step(Input::CompleteProduces { now_ms }, Payload::None, out);
     }
 
-    /// Time passed: a proposal to send again, lagging followers, timeouts, in this order. What is
-    /// on its way again keeps a shrink from being proposed.
+    /// Runs the timers. The order matters: a resent proposal is in flight, which keeps the lag
+    /// check from proposing an ISR shrink.
     pub fn tick(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
         self.resend_proposal(now_ms, out);
         self.check_lag(now_ms, out);
         self.expire_produces(now_ms, out);
     }
 
-    /// Sends a proposal again that got lost, the same to the byte (R4).
+    /// Resends a lost ISR proposal, byte for byte (R4).
     pub fn resend_proposal(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(Input::ResendProposal { now_ms }, InHand::Nothing, out);
+        self.step(Input::ResendProposal { now_ms }, Payload::None, out);
     }
 
-    /// Looks for followers that lag, and tries the high watermark (S1, X4, X5).
+    /// Checks for lagging followers, and tries to advance the high watermark (S1, X4, X5).
     pub fn check_lag(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(Input::CheckLag { now_ms }, InHand::Nothing, out);
+        self.step(Input::CheckLag { now_ms }, Payload::None, out);
     }
 
-    /// Answers the produces that have waited long enough (V4).
+    /// Fails the delayed produces that have timed out (V4).
     pub fn expire_produces(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(Input::ExpireProduces { now_ms }, InHand::Nothing, out);
+        self.step(Input::ExpireProduces { now_ms }, Payload::None, out);
     }
 
-    /// Forgets the records below this offset, if this is in the log and they are committed (G5).
+    /// Deletes the records below `to`, if that offset is in the log and they are committed (G5).
     pub fn delete_records(&mut self, to: Offset, out: &mut Vec<Outgoing>) {
-        self.step(Input::AdvanceLogStart { to }, InHand::Nothing, out);
+        self.step(Input::AdvanceLogStart { to }, Payload::None, out);
     }
 
-    /// Makes the log durable and tells the core. A failed flush counts as a failed write (D6).
+    /// Flushes the log and notifies the core. A failed flush counts as a failed write (D6).
     pub fn flush(&mut self, out: &mut Vec<Outgoing>) -> Result<Offset, NodeError> {
         match self.log.flush() {
             Ok(upto) => {
-                self.step(Input::Flushed { upto }, InHand::Nothing, out);
+                self.step(Input::Flushed { upto }, Payload::None, out);
                 Ok(upto)
             }
             Err(error) => {
-                self.append_failed(Failure(error.to_string()), out);
+                self.append_failed(WriteFailure(error.to_string()), out);
                 Err(error.into())
             }
         }
     }
 
-    /// Begins a flush beside the node, which goes on (D2): the caller flushes the file of this name
-    /// and tells what became of it.
+    /// Begins a background flush (D2): the caller syncs the file with the returned name while the
+    /// node keeps running, and passes the result to [`Node::end_flush`].
     pub fn begin_flush(&mut self) -> Result<Arc<str>, NodeError> {
         Ok(self.log.begin_flush()?)
     }
 
-    /// The flush that began last has ended. One that failed counts as a failed write (D6).
+    /// Completes the latest background flush. A failed one counts as a failed write (D6).
     pub fn end_flush(&mut self, result: Result<(), DiskError>, out: &mut Vec<Outgoing>) {
         match result {
             Ok(()) => {
                 let upto = self.log.end_flush();
-                self.step(Input::Flushed { upto }, InHand::Nothing, out);
+                self.step(Input::Flushed { upto }, Payload::None, out);
             }
-            Err(error) => self.append_failed(Failure(error.to_string()), out),
+            Err(error) => self.append_failed(WriteFailure(error.to_string()), out),
         }
     }
 
@@ -173,10 +233,9 @@ impl<D: Disk> Node<D> {
         Ok(hw_file::write(self.log.disk_mut(), hw_file::HW_FILE, &offsets)?)
     }
 
-    /// Ends this life in order (D3): everything written is flushed, then the high watermark is
-    /// checkpointed, then the broker epoch of this life is left on the disk. The process may end
-    /// when this has succeeded. After an error it must end too, as a life that ended uncleanly;
-    /// the epoch is on the disk then only if everything before it is durable.
+    /// Shuts down cleanly (D3): flushes the log, checkpoints the high watermark, then writes the
+    /// clean-shutdown marker with this broker epoch. After an error the process must exit too, and
+    /// the shutdown is unclean; even then the marker exists only if all before it is durable.
     pub fn shut_down(mut self) -> Result<D, NodeError> {
         if self.failure.is_some() {
             return Err(LogError::Fenced.into());
@@ -188,47 +247,133 @@ impl<D: Disk> Node<D> {
         Ok(self.into_disk())
     }
 
-    /// The request with this correlation id will never be answered: its connection broke. Does
-    /// nothing if no such request waits.
-    pub fn lost(&mut self, id: CorrelationId, now_ms: i64, out: &mut Vec<Outgoing>) {
-        let input = match self.links.sent.remove(&id) {
-            None => return,
-            Some(Sent::Fetch { to: from, request }) => Input::FetchLost { from, request },
-            Some(Sent::AlterPartition(proposal)) => {
-                let answer = replica::io::AlterPartitionAnswer::Lost;
-                Input::AlterPartitionAnswer { now_ms, proposal, answer }
-            }
-        };
-        self.step(input, InHand::Nothing, out);
-    }
-
-    /// The connections to and from this peer broke: what was sent there is lost, and what was
-    /// asked from there needs no answer any more.
-    pub fn disconnected(&mut self, peer: Peer, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.links.asked.retain(|_, asked| asked.from != peer);
-        let gone = self.links.sent.iter().filter(|(_, sent)| sent.to() == peer);
-        for id in gone.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.lost(id, now_ms, out);
+    /// Runs one step of the core and executes its effects in order. After a failed write the
+    /// remaining effects are dropped and the core is notified (D6).
+    fn step(&mut self, input: Input, payload: Payload<'_>, out: &mut Vec<Outgoing>) {
+        let mut effects = std::mem::take(&mut self.effects);
+        self.replica.step(input, &mut effects);
+        let done = effects.drain(..).try_for_each(|effect| self.execute(effect, payload, out));
+        self.effects = effects;
+        match done {
+            Ok(()) => self.assert_log_matches_core(),
+            Err(failure) => self.append_failed(failure, out),
         }
     }
 
-    /// Forgets a request without telling the core, which no longer waits for its answer: the
-    /// metadata has moved to a newer leader epoch since. The response, if one comes, is an error.
-    pub fn forget(&mut self, id: CorrelationId) {
-        self.links.sent.remove(&id);
+    /// Notifies the core that the log no longer matches its state. Nothing is written after this.
+    fn append_failed(&mut self, failure: WriteFailure, out: &mut Vec<Outgoing>) {
+        self.failure.get_or_insert(failure.0);
+        let mut effects = Vec::new();
+        self.replica.step(Input::AppendFailed, &mut effects);
+        for effect in effects {
+            // A failed replica only sends responses; a write, were there one, is dropped.
+            let _ = self.execute(effect, Payload::None, out);
+        }
     }
 
-    /// The configuration.
+    fn execute(
+        &mut self,
+        effect: Effect,
+        payload: Payload<'_>,
+        out: &mut Vec<Outgoing>,
+    ) -> Result<(), WriteFailure> {
+        match effect {
+            Effect::Append { request: _, base, epoch } => self.append(base, epoch, payload)?,
+            Effect::AppendReplicated { batches } => self.append_replicated(&batches, payload)?,
+            Effect::Truncate { to } => self.truncate(to)?,
+            Effect::TruncateFully { start_at } => {
+                self.log.truncate_fully(start_at)?;
+            }
+            Effect::AdvanceLogStart { to } => self.log.advance_start(to)?,
+            Effect::StoreEpochs { entries, when: _ } => {
+                let start = |&(epoch, start)| EpochStart { epoch, start };
+                self.log.store_epochs(&entries.iter().map(start).collect::<Vec<_>>())?;
+            }
+            Effect::SendFetch { to, fetch } => self.send_fetch(to, fetch, out),
+            Effect::SendAlterPartition(proposal) => self.send_alter_partition(proposal, out),
+            Effect::AnswerFetch { request, error, hw, log_start, diverging, read } => {
+                let result = FetchResult { error, hw, log_start, diverging, read };
+                self.respond_to_fetch(request, &result, out);
+            }
+            Effect::AnswerProduce { request, error, base_offset } => {
+                self.respond_to_produce(request, error, base_offset, out);
+            }
+            Effect::AnswerEndOffset { request, error, end } => {
+                self.respond_to_offset_for_leader_epoch(request, error, end, out);
+            }
+            Effect::AnswerListOffset { request, error, offset, epoch } => {
+                self.respond_to_list_offsets(request, error, offset, epoch, out);
+            }
+        }
+        Ok(())
+    }
+
+    fn append(
+        &mut self,
+        base: Offset,
+        epoch: Epoch,
+        payload: Payload<'_>,
+    ) -> Result<(), WriteFailure> {
+        let Payload::Produced(batch) = payload else {
+            unreachable!("the core appends in the step of the produce")
+        };
+        self.log.append_leader(batch, base, epoch)?;
+        Ok(())
+    }
+
+    fn append_replicated(
+        &mut self,
+        batches: &[BatchShape],
+        payload: Payload<'_>,
+    ) -> Result<(), WriteFailure> {
+        let Payload::Fetched { bytes, spans } = payload else {
+            unreachable!("the core replicates in the step of the fetch response")
+        };
+        let selected = records::bytes_of(batches, spans, bytes);
+        self.log.append_follower(selected.expect("the core selects among the fetched batches"))?;
+        Ok(())
+    }
+
+    /// Truncation removes whole batches, and logs diverge only at batch boundaries. An offset
+    /// inside a batch leaves the log shorter than the core expects, which is a failure.
+    fn truncate(&mut self, to: Offset) -> Result<(), WriteFailure> {
+        let leo = self.log.truncate_to(to)?;
+        if leo == to {
+            return Ok(());
+        }
+        Err(WriteFailure(format!(
+            "asked to truncate to {to}, within a batch; the log ends at {leo}"
+        )))
+    }
+
+    /// Core and log agree after every step, or one of them is wrong about what is stored.
+    fn assert_log_matches_core(&self) {
+        if self.failure.is_some() {
+            return;
+        }
+        let (core, log) = (self.replica.log(), &self.log);
+        let bounds = (log.start(), log.leo());
+        assert_eq!((core.start, core.leo), bounds, "log start and end of core and log");
+        let epochs = core.epochs.entries().iter().copied();
+        assert!(
+            epochs.eq(log.epochs().iter().map(|entry| (entry.epoch, entry.start))),
+            "epochs of core {:?} and log {:?}",
+            core.epochs.entries(),
+            log.epochs()
+        );
+    }
+
+    /// The settings it was opened with.
     pub fn config(&self) -> &NodeConfig {
         &self.config
     }
 
-    /// The core.
+    /// The protocol core, for inspection.
     pub fn replica(&self) -> &Replica {
         &self.replica
     }
 
-    /// The log.
+    /// The stored log, for inspection.
     pub fn log(&self) -> &Log<D> {
         &self.log
     }
@@ -238,15 +383,14 @@ impl<D: Disk> Node<D> {
         self.log.disk_mut()
     }
 
-    /// The same node over another disk, which must hold the same bytes: for one who wants to try
-    /// something on it and leave this one as it is.
-    pub fn over<E: Disk>(&self, disk: E) -> Node<E> {
-        let Self { config, replica, log, links, failure, effects: _ } = self;
+    /// A copy of this node on another disk, which must hold the same bytes.
+    pub fn with_disk<E: Disk>(&self, disk: E) -> Node<E> {
+        let Self { config, replica, log, requests, failure, effects: _ } = self;
         Node {
             config: config.clone(),
             replica: replica.clone(),
             log: log.over(disk),
-            links: links.clone(),
+            requests: requests.clone(),
             failure: failure.clone(),
             effects: Vec::new(),
         }
@@ -257,18 +401,8 @@ impl<D: Disk> Node<D> {
         self.log.into_disk()
     }
 
-    /// Why the disk failed, in words; `None` while it is sound (D6).
+    /// The first disk error; `None` while the disk is healthy (D6).
     pub fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
-    }
-
-    /// Requests that were sent and are not answered, by correlation id.
-    pub fn sent(&self) -> impl Iterator<Item = (CorrelationId, &Sent)> {
-        self.links.sent.iter().map(|(id, sent)| (*id, sent))
-    }
-
-    /// Who asked the request that the core calls by this id, while it is not answered.
-    pub fn asker(&self, request: RequestId) -> Option<(Peer, CorrelationId)> {
-        self.links.asked.get(&request).map(|asked| (asked.from, asked.correlation_id))
     }
 }

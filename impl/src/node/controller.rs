@@ -1,98 +1,83 @@
-//! The controller's shell: AlterPartition frames in, answers and metadata out.
+//! The controller's shell: AlterPartition frames in, responses and metadata updates out.
 
-use super::NodeError;
-use super::frames::not_controller;
-use super::peer::{Outgoing, Peer};
-use super::receive::within_limits;
+use super::handlers::{alter_partition_error, read_request};
+use super::{NodeError, Outgoing, Peer};
 use crate::controller::{Controller, ControllerEffect, ControllerInput, MoveOutcome};
 use crate::replica::io::{AlterPartitionAnswer, AlterPartitionRequest, MetadataImage};
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode, PartitionEpoch};
-use crate::wire::{self, CorrelationId, DecodeError, LeaderRecoveryState, TopicId};
+use crate::wire::{self, LeaderRecoveryState, TopicId};
 
-/// What a step of the controller gives to the world, in order.
+/// An output of a controller step. The caller carries them out in order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
 pub enum ControllerOutput {
     /// Send this frame to a broker.
     Send(Outgoing),
     /// Give this image to every broker ([`Node::metadata`](super::Node::metadata)). A broker may
     /// miss any image but the last (M6).
     Metadata(MetadataImage),
-    /// A broker's new life.
-    Registered {
-        /// Which.
-        broker: BrokerId,
-        /// Its broker epoch.
-        epoch: BrokerEpoch,
-    },
-    /// A broker gets no new life (B1).
-    RegistrationRefused {
-        /// Which.
-        broker: BrokerId,
-        /// Why.
-        error: ErrorCode,
-    },
-    /// What became of an operator's move of the leadership.
-    LeaderMove {
-        /// To whom it was to go.
-        to: BrokerId,
-        /// What became of it.
-        outcome: MoveOutcome,
-    },
+    /// A new incarnation of a broker registered, and got this broker epoch.
+    Registered { broker: BrokerId, epoch: BrokerEpoch },
+    /// A broker's registration was rejected (B1).
+    RegistrationRefused { broker: BrokerId, error: ErrorCode },
+    /// The result of an operator's request to move the partition's leadership.
+    LeaderMove { to: BrokerId, outcome: MoveOutcome },
 }
 
-/// Where a controller stands with the quorum that commits its records.
+/// Whether a controller leads the quorum that commits its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Standing {
-    /// The quorum commits them.
+pub enum Leadership {
+    /// It leads, and its records are committed.
     Active,
     /// The quorum has another controller by now, and this one does not know it.
     Replaced,
-    /// It knows. It judges nothing any more, and tells whoever asks (41).
+    /// It knows that it was replaced, and rejects every request with NOT_CONTROLLER.
     Resigned,
 }
 
-/// The controller of one partition, speaking frames.
+/// The controller of one partition, behind the wire protocol.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ControllerNode {
     controller: Controller,
-    standing: Standing,
+    leadership: Leadership,
     topic_id: TopicId,
     partition: i32,
 }
 
-/// A proposal in a request: the ISR change, and whether it can be one of klog's.
+/// A proposed ISR change, and the recovery state sent with it.
 type Proposal = (AlterPartitionRequest, LeaderRecoveryState);
 
 impl ControllerNode {
     /// The shell around this controller, for the partition it controls.
     pub fn new(controller: Controller, topic_id: TopicId, partition: i32) -> Self {
-        Self { controller, standing: Standing::Active, topic_id, partition }
+        Self { controller, leadership: Leadership::Active, topic_id, partition }
     }
 
-    /// The quorum goes on with another controller, and nobody told this one. From now on none of
-    /// its records is committed.
+    /// The quorum elects another controller without this one's knowledge. From now on none of its
+    /// records is committed.
     pub fn replace(&mut self) {
-        self.standing = Standing::Replaced;
+        self.leadership = Leadership::Replaced;
     }
 
-    /// Where it stands with the quorum.
-    pub fn standing(&self) -> Standing {
-        self.standing
+    /// Whether it still leads the quorum.
+    pub fn leadership(&self) -> Leadership {
+        self.leadership
     }
 
-    /// The core.
+    /// The protocol core, for inspection.
     pub fn controller(&self) -> &Controller {
         &self.controller
     }
 
-    /// Takes in what does not come as a frame: lives, sessions, time, an operator's wishes.
+    /// Handles an input that is not a frame: a registration, a session event, time, or an
+    /// operator's request.
     pub fn step(&mut self, input: ControllerInput, out: &mut Vec<ControllerOutput>) {
-        let answer = self.run(input, out);
-        assert!(answer.is_none(), "a proposal comes as a frame: {answer:?}");
+        let result = self.run(input, out);
+        assert!(result.is_none(), "a proposal comes as a frame: {result:?}");
     }
 
-    /// Takes in one request frame of a broker and appends the answer to `out`, after the metadata
-    /// that came of it. An error changes nothing.
+    /// Handles a broker's request frame. Appends the resulting metadata updates to `out`, then the
+    /// response. An error changes nothing.
     pub fn receive(
         &mut self,
         from: BrokerId,
@@ -100,79 +85,74 @@ impl ControllerNode {
         out: &mut Vec<ControllerOutput>,
     ) -> Result<(), NodeError> {
         let peer = Peer::Broker(from);
-        let undecodable = |error: DecodeError| NodeError::Undecodable { peer, error };
-        let (header, request) = wire::decode_request(frame).map_err(undecodable)?;
-        within_limits(peer, &request)?;
+        let (requester, api, request) = read_request(peer, frame)?;
         let wire::Request::AlterPartition(request) = request else {
-            return Err(NodeError::Misplaced { peer, api: header.api });
+            return Err(NodeError::Misplaced { peer, api });
         };
-        let frame = match self.judge(from, request, out) {
-            Some((error, topics)) => answer_frame(header.correlation_id, error, topics),
-            None => not_controller(header.correlation_id),
-        };
-        out.push(ControllerOutput::Send(Outgoing::response(peer, frame)));
+        let response =
+            self.handle_alter_partition(from, request, out).unwrap_or_else(alter_partition_error);
+        out.push(ControllerOutput::Send(requester.response(&response)));
         Ok(())
     }
 
-    /// The errors for a request and for each of its proposals; none if it is not for this
-    /// controller to judge, since there is another one.
-    fn judge(
+    /// `Err` rejects the whole request.
+    fn handle_alter_partition(
         &mut self,
         from: BrokerId,
         request: wire::AlterPartitionRequest,
         out: &mut Vec<ControllerOutput>,
-    ) -> Option<(ErrorCode, Vec<wire::AlteredTopic>)> {
-        if self.standing == Standing::Resigned {
-            return None;
+    ) -> Result<wire::AlterPartitionResponse, ErrorCode> {
+        if self.leadership == Leadership::Resigned {
+            return Err(ErrorCode::NotController);
         }
-        let (ours, mut topics) = self.split(request);
-        if let Some((proposal, recovery)) = ours {
+        let (local, mut topics) = self.split(request);
+        if let Some((proposal, recovery)) = local {
             // A leader elected uncleanly counts as recovered at once (O5): nobody is recovering.
-            let answer = match recovery {
+            let result = match recovery {
                 LeaderRecoveryState::Recovered => {
                     let input = ControllerInput::AlterPartition { from, request: proposal };
-                    self.run(input, out)?
+                    self.run(input, out).ok_or(ErrorCode::NotController)?
                 }
                 LeaderRecoveryState::Recovering => {
                     AlterPartitionAnswer::Refused(ErrorCode::InvalidRequest)
                 }
             };
-            if answer == AlterPartitionAnswer::Refused(ErrorCode::StaleBrokerEpoch) {
-                return Some((ErrorCode::StaleBrokerEpoch, Vec::new()));
+            if result == AlterPartitionAnswer::Refused(ErrorCode::StaleBrokerEpoch) {
+                return Err(ErrorCode::StaleBrokerEpoch);
             }
-            add(&mut topics, self.topic_id, altered(self.partition, answer));
+            add_to_topic(&mut topics, self.topic_id, partition_result(self.partition, result));
         }
-        Some((ErrorCode::None, topics))
+        Ok(wire::AlterPartitionResponse { throttle_time_ms: 0, error: ErrorCode::None, topics })
     }
 
-    /// One step; the answer to a proposal is given back and not put out.
+    /// Runs one step. The response to a proposal is returned instead of being appended to `out`.
     ///
-    /// A step that writes a record is told when the record is committed (K1). A controller that was
-    /// replaced finds out by it: the step was none, and nobody hears of it.
+    /// A step that writes a record takes effect only when the record is committed (K1). That is how
+    /// a replaced controller finds out: it rolls the step back, outputs nothing and resigns.
     fn run(
         &mut self,
         input: ControllerInput,
         out: &mut Vec<ControllerOutput>,
     ) -> Option<AlterPartitionAnswer> {
-        let before = match self.standing {
-            Standing::Active => None,
-            Standing::Replaced => Some(self.controller.clone()),
-            Standing::Resigned => return None,
+        let before = match self.leadership {
+            Leadership::Active => None,
+            Leadership::Replaced => Some(self.controller.clone()),
+            Leadership::Resigned => return None,
         };
         let mut effects = Vec::new();
         self.controller.step(input, &mut effects);
         let writes = effects.iter().any(|e| matches!(e, ControllerEffect::Metadata(_)));
         if let Some(before) = before.filter(|_| writes) {
             self.controller = before;
-            self.standing = Standing::Resigned;
+            self.leadership = Leadership::Resigned;
             return None;
         }
-        let mut given = None;
+        let mut response = None;
         for effect in effects {
             out.push(match effect {
                 ControllerEffect::Metadata(image) => ControllerOutput::Metadata(image),
-                ControllerEffect::AnswerAlterPartition { answer, .. } => {
-                    given = Some(answer);
+                ControllerEffect::AnswerAlterPartition { answer: result, .. } => {
+                    response = Some(result);
                     continue;
                 }
                 ControllerEffect::Registered { broker, epoch } => {
@@ -186,46 +166,50 @@ impl ControllerNode {
                 }
             });
         }
-        given
+        response
     }
 
-    /// The proposal for this controller's partition, and the answers to all others: 100 or 3 for
-    /// what it does not control, 42 for a second proposal in one request.
+    /// Separates the proposal for the local partition from the rejections of all others: an unknown
+    /// topic or partition, or a second proposal for the local one.
     fn split(
         &self,
         request: wire::AlterPartitionRequest,
     ) -> (Option<Proposal>, Vec<wire::AlteredTopic>) {
-        let (mut ours, mut others) = (None, Vec::new());
+        let (mut local, mut rejected) = (None, Vec::new());
         for topic in request.topics {
-            for part in topic.partitions {
+            for partition in topic.partitions {
                 let error = if topic.topic_id != self.topic_id {
                     ErrorCode::UnknownTopicId
-                } else if part.partition != self.partition {
+                } else if partition.partition != self.partition {
                     ErrorCode::UnknownTopicOrPartition
-                } else if ours.is_some() {
+                } else if local.is_some() {
                     ErrorCode::InvalidRequest
                 } else {
-                    let members = part.new_isr.iter();
+                    let members = partition.new_isr.iter();
                     let proposal = AlterPartitionRequest {
                         broker: request.broker_id,
                         broker_epoch: request.broker_epoch,
-                        leader_epoch: part.leader_epoch,
-                        partition_epoch: part.partition_epoch,
-                        isr: members.map(|part| (part.broker_id, part.broker_epoch)).collect(),
+                        leader_epoch: partition.leader_epoch,
+                        partition_epoch: partition.partition_epoch,
+                        isr: members.map(|m| (m.broker_id, m.broker_epoch)).collect(),
                     };
-                    ours = Some((proposal, part.leader_recovery_state));
+                    local = Some((proposal, partition.leader_recovery_state));
                     continue;
                 };
-                let refused = AlterPartitionAnswer::Refused(error);
-                add(&mut others, topic.topic_id, altered(part.partition, refused));
+                let rejection = AlterPartitionAnswer::Refused(error);
+                add_to_topic(
+                    &mut rejected,
+                    topic.topic_id,
+                    partition_result(partition.partition, rejection),
+                );
             }
         }
-        (ours, others)
+        (local, rejected)
     }
 }
 
-fn altered(partition: i32, answer: AlterPartitionAnswer) -> wire::AlteredPartition {
-    let nothing = |error| wire::AlteredPartition {
+fn partition_result(partition: i32, result: AlterPartitionAnswer) -> wire::AlteredPartition {
+    let empty = |error| wire::AlteredPartition {
         partition,
         error,
         leader_id: None,
@@ -234,33 +218,30 @@ fn altered(partition: i32, answer: AlterPartitionAnswer) -> wire::AlteredPartiti
         leader_recovery_state: LeaderRecoveryState::Recovered,
         partition_epoch: PartitionEpoch(0),
     };
-    match answer {
+    match result {
         AlterPartitionAnswer::Accepted { leader, leader_epoch, partition_epoch, isr } => {
             wire::AlteredPartition {
                 leader_id: leader,
                 leader_epoch: Some(leader_epoch),
                 isr: isr.into_iter().collect(),
                 partition_epoch,
-                ..nothing(ErrorCode::None)
+                ..empty(ErrorCode::None)
             }
         }
-        AlterPartitionAnswer::Refused(error) => nothing(error),
-        AlterPartitionAnswer::Lost => unreachable!("the controller answers"),
+        AlterPartitionAnswer::Refused(error) => empty(error),
+        AlterPartitionAnswer::Lost => unreachable!("the controller always responds"),
     }
 }
 
-fn add(topics: &mut Vec<wire::AlteredTopic>, topic_id: TopicId, part: wire::AlteredPartition) {
+fn add_to_topic(
+    topics: &mut Vec<wire::AlteredTopic>,
+    topic_id: TopicId,
+    partition: wire::AlteredPartition,
+) {
     match topics.iter_mut().find(|topic| topic.topic_id == topic_id) {
-        Some(topic) => topic.partitions.push(part),
-        None => topics.push(wire::AlteredTopic { topic_id, partitions: vec![part] }),
+        Some(topic) => topic.partitions.push(partition),
+        None => topics.push(wire::AlteredTopic { topic_id, partitions: vec![partition] }),
     }
-}
-
-fn answer_frame(id: CorrelationId, error: ErrorCode, topics: Vec<wire::AlteredTopic>) -> Vec<u8> {
-    let mut frame = Vec::with_capacity(64);
-    let response = wire::AlterPartitionResponse { throttle_time_ms: 0, error, topics };
-    wire::encode_response(&mut frame, id, &response);
-    frame
 }
 
 #[cfg(test)]

@@ -1,71 +1,38 @@
-//! What a node cannot make sense of, and what its disk refuses.
+//! The errors of a node: invalid frames and storage failures.
 
-use super::peer::Peer;
+use super::Peer;
 use crate::log::LogError;
 use crate::log::batch::BatchError;
 use crate::wire::{Api, CorrelationId, DecodeError};
 
-/// Most partitions in one request: an answer names each, and must stay within a frame.
+/// The limit on partitions in a request: the response lists each, and must fit in a frame.
 pub(super) const MAX_PARTITIONS: usize = 1000;
 
-/// An error of a node. But for [`NodeError::CorruptBatch`] and [`NodeError::Storage`] nothing was
-/// changed by what caused it.
+/// An error of a node. Except for [`NodeError::CorruptBatch`] and [`NodeError::Storage`], the call
+/// that failed changed nothing.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the names say it")]
 pub enum NodeError {
-    /// A frame that is no message. The connection should be closed.
+    /// A malformed frame. The connection should be closed.
     #[error("frame from {peer}: {error}")]
-    Undecodable {
-        /// The sender.
-        peer: Peer,
-        /// Message, field, byte and reason.
-        error: DecodeError,
-    },
-    /// A response to nothing that was asked of this peer. The connection should be closed.
-    #[error("response from {peer}: no request with correlation id {correlation_id} is waiting")]
-    Unasked {
-        /// The sender.
-        peer: Peer,
-        /// The id in the response.
-        correlation_id: CorrelationId,
-    },
-    /// A response that does not answer what was asked. The connection should be closed.
+    Undecodable { peer: Peer, error: DecodeError },
+    /// A response that matches no request in flight to this peer. The connection should be closed.
+    #[error("response from {peer}: no request with correlation id {correlation_id} is in flight")]
+    Unasked { peer: Peer, correlation_id: CorrelationId },
+    /// A response that lacks what was requested. The connection should be closed.
     #[error("response from {peer} with correlation id {correlation_id} {reason}")]
-    Unanswered {
-        /// The sender.
-        peer: Peer,
-        /// The id in the response.
-        correlation_id: CorrelationId,
-        /// What it lacks.
-        reason: &'static str,
-    },
-    /// A request that belongs to a broker came to a controller.
+    Unanswered { peer: Peer, correlation_id: CorrelationId, reason: &'static str },
+    /// A controller received a request that only brokers serve.
     #[error("request from {peer}: {api:?} is not for a controller")]
-    Misplaced {
-        /// The sender.
-        peer: Peer,
-        /// The request.
-        api: Api,
-    },
-    /// A request names more partitions than a node of one partition answers for.
-    #[error("request from {peer}: {count} partitions, at most {} are answered", MAX_PARTITIONS)]
-    TooMany {
-        /// The sender.
-        peer: Peer,
-        /// Partitions in the request.
-        count: usize,
-    },
-    /// Record batches in an answer to a fetch are damaged (B111). Nothing was appended; the core
-    /// was told so and asks again.
+    Misplaced { peer: Peer, api: Api },
+    /// A request that names too many partitions.
+    #[error("request from {peer}: {count} partitions, at most {} are allowed", MAX_PARTITIONS)]
+    TooMany { peer: Peer, count: usize },
+    /// The records of a fetch response are corrupt at byte `position` (B111). Nothing was appended;
+    /// the core was notified and fetches again.
     #[error("records from {peer}: at byte {position} expected {error}")]
-    CorruptBatch {
-        /// The sender.
-        peer: Peer,
-        /// Byte in the records.
-        position: u64,
-        /// What is wrong.
-        error: BatchError,
-    },
-    /// The disk failed, or what it holds is damaged.
+    CorruptBatch { peer: Peer, position: u64, error: BatchError },
+    /// The disk failed, or its contents are corrupt.
     #[error(transparent)]
     Storage(#[from] LogError),
 }

@@ -1,24 +1,41 @@
-//! Record batches on their way in: checked whole before the core hears of them (G1, B111).
+//! Validation of incoming record batches, before the core sees them (G1, B111).
 
 use crate::log::batch::{self, BatchError, BatchHeader};
 use crate::replica::io::BatchShape;
+use crate::types::ErrorCode;
 
-/// A batch in the records of a fetch answer.
+/// Largest batch of a producer, in bytes: Kafka's default of `message.max.bytes`.
+const MAX_BATCH_BYTES: usize = 1_048_588;
+
+/// Attribute bits of a batch that is part of a transaction (bit 4) or a marker of one (bit 5).
+const TRANSACTION_BITS: i16 = 0x30;
+
+/// A batch of a fetch response, at bytes `from..upto` of its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Placed {
+pub(super) struct BatchSpan {
     pub shape: BatchShape,
-    /// First byte in the records.
-    pub from: usize,
-    /// Byte after the last.
-    pub upto: usize,
+    from: usize,
+    upto: usize,
 }
 
-/// Damaged records: byte and reason.
-pub(super) type Damage = (u64, BatchError);
+/// The byte position of a corrupt batch, and what is wrong with it.
+pub(super) type Corruption = (u64, BatchError);
 
-/// The header of a producer's batch. It must be one whole batch with a record for each
-/// offset; records that are not compressed are looked at one by one.
-pub(super) fn produced(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
+/// Returns a producer's batch and its record count, or the error that rejects it.
+pub(super) fn validate_produced(bytes: &[u8]) -> Result<(&[u8], u32), ErrorCode> {
+    if bytes.len() > MAX_BATCH_BYTES {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    let header = verify_single_batch(bytes).map_err(|_| ErrorCode::CorruptMessage)?;
+    // Only a broker writes control batches, and transactional ones need a coordinator.
+    if header.attributes & TRANSACTION_BITS != 0 {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    Ok((bytes, header.records))
+}
+
+/// Checks for exactly one batch with one record per offset, and parses each uncompressed record.
+fn verify_single_batch(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     let header = batch::verify(bytes)?;
     if bytes.len() as u64 > header.bytes {
         return Err(BatchError::Trailing(bytes.len() as u64 - header.bytes));
@@ -35,10 +52,10 @@ pub(super) fn produced(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     Ok(header)
 }
 
-/// The batches in the records of a fetch answer, each with its checksum verified. A leader may cut
-/// its answer anywhere, so the beginning of one more batch at the end counts for nothing (KIP-74).
-pub(super) fn fetched(bytes: &[u8]) -> Result<Vec<Placed>, Damage> {
-    let mut placed = Vec::new();
+/// The batches of a fetch response, with their checksums verified. A partial batch at the end is
+/// ignored, because a leader may end its records at any byte (KIP-74).
+pub(super) fn validate_fetched(bytes: &[u8]) -> Result<Vec<BatchSpan>, Corruption> {
+    let mut spans = Vec::new();
     let mut from = 0;
     while from < bytes.len() {
         let position = from as u64;
@@ -47,26 +64,26 @@ pub(super) fn fetched(bytes: &[u8]) -> Result<Vec<Placed>, Damage> {
             Err(BatchError::Short { .. }) => break,
             Err(error) => return Err((position, error)),
         };
-        // Nothing in a leader's log lacks the leader's stamp.
-        let no_stamp = BatchError::Offsets { base: header.base_offset.0 as i64, last_delta: -1 };
-        let epoch = header.leader_epoch.ok_or((position, no_stamp))?;
+        // Every batch in a leader's log has a leader epoch.
+        let no_epoch = BatchError::Offsets { base: header.base_offset.0 as i64, last_delta: -1 };
+        let epoch = header.leader_epoch.ok_or((position, no_epoch))?;
         let upto = from + header.bytes as usize;
         let shape = BatchShape { base: header.base_offset, next: header.next_offset(), epoch };
-        placed.push(Placed { shape, from, upto });
+        spans.push(BatchSpan { shape, from, upto });
         from = upto;
     }
-    Ok(placed)
+    Ok(spans)
 }
 
-/// The bytes of the batches named, which follow on each other in `bytes`; `None` if they do not.
+/// The bytes of the selected batches; `None` unless they are consecutive in `bytes`.
 pub(super) fn bytes_of<'a>(
-    named: &[BatchShape],
-    placed: &[Placed],
+    selected: &[BatchShape],
+    spans: &[BatchSpan],
     bytes: &'a [u8],
 ) -> Option<&'a [u8]> {
-    let first = placed.iter().position(|batch| Some(&batch.shape) == named.first())?;
-    let run = placed.get(first..first + named.len())?;
-    let same = run.iter().zip(named).all(|(batch, shape)| batch.shape == *shape);
+    let first = spans.iter().position(|batch| Some(&batch.shape) == selected.first())?;
+    let run = spans.get(first..first + selected.len())?;
+    let same = run.iter().zip(selected).all(|(batch, shape)| batch.shape == *shape);
     let (from, upto) = (run.first()?.from, run.last()?.upto);
     same.then(|| &bytes[from..upto])
 }

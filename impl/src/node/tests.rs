@@ -1,6 +1,4 @@
-//! Nodes over memory disks, with every frame carried by hand.
-
-mod shutdown;
+//! Nodes on memory disks, with each frame delivered by the test.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,10 +8,11 @@ use super::*;
 use crate::disk::{Fault, FaultOn, Faulty, MemDisk, Survives, Then};
 use crate::log::EpochStart;
 use crate::log::batch::{self, BatchError, NewRecord};
+use crate::log::shutdown_file::SHUTDOWN_FILE;
 use crate::replica::Role;
 use crate::replica::io::{BrokerImage, BrokerState, PartitionImage};
 use crate::types::{BrokerEpoch, Epoch, ErrorCode, PartitionEpoch};
-use crate::wire::{self, FetchRequest, ProduceRequest};
+use crate::wire::{self, CorrelationId, FetchRequest, ProduceRequest};
 
 type TestNode = Node<Faulty<MemDisk>>;
 
@@ -64,14 +63,14 @@ fn pair() -> ([TestNode; 2], Vec<u8>) {
     leader.metadata(image(1, 0, 0), NOW, &mut Vec::new());
     let mut out = Vec::new();
     follower.metadata(image(1, 0, 0), NOW, &mut out);
-    ([leader, follower], only(out, Peer::Broker(BrokerId(1)), Way::Request))
+    ([leader, follower], single_frame(out, Peer::Broker(BrokerId(1)), Direction::Request))
 }
 
 /// The one frame in `out`, which goes to `to`.
-fn only(out: Vec<Outgoing>, to: Peer, way: Way) -> Vec<u8> {
+fn single_frame(out: Vec<Outgoing>, to: Peer, direction: Direction) -> Vec<u8> {
     match <[Outgoing; 1]>::try_from(out) {
-        Ok([Outgoing::Frame { to: receiver, way: went, bytes }])
-            if receiver == to && went == way =>
+        Ok([Outgoing::Frame { to: receiver, way: actual, bytes }])
+            if receiver == to && actual == direction =>
         {
             bytes
         }
@@ -79,26 +78,26 @@ fn only(out: Vec<Outgoing>, to: Peer, way: Way) -> Vec<u8> {
     }
 }
 
-fn receive(node: &mut TestNode, from: Peer, way: Way, frame: &[u8]) -> Vec<Outgoing> {
+fn receive(node: &mut TestNode, from: Peer, direction: Direction, frame: &[u8]) -> Vec<Outgoing> {
     let mut out = Vec::new();
-    node.receive(from, way, frame, NOW, &mut out).unwrap();
+    node.receive(from, direction, frame, NOW, &mut out).unwrap();
     out
 }
 
-/// One fetch and its answer; the follower's next fetch.
+/// One fetch round trip; returns the follower's next fetch.
 fn exchange([leader, follower]: &mut [TestNode; 2], fetch: &[u8]) -> Vec<u8> {
-    let out = receive(leader, Peer::Broker(BrokerId(2)), Way::Request, fetch);
-    let answer = only(out, Peer::Broker(BrokerId(2)), Way::Response);
-    let out = receive(follower, Peer::Broker(BrokerId(1)), Way::Response, &answer);
-    only(out, Peer::Broker(BrokerId(1)), Way::Request)
+    let out = receive(leader, Peer::Broker(BrokerId(2)), Direction::Request, fetch);
+    let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+    let out = receive(follower, Peer::Broker(BrokerId(1)), Direction::Response, &response);
+    single_frame(out, Peer::Broker(BrokerId(1)), Direction::Request)
 }
 
 fn batch(value: &str) -> Vec<u8> {
     batch::build(&[NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() }]).unwrap()
 }
 
-fn produce_frame(acks: i16, parts: &[(&str, i32, &[u8])]) -> Vec<u8> {
-    let topics = parts.iter().map(|&(name, partition, records)| wire::ProduceTopic {
+fn produce_frame(acks: i16, partitions: &[(&str, i32, &[u8])]) -> Vec<u8> {
+    let topics = partitions.iter().map(|&(name, partition, records)| wire::ProduceTopic {
         name,
         partitions: vec![wire::ProducePartition { partition, records: Some(records) }],
     });
@@ -112,23 +111,26 @@ fn produce_frame(acks: i16, parts: &[(&str, i32, &[u8])]) -> Vec<u8> {
 
 fn produce(node: &mut TestNode, acks: i16, value: &str) -> Vec<Outgoing> {
     let frame = produce_frame(acks, &[("orders", 0, &batch(value))]);
-    receive(node, CLIENT, Way::Request, &frame)
+    receive(node, CLIENT, Direction::Request, &frame)
 }
 
-/// Topic, partition, error and base offset of each answer in a produce response.
+/// Topic, partition, error and base offset of each result in a produce response.
 fn produced(frame: &[u8]) -> Vec<(String, i32, ErrorCode, Option<Offset>)> {
     let response = wire::decode_response(frame).unwrap();
     assert_eq!(response.correlation_id, CorrelationId(77));
     let response: wire::ProduceResponse<'_> = response.body().unwrap();
     let topics = response.topics.iter();
-    let parts = topics.flat_map(|topic| topic.partitions.iter().map(move |part| (topic, part)));
-    parts
-        .map(|(topic, part)| (topic.name.to_owned(), part.partition, part.error, part.base_offset))
+    let partitions =
+        topics.flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
+    partitions
+        .map(|(topic, partition)| {
+            (topic.name.to_owned(), partition.partition, partition.error, partition.base_offset)
+        })
         .collect()
 }
 
 fn produced_one(out: Vec<Outgoing>) -> (ErrorCode, Option<Offset>) {
-    match &produced(&only(out, CLIENT, Way::Response))[..] {
+    match &produced(&single_frame(out, CLIENT, Direction::Response))[..] {
         [(topic, 0, error, base)] if topic == "orders" => (*error, *base),
         other => panic!("{other:?}"),
     }
@@ -150,7 +152,7 @@ fn each_round_of_frames_ships_one_record_and_commits_the_one_before() {
         pair[0].complete_produces(NOW, &mut out);
         match round {
             1 => assert_eq!(out, []),
-            // The verdict on the record of the round before.
+            // The response for the previous round's record.
             _ => assert_eq!(produced_one(out), (ErrorCode::None, Some(Offset(round - 2)))),
         }
     }
@@ -162,45 +164,48 @@ fn each_round_of_frames_ships_one_record_and_commits_the_one_before() {
 }
 
 #[test]
-fn correlation_ids_count_and_match_the_very_request() {
+fn correlation_ids_count_up_and_match_one_request() {
     let (mut pair, first) = pair();
     let second = exchange(&mut pair, &first);
     let id = |frame: &[u8]| wire::decode_request(frame).unwrap().0.correlation_id;
     assert_eq!([id(&first), id(&second)], [CorrelationId(0), CorrelationId(1)]);
     let sent: Vec<_> = pair[1].sent().map(|(id, sent)| (id, sent.to())).collect();
     assert_eq!(sent, [(CorrelationId(1), Peer::Broker(BrokerId(1)))]);
-    // The answer to the first fetch again, and an answer from somebody else.
-    let answer = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Way::Request, &second);
-    let answer = only(answer, Peer::Broker(BrokerId(2)), Way::Response);
+    // A response from the wrong peer, then a duplicate response.
+    let response = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &second);
+    let response = single_frame(response, Peer::Broker(BrokerId(2)), Direction::Response);
     for peer in [Peer::Broker(BrokerId(3)), Peer::Controller, CLIENT] {
         let before = pair[1].clone();
         let mut out = Vec::new();
-        let error = pair[1].receive(peer, Way::Response, &answer, NOW, &mut out).unwrap_err();
+        let error =
+            pair[1].receive(peer, Direction::Response, &response, NOW, &mut out).unwrap_err();
         assert!(matches!(error, NodeError::Unasked { peer: from, .. } if from == peer));
         assert_eq!((&pair[1], out), (&before, vec![]));
     }
-    receive(&mut pair[1], Peer::Broker(BrokerId(1)), Way::Response, &answer);
+    receive(&mut pair[1], Peer::Broker(BrokerId(1)), Direction::Response, &response);
     let mut out = Vec::new();
-    let error = pair[1].receive(Peer::Broker(BrokerId(1)), Way::Response, &answer, NOW, &mut out);
-    let text = "response from broker 1: no request with correlation id 1 is waiting";
+    let error =
+        pair[1].receive(Peer::Broker(BrokerId(1)), Direction::Response, &response, NOW, &mut out);
+    let text = "response from broker 1: no request with correlation id 1 is in flight";
     assert_eq!(error.unwrap_err().to_string(), text);
 }
 
 #[test]
-fn frames_that_are_no_message_change_nothing_and_are_named() {
+fn malformed_frames_are_reported_and_change_nothing() {
     let (pair, fetch) = pair();
     for end in 0..fetch.len() {
         let mut leader = pair[0].clone();
         let peer = Peer::Broker(BrokerId(2));
         let mut out = Vec::new();
-        let error = leader.receive(peer, Way::Request, &fetch[..end], NOW, &mut out).unwrap_err();
+        let error =
+            leader.receive(peer, Direction::Request, &fetch[..end], NOW, &mut out).unwrap_err();
         assert!(error.to_string().starts_with("frame from broker 2: "), "{error}");
         assert_eq!((&leader, out), (&pair[0], vec![]));
     }
 }
 
 #[test]
-fn an_answer_without_the_partition_asked_for_is_no_answer() {
+fn a_response_without_the_requested_partition_is_an_error() {
     let (mut pair, fetch) = pair();
     let request = |topic_id| {
         let (header, request) = wire::decode_request(&fetch).unwrap();
@@ -211,17 +216,18 @@ fn an_answer_without_the_partition_asked_for_is_no_answer() {
         frame
     };
     let elsewhere = request(TopicId([8; 16]));
-    let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Way::Request, &elsewhere);
-    let answer = only(out, Peer::Broker(BrokerId(2)), Way::Response);
+    let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &elsewhere);
+    let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
     let before = pair[1].clone();
     let peer = Peer::Broker(BrokerId(1));
-    let error = pair[1].receive(peer, Way::Response, &answer, NOW, &mut Vec::new()).unwrap_err();
+    let error =
+        pair[1].receive(peer, Direction::Response, &response, NOW, &mut Vec::new()).unwrap_err();
     assert!(matches!(error, NodeError::Unanswered { .. }), "{error}");
     assert_eq!(pair[1], before);
 }
 
 #[test]
-fn an_answer_that_ends_one_epoch_and_begins_the_next_keeps_both_starts() {
+fn a_response_that_spans_two_epochs_keeps_both_start_offsets() {
     let (mut pair, fetch) = pair();
     produce(&mut pair[0], 1, "first of epoch 0");
     exchange(&mut pair, &fetch);
@@ -230,7 +236,7 @@ fn an_answer_that_ends_one_epoch_and_begins_the_next_keeps_both_starts() {
     produce(&mut pair[0], 1, "first of epoch 1");
     let mut out = Vec::new();
     pair[1].metadata(image(1, 1, 1), NOW, &mut out);
-    let fetch = only(out, Peer::Broker(BrokerId(1)), Way::Request);
+    let fetch = single_frame(out, Peer::Broker(BrokerId(1)), Direction::Request);
     exchange(&mut pair, &fetch);
     let starts = [(Epoch(0), Offset(0)), (Epoch(1), Offset(2))];
     for node in &pair {
@@ -241,25 +247,25 @@ fn an_answer_that_ends_one_epoch_and_begins_the_next_keeps_both_starts() {
 }
 
 #[test]
-fn damaged_records_are_not_appended_and_are_asked_for_again() {
+fn corrupt_records_are_not_appended_and_are_fetched_again() {
     let (mut pair, fetch) = pair();
     produce(&mut pair[0], 1, "value");
-    let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Way::Request, &fetch);
-    let mut answer = only(out, Peer::Broker(BrokerId(2)), Way::Response);
-    let at = answer.windows(5).position(|bytes| bytes == b"value").unwrap();
-    answer[at] ^= 1;
+    let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &fetch);
+    let mut response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+    let at = response.windows(5).position(|bytes| bytes == b"value").unwrap();
+    response[at] ^= 1;
     let mut out = Vec::new();
     let peer = Peer::Broker(BrokerId(1));
-    let error = pair[1].receive(peer, Way::Response, &answer, NOW, &mut out).unwrap_err();
+    let error = pair[1].receive(peer, Direction::Response, &response, NOW, &mut out).unwrap_err();
     assert!(matches!(error, NodeError::CorruptBatch { position: 0, .. }), "{error}");
     assert_eq!(pair[1].replica().leo(), Offset(0));
-    let again = only(out, peer, Way::Request);
+    let again = single_frame(out, peer, Direction::Request);
     exchange(&mut pair, &again);
     assert_eq!(positions(&pair)[2], 1);
 }
 
 #[test]
-fn a_produce_is_answered_part_by_part() {
+fn a_produce_response_has_a_result_per_partition() {
     let (mut pair, _) = pair();
     let good = batch("x");
     let mut torn = good.clone();
@@ -267,23 +273,23 @@ fn a_produce_is_answered_part_by_part() {
     let two = [good.clone(), good.clone()].concat();
     let unknown = ErrorCode::UnknownTopicOrPartition;
     let frame = produce_frame(1, &[("bills", 0, &good), ("orders", 1, &good)]);
-    let out = receive(&mut pair[0], CLIENT, Way::Request, &frame);
-    let answers = produced(&only(out, CLIENT, Way::Response));
+    let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
+    let results = produced(&single_frame(out, CLIENT, Direction::Response));
     let elsewhere =
         [("bills".to_owned(), 0, unknown, None), ("orders".to_owned(), 1, unknown, None)];
-    assert_eq!(answers, elsewhere);
+    assert_eq!(results, elsewhere);
     for bad in [&torn[..], &two, &[]] {
         let frame = produce_frame(1, &[("orders", 0, bad)]);
-        let out = receive(&mut pair[0], CLIENT, Way::Request, &frame);
+        let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
         assert_eq!(produced_one(out), (ErrorCode::CorruptMessage, None));
         assert_eq!(pair[0].log().leo(), Offset(0));
     }
     let frame =
         produce_frame(1, &[("bills", 3, &good), ("orders", 0, &good), ("orders", 0, &good)]);
-    let out = receive(&mut pair[0], CLIENT, Way::Request, &frame);
-    let answers = produced(&only(out, CLIENT, Way::Response));
+    let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
+    let results = produced(&single_frame(out, CLIENT, Direction::Response));
     assert_eq!(
-        answers,
+        results,
         [
             ("orders".to_owned(), 0, ErrorCode::None, Some(Offset(0))),
             ("orders".to_owned(), 0, ErrorCode::InvalidRequest, None),
@@ -294,14 +300,14 @@ fn a_produce_is_answered_part_by_part() {
 }
 
 #[test]
-fn batches_that_are_too_big_or_part_of_a_transaction_are_refused() {
+fn oversize_and_transactional_batches_are_rejected() {
     let (mut pair, _) = pair();
     let big = batch(&"x".repeat(1_048_588));
-    let mut part = batch("x");
-    part[22] |= 0x10;
+    let mut transactional = batch("x");
+    transactional[22] |= 0x10;
     let mut marker = batch("x");
     marker[22] |= 0x20;
-    for (bytes, resealed) in [(big, false), (part, true), (marker, true)] {
+    for (bytes, resealed) in [(big, false), (transactional, true), (marker, true)] {
         let mut bytes = bytes;
         if resealed {
             let Err(BatchError::Crc { computed, .. }) = batch::verify(&bytes) else { panic!() };
@@ -309,73 +315,74 @@ fn batches_that_are_too_big_or_part_of_a_transaction_are_refused() {
         }
         batch::verify(&bytes).unwrap();
         let frame = produce_frame(1, &[("orders", 0, &bytes)]);
-        let out = receive(&mut pair[0], CLIENT, Way::Request, &frame);
+        let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
         assert_eq!(produced_one(out), (ErrorCode::InvalidRequest, None));
         assert_eq!(pair[0].log().leo(), Offset(0));
     }
     let frame = produce_frame(1, &[("orders", 0, &batch(&"x".repeat(1_048_000)))]);
-    let out = receive(&mut pair[0], CLIENT, Way::Request, &frame);
+    let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
     assert_eq!(produced_one(out), (ErrorCode::None, Some(Offset(0))));
 }
 
 #[test]
-fn a_request_for_a_thousand_partitions_is_answered_and_one_for_more_is_refused() {
+fn a_request_may_name_at_most_a_thousand_partitions() {
     let (mut pair, _) = pair();
-    let mut parts: Vec<(&str, i32, &[u8])> = (1..=1000).map(|i| ("orders", i, &[][..])).collect();
-    let out = receive(&mut pair[0], CLIENT, Way::Request, &produce_frame(1, &parts));
-    assert_eq!(produced(&only(out, CLIENT, Way::Response)).len(), 1000);
-    parts.push(("orders", 1001, &[]));
+    let mut partitions: Vec<(&str, i32, &[u8])> =
+        (1..=1000).map(|i| ("orders", i, &[][..])).collect();
+    let out = receive(&mut pair[0], CLIENT, Direction::Request, &produce_frame(1, &partitions));
+    assert_eq!(produced(&single_frame(out, CLIENT, Direction::Response)).len(), 1000);
+    partitions.push(("orders", 1001, &[]));
     let before = pair[0].clone();
-    let frame = produce_frame(1, &parts);
+    let frame = produce_frame(1, &partitions);
     let mut out = Vec::new();
-    let error = pair[0].receive(CLIENT, Way::Request, &frame, NOW, &mut out).unwrap_err();
-    let text = "request from client connection 5: 1001 partitions, at most 1000 are answered";
+    let error = pair[0].receive(CLIENT, Direction::Request, &frame, NOW, &mut out).unwrap_err();
+    let text = "request from client connection 5: 1001 partitions, at most 1000 are allowed";
     assert_eq!(error.to_string(), text);
     assert_eq!((&pair[0], out), (&before, vec![]));
 }
 
 #[test]
-fn acks_0_is_answered_by_nothing_or_by_closing_the_connection() {
+fn acks_0_gets_no_response_and_an_error_closes_the_connection() {
     let (mut pair, _) = pair();
     assert_eq!(produce(&mut pair[0], 0, "x"), []);
     assert_eq!(pair[0].log().leo(), Offset(1));
-    assert_eq!(pair[0].links.asked.len(), 0);
+    assert_eq!(pair[0].requests.received.len(), 0);
     assert_eq!(produce(&mut pair[1], 0, "x"), [Outgoing::Close { to: CLIENT }]);
     let frame = produce_frame(0, &[("orders", 0, &[])]);
-    let out = receive(&mut pair[0], CLIENT, Way::Request, &frame);
+    let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
     assert_eq!(out, [Outgoing::Close { to: CLIENT }]);
-    assert_eq!(pair[0].links.asked.len() + pair[1].links.asked.len(), 0);
+    assert_eq!(pair[0].requests.received.len() + pair[1].requests.received.len(), 0);
 }
 
 #[test]
-fn a_failed_write_is_answered_with_56_by_every_acks_and_ends_all_serving() {
+fn a_failed_write_is_a_storage_error_for_this_and_all_later_requests() {
     for acks in [1, -1] {
         let (mut pair, fetch) = pair();
         produce(&mut pair[0], -1, "waits");
         let fault = Fault { on: FaultOn::Write, after: 0, tear: 3, then: Then::StaysBroken };
         pair[0].disk_mut().arm(fault);
         let out = produce(&mut pair[0], acks, "lost");
-        // The one that waited and the one that failed.
+        // The delayed produce and the one that failed.
         assert_eq!(out.len(), 2, "{out:?}");
-        for answer in out {
-            let answer = produced_one(vec![answer]);
-            assert_eq!(answer, (ErrorCode::KafkaStorageError, None));
+        for response in out {
+            let response = produced_one(vec![response]);
+            assert_eq!(response, (ErrorCode::KafkaStorageError, None));
         }
         assert_eq!(pair[0].replica().role(), &Role::Failed);
         assert!(pair[0].failure().unwrap().contains("append"), "{:?}", pair[0].failure());
-        assert_eq!(pair[0].links.asked.len(), 0);
+        assert_eq!(pair[0].requests.received.len(), 0);
         let out = produce(&mut pair[0], acks, "later");
         assert_eq!(produced_one(out), (ErrorCode::KafkaStorageError, None));
-        let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Way::Request, &fetch);
-        let answer = only(out, Peer::Broker(BrokerId(2)), Way::Response);
-        let response = wire::decode_response(&answer).unwrap();
+        let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &fetch);
+        let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+        let response = wire::decode_response(&response).unwrap();
         let response: wire::FetchResponse<'_> = response.body().unwrap();
         assert_eq!(response.topics[0].partitions[0].error, ErrorCode::KafkaStorageError);
     }
 }
 
 #[test]
-fn a_start_after_a_crash_takes_the_checkpoint_for_a_hint_and_resumes_no_epoch() {
+fn a_restart_takes_the_checkpoint_as_a_hint_and_resumes_no_epoch() {
     let (mut pair, mut fetch) = pair();
     for _ in 0..3 {
         produce(&mut pair[0], 1, "x");
@@ -417,13 +424,13 @@ fn b65_a_checkpoint_written_while_nobody_leads_keeps_the_watermark() {
         let at = (follower.replica().leo(), follower.replica().hw());
         assert_eq!(at, (Offset(3), Offset(2)));
     }
-    // The leader is back: nothing is cut.
+    // The leader is back: nothing is truncated.
     follower.metadata(image(1, 2, 2), NOW, &mut Vec::new());
     assert_eq!(follower.log().leo(), Offset(3));
 }
 
-/// Wherever the disk breaks and the power goes, no record is left of an epoch that the disk does
-/// not name: a start would take it for a torn tail and cut it.
+/// Wherever the disk fails and power is lost, no record survives whose epoch is missing from the
+/// checkpoint: recovery would treat it as a torn tail and truncate it.
 #[test]
 fn b105_an_epoch_is_on_the_disk_before_its_first_record() {
     let starts = [EpochStart { epoch: Epoch(4), start: Offset(1) }];
@@ -432,7 +439,7 @@ fn b105_an_epoch_is_on_the_disk_before_its_first_record() {
         disk.power_loss(|_| survives);
         let (node, recovery) = Node::open(Faulty::new(disk), config(id)).unwrap();
         assert_eq!((recovery.cut, recovery.found_epochs), (None, vec![]), "broker {id}");
-        // Without a record it tells nothing of the log, so the start names and drops it.
+        // Recovery reports and drops an epoch that has no record.
         (node.log().leo(), recovery.stale_epochs == starts)
     };
     let (mut pair, fetch) = pair();
@@ -447,15 +454,15 @@ fn b105_an_epoch_is_on_the_disk_before_its_first_record() {
     produce(&mut pair[0], 1, "of epoch 4");
     let mut out = Vec::new();
     pair[1].metadata(image(1, 4, 1), NOW, &mut out);
-    let fetch = only(out, Peer::Broker(BrokerId(1)), Way::Request);
-    let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Way::Request, &fetch);
-    let answer = only(out, Peer::Broker(BrokerId(2)), Way::Response);
+    let fetch = single_frame(out, Peer::Broker(BrokerId(1)), Direction::Request);
+    let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &fetch);
+    let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
     let mut seen = BTreeSet::new();
     for after in 0.. {
         let mut node = pair[1].clone();
         let (on, then) = (FaultOn::Change, Then::StaysBroken);
         node.disk_mut().arm(Fault { on, after, tear: 0, then });
-        receive(&mut node, Peer::Broker(BrokerId(1)), Way::Response, &answer);
+        receive(&mut node, Peer::Broker(BrokerId(1)), Direction::Response, &response);
         for survives in [Survives::FLUSHED, Survives::ALL] {
             seen.insert(reopened(&node, 2, survives));
         }
@@ -463,12 +470,12 @@ fn b105_an_epoch_is_on_the_disk_before_its_first_record() {
             break;
         }
     }
-    // Nothing of it, the epoch alone, both.
+    // Neither, only the epoch, or epoch and record.
     assert_eq!(seen, BTreeSet::from([(Offset(1), false), (Offset(1), true), (Offset(2), false)]));
 }
 
 #[test]
-fn a_flush_is_told_to_the_core_and_a_failed_one_ends_all_serving() {
+fn a_flush_reaches_the_core_and_a_failed_one_fails_the_replica() {
     let (mut pair, _) = pair();
     produce(&mut pair[0], 1, "x");
     let mut out = Vec::new();
@@ -483,15 +490,15 @@ fn a_flush_is_told_to_the_core_and_a_failed_one_ends_all_serving() {
 }
 
 #[test]
-fn what_a_broken_connection_carried_is_sent_again() {
+fn requests_on_a_broken_connection_are_resent() {
     let (mut pair, first) = pair();
     let mut out = Vec::new();
     pair[1].disconnected(Peer::Broker(BrokerId(1)), NOW, &mut out);
-    let second = only(out, Peer::Broker(BrokerId(1)), Way::Request);
+    let second = single_frame(out, Peer::Broker(BrokerId(1)), Direction::Request);
     let body = |frame: &[u8]| format!("{:?}", wire::decode_request(frame).unwrap().1);
     assert_eq!(body(&first), body(&second));
     assert_eq!(pair[1].sent().count(), 1);
-    // The leader forgets who waited there; a waiting produce has nobody to be answered to.
+    // The delayed produce of a disconnected client gets no response.
     produce(&mut pair[0], -1, "x");
     pair[0].disconnected(CLIENT, NOW, &mut Vec::new());
     let third = exchange(&mut pair, &second);
@@ -500,43 +507,43 @@ fn what_a_broken_connection_carried_is_sent_again() {
     pair[0].complete_produces(NOW, &mut out);
     assert_eq!((positions(&pair)[1], out), (1, vec![]));
     let mut out = Vec::new();
-    pair[1].lost(CorrelationId(99), NOW, &mut out);
+    pair[1].request_lost(CorrelationId(99), NOW, &mut out);
     assert_eq!(out, []);
 }
 
 #[test]
-fn a_lost_proposal_goes_out_again_in_the_same_bytes() {
+fn a_lost_proposal_is_resent_byte_for_byte() {
     let (mut pair, _) = pair();
     produce(&mut pair[0], 1, "x");
     let late = NOW + 30_001;
     let mut out = Vec::new();
     pair[0].tick(late, &mut out);
-    let first = only(out, Peer::Controller, Way::Request);
+    let first = single_frame(out, Peer::Controller, Direction::Request);
     let header = |frame: &[u8]| wire::decode_request(frame).unwrap().0.correlation_id;
     let mut out = Vec::new();
     pair[0].tick(late, &mut out);
-    assert_eq!(out, [], "on its way");
-    pair[0].lost(header(&first), late, &mut out);
+    assert_eq!(out, [], "in flight");
+    pair[0].request_lost(header(&first), late, &mut out);
     pair[0].check_lag(late, &mut out);
     pair[0].expire_produces(late, &mut out);
     assert_eq!(out, [], "only one of the three sends it");
     pair[0].resend_proposal(late + 1, &mut out);
-    let again = only(out, Peer::Controller, Way::Request);
+    let again = single_frame(out, Peer::Controller, Direction::Request);
     assert_ne!(header(&again), header(&first));
-    // Length, api key and version stand before the correlation id, which is four bytes.
+    // Length, API key and version precede the four bytes of the correlation id.
     assert_eq!((&again[..8], &again[12..]), (&first[..8], &first[12..]));
 }
 
 #[test]
-fn a_broker_is_no_controller_and_hands_out_no_fetch_session() {
+fn a_broker_rejects_alter_partition_and_fetch_sessions() {
     let (mut pair, fetch) = pair();
     let mut frame = Vec::new();
     let (broker_id, broker_epoch) = (BrokerId(2), BrokerEpoch(12));
     let request = wire::AlterPartitionRequest { broker_id, broker_epoch, topics: vec![] };
     wire::encode_request(&mut frame, CorrelationId(4), None, &request);
-    let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Way::Request, &frame);
-    let answer = only(out, Peer::Broker(BrokerId(2)), Way::Response);
-    let response = wire::decode_response(&answer).unwrap();
+    let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &frame);
+    let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+    let response = wire::decode_response(&response).unwrap();
     let response: wire::AlterPartitionResponse = response.body().unwrap();
     assert_eq!(response.error, ErrorCode::NotController);
 
@@ -546,44 +553,44 @@ fn a_broker_is_no_controller_and_hands_out_no_fetch_session() {
     let request = FetchRequest { session_id: 9, session_epoch: 1, ..request };
     wire::encode_request(&mut frame, CorrelationId(5), None, &request);
     let before = pair[0].clone();
-    let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Way::Request, &frame);
-    let answer = only(out, Peer::Broker(BrokerId(2)), Way::Response);
-    let response = wire::decode_response(&answer).unwrap();
+    let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &frame);
+    let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+    let response = wire::decode_response(&response).unwrap();
     let response: wire::FetchResponse<'_> = response.body().unwrap();
     assert_eq!((response.error, response.session_id), (ErrorCode::InvalidRequest, 0));
     assert_eq!(pair[0], before);
 }
 
 #[test]
-fn a_question_for_the_end_of_an_epoch_is_answered() {
+fn offset_for_leader_epoch_returns_the_end_offset() {
     let (mut pair, _) = pair();
     produce(&mut pair[0], 1, "x");
-    let mut asked = |epoch: Option<i32>, current: i32| {
-        let partitions = vec![wire::AskedEpoch {
+    let mut lookup = |epoch: Option<i32>, current: i32| {
+        let partitions = vec![wire::OffsetForLeaderPartition {
             partition: 0,
             current_leader_epoch: Some(Epoch(current)),
             leader_epoch: epoch.map(Epoch),
         }];
-        let topics = vec![wire::AskedTopic { topic: "orders", partitions }];
+        let topics = vec![wire::OffsetForLeaderTopic { topic: "orders", partitions }];
         let request = wire::OffsetForLeaderEpochRequest { replica_id: None, topics };
         let mut frame = Vec::new();
         wire::encode_request(&mut frame, CorrelationId(1), None, &request);
-        let out = receive(&mut pair[0], CLIENT, Way::Request, &frame);
-        let answer = only(out, CLIENT, Way::Response);
-        let response = wire::decode_response(&answer).unwrap();
+        let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
+        let response = single_frame(out, CLIENT, Direction::Response);
+        let response = wire::decode_response(&response).unwrap();
         let response: wire::OffsetForLeaderEpochResponse<'_> = response.body().unwrap();
-        let part = response.topics[0].partitions[0];
-        (part.error, part.end.map(|end| (end.epoch.0, end.end_offset.0)))
+        let partition = response.topics[0].partitions[0];
+        (partition.error, partition.end.map(|end| (end.epoch.0, end.end_offset.0)))
     };
-    assert_eq!(asked(Some(0), 0), (ErrorCode::None, Some((0, 1))));
-    assert_eq!(asked(Some(1), 0), (ErrorCode::None, None));
-    assert_eq!(asked(None, 0), (ErrorCode::None, None));
-    assert_eq!(asked(Some(0), 1), (ErrorCode::UnknownLeaderEpoch, None));
+    assert_eq!(lookup(Some(0), 0), (ErrorCode::None, Some((0, 1))));
+    assert_eq!(lookup(Some(1), 0), (ErrorCode::None, None));
+    assert_eq!(lookup(None, 0), (ErrorCode::None, None));
+    assert_eq!(lookup(Some(0), 1), (ErrorCode::UnknownLeaderEpoch, None));
 }
 
-fn list_frame(replica_id: Option<BrokerId>, parts: &[(&str, i32, i64)]) -> Vec<u8> {
+fn list_frame(replica_id: Option<BrokerId>, partitions: &[(&str, i32, i64)]) -> Vec<u8> {
     let current_leader_epoch = Some(Epoch(0));
-    let topics = parts.iter().map(|&(name, partition, timestamp)| wire::ListTopic {
+    let topics = partitions.iter().map(|&(name, partition, timestamp)| wire::ListTopic {
         name,
         partitions: vec![wire::ListPartition { partition, current_leader_epoch, timestamp }],
     });
@@ -595,7 +602,7 @@ fn list_frame(replica_id: Option<BrokerId>, parts: &[(&str, i32, i64)]) -> Vec<u
 }
 
 #[test]
-fn a_question_for_the_ends_of_the_log_is_answered_part_by_part() {
+fn list_offsets_returns_the_ends_of_the_log_per_partition() {
     let (mut pair, fetch) = pair();
     for _ in 0..2 {
         produce(&mut pair[0], 1, "x");
@@ -603,57 +610,59 @@ fn a_question_for_the_ends_of_the_log_is_answered_part_by_part() {
     let fetch = exchange(&mut pair, &fetch);
     exchange(&mut pair, &fetch);
     produce(&mut pair[0], 1, "x");
-    let mut listed = |replica_id, parts: &[(&str, i32, i64)]| {
-        let out = receive(&mut pair[0], CLIENT, Way::Request, &list_frame(replica_id, parts));
-        assert_eq!(pair[0].links.asked.len(), 0);
-        let answer = only(out, CLIENT, Way::Response);
-        let response = wire::decode_response(&answer).unwrap();
+    let mut listed = |replica_id, partitions: &[(&str, i32, i64)]| {
+        let out =
+            receive(&mut pair[0], CLIENT, Direction::Request, &list_frame(replica_id, partitions));
+        assert_eq!(pair[0].requests.received.len(), 0);
+        let response = single_frame(out, CLIENT, Direction::Response);
+        let response = wire::decode_response(&response).unwrap();
         assert_eq!(response.correlation_id, CorrelationId(6));
         let response: wire::ListOffsetsResponse<'_> = response.body().unwrap();
         let topics = response.topics.into_iter();
-        let parts = topics.flat_map(|t| t.partitions.into_iter().map(move |p| (t.name, p)));
-        let parts = parts.map(|(name, part)| {
-            assert_eq!(part.timestamp_ms, None);
-            let found = part.offset.zip(part.leader_epoch).map(|(o, e)| (o.0, e.0));
-            (name.to_owned(), part.partition, part.error, found)
+        let partitions = topics.flat_map(|t| t.partitions.into_iter().map(move |p| (t.name, p)));
+        let partitions = partitions.map(|(name, partition)| {
+            assert_eq!(partition.timestamp_ms, None);
+            let found = partition.offset.zip(partition.leader_epoch).map(|(o, e)| (o.0, e.0));
+            (name.to_owned(), partition.partition, partition.error, found)
         });
-        parts.collect::<Vec<_>>()
+        partitions.collect::<Vec<_>>()
     };
     let orders = |error, found| vec![("orders".to_owned(), 0, error, found)];
-    let refused = orders(ErrorCode::InvalidRequest, None);
-    for (timestamp, answer) in [
+    let rejected = orders(ErrorCode::InvalidRequest, None);
+    for (timestamp, response) in [
         (wire::LATEST_TIMESTAMP, orders(ErrorCode::None, Some((2, 0)))),
         (wire::EARLIEST_TIMESTAMP, orders(ErrorCode::None, Some((0, 0)))),
-        (-3, refused.clone()),
-        (0, refused.clone()),
-        (NOW, refused.clone()),
-        (i64::MIN, refused.clone()),
+        (-3, rejected.clone()),
+        (0, rejected.clone()),
+        (NOW, rejected.clone()),
+        (i64::MIN, rejected.clone()),
     ] {
-        assert_eq!(listed(None, &[("orders", 0, timestamp)]), answer, "{timestamp}");
+        assert_eq!(listed(None, &[("orders", 0, timestamp)]), response, "{timestamp}");
     }
     // A follower would take a consumer's end for the end of the log.
     let latest = wire::LATEST_TIMESTAMP;
-    assert_eq!(listed(Some(BrokerId(2)), &[("orders", 0, latest)]), refused);
+    assert_eq!(listed(Some(BrokerId(2)), &[("orders", 0, latest)]), rejected);
     let unknown = ErrorCode::UnknownTopicOrPartition;
-    let parts = [("bills", 0, -1), ("orders", 0, -1), ("orders", 0, -2), ("orders", 7, 5)];
+    let partitions = [("bills", 0, -1), ("orders", 0, -1), ("orders", 0, -2), ("orders", 7, 5)];
     let expected = [
         ("orders".to_owned(), 0, ErrorCode::None, Some((2, 0))),
         ("orders".to_owned(), 0, ErrorCode::InvalidRequest, None),
         ("orders".to_owned(), 7, unknown, None),
         ("bills".to_owned(), 0, unknown, None),
     ];
-    assert_eq!(listed(None, &parts), expected);
-    assert_eq!(listed(None, &parts[..1]), expected[3..]);
+    assert_eq!(listed(None, &partitions), expected);
+    assert_eq!(listed(None, &partitions[..1]), expected[3..]);
     assert_eq!(listed(None, &[]), []);
-    let out = receive(&mut pair[1], CLIENT, Way::Request, &list_frame(None, &parts[1..2]));
-    let answer = only(out, CLIENT, Way::Response);
-    let response = wire::decode_response(&answer).unwrap();
+    let out =
+        receive(&mut pair[1], CLIENT, Direction::Request, &list_frame(None, &partitions[1..2]));
+    let response = single_frame(out, CLIENT, Direction::Response);
+    let response = wire::decode_response(&response).unwrap();
     let response: wire::ListOffsetsResponse<'_> = response.body().unwrap();
     assert_eq!(response.topics[0].partitions[0].error, ErrorCode::NotLeaderOrFollower);
 }
 
 proptest! {
-    /// Whatever bytes come, from whomever: no panic, and an error leaves the node as it was.
+    /// No input from any peer causes a panic, and an error leaves the node unchanged.
     #[test]
     fn no_bytes_break_a_node(
         changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
@@ -661,20 +670,21 @@ proptest! {
     ) {
         let (mut pair, fetch) = pair();
         produce(&mut pair[0], 1, "x");
-        let out = receive(&mut pair[0].clone(), Peer::Broker(BrokerId(2)), Way::Request, &fetch);
-        let answer = only(out, Peer::Broker(BrokerId(2)), Way::Response);
-        let (at, from, way, mut frame) = match which {
-            0 => (0, Peer::Broker(BrokerId(2)), Way::Request, fetch),
-            1 => (1, Peer::Broker(BrokerId(1)), Way::Response, answer),
-            2 => (0, CLIENT, Way::Request, list_frame(None, &[("orders", 0, -1)])),
-            _ => (0, CLIENT, Way::Request, produce_frame(-1, &[("orders", 0, &batch("y"))])),
+        let mut leader = pair[0].clone();
+        let out = receive(&mut leader, Peer::Broker(BrokerId(2)), Direction::Request, &fetch);
+        let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+        let (at, from, direction, mut frame) = match which {
+            0 => (0, Peer::Broker(BrokerId(2)), Direction::Request, fetch),
+            1 => (1, Peer::Broker(BrokerId(1)), Direction::Response, response),
+            2 => (0, CLIENT, Direction::Request, list_frame(None, &[("orders", 0, -1)])),
+            _ => (0, CLIENT, Direction::Request, produce_frame(-1, &[("orders", 0, &batch("y"))])),
         };
         for (index, byte) in changes {
             *index.get_mut(&mut frame) = byte;
         }
         let before = pair[at].clone();
         let mut out = Vec::new();
-        match pair[at].receive(from, way, &frame, NOW, &mut out) {
+        match pair[at].receive(from, direction, &frame, NOW, &mut out) {
             Ok(()) | Err(NodeError::CorruptBatch { .. }) => {}
             Err(_) => {
                 prop_assert_eq!(&pair[at], &before);
@@ -682,4 +692,128 @@ proptest! {
             }
         }
     }
+}
+
+// Clean shutdown, and what the next incarnation learns of it (D3).
+
+/// A leader with two records, one of them flushed and committed, on this disk.
+fn leader_with_records(disk: &mut Faulty<MemDisk>) -> Node<&mut Faulty<MemDisk>> {
+    let (mut node, _) = Node::open(disk, config(1)).unwrap();
+    let mut alone = image(1, 0, 0);
+    alone.partition.min_isr = 1;
+    alone.partition.isr = BTreeSet::from([BrokerId(1)]);
+    node.metadata(alone, NOW, &mut Vec::new());
+    for value in ["flushed", "written"] {
+        let frame = produce_frame(1, &[("orders", 0, &batch(value))]);
+        node.receive(CLIENT, Direction::Request, &frame, NOW, &mut Vec::new()).unwrap();
+        if value == "flushed" {
+            node.flush(&mut Vec::new()).unwrap();
+        }
+    }
+    assert_eq!((node.log().flushed(), node.replica().hw()), (Offset(1), Offset(2)));
+    node
+}
+
+fn has_marker(disk: &MemDisk) -> bool {
+    disk.len(SHUTDOWN_FILE).unwrap().is_some()
+}
+
+#[test]
+fn a_clean_shutdown_leaves_a_marker_that_is_taken_once() {
+    let mut disk = Faulty::default();
+    leader_with_records(&mut disk).shut_down().unwrap();
+    let mut disk = disk.into_inner();
+    disk.power_loss(|_| Survives::FLUSHED);
+    assert_eq!(take_clean_shutdown(&mut disk).unwrap(), Some(BrokerEpoch(11)));
+    disk.power_loss(|_| Survives::FLUSHED);
+    assert_eq!(take_clean_shutdown(&mut disk).unwrap(), None, "it was taken");
+    let (node, _) = Node::open(disk, config(1)).unwrap();
+    assert_eq!((node.replica().leo(), node.replica().hw()), (Offset(2), Offset(2)));
+}
+
+/// A record appended during the flush becomes durable only at shutdown.
+#[test]
+fn a_background_flush_covers_only_what_preceded_it() {
+    let mut disk = Faulty::default();
+    let mut node = leader_with_records(&mut disk);
+    let file = node.begin_flush().unwrap();
+    let frame = produce_frame(1, &[("orders", 0, &batch("later"))]);
+    node.receive(CLIENT, Direction::Request, &frame, NOW, &mut Vec::new()).unwrap();
+    node.disk_mut().sync_file(&file).unwrap();
+    node.end_flush(Ok(()), &mut Vec::new());
+    assert_eq!((node.log().flushed(), node.replica().leo()), (Offset(2), Offset(3)));
+    let missing = node.disk_mut().sync_file("missing");
+    let mut broken = node.with_disk(MemDisk::new());
+    broken.end_flush(missing, &mut Vec::new());
+    assert!(broken.failure().is_some() && broken.shut_down().is_err(), "as a failed write (D6)");
+    node.shut_down().unwrap();
+    let mut disk = disk.into_inner();
+    disk.power_loss(|_| Survives::FLUSHED);
+    assert_eq!(Node::open(disk, config(1)).unwrap().0.replica().leo(), Offset(3));
+}
+
+#[test]
+fn wherever_a_shutdown_fails_a_marker_implies_a_complete_log() {
+    let (mut with, mut without) = (0, 0);
+    for after in 0.. {
+        for survives in [Survives::FLUSHED, Survives::ALL, Survives::bytes(0)] {
+            let mut disk = Faulty::default();
+            let mut node = leader_with_records(&mut disk);
+            let (on, then) = (FaultOn::Change, Then::StaysBroken);
+            node.disk_mut().arm(Fault { on, after, tear: 7, then });
+            let done = node.shut_down().is_ok();
+            let mut disk = disk.into_inner();
+            disk.power_loss(|_| survives);
+            assert!(!done || has_marker(&disk), "call {after}");
+            if has_marker(&disk) {
+                with += 1;
+                assert_eq!(take_clean_shutdown(&mut disk).unwrap(), Some(BrokerEpoch(11)));
+                let (node, recovery) = Node::open(disk, config(1)).unwrap();
+                let at = (node.replica().leo(), node.replica().hw());
+                assert_eq!((at, recovery.cut), ((Offset(2), Offset(2)), None), "call {after}");
+            } else {
+                without += 1;
+                assert_eq!(take_clean_shutdown(&mut disk).unwrap(), None);
+                Node::open(disk, config(1)).unwrap();
+            }
+            if done && survives == Survives::bytes(0) {
+                assert!(with >= 3 && without > 10, "{with} with, {without} without");
+                return;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_shutdown_after_a_disk_failure_leaves_no_marker() {
+    let mut disk = Faulty::default();
+    let mut node = leader_with_records(&mut disk);
+    let fault = Fault { on: FaultOn::Write, after: 0, tear: 0, then: Then::Works };
+    node.disk_mut().arm(fault);
+    let frame = produce_frame(1, &[("orders", 0, &batch("lost"))]);
+    node.receive(CLIENT, Direction::Request, &frame, NOW, &mut Vec::new()).unwrap();
+    assert_eq!(node.replica().role(), &Role::Failed);
+    assert!(matches!(node.shut_down(), Err(NodeError::Storage(LogError::Fenced))));
+    assert!(!has_marker(disk.inner()));
+}
+
+#[test]
+fn a_crash_leaves_no_marker_and_startup_removes_an_old_one() {
+    let mut disk = Faulty::default();
+    drop(leader_with_records(&mut disk));
+    assert!(!has_marker(disk.inner()));
+    let (node, _) = Node::open(&mut disk, config(1)).unwrap();
+    node.shut_down().unwrap();
+    assert!(has_marker(disk.inner()));
+    // A marker that nobody took is removed, durably, before the log is read.
+    drop(Node::open(&mut disk, config(1)).unwrap());
+    let mut disk = disk.into_inner();
+    disk.power_loss(|_| Survives::FLUSHED);
+    assert!(!has_marker(&disk));
+    // Also when the log cannot be read at all.
+    let (node, _) = Node::open(&mut disk, config(1)).unwrap();
+    node.shut_down().unwrap();
+    disk.flip("00000000000000000000.log", 20, 1);
+    assert!(Node::open(&mut disk, config(1)).is_err());
+    assert!(!has_marker(&disk));
 }

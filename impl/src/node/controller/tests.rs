@@ -1,8 +1,11 @@
+//! AlterPartition frames and other inputs, on an active and on a replaced controller.
+
 use super::*;
 use crate::controller::Elr;
 use crate::types::Epoch;
 use crate::wire::{
-    AlterPartition, AlterPartitionResponse, AlterTopic, AlteredPartition, IsrMember, Reason,
+    AlterPartition, AlterPartitionResponse, AlterTopic, AlteredPartition, CorrelationId,
+    DecodeError, IsrMember, Reason,
 };
 
 const TOPIC: TopicId = TopicId([7; 16]);
@@ -33,7 +36,7 @@ fn frame(broker_epoch: i64, topics: Vec<(TopicId, Vec<AlterPartition>)>) -> Vec<
     frame
 }
 
-/// The images put out, and the answer.
+/// Returns the metadata updates and the response.
 fn receive(
     node: &mut ControllerNode,
     frame: &[u8],
@@ -43,7 +46,7 @@ fn receive(
     let Some(ControllerOutput::Send(Outgoing::Frame { to, way, bytes })) = out.pop() else {
         panic!("{out:?}")
     };
-    assert_eq!((to, way), (Peer::Broker(BrokerId(1)), super::super::Way::Response));
+    assert_eq!((to, way), (Peer::Broker(BrokerId(1)), super::super::Direction::Response));
     let response = wire::decode_response(&bytes).unwrap();
     assert_eq!(response.correlation_id, CorrelationId(9));
     let images = out.into_iter().map(|output| match output {
@@ -55,12 +58,13 @@ fn receive(
 
 fn errors(response: &AlterPartitionResponse) -> Vec<(TopicId, i32, ErrorCode)> {
     let topics = response.topics.iter();
-    let parts = topics.flat_map(|topic| topic.partitions.iter().map(|part| (topic.topic_id, part)));
-    parts.map(|(topic, part)| (topic, part.partition, part.error)).collect()
+    let partitions = topics
+        .flat_map(|topic| topic.partitions.iter().map(|partition| (topic.topic_id, partition)));
+    partitions.map(|(topic, partition)| (topic, partition.partition, partition.error)).collect()
 }
 
 #[test]
-fn an_accepted_proposal_comes_back_as_the_registration_it_made() {
+fn an_accepted_proposal_returns_the_new_partition_state() {
     let mut node = node();
     let (images, response) = receive(&mut node, &frame(1, vec![(TOPIC, vec![proposal(0, &[1])])]));
     assert_eq!(images, [node.controller().image()]);
@@ -79,7 +83,7 @@ fn an_accepted_proposal_comes_back_as_the_registration_it_made() {
 }
 
 #[test]
-fn an_old_life_is_refused_as_a_whole_and_a_bad_proposal_alone() {
+fn a_stale_broker_epoch_fails_the_request_and_a_bad_isr_its_partition() {
     let mut node = node();
     let (images, response) = receive(&mut node, &frame(9, vec![(TOPIC, vec![proposal(0, &[1])])]));
     assert_eq!((images.len(), response.error), (0, ErrorCode::StaleBrokerEpoch));
@@ -90,7 +94,7 @@ fn an_old_life_is_refused_as_a_whole_and_a_bad_proposal_alone() {
 }
 
 #[test]
-fn what_is_not_controlled_here_is_answered_beside_what_is() {
+fn unknown_and_repeated_partitions_get_their_own_errors() {
     let mut node = node();
     let elsewhere = TopicId([8; 16]);
     let recovering = AlterPartition {
@@ -136,7 +140,7 @@ fn other_frames_are_errors_and_change_nothing() {
 }
 
 #[test]
-fn lives_and_moves_are_put_out() {
+fn registrations_and_leader_moves_are_output() {
     let mut node = node();
     let mut out = Vec::new();
     node.step(ControllerInput::MoveLeader { to: BrokerId(2) }, &mut out);
@@ -151,13 +155,13 @@ fn lives_and_moves_are_put_out() {
     node.step(ControllerInput::SessionExpired { broker }, &mut out);
     out.clear();
     node.step(register, &mut out);
-    let life = ControllerOutput::Registered { broker, epoch: BrokerEpoch(3) };
-    assert_eq!(out, [life, ControllerOutput::Metadata(node.controller().image())]);
+    let registered = ControllerOutput::Registered { broker, epoch: BrokerEpoch(3) };
+    assert_eq!(out, [registered, ControllerOutput::Metadata(node.controller().image())]);
 }
 
 /// Broker 2 leads in epoch 1 and knows it; what it proposes reaches a controller that does not.
 #[test]
-fn a_replaced_controller_judges_nothing_that_is_newer_than_all_it_knows() {
+fn a_replaced_controller_rejects_a_newer_epoch_with_not_controller() {
     let mut old = node();
     old.replace();
     let before = old.clone();
@@ -169,7 +173,7 @@ fn a_replaced_controller_judges_nothing_that_is_newer_than_all_it_knows() {
 }
 
 #[test]
-fn a_replaced_controller_tells_nobody_what_no_quorum_commits() {
+fn a_replaced_controller_reveals_no_uncommitted_decision() {
     let ineligible = {
         let mut isr = proposal(0, &[1, 2]);
         isr.new_isr[1].broker_epoch = Some(BrokerEpoch(9));
@@ -184,18 +188,18 @@ fn a_replaced_controller_tells_nobody_what_no_quorum_commits() {
             let (images, response) = receive(&mut old, &request);
             assert_eq!((images, response.error), (vec![], ErrorCode::NotController));
             assert_eq!(response.topics, []);
-            assert_eq!((old.controller(), old.standing()), (&before, Standing::Resigned));
+            assert_eq!((old.controller(), old.leadership()), (&before, Leadership::Resigned));
         }
     }
 }
 
 #[test]
-fn a_replaced_controller_gives_out_no_life() {
+fn a_replaced_controller_resigns_instead_of_expiring_a_session() {
     let mut old = node();
     old.replace();
     let mut out = Vec::new();
     for _ in 0..2 {
         old.step(ControllerInput::SessionExpired { broker: BrokerId(2) }, &mut out);
-        assert_eq!((out.as_slice(), old.standing()), (&[][..], Standing::Resigned));
+        assert_eq!((out.as_slice(), old.leadership()), (&[][..], Leadership::Resigned));
     }
 }

@@ -2,25 +2,19 @@
 
 #![doc = include_str!("../README.md")]
 
-mod actors;
-mod hello;
+mod cluster;
+mod deprecated;
 mod hosts;
-mod level;
-mod net;
-mod outcome;
-mod part;
+mod message;
 mod portable;
 mod search;
-mod table;
-mod team;
-mod told;
+mod shard;
 mod totals;
-mod visit;
-mod watch;
+mod transport;
 
-pub use hosts::{BadHosts, Hosts};
-pub use outcome::{Hit, Outcome, Panic};
-pub use portable::{Garbled, Portable};
-pub use search::{Wanted, search};
-pub use team::{Meeting, NotMet, Team};
-pub use watch::Trouble;
+pub use cluster::{Cluster, ClusterConfig, ConnectError};
+pub use deprecated::*;
+pub use hosts::{Hosts, HostsError};
+pub use portable::{Portable, UnpackError};
+pub use search::{Hit, Outcome, Panic, SearchOptions, search};
+pub use transport::Failure;

@@ -1,36 +1,40 @@
-//! Spaces whose states can be sent to another process.
+//! How the states of a space are serialized for another process.
 
-use levelwise::fingerprint::of_words;
+use levelwise::fingerprint::{mix, of_words};
+use levelwise::system::{Actors, State, System};
 use levelwise::{Codec, Plain, Reduced, Space, Symmetric};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-/// What arrived is no state of the space at hand.
+use crate::shard::Map;
+
+/// The received bytes are not a state of this space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("what another process sent is no state of this space")]
-pub struct Garbled;
+#[error("another process sent data that is not a state of this space")]
+pub struct UnpackError;
 
-/// A space whose states another process can have.
+/// A space whose states can be sent to another process.
 ///
-/// A row may be made of numbers that mean something in one process only. So what is sent is what
-/// another process needs to make a row of the same state; that row has the same fingerprint, and
-/// visits of it emit the same in the same order.
+/// A row may hold ids that are valid in one process only, so it is sent in a form from which the
+/// receiver builds its own row. That row must have the same fingerprint, and a visit of it must
+/// emit the same events in the same order.
 pub trait Portable: Space + Send + 'static {
-    /// What one worker has told one other so far.
+    /// The sender's serialization state for one receiver, such as the ids already sent.
     type Told: Default;
 
-    /// What one worker has learnt from one other so far.
+    /// The receiver's serialization state for one sender, such as a map from its ids to local ones.
     type Learnt: Default;
 
-    /// Appends what the other one needs to make this row, beyond what it was told before.
-    fn pack(&self, row: &[u32], told: &mut Self::Told, out: &mut Vec<u8>);
+    /// Appends what the receiver needs to rebuild this row, given what it was sent before.
+    fn pack(&self, row: &[u32], sent: &mut Self::Told, out: &mut Vec<u8>);
 
-    /// Makes the row of what was packed. Everything that was packed for this worker is unpacked in
-    /// the same order.
+    /// Rebuilds a row. The rows of one sender are unpacked in the order in which they were packed.
     fn unpack(
         &self,
         bytes: &[u8],
-        learnt: &mut Self::Learnt,
+        ids: &mut Self::Learnt,
         row: &mut Vec<u32>,
-    ) -> Result<(), Garbled>;
+    ) -> Result<(), UnpackError>;
 
     /// The fingerprint of a row's state.
     fn fingerprint(&self, row: &[u32]) -> u64;
@@ -42,14 +46,14 @@ fn pack_words(row: &[u32], out: &mut Vec<u8>) {
     }
 }
 
-fn unpack_words(bytes: &[u8], row: &mut Vec<u32>) -> Result<(), Garbled> {
+fn unpack_words(bytes: &[u8], row: &mut Vec<u32>) -> Result<(), UnpackError> {
     let (words, rest) = bytes.as_chunks::<4>();
     row.clear();
     row.extend(words.iter().map(|word| u32::from_le_bytes(*word)));
-    if rest.is_empty() { Ok(()) } else { Err(Garbled) }
+    if rest.is_empty() { Ok(()) } else { Err(UnpackError) }
 }
 
-/// The words of a packed state mean the same everywhere.
+/// A packed state is the same in every process.
 impl<M> Portable for Plain<M>
 where
     M: Codec + Send + Sync + 'static,
@@ -62,7 +66,7 @@ where
         pack_words(row, out);
     }
 
-    fn unpack(&self, bytes: &[u8], (): &mut (), row: &mut Vec<u32>) -> Result<(), Garbled> {
+    fn unpack(&self, bytes: &[u8], (): &mut (), row: &mut Vec<u32>) -> Result<(), UnpackError> {
         unpack_words(bytes, row)
     }
 
@@ -71,7 +75,7 @@ where
     }
 }
 
-/// So do those of the state that stands for all its renamings.
+/// So is the canonical representative of a symmetry class.
 impl<M> Portable for Reduced<M>
 where
     M: Symmetric + Send + Sync + 'static,
@@ -84,11 +88,146 @@ where
         pack_words(row, out);
     }
 
-    fn unpack(&self, bytes: &[u8], (): &mut (), row: &mut Vec<u32>) -> Result<(), Garbled> {
+    fn unpack(&self, bytes: &[u8], (): &mut (), row: &mut Vec<u32>) -> Result<(), UnpackError> {
         unpack_words(bytes, row)
     }
 
     fn fingerprint(&self, row: &[u32]) -> u64 {
         of_words(row, self.seed())
+    }
+}
+
+// The row of an actor system holds ids of interned values. The first time an id is sent to a
+// worker, its value follows as JSON; the receiver interns it and maps the sender's id to its own.
+
+/// A bit set of the ids already sent, per slot: each actor, the world, and the messages.
+#[derive(Debug, Default)]
+pub struct SentIds(Vec<Vec<u64>>);
+
+impl SentIds {
+    /// Marks an id as sent, and returns whether this is the first time.
+    fn is_first(&mut self, slot: usize, id: u32) -> bool {
+        if self.0.len() <= slot {
+            self.0.resize_with(slot + 1, Vec::new);
+        }
+        let (word, bit) = (id as usize / 64, 1 << (id % 64));
+        let bits = &mut self.0[slot];
+        if bits.len() <= word {
+            bits.resize(word + 1, 0);
+        }
+        let first = bits[word] & bit == 0;
+        bits[word] |= bit;
+        first
+    }
+}
+
+/// Maps the sender's ids to local ones.
+#[derive(Debug, Default)]
+pub struct IdMap(Map<u32>);
+
+/// An injective hash of a slot and an id.
+fn key(slot: usize, id: u32) -> u64 {
+    mix((slot as u64) << 32 | u64::from(id))
+}
+
+/// Writes an id, followed by its value the first time.
+fn write_id(
+    slot: usize,
+    id: u32,
+    sent: &mut SentIds,
+    out: &mut Vec<u8>,
+    value: impl FnOnce() -> Vec<u8>,
+) {
+    let first = sent.is_first(slot, id);
+    out.extend_from_slice(&(id << 1 | u32::from(first)).to_le_bytes());
+    if first {
+        let value = value();
+        out.extend_from_slice(&(value.len() as u32).to_le_bytes());
+        out.extend_from_slice(&value);
+    }
+}
+
+fn json(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("a part of a state is plain data")
+}
+
+fn word(bytes: &mut &[u8]) -> Result<u32, UnpackError> {
+    let (word, rest) = bytes.split_first_chunk::<4>().ok_or(UnpackError)?;
+    *bytes = rest;
+    Ok(u32::from_le_bytes(*word))
+}
+
+/// Reads an id, interns its value if one follows, and returns the local id.
+fn read_id<T: DeserializeOwned>(
+    slot: usize,
+    bytes: &mut &[u8],
+    ids: &mut IdMap,
+    intern: impl FnOnce(T) -> u32,
+) -> Result<u32, UnpackError> {
+    let code = word(bytes)?;
+    let remote = code >> 1;
+    if code & 1 == 0 {
+        return ids.0.get(&key(slot, remote)).copied().ok_or(UnpackError);
+    }
+    let len = word(bytes)? as usize;
+    let (value, rest) = bytes.split_at_checked(len).ok_or(UnpackError)?;
+    *bytes = rest;
+    let local = intern(serde_json::from_slice(value).map_err(|_| UnpackError)?);
+    ids.0.insert(key(slot, remote), local);
+    Ok(local)
+}
+
+impl<S> Portable for Actors<S>
+where
+    S: System + Send + 'static,
+    S::Local: Serialize + DeserializeOwned,
+    S::World: Serialize + DeserializeOwned,
+    S::Message: Serialize + DeserializeOwned,
+{
+    type Told = SentIds;
+    type Learnt = IdMap;
+
+    fn pack(&self, row: &[u32], sent: &mut SentIds, out: &mut Vec<u8>) {
+        let (actors, words) = (self.system().actors(), self.system().words());
+        // The state is decoded only if one of its values has to be sent.
+        let state = std::cell::OnceCell::new();
+        let state = || -> &State<'_, S> { state.get_or_init(|| self.state(row)) };
+        for (actor, &id) in row[..actors].iter().enumerate() {
+            write_id(actor, id, sent, out, || json(state().local(actor)));
+        }
+        write_id(actors, row[actors], sent, out, || json(state().world()));
+        let (plain, messages) = row[actors + 1..].split_at(words);
+        for word in plain {
+            out.extend_from_slice(&word.to_le_bytes());
+        }
+        for &id in messages {
+            write_id(actors + 1, id, sent, out, || json(state().message_of(id)));
+        }
+    }
+
+    fn unpack(
+        &self,
+        mut bytes: &[u8],
+        ids: &mut IdMap,
+        row: &mut Vec<u32>,
+    ) -> Result<(), UnpackError> {
+        let (actors, words) = (self.system().actors(), self.system().words());
+        let bytes = &mut bytes;
+        row.clear();
+        for actor in 0..actors {
+            row.push(read_id(actor, bytes, ids, |local| self.keep_local(actor, local))?);
+        }
+        row.push(read_id(actors, bytes, ids, |world| self.keep_world(world))?);
+        for _ in 0..words {
+            row.push(word(bytes)?);
+        }
+        while !bytes.is_empty() {
+            row.push(read_id(actors + 1, bytes, ids, |message| self.keep_message(message))?);
+        }
+        Ok(())
+    }
+
+    fn fingerprint(&self, row: &[u32]) -> u64 {
+        Actors::fingerprint(self, row)
     }
 }

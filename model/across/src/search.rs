@@ -1,151 +1,161 @@
-//! The search as a dataflow: one operator, whose output comes back to it one level later.
+//! The search as a timely dataflow, and its outcome.
+//!
+//! The dataflow has one operator, which drives a [`Shard`]. Its output is fed back to it with the
+//! next timestamp, so a timestamp is a level of the breadth-first search.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use levelwise::{Limits, Until};
+use levelwise::{
+    Bound, Counts, Goal, Limits, Memo, Sink, Space, Unrepeatable, Until, Verdict, replay,
+};
 use timely::communication::{Allocator, initialize_from};
 use timely::dataflow::channels::pact::Exchange;
 use timely::dataflow::operators::generic::operator::Operator;
 use timely::dataflow::operators::{Capability, ConnectLoop, Feedback};
 use timely::worker::Worker;
 
-use crate::outcome::Outcome;
-use crate::part::{Chain, Next, Part};
+use crate::cluster::Cluster;
+use crate::message::{Envelope, StopReason};
 use crate::portable::Portable;
-use crate::team::Team;
-use crate::told::Parcel;
-use crate::totals::Totals;
-use crate::visit::Crew;
-use crate::watch::{Leaves, Watch};
+use crate::shard::{Backtrace, Next, Shard, Topology};
+use crate::totals::{FirstHit, Totals};
+use crate::transport::{Failure, Monitor, WorkerGuard};
 
-/// A worker that has nothing to do looks this often whether another one was lost.
-const LOOK: Duration = Duration::from_millis(20);
+/// How often an idle worker checks for a failure.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// What is looked for, and when the search ends early.
+/// The goals of a search, and when it ends early.
 ///
-/// Limits are looked at between levels, but for time, memory and interruption. Memory is that of
-/// one process. Any process may end the search for all.
+/// Time, memory and interruption are checked during a level, the other limits between levels. The
+/// memory limit is per process. Any process may end the search for all.
 #[derive(Clone, Debug)]
-pub struct Wanted {
+pub struct SearchOptions {
     /// Which goals, one bit each.
     pub goals: u64,
-    /// Whether to go on when something was found.
+    /// Whether to continue after the goals are hit.
     pub until: Until,
     /// When to end early.
     pub limits: Limits,
 }
 
-impl Default for Wanted {
+impl Default for SearchOptions {
     fn default() -> Self {
         Self { goals: u64::MAX, until: Until::default(), limits: Limits::default() }
     }
 }
 
-/// What a worker knows at its end.
-pub(crate) struct Known {
-    pub totals: Totals,
-    pub chains: Vec<Chain>,
-    /// Whether the search came to its end, whatever ended it.
-    pub ended: bool,
+struct WorkerResult {
+    totals: Totals,
+    backtraces: Vec<Backtrace>,
+    /// Whether it reached a verdict, exhausted or bounded, rather than being aborted by a failure.
+    ended: bool,
 }
 
-/// Searches a space together with the other processes of a team. All of them must search the same
-/// space for the same, and all get the same outcome.
-pub fn search<S>(space: &Arc<S>, mut team: Team, wanted: &Wanted) -> Outcome
+/// Searches a space together with the other processes of the cluster. All must pass the same space
+/// and options, and all get the same outcome.
+pub fn search<S>(space: &Arc<S>, mut cluster: Cluster, options: &SearchOptions) -> Outcome
 where
     S: Portable,
 {
-    let builders = std::mem::take(&mut team.builders);
-    let (per_process, processes) = (team.per_process, team.processes);
-    let watch = Arc::clone(&team.watch);
+    let builders = std::mem::take(&mut cluster.builders);
+    let (per_process, processes) = (cluster.per_process, cluster.processes);
+    let monitor = Arc::clone(&cluster.monitor);
     let workers = per_process * processes;
-    let nobody = Known { totals: Totals::new(&**space, wanted), chains: Vec::new(), ended: false };
+    let empty = WorkerResult {
+        totals: Totals::new(&**space, options),
+        backtraces: Vec::new(),
+        ended: false,
+    };
     let run = {
-        let (space, wanted, watch) = (Arc::clone(space), wanted.clone(), Arc::clone(&watch));
+        let (space, options, monitor) = (Arc::clone(space), options.clone(), Arc::clone(&monitor));
         move |allocator: Allocator| {
-            // Dropped last, also where it panics: a lost connection waits for it.
-            let _leaves = Leaves::new(&watch);
-            let mut worker = Worker::new(timely::WorkerConfig::default(), allocator, now());
-            let crew = Crew { index: worker.index(), workers, per_process };
-            let part = Part::new(Arc::clone(&space), wanted.clone(), crew);
-            work(&mut worker, part, &watch)
+            // Dropped last, even on a panic: the reader of a lost connection waits for it.
+            let _guard = WorkerGuard::new(&monitor);
+            let mut worker =
+                Worker::new(timely::WorkerConfig::default(), allocator, Some(Instant::now()));
+            let topology = Topology { index: worker.index(), workers, per_process };
+            let shard = Shard::new(Arc::clone(&space), options.clone(), topology);
+            run_worker(&mut worker, shard, &monitor)
         }
     };
-    watch.expect_workers(builders.len());
+    monitor.expect_workers(builders.len());
     let joined = match initialize_from(builders, Box::new(()), run) {
         Ok(guards) => guards.join(),
         Err(error) => {
-            watch.broke(&error);
+            monitor.fail_internally(&error);
             Vec::new()
         }
     };
-    let known = joined.into_iter().filter_map(Result::ok);
-    let known = known.max_by_key(|known| (known.ended, known.totals.depth)).unwrap_or(nobody);
-    watch.part(known.ended);
-    Outcome::new(&**space, known, &watch, per_process)
+    let results = joined.into_iter().filter_map(Result::ok);
+    let result = results.max_by_key(|result| (result.ended, result.totals.depth)).unwrap_or(empty);
+    monitor.disconnect(result.ended);
+    Outcome::new(&**space, result, &monitor, per_process)
 }
 
-#[expect(clippy::unnecessary_wraps, reason = "timely takes an option")]
-fn now() -> Option<Instant> {
-    Some(Instant::now())
-}
-
-/// Takes part until all is known, or somebody was lost.
-fn work<S: Portable>(worker: &mut Worker, part: Part<S>, watch: &Watch) -> Known {
-    let part = Rc::new(RefCell::new(part));
-    flow(worker, &part);
-    while worker.has_dataflows() && !watch.is_troubled() {
-        worker.step_or_park(Some(LOOK));
+/// Runs one worker until the search ends or a process fails.
+fn run_worker<S: Portable>(
+    worker: &mut Worker,
+    shard: Shard<S>,
+    monitor: &Monitor,
+) -> WorkerResult {
+    let shard = Rc::new(RefCell::new(shard));
+    build_dataflow(worker, &shard);
+    while worker.has_dataflows() && !monitor.has_failed() {
+        worker.step_or_park(Some(POLL_INTERVAL));
     }
     for dataflow in worker.installed_dataflows() {
         worker.drop_dataflow(dataflow);
     }
-    let mut part = part.borrow_mut();
-    let ended = part.has_ended();
-    Known { totals: part.totals.clone(), chains: std::mem::take(&mut part.chains), ended }
+    let mut shard = shard.borrow_mut();
+    let ended = shard.has_ended();
+    WorkerResult {
+        totals: shard.totals.clone(),
+        backtraces: std::mem::take(&mut shard.backtraces),
+        ended,
+    }
 }
 
-/// The dataflow: what is told at a level goes to whom it is for, and arrives one level later.
-fn flow<S: Portable>(worker: &mut Worker, part: &Rc<RefCell<Part<S>>>) {
-    let part = Rc::clone(part);
+/// Messages sent at one level are routed to their receivers, and arrive at the next level.
+fn build_dataflow<S: Portable>(worker: &mut Worker, shard: &Rc<RefCell<Shard<S>>>) {
+    let shard = Rc::clone(shard);
     worker.dataflow::<u64, _, _>(|scope| {
-        let (back, told) = scope.feedback::<Vec<Parcel>>(1);
-        let by_receiver = Exchange::new(|parcel: &Parcel| u64::from(parcel.to));
-        let told = told.unary_frontier(by_receiver, "level", |capability, info| {
-            let again = scope.activator_for(info.address);
+        let (feedback, messages) = scope.feedback::<Vec<Envelope>>(1);
+        let by_receiver = Exchange::new(|envelope: &Envelope| u64::from(envelope.to));
+        let messages = messages.unary_frontier(by_receiver, "level", |capability, info| {
+            let activator = scope.activator_for(info.address);
             let mut capability: Option<Capability<u64>> = Some(capability);
             let mut begun = false;
             move |(input, frontier), output| {
-                let mut part = part.borrow_mut();
-                input.for_each(|time, parcels| {
-                    let level = *time.least().expect("a parcel is told at a level");
-                    part.receive(level, parcels.drain(..));
+                let mut shard = shard.borrow_mut();
+                input.for_each(|time, envelopes| {
+                    let level = *time.least().expect("a message has a level");
+                    shard.receive(level, envelopes.drain(..));
                 });
                 while let Some(mut at) = capability.take() {
                     if !begun {
-                        // All of the level before must be here.
+                        // Wait for all messages of the previous level.
                         if frontier.less_equal(at.time()) {
                             capability = Some(at);
                             return;
                         }
-                        part.begin();
+                        shard.begin();
                         begun = true;
                     }
                     let mut session = output.session(&at);
-                    let next = part.work(&mut |parcel| session.give(parcel));
+                    let next = shard.work(&mut |envelope| session.give(envelope));
                     drop(session);
                     match next {
-                        Next::Nothing => return,
+                        Next::Done => return,
                         Next::More => {
                             capability = Some(at);
-                            return again.activate();
+                            return activator.activate();
                         }
                         Next::Level => {
-                            part.at += 1;
-                            at.downgrade(&part.at);
+                            shard.level += 1;
+                            at.downgrade(&shard.level);
                             capability = Some(at);
                             begun = false;
                         }
@@ -153,6 +163,198 @@ fn flow<S: Portable>(worker: &mut Worker, part: &Rc<RefCell<Part<S>>>) {
                 }
             }
         });
-        told.connect_loop(back);
+        messages.connect_loop(feedback);
     });
+}
+
+/// The first hit of a goal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hit {
+    /// The length of its path, in steps; no path to the goal is shorter.
+    pub steps: usize,
+    /// The path, for [`levelwise::replay`]: which initial state, then which action of each state.
+    /// `None` if a worker was lost before it was known.
+    pub ordinals: Option<Vec<u16>>,
+}
+
+/// A panic of the model.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Panic {
+    /// The panic's payload, as text.
+    pub message: String,
+    /// The path to the state being visited; `None` if there was none yet, or the path is unknown.
+    pub ordinals: Option<Vec<u16>>,
+}
+
+/// The result of a search. Except for `bytes` and `memo`, it is the same in all processes and for
+/// any number of workers, unless time, memory, an interruption or a failure ended the search.
+#[derive(Clone, Debug)]
+pub struct Outcome {
+    /// Whether the search was exhausted or bounded.
+    pub verdict: Verdict,
+    /// Distinct states.
+    pub unique: u64,
+    /// The number of levels, including that of the initial states.
+    pub depth: u64,
+    /// Transition counts and tallies, summed over all workers.
+    pub counts: Counts,
+    /// The goals, each with its first hit: the one at the smallest depth, and among those the one
+    /// with the smallest fingerprint.
+    pub goals: Vec<(Goal, Option<Hit>)>,
+    /// A panic of the model, if it ended the search.
+    pub panic: Option<Panic>,
+    /// The failure that aborted the search. The counts are then those of the last complete level,
+    /// and the verdict is bounded by [`Bound::Worker`].
+    pub trouble: Option<Failure>,
+    /// The seed of its fingerprints.
+    pub seed: u64,
+    /// Peak memory used for states, summed over all workers.
+    pub bytes: u64,
+    /// Memo statistics, summed over all workers.
+    pub memo: Memo,
+}
+
+impl Outcome {
+    fn new<S: Space>(
+        space: &S,
+        result: WorkerResult,
+        monitor: &Monitor,
+        per_process: usize,
+    ) -> Self {
+        let WorkerResult { totals, backtraces, ended } = result;
+        let lost = (!ended).then(|| monitor.first_failure()).flatten();
+        let by = Bound::Worker;
+        let verdict = totals.verdict.filter(|_| ended);
+        let verdict = verdict.unwrap_or(Verdict::Bounded { by, left: totals.last });
+        let path_to = |goal: Option<usize>| {
+            let backtrace =
+                backtraces.iter().find(|backtrace: &&Backtrace| backtrace.goal == goal)?;
+            Some(backtrace.ordinals.iter().rev().copied().collect::<Vec<u16>>())
+        };
+        let hit = |(goal, at): (usize, FirstHit)| Hit {
+            steps: at.level as usize + usize::from(at.location.ordinal.is_some()),
+            ordinals: path_to(Some(goal)).filter(|_| ended),
+        };
+        let hits = totals.hits.iter().enumerate().map(|(goal, at)| at.map(|at| hit((goal, at))));
+        let panic = match &totals.stop {
+            Some((_, StopReason::Panic(at, message))) => Some(Panic {
+                message: message.clone(),
+                ordinals: at.and_then(|_| path_to(None)).filter(|_| ended),
+            }),
+            _ => None,
+        };
+        let process = |worker: usize| worker / per_process;
+        let stopped = totals.stop.as_ref().and_then(|(worker, stop)| match stop {
+            StopReason::Unpack => Some(Failure::Garbled { process: process(*worker) }),
+            StopReason::Unrepeatable => Some(Failure::Unrepeatable { process: process(*worker) }),
+            _ => None,
+        });
+        // After a failure the successors of the last level were never deduplicated, so its
+        // transitions are not counted, as under a depth limit.
+        let counts = if ended {
+            totals.counts
+        } else {
+            Counts { tallies: totals.counts.tallies, ..totals.before }
+        };
+        Self {
+            verdict,
+            unique: totals.unique,
+            depth: totals.depth,
+            goals: space.goals().into_iter().zip(hits).collect(),
+            counts,
+            panic,
+            trouble: lost.or(stopped),
+            seed: space.seed(),
+            bytes: totals.bytes,
+            memo: totals.memo,
+        }
+    }
+
+    /// The first hit of the goal with this name.
+    pub fn hit(&self, name: &str) -> Option<&Hit> {
+        self.goals.iter().find(|(goal, _)| goal.name == name)?.1.as_ref()
+    }
+
+    /// Whether every reachable state was explored.
+    pub fn exhausted(&self) -> bool {
+        self.verdict == Verdict::Exhausted
+    }
+
+    /// What ended it early.
+    pub fn bound(&self) -> Option<Bound> {
+        self.verdict.bound()
+    }
+
+    /// Replays the path of each hit, and checks that it ends in its goal.
+    pub fn verify<S: Space>(&self, space: &S) -> Result<(), Unrepeatable> {
+        for (n, (_, hit)) in self.goals.iter().enumerate() {
+            let Some(Hit { steps, ordinals: Some(ordinals) }) = hit else { continue };
+            // A path is an initial state and one action per step. If an action hits the goal, it is
+            // checked in the state before it.
+            let same_length = replay(space, ordinals)?.steps.len() == *steps;
+            let states = |len: usize| replay(space, &ordinals[..len]);
+            let hits = |len: usize, ordinal| {
+                let mut check = GoalCheck::new(n, ordinal);
+                let path = states(len)?;
+                space.visit(&mut space.worker(), path.last(), &mut check);
+                Ok(check.hits)
+            };
+            let last = ordinals.last().copied();
+            let at_state = hits(ordinals.len(), None)?;
+            let at_action = ordinals.len() > 1 && hits(ordinals.len() - 1, last)?;
+            if !same_length || !(at_state || at_action) {
+                return Err(Unrepeatable { step: *steps });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Checks whether a state, or one of its actions, hits a goal.
+#[derive(Debug)]
+struct GoalCheck {
+    goal: usize,
+    /// Which action; `None` if it is the state.
+    ordinal: Option<u16>,
+    hits: bool,
+    actions: usize,
+}
+
+impl GoalCheck {
+    fn new(goal: usize, ordinal: Option<u16>) -> Self {
+        Self { goal, ordinal, hits: false, actions: 0 }
+    }
+}
+
+impl<A> Sink<A> for GoalCheck {
+    fn open(&self) -> u64 {
+        1 << self.goal
+    }
+
+    fn expands(&self) -> bool {
+        self.ordinal.is_some()
+    }
+
+    fn hit(&mut self, goal: usize) {
+        self.hits |= goal == self.goal && self.ordinal.is_none();
+    }
+
+    fn start(&mut self, _: u64, _: &[u32]) {}
+
+    fn step(&mut self, _: usize, _: u64, _: &[u32], _: impl FnOnce() -> A) {
+        self.actions += 1;
+    }
+
+    fn stays(&mut self, _: usize, _: impl FnOnce() -> A) {
+        self.actions += 1;
+    }
+
+    fn leaves(&mut self, _: usize, _: impl FnOnce() -> A) {
+        self.actions += 1;
+    }
+
+    fn hit_step(&mut self, goal: usize) {
+        let last = self.ordinal.is_some_and(|ordinal| usize::from(ordinal) + 1 == self.actions);
+        self.hits |= goal == self.goal && last;
+    }
 }

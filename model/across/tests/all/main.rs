@@ -1,5 +1,5 @@
-//! A search by several workers against the same search by the engine alone.
+//! The distributed search, compared with the same search by `levelwise`.
 
-mod meeting;
-mod same;
+mod processes;
 mod stairs;
+mod workers;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use levelwise::{Bound, Counts, Limits, Options, Plain, Until, Verdict};
-use levelwise_timely::{Outcome, Team, Wanted, search};
+use levelwise_timely::{Cluster, Outcome, SearchOptions, search};
 
 use crate::stairs::Stairs;
 
-/// All that must be equal: of each goal, how many steps lead to its first hit.
+/// What must be equal in both searches. `steps` is the length of the path to each goal.
 #[derive(Debug, PartialEq)]
-pub struct Told {
+pub struct Summary {
     verdict: Verdict,
     unique: u64,
     depth: u64,
@@ -17,10 +17,9 @@ pub struct Told {
     steps: Vec<Option<usize>>,
 }
 
-/// What workers found.
-pub fn across(outcome: &Outcome) -> Told {
+pub fn summary(outcome: &Outcome) -> Summary {
     let steps = outcome.goals.iter().map(|(_, hit)| hit.as_ref().map(|hit| hit.steps));
-    Told {
+    Summary {
         verdict: outcome.verdict,
         unique: outcome.unique,
         depth: outcome.depth,
@@ -29,13 +28,12 @@ pub fn across(outcome: &Outcome) -> Told {
     }
 }
 
-/// What the engine finds.
-pub fn by_engine(space: &Plain<Stairs>, wanted: &Wanted) -> Told {
-    let Wanted { goals, until, limits } = wanted.clone();
+pub fn engine_summary(space: &Plain<Stairs>, options: &SearchOptions) -> Summary {
+    let SearchOptions { goals, until, limits } = options.clone();
     let options = Options { goals, until, limits, ..Options::default() };
     let outcome = levelwise::search(space, &options);
     let steps = outcome.goals.iter().map(|(_, hit)| hit.map(levelwise::Hit::steps));
-    Told {
+    Summary {
         verdict: outcome.verdict,
         unique: outcome.unique,
         depth: outcome.depth,
@@ -44,12 +42,12 @@ pub fn by_engine(space: &Plain<Stairs>, wanted: &Wanted) -> Told {
     }
 }
 
-fn for_each_number(wanted: &Wanted) -> Vec<Outcome> {
-    let expected = by_engine(&Stairs::small().space(), wanted);
+fn for_each_worker_count(options: &SearchOptions) -> Vec<Outcome> {
+    let expected = engine_summary(&Stairs::small().space(), options);
     let with = |workers| {
         let space = Arc::new(Stairs::small().space());
-        let outcome = search(&space, Team::alone(workers), wanted);
-        assert_eq!(across(&outcome), expected, "{workers} workers");
+        let outcome = search(&space, Cluster::local(workers), options);
+        assert_eq!(summary(&outcome), expected, "{workers} workers");
         outcome.verify(&*space).expect("each path leads to its goal");
         outcome
     };
@@ -57,8 +55,8 @@ fn for_each_number(wanted: &Wanted) -> Vec<Outcome> {
 }
 
 #[test]
-fn an_exhausted_search_is_that_of_the_engine() {
-    let all = for_each_number(&Wanted::default());
+fn an_exhausted_search_matches_the_engine() {
+    let all = for_each_worker_count(&SearchOptions::default());
     assert!(all.iter().all(Outcome::exhausted));
     let hit = |outcome: &Outcome| outcome.hit("never two twos").cloned();
     let first = hit(&all[0]).expect("it is violated");
@@ -69,18 +67,18 @@ fn an_exhausted_search_is_that_of_the_engine() {
 
 #[test]
 fn a_search_ends_with_the_level_of_its_goal() {
-    let wanted = Wanted { goals: 1, until: Until::AllHit, ..Wanted::default() };
-    let all = for_each_number(&wanted);
+    let options = SearchOptions { goals: 1, until: Until::AllHit, ..SearchOptions::default() };
+    let all = for_each_worker_count(&options);
     assert!(all.iter().all(|outcome| outcome.bound() == Some(Bound::Goal)));
-    // Nothing to look for is found at once.
-    for_each_number(&Wanted { goals: 8, ..wanted });
+    // With no goal to find, the search ends immediately.
+    for_each_worker_count(&SearchOptions { goals: 8, ..options });
 }
 
 #[test]
-fn a_bound_on_depth_is_kept_and_is_no_proof() {
+fn a_depth_limit_gives_a_bounded_verdict() {
     for depth in 1..=14 {
         let limits = Limits { depth: Some(depth), ..Limits::default() };
-        let all = for_each_number(&Wanted { limits, ..Wanted::default() });
+        let all = for_each_worker_count(&SearchOptions { limits, ..SearchOptions::default() });
         assert!(all.iter().all(|outcome| outcome.bound() == Some(Bound::Depth)));
     }
 }
@@ -88,25 +86,28 @@ fn a_bound_on_depth_is_kept_and_is_no_proof() {
 #[test]
 fn a_bound_on_states_ends_between_levels() {
     let limits = Limits { states: Some(50), ..Limits::default() };
-    let wanted = Wanted { limits, ..Wanted::default() };
+    let options = SearchOptions { limits, ..SearchOptions::default() };
     let space = Arc::new(Stairs::small().space());
-    let [one, three] = [1, 3].map(|workers| search(&space, Team::alone(workers), &wanted));
-    assert_eq!(across(&one), across(&three));
+    let [one, three] = [1, 3].map(|workers| search(&space, Cluster::local(workers), &options));
+    assert_eq!(summary(&one), summary(&three));
     assert_eq!(one.bound(), Some(Bound::States));
     assert!((50..300).contains(&one.unique), "{}", one.unique);
-    // Just as many as there are leave nothing out.
-    let whole = search(&space, Team::alone(1), &Wanted::default());
+    // A limit equal to the number of states omits none.
+    let whole = search(&space, Cluster::local(1), &SearchOptions::default());
     let limits = Limits { states: Some(whole.unique), ..Limits::default() };
-    let enough = search(&space, Team::alone(2), &Wanted { limits, ..Wanted::default() });
-    assert_eq!(across(&enough), across(&whole));
+    let enough =
+        search(&space, Cluster::local(2), &SearchOptions { limits, ..SearchOptions::default() });
+    assert_eq!(summary(&enough), summary(&whole));
     assert!(enough.exhausted());
 }
 
 #[test]
 fn an_interruption_and_too_little_memory_bound_it() {
     let space = Arc::new(Stairs::small().space());
-    let ended =
-        |limits| search(&space, Team::alone(2), &Wanted { limits, ..Wanted::default() }).bound();
+    let ended = |limits| {
+        search(&space, Cluster::local(2), &SearchOptions { limits, ..SearchOptions::default() })
+            .bound()
+    };
     let limits = Limits::default();
     limits.interrupted.store(true, std::sync::atomic::Ordering::Relaxed);
     assert_eq!(ended(limits), Some(Bound::Interruption));
@@ -115,11 +116,11 @@ fn an_interruption_and_too_little_memory_bound_it() {
 }
 
 #[test]
-fn a_panic_of_the_model_is_told_with_the_path() {
+fn a_model_panic_is_reported_with_its_path() {
     let trap = Stairs { trap: Some(vec![1, 1, 0, 1]), ..Stairs::small() };
     let space = Arc::new(trap.space());
     for workers in [1, 3] {
-        let outcome = search(&space, Team::alone(workers), &Wanted::default());
+        let outcome = search(&space, Cluster::local(workers), &SearchOptions::default());
         assert_eq!((outcome.bound(), outcome.trouble.clone()), (Some(Bound::Panic), None));
         let panic = outcome.panic.expect("a panic");
         assert!(panic.message.contains("it is a trap"), "{}", panic.message);

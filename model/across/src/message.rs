@@ -1,0 +1,115 @@
+//! The messages that workers exchange.
+
+use serde::{Deserialize, Serialize};
+
+/// A message from one worker to another.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Envelope {
+    pub to: u32,
+    pub from: u32,
+    /// The sender's sequence number. States are unpacked in this order.
+    pub sequence: u64,
+    pub message: Message,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Message {
+    States(Batch),
+    LevelReport(LevelReport),
+    PathStep(PathStep),
+}
+
+/// Successor states for their owner, which checks whether they are new.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Batch {
+    pub headers: Vec<StateHeader>,
+    /// Concatenated rows, if sender and receiver are in one process.
+    pub words: Vec<u32>,
+    /// Concatenated packed rows, otherwise.
+    pub bytes: Vec<u8>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct StateHeader {
+    pub fingerprint: u64,
+    /// The fingerprint of its predecessor.
+    pub parent: u64,
+    /// Which action of that state leads to it.
+    pub ordinal: u16,
+    /// How many words, or bytes, it takes in the batch.
+    pub len: u32,
+}
+
+/// One worker's results for one level, broadcast to all workers.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct LevelReport {
+    /// States that were new.
+    pub new: u64,
+    /// Those of them that were not expanded.
+    pub left: u64,
+    pub counts: WireCounts,
+    /// By goal: the smallest hit.
+    pub hits: Vec<Option<HitLocation>>,
+    pub stop: Option<StopReason>,
+    /// Memory used for states.
+    pub bytes: u64,
+    /// Memo lookups and misses since the start.
+    pub memo: (u64, u64),
+}
+
+/// The state or action that hits a goal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct HitLocation {
+    pub fingerprint: u64,
+    /// The action that hits the goal; `None` if the state does.
+    pub ordinal: Option<u16>,
+}
+
+/// A serializable `levelwise::Counts`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct WireCounts {
+    generated: u64,
+    left_bounds: u64,
+    kinds: Vec<u64>,
+    refused: Vec<u64>,
+    tallies: Vec<u64>,
+}
+
+impl From<levelwise::Counts> for WireCounts {
+    fn from(counts: levelwise::Counts) -> Self {
+        let levelwise::Counts { generated, left_bounds, kinds, refused, tallies } = counts;
+        Self { generated, left_bounds, kinds, refused, tallies }
+    }
+}
+
+impl From<WireCounts> for levelwise::Counts {
+    fn from(sums: WireCounts) -> Self {
+        let WireCounts { generated, left_bounds, kinds, refused, tallies } = sums;
+        Self { generated, left_bounds, kinds, refused, tallies }
+    }
+}
+
+/// Why a worker did not finish its share of a level. Of several, the smallest is reported.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum StopReason {
+    /// A received state could not be unpacked.
+    Unpack,
+    /// Fingerprints depend on which process made them.
+    Unrepeatable,
+    /// The model panicked in this state, or (`None`) while listing the initial states.
+    Panic(Option<u64>, String),
+    Interruption,
+    Memory,
+    Time,
+}
+
+/// One step backwards along the path to a hit.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct PathStep {
+    /// The index of the backtrace that this extends.
+    pub backtrace: u32,
+    /// The predecessor; `None` for an initial state.
+    pub parent: Option<u64>,
+    /// The index of the predecessor's action, or of the initial state.
+    pub ordinal: u16,
+}

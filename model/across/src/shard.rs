@@ -1,0 +1,680 @@
+//! One worker's shard of the search: the states that it owns, explored level by level.
+//!
+//! A shard receives and sends [`Envelope`]s, and does not know how they are transported. For each
+//! level the dataflow calls `receive`, then `begin`, then `work` until the level is finished.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasherDefault, Hasher};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
+
+use hashbrown::HashMap;
+use hashbrown::hash_map::Entry;
+use levelwise::fingerprint::mix;
+use levelwise::{Bound, Counts, Sink, Verdict, panic_message};
+
+use crate::message::{
+    Batch, Envelope, HitLocation, LevelReport, Message, PathStep, StateHeader, StopReason,
+};
+use crate::portable::{Portable, UnpackError};
+use crate::search::SearchOptions;
+use crate::totals::Totals;
+
+/// States to visit before yielding to the dataflow.
+const SLICE: usize = 512;
+
+/// States in a batch before it is sent.
+const BATCH: usize = 1024;
+
+/// A worker's position in the cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct Topology {
+    pub index: usize,
+    /// All workers of all processes.
+    pub workers: usize,
+    /// Workers of one process.
+    pub per_process: usize,
+}
+
+impl Topology {
+    /// The worker that owns a state.
+    fn owner(self, fingerprint: u64) -> usize {
+        // Rehashed, so that one worker's fingerprints still spread over its whole hash table.
+        (mix(fingerprint) % self.workers as u64) as usize
+    }
+
+    /// Workers of one process exchange rows without packing them.
+    fn same_process(self, other: usize) -> bool {
+        self.index / self.per_process == other / self.per_process
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// Exploring level by level.
+    Search,
+    /// A bound was reached: one more round counts the unexpanded states.
+    CountRemaining(Bound),
+    /// Reconstructing the paths to the hits.
+    Trace,
+    Ended,
+}
+
+/// What a shard does after a call of `work`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Next {
+    /// It has more work in this level.
+    More,
+    /// It waits for all messages of this level, then begins the next one.
+    Level,
+    Done,
+}
+
+/// The path to a hit, while it is reconstructed backwards.
+#[derive(Clone, Debug)]
+pub struct Backtrace {
+    /// The goal that was hit; `None` for a panic.
+    pub goal: Option<usize>,
+    /// The ordinals so far, the last first.
+    pub ordinals: Vec<u16>,
+    /// The state whose predecessor is needed next; `None` when the path is complete.
+    at: Option<u64>,
+}
+
+pub struct Shard<S: Portable> {
+    space: Arc<S>,
+    options: SearchOptions,
+    topology: Topology,
+    worker: S::Worker,
+    stage: Stage,
+    /// The current level; the initial states are level 0.
+    pub level: u64,
+    visited: VisitedSet,
+    frontier: Frontier,
+    /// Received messages, by level.
+    inbox: BTreeMap<u64, Vec<Envelope>>,
+    unpack_state: Vec<S::Learnt>,
+    out: Outbox<S>,
+    sent: u64,
+    scratch: Vec<u32>,
+    report: LevelReport,
+    counts: Counts,
+    pub totals: Totals,
+    pub backtraces: Vec<Backtrace>,
+}
+
+impl<S: Portable> Shard<S> {
+    pub fn new(space: Arc<S>, options: SearchOptions, topology: Topology) -> Self {
+        let totals = Totals::new(&*space, &options);
+        Self {
+            worker: space.worker(),
+            topology,
+            stage: Stage::Search,
+            level: 0,
+            visited: VisitedSet::default(),
+            frontier: Frontier::default(),
+            inbox: BTreeMap::new(),
+            unpack_state: (0..topology.workers).map(|_| S::Learnt::default()).collect(),
+            out: Outbox::new(topology),
+            sent: 0,
+            scratch: Vec::new(),
+            report: LevelReport::default(),
+            counts: totals.counts.clone(),
+            totals,
+            backtraces: Vec::new(),
+            space,
+            options,
+        }
+    }
+
+    pub fn has_ended(&self) -> bool {
+        self.stage == Stage::Ended
+    }
+
+    pub fn receive(&mut self, level: u64, envelopes: impl Iterator<Item = Envelope>) {
+        self.inbox.entry(level).or_default().extend(envelopes);
+    }
+
+    /// Begins a level. All messages sent in the previous one must have arrived.
+    pub fn begin(&mut self) {
+        let mut envelopes = self.inbox.remove(&self.level).unwrap_or_default();
+        envelopes.sort_by_key(|envelope| (envelope.from, envelope.sequence));
+        let (mut reports, mut batches) = (Vec::new(), Vec::new());
+        for Envelope { from, message, .. } in envelopes {
+            match message {
+                Message::States(batch) => batches.push((from as usize, batch)),
+                Message::LevelReport(report) => reports.push(report),
+                Message::PathStep(step) => self.extend_backtrace(step),
+            }
+        }
+        self.report =
+            LevelReport { hits: vec![None; self.totals.hits.len()], ..LevelReport::default() };
+        self.counts.clone_from(&self.totals.counts);
+        let Counts { kinds, refused, tallies, .. } = &self.totals.counts;
+        self.counts.reset(kinds.len(), refused.len(), tallies.len());
+        match self.stage {
+            Stage::Search if self.level == 0 => self.start(),
+            Stage::Search => self.begin_level(reports, batches),
+            Stage::CountRemaining(by) => self.count_remaining(by, reports),
+            Stage::Trace | Stage::Ended => self.end_if_traced(),
+        }
+    }
+
+    fn start(&mut self) {
+        let mut initial = InitialStates::default();
+        let (space, worker) = (&*self.space, &mut self.worker);
+        let result = catch_unwind(AssertUnwindSafe(|| space.initial(worker, &mut initial)));
+        if let Err(panic) = result {
+            self.report.stop = Some(StopReason::Panic(None, panic_message(&*panic)));
+            return;
+        }
+        for (ordinal, (fingerprint, row)) in initial.0.into_iter().enumerate() {
+            if self.topology.owner(fingerprint) == self.topology.index {
+                self.counts.generated += 1;
+                let ordinal = u16::try_from(ordinal).expect("at most 65,536 initial states");
+                let predecessor = Predecessor { parent: 0, level: 0, ordinal };
+                if self.visited.insert(fingerprint, predecessor) {
+                    self.frontier.push(fingerprint, &row);
+                }
+            }
+        }
+        self.report.new = self.frontier.left();
+        if self.totals.all_hit(&self.options) {
+            self.stage = Stage::CountRemaining(Bound::Goal);
+        }
+    }
+
+    fn begin_level(&mut self, reports: Vec<LevelReport>, batches: Vec<(usize, Batch)>) {
+        let before = self.level as u32 - 1;
+        let unique = self.totals.unique;
+        self.totals.add(before, reports);
+        let end = self.totals.end(before, &self.options);
+        if end.is_none() && self.totals.unique == unique {
+            self.totals.verdict = Some(Verdict::Exhausted);
+            return self.begin_backtraces();
+        }
+        if self.insert(batches).is_err() {
+            self.report.stop = Some(StopReason::Unpack);
+        }
+        self.report.new = self.frontier.left();
+        if let Some(by) = end {
+            self.stage = Stage::CountRemaining(by);
+        }
+    }
+
+    /// Adds the received states to the visited set; the new ones form the frontier.
+    fn insert(&mut self, batches: Vec<(usize, Batch)>) -> Result<(), UnpackError> {
+        self.frontier = Frontier::default();
+        let mut row = std::mem::take(&mut self.scratch);
+        for (from, batch) in batches {
+            let (mut words, mut bytes) = (&batch.words[..], &batch.bytes[..]);
+            for header in &batch.headers {
+                let len = header.len as usize;
+                let same_process = self.topology.same_process(from);
+                if same_process {
+                    let (first, rest) = words.split_at_checked(len).ok_or(UnpackError)?;
+                    words = rest;
+                    row.clear();
+                    row.extend_from_slice(first);
+                } else {
+                    let (first, rest) = bytes.split_at_checked(len).ok_or(UnpackError)?;
+                    bytes = rest;
+                    self.space.unpack(first, &mut self.unpack_state[from], &mut row)?;
+                }
+                let (parent, ordinal) = (header.parent, header.ordinal);
+                let predecessor = Predecessor { parent, level: self.level as u32, ordinal };
+                if self.visited.insert(header.fingerprint, predecessor) {
+                    if !same_process && self.space.fingerprint(&row) != header.fingerprint {
+                        return Err(UnpackError);
+                    }
+                    self.frontier.push(header.fingerprint, &row);
+                }
+            }
+        }
+        self.scratch = row;
+        Ok(())
+    }
+
+    fn count_remaining(&mut self, by: Bound, reports: Vec<LevelReport>) {
+        let before = self.totals.left;
+        self.totals.add(self.level as u32 - 1, reports);
+        self.totals.left += before;
+        let left = self.totals.left;
+        // The space has exactly as many states as the limit allows: none was omitted.
+        let all = by == Bound::States && left == 0;
+        let bounded = Verdict::Bounded { by, left };
+        self.totals.verdict = Some(if all { Verdict::Exhausted } else { bounded });
+        self.begin_backtraces();
+    }
+
+    fn begin_backtraces(&mut self) {
+        self.stage = Stage::Trace;
+        let hits = self.totals.hits.iter().enumerate();
+        for (goal, hit) in hits {
+            let Some(hit) = hit else { continue };
+            let (at, ordinals) =
+                (Some(hit.location.fingerprint), Vec::from_iter(hit.location.ordinal));
+            self.backtraces.push(Backtrace { goal: Some(goal), ordinals, at });
+        }
+        if let Some((_, StopReason::Panic(Some(at), _))) = self.totals.stop {
+            self.backtraces.push(Backtrace { goal: None, ordinals: Vec::new(), at: Some(at) });
+        }
+        self.end_if_traced();
+    }
+
+    fn extend_backtrace(&mut self, step: PathStep) {
+        let backtrace = &mut self.backtraces[step.backtrace as usize];
+        backtrace.ordinals.push(step.ordinal);
+        backtrace.at = step.parent;
+    }
+
+    fn end_if_traced(&mut self) {
+        if self.backtraces.iter().all(|backtrace| backtrace.at.is_none()) {
+            self.stage = Stage::Ended;
+        }
+    }
+
+    /// Does one slice of work, passing outgoing messages to `send`.
+    pub fn work(&mut self, send: &mut impl FnMut(Envelope)) -> Next {
+        let more = self.stage == Stage::Search && self.report.stop.is_none() && self.visit();
+        let from = self.topology.index as u32;
+        let mut send_to = |to: usize, message: Message| {
+            send(Envelope { to: to as u32, from, sequence: self.sent, message });
+            self.sent += 1;
+        };
+        let everyone = 0..self.topology.workers;
+        match self.stage {
+            Stage::Ended => Next::Done,
+            Stage::Trace => {
+                for (n, backtrace) in self.backtraces.iter().enumerate() {
+                    let Some(at) = backtrace.at else { continue };
+                    if self.topology.owner(at) == self.topology.index {
+                        let step = step_back(&self.visited, n, at);
+                        everyone.clone().for_each(|to| send_to(to, Message::PathStep(step)));
+                    }
+                }
+                Next::Level
+            }
+            Stage::CountRemaining(_) => {
+                self.report.left = self.report.new;
+                let report = self.finish_report();
+                self.broadcast(&report, send);
+                Next::Level
+            }
+            Stage::Search => {
+                for (to, batch) in self.out.take_full() {
+                    send_to(to, Message::States(batch));
+                }
+                if more {
+                    return Next::More;
+                }
+                for (to, batch) in self.out.take_all() {
+                    send_to(to, Message::States(batch));
+                }
+                let report = self.finish_report();
+                self.broadcast(&report, send);
+                Next::Level
+            }
+        }
+    }
+
+    fn broadcast(&mut self, report: &LevelReport, send: &mut impl FnMut(Envelope)) {
+        let from = self.topology.index as u32;
+        for to in 0..self.topology.workers as u32 {
+            send(Envelope {
+                to,
+                from,
+                sequence: self.sent,
+                message: Message::LevelReport(report.clone()),
+            });
+            self.sent += 1;
+        }
+    }
+
+    fn finish_report(&mut self) -> LevelReport {
+        let mut report = std::mem::take(&mut self.report);
+        report.counts = std::mem::take(&mut self.counts).into();
+        if report.left == 0 {
+            report.left = if self.expands() { self.frontier.left() } else { report.new };
+        }
+        if report.stop.is_none() && !self.space.is_repeatable() {
+            report.stop = Some(StopReason::Unrepeatable);
+        }
+        report.bytes = self.bytes();
+        let memo = self.space.memo(&self.worker);
+        report.memo = (memo.asked, memo.computed);
+        report
+    }
+
+    /// Whether states of this level are expanded.
+    fn expands(&self) -> bool {
+        self.options.limits.depth.is_none_or(|limit| self.level + 1 < u64::from(limit))
+    }
+
+    /// Visits one slice of the frontier, and returns whether to continue.
+    fn visit(&mut self) -> bool {
+        let (open, tallies) = (self.totals.open(), self.totals.tallies);
+        let options = VisitOptions { open, tallies, expands: self.expands() };
+        for _ in 0..SLICE {
+            let Some((fingerprint, row)) = self.frontier.first() else { break };
+            let mut sink = Visit {
+                space: &*self.space,
+                options,
+                counts: &mut self.counts,
+                hits: &mut self.report.hits,
+                out: &mut self.out,
+                fingerprint,
+                ordinal: 0,
+            };
+            let worker = &mut self.worker;
+            let visit = || self.space.visit(worker, row, &mut sink);
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(visit)) {
+                self.report.stop =
+                    Some(StopReason::Panic(Some(fingerprint), panic_message(&*panic)));
+                return false;
+            }
+            self.frontier.advance();
+        }
+        self.report.stop = self.reached_limit();
+        self.report.stop.is_none() && self.frontier.left() > 0
+    }
+
+    fn reached_limit(&self) -> Option<StopReason> {
+        let limits = &self.options.limits;
+        let share = |limit: u64| limit / self.topology.per_process as u64;
+        if limits.interrupted.load(Relaxed) {
+            Some(StopReason::Interruption)
+        } else if limits.memory.is_some_and(|limit| self.bytes() > share(limit)) {
+            Some(StopReason::Memory)
+        } else if limits.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            Some(StopReason::Time)
+        } else {
+            None
+        }
+    }
+
+    /// Memory used for states. The first worker of each process also counts the shared space.
+    fn bytes(&self) -> u64 {
+        let first = self.topology.index.is_multiple_of(self.topology.per_process);
+        let space = if first { self.space.bytes() } else { 0 };
+        self.visited.bytes() + self.frontier.bytes() + space
+    }
+}
+
+fn step_back(visited: &VisitedSet, backtrace: usize, at: u64) -> PathStep {
+    let Predecessor { parent, level, ordinal } =
+        visited.get(at).expect("an owner knows its states");
+    PathStep { backtrace: backtrace as u32, parent: (level > 0).then_some(parent), ordinal }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct VisitOptions {
+    /// The goals still to be found, one bit each.
+    open: u64,
+    /// Which goals are counted, one bit each.
+    tallies: u64,
+    /// Whether to generate successors.
+    expands: bool,
+}
+
+/// The sink for one state's visit: it counts, records hits, and routes successors to their owners.
+struct Visit<'a, S: Portable> {
+    space: &'a S,
+    options: VisitOptions,
+    counts: &'a mut Counts,
+    hits: &'a mut [Option<HitLocation>],
+    out: &'a mut Outbox<S>,
+    /// The state that is visited.
+    fingerprint: u64,
+    /// Actions emitted so far.
+    ordinal: u16,
+}
+
+impl<S: Portable> Visit<'_, S> {
+    fn record_hit(&mut self, goal: usize, ordinal: Option<u16>) {
+        if self.options.open & 1 << goal != 0 {
+            let location = HitLocation { fingerprint: self.fingerprint, ordinal };
+            let first = self.hits[goal].map_or(location, |other| other.min(location));
+            self.hits[goal] = Some(first);
+        }
+    }
+
+    fn next_ordinal(&mut self) -> u16 {
+        let ordinal = self.ordinal;
+        self.ordinal = ordinal.checked_add(1).expect("a state has fewer than 65,535 actions");
+        ordinal
+    }
+}
+
+impl<S: Portable> Sink<S::Action> for Visit<'_, S> {
+    fn open(&self) -> u64 {
+        self.options.open | self.options.tallies
+    }
+
+    fn expands(&self) -> bool {
+        self.options.expands
+    }
+
+    fn hit(&mut self, goal: usize) {
+        if self.options.tallies & 1 << goal != 0 {
+            self.counts.tallies[goal] += 1;
+        } else {
+            self.record_hit(goal, None);
+        }
+    }
+
+    fn start(&mut self, _: u64, _: &[u32]) {}
+
+    fn step(&mut self, kind: usize, fingerprint: u64, row: &[u32], _: impl FnOnce() -> S::Action) {
+        let ordinal = self.next_ordinal();
+        self.counts.kinds[kind] += 1;
+        self.counts.generated += 1;
+        let header = StateHeader { fingerprint, parent: self.fingerprint, ordinal, len: 0 };
+        self.out.put(self.space, row, header);
+    }
+
+    fn stays(&mut self, kind: usize, _: impl FnOnce() -> S::Action) {
+        self.next_ordinal();
+        self.counts.kinds[kind] += 1;
+    }
+
+    fn leaves(&mut self, kind: usize, _: impl FnOnce() -> S::Action) {
+        self.next_ordinal();
+        self.counts.kinds[kind] += 1;
+        self.counts.left_bounds += 1;
+    }
+
+    fn hit_step(&mut self, goal: usize) {
+        let last = self.ordinal.checked_sub(1).expect("an action was emitted");
+        self.record_hit(goal, Some(last));
+    }
+
+    fn refused(&mut self, guard: usize) {
+        self.counts.refused[guard] += 1;
+    }
+}
+
+/// The initial states, in their order.
+#[derive(Debug, Default)]
+struct InitialStates(Vec<(u64, Vec<u32>)>);
+
+impl<A> Sink<A> for InitialStates {
+    fn start(&mut self, fingerprint: u64, row: &[u32]) {
+        self.0.push((fingerprint, row.to_vec()));
+    }
+
+    fn step(&mut self, _: usize, _: u64, _: &[u32], _: impl FnOnce() -> A) {}
+
+    fn stays(&mut self, _: usize, _: impl FnOnce() -> A) {}
+
+    fn leaves(&mut self, _: usize, _: impl FnOnce() -> A) {}
+}
+
+/// Outgoing states, batched per receiver.
+struct Outbox<S: Portable> {
+    topology: Topology,
+    pack_state: Vec<S::Told>,
+    batches: Vec<Batch>,
+    full: Vec<(usize, Batch)>,
+}
+
+impl<S: Portable> Outbox<S> {
+    fn new(topology: Topology) -> Self {
+        Self {
+            topology,
+            pack_state: (0..topology.workers).map(|_| S::Told::default()).collect(),
+            batches: vec![Batch::default(); topology.workers],
+            full: Vec::new(),
+        }
+    }
+
+    fn put(&mut self, space: &S, row: &[u32], mut header: StateHeader) {
+        let to = self.topology.owner(header.fingerprint);
+        let batch = &mut self.batches[to];
+        if self.topology.same_process(to) {
+            batch.words.extend_from_slice(row);
+            header.len = row.len() as u32;
+        } else {
+            let before = batch.bytes.len();
+            space.pack(row, &mut self.pack_state[to], &mut batch.bytes);
+            header.len = (batch.bytes.len() - before) as u32;
+        }
+        batch.headers.push(header);
+        if batch.headers.len() == BATCH {
+            self.full.push((to, std::mem::take(batch)));
+        }
+    }
+
+    fn take_full(&mut self) -> impl Iterator<Item = (usize, Batch)> {
+        self.full.drain(..)
+    }
+
+    fn take_all(&mut self) -> impl Iterator<Item = (usize, Batch)> {
+        let open = self.batches.iter_mut().enumerate();
+        let open = open.filter(|(_, batch)| !batch.headers.is_empty());
+        self.full.drain(..).chain(open.map(|(to, batch)| (to, std::mem::take(batch))))
+    }
+}
+
+/// A worker's states of one level, in visiting order.
+#[derive(Debug, Default)]
+struct Frontier {
+    /// The fingerprint and the number of words of each.
+    states: Vec<(u64, u32)>,
+    words: Vec<u32>,
+    /// How many were visited, and how many words they have.
+    next: usize,
+    from: usize,
+}
+
+impl Frontier {
+    fn push(&mut self, fingerprint: u64, row: &[u32]) {
+        self.words.extend_from_slice(row);
+        self.states.push((fingerprint, row.len() as u32));
+    }
+
+    /// How many were not visited.
+    fn left(&self) -> u64 {
+        (self.states.len() - self.next) as u64
+    }
+
+    /// The fingerprint and row of the next state to visit.
+    fn first(&self) -> Option<(u64, &[u32])> {
+        let (fingerprint, len) = *self.states.get(self.next)?;
+        Some((fingerprint, &self.words[self.from..self.from + len as usize]))
+    }
+
+    fn advance(&mut self) {
+        self.from += self.states[self.next].1 as usize;
+        self.next += 1;
+    }
+
+    fn bytes(&self) -> u64 {
+        let states = self.states.capacity() * size_of::<(u64, u32)>();
+        (states + self.words.capacity() * size_of::<u32>()) as u64
+    }
+}
+
+/// How a state was first reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Predecessor {
+    /// The predecessor's fingerprint; unused for an initial state.
+    parent: u64,
+    /// The level of the state itself.
+    level: u32,
+    /// Which action of that state leads here, or which initial state it is.
+    ordinal: u16,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct IdentityHasher(u64);
+
+impl Hasher for IdentityHasher {
+    fn finish(&self) -> u64 {
+        self.0
+    }
+
+    fn write(&mut self, _: &[u8]) {
+        unreachable!("keys have 64 bits");
+    }
+
+    fn write_u64(&mut self, n: u64) {
+        self.0 = n;
+    }
+}
+
+/// A map whose keys are already hashes. It is never iterated.
+pub type Map<V> = HashMap<u64, V, BuildHasherDefault<IdentityHasher>>;
+
+/// The fingerprints that a worker owns, each with its predecessor.
+#[derive(Debug, Default)]
+struct VisitedSet(Map<Predecessor>);
+
+impl VisitedSet {
+    /// Adds a state, and returns whether it is new. Of several predecessors in one level the
+    /// smallest is kept, so that the result does not depend on the order of arrival.
+    fn insert(&mut self, fingerprint: u64, predecessor: Predecessor) -> bool {
+        match self.0.entry(fingerprint) {
+            Entry::Vacant(entry) => {
+                entry.insert(predecessor);
+                true
+            }
+            Entry::Occupied(mut known) => {
+                let old = *known.get();
+                let smaller = (predecessor.parent, predecessor.ordinal) < (old.parent, old.ordinal);
+                if old.level == predecessor.level && smaller {
+                    known.insert(predecessor);
+                }
+                false
+            }
+        }
+    }
+
+    fn get(&self, fingerprint: u64) -> Option<Predecessor> {
+        self.0.get(&fingerprint).copied()
+    }
+
+    fn bytes(&self) -> u64 {
+        // hashbrown fills at most 7/8 of its buckets, and each has one control byte.
+        (self.0.capacity() * (size_of::<(u64, Predecessor)>() + 1) / 7 * 8) as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_smallest_predecessor_of_the_first_level_is_kept() {
+        let mut visited = VisitedSet::default();
+        let from = |parent, level, ordinal| Predecessor { parent, level, ordinal };
+        assert!(visited.insert(7, from(5, 1, 1)));
+        assert!(!visited.insert(7, from(5, 1, 0)));
+        assert!(!visited.insert(7, from(6, 1, 0)));
+        assert!(!visited.insert(7, from(1, 2, 0)), "a later level is ignored");
+        assert_eq!(visited.get(7), Some(from(5, 1, 0)));
+        assert_eq!(visited.get(8), None);
+    }
+}

@@ -1,33 +1,35 @@
-//! What can happen, in words that both worlds understand.
+//! The actions of the system: the step labels that model and implementation share.
 
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A broker's number; brokers are 1, 2, 3, ... and [`CONTROLLER`] is 0.
+use crate::is_default;
+
+/// A node id: brokers are 1, 2, 3, ... and [`CONTROLLER`] is 0.
 pub type Node = u8;
 
-/// The controller's number in an [`crate::Envelope`].
+/// The controller's node id.
 pub const CONTROLLER: Node = 0;
 
-/// What a producer asks to wait for.
+/// The producer's `acks` setting.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum Acks {
-    /// No answer (acks = 0).
+    /// acks=0: no response.
     None,
-    /// The leader's append (acks = 1).
+    /// acks=1: acknowledged once the leader has appended the record.
     Leader,
-    /// All of the in-sync set (acks = all, −1 on the wire).
+    /// acks=all (−1 on the wire): acknowledged once the whole ISR has the record.
     All,
 }
 
 impl Acks {
-    /// As producers write it.
-    pub fn word(&self) -> &'static str {
+    /// The value in a producer's configuration: `0`, `1` or `all`.
+    pub fn as_str(&self) -> &'static str {
         match self {
             Self::None => "0",
             Self::Leader => "1",
@@ -36,7 +38,7 @@ impl Acks {
     }
 }
 
-/// Which of two connections of the same pair a message travels on.
+/// Whether the connection that carries a message is still open.
 #[derive(
     Clone,
     Copy,
@@ -53,55 +55,49 @@ impl Acks {
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum Connection {
-    /// The connection of the sender's present life.
+    /// The current connection of the sender's current incarnation.
     #[default]
     Open,
-    /// The connection broke after it was sent, or its sender died; the receiver may still read it,
-    /// and nobody hears the answer.
+    /// The connection was reset, or the sender died, after the message was sent. The receiver may
+    /// still process the request, but its response is lost.
     Broken,
 }
 
-impl Connection {
-    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-    fn is_open(&self) -> bool {
-        *self == Self::Open
-    }
-}
-
-/// One step of the system. What an action needs beyond its own fields (which message is the
-/// oldest on a connection, say) is a function of the state it is taken in.
+/// One step of the system. Anything else the step needs, such as which message is the oldest on a
+/// connection, follows from the state in which it is taken.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
-#[expect(missing_docs, reason = "the fields are said in their variant's sentence")]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Action {
-    /// A client's produce of the next value reaches a broker that believes it leads (A1 to A7).
+    /// A Produce request with the next value reaches a broker that believes it is the leader (A1 to
+    /// A7).
     Produce { broker: Node, acks: Acks },
-    /// The oldest fetch on the connection, or what is asked before the first one, reaches the
-    /// broker it was sent to (F1 to F9, U1 to U4).
+    /// The oldest Fetch or OffsetForLeaderEpoch request on the connection is delivered (F1 to F9,
+    /// U1 to U4).
     DeliverFetch {
         from: Node,
         to: Node,
-        #[serde(default, skip_serializing_if = "Connection::is_open")]
+        #[serde(default, skip_serializing_if = "is_default")]
         connection: Connection,
     },
-    /// The answer to a fetch reaches the follower, which sends its next fetch (Q1 to Q6).
+    /// The fetch response reaches the follower, which sends its next fetch (Q1 to Q6).
     DeliverFetchAnswer { from: Node, to: Node },
-    /// The leader answers every waiting acks=all produce that is decided (V1 to V3).
+    /// The leader completes every delayed acks=all produce whose outcome is decided (V1 to V3).
     Verdict { broker: Node },
-    /// The broker applies the next `records` metadata records as one (M6).
+    /// The broker applies the next `records` metadata records as one batch (M6).
     ApplyMetadata { broker: Node, records: u8 },
-    /// More than the lag limit has passed since anything happened, and the leader's shrink task
-    /// runs: every in-sync follower that is not at the leader's log end is proposed out (S1).
+    /// More than `replica.lag.time.max.ms` passes and the leader's shrink task runs: it proposes to
+    /// remove every ISR member that is behind its log end (S1).
     LagCheck { broker: Node },
-    /// The oldest AlterPartition of this broker reaches the controller (proposal checks).
+    /// The broker's oldest AlterPartition request reaches the controller, which validates it.
     DeliverAlterPartition {
         from: Node,
-        #[serde(default, skip_serializing_if = "Connection::is_open")]
+        #[serde(default, skip_serializing_if = "is_default")]
         connection: Connection,
     },
-    /// The controller's answer reaches the leader that asked (R0 to R4).
+    /// The AlterPartition response reaches the leader (R0 to R4).
     DeliverAlterPartitionAnswer { to: Node },
     /// The process dies; what it wrote is kept.
     Crash { broker: Node },
@@ -109,10 +105,10 @@ pub enum Action {
     PowerLoss { broker: Node, keep: u8 },
     /// The broker starts again, recovers its log and registers (B1, B2).
     Restart { broker: Node },
-    /// The controller lets the session of a dead broker expire (B3).
+    /// The controller fences a dead broker whose session has expired (B3).
     Fence { broker: Node },
-    /// The controller lets the session of a running broker expire, which it cannot tell from a
-    /// dead one (B3, KIP-841).
+    /// The controller fences a broker that is still running, because its session has expired (B3,
+    /// KIP-841).
     FenceRunning { broker: Node },
     /// A registered broker that has caught up with the metadata becomes active (B4).
     Unfence { broker: Node },
@@ -120,41 +116,40 @@ pub enum Action {
     Move { to: Node },
     /// The broker writes its high watermark checkpoint (D1).
     Checkpoint { broker: Node },
-    /// The broker begins a controlled shutdown: it leaves the ISR and leads nothing (B5).
+    /// The broker begins a controlled shutdown: it gives up leadership and leaves the ISR (B5).
     ShutDown { broker: Node },
-    /// The process of a broker that shuts down, and leads nothing, ends: everything is on disk,
-    /// and a marker with its broker epoch says so (D3).
+    /// A broker in controlled shutdown that no longer leads exits: it flushes everything and writes
+    /// a clean-shutdown marker with its broker epoch (D3).
     Stop { broker: Node },
-    /// The connections between two nodes break (0 is the controller). Answers under way are lost;
-    /// a request may have been read already, and nobody hears what becomes of it. A follower asks
-    /// again.
+    /// The connections between two nodes are reset (0 is the controller). Responses in flight are
+    /// lost. Requests may still be processed, but get no response. A follower fetches again.
     Reset { one: Node, other: Node },
-    /// The leader sends a proposal again that got lost, the same to the byte (R4, P1).
+    /// The leader retries a lost AlterPartition request, unchanged (R4, P1).
     Resend { broker: Node },
     /// An operator sets `min.insync.replicas` (Z4, X3).
     ChangeMinIsr { to: u8 },
-    /// The produces that wait at this broker and are undecided have waited long enough (V4).
+    /// The broker's undecided delayed produces time out (V4).
     TimeOut { broker: Node },
-    /// The follower cuts its log where the answer it read says that the logs diverge (T3 to T6);
-    /// only where that is a step of its own.
+    /// The follower truncates its log at the diverging epoch that it has received (T3 to T6). Only
+    /// in protocols where truncation is a separate step.
     Truncate { broker: Node },
-    /// The leader's shrink task runs at the time it is, which no step but a jump changes: who was
-    /// not caught up recently is proposed out (S1), and the high watermark is tried (X5).
+    /// Under the exact clock, the leader's shrink task runs without time passing: it proposes to
+    /// remove followers not caught up recently (S1) and tries to advance the high watermark (X5).
     Tick { broker: Node },
-    /// More than the lag limit passes at once, for all brokers.
+    /// The clock of all brokers jumps by more than `replica.lag.time.max.ms`.
     ClockJump,
-    /// The brokers' clock is set back, further than anyone remembers (B108).
+    /// The brokers' clock is set back to before any timestamp they hold (B108).
     ClockSetback,
-    /// The leader forgets its records below an offset that is committed (G5).
+    /// The leader deletes its records below the committed offset `to` (G5).
     DeleteRecords { broker: Node, to: u8 },
-    /// Another controller takes over with all that is committed, and the old one does not know it.
+    /// A new controller takes over with all committed metadata; the old one has not noticed yet.
     ControllerFailover,
     /// The oldest AlterPartition of this broker reaches the old controller (18.4, 18.5).
     AskOldController { from: Node },
-    /// The old controller learns of the new one, and answers nobody any more.
+    /// The old controller learns of the new one and stops responding.
     StepDown,
-    /// The broker begins to flush its log, and goes on. The result is there before it stops, and
-    /// nothing else asks for it (D2, D3).
+    /// The broker starts an asynchronous log flush. Only a clean stop waits for its result (D2,
+    /// D3).
     Flush { broker: Node },
 }
 
@@ -231,7 +226,7 @@ impl Action {
         }
     }
 
-    /// The nodes that the action names; twice the same if it is one, none if it names none.
+    /// The nodes that the action names, if any. A single node is returned twice.
     pub fn nodes(self) -> Option<[Node; 2]> {
         Some(match self {
             Self::Reset { one, other } => [one, other],
@@ -278,15 +273,15 @@ impl Action {
 impl fmt::Display for Action {
     #[expect(clippy::too_many_lines, reason = "a table: one sentence after another")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let late = |c: &Connection| {
+        let suffix = |c: &Connection| {
             if *c == Connection::Broken { " (on a connection that broke)" } else { "" }
         };
         match self {
             Self::Produce { broker, acks } => {
-                write!(f, "client produces to b{broker}, acks={}", acks.word())
+                write!(f, "client produces to b{broker}, acks={}", acks.as_str())
             }
             Self::DeliverFetch { from, to, connection } => {
-                write!(f, "b{from}'s fetch reaches b{to}{}", late(connection))
+                write!(f, "b{from}'s fetch reaches b{to}{}", suffix(connection))
             }
             Self::DeliverFetchAnswer { from, to } => write!(f, "b{from}'s answer reaches b{to}"),
             Self::Verdict { broker } => write!(f, "b{broker} answers waiting produces"),
@@ -298,7 +293,7 @@ impl fmt::Display for Action {
             }
             Self::LagCheck { broker } => write!(f, "b{broker} checks for lag and finds it"),
             Self::DeliverAlterPartition { from, connection } => {
-                write!(f, "b{from}'s ISR proposal reaches the controller{}", late(connection))
+                write!(f, "b{from}'s ISR proposal reaches the controller{}", suffix(connection))
             }
             Self::DeliverAlterPartitionAnswer { to } => {
                 write!(f, "the controller's answer reaches b{to}")
@@ -394,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_field_or_kind_is_refused() {
+    fn an_unknown_field_or_kind_is_rejected() {
         for text in [
             r#"{"kind":"crash","broker":1,"keep":2}"#,
             r#"{"kind":"explode","broker":1}"#,

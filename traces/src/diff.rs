@@ -1,4 +1,4 @@
-//! Where two observations differ, by path.
+//! A field-by-field comparison of two serializable values.
 
 use std::collections::BTreeSet;
 
@@ -8,16 +8,16 @@ use serde_json::Value;
 /// One differing field: its path (`log[2].epoch`, `role.isr`), and both values as JSON text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// Where.
+    /// The field's path.
     pub field: String,
     /// The first value; `(absent)` if there is none.
     pub left: String,
-    /// The second value.
+    /// The second value, likewise.
     pub right: String,
 }
 
-/// Every field in which `left` and `right` differ, in alphabetical order of the paths
-/// (the order does not hang on how `serde_json` was built).
+/// Every field in which `left` and `right` differ, sorted by path whichever features `serde_json`
+/// was built with.
 ///
 /// Two lists of different lengths differ as a whole, so that one lost record is one row.
 pub fn diff<T: Serialize>(left: &T, right: &T) -> Vec<Difference> {
@@ -40,7 +40,9 @@ fn walk(path: &str, left: &Value, right: &Value, rows: &mut Vec<Difference>) {
                 }
             }
         }
-        (Value::Array(l), Value::Array(r)) if l.len() == r.len() && l.iter().all(is_object) => {
+        (Value::Array(l), Value::Array(r))
+            if l.len() == r.len() && l.iter().all(Value::is_object) =>
+        {
             for (i, (a, b)) in l.iter().zip(r).enumerate() {
                 walk(&format!("{path}[{i}]"), a, b, rows);
             }
@@ -51,10 +53,6 @@ fn walk(path: &str, left: &Value, right: &Value, rows: &mut Vec<Difference>) {
 
 fn text(value: Option<&Value>) -> String {
     value.map_or_else(|| "(absent)".into(), Value::to_string)
-}
-
-fn is_object(value: &Value) -> bool {
-    value.is_object()
 }
 
 fn join(path: &str, key: &str) -> String {

@@ -1,29 +1,28 @@
-//! What was promised to clients so far: the memory that properties judge by.
+//! Ghost state: history variables that record what clients were promised.
 //!
-//! No node can see it. It is advanced by what a step makes visible, in the same way in a model
-//! and in a replay.
+//! Properties read it; no node does. It is updated from what a step makes observable, by the same
+//! code in the model and in a replay.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::action::{Acks, Action, Node};
 use crate::bounds::{Elr, Unclean};
-use crate::message::{ClientAnswer, Image};
-use crate::trace::Committed;
-use crate::view::{BrokerView, Life, Policy, World};
+use crate::message::{ClientResponse, Image};
+use crate::trace::CommittedRecord;
+use crate::view::{BrokerView, Policy, ProcessState, World};
 
-/// Promises, and the promises that were seen broken within a step.
+/// The history that properties need, and flags for violations that show in a step, not in a state.
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a promise of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Ghost {
     /// By offset: the value that was acknowledged with acks=all or readable below the high
     /// watermark of a broker that believed it led. The first value counts.
     pub committed: Vec<Option<u8>>,
-    /// By offset: the minimum ISR as the leader knew it when the value there was committed; 0 if
-    /// none was.
+    /// By offset: the leader's min ISR at the time the value was committed; 0 if none was.
     pub floors: Vec<u8>,
     /// By offset: the first value that any live broker showed below its high watermark (N3).
     pub read: Vec<Option<u8>>,
@@ -31,53 +30,62 @@ pub struct Ghost {
     pub lost: Vec<u8>,
     /// Up to this offset, exclusive, leaders have deleted records.
     pub deleted: u8,
-    /// By value, 1 first: the brokers that held it at any time while an acks=all produce waits for
-    /// it, one bit each.
+    /// By value, 1 first: the brokers that have held the record while its acks=all produce was
+    /// delayed, one bit each.
     pub held: Vec<u8>,
-    /// A leader was elected that may lack committed records, since nobody else was left.
+    /// There was a permitted unclean election: no member of ISR or ELR was available.
     pub unclean: bool,
     /// An offset showed two different values to readers.
     pub read_differs: bool,
-    /// A leader's high watermark went back within one reign.
+    /// A leader's high watermark decreased within one leader epoch.
     pub leader_hw_fell: bool,
-    /// A produce was acknowledged that fewer brokers than the minimum ISR had ever held, or another
-    /// record than the producer's stood there.
+    /// An acks=all produce was acknowledged although fewer than min ISR brokers had ever held its
+    /// record, or a different record was at its offset.
     pub dishonest: bool,
-    /// A produce was refused, and its record was written all the same.
+    /// A produce was rejected, but its record was appended.
     pub refused_written: bool,
     /// Two brokers were leaders of one epoch.
     pub epoch_shared: bool,
 }
 
 impl Ghost {
-    /// Whether more went wrong than the protocol promises to survive: a leader was elected
-    /// uncleanly, or as many brokers as the minimum ISR have lost one and the same committed
-    /// record since it was committed. From then on the properties about committed records claim
-    /// nothing.
+    /// Whether this run has had more failures than replication claims to tolerate.
+    ///
+    /// *The claim* is the durability guarantee: a committed record is never lost, provided that
+    ///
+    /// 1. fewer than `min.insync.replicas` brokers lose their copy of it in power losses
+    ///    (counted since the commit, against the setting at the time of the commit), and
+    /// 2. no unclean leader election takes place. Only an election that the configuration permits
+    ///    counts: one that breaks the rules is a bug, and excuses nothing.
+    ///
+    /// Once either assumption fails, the state and all its successors are *outside the claim*.
+    /// Data loss is expected there. Such states are still explored and counted, but properties
+    /// marked [`within_claim_only`](crate::property::Property::within_claim_only) are not checked
+    /// in them.
     pub fn outside_claim(&self) -> bool {
         self.unclean || self.lost_too_much()
     }
 
-    /// Whether as many brokers as the minimum ISR have lost one and the same committed record.
+    /// Whether at least min ISR brokers have lost the same committed record.
     pub fn lost_too_much(&self) -> bool {
         let gone = |(lost, floor): (&u8, &u8)| lost.count_ones() >= u32::from((*floor).max(1));
         self.lost.iter().zip(&self.floors).any(gone)
     }
 
-    /// What was promised since: (offset, value).
-    pub fn committed_since(&self, before: &Self) -> Vec<Committed> {
+    /// The records committed since `before`.
+    pub fn committed_since(&self, before: &Self) -> Vec<CommittedRecord> {
         let at = |ghost: &Self, offset: usize| ghost.committed.get(offset).copied().flatten();
         let new = (0..self.committed.len()).filter(|offset| at(before, *offset).is_none());
         new.filter_map(|offset| Some((offset as u8, at(self, offset)?))).collect()
     }
 
-    /// What is remembered after a step, if that is more than before.
+    /// The ghost state after a step; `None` if it is unchanged.
     pub fn after<W: World>(
         &self,
         before: &W,
         after: &W,
         action: Action,
-        answers: &[ClientAnswer],
+        responses: &[ClientResponse],
     ) -> Option<Self> {
         let brokers = 1..=after.brokers();
         let differs = |n: &Node| {
@@ -88,10 +96,10 @@ impl Ghost {
         let (old, new) = (&before.controller().image, &after.controller().image);
         let elects = !std::ptr::eq(old, new) && old.leader_epoch != new.leader_epoch;
         let shares = !std::ptr::eq(old, new) && shares_epoch(old, new);
-        let tells = !answers.is_empty() && answers_promise(action, answers);
+        let responds = !responses.is_empty() && acknowledges_or_rejects(action, responses);
         let changed = |n: &Node| changed & 1 << (n - 1) != 0;
-        let concerns = |n: Node| changed(&n) && matters(before.broker(n), after.broker(n));
-        if !elects && !shares && !tells && !brokers.clone().any(concerns) {
+        let is_relevant = |n: Node| changed(&n) && affects_ghost(before.broker(n), after.broker(n));
+        if !elects && !shares && !responds && !brokers.clone().any(is_relevant) {
             return None;
         }
         let mut ghost = self.clone();
@@ -102,31 +110,38 @@ impl Ghost {
             ghost.deleted = ghost.deleted.max(after.broker(broker).log_start);
         }
         ghost.epoch_shared |= shares;
-        ghost.unclean |= elects && is_unclean(old, new, forgotten(before, action), after.policy());
-        ghost.told(before, after, action, answers);
+        ghost.unclean |=
+            elects && is_unclean(old, new, unclean_registration(before, action), after.policy());
+        ghost.record_responses(before, after, action, responses);
         for n in brokers.filter(changed) {
             ghost.observe(after, n, before.broker(n));
         }
-        ghost.hold(after);
+        ghost.track_holders(after);
         (ghost != *self).then_some(ghost)
     }
 
-    /// What clients were told in a step.
-    fn told<W: World>(&mut self, before: &W, after: &W, action: Action, answers: &[ClientAnswer]) {
+    /// Records the responses to acks=all produces.
+    fn record_responses<W: World>(
+        &mut self,
+        before: &W,
+        after: &W,
+        action: Action,
+        responses: &[ClientResponse],
+    ) {
         let (Action::Verdict { broker: acker }
         | Action::Produce { broker: acker, acks: Acks::All }) = action
         else {
             return;
         };
-        for answer in answers {
-            match (answer.error, answer.offset) {
+        for response in responses {
+            match (response.error, response.offset) {
                 (0, Some(offset)) => {
-                    // A leader that appends and answers at once has the record only afterwards.
+                    // If append and response are one step, only the later view has the record.
                     let views = [before.broker(acker), after.broker(acker)];
-                    self.acknowledged(after.brokers(), views, offset, answer.value);
+                    self.acknowledged(after.brokers(), views, offset, response.value);
                 }
                 (19 | 21, _) => {
-                    let written = |n: Node| holds(after.broker(n), answer.value);
+                    let written = |n: Node| holds(after.broker(n), response.value);
                     self.refused_written |= (1..=after.brokers()).any(written);
                 }
                 _ => {}
@@ -134,16 +149,16 @@ impl Ghost {
         }
     }
 
-    /// An acks=all produce succeeded: `value` stands at `offset` for good.
+    /// An acks=all produce succeeded: `value` is committed at `offset`.
     fn acknowledged(&mut self, brokers: Node, acker: [&BrokerView; 2], offset: u8, value: u8) {
-        let known = acker.iter().find_map(|view| view.known_min_isr(brokers)).unwrap_or(1);
-        self.promise(offset, value, known);
+        let min_isr = acker.iter().find_map(|view| view.known_min_isr(brokers)).unwrap_or(1);
+        self.commit(offset, value, min_isr);
         let held = self.held.get(usize::from(value) - 1).copied().unwrap_or(0);
         let own = |view: &&BrokerView| {
             view.log.get(usize::from(offset)).is_some_and(|record| record.value == value)
         };
-        let everywhere = held.count_ones() >= u32::from(known);
-        self.dishonest |= !everywhere || !acker.iter().any(own);
+        let replicated = held.count_ones() >= u32::from(min_isr);
+        self.dishonest |= !replicated || !acker.iter().any(own);
     }
 
     /// The broker loses the records from `keep` on to a power loss.
@@ -157,8 +172,8 @@ impl Ghost {
         }
     }
 
-    /// A step changed `broker`: what it shows now is remembered, and judged against what it or
-    /// others showed before. `old` is its state before the step.
+    /// Records what `broker` exposes after a step that changed it, and compares that with what was
+    /// exposed earlier. `old` is its state before the step.
     fn observe<W: World>(&mut self, world: &W, broker: Node, old: &BrokerView) {
         if !world.is_up(broker) {
             return;
@@ -171,29 +186,29 @@ impl Ghost {
         }
         let upto = |end: u8| view.records().take_while(move |(offset, _)| *offset < end.into());
         for (offset, record) in upto(world.readable(broker)) {
-            let first = promise(&mut self.read, offset as u8, record.value);
+            let first = first_value(&mut self.read, offset as u8, record.value);
             if claimed && first != record.value {
                 self.read_differs = true;
             }
         }
-        if let Some(known) = view.known_min_isr(world.brokers()) {
+        if let Some(min_isr) = view.known_min_isr(world.brokers()) {
             for (offset, record) in upto(view.hw) {
-                self.promise(offset as u8, record.value, known);
+                self.commit(offset as u8, record.value, min_isr);
             }
         }
     }
 
-    fn promise(&mut self, offset: u8, value: u8, min_isr: u8) {
+    fn commit(&mut self, offset: u8, value: u8, min_isr: u8) {
         let at = usize::from(offset);
         if self.committed.get(at).copied().flatten().is_none() {
-            promise(&mut self.committed, offset, value);
+            first_value(&mut self.committed, offset, value);
             self.floors.resize(self.committed.len(), 0);
             self.floors[at] = min_isr;
         }
     }
 
-    /// Who holds the values that an acks=all produce waits for. Forgotten once nobody waits.
-    fn hold<W: World>(&mut self, world: &W) {
+    /// Tracks which brokers have held the record of each delayed produce, until it completes.
+    fn track_holders<W: World>(&mut self, world: &W) {
         let brokers = || (1..=world.brokers()).map(|n| (n, world.broker(n)));
         let waiting = brokers().flat_map(|(_, view)| view.waiting.iter().map(|w| w.value));
         let waiting: u32 = waiting.fold(0, |values, value| values | 1 << value);
@@ -215,55 +230,199 @@ fn holds(view: &BrokerView, value: u8) -> bool {
     view.log.iter().any(|record| record.value == value)
 }
 
-/// Whether what clients were told is any promise, or a refusal to be held against its broker.
-fn answers_promise(action: Action, answers: &[ClientAnswer]) -> bool {
-    let asks = matches!(action, Action::Verdict { .. } | Action::Produce { acks: Acks::All, .. });
-    asks && answers.iter().any(|answer| matches!(answer.error, 0 | 19 | 21))
+/// Whether the step acknowledges an acks=all produce, or rejects one before the append (19
+/// `NOT_ENOUGH_REPLICAS`, 21 `INVALID_REQUIRED_ACKS`).
+fn acknowledges_or_rejects(action: Action, responses: &[ClientResponse]) -> bool {
+    let acks_all =
+        matches!(action, Action::Verdict { .. } | Action::Produce { acks: Acks::All, .. });
+    acks_all && responses.iter().any(|response| matches!(response.error, 0 | 19 | 21))
 }
 
-/// Whether a step may have shown something of this broker that was not seen before.
-fn matters(old: &BrokerView, new: &BrokerView) -> bool {
+/// Whether the broker changed in a field that the ghost depends on.
+fn affects_ghost(old: &BrokerView, new: &BrokerView) -> bool {
     old.hw != new.hw
         || old.leads() != new.leads()
         || old.log != new.log
         || old.waiting != new.waiting
 }
 
-/// Whether another leader takes over the epoch of a leader.
+/// Whether the leader changed without a leader epoch bump.
 fn shares_epoch(old: &Image, new: &Image) -> bool {
     let changes = old.leader != new.leader && old.leader_epoch == new.leader_epoch;
     changes && old.leader.or(old.last_leader).is_some_and(|l| new.leader.is_some_and(|n| n != l))
 }
 
-/// The broker that registers in this step and may have lost its log's end: it is no member any more
-/// (B2).
-fn forgotten<W: World>(before: &W, action: Action) -> Option<Node> {
+/// The broker that registers in this step after an unclean shutdown. It may have lost the tail of
+/// its log, so it no longer counts as a member of ISR or ELR (B2).
+fn unclean_registration<W: World>(before: &W, action: Action) -> Option<Node> {
     let Action::Restart { broker } = action else { return None };
     let BrokerView { life, broker_epoch, .. } = *before.broker(broker);
     let registered = before.controller().image.registered(broker).epoch;
-    (life != Life::Stopped || broker_epoch != registered).then_some(broker)
+    (life != ProcessState::Stopped || broker_epoch != registered).then_some(broker)
 }
 
-/// Whether an election took one that may lack committed records, and was allowed to: nobody who
-/// is still in ISR or ELR could lead (O2, O6).
+/// Whether the election was unclean and permitted: no remaining member of ISR or ELR could lead,
+/// and the policy allows the choice (O2, O6).
 fn is_unclean(old: &Image, new: &Image, gone: Option<Node>, policy: Policy) -> bool {
     let members = || old.isr.iter().chain(&old.elr).filter(|member| Some(**member) != gone);
     let Some(leader) = new.leader.filter(|leader| !members().any(|member| member == leader)) else {
         return false;
     };
-    let may = |n: &Node| new.is_active(*n);
-    if members().any(may) {
+    let is_active = |n: &Node| new.is_active(*n);
+    if members().any(is_active) {
         return false;
     }
     let last = policy.elr == Elr::On && old.last_leader == Some(leader);
     policy.unclean == Unclean::Allowed || last && members().next().is_none()
 }
 
-/// Remembers `value` at `offset` unless something is there; returns what is there.
-fn promise(promised: &mut Vec<Option<u8>>, offset: u8, value: u8) -> u8 {
+/// Stores `value` at `offset` unless the slot is taken; returns the slot's value.
+fn first_value(values: &mut Vec<Option<u8>>, offset: u8, value: u8) -> u8 {
     let at = usize::from(offset);
-    if promised.len() <= at {
-        promised.resize(at + 1, None);
+    if values.len() <= at {
+        values.resize(at + 1, None);
     }
-    *promised[at].get_or_insert(value)
+    *values[at].get_or_insert(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{delete_first_record, healthy};
+    use crate::view::{ClusterView, DelayedProduce};
+
+    const STEP: Action = Action::Verdict { broker: 1 };
+
+    #[test]
+    fn a_deletion_is_recorded_and_exposes_no_value() {
+        let (before, mut after) = (healthy(), healthy());
+        delete_first_record(&mut after, 1);
+        let ghost = before.ghost_after(&after, Action::DeleteRecords { broker: 1, to: 1 }, &[]);
+        assert_eq!((ghost.deleted, &ghost.read), (1, &vec![None, Some(2)]));
+        assert_eq!(ghost.committed, [Some(1), Some(2)]);
+        assert_eq!(before.ghost_after(&after, STEP, &[]).deleted, 0, "only DeleteRecords counts");
+    }
+
+    #[test]
+    fn the_first_value_at_an_offset_is_kept() {
+        let mut start = healthy();
+        start.ghost = Ghost::default();
+        let mut before = start.clone();
+        before.brokers[0].hw = 0;
+        let mut world = start.clone();
+        world.ghost = before.ghost_after(&start, STEP, &[]);
+        assert_eq!(world.ghost.committed, [Some(1), Some(2)]);
+        assert_eq!(
+            (&world.ghost.read, &world.ghost.floors),
+            (&vec![Some(1), Some(2)], &vec![2, 2])
+        );
+        let mut other = world.clone();
+        other.brokers[1].log[0].value = 9;
+        let ghost = world.ghost_after(&other, STEP, &[]);
+        assert!(ghost.read_differs, "b2 shows another value at offset 0");
+        assert_eq!(ghost.committed, [Some(1), Some(2)]);
+        let mut fallen = world.clone();
+        fallen.brokers[0].hw = 1;
+        assert!(world.ghost_after(&fallen, STEP, &[]).leader_hw_fell);
+        *fallen.leader().0 = 2;
+        assert!(!world.ghost_after(&fallen, STEP, &[]).leader_hw_fell, "allowed across epochs");
+    }
+
+    fn lose_power(world: &mut ClusterView, broker: Node, keep: u8) {
+        let mut after = world.clone();
+        let view = &mut after.brokers[usize::from(broker) - 1];
+        view.log.truncate(keep.into());
+        (view.life, view.hw) = (ProcessState::PowerLost, 0);
+        let ghost = world.ghost_after(&after, Action::PowerLoss { broker, keep }, &[]);
+        *world = ClusterView { ghost, ..world.clone() };
+    }
+
+    #[test]
+    fn only_the_loss_of_a_committed_record_counts_against_the_claim() {
+        let mut world = healthy();
+        world.ghost.committed = vec![Some(1)];
+        lose_power(&mut world, 1, 1);
+        assert!(world.ghost.lost.is_empty());
+        lose_power(&mut world, 1, 0);
+        lose_power(&mut world, 1, 0);
+        assert_eq!(world.ghost.lost, [0b1]);
+        assert!(!world.ghost.outside_claim());
+        world.ghost.floors[0] = 1;
+        assert!(world.ghost.outside_claim(), "the minimum was one when it was committed");
+    }
+
+    #[test]
+    fn losses_are_counted_per_record() {
+        let mut world = healthy();
+        lose_power(&mut world, 2, 1);
+        world.ghost.committed[1] = None;
+        lose_power(&mut world, 1, 0);
+        assert_eq!(world.ghost.lost, [0b1, 0b10]);
+        assert!(!world.ghost.outside_claim());
+        lose_power(&mut world, 2, 0);
+        assert!(world.ghost.outside_claim());
+    }
+
+    #[test]
+    fn an_acknowledgement_is_honest_if_enough_brokers_have_held_the_record() {
+        let waiting = |held: u8| {
+            let mut world = healthy();
+            world.brokers[0].waiting = vec![DelayedProduce { offset: 1, value: 2, epoch: 1 }];
+            world.ghost.held = vec![0, held];
+            world
+        };
+        let response = |error, offset| [ClientResponse { value: 2, error, offset }];
+        let respond = |world: &ClusterView, responses: &[ClientResponse]| {
+            world.ghost_after(&healthy(), STEP, responses)
+        };
+        let honest = respond(&waiting(0b11), &response(0, Some(1)));
+        assert!(!honest.dishonest && honest.held.is_empty(), "no produce is delayed");
+        assert!(
+            respond(&waiting(0b01), &response(0, Some(1))).dishonest,
+            "one broker, and two are needed"
+        );
+        assert!(respond(&waiting(0b11), &response(0, Some(0))).dishonest, "not its own record");
+        assert!(!respond(&waiting(0b01), &response(7, Some(1))).dishonest);
+        assert!(respond(&waiting(0b11), &response(19, None)).refused_written);
+        let held = healthy().ghost_after(&waiting(0), STEP, &[]).held;
+        assert_eq!(held, [0, 0b11], "both hold the delayed record");
+    }
+
+    #[test]
+    fn only_an_allowed_election_of_last_resort_ends_the_claim() {
+        let mut before = healthy();
+        let image = &mut before.controller.image;
+        (image.leader, image.last_leader) = (None, Some(2));
+        (image.isr, image.elr) = (Vec::new(), Vec::new());
+        let elected = |before: &ClusterView, leader: Node| {
+            let mut after = before.clone();
+            let image = &mut after.controller.image;
+            (image.leader, image.isr, image.leader_epoch) = (Some(leader), vec![leader], 2);
+            before.ghost_after(&after, Action::Unfence { broker: leader }, &[]).unclean
+        };
+        assert!(elected(&before, 2), "the last known leader (O2)");
+        assert!(!elected(&before, 1), "unclean elections are forbidden, so the claim stands");
+        before.controller.image.elr = vec![1];
+        assert!(!elected(&before, 1), "out of the ELR is clean");
+        assert!(!elected(&before, 2), "b1 could have led, so the claim stands");
+        let mut after = before.clone();
+        let image = &mut after.controller.image;
+        (image.leader, image.isr, image.elr, image.leader_epoch) =
+            (Some(2), vec![2], Vec::new(), 2);
+        let by = |before: &ClusterView| {
+            before.ghost_after(&after, Action::Restart { broker: 1 }, &[]).unclean
+        };
+        assert!(by(&before), "b1 has just left the ELR (B2)");
+        before.brokers[0].life = ProcessState::Stopped;
+        assert!(!by(&before), "b1 was shut down cleanly, so the claim stands");
+    }
+
+    #[test]
+    fn a_leader_change_without_an_epoch_bump_is_flagged() {
+        let (before, mut after) = (healthy(), healthy());
+        after.controller.image.leader = Some(2);
+        assert!(before.ghost_after(&after, STEP, &[]).epoch_shared);
+        after.controller.image.leader_epoch = 2;
+        assert!(!before.ghost_after(&after, STEP, &[]).epoch_shared);
+    }
 }

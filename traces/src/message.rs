@@ -1,7 +1,7 @@
-//! What is in flight between nodes, and what a client is told.
+//! Messages between nodes, the metadata image, and responses to clients.
 //!
-//! The fields are those a receiver decides on. Epochs, offsets and values are small numbers
-//! here; the adapter checks that the real frames carry the same ones.
+//! Messages have only the fields that a receiver's decision depends on. Epochs, offsets and values
+//! are small integers here; the adapter checks that the real frames carry the same ones.
 
 use std::sync::Arc;
 
@@ -9,10 +9,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::action::Node;
-use crate::bounds::is_zero;
+pub use crate::deprecated::message::*;
+use crate::is_default;
 use crate::view::{BrokerState, EpochStart, Record, Session};
 
-/// The broker epochs of a proposal's members; `None` is a member that never fetched (P1).
+/// A member of a proposed ISR and its broker epoch; `None` if it has never fetched (P1).
 pub type Member = (Node, Option<u8>);
 
 /// A message between two nodes.
@@ -20,40 +21,41 @@ pub type Member = (Node, Option<u8>);
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(tag = "type", rename_all = "kebab-case", deny_unknown_fields)]
-#[expect(missing_docs, reason = "the fields are said in their variant's sentence")]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Message {
-    /// A follower's fetch: `offset` is its LEO, `epoch` the leader epoch it knows,
-    /// `last_epoch` the newest epoch of its own log (none: nothing there), `log_start` its start.
+    /// A Fetch request: `offset` is the follower's LEO, `epoch` its current leader epoch,
+    /// `last_epoch` the latest epoch in its log (none if empty), `log_start` its log start offset.
     Fetch {
         epoch: u8,
         offset: u8,
         last_epoch: Option<u8>,
         broker_epoch: u8,
-        #[serde(default, skip_serializing_if = "is_zero")]
+        #[serde(default, skip_serializing_if = "is_default")]
         log_start: u8,
     },
-    /// The answer to the fetch made at (`of_epoch`, `of_offset`). `log_start` is the leader's; it
-    /// counts when `error` is 0 or 1.
+    /// The response to the fetch sent with (`of_epoch`, `of_offset`). `log_start` is the leader's,
+    /// and valid if `error` is 0 or 1. `diverging` is the epoch and end offset to truncate to.
     FetchAnswer {
         of_epoch: u8,
         of_offset: u8,
         error: i16,
         hw: u8,
-        #[serde(default, skip_serializing_if = "is_zero")]
+        #[serde(default, skip_serializing_if = "is_default")]
         log_start: u8,
         records: Vec<Record>,
         diverging: Option<EpochStart>,
     },
-    /// What a follower of Kafka before 2.7 asks before it fetches: where the epoch `asked`, the
-    /// newest of its own log, ends in its leader's (KIP-101); `epoch` is the leader epoch it knows
-    /// (KIP-320).
+    /// An OffsetForLeaderEpoch request, which a follower of Kafka before 2.7 sends before it
+    /// fetches: where does `asked`, the latest epoch in its log, end in the leader's (KIP-101)?
+    /// `epoch` is its current leader epoch (KIP-320).
     EpochEnd { epoch: u8, asked: u8 },
-    /// The answer to the question asked in `of_epoch`; no `end`: the leader cannot tell.
+    /// The response to the OffsetForLeaderEpoch request sent in `of_epoch`; no `end` if the end
+    /// offset is undefined.
     EpochEndAnswer { of_epoch: u8, error: i16, end: Option<EpochStart> },
     /// A leader's proposal of a new ISR, made at (`leader_epoch`, `partition_epoch`).
     AlterPartition { broker_epoch: u8, leader_epoch: u8, partition_epoch: u8, isr: Vec<Member> },
-    /// The controller's answer to the proposal made at (`of_leader_epoch`,
-    /// `of_partition_epoch`); `isr` and `partition_epoch` count when `error` is 0.
+    /// The response to the AlterPartition request sent with (`of_leader_epoch`,
+    /// `of_partition_epoch`); `isr` and `partition_epoch` are valid if `error` is 0.
     AlterPartitionAnswer {
         of_leader_epoch: u8,
         of_partition_epoch: u8,
@@ -65,8 +67,8 @@ pub enum Message {
 }
 
 impl Message {
-    /// Whether it is an answer that refuses what was asked.
-    pub fn refuses(&self) -> bool {
+    /// Whether it is a response with an error code.
+    pub fn is_error(&self) -> bool {
         match self {
             Self::FetchAnswer { error, .. }
             | Self::EpochEndAnswer { error, .. }
@@ -76,16 +78,16 @@ impl Message {
     }
 }
 
-/// The kinds of message, each with a first-in-first-out line of its own.
+/// The kinds of message; each has its own FIFO channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// A follower's fetch, or what it asks before the first one.
+    /// A Fetch or OffsetForLeaderEpoch request.
     Fetch,
-    /// The answer to either.
+    /// The response to either.
     FetchAnswer,
     /// A leader's ISR proposal.
     AlterPartition,
-    /// The controller's answer.
+    /// The controller's response to it.
     AlterPartitionAnswer,
 }
 
@@ -105,68 +107,54 @@ impl Kind {
         matches!(self, Self::Fetch | Self::AlterPartition)
     }
 
-    /// In words.
+    /// A noun phrase for messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Fetch => "fetch",
-            Self::FetchAnswer => "answer to a fetch",
+            Self::FetchAnswer => "fetch response",
             Self::AlterPartition => "ISR proposal",
-            Self::AlterPartitionAnswer => "answer to an ISR proposal",
+            Self::AlterPartitionAnswer => "response to an ISR proposal",
         }
     }
 }
 
-/// A message with its ends.
+/// A message with its sender and receiver.
 #[derive(
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
 pub struct Envelope {
-    /// Who sent it.
+    /// The sender; 0 is the controller.
     pub from: Node,
-    /// Who shall read it.
+    /// The receiver; 0 is the controller.
     pub to: Node,
-    /// What it says.
+    /// The request or response, tagged by `type`.
     pub message: Arc<Message>,
 }
 
-/// The partition and the brokers as the metadata records up to some point say: what a broker
-/// that applies them as one acts on (M6).
+/// The metadata image: the partition and the broker registrations after some prefix of the metadata
+/// log (M6).
 #[derive(
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
 pub struct Image {
-    /// The leader, or none.
+    /// The leader; none while the partition is offline.
     pub leader: Option<Node>,
     /// Grows with each election.
     pub leader_epoch: u8,
-    /// Grows with each change of the registration (K1).
+    /// Grows with each change to the partition's registration (K1).
     pub partition_epoch: u8,
-    /// The in-sync set, ascending.
+    /// The in-sync replicas, ascending.
     pub isr: Vec<Node>,
     /// The eligible leader replicas (KIP-966), ascending.
     pub elr: Vec<Node>,
-    /// Who led last, while nobody does (Z3).
+    /// The last known leader, while there is no leader (Z3).
     pub last_leader: Option<Node>,
     /// `min.insync.replicas` as configured.
     pub min_isr: u8,
     /// Each broker's registration, broker 1 first.
     pub brokers: Vec<BrokerState>,
-}
-
-/// What a producer is told of the value it sent.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(deny_unknown_fields)]
-pub struct ClientAnswer {
-    /// The value that was produced.
-    pub value: u8,
-    /// Kafka's error code; 0 is success.
-    pub error: i16,
-    /// Where the value stands, when it was appended.
-    pub offset: Option<u8>,
 }
 
 impl Image {
@@ -179,4 +167,18 @@ impl Image {
     pub fn is_active(&self, broker: Node) -> bool {
         self.registered(broker).state == Session::Active
     }
+}
+
+/// The response to a Produce request.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename = "ClientAnswer", deny_unknown_fields)]
+pub struct ClientResponse {
+    /// The value that was produced.
+    pub value: u8,
+    /// Kafka's error code; 0 is success.
+    pub error: i16,
+    /// The record's offset, if it was appended.
+    pub offset: Option<u8>,
 }

@@ -1,58 +1,57 @@
-//! What must stay possible: that the partition can be mended, and that who waits can be answered.
+//! Progress properties: the partition can recover, and delayed produces can complete.
 //!
-//! A state cannot break these by itself; it breaks them by what can follow. So they are judged on
-//! the graph of all states: from each, a state that is marked here must be reachable by steps of
-//! these kinds, or be met by every run that is fair to them.
+//! These are checked on the whole state graph, not on single states. Each has goal states
+//! ([`Progress::is_done`]), which must be reachable from every state by certain kinds of action, or
+//! be visited by every run that is fair to those kinds.
 
 use crate::action::Node;
-use crate::property::missing;
-use crate::view::{Life, Progress as Known, Role, Session, World};
+pub use crate::deprecated::progress::*;
+use crate::property::first_missing;
+use crate::view::{FollowerState, ProcessState, Role, Session, World};
 
-/// Something that must stay possible. The numbers index [`PROGRESS`].
+/// A reachability or liveness property. The discriminant indexes [`PROGRESS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
+#[expect(missing_docs, reason = "each is described in `PROGRESS`")]
 pub enum Progress {
-    /// See [`PROGRESS`].
     CanSettle,
-    /// See [`PROGRESS`].
     Served,
-    /// See [`PROGRESS`].
     NoFairLivelock,
 }
 
-/// Each with its id and the sentence it claims.
+/// Every progress property with its id and description.
 pub const PROGRESS: [(Progress, &str, &str); 3] = [
     (
         Progress::CanSettle,
         "can-settle",
-        "from every state, restarts and whatever heals can bring every broker into the ISR, with \
-         equal logs, everything committed and nobody waiting",
+        "from every state, restarts and other recovery steps can bring every broker into the ISR, \
+         with equal logs, everything committed and no delayed produce",
     ),
     (
         Progress::Served,
         "served",
-        "wherever leader, controller, ISR and whoever is about to join it agree, and they are up \
-         and enough, deliveries and the shrink task can answer every waiting acks=all produce",
+        "if leader, controller, ISR and any follower about to join it are up and agree, and min \
+         ISR is met, deliveries and the shrink task can complete every delayed acks=all produce",
     ),
     (
         Progress::NoFairLivelock,
         "no-fair-livelock",
-        "no run goes on forever, or ends, without settling, if no restart, no delivery and nothing \
-         else that heals is put off forever",
+        "every run settles under weak fairness for restarts, deliveries and the other recovery \
+         steps",
     ),
 ];
 
-/// What is asked of the states that are marked.
+/// What a progress property requires of its goal states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asks {
-    /// From every state, steps of these kinds can lead to one.
+pub enum Requirement {
+    /// A goal state is reachable from every state (`AG EF goal`).
     Possible,
-    /// Every run meets one again and again that is weakly fair to each of these kinds, as far as
-    /// its steps change anything.
+    /// Every run that is weakly fair to each kind of action, stuttering steps aside, visits goal
+    /// states infinitely often (`[]<>goal`).
     Fair,
 }
 
-/// Messages that are read, and what a leader does by itself.
+/// Message deliveries and the brokers' background tasks.
 const DELIVERIES: [&str; 8] = [
     "deliver-fetch",
     "deliver-fetch-answer",
@@ -64,8 +63,8 @@ const DELIVERIES: [&str; 8] = [
     "tick",
 ];
 
-/// Deliveries and whatever heals.
-const HEALING: [&str; 14] = [
+/// [`DELIVERIES`] and the steps that recover from a disruption.
+const RECOVERY: [&str; 14] = [
     "deliver-fetch",
     "deliver-fetch-answer",
     "deliver-alter-partition",
@@ -88,31 +87,31 @@ impl Progress {
         PROGRESS[self as usize].1
     }
 
-    /// The one with this id.
+    /// The inverse of [`Progress::id`].
     pub fn by_id(id: &str) -> Option<Self> {
         PROGRESS.iter().map(|row| row.0).find(|progress| progress.id() == id)
     }
 
-    /// What is asked.
-    pub fn asks(self) -> Asks {
+    /// Whether it is a reachability or a liveness property.
+    pub fn requirement(self) -> Requirement {
         match self {
-            Self::CanSettle | Self::Served => Asks::Possible,
-            Self::NoFairLivelock => Asks::Fair,
+            Self::CanSettle | Self::Served => Requirement::Possible,
+            Self::NoFairLivelock => Requirement::Fair,
         }
     }
 
-    /// The kinds of step by which it must be possible, or come about.
-    pub fn by(self) -> &'static [&'static str] {
+    /// The kinds of action that may be used to reach a goal state.
+    pub fn action_kinds(self) -> &'static [&'static str] {
         match self {
-            Self::CanSettle | Self::NoFairLivelock => &HEALING,
+            Self::CanSettle | Self::NoFairLivelock => &RECOVERY,
             Self::Served => &DELIVERIES,
         }
     }
 
-    /// Whether there is nothing left to do in a state, or nothing is claimed of it.
+    /// Whether this is a goal state: the goal is met, or the property's precondition is not.
     pub fn is_done<W: World>(self, world: &W) -> bool {
         match self {
-            Self::CanSettle | Self::NoFairLivelock => !is_claimed(world) || is_settled(world),
+            Self::CanSettle | Self::NoFairLivelock => !must_settle(world) || is_settled(world),
             Self::Served => match agreed_leader(world) {
                 Some(leader) => world.broker(leader).waiting.is_empty(),
                 None => true,
@@ -121,8 +120,8 @@ impl Progress {
     }
 }
 
-/// That it can settle is claimed while an intact member of ISR or ELR exists.
-fn is_claimed<W: World>(world: &W) -> bool {
+/// Settling is required only within the claim, and while ISR or ELR has an intact member.
+fn must_settle<W: World>(world: &W) -> bool {
     let image = &world.controller().image;
     let mut members = image.isr.iter().chain(&image.elr);
     !world.ghost().outside_claim() && members.any(|member| world.is_intact(*member))
@@ -131,27 +130,28 @@ fn is_claimed<W: World>(world: &W) -> bool {
 fn is_settled<W: World>(world: &W) -> bool {
     let image = &world.controller().image;
     let Some(leader) = image.leader else { return false };
-    let all = world.broker(leader);
-    let end = all.log.len() as u8;
+    let leader_view = world.broker(leader);
+    let end = leader_view.log.len() as u8;
     world.leads_now(leader)
         && image.isr.len() == usize::from(world.brokers())
         && world.nodes().all(|n| {
             let view = world.broker(n);
-            // Who led before may have deleted more than its followers heard of.
-            let same = view.log.len() == all.log.len() && view.first_difference(all, end).is_none();
-            let whole = same && view.hw == end;
-            view.life == Life::Up && whole && view.waiting.is_empty()
+            // A former leader may have a higher log start than its followers learned of.
+            let same = view.log.len() == leader_view.log.len()
+                && view.first_difference(leader_view, end).is_none();
+            let caught_up = same && view.hw == end;
+            view.life == ProcessState::Up && caught_up && view.waiting.is_empty()
         })
 }
 
-/// Whether all is well again: the partition has settled, and every committed record is there.
-pub fn is_mended<W: World>(world: &W) -> bool {
+/// Whether the partition has settled and the leader has every committed record.
+pub fn is_recovered<W: World>(world: &W) -> bool {
     let leader = world.controller().image.leader;
-    is_settled(world) && leader.is_some_and(|leader| missing(world, leader).is_none())
+    is_settled(world) && leader.is_some_and(|leader| first_missing(world, leader).is_none())
 }
 
-/// The leader, if it, the controller, every member of the ISR and everyone who may be about to join
-/// it know the same, and they are up and the ISR is large enough.
+/// The leader, if it, the ISR and every follower about to join are up and agree with the
+/// controller, and min ISR is met.
 fn agreed_leader<W: World>(world: &W) -> Option<Node> {
     let image = &world.controller().image;
     let leader = image.leader?;
@@ -165,14 +165,14 @@ fn agreed_leader<W: World>(world: &W) -> Option<Node> {
     };
     let serves = |n: Node| {
         let registered = image.registered(n);
-        let life = world.broker(n).broker_epoch == registered.epoch;
-        world.is_up(n) && life && registered.state == Session::Active && current(n)
+        let same_incarnation = world.broker(n).broker_epoch == registered.epoch;
+        world.is_up(n) && same_incarnation && registered.state == Session::Active && current(n)
     };
     let agrees = view.partition_epoch == image.partition_epoch
         && view.known_min_isr(world.brokers()) == Some(world.min_isr());
     let enough = image.isr.len() >= usize::from(world.min_isr());
-    // H2: the high watermark waits for whoever was caught up recently, and is eligible.
-    let joins = |f: &Known| f.heard.is_some_and(|heard| heard.caught_up);
+    // H2: the high watermark waits for eligible followers that were caught up recently.
+    let joins = |f: &FollowerState| f.heard.is_some_and(|heard| heard.caught_up);
     let about_to_join = match &view.role {
         Role::Leader { followers, known, .. } => followers.iter().filter(|f| joins(f)).all(|f| {
             let registered = image.registered(f.broker);
@@ -191,10 +191,10 @@ mod tests {
     use crate::action::Action;
 
     #[test]
-    fn rows_stand_at_their_own_index_and_name_kinds_that_exist() {
+    fn rows_are_indexed_by_discriminant_and_name_existing_kinds() {
         for (index, (progress, id, _)) in PROGRESS.iter().enumerate() {
             assert_eq!((*progress as usize, Progress::by_id(id)), (index, Some(*progress)));
-            assert!(progress.by().iter().all(|kind| Action::KINDS.contains(kind)));
+            assert!(progress.action_kinds().iter().all(|kind| Action::KINDS.contains(kind)));
         }
         assert_eq!(Progress::by_id("logs-match"), None);
     }

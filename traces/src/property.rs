@@ -1,16 +1,364 @@
-//! What must hold, and what must have been seen: one row each.
+//! The safety properties: invariants that must hold in every state.
+//!
+//! To add one, append an entry to the `properties!` table, and a test at the end of this file.
+//! Searches, replays, the Explorer and `check list properties` all read [`PROPERTIES`].
+
+use std::fmt;
 
 use crate::action::Node;
 use crate::bounds::Elr;
+pub use crate::deprecated::property::*;
 use crate::view::{BrokerView, Role, World};
-pub use crate::witness::{Seen, WITNESSES, Witness};
+pub use crate::witness::{Transition, WITNESSES, Witness};
 
-/// How a row is judged.
+/// Defines [`Property`], [`PROPERTIES`] and [`Reason`] from one entry per property.
+///
+/// `check` takes a [`World`] and returns `Some(reason)` on a violation. `reasons` declares the
+/// variants of [`Reason`] that it returns, each with a message that formats all of its fields.
+macro_rules! properties {
+    ($($name:ident {
+        id: $id:literal,
+        sentence: $sentence:literal,
+        within_claim_only: $within_claim_only:literal,
+        check: |$world:ident| $check:block,
+        reasons: { $($reason:ident $({ $($field:ident: $type:ty),+ })? => $message:literal,)+ },
+    })+) => {
+        /// An invariant. The discriminant indexes [`PROPERTIES`].
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[repr(u8)]
+        pub enum Property {
+            $(#[doc = $sentence] $name,)+
+        }
+
+        /// Every property with its id and sentence.
+        pub const PROPERTIES: [(Property, &str, &str); [$($id),+].len()] =
+            [$((Property::$name, $id, $sentence)),+];
+
+        impl Property {
+            /// Whether it is skipped in states [outside the claim](crate::Ghost::outside_claim).
+            pub fn within_claim_only(self) -> bool {
+                match self {
+                    $(Self::$name => $within_claim_only,)+
+                }
+            }
+
+            /// Checks a state: `None` if the property holds, otherwise why it is violated.
+            pub fn check<W: World>(self, world: &W) -> Option<Reason> {
+                if self.within_claim_only() && world.ghost().outside_claim() {
+                    return None;
+                }
+                match self {
+                    $(Self::$name => {
+                        fn check<W: World>($world: &W) -> Option<Reason> $check
+                        check(world)
+                    })+
+                }
+            }
+        }
+
+        /// Why a property is violated.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[expect(missing_docs, reason = "each variant's message explains its fields")]
+        pub enum Reason {
+            $($(#[doc = $message] $reason $({ $($field: $type),+ })?,)+)+
+        }
+
+        impl fmt::Display for Reason {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                match *self {
+                    $($(Self::$reason $({ $($field),+ })? => write!(f, $message),)+)+
+                }
+            }
+        }
+    };
+}
+
+properties! {
+    CommittedSurvives {
+        id: "committed-survives",
+        sentence: "every record acknowledged with acks=all or readable below a leader's high \
+            watermark is at its offset in the log of every current leader",
+        within_claim_only: true,
+        check: |world| {
+            world.nodes().filter(|&b| world.leads_now(b)).find_map(|leader| {
+                let (offset, value) = first_missing(world, leader)?;
+                Some(Reason::Missing { leader, offset, value })
+            })
+        },
+        reasons: {
+            Missing { leader: Node, offset: u8, value: u8 } =>
+                "value {value} was committed at offset {offset} and the current leader b{leader} \
+                 does not have it there",
+        },
+    }
+
+    LogsMatch {
+        id: "logs-match",
+        sentence: "two logs agree below the smaller of their two high watermarks",
+        within_claim_only: true,
+        check: |world| {
+            world.nodes().find_map(|one| {
+                (one + 1..=world.brokers()).find_map(|other| {
+                    let upto = world.hw(one).min(world.hw(other));
+                    let offset = world.broker(one).first_difference(world.broker(other), upto)?;
+                    Some(Reason::Differ { one, other, offset: offset as u8 })
+                })
+            })
+        },
+        reasons: {
+            Differ { one: Node, other: Node, offset: u8 } =>
+                "b{one} and b{other} hold different records at offset {offset}, below both high \
+                 watermarks",
+        },
+    }
+
+    ConsistentRead {
+        id: "consistent-read",
+        sentence: "no offset ever shows two different records to consumers",
+        within_claim_only: true,
+        check: |world| {
+            world.ghost().read_differs.then_some(Reason::ReadDiffers)
+        },
+        reasons: {
+            ReadDiffers => "an offset showed two different values to readers",
+        },
+    }
+
+    LeaderHwMonotone {
+        id: "leader-hw-monotone",
+        sentence: "within one leader epoch the leader's high watermark never decreases",
+        within_claim_only: false,
+        check: |world| {
+            world.ghost().leader_hw_fell.then_some(Reason::HwFell)
+        },
+        reasons: {
+            HwFell => "a leader's high watermark decreased within its leader epoch",
+        },
+    }
+
+    HwInLog {
+        id: "hw-in-log",
+        sentence: "the high watermark lies between log start and log end on every broker",
+        within_claim_only: false,
+        check: |world| {
+            world.nodes().find_map(|broker| {
+                let BrokerView { log, log_start: start, .. } = world.broker(broker);
+                let (hw, leo, start) = (world.hw(broker), log.len() as u8, *start);
+                let below = world.is_up(broker) && hw < start;
+                let below = below.then_some(Reason::HwBelowStart { broker, hw, start });
+                below.or((hw > leo).then_some(Reason::HwBeyondLog { broker, hw, leo }))
+            })
+        },
+        reasons: {
+            HwBeyondLog { broker: Node, hw: u8, leo: u8 } =>
+                "b{broker} has high watermark {hw} and log end {leo}",
+            HwBelowStart { broker: Node, hw: u8, start: u8 } =>
+                "b{broker} has high watermark {hw} and log start {start}",
+        },
+    }
+
+    EpochsOrdered {
+        id: "epochs-ordered",
+        sentence: "epochs in a log never decrease; leader-epoch cache entries increase in epoch \
+            and start offset and agree with the log",
+        within_claim_only: false,
+        check: |world| {
+            world.nodes().find_map(|broker| {
+                let view = world.broker(broker);
+                let BrokerView { log, epochs: cache, .. } = view;
+                let in_order = log.is_sorted_by_key(|record| record.epoch)
+                    && cache.is_sorted_by(|a, b| a.epoch < b.epoch && a.offset < b.offset)
+                    // An epoch without records starts at the log end.
+                    && cache.last().is_none_or(|last| usize::from(last.offset) <= log.len());
+                // The entry that covers an offset is the last one that starts at or before it.
+                let agree = view.records().all(|(offset, record)| {
+                    let entry = cache.iter().rev().find(|e| usize::from(e.offset) <= offset);
+                    entry.is_some_and(|e| e.epoch == record.epoch)
+                });
+                (!in_order || !agree).then_some(Reason::EpochsDisorder { broker })
+            })
+        },
+        reasons: {
+            EpochsDisorder { broker: Node } =>
+                "b{broker}'s log and leader-epoch cache are out of order",
+        },
+    }
+
+    CandidatesComplete {
+        id: "candidates-complete",
+        sentence: "every member of ISR and ELR whose registered incarnation is running or was shut \
+            down cleanly has every committed record",
+        within_claim_only: true,
+        check: |world| {
+            let image = &world.controller().image;
+            let members = image.isr.iter().chain(&image.elr).copied();
+            members.filter(|member| world.is_intact(*member)).find_map(|member| {
+                let (offset, value) = first_missing(world, member)?;
+                Some(Reason::Incomplete { member, offset, value })
+            })
+        },
+        reasons: {
+            Incomplete { member: Node, offset: u8, value: u8 } =>
+                "value {value} was committed at offset {offset} and b{member}, which may be \
+                 elected, does not have it there",
+        },
+    }
+
+    AcknowledgedHonestly {
+        id: "acknowledged-honestly",
+        sentence: "when acks=all succeeds, at least min ISR brokers have held the record, and the \
+            record at that offset is the producer's own",
+        within_claim_only: false,
+        check: |world| {
+            world.ghost().dishonest.then_some(Reason::Dishonest)
+        },
+        reasons: {
+            Dishonest =>
+                "a produce was acknowledged although fewer than min ISR brokers had ever held its \
+                 record, or another record had replaced it",
+        },
+    }
+
+    OneLeaderPerEpoch {
+        id: "one-leader-per-epoch",
+        sentence: "at most one broker leads in an epoch",
+        within_claim_only: false,
+        check: |world| {
+            let led = |n: Node| world.leads(n).filter(|_| world.is_up(n));
+            let twice = |one: Node| {
+                let mut others = one + 1..=world.brokers();
+                others.any(|other| led(one).is_some() && led(one) == led(other))
+            };
+            (world.ghost().epoch_shared || world.nodes().any(twice)).then_some(Reason::TwoLeaders)
+        },
+        reasons: {
+            TwoLeaders => "two brokers were leaders of one epoch",
+        },
+    }
+
+    IsrSound {
+        id: "isr-sound",
+        sentence: "the leader is in the ISR; no member is fenced or shutting down; the ISR is \
+            empty only with ELR on; the ELR is disjoint from it, and empty if min ISR is met; a \
+            current leader's maximal ISR includes the controller's ISR",
+        within_claim_only: false,
+        check: |world| {
+            let image = &world.controller().image;
+            if let Some(leader) = image.leader.filter(|leader| !image.isr.contains(leader)) {
+                return Some(Reason::LeaderOutside { leader });
+            }
+            // B7: without ELR the last member stays in the ISR, even with no leader.
+            if world.policy().elr == Elr::Off && image.isr.is_empty() {
+                return Some(Reason::EmptyIsr);
+            }
+            let last =
+                world.policy().elr == Elr::Off && image.isr.len() == 1 && image.leader.is_none();
+            let inactive = |member: &Node| !image.is_active(*member) && !last;
+            if let Some(member) = image.isr.iter().copied().find(inactive) {
+                return Some(Reason::InactiveMember { member });
+            }
+            let has_min_isr = image.isr.len() >= usize::from(world.min_isr());
+            if image.elr.iter().any(|member| has_min_isr || image.isr.contains(member)) {
+                return Some(Reason::ElrBesideIsr);
+            }
+            world.nodes().filter(|&b| world.leads_now(b)).find_map(|leader| {
+                let Role::Leader { isr, pending, .. } = &world.broker(leader).role else {
+                    return None;
+                };
+                let proposed = || pending.iter().flat_map(|proposal| &proposal.isr);
+                let in_maximal = |n: &Node| isr.contains(n) || proposed().any(|(id, _)| id == n);
+                let member = image.isr.iter().copied().find(|n| !in_maximal(n))?;
+                Some(Reason::NotMaximal { leader, member })
+            })
+        },
+        reasons: {
+            LeaderOutside { leader: Node } => "b{leader} leads and is not in the ISR",
+            InactiveMember { member: Node } =>
+                "b{member} is in the ISR but is fenced or shutting down",
+            EmptyIsr => "the ISR is empty, and there is no ELR",
+            ElrBesideIsr =>
+                "a broker is in both ISR and ELR, or the ELR is not empty although min ISR is \
+                 met",
+            NotMaximal { leader: Node, member: Node } =>
+                "the maximal ISR of leader b{leader} lacks b{member}, which the controller has in \
+                 the ISR",
+        },
+    }
+
+    RefusedWritesNothing {
+        id: "refused-writes-nothing",
+        sentence: "a produce rejected with error 19 or 21 appends no record",
+        within_claim_only: false,
+        check: |world| {
+            world.ghost().refused_written.then_some(Reason::RefusedWritten)
+        },
+        reasons: {
+            RefusedWritten => "a rejected produce was appended",
+        },
+    }
+
+    EndOffsetKept {
+        id: "end-offset-kept",
+        sentence: "the latest offset that a current leader reports to consumers covers every \
+            committed record, and no more than they can read there",
+        within_claim_only: true,
+        check: |world| {
+            // Every reported offset was committed, so this implies that they never decrease.
+            let last = world.ghost().committed.iter().rposition(Option::is_some);
+            let committed = last.map_or(0, |last| last as u8 + 1);
+            world.nodes().filter(|&b| world.leads_now(b)).find_map(|leader| {
+                let (told, readable) = (world.told_end(leader)?, world.readable(leader));
+                let wrong = told < committed || told > readable;
+                wrong.then_some(Reason::WrongEnd { leader, told, committed, readable })
+            })
+        },
+        reasons: {
+            WrongEnd { leader: Node, told: u8, committed: u8, readable: u8 } =>
+                "the current leader b{leader} reports latest offset {told}, but records are \
+                 committed below offset {committed} and readable there below {readable}",
+        },
+    }
+}
+
+/// The first committed offset and value that this broker lacks. Records below its log start do not
+/// count if a leader deleted them.
+pub(crate) fn first_missing<W: World>(world: &W, broker: Node) -> Option<(u8, u8)> {
+    let BrokerView { log, log_start, .. } = world.broker(broker);
+    let deleted = (*log_start).min(world.ghost().deleted);
+    world.ghost().committed.iter().enumerate().find_map(|(offset, value)| {
+        let value = value.filter(|v| log.get(offset).is_none_or(|r| r.value != *v))?;
+        (offset >= deleted.into()).then_some((offset as u8, value))
+    })
+}
+
+impl Property {
+    /// The id used on the command line and in files.
+    pub fn id(self) -> &'static str {
+        PROPERTIES[self as usize].1
+    }
+
+    /// The inverse of [`Property::id`].
+    pub fn by_id(id: &str) -> Option<Self> {
+        PROPERTIES.iter().map(|row| row.0).find(|property| property.id() == id)
+    }
+
+    /// What it asserts, in one sentence.
+    pub fn sentence(self) -> &'static str {
+        PROPERTIES[self as usize].2
+    }
+}
+
+/// The properties that a state violates: id and reason.
+pub fn violations<W: World>(world: &W) -> impl Iterator<Item = (&'static str, Reason)> {
+    PROPERTIES.iter().filter_map(|(property, id, _)| Some((*id, property.check(world)?)))
+}
+
+/// The three kinds of goal that a report lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// Must hold in every state.
     Always,
-    /// Must be seen in some step of a scenario that can show it.
+    /// Must occur in some step of a scenario that expects it.
     Witness,
     /// Must stay possible from every state.
     Progress,
@@ -27,368 +375,183 @@ impl Kind {
     }
 }
 
-/// A property that must hold in every state. The numbers index [`PROPERTIES`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[repr(u8)]
-pub enum Property {
-    /// See [`PROPERTIES`].
-    CommittedSurvives,
-    /// See [`PROPERTIES`].
-    LogsMatch,
-    /// See [`PROPERTIES`].
-    ConsistentRead,
-    /// See [`PROPERTIES`].
-    LeaderHwMonotone,
-    /// See [`PROPERTIES`].
-    HwInLog,
-    /// See [`PROPERTIES`].
-    EpochsOrdered,
-    /// See [`PROPERTIES`].
-    CandidatesComplete,
-    /// See [`PROPERTIES`].
-    AcknowledgedHonestly,
-    /// See [`PROPERTIES`].
-    OneLeaderPerEpoch,
-    /// See [`PROPERTIES`].
-    IsrSound,
-    /// See [`PROPERTIES`].
-    RefusedWritesNothing,
-    /// See [`PROPERTIES`].
-    EndOffsetKept,
-}
-
-/// Every property with its id and the sentence it claims.
-pub const PROPERTIES: [(Property, &str, &str); 12] = [
-    (
-        Property::CommittedSurvives,
-        "committed-survives",
-        "every record acknowledged with acks=all or readable below a leader's high watermark \
-         is at its offset in the log of every current leader",
-    ),
-    (
-        Property::LogsMatch,
-        "logs-match",
-        "two logs agree below the smaller of their two high watermarks",
-    ),
-    (
-        Property::ConsistentRead,
-        "consistent-read",
-        "no offset ever shows two different records to consumers",
-    ),
-    (
-        Property::LeaderHwMonotone,
-        "leader-hw-monotone",
-        "within one reign the leader's high watermark never goes back",
-    ),
-    (
-        Property::HwInLog,
-        "hw-in-log",
-        "the high watermark lies between log start and log end on every broker",
-    ),
-    (
-        Property::EpochsOrdered,
-        "epochs-ordered",
-        "epochs in a log never decrease; cache entries grow in epoch and in start and agree \
-         with the log",
-    ),
-    (
-        Property::CandidatesComplete,
-        "candidates-complete",
-        "every member of ISR and ELR that runs in its registered life, or was shut down in it, \
-         has every committed record",
-    ),
-    (
-        Property::AcknowledgedHonestly,
-        "acknowledged-honestly",
-        "when acks=all succeeds, at least as many brokers as the minimum ISR have held the record, \
-         and it is the producer's own",
-    ),
-    (Property::OneLeaderPerEpoch, "one-leader-per-epoch", "at most one broker leads in an epoch"),
-    (
-        Property::IsrSound,
-        "isr-sound",
-        "the leader is in the ISR, nobody in it is fenced or shuts down, it is empty only where \
-         there is an ELR, which is apart from it and empty beside a full ISR, and a current \
-         leader's maximal ISR covers the controller's",
-    ),
-    (
-        Property::RefusedWritesNothing,
-        "refused-writes-nothing",
-        "a produce answered 19 or 21 left no record",
-    ),
-    (
-        Property::EndOffsetKept,
-        "end-offset-kept",
-        "no current leader tells consumers an end of its log below any committed record, nor \
-         beyond what they can read there",
-    ),
-];
-
-impl Property {
-    /// The id used on the command line and in files.
-    pub fn id(self) -> &'static str {
-        PROPERTIES[self as usize].1
-    }
-
-    /// The property with this id.
-    pub fn by_id(id: &str) -> Option<Self> {
-        PROPERTIES.iter().map(|row| row.0).find(|property| property.id() == id)
-    }
-
-    /// The sentence it claims.
-    pub fn sentence(self) -> &'static str {
-        PROPERTIES[self as usize].2
-    }
-
-    /// Whether it claims nothing once more was lost to power than is promised to survive.
-    pub fn within_claim_only(self) -> bool {
-        matches!(
-            self,
-            Self::CommittedSurvives
-                | Self::CandidatesComplete
-                | Self::LogsMatch
-                | Self::ConsistentRead
-                | Self::EndOffsetKept
-        )
-    }
-
-    /// Judges a state: `None` if the property holds, else why not.
-    pub fn judge<W: World>(self, world: &W) -> Option<Reason> {
-        if self.within_claim_only() && world.ghost().outside_claim() {
-            return None;
-        }
-        match self {
-            Self::CommittedSurvives => committed_survives(world),
-            Self::LogsMatch => logs_match(world),
-            Self::ConsistentRead => world.ghost().read_differs.then_some(Reason::ReadDiffers),
-            Self::LeaderHwMonotone => world.ghost().leader_hw_fell.then_some(Reason::HwFell),
-            Self::HwInLog => hw_in_log(world),
-            Self::EpochsOrdered => epochs_ordered(world),
-            Self::CandidatesComplete => candidates_complete(world),
-            Self::AcknowledgedHonestly => world.ghost().dishonest.then_some(Reason::Dishonest),
-            Self::OneLeaderPerEpoch => one_leader_per_epoch(world),
-            Self::IsrSound => isr_sound(world),
-            Self::RefusedWritesNothing => {
-                world.ghost().refused_written.then_some(Reason::RefusedWritten)
-            }
-            Self::EndOffsetKept => end_offset_kept(world),
-        }
-    }
-}
-
-/// The properties that do not hold in a state, by id, and why.
-pub fn broken<W: World>(world: &W) -> impl Iterator<Item = (&'static str, Reason)> {
-    PROPERTIES.iter().filter_map(|(property, id, _)| Some((*id, property.judge(world)?)))
-}
-
-/// Why a property does not hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[expect(missing_docs, reason = "the fields are said in their variant's sentence")]
-pub enum Reason {
-    /// The current leader lacks a committed value.
-    Missing { leader: Node, offset: u8, value: u8 },
-    /// Two brokers differ at an offset below both high watermarks.
-    Differ { one: Node, other: Node, offset: u8 },
-    /// A reader saw a second value at an offset.
-    ReadDiffers,
-    /// A leader's high watermark fell.
-    HwFell,
-    /// A high watermark is beyond the log end.
-    HwBeyondLog { broker: Node, hw: u8, leo: u8 },
-    /// A high watermark is below the log start.
-    HwBelowStart { broker: Node, hw: u8, start: u8 },
-    /// Epochs decrease in a log, or log and cache disagree.
-    EpochsDisorder { broker: Node },
-    /// A member of ISR or ELR lacks a committed value.
-    Incomplete { member: Node, offset: u8, value: u8 },
-    /// A produce was acknowledged that too few brokers had held, or that was not there.
-    Dishonest,
-    /// Two brokers lead, or led, in one epoch.
-    TwoLeaders,
-    /// The leader is not in the ISR.
-    LeaderOutside { leader: Node },
-    /// A member of the ISR is fenced or shuts down.
-    InactiveMember { member: Node },
-    /// There is nobody in the ISR, and no ELR.
-    EmptyIsr,
-    /// A broker is in ISR and ELR, or there is an ELR beside a full ISR.
-    ElrBesideIsr,
-    /// A current leader does not reckon with a member of the controller's ISR.
-    NotMaximal { leader: Node, member: Node },
-    /// A refused produce was written.
-    RefusedWritten,
-    /// The end that a leader tells is below what is committed, or beyond what can be read.
-    WrongEnd { leader: Node, told: u8, committed: u8, readable: u8 },
-}
-
-impl std::fmt::Display for Reason {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match *self {
-            Self::Missing { leader, offset, value } => write!(
-                f,
-                "value {value} was committed at offset {offset} and the current leader b{leader} \
-                 does not have it there"
-            ),
-            Self::Differ { one, other, offset } => write!(
-                f,
-                "b{one} and b{other} hold different records at offset {offset}, below both high \
-                 watermarks"
-            ),
-            Self::ReadDiffers => write!(f, "an offset showed two different values to readers"),
-            Self::HwFell => write!(f, "a leader's high watermark went back within its reign"),
-            Self::HwBeyondLog { broker, hw, leo } => {
-                write!(f, "b{broker} has high watermark {hw} and log end {leo}")
-            }
-            Self::HwBelowStart { broker, hw, start } => {
-                write!(f, "b{broker} has high watermark {hw} and log start {start}")
-            }
-            Self::EpochsDisorder { broker } => {
-                write!(f, "b{broker}'s log and leader-epoch cache are out of order")
-            }
-            Self::Incomplete { member, offset, value } => write!(
-                f,
-                "value {value} was committed at offset {offset} and b{member}, which may be \
-                 elected, does not have it there"
-            ),
-            Self::Dishonest => write!(
-                f,
-                "a produce was acknowledged that fewer brokers than the minimum had ever held, or \
-                 whose place another record took"
-            ),
-            Self::TwoLeaders => write!(f, "two brokers were leaders of one epoch"),
-            Self::LeaderOutside { leader } => write!(f, "b{leader} leads and is not in the ISR"),
-            Self::InactiveMember { member } => {
-                write!(f, "b{member} is in the ISR and is fenced or shuts down")
-            }
-            Self::EmptyIsr => write!(f, "the ISR is empty, and there is no ELR"),
-            Self::ElrBesideIsr => {
-                write!(f, "a broker is in ISR and ELR, or there is an ELR beside a full ISR")
-            }
-            Self::NotMaximal { leader, member } => write!(
-                f,
-                "b{leader} leads and does not reckon with b{member}, which the controller has in \
-                 the ISR"
-            ),
-            Self::WrongEnd { leader, told, committed, readable } => write!(
-                f,
-                "records below offset {committed} were committed, those below {readable} can be \
-                 read at the current leader b{leader}, and it tells that its log ends at {told}"
-            ),
-            Self::RefusedWritten => write!(f, "a refused produce was written"),
-        }
-    }
-}
-
-/// The first committed offset and value that this broker does not have. What a leader deleted is
-/// not missed in a log that begins behind it.
-pub(crate) fn missing<W: World>(world: &W, broker: Node) -> Option<(u8, u8)> {
-    let BrokerView { log, log_start, .. } = world.broker(broker);
-    let deleted = (*log_start).min(world.ghost().deleted);
-    world.ghost().committed.iter().enumerate().find_map(|(offset, value)| {
-        let value = value.filter(|v| log.get(offset).is_none_or(|r| r.value != *v))?;
-        (offset >= deleted.into()).then_some((offset as u8, value))
-    })
-}
-
-fn committed_survives<W: World>(world: &W) -> Option<Reason> {
-    world.nodes().filter(|&b| world.leads_now(b)).find_map(|leader| {
-        let (offset, value) = missing(world, leader)?;
-        Some(Reason::Missing { leader, offset, value })
-    })
-}
-
-/// Whatever any leader ever told was committed, so what is told never goes back.
-fn end_offset_kept<W: World>(world: &W) -> Option<Reason> {
-    let last = world.ghost().committed.iter().rposition(Option::is_some);
-    let committed = last.map_or(0, |last| last as u8 + 1);
-    world.nodes().filter(|&b| world.leads_now(b)).find_map(|leader| {
-        let (told, readable) = (world.told_end(leader)?, world.readable(leader));
-        let wrong = told < committed || told > readable;
-        wrong.then_some(Reason::WrongEnd { leader, told, committed, readable })
-    })
-}
-
-fn candidates_complete<W: World>(world: &W) -> Option<Reason> {
-    let image = &world.controller().image;
-    let members = image.isr.iter().chain(&image.elr).copied();
-    members.filter(|member| world.is_intact(*member)).find_map(|member| {
-        let (offset, value) = missing(world, member)?;
-        Some(Reason::Incomplete { member, offset, value })
-    })
-}
-
-fn one_leader_per_epoch<W: World>(world: &W) -> Option<Reason> {
-    let led = |n: Node| world.leads(n).filter(|_| world.is_up(n));
-    let twice = |one: Node| {
-        (one + 1..=world.brokers()).any(|other| led(one).is_some() && led(one) == led(other))
-    };
-    (world.ghost().epoch_shared || world.nodes().any(twice)).then_some(Reason::TwoLeaders)
-}
-
-fn isr_sound<W: World>(world: &W) -> Option<Reason> {
-    let image = &world.controller().image;
-    if let Some(leader) = image.leader.filter(|leader| !image.isr.contains(leader)) {
-        return Some(Reason::LeaderOutside { leader });
-    }
-    // B7: without an ELR the last member stays, though nobody leads.
-    if world.policy().elr == Elr::Off && image.isr.is_empty() {
-        return Some(Reason::EmptyIsr);
-    }
-    let last = world.policy().elr == Elr::Off && image.isr.len() == 1 && image.leader.is_none();
-    let inactive = |member: &Node| !image.is_active(*member) && !last;
-    if let Some(member) = image.isr.iter().copied().find(inactive) {
-        return Some(Reason::InactiveMember { member });
-    }
-    let full = image.isr.len() >= usize::from(world.min_isr());
-    if image.elr.iter().any(|member| full || image.isr.contains(member)) {
-        return Some(Reason::ElrBesideIsr);
-    }
-    world.nodes().filter(|&b| world.leads_now(b)).find_map(|leader| {
-        let Role::Leader { isr, pending, .. } = &world.broker(leader).role else { return None };
-        let proposed = || pending.iter().flat_map(|proposal| &proposal.isr);
-        let reckoned = |n: &Node| isr.contains(n) || proposed().any(|member| member.0 == *n);
-        let member = image.isr.iter().copied().find(|n| !reckoned(n))?;
-        Some(Reason::NotMaximal { leader, member })
-    })
-}
-
-fn logs_match<W: World>(world: &W) -> Option<Reason> {
-    world.nodes().find_map(|one| {
-        (one + 1..=world.brokers()).find_map(|other| {
-            let upto = world.hw(one).min(world.hw(other));
-            let offset = world.broker(one).first_difference(world.broker(other), upto)?;
-            Some(Reason::Differ { one, other, offset: offset as u8 })
-        })
-    })
-}
-
-fn hw_in_log<W: World>(world: &W) -> Option<Reason> {
-    world.nodes().find_map(|broker| {
-        let BrokerView { log, log_start: start, .. } = world.broker(broker);
-        let (hw, leo, start) = (world.hw(broker), log.len() as u8, *start);
-        let below = world.is_up(broker) && hw < start;
-        let below = below.then_some(Reason::HwBelowStart { broker, hw, start });
-        below.or((hw > leo).then_some(Reason::HwBeyondLog { broker, hw, leo }))
-    })
-}
-
-fn epochs_ordered<W: World>(world: &W) -> Option<Reason> {
-    world.nodes().find_map(|broker| {
-        let view = world.broker(broker);
-        let BrokerView { log, epochs: cache, .. } = view;
-        let in_order = log.windows(2).all(|w| w[0].epoch <= w[1].epoch)
-            && cache.windows(2).all(|w| w[0].epoch < w[1].epoch && w[0].offset < w[1].offset)
-            // A reign that has written nothing yet begins at the log end.
-            && cache.last().is_none_or(|last| usize::from(last.offset) <= log.len());
-        // The entry that covers an offset is the last one that starts at or before it.
-        let agree = view.records().all(|(offset, record)| {
-            let entry = cache.iter().rev().find(|e| usize::from(e.offset) <= offset);
-            entry.is_some_and(|e| e.epoch == record.epoch)
-        });
-        (!in_order || !agree).then_some(Reason::EpochsDisorder { broker })
-    })
-}
-
 #[cfg(test)]
-#[path = "property_tests.rs"]
-mod tests;
+mod tests {
+    use super::*;
+    use crate::fixture::{delete_first_record, healthy};
+    use crate::view::{ClusterView, Outcome, ProcessState, Proposal, Session};
+
+    /// The ids of the properties that a healthy cluster violates after this change.
+    fn violated(change: impl FnOnce(&mut ClusterView)) -> Vec<&'static str> {
+        let mut world = healthy();
+        change(&mut world);
+        PROPERTIES.iter().filter(|p| p.0.check(&world).is_some()).map(|p| p.1).collect()
+    }
+
+    #[test]
+    fn rows_are_indexed_by_discriminant() {
+        assert!(PROPERTIES.iter().enumerate().all(|(i, p)| p.0 as usize == i && p.0.id() == p.1));
+        assert!(WITNESSES.iter().enumerate().all(|(i, w)| w.0 as usize == i && w.0.id() == w.1));
+        assert_eq!(Property::by_id("logs-match"), Some(Property::LogsMatch));
+        assert_eq!(Witness::by_id("error-19"), Some(Witness::Error19));
+        assert_eq!(Property::by_id("error-19"), None);
+        assert_eq!(Witness::by_id("logs-match"), None);
+        assert_eq!((Property::by_id("nonsense"), Witness::by_id("nonsense")), (None, None));
+    }
+
+    #[test]
+    fn each_log_property_detects_only_its_own_violation() {
+        assert!(violated(|_| ()).is_empty());
+        let begun_at_the_end = |w: &mut ClusterView| match &mut w.brokers[0].role {
+            Role::Leader { epoch_start, .. } => *epoch_start = 2,
+            _ => panic!("b1 leads"),
+        };
+        let lags = |w: &mut ClusterView| w.brokers[0].hw = 1;
+        assert_eq!(violated(lags), ["end-offset-kept"]);
+        assert_eq!(
+            violated(|w| (lags(w), begun_at_the_end(w)).0),
+            [""; 0],
+            "no offset is reported yet"
+        );
+        assert_eq!(
+            violated(|w| {
+                w.controller.image.isr = vec![2];
+                w.controller.image.elr.clear();
+                w.controller.image.min_isr = 1;
+                w.controller.image.leader = Some(2);
+                w.brokers[0].log.pop();
+                w.brokers[0].hw = 1;
+                begun_at_the_end(w);
+            }),
+            ["committed-survives"]
+        );
+        assert_eq!(
+            violated(|w| {
+                w.brokers[1].log[0].value = 9;
+                w.ghost.committed.clear();
+            }),
+            ["logs-match"]
+        );
+        assert_eq!(violated(|w| w.ghost.read_differs = true), ["consistent-read"]);
+        assert_eq!(violated(|w| w.ghost.leader_hw_fell = true), ["leader-hw-monotone"]);
+        assert_eq!(violated(|w| w.brokers[1].hw = 3), ["hw-in-log"]);
+        assert_eq!(violated(|w| w.brokers[0].epochs[1].offset = 0), ["epochs-ordered"]);
+        assert_eq!(violated(|w| w.brokers[1].epochs.truncate(1)), ["epochs-ordered"]);
+        let begun_at = |offset| violated(|w| w.brokers[1].epochs.push((2, offset).into()));
+        assert_eq!(begun_at(2), [""; 0], "an epoch without records");
+        assert_eq!(begun_at(3), ["epochs-ordered"], "a start beyond the log end");
+    }
+
+    #[test]
+    fn each_membership_and_produce_property_detects_only_its_own_violation() {
+        let outside = |w: &mut ClusterView| w.controller.image.isr = vec![1];
+        let short = |w: &mut ClusterView| {
+            w.brokers[1].log.pop();
+            w.brokers[1].epochs.pop();
+        };
+        assert_eq!(violated(short), ["candidates-complete"]);
+        assert_eq!(violated(|w| (short(w), outside(w)).0), [""; 0], "no member");
+        assert_eq!(violated(|w| (short(w), w.brokers[1].life = ProcessState::Crashed).0), [""; 0]);
+        assert_eq!(violated(|w| (short(w), w.brokers[1].broker_epoch = 3).0), [""; 0], "restarted");
+        let stopped = violated(|w| (short(w), w.brokers[1].life = ProcessState::Stopped).0);
+        assert_eq!(stopped, ["candidates-complete"]);
+        assert_eq!(violated(|w| w.ghost.dishonest = true), ["acknowledged-honestly"]);
+        assert_eq!(violated(|w| w.ghost.epoch_shared = true), ["one-leader-per-epoch"]);
+        let both = |w: &mut ClusterView| {
+            w.brokers[1].role = w.brokers[0].role.clone();
+            w.brokers[1].hw = 2;
+        };
+        assert_eq!(violated(both), ["one-leader-per-epoch"]);
+        assert_eq!(violated(|w| (both(w), w.brokers[1].life = ProcessState::Crashed).0), [""; 0]);
+        assert_eq!(violated(|w| w.ghost.refused_written = true), ["refused-writes-nothing"]);
+    }
+
+    #[test]
+    fn every_kind_of_unsound_isr_is_detected() {
+        let isr = |change: fn(&mut ClusterView)| violated(change);
+        assert_eq!(isr(|w| w.controller.image.leader = Some(2)), [""; 0]);
+        let leader_outside = |w: &mut ClusterView| w.controller.image.isr = vec![2];
+        assert_eq!(isr(leader_outside), ["isr-sound"]);
+        for state in [Session::Fenced, Session::ShuttingDown] {
+            assert_eq!(violated(|w| w.controller.image.brokers[1].state = state), ["isr-sound"]);
+        }
+        assert_eq!(isr(|w| w.controller.image.elr = vec![2]), ["isr-sound"], "in both");
+        let eligible = |w: &mut ClusterView| {
+            w.controller.image.isr = vec![1];
+            w.controller.image.elr = vec![2];
+        };
+        assert_eq!(isr(eligible), [""; 0]);
+        let full = violated(|w| (eligible(w), w.controller.image.min_isr = 1).0);
+        assert_eq!(full, ["isr-sound"], "although min ISR is met");
+        assert_eq!(isr(|w| *w.leader().1 = vec![1]), ["isr-sound"], "not maximal");
+        let proposed = violated(|w| {
+            *w.leader().1 = vec![1];
+            let isr = vec![(1, Some(1)), (2, Some(2))];
+            *w.leader().2 = Some(Proposal { isr, outcome: Outcome::Unknown });
+        });
+        assert_eq!(proposed, [""; 0], "a proposed member is in the maximal ISR");
+        let older = violated(|w| {
+            *w.leader().1 = vec![1];
+            *w.leader().0 = 0;
+        });
+        assert_eq!(older, [""; 0], "a leader of an older epoch");
+    }
+
+    #[test]
+    fn a_leader_of_an_older_epoch_or_a_dead_one_is_not_the_current_leader() {
+        let lost = |w: &mut ClusterView| {
+            w.controller.image.isr = vec![2];
+            w.controller.image.leader = Some(2);
+            w.controller.image.min_isr = 1;
+            w.brokers[0].log.clear();
+            w.brokers[0].epochs.clear();
+            w.brokers[0].hw = 0;
+        };
+        assert_eq!(violated(lost), ["committed-survives"]);
+        assert_eq!(violated(|w| (lost(w), *w.leader().0 = 0).0), [""; 0]);
+        assert_eq!(violated(|w| (lost(w), w.brokers[0].life = ProcessState::Crashed).0), [""; 0]);
+    }
+
+    #[test]
+    fn outside_the_claim_only_unconditional_properties_are_checked() {
+        let wrong = |w: &mut ClusterView| {
+            w.brokers[1].log[0].value = 9;
+            w.brokers[1].hw = 3;
+            w.brokers[0].log.pop();
+            w.brokers[0].hw = 1;
+        };
+        let lost = violated(|w| (wrong(w), w.ghost.lost = vec![0b11]).0);
+        assert_eq!(lost, ["hw-in-log"]);
+        assert_eq!(violated(|w| (wrong(w), w.ghost.unclean = true).0), ["hw-in-log"]);
+        assert!(violated(|w| (wrong(w), w.ghost.lost = vec![0b1]).0).len() > 1);
+    }
+
+    #[test]
+    fn only_records_that_a_leader_deleted_may_be_missing() {
+        assert_eq!(
+            violated(|w| delete_first_record(w, 2)),
+            ["candidates-complete"],
+            "nobody deleted it"
+        );
+        assert_eq!(
+            violated(|w| delete_first_record(w, 1)),
+            ["committed-survives", "candidates-complete"]
+        );
+        let deleted = |w: &mut ClusterView| {
+            delete_first_record(w, 2);
+            w.ghost.deleted = 1;
+        };
+        assert_eq!(violated(deleted), [""; 0]);
+        assert_eq!(violated(|w| (deleted(w), w.brokers[1].hw = 0).0), ["hw-in-log"]);
+        let lost = violated(|w| {
+            deleted(w);
+            w.brokers[1].log.pop();
+        });
+        assert_eq!(lost, ["candidates-complete"], "the next record");
+        let other = violated(|w| {
+            w.ghost.deleted = 1;
+            w.brokers[1].log[0].value = 9;
+        });
+        assert_eq!(other, ["logs-match", "candidates-complete"], "another one in its place");
+    }
+}

@@ -1,4 +1,5 @@
-//! The trace file: JSON Lines, a header, the start, then one step per line.
+//! The trace file and its validation: JSON Lines with a header, the initial state, then one step
+//! per line.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,16 +9,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::action::{Action, CONTROLLER, Connection, Node};
 pub use crate::bounds::{Bounds, Budget, Clock, Elr, Flush, Interleaving, Metadata, Unclean};
-use crate::message::{ClientAnswer, Envelope};
-use crate::view::{BrokerView, ControllerView};
+pub use crate::deprecated::trace::*;
+use crate::message::{ClientResponse, Envelope, Image, Message};
+use crate::progress::Progress;
+use crate::property::Property;
+use crate::view::{BrokerView, ClusterView, ControllerView, Role};
+use crate::witness::{Transition, Witness};
 
 /// The name in every header.
 pub const FORMAT: &str = "klog-trace";
 /// The version this crate writes, and the newest it reads.
 pub const VERSION: u32 = 1;
 
-/// Where the correct code must part from a trace of a faulty protocol, as predicted by running
-/// both rule sets of the model on the script before any code ran.
+/// Where a correct implementation must diverge from a trace of a faulty protocol. It is predicted
+/// by running the model's correct and faulty rules on the same actions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Divergence {
@@ -39,75 +44,75 @@ pub struct Divergence {
 pub enum Expect {
     /// Agreement in every step.
     Conform,
-    /// Agreement up to a step, and there exactly this difference first.
+    /// Agreement before the given step, and exactly this first difference in it.
     Diverge(Divergence),
 }
 
-/// The first line.
+/// Line 1 of a trace: where it comes from and what it shows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Header {
-    /// [`FORMAT`].
+    /// Always `klog-trace`.
     pub format: String,
-    /// [`VERSION`].
+    /// The format version, currently 1.
     pub version: u32,
-    /// The protocol's name.
+    /// The protocol that the model ran, as in `check list protocols`.
     pub protocol: String,
-    /// The rules that are broken in it.
+    /// The faults injected into the rules, as in `check list faults`.
     pub faults: Vec<String>,
-    /// The scenario's name.
+    /// The scenario that the trace was recorded in.
     pub scenario: String,
-    /// What it is bounded by.
+    /// The cluster's size and configuration, and the budgets that the steps stay within.
     pub bounds: Bounds,
-    /// The property or witness the trace shows.
+    /// The id of the property or witness that the trace is about.
     pub property: String,
-    /// How the property fares in this trace: `violated`, `witnessed` or `holds`.
+    /// The result for `property` in this trace: `violated`, `witnessed` or `holds`.
     pub verdict: String,
-    /// What the correct code must do.
+    /// What a replay on a correct implementation must show.
     pub expect: Expect,
-    /// For a script taken over from another protocol: the actions that are not enabled here.
+    /// If the actions come from a trace of another protocol: those that were not enabled here.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<Action>,
-    /// Number of steps that follow; a file with fewer was cut.
+    /// Number of steps that follow; a file with fewer is truncated.
     pub steps: usize,
-    /// See [`Trace::fingerprint`]. A changed one says that the trace, and so the model that
-    /// recorded it, is another.
+    /// 64-bit FNV-1a of the whole file with this field empty, as 16 hexadecimal digits. It detects
+    /// edits to the trace and changes of the model that recorded it.
     pub fingerprint: String,
 }
 
-/// The second line: every node before the first step, and what is in flight.
+/// Line 2 of a trace: the initial state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Start {
-    /// Every broker.
+    /// The state of every broker, by id.
     pub brokers: BTreeMap<Node, BrokerView>,
-    /// The controller.
+    /// The state of the controller.
     pub controller: ControllerView,
-    /// Messages in flight.
+    /// The messages already sent, oldest first.
     pub in_flight: Vec<Envelope>,
 }
 
-/// A message that no later state of its receiver would act on, removed in this step.
+/// A stale message, dropped in this step because its receiver would ignore it in every later state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct Discarded {
+#[serde(rename = "Discarded", deny_unknown_fields)]
+pub struct DiscardedMessage {
     /// The connection it was on.
     #[serde(default)]
     pub connection: Connection,
-    /// The message.
+    /// The message as it was sent.
     pub envelope: Envelope,
 }
 
-/// A message value committed at an offset in this step.
-pub type Committed = (u8, u8);
+/// The offset and value of a committed record.
+pub type CommittedRecord = (u8, u8);
 
-/// One step and everything it made visible.
+/// Line 3 onwards: one action and all its observable effects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Step {
-    /// 1 for the first.
+    /// The step's number, from 1.
     pub step: usize,
-    /// What was done.
+    /// The action taken, tagged by `kind`.
     pub action: Action,
     /// The complete state of every broker that changed.
     pub brokers: BTreeMap<Node, BrokerView>,
@@ -116,35 +121,34 @@ pub struct Step {
     pub controller: Option<ControllerView>,
     /// Messages newly sent, in order.
     pub sent: Vec<Envelope>,
-    /// Messages removed since nobody would act on them.
+    /// Stale messages that were dropped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub discarded: Vec<Discarded>,
-    /// The answer in `sent` was read at once, and made its follower do nothing but ask again.
+    pub discarded: Vec<DiscardedMessage>,
+    /// The follower, if any, whose response in `sent` was delivered within this step, because all
+    /// it does with it is fetch again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idle: Option<Node>,
     /// Brokers that may apply the metadata record published in this step alone; for the others
     /// it counts as part of the next one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub published_to: Vec<Node>,
-    /// What clients were told.
-    pub answers: Vec<ClientAnswer>,
-    /// Promises made in this step: (offset, value).
+    /// Responses to producers.
+    pub answers: Vec<ClientResponse>,
+    /// Records committed in this step, each as `[offset, value]`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub committed: Vec<Committed>,
+    pub committed: Vec<CommittedRecord>,
 }
 
-/// A whole trace.
+/// A parsed trace file.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
 pub struct Trace {
-    /// The first line.
     pub header: Header,
-    /// The second line.
     pub start: Start,
-    /// The steps.
     pub steps: Vec<Step>,
 }
 
-/// Why a file is no trace.
+/// Why a file is not a valid trace.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct TraceError {
     /// Line, from 1.
@@ -167,7 +171,8 @@ impl fmt::Display for TraceError {
     }
 }
 
-pub(crate) const RECORD_ANEW: &str = "record it anew with `check record`";
+const RECORD_AGAIN: &str = "record it again with `check record`";
+const FIX_LINE: &str = "fix the line, or record the trace again";
 
 impl Trace {
     /// [`Trace::parse`] of the bytes of a file, which must be UTF-8.
@@ -184,19 +189,19 @@ impl Trace {
     /// step out of order and a missing or surplus line are errors.
     pub fn parse(text: &str) -> Result<Self, TraceError> {
         let fail = |line, what: String, remedy| TraceError { line, column: 0, what, remedy };
-        let cut = "the file was cut: restore it, or record it anew with `check record`";
+        let truncated = "the file is truncated: restore it, or record it again with `check record`";
         let mut lines = text.lines().enumerate().map(|(i, l)| (i + 1, l));
         let (_, first) =
-            lines.next().ok_or_else(|| fail(1, "the file is empty".into(), RECORD_ANEW))?;
+            lines.next().ok_or_else(|| fail(1, "the file is empty".into(), RECORD_AGAIN))?;
         let header = parse_header(first)?;
         let (_, second) =
-            lines.next().ok_or_else(|| fail(2, "the start line is missing".into(), cut))?;
+            lines.next().ok_or_else(|| fail(2, "the start line is missing".into(), truncated))?;
         let start: Start = parse_line(2, second)?;
         let mut steps = Vec::new();
         for (number, line) in lines {
             let step: Step = parse_line(number, line)?;
             if step.step != steps.len() + 1 {
-                let what = format!("step {} stands where {} belongs", step.step, steps.len() + 1);
+                let what = format!("found step {}, expected step {}", step.step, steps.len() + 1);
                 return Err(fail(number, what, "restore the order of the lines"));
             }
             steps.push(step);
@@ -205,7 +210,7 @@ impl Trace {
             let what = format!("{} steps, but the header says {}", steps.len(), header.steps);
             let ends = "the last line has no line end".to_owned();
             let what = if steps.len() == header.steps { ends } else { what };
-            return Err(fail(steps.len() + 2, what, cut));
+            return Err(fail(steps.len() + 2, what, truncated));
         }
         let trace = Self { header, start, steps };
         trace.check_shape()?;
@@ -213,11 +218,11 @@ impl Trace {
         Ok(trace)
     }
 
-    /// Whether the trace is about the brokers of its bounds and about no other.
+    /// Checks that the trace has steps, and that its initial state and actions name exactly the
+    /// brokers of its bounds.
     pub fn check_shape(&self) -> Result<(), TraceError> {
         let fail = |line, what| {
-            let remedy =
-                if line == 1 { "mend the header" } else { "mend the line, or record it anew" };
+            let remedy = if line == 1 { "fix the header" } else { FIX_LINE };
             Err(TraceError { line, column: 0, what, remedy })
         };
         let Bounds { brokers, min_isr, .. } = self.header.bounds;
@@ -234,10 +239,31 @@ impl Trace {
             let of_step = step.published_to.iter().chain(step.brokers.keys()).copied();
             let reset = matches!(step.action, Action::Reset { .. });
             let named = step.action.nodes().into_iter().flatten();
-            let mut named = named.filter(|id| !reset || *id != CONTROLLER).chain(of_step);
-            if let Some(id) = named.find(|id| !(1..=brokers).contains(id)) {
-                return fail(line, format!("b{id} is none of {brokers} brokers"));
-            }
+            let named = named.filter(|id| !reset || *id != CONTROLLER).chain(of_step);
+            check_ids(&self.header.bounds, named).or_else(|what| fail(line, what))?;
+        }
+        Ok(())
+    }
+
+    /// Checks that views, messages and responses refer only to brokers and values within the
+    /// bounds, so that properties can index by them. [`Trace::check_shape`] covers the actions.
+    pub fn check_names(&self) -> Result<(), TraceError> {
+        let bounds = &self.header.bounds;
+        let at = |line| move |what| TraceError { line, column: 0, what, remedy: FIX_LINE };
+        let start = &self.start;
+        let brokers = start.brokers.values().try_for_each(|view| check_broker(bounds, view));
+        brokers
+            .and_then(|()| check_controller(bounds, &start.controller))
+            .and_then(|()| start.in_flight.iter().try_for_each(|sent| check_message(bounds, sent)))
+            .map_err(at(2))?;
+        for (line, step) in (3..).zip(&self.steps) {
+            let values = step.answers.iter().map(|response| response.value);
+            let brokers = step.brokers.values().try_for_each(|view| check_broker(bounds, view));
+            brokers
+                .and_then(|()| step.controller.iter().try_for_each(|k| check_controller(bounds, k)))
+                .and_then(|()| step.sent.iter().try_for_each(|sent| check_message(bounds, sent)))
+                .and_then(|()| check_values(bounds, values))
+                .map_err(at(line))?;
         }
         Ok(())
     }
@@ -285,7 +311,7 @@ fn parse_header(line: &str) -> Result<Header, TraceError> {
         }
         if kind.version != VERSION {
             let what = format!("version {}, this program reads version {VERSION}", kind.version);
-            return fail(what, "use the program that wrote it, or record it anew");
+            return fail(what, "use the program that wrote it, or record it again");
         }
     }
     parse_line(1, line)
@@ -294,14 +320,119 @@ fn parse_header(line: &str) -> Result<Header, TraceError> {
 fn parse_line<T: for<'a> Deserialize<'a>>(number: usize, line: &str) -> Result<T, TraceError> {
     serde_json::from_str(line).map_err(|e| {
         let remedy = if e.is_eof() {
-            "the line was cut: restore it, or record the trace anew"
+            "the line is truncated: restore it, or record the trace again"
         } else {
-            "mend the line, or record the trace anew"
+            FIX_LINE
         };
-        // serde_json appends its own place, which is always line 1 here.
+        // serde_json appends its own position, which is always line 1 here.
         let what = e.to_string();
         let what = what.rsplit_once(" at line ").map_or(what.as_str(), |(w, _)| w).to_owned();
         TraceError { line: number, column: e.column(), what, remedy }
+    })
+}
+
+fn check_ids(bounds: &Bounds, named: impl IntoIterator<Item = Node>) -> Result<(), String> {
+    let brokers = bounds.brokers;
+    let unknown_id = named.into_iter().find(|id| !(1..=brokers).contains(id));
+    unknown_id.map_or(Ok(()), |id| Err(format!("b{id} is not one of the {brokers} brokers")))
+}
+
+fn check_registrations(bounds: &Bounds, registered: usize) -> Result<(), String> {
+    let brokers = bounds.brokers;
+    let wrong = || format!("{registered} brokers are registered, but the bounds have {brokers}");
+    (registered == usize::from(brokers)).then_some(()).ok_or_else(wrong)
+}
+
+fn check_values(bounds: &Bounds, named: impl IntoIterator<Item = u8>) -> Result<(), String> {
+    let records = bounds.records;
+    let unknown = named.into_iter().find(|value| !(1..=records).contains(value));
+    let error = |value| format!("value {value} is not one of the {records} produced");
+    unknown.map_or(Ok(()), |value| Err(error(value)))
+}
+
+fn check_broker(bounds: &Bounds, view: &BrokerView) -> Result<(), String> {
+    check_values(bounds, view.waiting.iter().map(|waiting| waiting.value))?;
+    match &view.role {
+        Role::None => Ok(()),
+        Role::Follower { leader, .. } => check_ids(bounds, *leader),
+        Role::Leader { isr, pending, followers, known, .. } => {
+            let proposed = pending.iter().flat_map(|p| &p.isr).map(|member| member.0);
+            let followers = followers.iter().map(|follower| follower.broker);
+            check_ids(bounds, isr.iter().copied().chain(proposed).chain(followers))?;
+            check_registrations(bounds, known.len())
+        }
+    }
+}
+
+fn check_controller(bounds: &Bounds, view: &ControllerView) -> Result<(), String> {
+    std::iter::once(&view.image).chain(&view.old).try_for_each(|image| {
+        let Image { leader, last_leader, isr, elr, brokers, .. } = image;
+        check_ids(bounds, leader.iter().chain(last_leader).chain(isr).chain(elr).copied())?;
+        check_registrations(bounds, brokers.len())
+    })
+}
+
+fn check_message(bounds: &Bounds, sent: &Envelope) -> Result<(), String> {
+    match &*sent.message {
+        Message::AlterPartition { isr, .. } => {
+            check_ids(bounds, isr.iter().map(|member| member.0).chain([sent.from]))
+        }
+        Message::AlterPartitionAnswer { isr, .. } => {
+            check_ids(bounds, isr.iter().copied().chain([sent.to]))
+        }
+        _ => check_ids(bounds, [sent.from, sent.to]),
+    }
+}
+
+/// Checks a trace's header against its steps: the fingerprint, and the verdict on its property or
+/// witness.
+///
+/// The trace must have passed [`Trace::check_shape`].
+pub fn check_header(trace: &Trace) -> Result<(), TraceError> {
+    let fail = |what| Err(TraceError { line: 1, column: 0, what, remedy: RECORD_AGAIN });
+    let header = &trace.header;
+    let fingerprint = trace.fingerprint();
+    if header.fingerprint != fingerprint {
+        return fail(format!(
+            "the fingerprint of this text is {fingerprint}, so it was changed after it was recorded"
+        ));
+    }
+    let id = header.property.as_str();
+    let verdict = match (Property::by_id(id), Witness::by_id(id)) {
+        (Some(property), _) if violated(trace, property) => "violated",
+        (Some(_), _) => "holds",
+        (None, Some(witness)) if witnessed(trace, witness) => "witnessed",
+        (None, Some(_)) => "not shown",
+        // A single path cannot decide a progress property; only a fault can violate one.
+        (None, None) if Progress::by_id(id).is_some() && header.faults.is_empty() => "holds",
+        (None, None) if Progress::by_id(id).is_some() => "violated",
+        (None, None) => return fail(format!("no property or witness is called `{id}`")),
+    };
+    if header.verdict == verdict {
+        return Ok(());
+    }
+    fail(format!("the header says `{id}` {}, but the steps say {verdict}", header.verdict))
+}
+
+fn violated(trace: &Trace, property: Property) -> bool {
+    any_step(trace, |transition| property.check(transition.after).is_some())
+}
+
+fn witnessed(trace: &Trace, witness: Witness) -> bool {
+    any_step(trace, |transition| witness.occurs_in(transition))
+}
+
+/// Whether any step of the trace satisfies the predicate.
+fn any_step(trace: &Trace, predicate: impl Fn(&Transition<'_, ClusterView>) -> bool) -> bool {
+    let mut before = ClusterView::at(&trace.start, trace.header.bounds.policy());
+    trace.steps.iter().any(|step| {
+        let after = before.after(step);
+        let (action, sent, answers) = (&step.action, step.sent.iter(), &step.answers);
+        let sent = &sent.collect::<Vec<_>>();
+        let found =
+            predicate(&Transition { before: &before, action, after: &after, sent, answers });
+        before = after;
+        found
     })
 }
 
@@ -313,5 +444,139 @@ pub fn fnv1a(text: &str) -> u64 {
 }
 
 #[cfg(test)]
-#[path = "trace_tests.rs"]
-mod tests;
+mod tests {
+    use super::*;
+    use crate::action::Acks;
+    use crate::view::{BrokerState, ProcessState, Session};
+
+    fn sample() -> Trace {
+        let view = BrokerView {
+            life: ProcessState::Up,
+            broker_epoch: 1,
+            role: Role::Follower { epoch: 0, leader: Some(1), truncating: false },
+            partition_epoch: 0,
+            log: vec![(0, 1).into()],
+            log_start: 0,
+            epochs: vec![(0, 0).into()],
+            hw: 0,
+            hw_checkpoint: 0,
+            proposed_at: None,
+            waiting: vec![],
+            diverged: None,
+            cut_off: Vec::new(),
+            flushing: None,
+        };
+        let image = Image {
+            leader: Some(1),
+            leader_epoch: 0,
+            partition_epoch: 0,
+            isr: vec![1],
+            elr: vec![],
+            last_leader: None,
+            min_isr: 1,
+            brokers: vec![BrokerState { epoch: 1, state: Session::Active }],
+        };
+        let isr = vec![(1, Some(1))];
+        let proposal =
+            Message::AlterPartition { broker_epoch: 1, leader_epoch: 0, partition_epoch: 0, isr };
+        let envelope = Envelope { from: 1, to: 0, message: proposal.into() };
+        let step = Step {
+            step: 1,
+            action: Action::Produce { broker: 1, acks: Acks::All },
+            brokers: BTreeMap::from([(1, view.clone())]),
+            controller: None,
+            sent: vec![envelope.clone()],
+            discarded: vec![DiscardedMessage {
+                connection: Connection::Broken,
+                envelope: envelope.clone(),
+            }],
+            idle: Some(1),
+            published_to: vec![1],
+            answers: vec![ClientResponse { value: 1, error: 19, offset: None }],
+            committed: vec![(0, 1)],
+        };
+        Trace {
+            header: header(),
+            start: Start {
+                brokers: BTreeMap::from([(1, view)]),
+                controller: ControllerView { image, last_broker_epoch: 1, old: None },
+                in_flight: vec![envelope],
+            },
+            steps: vec![step.clone(), Step { step: 2, ..step }],
+        }
+    }
+
+    fn header() -> Header {
+        Header {
+            format: FORMAT.into(),
+            version: VERSION,
+            protocol: "klog".into(),
+            faults: vec![],
+            scenario: "sample".into(),
+            bounds: Bounds {
+                brokers: 1,
+                records: 1,
+                acks: vec![Acks::All],
+                interleaving: Interleaving::Full,
+                ..Bounds::NOTHING
+            },
+            property: "error-19".into(),
+            verdict: "witnessed".into(),
+            expect: Expect::Conform,
+            skipped: vec![],
+            steps: 2,
+            fingerprint: "0".into(),
+        }
+    }
+
+    fn error(text: &str) -> String {
+        Trace::parse(text).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn a_trace_reads_back_as_it_was_written() {
+        let trace = sample();
+        let text = trace.to_text();
+        assert_eq!(text.lines().count(), 4);
+        let back = Trace::parse(&text).unwrap();
+        assert_eq!(back, trace);
+        assert_eq!(back.to_text(), text);
+    }
+
+    #[test]
+    fn a_file_truncated_at_any_byte_is_rejected() {
+        let text = sample().to_text();
+        for length in 0..text.len() {
+            assert!(Trace::parse(&text[..length]).is_err(), "truncated at byte {length}");
+        }
+    }
+
+    #[test]
+    fn errors_name_the_line_and_the_remedy() {
+        let text = sample().to_text();
+        let unknown = text.replacen("\"step\":1", "\"colour\":1,\"step\":1", 1);
+        let message = error(&unknown);
+        assert!(message.starts_with("line 3, column 9: unknown field `colour`"), "{message}");
+        let version = error(&text.replace("\"version\":1", "\"version\":2"));
+        assert!(
+            version.starts_with("line 1: version 2, this program reads version 1"),
+            "{version}"
+        );
+        let format = error(&text.replace("klog-trace", "other"));
+        assert!(format.starts_with("line 1: format `other`"), "{format}");
+        let missing: String = text.lines().take(3).map(|l| l.to_owned() + "\n").collect();
+        assert!(error(&missing).starts_with("line 3: 1 steps, but the header says 2"));
+        let unknown_id = error(&text.replacen("\"isr\":[1]", "\"isr\":[9]", 1));
+        assert!(unknown_id.starts_with("line 2: b9 is not one of the 1 brokers"), "{unknown_id}");
+        let swapped = text.replace("\"step\":2", "\"step\":3");
+        assert!(error(&swapped).starts_with("line 4: found step 3, expected step 2"));
+        assert!(error("").starts_with("line 1: the file is empty"));
+    }
+
+    #[test]
+    fn the_hash_of_fingerprints_is_the_published_one() {
+        assert_eq!(fnv1a(""), 0xcbf2_9ce4_8422_2325);
+        assert_eq!(fnv1a("a"), 0xaf63_dc4c_8601_ec8c);
+        assert_eq!(fnv1a("foobar"), 0x8594_4171_f739_67e8);
+    }
+}

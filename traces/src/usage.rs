@@ -1,22 +1,23 @@
-//! Wrong usage in one line, for the programs that read traces.
+//! One-line usage errors, shared by the command line programs.
 
 use std::io::Write as _;
 
-/// What a command line parser printed, as one line: what is wrong, the tips, where to look. The
-/// usage text is left to `--help`. `asked` is the subcommand, where there is one.
-pub fn one_line(program: &str, asked: Option<&str>, printed: &str) -> String {
-    let kept = printed.lines().map(str::trim).take_while(|line| !line.starts_with("Usage:"));
-    let kept = kept.filter(|line| !line.is_empty() && !line.starts_with("For more information"));
-    let parts: Vec<&str> = kept.map(|line| line.strip_prefix("error: ").unwrap_or(line)).collect();
+pub use crate::deprecated::usage::*;
+
+/// Condenses clap's error output to one line: the error, its tips, and which `--help` to read.
+pub fn one_line(program: &str, subcommand: Option<&str>, printed: &str) -> String {
+    let lines = printed.lines().map(str::trim).take_while(|line| !line.starts_with("Usage:"));
+    let lines = lines.filter(|line| !line.is_empty() && !line.starts_with("For more information"));
+    let parts: Vec<&str> = lines.map(|line| line.strip_prefix("error: ").unwrap_or(line)).collect();
     let what = parts.join("; ").replace(":; ", ": ");
-    format!("{program}: {what}; see `{} --help`", command(program, asked, printed))
+    format!("{program}: {what}; see `{} --help`", command(program, subcommand, printed))
 }
 
-/// The program and the subcommands in the usage line: whose help says more. What is said of a
-/// value has no such line.
-fn command(program: &str, asked: Option<&str>, printed: &str) -> String {
+/// The command whose `--help` to refer to, taken from the usage line. Errors about a value have no
+/// usage line.
+fn command(program: &str, subcommand: Option<&str>, printed: &str) -> String {
     let Some(usage) = printed.lines().find_map(|line| line.trim().strip_prefix("Usage: ")) else {
-        return [Some(program), asked].into_iter().flatten().collect::<Vec<_>>().join(" ");
+        return [Some(program), subcommand].into_iter().flatten().collect::<Vec<_>>().join(" ");
     };
     let words = usage.split(' ');
     let plain = |word: &&str| word.bytes().all(|b| b.is_ascii_lowercase() || b == b'-');
@@ -25,8 +26,8 @@ fn command(program: &str, asked: Option<&str>, printed: &str) -> String {
     named.join(" ")
 }
 
-/// A line of diagnosis; who cannot be told is not told, and the exit code says it all the same.
-pub fn say(line: &str) {
+/// Like `eprintln!`, but does not panic if stderr is closed: the exit code still reports the error.
+pub fn print_error(line: &str) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
@@ -46,9 +47,9 @@ mod tests {
         );
         let printed = "error: invalid value '0' for '--runs <RUNS>': 0 is not in 1..=99\n\nFor \
                        more information, try '--help'.\n";
-        let said = |asked| one_line("check", asked, printed);
+        let line = |subcommand| one_line("check", subcommand, printed);
         let what = "check: invalid value '0' for '--runs <RUNS>': 0 is not in 1..=99; see";
-        assert_eq!(said(Some("bench")), format!("{what} `check bench --help`"));
-        assert_eq!(said(None), format!("{what} `check --help`"));
+        assert_eq!(line(Some("bench")), format!("{what} `check bench --help`"));
+        assert_eq!(line(None), format!("{what} `check --help`"));
     }
 }

@@ -1,191 +1,16 @@
-//! What can be seen of a node: its complete state in the shared vocabulary.
+//! The observable state of brokers, controller and cluster, on which model and implementation are
+//! compared.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::action::Node;
-use crate::bounds::{Elr, Unclean, is_zero};
+use crate::action::{Action, Node};
+use crate::bounds::{Elr, Unclean};
+pub use crate::deprecated::view::*;
 use crate::ghost::Ghost;
-use crate::message::Member;
-pub use crate::record::{EpochStart, Record};
-
-/// A broker as the controller registered it.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(deny_unknown_fields)]
-pub struct BrokerState {
-    /// Broker epoch of the registered life.
-    pub epoch: u8,
-    /// Fenced brokers are no members of an ISR and lead nothing.
-    pub state: Session,
-}
-
-/// Whether the controller counts a broker in.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "kebab-case")]
-pub enum Session {
-    /// It may lead and be a member.
-    Active,
-    /// It may not.
-    Fenced,
-    /// It is on its way down and may not (B5).
-    ShuttingDown,
-}
-
-/// What a leader knows of one follower.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(deny_unknown_fields)]
-pub struct Progress {
-    /// Which follower.
-    pub broker: Node,
-    /// Its LEO as its last good fetch of this epoch told; none: not heard in this epoch.
-    pub leo: Option<u8>,
-    /// The broker epoch that fetch carried.
-    pub broker_epoch: Option<u8>,
-    /// How recently it was heard; none where the clock is slow, since nothing is recent there.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub heard: Option<Heard>,
-}
-
-impl Progress {
-    /// Whether it may join the ISR as far as its registration goes: active, and in the very life
-    /// that fetched (KIP-841, KIP-903).
-    pub fn is_eligible(&self, registered: BrokerState) -> bool {
-        registered.state == Session::Active && self.broker_epoch == Some(registered.epoch)
-    }
-}
-
-/// What of a follower is recent, which is: since the clock last jumped past the lag limit.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(deny_unknown_fields)]
-pub struct Heard {
-    /// Whether it was caught up recently (U2, second half of C1).
-    pub caught_up: bool,
-    /// The leader's LEO at its previous fetch; none if that fetch is not recent.
-    pub previous: Option<u8>,
-}
-
-/// A change of the ISR that the leader proposed and whose outcome it does not know.
-#[derive(
-    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(deny_unknown_fields)]
-pub struct Proposal {
-    /// The ISR it wants, ascending. Members count in the maximal ISR from now on (E2), and those
-    /// that shall leave count still (S2).
-    pub isr: Vec<Member>,
-    /// What is known of its fate.
-    pub outcome: Outcome,
-}
-
-/// What a leader knows of the fate of its proposal.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "kebab-case")]
-pub enum Outcome {
-    /// Not decided as far as is known; sent again if it got lost (R4).
-    Open,
-    /// An earlier try may have been applied; only metadata can tell (R3).
-    Unknown,
-}
-
-/// An acks=all produce that waits for the high watermark.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(deny_unknown_fields)]
-pub struct Waiting {
-    /// Offset of the record; it is committed when HW > offset.
-    pub offset: u8,
-    /// Its value.
-    pub value: u8,
-    /// The leader epoch it was appended in (B70).
-    pub epoch: u8,
-}
-
-/// What a broker believes it is.
-#[derive(
-    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(tag = "is", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Role {
-    /// It has applied no metadata since it started.
-    None,
-    /// It leads in `epoch`.
-    Leader {
-        /// Leader epoch.
-        epoch: u8,
-        /// Its LEO when the epoch began.
-        epoch_start: u8,
-        /// The committed ISR, ascending.
-        isr: Vec<Node>,
-        /// The proposal whose outcome is open.
-        pending: Option<Proposal>,
-        /// Every other replica, ascending.
-        followers: Vec<Progress>,
-        /// `min.insync.replicas` as the metadata it applied says.
-        min_isr: u8,
-        /// Every broker's registration as the metadata it applied says, broker 1 first.
-        known: Vec<BrokerState>,
-    },
-    /// It follows `leader` (none: the partition has no leader) in `epoch`.
-    Follower {
-        /// Leader epoch.
-        epoch: u8,
-        /// Whom it fetches from.
-        leader: Option<Node>,
-        /// Whether it has asked where the newest epoch of its log ends, and fetches nothing before
-        /// it knows (only where it asks before it fetches).
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        truncating: bool,
-    },
-}
-
-impl Role {
-    /// The leader epoch; none before the first metadata of a life.
-    pub fn epoch(&self) -> Option<u8> {
-        match *self {
-            Self::None => None,
-            Self::Leader { epoch, .. } | Self::Follower { epoch, .. } => Some(epoch),
-        }
-    }
-}
-
-/// A flush that has begun (D2).
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(deny_unknown_fields)]
-pub struct Flushing {
-    /// The log end when it began.
-    pub upto: u8,
-    /// The log was not cut below here since, so what it flushes stands there still.
-    pub uncut: u8,
-}
-
-/// Whether a broker's process runs, and how it ended if not.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "kebab-case")]
-pub enum Life {
-    /// It runs.
-    Up,
-    /// The process died; the machine runs on, so nothing written is lost.
-    Crashed,
-    /// The machine lost power; the unflushed end of the log may be lost.
-    PowerLost,
-    /// It was shut down; everything is on disk, and a marker with its broker epoch says so (D3).
-    Stopped,
-}
+use crate::is_default;
+use crate::message::{ClientResponse, Image, Member};
+use crate::trace::{Start, Step};
 
 /// A broker's complete state. A dead broker has role none, HW 0 and partition epoch 0; its log is
 /// what a recovery would find.
@@ -195,17 +20,18 @@ pub enum Life {
 #[serde(deny_unknown_fields)]
 pub struct BrokerView {
     /// Whether the process runs.
-    pub life: Life,
-    /// Broker epoch of its present life (dead: of its last).
+    pub life: ProcessState,
+    /// The broker epoch of its current incarnation, or of the last one if it is down.
     pub broker_epoch: u8,
-    /// What it believes it is.
+    /// Leader, follower or neither, tagged by `is`.
     pub role: Role,
-    /// Newest partition epoch it has learnt.
+    /// The latest partition epoch it knows.
     pub partition_epoch: u8,
-    /// The log, offset 0 first; below its start there is [`Record::DELETED`].
+    /// The log, indexed by offset, so its length is the LEO. Entries below `log_start` are `[0,
+    /// 0]`.
     pub log: Vec<Record>,
-    /// Log start: the offset of the first record that is kept.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    /// The log start offset.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub log_start: u8,
     /// Leader-epoch cache, ascending.
     pub epochs: Vec<EpochStart>,
@@ -213,27 +39,28 @@ pub struct BrokerView {
     pub hw: u8,
     /// The checkpointed high watermark on disk.
     pub hw_checkpoint: u8,
-    /// The proposal on its way to the controller, also when it is void by now (S3): the leader
-    /// epoch and the partition epoch it was made at.
+    /// Leader epoch and partition epoch of the AlterPartition request in flight, even if that
+    /// request is obsolete by now (S3).
     pub proposed_at: Option<(u8, u8)>,
-    /// acks=all produces that are not answered, oldest first.
-    pub waiting: Vec<Waiting>,
-    /// Where the leader's log ends the asked epoch, as long as this log is not cut there (only
-    /// where a cut is a step of its own).
+    /// Delayed acks=all produces, oldest first.
+    pub waiting: Vec<DelayedProduce>,
+    /// A diverging epoch and end offset that it has received but not yet truncated to (only in
+    /// protocols where truncation is a separate step).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub diverged: Option<EpochStart>,
-    /// Records that were cut off the log and are still on the disk behind its end (only where a
-    /// cut is not durable).
+    /// Truncated records that are still on disk past the log end (only in protocols where
+    /// truncation is not durable).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut_off: Vec<Record>,
-    /// The flush that began last in this life. After a clean stop: the one that was taken for more
-    /// than it did (only where that is possible); a power loss can still take what is not `uncut`.
+    /// The latest flush of this incarnation. After a clean stop it is set only if a faulty protocol
+    /// overestimated what the flush covered; a power loss can then take the records from `uncut`
+    /// on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub flushing: Option<Flushing>,
+    pub flushing: Option<PendingFlush>,
 }
 
 impl BrokerView {
-    /// The records that are kept, each with its offset.
+    /// The records from the log start on, each with its offset.
     pub fn records(&self) -> impl Iterator<Item = (usize, &Record)> {
         self.log.iter().enumerate().skip(self.log_start.into())
     }
@@ -245,7 +72,7 @@ impl BrokerView {
         pairs.find_map(|(at, (one, other))| (one != other && at >= start).then_some(at))
     }
 
-    /// The effective minimum size of the ISR as this leader of `brokers` replicas knows it.
+    /// The min ISR in this leader's metadata, capped at `brokers`; `None` if it is not a leader.
     pub fn known_min_isr(&self, brokers: Node) -> Option<u8> {
         match self.role {
             Role::Leader { min_isr, .. } => Some(min_isr.min(brokers)),
@@ -262,24 +89,265 @@ impl BrokerView {
     }
 }
 
+/// Whether a broker's process runs, and how it ended if not.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename = "Life", rename_all = "kebab-case")]
+pub enum ProcessState {
+    /// The process is running.
+    Up,
+    /// The process died but the page cache survives, so nothing written is lost.
+    Crashed,
+    /// The machine lost power; the unflushed end of the log may be lost.
+    PowerLost,
+    /// Shut down cleanly: everything is flushed, and a marker holds its broker epoch (D3).
+    Stopped,
+}
+
+/// A broker's role according to the metadata it has applied, which may be stale.
+#[derive(
+    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(tag = "is", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum Role {
+    /// It has applied no metadata since it started.
+    None,
+    /// It leads in `epoch`.
+    Leader {
+        /// Leader epoch.
+        epoch: u8,
+        /// Its LEO when the epoch began.
+        epoch_start: u8,
+        /// The committed ISR, ascending.
+        isr: Vec<Node>,
+        /// The pending ISR change, if any.
+        pending: Option<Proposal>,
+        /// Every other replica, ascending.
+        followers: Vec<FollowerState>,
+        /// `min.insync.replicas` in its metadata cache.
+        min_isr: u8,
+        /// Every broker's registration in its metadata cache, broker 1 first.
+        known: Vec<BrokerState>,
+    },
+    /// It follows `leader` (none: the partition has no leader) in `epoch`.
+    Follower {
+        /// Leader epoch.
+        epoch: u8,
+        /// The broker it fetches from.
+        leader: Option<Node>,
+        /// Whether it awaits an OffsetForLeaderEpoch response before it fetches (only in protocols
+        /// that send that request).
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        truncating: bool,
+    },
+}
+
+impl Role {
+    /// The leader epoch; `None` until this incarnation has applied metadata.
+    pub fn epoch(&self) -> Option<u8> {
+        match *self {
+            Self::None => None,
+            Self::Leader { epoch, .. } | Self::Follower { epoch, .. } => Some(epoch),
+        }
+    }
+}
+
+/// What a leader knows of one follower.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename = "Progress", deny_unknown_fields)]
+pub struct FollowerState {
+    /// The follower's id.
+    pub broker: Node,
+    /// Its LEO according to its last valid fetch in this leader epoch; none before the first.
+    pub leo: Option<u8>,
+    /// The broker epoch that fetch carried.
+    pub broker_epoch: Option<u8>,
+    /// How recent its fetches are; none under the slow clock, where nothing is recent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub heard: Option<FetchRecency>,
+}
+
+impl FollowerState {
+    /// Whether its registration allows it to join the ISR: it is active, with the broker epoch that
+    /// its fetch carried (KIP-841, KIP-903).
+    pub fn is_eligible(&self, registered: BrokerState) -> bool {
+        registered.state == Session::Active && self.broker_epoch == Some(registered.epoch)
+    }
+}
+
+/// Stands in for a follower's fetch timestamps. "Recent" means since the clock last jumped past
+/// `replica.lag.time.max.ms`.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename = "Heard", deny_unknown_fields)]
+pub struct FetchRecency {
+    /// Whether it was caught up recently (U2, second half of C1).
+    pub caught_up: bool,
+    /// The leader's LEO at its previous fetch; none if that fetch is not recent.
+    pub previous: Option<u8>,
+}
+
+/// An ISR change that the leader has proposed with AlterPartition and that is still pending.
+#[derive(
+    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(deny_unknown_fields)]
+pub struct Proposal {
+    /// The proposed ISR as `[broker, broker epoch]` pairs, ascending. The maximal ISR already
+    /// includes those that join (E2) and still includes those that leave (S2).
+    pub isr: Vec<Member>,
+    /// Whether the leader waits for a response or for metadata.
+    pub outcome: Outcome,
+}
+
+/// What a leader knows about its pending proposal.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum Outcome {
+    /// No response yet; retried if it is lost (R4).
+    Open,
+    /// An earlier attempt may have been applied; only a metadata update settles it (R3).
+    Unknown,
+}
+
+/// An acks=all produce that waits for the high watermark.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename = "Waiting", deny_unknown_fields)]
+pub struct DelayedProduce {
+    /// Offset of the record; it is committed when HW > offset.
+    pub offset: u8,
+    /// The value that was produced.
+    pub value: u8,
+    /// The leader epoch it was appended in (B70).
+    pub epoch: u8,
+}
+
+/// An asynchronous log flush (D2).
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename = "Flushing", deny_unknown_fields)]
+pub struct PendingFlush {
+    /// The LEO when the flush began.
+    pub upto: u8,
+    /// The log has not been truncated below this offset since, so the flush is valid up to here.
+    pub uncut: u8,
+}
+
+/// A record, serialized as `[epoch, value]`: the epoch of the leader that appended it, and its
+/// value (the n-th record that any client produces has value n).
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(from = "(u8, u8)", into = "(u8, u8)")]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Record {
+    pub epoch: u8,
+    pub value: u8,
+}
+
+impl Record {
+    /// The placeholder for a record below the log start offset. Real values begin at 1.
+    pub const DELETED: Self = Self { epoch: 0, value: 0 };
+}
+
+impl From<(u8, u8)> for Record {
+    fn from((epoch, value): (u8, u8)) -> Self {
+        Self { epoch, value }
+    }
+}
+
+impl From<Record> for (u8, u8) {
+    fn from(r: Record) -> Self {
+        (r.epoch, r.value)
+    }
+}
+
+/// An entry of the leader-epoch cache, serialized as `[epoch, offset]`. In a response the offset is
+/// the epoch's end offset instead of its start.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(from = "(u8, u8)", into = "(u8, u8)")]
+pub struct EpochStart {
+    /// Leader epoch.
+    pub epoch: u8,
+    /// First offset of the epoch; in a response, its exclusive end.
+    pub offset: u8,
+}
+
+impl From<(u8, u8)> for EpochStart {
+    fn from((epoch, offset): (u8, u8)) -> Self {
+        Self { epoch, offset }
+    }
+}
+
+impl From<EpochStart> for (u8, u8) {
+    fn from(e: EpochStart) -> Self {
+        (e.epoch, e.offset)
+    }
+}
+
 /// The controller's complete state.
 #[derive(
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
 pub struct ControllerView {
-    /// What the newest metadata record says.
-    pub image: crate::message::Image,
-    /// The broker epoch it gave out last.
+    /// The image after the latest metadata record.
+    pub image: Image,
+    /// The latest broker epoch it has assigned.
     pub last_broker_epoch: u8,
-    /// What the controller before it goes by, as long as that one does not know that it was
-    /// replaced.
+    /// The image of the previous controller, until that one notices that it was replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub old: Option<crate::message::Image>,
+    pub old: Option<Image>,
 }
 
-/// What a property may look at. A model state, a replayed cluster and a line of a trace each
-/// implement it, so that one property judges all three.
+/// A broker's registration with the controller.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(deny_unknown_fields)]
+pub struct BrokerState {
+    /// The broker epoch of the registered incarnation.
+    pub epoch: u8,
+    /// Only an active broker may lead or join the ISR.
+    pub state: Session,
+}
+
+/// The state of a broker's session with the controller.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum Session {
+    /// Unfenced: it may lead and be in the ISR.
+    Active,
+    /// Its session has expired, or it has not caught up with the metadata since it registered.
+    Fenced,
+    /// In controlled shutdown (B5).
+    ShuttingDown,
+}
+
+/// The controller's election settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Policy {
+    /// Whether it keeps eligible leader replicas.
+    pub elr: Elr,
+    /// Whether it may elect uncleanly.
+    pub unclean: Unclean,
+}
+
+/// The state that properties are checked on. Model states, replayed clusters and traces all
+/// implement it, so each property is written once.
 pub trait World {
     /// How many brokers there are; they are numbered 1 to this.
     fn brokers(&self) -> Node;
@@ -287,14 +355,14 @@ pub trait World {
     fn broker(&self, broker: Node) -> &BrokerView;
     /// The controller's complete state.
     fn controller(&self) -> &ControllerView;
-    /// How the controller elects.
+    /// The controller's election settings.
     fn policy(&self) -> Policy;
-    /// What was promised so far.
+    /// The history variables.
     fn ghost(&self) -> &Ghost;
 
     /// Whether the broker's process runs.
     fn is_up(&self, broker: Node) -> bool {
-        self.broker(broker).life == Life::Up
+        self.broker(broker).life == ProcessState::Up
     }
     /// The broker's log, offset 0 first.
     fn log(&self, broker: Node) -> &[Record] {
@@ -304,12 +372,12 @@ pub trait World {
     fn hw(&self, broker: Node) -> u8 {
         self.broker(broker).hw
     }
-    /// How far consumers may read there.
+    /// The offset below which consumers may read from this broker.
     fn readable(&self, broker: Node) -> u8 {
         self.hw(broker)
     }
-    /// The end of the log that the broker tells a consumer who asks for it, if it leads and tells
-    /// one (KIP-207).
+    /// The latest offset that the broker reports to a ListOffsets request. `None` if it is not a
+    /// leader, or its high watermark has not reached the start of its epoch (KIP-207).
     fn told_end(&self, broker: Node) -> Option<u8> {
         match self.broker(broker).role {
             Role::Leader { epoch_start, .. } if self.hw(broker) >= epoch_start => {
@@ -322,31 +390,88 @@ pub trait World {
     fn leads(&self, broker: Node) -> Option<u8> {
         self.broker(broker).leads()
     }
-    /// Every broker's number.
+    /// The ids of all brokers.
     fn nodes(&self) -> std::ops::RangeInclusive<Node> {
         1..=self.brokers()
     }
-    /// Whether the broker runs, or was shut down in order, in the life that the controller knows.
+    /// Whether the broker's registered incarnation is running or was shut down cleanly.
     fn is_intact(&self, broker: Node) -> bool {
         let BrokerView { life, broker_epoch, .. } = *self.broker(broker);
         let registered = self.controller().image.registered(broker).epoch;
-        registered == broker_epoch && matches!(life, Life::Up | Life::Stopped)
+        registered == broker_epoch && matches!(life, ProcessState::Up | ProcessState::Stopped)
     }
     /// Whether the broker runs and believes it leads in the controller's newest epoch.
     fn leads_now(&self, broker: Node) -> bool {
         self.is_up(broker) && self.leads(broker) == Some(self.controller().image.leader_epoch)
     }
-    /// The minimum size of the ISR that the controller goes by: never more than there are replicas.
+    /// The controller's min ISR, capped at the number of replicas.
     fn min_isr(&self) -> u8 {
         self.controller().image.min_isr.min(self.brokers())
     }
 }
 
-/// What the controller is configured to do when it elects.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Policy {
-    /// Whether it keeps eligible leader replicas.
-    pub elr: Elr,
-    /// Whether it may elect uncleanly.
-    pub unclean: Unclean,
+/// A snapshot of every node, with the ghost state: the [`World`] of a trace or a replay.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct ClusterView {
+    /// Broker 1 first.
+    pub brokers: Vec<BrokerView>,
+    pub controller: ControllerView,
+    pub policy: Policy,
+    pub ghost: Ghost,
+}
+
+impl ClusterView {
+    /// The initial state of a trace.
+    pub fn at(start: &Start, policy: Policy) -> Self {
+        Self {
+            brokers: start.brokers.values().cloned().collect(),
+            controller: start.controller.clone(),
+            policy,
+            ghost: Ghost::default(),
+        }
+    }
+
+    /// The state after this step.
+    #[must_use]
+    pub fn after(&self, step: &Step) -> Self {
+        let mut after = self.clone();
+        for (&id, view) in &step.brokers {
+            after.brokers[usize::from(id) - 1] = view.clone();
+        }
+        if let Some(controller) = &step.controller {
+            after.controller = controller.clone();
+        }
+        after.update_ghost(step.action, self, &step.answers);
+        after
+    }
+
+    /// Updates the ghost state for the step that led from `before` to `self`.
+    pub fn update_ghost(&mut self, action: Action, before: &Self, responses: &[ClientResponse]) {
+        if let Some(ghost) = self.ghost.after(before, self, action, responses) {
+            self.ghost = ghost;
+        }
+    }
+}
+
+impl World for ClusterView {
+    fn brokers(&self) -> Node {
+        self.brokers.len() as Node
+    }
+
+    fn broker(&self, id: Node) -> &BrokerView {
+        &self.brokers[usize::from(id) - 1]
+    }
+
+    fn controller(&self) -> &ControllerView {
+        &self.controller
+    }
+
+    fn policy(&self) -> Policy {
+        self.policy
+    }
+
+    fn ghost(&self) -> &Ghost {
+        &self.ghost
+    }
 }

@@ -1,78 +1,74 @@
-//! A trace in the formats of other tools.
+//! Exports a trace in the formats of other tools.
 
-mod coded;
-mod dot;
+mod diagram;
 pub mod html;
 mod itf;
-mod mermaid;
-mod plantuml;
-mod rust_test;
-mod story;
 
 use std::fmt;
 
-use klog_trace::Trace;
+use klog_trace::{Expect, Trace};
+
+use crate::sequence::{sequence, title};
 
 /// A format that a trace can be written in.
 #[derive(Clone, Copy)]
 pub struct Format {
-    /// Its name, as one asks for it.
+    /// The name on the command line.
     pub name: &'static str,
-    /// How the names of its files end, without the leading dot.
+    /// The file extension, without the leading dot.
     pub extension: &'static str,
-    /// What it is, in a few words.
+    /// A one-line description for `--help`.
     pub what: &'static str,
     write: fn(&Trace) -> String,
 }
 
-/// Every format. A new one is a row here and a module.
+/// Every format. A new one is a row here and a function.
 pub const FORMATS: [Format; 7] = [
     Format {
         name: "svg",
         extension: "svg",
         what: "A sequence diagram as a picture",
-        write: crate::sequence::sequence,
+        write: sequence,
     },
     Format {
         name: "html",
         extension: "html",
-        what: "A page that needs nothing else, with each state drawn",
+        what: "A self-contained page with a drawing of each state",
         write: html::write,
     },
     Format {
         name: "mermaid",
         extension: "mmd",
         what: "A Mermaid sequence diagram",
-        write: mermaid::write,
+        write: diagram::mermaid,
     },
     Format {
         name: "plantuml",
         extension: "puml",
         what: "A PlantUML sequence diagram",
-        write: plantuml::write,
+        write: diagram::plantuml,
     },
     Format {
         name: "itf",
         extension: "itf.json",
-        what: "Each state as a whole, in Apalache's Informal Trace Format",
+        what: "Every complete state, in Apalache's Informal Trace Format",
         write: itf::write,
     },
     Format {
         name: "dot",
         extension: "dot",
-        what: "What happened before what, as a Graphviz graph",
-        write: dot::write,
+        what: "The happens-before relation, as a Graphviz graph",
+        write: diagram::dot,
     },
     Format {
         name: "rust-test",
         extension: "rs",
         what: "A test that replays the trace on the real code",
-        write: rust_test::write,
+        write: rust_test,
     },
 ];
 
 impl Format {
-    /// The format of this name.
     pub fn by_name(name: &str) -> Option<Self> {
         FORMATS.into_iter().find(|format| format.name == name)
     }
@@ -87,6 +83,38 @@ impl fmt::Debug for Format {
 /// The trace in this format. The same trace gives the same bytes.
 pub fn export(trace: &Trace, format: Format) -> String {
     (format.write)(trace)
+}
+
+/// A test that replays the trace on the real code, for a package that depends on `klog`,
+/// `klog-conform` and `klog-trace`.
+fn rust_test(trace: &Trace) -> String {
+    let (steps, diverges_at) = match &trace.header.expect {
+        Expect::Conform => (trace.steps.len(), "None".to_owned()),
+        Expect::Diverge(predicted) => (predicted.step, format!("Some({})", predicted.step)),
+    };
+    let text = trace.to_text();
+    // JSON has no bare carriage return, so only a run of `#` could break the raw string.
+    let longest = text.split(|c| c != '#').map(str::len).max().unwrap_or(0);
+    let marks = "#".repeat(longest + 1);
+    format!(
+        "//! {}.
+
+use klog::disk::MemDisk;
+use klog_conform::replay::{{Doomed, replay}};
+use klog_trace::Trace;
+
+const TRACE: &str = r{marks}\"{text}\"{marks};
+
+#[test]
+fn the_real_code_does_what_the_trace_expects() {{
+    let trace = Trace::parse(TRACE).expect(\"a trace\");
+    let done = replay::<MemDisk>(&trace, Doomed::Once);
+    let done = done.unwrap_or_else(|why| panic!(\"{{}}\", why.report(\"TRACE\", \"memory\")));
+    assert_eq!((done.steps, done.parted), ({steps}, {diverges_at}));
+}}
+",
+        title(trace).escape_debug()
+    )
 }
 
 #[cfg(test)]

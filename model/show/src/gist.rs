@@ -1,36 +1,39 @@
-//! What a step comes to, in the words of a person who looks for a lost record: logs, high
-//! watermarks, who leads, who is in sync. [`crate::text::changes`] has every field.
+//! A plain-language summary of a step, limited to what matters for a lost record: logs, high
+//! watermarks, leadership and ISR. [`crate::text::changes`] has every field.
 
 use klog_trace::action::Node;
 use klog_trace::message::Image;
-use klog_trace::view::{BrokerView, Life, Role, Session, World as _};
-use klog_trace::{Step, Told};
+use klog_trace::view::{BrokerView, ProcessState, Role, World as _};
+use klog_trace::{ClusterView, Step};
 
-use crate::text::{answered, log, node};
+use crate::text::{log, node, produce_outcome, session};
 
-/// What a step changes, a few words for each; empty if nothing that matters to records does.
-pub fn gist(before: &Told, step: &Step) -> Vec<String> {
-    let mut words = Vec::new();
+/// One phrase for each relevant change that the step makes.
+pub fn gist(before: &ClusterView, step: &Step) -> Vec<String> {
+    let mut phrases = Vec::new();
     for (id, now) in &step.brokers {
-        broker(*id, before.broker(*id), now, &mut words);
+        broker(*id, before.broker(*id), now, &mut phrases);
     }
     if let Some(now) = &step.controller {
-        controller(&before.controller.image, &now.image, &mut words);
+        controller(&before.controller.image, &now.image, &mut phrases);
     }
-    for answer in &step.answers {
-        words.push(format!("the client of value {} is told: {}", answer.value, answered(*answer)));
+    for response in &step.answers {
+        phrases.push(format!(
+            "the produce of value {}: {}",
+            response.value,
+            produce_outcome(*response)
+        ));
     }
     for (offset, value) in &step.committed {
-        words.push(format!("value {value} is committed at offset {offset}"));
+        phrases.push(format!("value {value} is committed at offset {offset}"));
     }
-    let refused = step.sent.iter().filter(|sent| sent.message.refuses());
-    words.extend(refused.map(|sent| format!("{} refuses", node(sent.from))));
-    words
+    let rejections = step.sent.iter().filter(|sent| sent.message.is_error());
+    phrases.extend(rejections.map(|sent| format!("{} rejects the request", node(sent.from))));
+    phrases
 }
 
-/// Where two states part, in the same words; empty if they do only in what does not matter to
-/// records.
-pub fn parting(one: &Told, other: &Told) -> Vec<String> {
+/// The relevant differences between two states, each as `what: one | other`.
+pub fn parting(one: &ClusterView, other: &ClusterView) -> Vec<String> {
     let mut rows = Vec::new();
     for (id, (a, b)) in (1..).zip(one.brokers.iter().zip(&other.brokers)) {
         rows.push((format!("b{id}"), life(a.life).to_owned(), life(b.life).to_owned()));
@@ -50,51 +53,51 @@ pub fn parting(one: &Told, other: &Told) -> Vec<String> {
     rows.map(|(what, one, other)| format!("{what}: {one} | {other}")).collect()
 }
 
-fn broker(id: Node, old: &BrokerView, new: &BrokerView, words: &mut Vec<String>) {
+fn broker(id: Node, old: &BrokerView, new: &BrokerView, phrases: &mut Vec<String>) {
     if old.life != new.life {
-        words.push(format!("b{id} {}", life(new.life)));
+        phrases.push(format!("b{id} {}", life(new.life)));
     }
     if old.log != new.log {
         let what = if old.log.starts_with(&new.log) {
-            "is cut to"
+            "is truncated to"
         } else if new.log.starts_with(&old.log) {
             "grows to"
         } else {
             "becomes"
         };
-        words.push(format!("b{id}'s log {what} {}", log(&new.log)));
+        phrases.push(format!("b{id}'s log {what} {}", log(&new.log)));
     }
-    if old.hw != new.hw && new.life == Life::Up {
-        words.push(format!("b{id}'s HW goes from {} to {}", old.hw, new.hw));
+    if old.hw != new.hw && new.life == ProcessState::Up {
+        phrases.push(format!("b{id}'s HW goes from {} to {}", old.hw, new.hw));
     }
     if old.hw_checkpoint != new.hw_checkpoint {
-        words.push(format!("b{id}'s HW on disk is {}", new.hw_checkpoint));
+        phrases.push(format!("b{id}'s HW on disk is {}", new.hw_checkpoint));
     }
     let (then, now) = (role(&old.role), role(&new.role));
-    if then != now && new.life == Life::Up {
-        words.push(format!("b{id} {now}"));
+    if then != now && new.life == ProcessState::Up {
+        phrases.push(format!("b{id} {now}"));
     }
 }
 
-fn life(life: Life) -> &'static str {
+fn life(life: ProcessState) -> &'static str {
     match life {
-        Life::Up => "runs",
-        Life::Crashed => "is dead, with all it wrote",
-        Life::PowerLost => "is dead, with what its disk kept",
-        Life::Stopped => "has stopped in order",
+        ProcessState::Up => "runs",
+        ProcessState::Crashed => "has crashed, its log intact",
+        ProcessState::PowerLost => "has lost power, and keeps what reached the disk",
+        ProcessState::Stopped => "has stopped cleanly",
     }
 }
 
 fn role(role: &Role) -> String {
     match role {
-        Role::None => "knows no metadata".to_owned(),
+        Role::None => "has no metadata".to_owned(),
         Role::Leader { epoch, isr, pending, .. } => {
-            let wanted = pending.as_ref().map(|open| {
-                let wanted: Vec<Node> = open.isr.iter().map(|member| member.0).collect();
-                format!(", and wants {}", brokers(&wanted))
+            let proposed = pending.as_ref().map(|open| {
+                let proposed: Vec<Node> = open.isr.iter().map(|member| member.0).collect();
+                format!(", and proposes {}", brokers(&proposed))
             });
-            let wanted = wanted.unwrap_or_default();
-            format!("leads in epoch {epoch} with ISR {}{wanted}", brokers(isr))
+            let proposed = proposed.unwrap_or_default();
+            format!("leads in epoch {epoch} with ISR {}{proposed}", brokers(isr))
         }
         Role::Follower { epoch, leader: Some(leader), .. } => {
             format!("follows b{leader} in epoch {epoch}")
@@ -110,9 +113,9 @@ fn brokers(ids: &[Node]) -> String {
     format!("{{{}}}", names.join(", "))
 }
 
-fn controller(old: &Image, new: &Image, words: &mut Vec<String>) {
+fn controller(old: &Image, new: &Image, phrases: &mut Vec<String>) {
     if (old.leader, old.leader_epoch) != (new.leader, new.leader_epoch) {
-        words.push(match new.leader {
+        phrases.push(match new.leader {
             Some(leader) => {
                 format!("the controller makes b{leader} leader of epoch {}", new.leader_epoch)
             }
@@ -120,22 +123,17 @@ fn controller(old: &Image, new: &Image, words: &mut Vec<String>) {
         });
     }
     if old.isr != new.isr {
-        words.push(format!("the ISR is {}", brokers(&new.isr)));
+        phrases.push(format!("the ISR is {}", brokers(&new.isr)));
     }
     if old.elr != new.elr {
-        words.push(format!("the ELR is {}", brokers(&new.elr)));
+        phrases.push(format!("the ELR is {}", brokers(&new.elr)));
     }
     if old.min_isr != new.min_isr {
-        words.push(format!("the min ISR is {}", new.min_isr));
+        phrases.push(format!("the min ISR is {}", new.min_isr));
     }
     for (id, (old, new)) in (1..).zip(old.brokers.iter().zip(&new.brokers)) {
         if old.state != new.state {
-            let state = match new.state {
-                Session::Active => "active",
-                Session::Fenced => "fenced",
-                Session::ShuttingDown => "shutting down",
-            };
-            words.push(format!("b{id} is {state}"));
+            phrases.push(format!("b{id} is {}", session(new.state)));
         }
     }
 }

@@ -1,70 +1,395 @@
-//! One state as lanes: a row of records per broker, offset under offset, below what was committed.
+//! One state as lanes: the committed records, then each broker's log, aligned by offset.
 //!
-//! The drawing and its text twin take each sentence from the same place, so they say the same.
+//! This file has the text form and the labels. The SVG uses the same labels, so the two agree.
 
-mod canvas;
-mod draw;
-mod facts;
+mod svg;
 
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 
-use klog_trace::property::broken;
-use klog_trace::{Record, Told, World as _};
+use klog_trace::action::Node;
+use klog_trace::property::violations;
+use klog_trace::view::{FollowerState, Outcome};
+use klog_trace::{BrokerView, ClusterView, Image, ProcessState, Record, Role, World as _};
 
-/// Draws a state as an inline SVG. A page that shows it also needs [`crate::palette::css`]. Its
-/// title is what matters most, its description is [`lanes_text`].
-pub fn lanes(told: &Told) -> String {
-    draw::draw(told)
+use crate::text::session;
+
+/// Draws a state as an inline SVG, whose page also needs [`crate::palette::css`]. Its title is the
+/// first violation and its description is [`lanes_text`].
+pub fn lanes(cluster: &ClusterView) -> String {
+    svg::draw(cluster)
 }
 
-/// All that [`lanes`] says, line by line.
-pub fn lanes_text(told: &Told) -> String {
+/// The content of [`lanes`] as plain text.
+pub fn lanes_text(cluster: &ClusterView) -> String {
     let mut text = String::new();
-    for (property, reason) in broken(told) {
+    for (property, reason) in violations(cluster) {
         let _ = writeln!(text, "✗ {reason} ({property})");
     }
     if text.is_empty() {
-        let _ = writeln!(text, "{}", facts::sound(told));
+        let _ = writeln!(text, "{}", no_violation(cluster));
     }
-    let committed = told.ghost.committed.iter().enumerate();
+    let committed = cluster.ghost.committed.iter().enumerate();
     let committed = committed.filter_map(|(at, value)| Some(format!("{at}:{}", (*value)?)));
-    let _ = writeln!(text, "committed (offset:value): {}", facts::list(committed));
-    for node in told.nodes() {
-        let view = told.broker(node);
-        let _ = writeln!(text, "b{node}: {}, {}", facts::role(view), facts::life(told, node));
-        let offsets = view.log.len().max(told.ghost.committed.len());
+    let _ = writeln!(text, "committed (offset:value): {}", list(committed));
+    for node in cluster.nodes() {
+        let view = cluster.broker(node);
+        let _ = writeln!(text, "b{node}: {}, {}", role(view), status(cluster, node));
+        let offsets = view.log.len().max(cluster.ghost.committed.len());
         for offset in 0..offsets {
             let record = match view.log.get(offset) {
                 Some(&Record::DELETED) => "deleted".to_owned(),
                 Some(Record { epoch, value }) => format!("e{epoch}:{value}"),
                 None => "nothing".to_owned(),
             };
-            let side = match facts::hw(view) {
+            let side = match hw(view) {
                 Some(hw) if offset < hw && offset < view.log.len() => ", below HW",
                 _ => "",
             };
-            if let Some(value) = facts::lacks(told, node, offset) {
+            if let Some(value) = missing_value(cluster, node, offset) {
                 let _ = writeln!(text, "  {offset}: {record}{side} ✗ no {value}, committed here");
             } else if offset < view.log.len() {
                 let _ = writeln!(text, "  {offset}: {record}{side}");
             }
         }
-        let hw = facts::hw(view).map_or("no HW while it is down".into(), |hw| format!("HW {hw}"));
+        let hw = hw(view).map_or("no HW while it is down".into(), |hw| format!("HW {hw}"));
         let _ = writeln!(text, "  {hw}, LEO {}", view.log.len());
-        for (name, members) in facts::sets(view) {
+        for (name, members) in isr_sets(view) {
             let members = members.iter().map(ToString::to_string);
-            let _ = writeln!(text, "  {name}: {}", facts::list(members));
+            let _ = writeln!(text, "  {name}: {}", list(members));
         }
-        for note in facts::notes(told, node) {
+        for note in notes(cluster, node) {
             let _ = writeln!(text, "  {note}");
         }
     }
-    for (name, lines) in facts::controllers(told) {
+    for (name, lines) in controllers(cluster) {
         let _ = writeln!(text, "{name}:\n  {}", lines.join("\n  "));
     }
     text
 }
 
+/// The headline of a state that violates no property.
+fn no_violation(cluster: &ClusterView) -> &'static str {
+    if cluster.ghost.outside_claim() {
+        "outside the claim: more failures than committed records are guaranteed to survive"
+    } else {
+        "every property holds"
+    }
+}
+
+/// The committed value that the broker lacks at this offset. Records below its log start do not
+/// count if a leader deleted them.
+fn missing_value(cluster: &ClusterView, node: Node, offset: usize) -> Option<u8> {
+    let view = cluster.broker(node);
+    let value = cluster.ghost.committed.get(offset).copied().flatten()?;
+    let deleted = offset < view.log_start.min(cluster.ghost.deleted).into();
+    let there = view.log.get(offset).is_some_and(|record| record.value == value);
+    (!deleted && !there).then_some(value)
+}
+
+/// The high watermark; a broker that is down has none.
+fn hw(view: &BrokerView) -> Option<usize> {
+    (view.life == ProcessState::Up).then_some(view.hw.into())
+}
+
+/// The process state; a leader of an old epoch is marked stale.
+fn status(cluster: &ClusterView, node: Node) -> &'static str {
+    match cluster.broker(node).life {
+        ProcessState::Up if cluster.leads(node).is_some() && !cluster.leads_now(node) => {
+            "up, stale"
+        }
+        ProcessState::Up => "up",
+        ProcessState::Crashed => "crashed",
+        ProcessState::PowerLost => "lost power",
+        ProcessState::Stopped => "stopped",
+    }
+}
+
+/// The broker's role and leader epoch.
+fn role(view: &BrokerView) -> String {
+    match view.role {
+        Role::None => "no role".into(),
+        Role::Leader { epoch, .. } => format!("leads e{epoch}"),
+        Role::Follower { epoch, leader: None, .. } => format!("no leader e{epoch}"),
+        Role::Follower { epoch, leader: Some(leader), .. } => format!("follows b{leader} e{epoch}"),
+    }
+}
+
+/// A member of the ISR or the maximal ISR.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Member {
+    node: Node,
+    /// A member only through the pending proposal.
+    pending: bool,
+}
+
+impl fmt::Display for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "b{}{}", self.node, if self.pending { " pending" } else { "" })
+    }
+}
+
+/// A leader's ISR and maximal ISR, each with its label.
+fn isr_sets(view: &BrokerView) -> Vec<(&'static str, Vec<Member>)> {
+    let Role::Leader { isr, pending, .. } = &view.role else { return Vec::new() };
+    let committed = isr.iter().map(|&node| Member { node, pending: false });
+    let proposed = pending.iter().flat_map(|proposal| &proposal.isr).map(|member| member.0);
+    let joining = proposed.filter(|node| !isr.contains(node));
+    let joining = joining.map(|node| Member { node, pending: true });
+    let mut maximal: Vec<Member> = committed.clone().chain(joining).collect();
+    maximal.sort_unstable();
+    vec![("ISR", committed.collect()), ("maximal ISR", maximal)]
+}
+
+/// The rest of a broker's state, one line per fact.
+fn notes(cluster: &ClusterView, node: Node) -> Vec<String> {
+    let view = cluster.broker(node);
+    let mut notes = Vec::new();
+    if let Role::Leader { pending, followers, .. } = &view.role {
+        notes.push(hw_formula(view, node, followers));
+        for follower in followers {
+            let (of, actual) = (follower.broker, cluster.log(follower.broker).len());
+            match follower.leo {
+                Some(leo) if usize::from(leo) == actual => {}
+                Some(leo) => {
+                    notes.push(format!("believes LEO of b{of} is {leo}, actually {actual}"));
+                }
+                None => {
+                    notes.push(format!("no fetch from b{of} in this epoch, actually LEO {actual}"));
+                }
+            }
+        }
+        if let Some(proposal) = pending {
+            let isr: Vec<Node> = proposal.isr.iter().map(|member| member.0).collect();
+            let outcome = match proposal.outcome {
+                Outcome::Open => "open",
+                Outcome::Unknown => "outcome unknown",
+            };
+            notes.push(format!("proposed ISR {}, {outcome}", names(&isr)));
+        }
+    }
+    if let Role::Follower { truncating: true, .. } = view.role {
+        notes.push("requests its truncation offset before it fetches".into());
+    }
+    let epochs = view.epochs.iter().map(|e| format!("e{}⇒{}", e.epoch, e.offset));
+    notes.push(format!("epochs {}, HW on disk {}", list(epochs), view.hw_checkpoint));
+    if !view.waiting.is_empty() {
+        let waiting =
+            view.waiting.iter().map(|w| format!("value {} at offset {}", w.value, w.offset));
+        let waiting = waiting.collect::<Vec<_>>().join(", ");
+        notes.push(format!("delayed acks=all produces: {waiting}"));
+    }
+    notes
+}
+
+/// Compares the high watermark with the smallest LEO of the maximal ISR, as the leader knows it.
+fn hw_formula(view: &BrokerView, node: Node, followers: &[FollowerState]) -> String {
+    let maximal = isr_sets(view).pop().map(|set| set.1).unwrap_or_default();
+    let leo = |of: Node| {
+        let follower = followers.iter().find(|follower| follower.broker == of);
+        if of == node { Some(view.log.len()) } else { Some(follower?.leo?.into()) }
+    };
+    let leos: Vec<_> = maximal.iter().map(|member| (member.node, leo(member.node))).collect();
+    let words =
+        leos.iter().map(|(of, leo)| leo.map_or(format!("b{of} ?"), |leo| format!("b{of} {leo}")));
+    let words = words.collect::<Vec<_>>().join(", ");
+    let least = leos.iter().map(|(_, leo)| *leo).min().flatten();
+    let sum = format!("min LEO of maximal ISR = min({words})");
+    match least {
+        Some(least) if least == usize::from(view.hw) => format!("HW = {sum} = {least}"),
+        Some(least) => format!("HW {} ≠ {sum} = {least}", view.hw),
+        None => format!("HW {}; {sum} = ?", view.hw),
+    }
+}
+
+/// Label and image of the controller, and of its predecessor until that one steps down.
+fn controllers(cluster: &ClusterView) -> Vec<(&'static str, Vec<String>)> {
+    let now = ("controller", image(&cluster.controller.image));
+    let old = cluster.controller.old.iter().map(|old| ("replaced controller", image(old)));
+    std::iter::once(now).chain(old).collect()
+}
+
+fn image(image: &Image) -> Vec<String> {
+    let leader = match (image.leader, image.last_leader) {
+        (Some(leader), _) => format!("b{leader}"),
+        (None, Some(last)) => format!("none (last b{last})"),
+        (None, None) => "none".into(),
+    };
+    let brokers = (1..)
+        .zip(&image.brokers)
+        .map(|(node, broker): (Node, _)| format!("b{node} {}", session(broker.state)));
+    let Image { leader_epoch, partition_epoch, min_isr, .. } = image;
+    vec![
+        format!("leader {leader}, leader epoch e{leader_epoch}, partition epoch {partition_epoch}"),
+        format!("ISR {}, ELR {}, min ISR {min_isr}", names(&image.isr), names(&image.elr)),
+        brokers.collect::<Vec<_>>().join(", "),
+    ]
+}
+
+/// Joins with spaces; `none` if empty.
+fn list(words: impl IntoIterator<Item = String>) -> String {
+    let words: Vec<String> = words.into_iter().collect();
+    if words.is_empty() { "none".into() } else { words.join(" ") }
+}
+
+fn names(nodes: &[Node]) -> String {
+    list(nodes.iter().map(|node| format!("b{node}")))
+}
+
 #[cfg(test)]
-#[path = "lanes/tests.rs"]
-mod tests;
+mod tests {
+    use super::*;
+    use crate::tests::{committed, read, states};
+
+    /// Every state of every committed trace, with the file it is from.
+    fn each_state(mut visit: impl FnMut(&str, &ClusterView)) {
+        for (name, trace) in committed() {
+            for cluster in states(&trace) {
+                visit(&name, &cluster);
+            }
+        }
+    }
+
+    /// The texts of a drawing, in order, without its title, description and style.
+    fn labels(svg: &str) -> Vec<String> {
+        let xml = roxmltree::Document::parse(svg).expect("well-formed XML");
+        let texts = xml.descendants().filter(|node| node.has_tag_name("text"));
+        texts.filter_map(|node| node.text().map(str::to_owned)).collect()
+    }
+
+    #[test]
+    fn svg_and_text_show_every_record_hw_and_leo() {
+        let (mut count, mut largest) = (0, 0);
+        each_state(|file, cluster| {
+            let (svg, plain) = (lanes(cluster), lanes_text(cluster));
+            let labels = labels(&svg);
+            let mut drawn = labels.iter();
+            let mut lines = plain.lines();
+            for node in cluster.nodes() {
+                let view = cluster.broker(node);
+                let (role, runs) = (role(view), status(cluster, node));
+                for part in [format!("b{node}"), role.clone(), runs.to_owned()] {
+                    assert!(drawn.any(|text| *text == part), "{file}: {part} in {labels:?}");
+                }
+                let head = format!("b{node}: {role}, {runs}");
+                assert!(lines.any(|line| line == head), "{file}: no lane `{head}` in\n{plain}");
+                for (offset, record) in view.log.iter().enumerate() {
+                    let Record { epoch, value } = *record;
+                    let (cell, line) = if *record == Record::DELETED {
+                        (vec!["deleted".into()], "deleted".into())
+                    } else {
+                        (vec![format!("e{epoch}"), value.to_string()], format!("e{epoch}:{value}"))
+                    };
+                    for part in cell {
+                        assert!(drawn.any(|text| *text == part), "{file}: {part} in {labels:?}");
+                    }
+                    let line = format!("  {offset}: {line}");
+                    assert!(
+                        lines.any(|lines| lines.starts_with(&line)),
+                        "{file}: {line} in\n{plain}"
+                    );
+                }
+                let leo = format!("LEO {}", view.log.len());
+                assert!(drawn.any(|text| *text == leo), "{file}: {leo} in {labels:?}");
+                let mut ends = leo;
+                if let Some(hw) = hw(view) {
+                    let hw = format!("HW {hw}");
+                    assert!(drawn.any(|text| *text == hw), "{file}: {hw} in {labels:?}");
+                    ends = format!("{hw}, {ends}");
+                }
+                assert!(lines.any(|line| line.ends_with(&ends)), "{file}: {ends} in\n{plain}");
+            }
+            if cluster.brokers.len() == 2 && cluster.brokers.iter().all(|view| view.log.len() <= 3)
+            {
+                largest = largest.max(svg.len());
+            }
+            count += 1;
+        });
+        assert!(count > 1000, "{count} states");
+        assert!(largest < 6000, "a small state takes {largest} bytes");
+    }
+
+    #[test]
+    fn svg_and_text_mark_every_missing_committed_record() {
+        let mut count = 0;
+        each_state(|file, cluster| {
+            let offsets = 0..cluster.ghost.committed.len();
+            let gaps = |node| {
+                offsets.clone().filter(move |at| missing_value(cluster, node, *at).is_some())
+            };
+            let missing: usize = cluster.nodes().map(|node| gaps(node).count()).sum();
+            let sign = |text: &&str| *text == "✗" || text.starts_with("✗ no ");
+            let labels = labels(&lanes(cluster));
+            let drawn = labels.iter().map(String::as_str).filter(sign).count();
+            let lines = lanes_text(cluster).matches("✗ no ").count();
+            assert_eq!((drawn, lines), (missing, missing), "{file}: {labels:?}");
+            count += missing;
+        });
+        assert!(count > 100, "{count} missing records");
+    }
+
+    #[test]
+    fn the_text_has_every_word_of_the_svg() {
+        each_state(|file, cluster| {
+            let plain = lanes_text(cluster);
+            for text in labels(&lanes(cluster)) {
+                for word in text.split([' ', ',']) {
+                    assert!(
+                        plain.contains(word),
+                        "{file}: `{word}` of `{text}` is not in\n{plain}"
+                    );
+                }
+            }
+        });
+    }
+
+    /// Assumes a typical monospaced font, whose characters are 0.602 em wide.
+    #[test]
+    fn no_text_is_cut_off() {
+        each_state(|file, cluster| {
+            let svg = lanes(cluster);
+            let xml = roxmltree::Document::parse(&svg).expect("well-formed XML");
+            let frame = xml.root_element().attribute("viewBox").expect("a frame");
+            let frame: Vec<usize> =
+                frame.split(' ').map(|n| n.parse().expect("a number")).collect();
+            for text in xml.descendants().filter(|node| node.has_tag_name("text")) {
+                let at = |name| text.attribute(name).and_then(|n| n.parse::<usize>().ok());
+                let (x, y) = (at("x").expect("a coordinate"), at("y").expect("a coordinate"));
+                let font_size = match text.attribute("class") {
+                    Some("n") => 12,
+                    Some("v") => 15,
+                    _ => 10,
+                };
+                let words = text.text().expect("letters");
+                let end = x + words.chars().count() * font_size * 602 / 1000;
+                assert!(end <= frame[2] && y < frame[3], "{file}: `{words}` ends at {end}, {y}");
+            }
+        });
+    }
+
+    /// KIP-101, scenario 1: a follower truncates to its high watermark and then becomes leader.
+    #[test]
+    fn a_lost_record_is_marked_at_its_offset() {
+        let trace = read("diverge/kip101-scenario-1.jsonl");
+        let states = states(&trace);
+        let plain = lanes_text(&states[states.len() - 1]);
+        let lost = "b2: leads e1, up\n  0: nothing ✗ no 1, committed here\n  HW 0, LEO 0\n";
+        assert!(plain.contains(lost), "{plain}");
+        assert!(plain.starts_with("✗ value 1 was committed at offset 0 and the current leader b2"));
+    }
+
+    #[test]
+    fn each_colour_is_one_of_the_palette() {
+        let css = crate::palette::css();
+        each_state(|file, cluster| {
+            let svg = lanes(cluster);
+            assert!(!svg.contains('#'), "{file}: a colour of its own in {svg}");
+            for used in svg.split("var(--klog-").skip(1) {
+                let name = used.split(')').next().expect("a first part");
+                assert!(
+                    css.contains(&format!("--klog-{name}:")),
+                    "{file}: no colour is called {name}"
+                );
+            }
+        });
+    }
+}

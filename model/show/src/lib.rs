@@ -1,17 +1,17 @@
-//! What a person sees of a trace.
+//! Renders traces and states for people: text, drawings and exports.
 //!
-//! One renderer for all: the page of the Explorer, the command line, exports and the figures in
-//! the documents take their sentences and drawings from here. It knows the words of a trace and
-//! nothing of the rules that made it.
+//! The Explorer, the command line and the figures in the manual all use it. It depends on the trace
+//! format only, and knows nothing of the protocol's rules.
 
-#[cfg(test)]
-#[path = "committed_tests.rs"]
-mod committed;
+#![allow(missing_docs, reason = "an internal crate")]
+
 pub mod export;
-mod flight;
 pub mod gist;
+mod in_flight;
 pub mod lanes;
 pub mod palette;
 pub mod predicate;
 pub mod sequence;
+#[cfg(test)]
+mod tests;
 pub mod text;

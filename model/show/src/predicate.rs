@@ -1,81 +1,77 @@
-//! Questions about a state, as people type them: `b1.hw < b2.hw and controller.leader = b1`.
+//! A small language of state predicates: `b1.hw < b2.hw and controller.leader = b1`.
 //!
 //! ```
 //! let behind = klog_show::predicate::Predicate::parse("some broker: hw < leo and life = up");
 //! assert!(behind.is_ok());
 //! ```
 //!
-//! [`HELP`] has the grammar. Every path is checked when it is read, against the types that a trace
-//! is written from, so that a slip is a [`Mistake`] and never a quiet `false`.
+//! [`HELP`] has the grammar. Paths are checked against the trace's types at parse time, so a typo
+//! is a [`ParseError`] and never a silent `false`.
 //!
-//! A question always has an answer. What is not there in a state (the epoch of a broker that is
-//! down, a record beyond the log end, `b3` where there are two brokers) is `none`, and `none` is a
-//! value like any other: it equals only `none`. It has no order, so `<`, `<=`, `>` and `>=` do not
-//! hold beside it, and a list that is not there has nothing in it.
+//! Evaluation cannot fail. Whatever a state lacks (the epoch of a broker that is down, a record
+//! past the log end, `b3` in a cluster of two) is `none`, which equals only `none`. Any `<`, `<=`,
+//! `>` or `>=` with it is false, and nothing is `in` it.
 
-mod claim;
-mod find;
-mod mistake;
+mod lookup;
 mod parse;
 mod path;
-mod schema;
-mod token;
-mod value;
 
+use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::fmt;
 
 use klog_trace::World;
+use klog_trace::action::Node;
+use klog_trace::property::Property;
 
-use claim::Claim;
-pub use mistake::Mistake;
+pub use parse::ParseError;
 use parse::Parser;
 use path::Path;
-pub use value::Value;
 
-/// The grammar, as the help of a command quotes it.
+/// The grammar, for `--help`.
 pub const HELP: &str = "\
-A predicate compares what stands in a state, and is true or false there:
+A predicate compares fields of a state, and is true or false in that state:
   b1.hw < b2.hw and controller.leader = b1
   some broker: leo > 2 and life = up
   not committed-survives
   controller.isr = {1, 2} or b2 in controller.isr
 
-  P and Q, P or Q, not P, (P)   `not` binds first, then `and`, then `or`
-  some broker: P                P holds of one broker at least. It reaches up to the
-                                end or a `)`, and `hw` in it is that broker's
-  all broker: P                 P holds of each broker
-  A = B, A != B                 two of a kind; a {set} has no order
+  P and Q, P or Q, not P, (P)   `not` binds tightest, then `and`, then `or`
+  some broker: P                P holds for at least one broker. P extends to the end
+                                or to a `)`, and a bare `hw` in it is that broker's
+  all broker: P                 P holds for every broker
+  A = B, A != B                 two values of one type; a {set} is unordered
   A < B, A <= B, A > B, A >= B  two numbers
   A in B                        B is a list or a {set}
-  PROPERTY                      an id as `committed-survives`: true where it holds
+  PROPERTY                      an id such as `committed-survives`: true where it holds
 
-Values are numbers, b1 (the same as 1), true, false, none, {1, 2}, and words as in
+Values are numbers, b1 (the same as 1), true, false, none, {1, 2}, and names as in
 `life = up`. Paths are those of a trace: b1.log[0].value, b1.log.len, b1.waiting.
-What is in `role` of a broker or in `image` of the controller needs no mention of it.
-  b1.          hw, leo, log, life, epoch, id (its number), leads (whether it believes
-               so), leader (whom it follows, or itself), isr (as it knows it, if it leads)
+A broker's `role.` and the controller's `image.` may be left out of a path.
+  b1.          hw, leo, log, life, epoch, id, leads (whether it believes it does),
+               leader (the broker it follows, or itself), isr (as it knows it, if it leads)
   controller.  leader, epoch, isr, elr, min_isr
-  committed[0] the value that was promised to clients at offset 0
-What is not there is `none`, which equals only `none` and is neither less nor more than
+  committed[0] the value committed at offset 0
+A missing value is `none`, which equals only `none` and is neither less nor greater than
 anything. A broker that is down has no epoch, and its hw is 0.
 ";
 
-/// A question about a state.
+/// A parsed predicate. It displays as its source text.
 #[derive(Clone, Debug)]
 pub struct Predicate {
     text: String,
-    claim: Claim,
+    expr: Expr,
 }
 
 impl Predicate {
-    /// Reads a predicate; [`HELP`] says how they are written.
-    pub fn parse(text: &str) -> Result<Self, Mistake> {
-        Ok(Self { text: text.into(), claim: Parser::new(text)?.claim()? })
+    /// See [`HELP`] for the grammar.
+    pub fn parse(text: &str) -> Result<Self, ParseError> {
+        Ok(Self { text: text.into(), expr: Parser::new(text)?.expr()? })
     }
 
-    /// Whether it is true of this state: of a trace ([`klog_trace::Told`]), a replay or a model.
+    /// Evaluates it in a state of a trace, a replay or the model.
     pub fn holds<W: World>(&self, world: &W) -> bool {
-        self.claim.holds(world, None)
+        self.expr.holds(world, None)
     }
 }
 
@@ -85,7 +81,7 @@ impl fmt::Display for Predicate {
     }
 }
 
-/// A path whose value is looked at in one state after the other.
+/// A watch expression: a path whose value is shown for each state.
 #[derive(Clone, Debug)]
 pub struct Watch {
     text: String,
@@ -93,12 +89,11 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Reads a path, as `b1.hw`; `b1` alone is all of that broker.
-    pub fn parse(text: &str) -> Result<Self, Mistake> {
+    /// Parses a path such as `b1.hw`; `b1` alone is the broker's whole state.
+    pub fn parse(text: &str) -> Result<Self, ParseError> {
         Ok(Self { text: text.into(), path: Parser::new(text)?.path()? })
     }
 
-    /// What stands there in this state.
     pub fn value<W: World>(&self, world: &W) -> Value {
         self.path.value(world, None)
     }
@@ -110,6 +105,144 @@ impl fmt::Display for Watch {
     }
 }
 
+/// The syntax tree of a predicate.
+#[derive(Clone, Debug)]
+enum Expr {
+    Or(Vec<Expr>),
+    And(Vec<Expr>),
+    Not(Box<Expr>),
+    /// `some broker: ...`
+    Exists(Box<Expr>),
+    /// `all broker: ...`
+    ForAll(Box<Expr>),
+    Holds(Property),
+    /// A boolean operand on its own.
+    True(Operand),
+    Compare(Operand, Operator, Operand),
+}
+
+#[derive(Clone, Debug)]
+enum Operand {
+    Value(Value),
+    Path(Path),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Operator {
+    Eq,
+    Ne,
+    Lt,
+    Le,
+    Gt,
+    Ge,
+    In,
+}
+
+impl Expr {
+    /// `this` is the broker bound by the innermost quantifier.
+    fn holds<W: World>(&self, world: &W, this: Option<Node>) -> bool {
+        let mut brokers = world.nodes();
+        match self {
+            Self::Or(exprs) => exprs.iter().any(|expr| expr.holds(world, this)),
+            Self::And(exprs) => exprs.iter().all(|expr| expr.holds(world, this)),
+            Self::Not(expr) => !expr.holds(world, this),
+            Self::Exists(expr) => brokers.any(|id| expr.holds(world, Some(id))),
+            Self::ForAll(expr) => brokers.all(|id| expr.holds(world, Some(id))),
+            Self::Holds(property) => property.check(world).is_none(),
+            Self::True(operand) => *operand.value(world, this) == Value::Bool(true),
+            Self::Compare(left, operator, right) => {
+                operator.holds(&left.value(world, this), &right.value(world, this))
+            }
+        }
+    }
+}
+
+impl Operand {
+    fn value<W: World>(&self, world: &W, this: Option<Node>) -> Cow<'_, Value> {
+        match self {
+            Self::Value(value) => Cow::Borrowed(value),
+            Self::Path(path) => Cow::Owned(path.value(world, this)),
+        }
+    }
+}
+
+impl Operator {
+    fn holds(self, left: &Value, right: &Value) -> bool {
+        let order = || left.order(right);
+        match self {
+            Self::Eq => left.equals(right),
+            Self::Ne => !left.equals(right),
+            Self::Lt => order().is_some_and(Ordering::is_lt),
+            Self::Le => order().is_some_and(Ordering::is_le),
+            Self::Gt => order().is_some_and(Ordering::is_gt),
+            Self::Ge => order().is_some_and(Ordering::is_ge),
+            Self::In => right.contains(left),
+        }
+    }
+}
+
+/// The value of a path or a literal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Value {
+    /// Absent in this state.
+    None,
+    Bool(bool),
+    /// A broker is represented by its id.
+    Number(i64),
+    /// An enum variant, such as `power-lost`.
+    Word(Cow<'static, str>),
+    List(Vec<Value>),
+    /// A set literal.
+    Set(Vec<Value>),
+    Fields(Vec<(&'static str, Value)>),
+}
+
+impl Value {
+    /// Equality; a list compared with a set is treated as a set.
+    pub fn equals(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Set(one), Self::Set(other) | Self::List(other))
+            | (Self::List(one), Self::Set(other)) => {
+                one.iter().all(|value| other.contains(value))
+                    && other.iter().all(|value| one.contains(value))
+            }
+            _ => self == other,
+        }
+    }
+
+    pub fn contains(&self, member: &Self) -> bool {
+        matches!(self, Self::List(all) | Self::Set(all) if all.contains(member))
+    }
+
+    /// How two numbers compare; nothing else has an order.
+    pub fn order(&self, other: &Self) -> Option<Ordering> {
+        match (self, other) {
+            (Self::Number(one), Self::Number(other)) => Some(one.cmp(other)),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let joined = |all: &[Self]| {
+            let words: Vec<String> = all.iter().map(ToString::to_string).collect();
+            words.join(", ")
+        };
+        match self {
+            Self::None => write!(f, "none"),
+            Self::Bool(flag) => write!(f, "{flag}"),
+            Self::Number(number) => write!(f, "{number}"),
+            Self::Word(word) => write!(f, "{word}"),
+            Self::List(all) => write!(f, "[{}]", joined(all)),
+            Self::Set(all) => write!(f, "{{{}}}", joined(all)),
+            Self::Fields(all) => {
+                let fields = all.iter().map(|(name, value)| format!("{name}: {value}"));
+                write!(f, "{{{}}}", fields.collect::<Vec<_>>().join(", "))
+            }
+        }
+    }
+}
+
 #[cfg(test)]
-#[path = "predicate/tests.rs"]
 mod tests;

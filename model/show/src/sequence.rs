@@ -1,5 +1,5 @@
-//! A trace as a sequence diagram: a lane per node, a row per step, an arrow per message from
-//! where it was sent to where it was read, so that overtaking is visible.
+//! A trace as an SVG sequence diagram: a lane per node, a row per step, and an arrow from each
+//! message's send to its delivery, so that reordering is visible.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use klog_trace::action::Node;
 use klog_trace::view::{BrokerView, Role};
 use klog_trace::{Step, Trace};
 
-use crate::flight::{self, Flight, Read, Sent};
+use crate::in_flight::{self, Delivery, InFlight, PendingMessage};
 use crate::text;
 
 const LANE: usize = 230;
@@ -17,7 +17,6 @@ const ROW: usize = 58;
 const RIGHT: usize = 200;
 const TOP: usize = 70;
 
-/// Draws a trace.
 pub fn sequence(trace: &Trace) -> String {
     let lanes = usize::from(trace.header.bounds.brokers) + 1;
     let (width, height) = (LEFT + lanes * LANE + RIGHT, TOP + (trace.steps.len() + 1) * ROW + 30);
@@ -39,10 +38,10 @@ pub fn sequence(trace: &Trace) -> String {
              <text x=\"{x}\" y=\"52\" text-anchor=\"middle\" class=\"name\">{name}</text>"
         );
     }
-    let mut flight = Flight::at_start(trace);
+    let mut in_flight = InFlight::at_start(trace);
     let last = trace.steps.len();
     for step in &trace.steps {
-        draw_step(&mut svg, &mut flight, step, step.step == last, trace.header.verdict.as_str());
+        draw_step(&mut svg, &mut in_flight, step, step.step == last, trace.header.verdict.as_str());
     }
     svg + "</svg>\n"
 }
@@ -58,11 +57,11 @@ const STYLE: &str = "<style>\
 /// What a trace shows, in one line.
 pub fn title(trace: &Trace) -> String {
     let h = &trace.header;
-    // An old protocol breaks many rules, and its name says which.
-    let broken = if h.faults.len() > 3 { &[][..] } else { &h.faults };
-    let broken: String = broken.iter().flat_map(|name| ["+", name]).collect();
+    // An old protocol version has many faults, which its name already implies.
+    let faults = if h.faults.len() > 3 { &[][..] } else { &h.faults };
+    let faults: String = faults.iter().flat_map(|name| ["+", name]).collect();
     format!(
-        "{} under {}{broken}: {} {} in {} steps",
+        "{} under {}{faults}: {} {} in {} steps",
         h.scenario, h.protocol, h.property, h.verdict, h.steps
     )
 }
@@ -75,14 +74,13 @@ fn y_of(row: usize) -> usize {
     TOP + row * ROW
 }
 
-/// Text as it stands in an SVG.
 pub(crate) fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-fn draw_step(svg: &mut String, flight: &mut Flight, step: &Step, last: bool, verdict: &str) {
+fn draw_step(svg: &mut String, in_flight: &mut InFlight, step: &Step, last: bool, verdict: &str) {
     let y = y_of(step.step);
-    let node = flight::node_of(step.action);
+    let node = in_flight::node_of(step.action);
     let bad = last && verdict == "violated";
     let class = if bad { "bad" } else { "act" };
     let sentence = escape(&step.action.to_string());
@@ -94,7 +92,7 @@ fn draw_step(svg: &mut String, flight: &mut Flight, step: &Step, last: bool, ver
         step.step,
         x_of(node)
     );
-    if let Read::Message(sent) = flight.pass(step) {
+    if let Delivery::Message(sent) = in_flight.advance(step) {
         arrow(svg, &sent, node, y);
     }
     for (n, view) in &step.brokers {
@@ -112,7 +110,7 @@ fn state(view: &BrokerView) -> String {
     escape(&format!("{} hw {} {role}", text::log(&view.log), view.hw))
 }
 
-fn arrow(svg: &mut String, sent: &Sent, to: Node, y: usize) {
+fn arrow(svg: &mut String, sent: &PendingMessage, to: Node, y: usize) {
     let (x1, y1, x2) = (x_of(sent.envelope.from), y_of(sent.step), x_of(to));
     let back = if x1 < x2 { -9_i64 } else { 9 };
     let tip = x2 as i64;

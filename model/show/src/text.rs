@@ -1,10 +1,13 @@
-//! What a person reads of a trace: at each step only what changed.
+//! A trace as plain text: for each step, the fields that changed.
 
 use std::fmt::Write as _;
 
 use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::diff::diff;
-use klog_trace::{BrokerView, ControllerView, Message, Record, Step, Told, Trace, World as _};
+use klog_trace::view::Session;
+use klog_trace::{
+    BrokerView, ClusterView, ControllerView, Message, Record, Step, Trace, World as _,
+};
 
 /// A log as one word per record: `e0:1 e1:2` is value 1 of epoch 0, then value 2 of epoch 1; `-` is
 /// one that was deleted.
@@ -17,19 +20,19 @@ pub fn log(records: &[Record]) -> String {
     format!("[{}]", words.join(" "))
 }
 
-/// A trace: at each step only what changed.
+/// The header, each step with its changes, and what a replay must show.
 pub fn trace(trace: &Trace) -> String {
     let h = &trace.header;
     let faults = if h.faults.is_empty() { "none".into() } else { h.faults.join(", ") };
     let mut text = format!(
-        "{} under {} (broken rules: {faults})\n{}: {}, {} steps\n\n",
+        "{} under {} (faults: {faults})\n{}: {}, {} steps\n\n",
         h.scenario, h.protocol, h.property, h.verdict, h.steps
     );
-    let mut told = Told::at(&trace.start, h.bounds.policy());
+    let mut view = ClusterView::at(&trace.start, h.bounds.policy());
     for step in &trace.steps {
         let _ = writeln!(text, "{:>4}  {}", step.step, step.action);
-        text += &indented(&changes(&told, step));
-        told = told.after(step);
+        text += &indented(&changes(&view, step));
+        view = view.after(step);
     }
     match &h.expect {
         klog_trace::Expect::Conform => text += "\nthe real code must agree in every step\n",
@@ -37,7 +40,7 @@ pub fn trace(trace: &Trace) -> String {
             let who = if d.node == 0 { "the controller".into() } else { format!("b{}", d.node) };
             let _ = writeln!(
                 text,
-                "\nthe real code parts from this at step {}: {who}'s {} is {} here and {} there",
+                "\nthe real code diverges at step {}: {who}'s {} is {} here and {} there",
                 d.step, d.field, d.faulty, d.correct
             );
         }
@@ -46,7 +49,7 @@ pub fn trace(trace: &Trace) -> String {
 }
 
 /// What a step changes and makes visible, a line for each.
-pub fn changes(before: &Told, step: &Step) -> Vec<String> {
+pub fn changes(before: &ClusterView, step: &Step) -> Vec<String> {
     let mut lines = Vec::new();
     for (n, view) in &step.brokers {
         broker_changes(*n, before.broker(*n), view, &mut lines);
@@ -54,8 +57,8 @@ pub fn changes(before: &Told, step: &Step) -> Vec<String> {
     if let Some(new) = &step.controller {
         controller_changes(&before.controller, new, &mut lines);
     }
-    for answer in &step.answers {
-        lines.push(format!("client: value {} {}", answer.value, answered(*answer)));
+    for response in &step.answers {
+        lines.push(format!("client: value {} {}", response.value, produce_outcome(*response)));
     }
     for (offset, value) in &step.committed {
         lines.push(format!("committed: value {value} at offset {offset}"));
@@ -63,8 +66,8 @@ pub fn changes(before: &Told, step: &Step) -> Vec<String> {
     lines
 }
 
-/// How two states differ, a line for each field: what one shows, and the other.
-pub fn differences(one: &Told, other: &Told) -> Vec<String> {
+/// One line for each field in which two states differ.
+pub fn differences(one: &ClusterView, other: &ClusterView) -> Vec<String> {
     let mut lines = Vec::new();
     for (n, (one, other)) in (1..).zip(one.brokers.iter().zip(&other.brokers)) {
         broker_changes(n, one, other, &mut lines);
@@ -73,7 +76,7 @@ pub fn differences(one: &Told, other: &Told) -> Vec<String> {
     lines
 }
 
-/// Lines as they stand below the sentence of their step.
+/// Indents lines to go under their step.
 pub fn indented(lines: &[String]) -> String {
     lines.iter().flat_map(|line| ["        ", line, "\n"]).collect()
 }
@@ -83,7 +86,15 @@ pub fn node(id: Node) -> String {
     if id == CONTROLLER { "controller".into() } else { format!("b{id}") }
 }
 
-/// What a message says, in a few words.
+pub(crate) fn session(state: Session) -> &'static str {
+    match state {
+        Session::Active => "active",
+        Session::Fenced => "fenced",
+        Session::ShuttingDown => "shutting down",
+    }
+}
+
+/// A short label for a message.
 pub fn message(message: &Message) -> String {
     match message {
         Message::Fetch { epoch, offset, last_epoch, .. } => {
@@ -110,11 +121,11 @@ pub fn message(message: &Message) -> String {
     }
 }
 
-/// What a client is told of the value it sent.
-pub fn answered(answer: klog_trace::ClientAnswer) -> String {
-    match (answer.error, answer.offset) {
+/// The outcome of a produce, as a phrase.
+pub fn produce_outcome(response: klog_trace::ClientResponse) -> String {
+    match (response.error, response.offset) {
         (0, Some(offset)) => format!("acknowledged at offset {offset}"),
-        (error, _) => format!("refused or given up with error {error}"),
+        (error, _) => format!("failed with error {error}"),
     }
 }
 

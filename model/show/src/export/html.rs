@@ -1,7 +1,7 @@
-//! Traces as one HTML file that needs nothing else: each way as a drawing, and each state as lanes.
+//! Traces as one self-contained HTML file: a sequence diagram per trace, and lanes per state.
 
-use klog_trace::property::broken;
-use klog_trace::{Step, Told, Trace};
+use klog_trace::property::violations;
+use klog_trace::{ClusterView, Step, Trace};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use crate::gist::gist;
@@ -16,19 +16,18 @@ font:15px/1.45 system-ui,sans-serif}
 h1{font-size:20px;margin-top:28px}h2{font-size:16px;margin:0}
 section{border-top:1px solid var(--klog-line);padding:12px 0}
 .bad{color:var(--klog-bad);font-weight:600}
-.way{overflow-x:auto}summary{cursor:pointer}
+.sequence{overflow-x:auto}summary{cursor:pointer}
 small{display:block;color:var(--klog-soft)}
 nav a{margin-right:8px;color:var(--klog-hw)}
 @media print{section{break-inside:avoid}}
 ";
 
-/// A trace, and what only the rules that made it can say of it.
+/// One trace of a report, with annotations that only the model can compute.
 pub struct Part<'a> {
-    /// The trace.
     pub trace: &'a Trace,
-    /// What else could have happened in the place of each step; nothing where that is not known.
+    /// By step: the other steps that were enabled instead. Empty if unknown.
     pub others: Vec<Vec<Step>>,
-    /// How long it could be mended, in a sentence.
+    /// A sentence that says up to which step recovery was still possible.
     pub mendable: Option<String>,
 }
 
@@ -43,7 +42,7 @@ pub fn write(trace: &Trace) -> String {
     report(&[trace.into()])
 }
 
-/// Writes a page with all of these.
+/// Writes a page with several traces.
 pub fn report(parts: &[Part<'_>]) -> String {
     let name = match parts {
         [part] => title(part.trace),
@@ -66,37 +65,37 @@ pub fn report(parts: &[Part<'_>]) -> String {
                         }
                     }
                 }
-                @for (number, part) in (1..).zip(parts) { (one(number, part)) }
+                @for (number, part) in (1..).zip(parts) { (trace_section(number, part)) }
             }
         }
     };
     page.into_string() + "\n"
 }
 
-/// The name of a step in a link: `#step-3`, or `#2-step-3` in the second trace.
+/// A step's anchor: `#step-3`, or `#2-step-3` in the second trace.
 fn id(number: usize, step: usize) -> String {
     let trace = if number == 1 { String::new() } else { format!("{number}-") };
     format!("{trace}step-{step}")
 }
 
-fn one(number: usize, part: &Part<'_>) -> Markup {
+fn trace_section(number: usize, part: &Part<'_>) -> Markup {
     let trace = part.trace;
-    let mut told = Told::at(&trace.start, trace.header.bounds.policy());
+    let mut view = ClusterView::at(&trace.start, trace.header.bounds.policy());
     let steps = trace.steps.iter().enumerate().map(|(at, step)| {
-        let after = told.after(step);
-        let broken: Vec<_> = broken(&after).collect();
+        let after = view.after(step);
+        let violations: Vec<_> = violations(&after).collect();
         let others = part.others.get(at).map_or(&[][..], |others| others);
         let markup = html! {
             section id=(id(number, step.step)) {
                 h2 { (step.step) ". " (step.action) }
-                ul { @for words in gist(&told, step) { li { (words) } } }
-                @for (id, reason) in &broken { p.bad { "✗ " (id) ": " (reason) } }
+                ul { @for phrase in gist(&view, step) { li { (phrase) } } }
+                @for (id, reason) in &violations { p.bad { "✗ " (id) ": " (reason) } }
                 (PreEscaped(lanes(&after)))
-                (instead(&told, others))
+                (alternatives(&view, others))
             }
         };
-        told = after;
-        (step.step, !broken.is_empty(), markup)
+        view = after;
+        (step.step, !violations.is_empty(), markup)
     });
     let steps: Vec<_> = steps.collect();
     html! {
@@ -107,23 +106,25 @@ fn one(number: usize, part: &Part<'_>) -> Markup {
                 a href=(format!("#{}", id(number, *step))) { @if *is_broken { "✗" } (step) }
             }
         }
-        div.way tabindex="0" { (PreEscaped(sequence(trace))) }
+        div.sequence tabindex="0" { (PreEscaped(sequence(trace))) }
         @for (_, _, markup) in &steps { (markup) }
     }
 }
 
-/// What else could have happened in this state, and what would have been broken then.
-fn instead(told: &Told, others: &[Step]) -> Markup {
+/// The other steps enabled in this state, and the properties each would violate.
+fn alternatives(view: &ClusterView, others: &[Step]) -> Markup {
     html! {
         @if !others.is_empty() {
             details {
-                summary { "what else could have happened in its place: " (others.len()) }
+                summary { "other enabled steps: " (others.len()) }
                 ul {
                     @for step in others {
                         li {
                             (step.action)
-                            @for (id, _) in broken(&told.after(step)) { " " b.bad { "✗ " (id) } }
-                            small { (gist(told, step).join("; ")) }
+                            @for (id, _) in violations(&view.after(step)) {
+                                " " b.bad { "✗ " (id) }
+                            }
+                            small { (gist(view, step).join("; ")) }
                         }
                     }
                 }

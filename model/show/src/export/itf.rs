@@ -1,30 +1,34 @@
-//! A trace in Apalache's Informal Trace Format (its ADR 15): each state as a whole, in expressions
-//! of TLA+.
-
-mod message;
-mod node;
-mod value;
+//! A trace in Apalache's Informal Trace Format (ADR 15): every complete state as TLA+ values.
+//!
+//! An optional value is a set of at most one member, so that a field has the same type in all
+//! states.
 
 use std::collections::BTreeMap;
 
-use klog_trace::{Action, ClientAnswer, Trace};
+use klog_trace::message::Member;
+use klog_trace::view::{
+    BrokerState, DelayedProduce, FollowerState, Outcome, PendingFlush, Proposal, Session,
+};
+use klog_trace::{
+    Action, BrokerView, ClientResponse, Connection, ControllerView, Image, Message, ProcessState,
+    Record, Role, Trace,
+};
 use serde_json::{Value, json};
 
-use crate::flight::Flight;
+use crate::in_flight::{InFlight, PendingMessage};
 use crate::sequence::title;
-use value::{int, list, map, maybe, variant};
 
-/// What a state tells, in the order of the text.
+/// The state variables, in output order.
 const VARS: [&str; 7] =
     ["action", "answers", "brokers", "committed", "controller", "in_flight", "step"];
 
-/// Writes it, a state per line. What happened last is `action`, and what clients were told then
-/// `answers`; `committed` has each promise by its offset.
+/// Writes one state per line. `action` is the step that led to it, `answers` that step's responses
+/// to clients, and `committed` maps offsets to committed values.
 pub fn write(trace: &Trace) -> String {
-    let mut flight = Flight::at_start(trace);
+    let mut in_flight = InFlight::at_start(trace);
     let mut brokers: BTreeMap<_, _> =
-        trace.start.brokers.iter().map(|(id, view)| (*id, node::broker(view))).collect();
-    let mut controller = node::controller(&trace.start.controller);
+        trace.start.brokers.iter().map(|(id, view)| (*id, broker(view))).collect();
+    let mut controller_state = controller(&trace.start.controller);
     let mut committed = BTreeMap::new();
     let mut states = vec![json!({
         "#meta": { "index": 0 },
@@ -32,25 +36,25 @@ pub fn write(trace: &Trace) -> String {
         "answers": [],
         "brokers": map(brokers.clone()),
         "committed": map([]),
-        "controller": controller,
-        "in_flight": list(flight.messages.iter().map(message::sent)),
+        "controller": controller_state,
+        "in_flight": list(in_flight.messages.iter().map(pending_message)),
         "step": int(0),
     })];
     for step in &trace.steps {
-        flight.pass(step);
-        brokers.extend(step.brokers.iter().map(|(id, view)| (*id, node::broker(view))));
+        in_flight.advance(step);
+        brokers.extend(step.brokers.iter().map(|(id, view)| (*id, broker(view))));
         if let Some(view) = &step.controller {
-            controller = node::controller(view);
+            controller_state = controller(view);
         }
         committed.extend(step.committed.iter().map(|(offset, value)| (*offset, int(*value))));
         states.push(json!({
             "#meta": { "index": step.step, "description": step.action.to_string() },
             "action": action(step.action),
-            "answers": list(step.answers.iter().copied().map(answer)),
+            "answers": list(step.answers.iter().copied().map(response)),
             "brokers": map(brokers.clone()),
             "committed": map(committed.clone()),
-            "controller": controller,
-            "in_flight": list(flight.messages.iter().map(message::sent)),
+            "controller": controller_state,
+            "in_flight": list(in_flight.messages.iter().map(pending_message)),
             "step": int(step.step as i128),
         }));
     }
@@ -60,14 +64,14 @@ pub fn write(trace: &Trace) -> String {
     format!("{{\"#meta\":{meta},\n\"vars\":{vars},\n\"states\":[\n{}\n]}}\n", states.join(",\n"))
 }
 
-/// An action as a variant: `deliver-fetch` is no name in TLA+, `DeliverFetch` is one.
+/// An action as a variant. `deliver-fetch` is not a TLA+ identifier, so it becomes `DeliverFetch`.
 fn action(action: Action) -> Value {
     let Ok(Value::Object(mut fields)) = serde_json::to_value(action) else {
         unreachable!("an action is an object with its kind")
     };
     fields.remove("kind");
     if matches!(action, Action::DeliverFetch { .. } | Action::DeliverAlterPartition { .. }) {
-        // Left out in a trace where it is the usual one.
+        // A trace omits the default.
         fields.entry("connection").or_insert_with(|| "open".into());
     }
     let field = |(name, value): (String, Value)| {
@@ -79,7 +83,255 @@ fn action(action: Action) -> Value {
     variant(&words.map(|word| word[..1].to_uppercase() + &word[1..]).collect::<String>(), value)
 }
 
-fn answer(answer: ClientAnswer) -> Value {
-    let ClientAnswer { value, error, offset } = answer;
-    json!({ "value": int(value), "error": int(error), "offset": maybe(offset) })
+fn response(response: ClientResponse) -> Value {
+    let ClientResponse { value, error, offset } = response;
+    json!({ "value": int(value), "error": int(error), "offset": optional(offset) })
+}
+
+fn broker(view: &BrokerView) -> Value {
+    let BrokerView {
+        life,
+        broker_epoch,
+        role: its_role,
+        partition_epoch,
+        log,
+        log_start,
+        epochs,
+        hw,
+        hw_checkpoint,
+        proposed_at,
+        waiting: produces,
+        diverged,
+        cut_off,
+        flushing,
+    } = view;
+    let life = match life {
+        ProcessState::Up => "up",
+        ProcessState::Crashed => "crashed",
+        ProcessState::PowerLost => "power-lost",
+        ProcessState::Stopped => "stopped",
+    };
+    json!({
+        "life": life,
+        "broker_epoch": int(*broker_epoch),
+        "role": role(its_role),
+        "partition_epoch": int(*partition_epoch),
+        "log": records(log),
+        "log_start": int(*log_start),
+        "epochs": list(epochs.iter().map(|start| pair((*start).into()))),
+        "hw": int(*hw),
+        "hw_checkpoint": int(*hw_checkpoint),
+        "proposed_at": set(proposed_at.map(pair)),
+        "waiting": list(produces.iter().copied().map(waiting)),
+        "diverged": set(diverged.map(|end| pair(end.into()))),
+        "cut_off": records(cut_off),
+        "flushing": set(flushing.map(|PendingFlush { upto, uncut }| {
+            json!({ "upto": int(upto), "uncut": int(uncut) })
+        })),
+    })
+}
+
+/// Records, each a tuple of epoch and value.
+fn records(log: &[Record]) -> Value {
+    list(log.iter().map(|record| pair((*record).into())))
+}
+
+fn waiting(produce: DelayedProduce) -> Value {
+    let DelayedProduce { offset, value, epoch } = produce;
+    json!({ "offset": int(offset), "value": int(value), "epoch": int(epoch) })
+}
+
+fn role(role: &Role) -> Value {
+    match role {
+        Role::None => variant("NoRole", json!({})),
+        Role::Follower { epoch, leader, truncating } => {
+            let value = json!({
+                "epoch": int(*epoch), "leader": optional(*leader), "truncating": truncating
+            });
+            variant("Follower", value)
+        }
+        Role::Leader { epoch, epoch_start, isr, pending, followers, min_isr, known } => {
+            let value = json!({
+                "epoch": int(*epoch),
+                "epoch_start": int(*epoch_start),
+                "isr": ints(isr),
+                "pending": set(pending.as_ref().map(proposal)),
+                "followers": list(followers.iter().copied().map(progress)),
+                "min_isr": int(*min_isr),
+                "known": list(known.iter().copied().map(registration)),
+            });
+            variant("Leader", value)
+        }
+    }
+}
+
+fn proposal(Proposal { isr, outcome }: &Proposal) -> Value {
+    let outcome = match outcome {
+        Outcome::Open => "open",
+        Outcome::Unknown => "unknown",
+    };
+    json!({ "isr": members(isr), "outcome": outcome })
+}
+
+fn progress(follower: FollowerState) -> Value {
+    let FollowerState { broker, leo, broker_epoch, heard } = follower;
+    let heard = heard
+        .map(|heard| json!({ "caught_up": heard.caught_up, "previous": optional(heard.previous) }));
+    json!({
+        "broker": int(broker),
+        "leo": optional(leo),
+        "broker_epoch": optional(broker_epoch),
+        "heard": set(heard),
+    })
+}
+
+fn registration(BrokerState { epoch, state }: BrokerState) -> Value {
+    let state = match state {
+        Session::Active => "active",
+        Session::Fenced => "fenced",
+        Session::ShuttingDown => "shutting-down",
+    };
+    json!({ "epoch": int(epoch), "state": state })
+}
+
+fn controller(ControllerView { image: now, last_broker_epoch, old }: &ControllerView) -> Value {
+    json!({
+        "image": image(now),
+        "last_broker_epoch": int(*last_broker_epoch),
+        "old": set(old.as_ref().map(image)),
+    })
+}
+
+fn image(image: &Image) -> Value {
+    let Image { leader, leader_epoch, partition_epoch, isr, elr, last_leader, min_isr, brokers } =
+        image;
+    json!({
+        "leader": optional(*leader),
+        "leader_epoch": int(*leader_epoch),
+        "partition_epoch": int(*partition_epoch),
+        "isr": ints(isr),
+        "elr": ints(elr),
+        "last_leader": optional(*last_leader),
+        "min_isr": int(*min_isr),
+        "brokers": list(brokers.iter().copied().map(registration)),
+    })
+}
+
+/// `from` is a keyword in many languages, so the field is called `sender`.
+fn pending_message(sent: &PendingMessage) -> Value {
+    let connection = match sent.connection {
+        Connection::Open => "open",
+        Connection::Broken => "broken",
+    };
+    json!({
+        "sender": int(sent.envelope.from),
+        "to": int(sent.envelope.to),
+        "connection": connection,
+        "message": message(&sent.envelope.message),
+    })
+}
+
+/// Members of a proposed ISR, each with its broker epoch.
+fn members(isr: &[Member]) -> Value {
+    set(isr.iter().map(|(node, epoch)| json!({ "#tup": [int(*node), optional(*epoch)] })))
+}
+
+fn message(message: &Message) -> Value {
+    let (tag, value) = match message {
+        Message::Fetch { epoch, offset, last_epoch, broker_epoch, log_start } => (
+            "Fetch",
+            json!({
+                "epoch": int(*epoch), "offset": int(*offset), "last_epoch": optional(*last_epoch),
+                "broker_epoch": int(*broker_epoch), "log_start": int(*log_start),
+            }),
+        ),
+        Message::FetchAnswer {
+            of_epoch,
+            of_offset,
+            error,
+            hw,
+            log_start,
+            records: read,
+            diverging,
+        } => (
+            "FetchAnswer",
+            json!({
+                "of_epoch": int(*of_epoch), "of_offset": int(*of_offset), "error": int(*error),
+                "hw": int(*hw), "log_start": int(*log_start), "records": records(read),
+                "diverging": set(diverging.map(|end| pair(end.into()))),
+            }),
+        ),
+        Message::EpochEnd { epoch, asked } => {
+            ("EpochEnd", json!({ "epoch": int(*epoch), "asked": int(*asked) }))
+        }
+        Message::EpochEndAnswer { of_epoch, error, end } => (
+            "EpochEndAnswer",
+            json!({
+                "of_epoch": int(*of_epoch), "error": int(*error),
+                "end": set(end.map(|end| pair(end.into()))),
+            }),
+        ),
+        Message::AlterPartition { broker_epoch, leader_epoch, partition_epoch, isr } => (
+            "AlterPartition",
+            json!({
+                "broker_epoch": int(*broker_epoch), "leader_epoch": int(*leader_epoch),
+                "partition_epoch": int(*partition_epoch), "isr": members(isr),
+            }),
+        ),
+        Message::AlterPartitionAnswer {
+            of_leader_epoch,
+            of_partition_epoch,
+            error,
+            leader_epoch,
+            partition_epoch,
+            isr,
+        } => (
+            "AlterPartitionAnswer",
+            json!({
+                "of_leader_epoch": int(*of_leader_epoch),
+                "of_partition_epoch": int(*of_partition_epoch), "error": int(*error),
+                "leader_epoch": int(*leader_epoch), "partition_epoch": int(*partition_epoch),
+                "isr": ints(isr),
+            }),
+        ),
+    };
+    variant(tag, value)
+}
+
+fn int(n: impl Into<i128>) -> Value {
+    json!({ "#bigint": n.into().to_string() })
+}
+
+/// A TLA+ sequence.
+fn list(items: impl IntoIterator<Item = Value>) -> Value {
+    items.into_iter().collect()
+}
+
+fn set(items: impl IntoIterator<Item = Value>) -> Value {
+    json!({ "#set": list(items) })
+}
+
+/// A tuple of integers.
+fn pair((one, other): (u8, u8)) -> Value {
+    json!({ "#tup": [int(one), int(other)] })
+}
+
+/// A function from integers.
+fn map(entries: impl IntoIterator<Item = (u8, Value)>) -> Value {
+    json!({ "#map": list(entries.into_iter().map(|(key, value)| json!([int(key), value]))) })
+}
+
+/// A tag and the record of its fields.
+fn variant(tag: &str, value: Value) -> Value {
+    [("tag", tag.into()), ("value", value)].into_iter().collect()
+}
+
+/// A set of integers.
+fn ints(members: &[u8]) -> Value {
+    set(members.iter().copied().map(int))
+}
+
+/// An integer that may be missing.
+fn optional(n: Option<u8>) -> Value {
+    set(n.map(int))
 }

@@ -1,57 +1,118 @@
-//! What the words and signs of a predicate say together.
+//! The tokenizer, parser and type checker of predicates, and their errors.
+
+use std::fmt;
 
 use klog_trace::property::{PROPERTIES, Property};
 
-use super::claim::{Claim, Operand, Sign};
-use super::mistake::{Mistake, any_of, near};
-use super::path::{Name, Part, Path, Wrong, begins, broker};
-use super::schema::Shape;
-use super::token::{KEYWORDS, Token, tokens};
-use super::value::Value;
+use super::path::{Name, Path, PathError, Segment, Type, broker, root_names};
+use super::{Expr, Operand, Operator, Value};
 
-/// A text on the way to its meaning.
-pub struct Parser<'t> {
-    text: &'t str,
-    /// Each with its place; the last is the end.
-    tokens: Vec<(usize, Token<'t>)>,
-    next: usize,
-    /// Whether a quantifier stands before this place.
-    inside: bool,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Token<'t> {
+    /// A name or a keyword.
+    Word(&'t str),
+    Number(u32),
+    /// One of [`SYMBOLS`].
+    Symbol(&'t str),
+    End,
 }
 
-/// One side of a comparison, before it is known what the other can be.
-enum Side<'t> {
+pub const KEYWORDS: [&str; 6] = ["and", "or", "not", "in", "some", "all"];
+
+/// Longer symbols come before their prefixes.
+const SYMBOLS: [&str; 15] =
+    ["<=", ">=", "!=", "<", ">", "=", "(", ")", "{", "}", "[", "]", ",", ".", ":"];
+
+/// Operators of other languages, with the spelling to suggest.
+const FOREIGN: [(&str, &str); 4] = [("==", "="), ("&&", "and"), ("||", "or"), ("<>", "!=")];
+
+/// Limits the nesting depth, so that parsing cannot overflow the stack.
+const MAX_TOKENS: usize = 500;
+
+/// The tokens with their byte offsets, ending in [`Token::End`].
+fn tokenize(text: &str) -> Result<Vec<(usize, Token<'_>)>, ParseError> {
+    let mut tokens = Vec::new();
+    let mut at = 0;
+    while let Some(first) = text[at..].chars().next() {
+        let error = |message: String, suggestions: Vec<String>| ParseError {
+            text: text.into(),
+            at,
+            message,
+            suggestions,
+        };
+        if tokens.len() == MAX_TOKENS {
+            return Err(error(format!("there are more than {MAX_TOKENS} tokens"), Vec::new()));
+        }
+        let rest = &text[at..];
+        let run = |predicate: fn(char) -> bool| {
+            &rest[..rest.find(|c: char| !predicate(c)).unwrap_or(rest.len())]
+        };
+        if first.is_whitespace() {
+            at += first.len_utf8();
+        } else if first.is_ascii_digit() {
+            let digits = run(|c| c.is_ascii_digit());
+            let number = digits.parse();
+            let number = number.map_err(|_| error("the number is too large".into(), Vec::new()))?;
+            tokens.push((at, Token::Number(number)));
+            at += digits.len();
+        } else if first.is_ascii_alphabetic() {
+            let word = run(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
+            tokens.push((at, Token::Word(word)));
+            at += word.len();
+        } else if let Some((symbol, spelling)) = FOREIGN.iter().find(|row| rest.starts_with(row.0))
+        {
+            return Err(error(format!("`{symbol}` is not valid here"), vec![(*spelling).into()]));
+        } else if let Some(symbol) = SYMBOLS.iter().find(|symbol| rest.starts_with(**symbol)) {
+            tokens.push((at, Token::Symbol(symbol)));
+            at += symbol.len();
+        } else {
+            return Err(error(format!("`{first}` is not valid here"), Vec::new()));
+        }
+    }
+    tokens.push((text.len(), Token::End));
+    Ok(tokens)
+}
+
+/// A recursive-descent parser.
+pub(super) struct Parser<'t> {
+    text: &'t str,
+    /// Each with its byte offset; the last is [`Token::End`].
+    tokens: Vec<(usize, Token<'t>)>,
+    next: usize,
+    /// Whether the current position is within the scope of a quantifier.
+    quantified: bool,
+}
+
+/// An operand before name resolution, which depends on the type of the other operand.
+enum RawOperand<'t> {
     Number(u32),
-    Path(Vec<Part<'t>>),
-    Set(Vec<(usize, Side<'t>)>),
+    Path(Vec<Segment<'t>>),
+    Set(Vec<(usize, RawOperand<'t>)>),
 }
 
 impl<'t> Parser<'t> {
-    /// Reads the words and signs.
-    pub fn new(text: &'t str) -> Result<Self, Mistake> {
-        Ok(Self { text, tokens: tokens(text)?, next: 0, inside: false })
+    pub fn new(text: &'t str) -> Result<Self, ParseError> {
+        Ok(Self { text, tokens: tokenize(text)?, next: 0, quantified: false })
     }
 
-    /// The whole text as a claim.
-    pub fn claim(mut self) -> Result<Claim, Mistake> {
-        let claim = self.or()?;
+    pub fn expr(mut self) -> Result<Expr, ParseError> {
+        let expr = self.or()?;
         self.end("expected `and`, `or` or the end")?;
-        Ok(claim)
+        Ok(expr)
     }
 
-    /// The whole text as a path.
-    pub fn path(mut self) -> Result<Path, Mistake> {
-        let parts = self.parts()?;
+    pub fn path(mut self) -> Result<Path, ParseError> {
+        let segments = self.segments()?;
         self.end("expected `.`, `[` or the end")?;
-        Path::of(&parts, false).map_err(|wrong| self.wrong(wrong))
+        Path::of(&segments, false).map_err(|path_error| self.path_error(path_error))
     }
 
-    fn mistake(&self, at: usize, what: impl Into<String>) -> Mistake {
-        Mistake { text: self.text.into(), at, what: what.into(), near: Vec::new() }
+    fn error(&self, at: usize, message: impl Into<String>) -> ParseError {
+        ParseError { text: self.text.into(), at, message: message.into(), suggestions: Vec::new() }
     }
 
-    fn wrong(&self, (at, what, near): Wrong) -> Mistake {
-        Mistake { near, ..self.mistake(at, what) }
+    fn path_error(&self, (at, message, suggestions): PathError) -> ParseError {
+        ParseError { suggestions, ..self.error(at, message) }
     }
 
     fn peek(&self) -> (usize, Token<'t>) {
@@ -59,246 +120,296 @@ impl<'t> Parser<'t> {
     }
 
     fn take(&mut self, token: Token<'_>) -> bool {
-        let there = self.peek().1 == token;
-        self.next += usize::from(there);
-        there
+        let matches = self.peek().1 == token;
+        self.next += usize::from(matches);
+        matches
     }
 
-    fn expect(&mut self, token: Token<'_>, what: &str) -> Result<(), Mistake> {
-        if self.take(token) { Ok(()) } else { Err(self.mistake(self.peek().0, what)) }
+    fn expect(&mut self, token: Token<'_>, message: &str) -> Result<(), ParseError> {
+        if self.take(token) { Ok(()) } else { Err(self.error(self.peek().0, message)) }
     }
 
-    fn end(&self, what: &str) -> Result<(), Mistake> {
+    fn end(&self, message: &str) -> Result<(), ParseError> {
         let (at, token) = self.peek();
-        if token == Token::End { Ok(()) } else { Err(self.mistake(at, what)) }
+        if token == Token::End { Ok(()) } else { Err(self.error(at, message)) }
     }
 
-    fn or(&mut self) -> Result<Claim, Mistake> {
-        let mut claims = vec![self.and()?];
+    fn or(&mut self) -> Result<Expr, ParseError> {
+        let mut exprs = vec![self.and()?];
         while self.take(Token::Word("or")) {
-            claims.push(self.and()?);
+            exprs.push(self.and()?);
         }
-        Ok(if claims.len() == 1 { claims.remove(0) } else { Claim::Any(claims) })
+        Ok(if exprs.len() == 1 { exprs.remove(0) } else { Expr::Or(exprs) })
     }
 
-    fn and(&mut self) -> Result<Claim, Mistake> {
-        let mut claims = vec![self.one()?];
+    fn and(&mut self) -> Result<Expr, ParseError> {
+        let mut exprs = vec![self.unary()?];
         while self.take(Token::Word("and")) {
-            claims.push(self.one()?);
+            exprs.push(self.unary()?);
         }
-        Ok(if claims.len() == 1 { claims.remove(0) } else { Claim::Every(claims) })
+        Ok(if exprs.len() == 1 { exprs.remove(0) } else { Expr::And(exprs) })
     }
 
-    fn one(&mut self) -> Result<Claim, Mistake> {
+    fn unary(&mut self) -> Result<Expr, ParseError> {
         if self.take(Token::Word("not")) {
-            return Ok(Claim::Not(self.one()?.into()));
+            return Ok(Expr::Not(self.unary()?.into()));
         }
-        if self.take(Token::Sign("(")) {
-            let claim = self.or()?;
-            self.expect(Token::Sign(")"), "expected `and`, `or` or `)`")?;
-            return Ok(claim);
+        if self.take(Token::Symbol("(")) {
+            let expr = self.or()?;
+            self.expect(Token::Symbol(")"), "expected `and`, `or` or `)`")?;
+            return Ok(expr);
         }
         if self.take(Token::Word("some")) {
-            return Ok(Claim::Some(self.of_brokers()?.into()));
+            return Ok(Expr::Exists(self.quantifier_body()?.into()));
         }
         if self.take(Token::Word("all")) {
-            return Ok(Claim::All(self.of_brokers()?.into()));
+            return Ok(Expr::ForAll(self.quantifier_body()?.into()));
         }
         if let Token::Word(word) = self.peek().1
             && let Some(property) = Property::by_id(word)
         {
             self.next += 1;
-            return Ok(Claim::Holds(property));
+            return Ok(Expr::Holds(property));
         }
         self.comparison()
     }
 
-    /// What follows on `some` and `all`.
-    fn of_brokers(&mut self) -> Result<Claim, Mistake> {
+    /// Parses `broker: P` after `some` or `all`.
+    fn quantifier_body(&mut self) -> Result<Expr, ParseError> {
         self.expect(Token::Word("broker"), "expected `broker:`")?;
-        self.expect(Token::Sign(":"), "expected `:`")?;
-        let outside = std::mem::replace(&mut self.inside, true);
-        let claim = self.or();
-        self.inside = outside;
-        claim
+        self.expect(Token::Symbol(":"), "expected `:`")?;
+        let outside = std::mem::replace(&mut self.quantified, true);
+        let expr = self.or();
+        self.quantified = outside;
+        expr
     }
 
-    fn comparison(&mut self) -> Result<Claim, Mistake> {
+    fn comparison(&mut self) -> Result<Expr, ParseError> {
         let (left_at, left) = self.side()?;
         let (at, token) = self.peek();
-        let sign = match token {
-            Token::Sign("=") => Sign::Is,
-            Token::Sign("!=") => Sign::IsNot,
-            Token::Sign("<") => Sign::Below,
-            Token::Sign("<=") => Sign::UpTo,
-            Token::Sign(">") => Sign::Above,
-            Token::Sign(">=") => Sign::From,
-            Token::Word("in") => Sign::In,
+        let operator = match token {
+            Token::Symbol("=") => Operator::Eq,
+            Token::Symbol("!=") => Operator::Ne,
+            Token::Symbol("<") => Operator::Lt,
+            Token::Symbol("<=") => Operator::Le,
+            Token::Symbol(">") => Operator::Gt,
+            Token::Symbol(">=") => Operator::Ge,
+            Token::Word("in") => Operator::In,
             _ => {
-                return match self.settle(left_at, &left, &[])? {
-                    (operand, Shape::Flag) => Ok(Claim::True(operand)),
-                    _ => Err(self.mistake(at, "expected =, !=, <, <=, >, >= or `in`")),
+                return match self.resolve(left_at, &left, &[])? {
+                    (operand, Type::Bool) => Ok(Expr::True(operand)),
+                    _ => Err(self.error(at, "expected =, !=, <, <=, >, >= or `in`")),
                 };
             }
         };
         self.next += 1;
         let (right_at, right) = self.side()?;
-        // `up` means something beside `life`, so each side is read with the words of the other.
-        let first = self.settle(left_at, &left, &[]);
-        let words = first.as_ref().map_or(&[][..], |(_, shape)| shape.words());
-        let right = self.settle(right_at, &right, words);
-        let (left, left_shape) = match (first, &right) {
-            (Err(_), Ok((_, shape))) => self.settle(left_at, &left, shape.words())?,
+        // `up` is a value only next to `life`, so each side is resolved with the other's variants.
+        let first = self.resolve(left_at, &left, &[]);
+        let words = first.as_ref().map_or(&[][..], |(_, ty)| ty.words());
+        let right = self.resolve(right_at, &right, words);
+        let (left, left_type) = match (first, &right) {
+            (Err(_), Ok((_, ty))) => self.resolve(left_at, &left, ty.words())?,
             (first, _) => first?,
         };
-        if let Shape::Fields(names) = &left_shape
-            && !matches!(right, Ok((_, Shape::Fields(_) | Shape::None)))
+        if let Type::Fields(names) = &left_type
+            && !matches!(right, Ok((_, Type::Fields(_) | Type::None)))
         {
-            let what = format!("expected one of its fields: {}", names.join(", "));
-            return Err(self.mistake(left_at, what));
+            let message = format!("expected one of its fields: {}", names.join(", "));
+            return Err(self.error(left_at, message));
         }
-        let (right, right_shape) = right?;
-        check(sign, (left_at, &left_shape), (right_at, &right_shape))
-            .map_err(|(at, what)| self.mistake(at, what))?;
-        Ok(Claim::Compare(left, sign, right))
+        let (right, right_type) = right?;
+        check_types(operator, (left_at, &left_type), (right_at, &right_type))
+            .map_err(|(at, message)| self.error(at, message))?;
+        Ok(Expr::Compare(left, operator, right))
     }
 
-    fn side(&mut self) -> Result<(usize, Side<'t>), Mistake> {
+    fn side(&mut self) -> Result<(usize, RawOperand<'t>), ParseError> {
         let (at, token) = self.peek();
         let side = match token {
             Token::Number(number) => {
                 self.next += 1;
-                Side::Number(number)
+                RawOperand::Number(number)
             }
-            Token::Sign("{") => {
+            Token::Symbol("{") => {
                 self.next += 1;
                 let mut all = Vec::new();
-                while !self.take(Token::Sign("}")) {
+                while !self.take(Token::Symbol("}")) {
                     if !all.is_empty() {
-                        self.expect(Token::Sign(","), "expected `,` or `}`")?;
+                        self.expect(Token::Symbol(","), "expected `,` or `}`")?;
                     }
                     all.push(self.side()?);
                 }
-                Side::Set(all)
+                RawOperand::Set(all)
             }
-            _ => Side::Path(self.parts()?),
+            _ => RawOperand::Path(self.segments()?),
         };
         Ok((at, side))
     }
 
-    fn parts(&mut self) -> Result<Vec<Part<'t>>, Mistake> {
-        let mut parts = Vec::new();
+    fn segments(&mut self) -> Result<Vec<Segment<'t>>, ParseError> {
+        let mut segments = Vec::new();
         loop {
             let (at, token) = self.peek();
             let word = match token {
                 Token::Word(word) if !KEYWORDS.contains(&word) => word,
-                _ if parts.is_empty() => {
-                    return Err(self.mistake(at, "expected a path or a value"));
+                _ if segments.is_empty() => {
+                    return Err(self.error(at, "expected a path or a value"));
                 }
-                _ => return Err(self.mistake(at, "expected a field")),
+                _ => return Err(self.error(at, "expected a field")),
             };
             self.next += 1;
-            parts.push(Part { at, name: Name::Word(word) });
-            while self.take(Token::Sign("[")) {
+            segments.push(Segment { at, name: Name::Word(word) });
+            while self.take(Token::Symbol("[")) {
                 let (at, token) = self.peek();
                 let Token::Number(index) = token else {
-                    return Err(self.mistake(at, "expected a number: the first place is 0"));
+                    return Err(self.error(at, "expected an index, counted from 0"));
                 };
                 self.next += 1;
-                parts.push(Part { at, name: Name::Index(index as usize) });
-                self.expect(Token::Sign("]"), "expected `]`")?;
+                segments.push(Segment { at, name: Name::Index(index as usize) });
+                self.expect(Token::Symbol("]"), "expected `]`")?;
             }
-            if !self.take(Token::Sign(".")) {
-                return Ok(parts);
+            if !self.take(Token::Symbol(".")) {
+                return Ok(segments);
             }
         }
     }
 
-    /// What a side means beside something that can be one of `words`.
-    fn settle(
+    /// Resolves an operand; `words` are the enum variants that the other operand can take.
+    fn resolve(
         &self,
         at: usize,
-        side: &Side<'_>,
+        side: &RawOperand<'_>,
         words: &[String],
-    ) -> Result<(Operand, Shape), Mistake> {
-        let value = |value, shape| Ok((Operand::Value(value), shape));
-        let parts = match side {
-            Side::Number(number) => return value(Value::Number((*number).into()), Shape::Number),
-            Side::Set(all) => return self.set(all, words),
-            Side::Path(parts) => parts,
+    ) -> Result<(Operand, Type), ParseError> {
+        let value = |value, ty| Ok((Operand::Value(value), ty));
+        let segments = match side {
+            RawOperand::Number(number) => {
+                return value(Value::Number((*number).into()), Type::Number);
+            }
+            RawOperand::Set(all) => return self.set(all, words),
+            RawOperand::Path(segments) => segments,
         };
-        if let [Part { name: Name::Word(word), .. }] = parts[..] {
+        if let [Segment { name: Name::Word(word), .. }] = segments[..] {
             if words.iter().any(|known| known == word) {
-                return value(Value::Word(word.to_owned().into()), Shape::Word(words.to_vec()));
+                return value(Value::Word(word.to_owned().into()), Type::Word(words.to_vec()));
             }
             match (word, broker(word)) {
-                ("none", _) => return value(Value::None, Shape::None),
-                ("true" | "false", _) => return value(Value::Flag(word == "true"), Shape::Flag),
-                (_, Some(id)) => return value(Value::Number(id.into()), Shape::Number),
-                _ if begins(self.inside).iter().any(|name| name == word) => {}
+                ("none", _) => return value(Value::None, Type::None),
+                ("true" | "false", _) => return value(Value::Bool(word == "true"), Type::Bool),
+                (_, Some(id)) => return value(Value::Number(id.into()), Type::Number),
+                _ if root_names(self.quantified).iter().any(|name| name == word) => {}
                 _ if !words.is_empty() => {
-                    let what = format!("expected {}", any_of(words));
-                    return Err(self.wrong((at, what, near(word, words))));
+                    let message = format!("expected {}", any_of(words));
+                    return Err(self.path_error((at, message, suggestions(word, words))));
                 }
                 _ => {}
             }
         }
-        let path = Path::of(parts, self.inside).map_err(|(wrong_at, what, mut found)| {
-            if let ([Part { name: Name::Word(word), .. }], true) = (&parts[..], found.is_empty()) {
-                let ids: Vec<String> = PROPERTIES.iter().map(|row| row.1.to_owned()).collect();
-                found = near(word, &ids);
-            }
-            self.wrong((wrong_at, what, found))
-        })?;
-        let shape = path.shape.clone();
-        Ok((Operand::Path(path), shape))
+        let path =
+            Path::of(segments, self.quantified).map_err(|(error_at, message, mut found)| {
+                if let ([Segment { name: Name::Word(word), .. }], true) =
+                    (&segments[..], found.is_empty())
+                {
+                    let ids: Vec<String> = PROPERTIES.iter().map(|row| row.1.to_owned()).collect();
+                    found = suggestions(word, &ids);
+                }
+                self.path_error((error_at, message, found))
+            })?;
+        let ty = path.ty.clone();
+        Ok((Operand::Path(path), ty))
     }
 
     fn set(
         &self,
-        all: &[(usize, Side<'_>)],
+        all: &[(usize, RawOperand<'_>)],
         words: &[String],
-    ) -> Result<(Operand, Shape), Mistake> {
-        let (mut values, mut element) = (Vec::new(), Shape::None);
+    ) -> Result<(Operand, Type), ParseError> {
+        let (mut values, mut element) = (Vec::new(), Type::None);
         for (at, side) in all {
-            let (operand, shape) = self.settle(*at, side, words)?;
+            let (operand, ty) = self.resolve(*at, side, words)?;
             let Operand::Value(value) = operand else {
-                return Err(self.mistake(*at, "expected a value: a set holds no paths"));
+                return Err(self.error(*at, "expected a value: a set cannot contain paths"));
             };
-            if !shape.fits(&element) {
-                let what =
-                    format!("expected {}, as before, and this is {}", element.name(), shape.name());
-                return Err(self.mistake(*at, what));
+            if !ty.is_comparable_to(&element) {
+                let message =
+                    format!("expected {}, as before, found {}", element.name(), ty.name());
+                return Err(self.error(*at, message));
             }
             values.push(value);
-            element = if element == Shape::None { shape } else { element };
+            element = if element == Type::None { ty } else { element };
         }
-        Ok((Operand::Value(Value::Set(values)), Shape::List(element.into())))
+        Ok((Operand::Value(Value::Set(values)), Type::List(element.into())))
     }
 }
 
-/// Whether two sides, each with its place, can be compared so; if not, where and why.
-fn check(
-    sign: Sign,
-    (left_at, left): (usize, &Shape),
-    (right_at, right): (usize, &Shape),
+/// Type-checks a comparison. Operands and the error come with their byte offsets.
+fn check_types(
+    operator: Operator,
+    (left_at, left): (usize, &Type),
+    (right_at, right): (usize, &Type),
 ) -> Result<(), (usize, String)> {
-    let number = |at, shape: &Shape| match shape {
-        Shape::Number => Ok(()),
-        _ => Err((at, format!("expected a number, and this is {}", shape.name()))),
+    let number = |at, ty: &Type| match ty {
+        Type::Number => Ok(()),
+        _ => Err((at, format!("expected a number, found {}", ty.name()))),
     };
-    match (sign, right) {
-        (Sign::In, Shape::List(element)) if left.fits(element) => Ok(()),
-        (Sign::In, Shape::List(element)) => {
+    match (operator, right) {
+        (Operator::In, Type::List(element)) if left.is_comparable_to(element) => Ok(()),
+        (Operator::In, Type::List(element)) => {
             let (element, left) = (element.name(), left.name());
-            Err((left_at, format!("expected {element}, as in the list, and this is {left}")))
+            Err((left_at, format!("expected {element}, as in the list, found {left}")))
         }
-        (Sign::In, _) => Err((right_at, format!("expected a list, and this is {}", right.name()))),
-        (Sign::Is | Sign::IsNot, _) if left.fits(right) => Ok(()),
-        (Sign::Is | Sign::IsNot, _) => {
+        (Operator::In, _) => Err((right_at, format!("expected a list, found {}", right.name()))),
+        (Operator::Eq | Operator::Ne, _) if left.is_comparable_to(right) => Ok(()),
+        (Operator::Eq | Operator::Ne, _) => {
             let (left, right) = (left.name(), right.name());
-            Err((right_at, format!("expected {left}, as on the left, and this is {right}")))
+            Err((right_at, format!("expected {left}, as on the left, found {right}")))
         }
         _ => number(left_at, left).and_then(|()| number(right_at, right)),
     }
+}
+
+/// An invalid predicate. It displays as the text, a caret under the position, and a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ParseError {
+    pub text: String,
+    /// The byte offset of the error in `text`.
+    pub at: usize,
+    /// What is wrong, or what is expected there.
+    pub message: String,
+    /// Similar known names, offered as "did you mean".
+    pub suggestions: Vec<String>,
+}
+
+impl fmt::Display for ParseError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // On one line, so that the caret lines up.
+        let line = self.text.replace(char::is_whitespace, " ");
+        let column = self.text[..self.at].chars().count();
+        write!(f, "{line}\n{:column$}^\n{}", "", self.message)?;
+        if !self.suggestions.is_empty() {
+            write!(f, "; did you mean {}?", any_of(&self.suggestions))?;
+        }
+        Ok(())
+    }
+}
+
+impl std::error::Error for ParseError {}
+
+/// `a`, `b` or `c`
+pub fn any_of(names: &[String]) -> String {
+    let quoted: Vec<String> = names.iter().map(|name| format!("`{name}`")).collect();
+    match quoted.split_last() {
+        Some((last, rest)) if !rest.is_empty() => format!("{} or {last}", rest.join(", ")),
+        _ => quoted.concat(),
+    }
+}
+
+/// The names that `word` is most likely a typo of, if any is close enough.
+pub fn suggestions(word: &str, names: &[String]) -> Vec<String> {
+    let word = word.to_lowercase();
+    let distance = |name: &String| strsim::damerau_levenshtein(&word, name);
+    let resembles = |name: &&String| distance(name) <= word.len().max(name.len()).div_ceil(3);
+    let nearest = names.iter().filter(resembles).map(distance).min();
+    names.iter().filter(|name| Some(distance(name)) == nearest).cloned().collect()
 }

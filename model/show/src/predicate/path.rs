@@ -1,73 +1,71 @@
-//! The way to one field of a state, checked against the types when it is read.
+//! Paths to the fields of a state, resolved against the JSON schema of its types at parse time.
+
+use std::sync::LazyLock;
 
 use klog_trace::action::Node;
-use klog_trace::view::Role;
-use klog_trace::{BrokerView, World};
+use klog_trace::{BrokerView, ControllerView, Ghost, Role, World};
+use schemars::schema_for;
+use serde_json::Value as Json;
 
-use super::find::{Step, find};
-use super::mistake::near;
-use super::schema::{Place, Shape};
-use super::value::Value;
+use super::Value;
+use super::lookup::{Step, lookup};
+use super::parse::{any_of, suggestions};
 
-/// One part of a path as it is written, and where in the text.
+/// One segment of a path as written, with its byte offset.
 #[derive(Clone, Copy, Debug)]
-pub struct Part<'t> {
+pub struct Segment<'t> {
     pub at: usize,
     pub name: Name<'t>,
 }
 
-/// What a part says.
 #[derive(Clone, Copy, Debug)]
 pub enum Name<'t> {
     /// A field, a broker, the controller.
     Word(&'t str),
-    /// A place in a list.
     Index(usize),
 }
 
-/// Why there is no such path: where, what is wrong, and the names that resemble it.
-pub type Wrong = (usize, String, Vec<String>);
+/// Byte offset, message and suggestions.
+pub type PathError = (usize, String, Vec<String>);
 
-/// Where a path begins.
 #[derive(Clone, Copy, Debug)]
 enum Root {
-    /// This broker; none: the one that a quantifier is at.
+    /// `None` is the broker bound by the quantifier.
     Broker(Option<Node>),
     Controller,
-    Promises,
+    Ghost,
 }
 
-/// Where it leads from there.
+/// How the value is read from the root.
 #[derive(Clone, Debug)]
-enum Way {
-    /// To a field as it is written.
+enum Accessor {
+    /// A serialized field.
     Field { steps: Vec<Step>, unset: Value },
-    /// To what a broker tells by several fields.
-    Told(Tell),
+    /// One of [`COMPUTED`].
+    Computed(Getter),
 }
 
-/// What a broker of this number tells.
-type Tell = fn(Node, &BrokerView) -> Value;
+type Getter = fn(Node, &BrokerView) -> Value;
 
-/// A path that exists.
+/// A resolved path.
 #[derive(Clone, Debug)]
 pub struct Path {
     root: Root,
-    way: Way,
-    /// What it leads to.
-    pub shape: Shape,
+    accessor: Accessor,
+    /// The type of its value.
+    pub ty: Type,
 }
 
-/// What people ask of a broker all the time, most of which no single field tells.
-const TOLD: [(&str, Shape, Tell); 7] = [
-    // A field, and here since it is asked for so often: this is several times as quick.
-    ("hw", Shape::Number, |_, view| Value::Number(view.hw.into())),
-    ("leo", Shape::Number, |_, view| Value::Number(view.log.len() as i64)),
-    ("epoch", Shape::Number, |_, view| epoch(view)),
-    ("leader_epoch", Shape::Number, |_, view| epoch(view)),
-    ("id", Shape::Number, |id, _| Value::Number(id.into())),
-    ("leads", Shape::Flag, |_, view| Value::Flag(view.leads().is_some())),
-    ("leader", Shape::Number, |id, view| match view.role {
+/// Shorthands for a broker, most of which are not a field of the view.
+const COMPUTED: [(&str, Type, Getter); 7] = [
+    // A plain field, but so common that it skips the lookup, which is several times slower.
+    ("hw", Type::Number, |_, view| Value::Number(view.hw.into())),
+    ("leo", Type::Number, |_, view| Value::Number(view.log.len() as i64)),
+    ("epoch", Type::Number, |_, view| epoch(view)),
+    ("leader_epoch", Type::Number, |_, view| epoch(view)),
+    ("id", Type::Number, |id, _| Value::Number(id.into())),
+    ("leads", Type::Bool, |_, view| Value::Bool(view.leads().is_some())),
+    ("leader", Type::Number, |id, view| match view.role {
         Role::Leader { .. } => Value::Number(id.into()),
         Role::Follower { leader: Some(leader), .. } => Value::Number(leader.into()),
         Role::None | Role::Follower { leader: None, .. } => Value::None,
@@ -79,10 +77,10 @@ fn epoch(view: &BrokerView) -> Value {
 }
 
 impl Path {
-    /// The path of these parts, of which there is at least one. `inside`: a quantifier stands
-    /// before it, so that the fields of its broker need no name before them.
-    pub fn of(parts: &[Part<'_>], inside: bool) -> Result<Self, Wrong> {
-        let (first, rest) = parts.split_first().expect("a path has a part");
+    /// Resolves a non-empty path. Within a quantifier, a bare field name refers to the bound
+    /// broker.
+    pub fn of(segments: &[Segment<'_>], quantified: bool) -> Result<Self, PathError> {
+        let (first, rest) = segments.split_first().expect("a path has a part");
         let Name::Word(word) = first.name else {
             return Err((first.at, "a path begins with a name".into(), Vec::new()));
         };
@@ -92,95 +90,101 @@ impl Path {
         if word == "controller" {
             return Self::from(Root::Controller, rest);
         }
-        if inside && known(Root::Broker(None)).iter().any(|name| name == word) {
-            return Self::from(Root::Broker(None), parts);
+        if quantified && field_names(Root::Broker(None)).iter().any(|name| name == word) {
+            return Self::from(Root::Broker(None), segments);
         }
-        if Place::promises().field(word).is_some() {
-            return Self::from(Root::Promises, parts);
+        if Schema::ghost().field(word).is_some() {
+            return Self::from(Root::Ghost, segments);
         }
-        let whose = whose(word);
-        if !whose.is_empty() {
-            return Err((first.at, format!("it is not said whose `{word}` this is"), whose));
+        let qualified = qualified(word);
+        if !qualified.is_empty() {
+            return Err((first.at, format!("`{word}` must be qualified"), qualified));
         }
-        let names = begins(inside);
-        Err((first.at, format!("nothing is called `{word}`"), near(word, &names)))
+        let names = root_names(quantified);
+        Err((first.at, format!("unknown name `{word}`"), suggestions(word, &names)))
     }
 
-    fn from(root: Root, parts: &[Part<'_>]) -> Result<Self, Wrong> {
-        if let Some((first, rest)) = parts.split_first()
+    fn from(root: Root, segments: &[Segment<'_>]) -> Result<Self, PathError> {
+        if let Some((first, rest)) = segments.split_first()
             && let (Root::Broker(_), Name::Word(word)) = (root, first.name)
-            && let Some((_, shape, told)) = TOLD.iter().find(|row| row.0 == word)
+            && let Some((_, ty, getter)) = COMPUTED.iter().find(|row| row.0 == word)
         {
             return match rest.first() {
-                Some(part) => Err((part.at, format!("`{word}` has no parts"), Vec::new())),
-                None => Ok(Self { root, way: Way::Told(*told), shape: shape.clone() }),
+                Some(segment) => Err((segment.at, format!("`{word}` has no fields"), Vec::new())),
+                None => Ok(Self { root, accessor: Accessor::Computed(*getter), ty: ty.clone() }),
             };
         }
-        let mut walk = Walk { place: Some(root.place()), steps: Vec::new(), unset: Value::None };
-        for part in parts {
-            let first = walk.steps.is_empty();
-            match part.name {
-                Name::Word(word) if first => root.enter(&mut walk, word),
-                Name::Word(word) => walk.field(word),
-                Name::Index(at) => walk.index(at),
+        let mut resolver =
+            Resolver { schema: Some(root.schema()), steps: Vec::new(), unset: Value::None };
+        for segment in segments {
+            let first = resolver.steps.is_empty();
+            match segment.name {
+                Name::Word(word) if first => root.enter(&mut resolver, word),
+                Name::Word(word) => resolver.field(word),
+                Name::Index(at) => resolver.index(at),
             }
-            .map_err(|(what, near)| (part.at, what, near))?;
+            .map_err(|(message, suggestions)| (segment.at, message, suggestions))?;
         }
-        let shape = walk.place.map_or(Shape::Number, |place| place.shape());
-        Ok(Self { root, way: Way::Field { steps: walk.steps, unset: walk.unset }, shape })
+        let ty = resolver.schema.map_or(Type::Number, |schema| schema.ty());
+        Ok(Self {
+            root,
+            accessor: Accessor::Field { steps: resolver.steps, unset: resolver.unset },
+            ty,
+        })
     }
 
-    /// What stands there. `this` is the broker that a quantifier is at.
+    /// `this` is the broker bound by the innermost quantifier.
     pub fn value<W: World>(&self, world: &W, this: Option<Node>) -> Value {
         let Root::Broker(named) = self.root else {
-            let Way::Field { steps, unset } = &self.way else { return Value::None };
+            let Accessor::Field { steps, unset } = &self.accessor else { return Value::None };
             return match self.root {
-                Root::Controller => find(world.controller(), steps, unset),
-                _ => find(world.ghost(), steps, unset),
+                Root::Controller => lookup(world.controller(), steps, unset),
+                _ => lookup(world.ghost(), steps, unset),
             };
         };
-        let there = named.or(this).filter(|id| *id <= world.brokers());
-        let Some(id) = there else { return Value::None };
-        match &self.way {
-            Way::Field { steps, unset } => find(world.broker(id), steps, unset),
-            Way::Told(told) => told(id, world.broker(id)),
+        let existing = named.or(this).filter(|id| *id <= world.brokers());
+        let Some(id) = existing else { return Value::None };
+        match &self.accessor {
+            Accessor::Field { steps, unset } => lookup(world.broker(id), steps, unset),
+            Accessor::Computed(getter) => getter(id, world.broker(id)),
         }
     }
 }
 
-/// The broker that is called so: `b1` is the first.
+/// Parses a broker name: `b1` is 1.
 pub fn broker(word: &str) -> Option<Node> {
     let id = word.strip_prefix('b')?.parse().ok()?;
     (id > 0).then_some(id)
 }
 
 /// Every name that a path can begin with.
-pub fn begins(inside: bool) -> Vec<String> {
-    let mut names = Place::promises().fields();
+pub fn root_names(quantified: bool) -> Vec<String> {
+    let mut names = Schema::ghost().fields();
     names.extend(["b1".into(), "controller".into()]);
-    if inside {
-        names.extend(known(Root::Broker(None)));
+    if quantified {
+        names.extend(field_names(Root::Broker(None)));
     }
     names
 }
 
-/// The paths to what is called so, of those who have it.
-fn whose(word: &str) -> Vec<String> {
+/// The qualified paths that a bare field name could mean.
+fn qualified(word: &str) -> Vec<String> {
     let all = [("b1", Root::Broker(None)), ("controller", Root::Controller)];
-    let have = all.into_iter().filter(|(_, root)| known(*root).iter().any(|name| name == word));
+    let have =
+        all.into_iter().filter(|(_, root)| field_names(*root).iter().any(|name| name == word));
     have.map(|(owner, _)| format!("{owner}.{word}")).collect()
 }
 
-/// Every name that can follow on a root.
-fn known(root: Root) -> Vec<String> {
-    let mut names = root.place().fields();
+/// Every name that can follow a root.
+fn field_names(root: Root) -> Vec<String> {
+    let mut names = root.schema().fields();
     if let Some(inner) = root.inner() {
-        names.extend(root.place().field(inner).expect("it is a field").fields());
+        names.extend(root.schema().field(inner).expect("it is a field").fields());
     }
     match root {
-        Root::Broker(_) => names.extend(TOLD.iter().map(|row| row.0.to_owned())),
+        Root::Broker(_) => names.extend(COMPUTED.iter().map(|row| row.0.to_owned())),
         Root::Controller => names.push("epoch".into()),
-        Root::Promises => {}
+        Root::Ghost => {}
     }
     names.sort();
     names.dedup();
@@ -188,73 +192,73 @@ fn known(root: Root) -> Vec<String> {
 }
 
 impl Root {
-    fn place(self) -> Place {
+    fn schema(self) -> Schema {
         match self {
-            Self::Broker(_) => Place::broker(),
-            Self::Controller => Place::controller(),
-            Self::Promises => Place::promises(),
+            Self::Broker(_) => Schema::broker(),
+            Self::Controller => Schema::controller(),
+            Self::Ghost => Schema::ghost(),
         }
     }
 
-    /// The field whose own fields need no mention of it.
+    /// The field that may be left out of a path.
     fn inner(self) -> Option<&'static str> {
         match self {
             Self::Broker(_) => Some("role"),
             Self::Controller => Some("image"),
-            Self::Promises => None,
+            Self::Ghost => None,
         }
     }
 
-    /// The first step from here.
-    fn enter(self, walk: &mut Walk, word: &str) -> Result<(), (String, Vec<String>)> {
+    /// Resolves the first segment after the root.
+    fn enter(self, resolver: &mut Resolver, word: &str) -> Result<(), (String, Vec<String>)> {
         if let (Self::Controller, "epoch") = (self, word) {
-            return self.enter(walk, "leader_epoch");
+            return self.enter(resolver, "leader_epoch");
         }
-        if self.place().field(word).is_none()
+        if self.schema().field(word).is_none()
             && let Some(inner) = self.inner()
-            && self.place().field(inner).is_some_and(|place| place.field(word).is_some())
+            && self.schema().field(inner).is_some_and(|schema| schema.field(word).is_some())
         {
-            walk.field(inner)?;
+            resolver.field(inner)?;
         }
-        walk.field(word).map_err(|_| match whose(word) {
-            none if none.is_empty() => unknown(word, &known(self)),
-            whose => (format!("there is no `{word}` here"), whose),
+        resolver.field(word).map_err(|_| match qualified(word) {
+            none if none.is_empty() => unknown(word, &field_names(self)),
+            qualified => (format!("there is no `{word}` here"), qualified),
         })
     }
 }
 
-/// A path while it is read; no place: it is at the length of a list.
-struct Walk {
-    place: Option<Place>,
+/// A path being resolved. `schema` is `None` after `.len`.
+struct Resolver {
+    schema: Option<Schema>,
     steps: Vec<Step>,
     unset: Value,
 }
 
-impl Walk {
+impl Resolver {
     fn field(&mut self, word: &str) -> Result<(), (String, Vec<String>)> {
-        let Some(place) = &self.place else { return Err(unknown(word, &[])) };
-        if let Some(at) = place.half(word) {
+        let Some(schema) = &self.schema else { return Err(unknown(word, &[])) };
+        if let Some(at) = schema.pair_field(word) {
             return self.index(at);
         }
-        if let Some(next) = place.field(word) {
-            self.unset = match next.shape() {
+        if let Some(next) = schema.field(word) {
+            self.unset = match next.ty() {
                 _ if next.is_optional() => Value::None,
-                Shape::Number => Value::Number(0),
-                Shape::Flag => Value::Flag(false),
-                Shape::List(_) => Value::List(Vec::new()),
-                Shape::None | Shape::Word(_) | Shape::Fields(_) => Value::None,
+                Type::Number => Value::Number(0),
+                Type::Bool => Value::Bool(false),
+                Type::List(_) => Value::List(Vec::new()),
+                Type::None | Type::Word(_) | Type::Fields(_) => Value::None,
             };
             self.steps.push(Step::Field(word.into()));
-            self.place = Some(next);
+            self.schema = Some(next);
             return Ok(());
         }
-        let mut names = place.fields();
-        if matches!(place.shape(), Shape::List(_)) {
+        let mut names = schema.fields();
+        if matches!(schema.ty(), Type::List(_)) {
             if word == "len" {
                 let empty = self.unset == Value::List(Vec::new());
                 self.unset = if empty { Value::Number(0) } else { Value::None };
                 self.steps.push(Step::Len);
-                self.place = None;
+                self.schema = None;
                 return Ok(());
             }
             names.extend(["len".into(), "[0]".into()]);
@@ -263,23 +267,186 @@ impl Walk {
     }
 
     fn index(&mut self, at: usize) -> Result<(), (String, Vec<String>)> {
-        let next = self.place.as_ref().and_then(|place| place.element(at));
-        let next =
-            next.ok_or_else(|| (format!("this is no list with a place {at}"), Vec::new()))?;
+        let next = self.schema.as_ref().and_then(|schema| schema.element(at));
+        let next = next.ok_or_else(|| (format!("there is no element {at} here"), Vec::new()))?;
         self.steps.push(Step::Index(at));
         self.unset = Value::None;
-        self.place = Some(next);
+        self.schema = Some(next);
         Ok(())
     }
 }
 
-/// Says that there is no such field, and which there are if none resembles it.
+/// The error for an unknown field. Without a suggestion, it lists all fields.
 fn unknown(word: &str, names: &[String]) -> (String, Vec<String>) {
-    let near = near(word, names);
-    let what = match names {
-        [] => format!("there is no `{word}` here: this has no parts"),
-        _ if near.is_empty() => format!("there is no `{word}` here, but {}", names.join(", ")),
+    let suggestions = suggestions(word, names);
+    let message = match names {
+        [] => format!("there is no `{word}` here: this has no fields"),
+        _ if suggestions.is_empty() => {
+            format!("there is no `{word}` here; expected one of {}", names.join(", "))
+        }
         _ => format!("there is no `{word}` here"),
     };
-    (what, near)
+    (message, suggestions)
+}
+
+/// The type of an operand.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Type {
+    /// The type of the literal `none`.
+    None,
+    Bool,
+    Number,
+    /// An enum with these variants.
+    Word(Vec<String>),
+    List(Box<Type>),
+    /// A struct with these fields.
+    Fields(Vec<String>),
+}
+
+impl Type {
+    /// The variants of an enum, or of a list's element type.
+    pub fn words(&self) -> &[String] {
+        match self {
+            Self::Word(words) => words,
+            Self::List(element) => element.words(),
+            _ => &[],
+        }
+    }
+
+    /// Whether values of the two types can be equal.
+    pub fn is_comparable_to(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::None, _) | (_, Self::None) => true,
+            (Self::List(one), Self::List(other)) => one.is_comparable_to(other),
+            (Self::Word(one), Self::Word(other)) => one.iter().any(|word| other.contains(word)),
+            _ => std::mem::discriminant(self) == std::mem::discriminant(other),
+        }
+    }
+
+    /// For error messages.
+    pub fn name(&self) -> String {
+        match self {
+            Self::None => "none".into(),
+            Self::Bool => "true or false".into(),
+            Self::Number => "a number".into(),
+            Self::Word(words) => any_of(words),
+            Self::List(_) => "a list".into(),
+            Self::Fields(_) => "a struct".into(),
+        }
+    }
+}
+
+/// Types that are serialized as pairs, and the names of their two fields.
+const PAIRS: [(&str, [&str; 2]); 2] =
+    [("Record", ["epoch", "value"]), ("EpochStart", ["epoch", "offset"])];
+
+/// The JSON schema of one position in a state, flattened into its alternatives.
+#[derive(Clone, Debug)]
+struct Schema {
+    root: &'static Json,
+    any: Vec<(&'static Json, &'static [&'static str])>,
+}
+
+static BROKER: LazyLock<Json> = LazyLock::new(|| schema_for!(BrokerView).to_value());
+static CONTROLLER: LazyLock<Json> = LazyLock::new(|| schema_for!(ControllerView).to_value());
+static GHOST: LazyLock<Json> = LazyLock::new(|| schema_for!(Ghost).to_value());
+
+impl Schema {
+    fn broker() -> Self {
+        Self::at(&BROKER, [&*BROKER])
+    }
+
+    fn controller() -> Self {
+        Self::at(&CONTROLLER, [&*CONTROLLER])
+    }
+
+    fn ghost() -> Self {
+        Self::at(&GHOST, [&*GHOST])
+    }
+
+    fn at(root: &'static Json, schemas: impl IntoIterator<Item = &'static Json>) -> Self {
+        let mut union = Self { root, any: Vec::new() };
+        for schema in schemas {
+            union.add(schema, &[]);
+        }
+        union
+    }
+
+    /// Adds a schema, following `$ref` and expanding `anyOf` and `oneOf`.
+    fn add(&mut self, schema: &'static Json, pair: &'static [&'static str]) {
+        if let Some(name) = schema["$ref"].as_str().and_then(|path| path.rsplit('/').next()) {
+            let pair = PAIRS.iter().find(|row| row.0 == name).map_or(pair, |row| &row.1);
+            self.add(&self.root["$defs"][name], pair);
+            return;
+        }
+        let alternatives = ["anyOf", "oneOf"].iter().filter_map(|key| schema[key].as_array());
+        let mut alternatives = alternatives.flatten().peekable();
+        if alternatives.peek().is_none() {
+            self.any.push((schema, pair));
+        }
+        alternatives.for_each(|schema| self.add(schema, pair));
+    }
+
+    fn fields(&self) -> Vec<String> {
+        let objects = self.any.iter().filter_map(|(schema, _)| schema["properties"].as_object());
+        let mut names: Vec<String> = objects.flat_map(|all| all.keys().cloned()).collect();
+        names.extend(self.any.iter().flat_map(|(_, pair)| pair.iter().map(ToString::to_string)));
+        names.sort();
+        names.dedup();
+        names
+    }
+
+    fn field(&self, name: &str) -> Option<Self> {
+        let schemas = self.any.iter().filter_map(|(schema, _)| schema["properties"].get(name));
+        Some(Self::at(self.root, schemas)).filter(|schema| !schema.any.is_empty())
+    }
+
+    /// The index of a named field of one of [`PAIRS`].
+    fn pair_field(&self, name: &str) -> Option<usize> {
+        self.any.iter().find_map(|(_, pair)| pair.iter().position(|pair_field| *pair_field == name))
+    }
+
+    /// The schema of element `at`, if this is a list or a long enough tuple.
+    fn element(&self, at: usize) -> Option<Self> {
+        let of = |schema: &'static Json| match schema["prefixItems"].as_array() {
+            Some(items) => items.get(at),
+            None => schema.get("items"),
+        };
+        let schemas = self.any.iter().filter_map(|(schema, _)| of(schema));
+        Some(Self::at(self.root, schemas)).filter(|schema| !schema.any.is_empty())
+    }
+
+    /// Whether the value may be null.
+    fn is_optional(&self) -> bool {
+        self.any.iter().any(|(schema, _)| allows(schema, "null"))
+    }
+
+    fn ty(&self) -> Type {
+        let any = |kind| self.any.iter().any(|(schema, _)| allows(schema, kind));
+        if any("object") {
+            Type::Fields(self.fields())
+        } else if any("array") {
+            Type::List(Box::new(self.element(0).map_or(Type::None, |schema| schema.ty())))
+        } else if any("integer") {
+            Type::Number
+        } else if any("boolean") {
+            Type::Bool
+        } else if any("string") {
+            let words = self.any.iter().flat_map(|(schema, _)| {
+                let several = schema["enum"].as_array().into_iter().flatten();
+                several.chain(schema.get("const")).filter_map(Json::as_str).map(str::to_owned)
+            });
+            Type::Word(words.collect())
+        } else {
+            Type::None
+        }
+    }
+}
+
+/// Whether a schema allows this JSON type.
+fn allows(schema: &Json, kind: &str) -> bool {
+    match &schema["type"] {
+        Json::Array(kinds) => kinds.iter().any(|one| one == kind),
+        one => one == kind,
+    }
 }

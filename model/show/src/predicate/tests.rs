@@ -1,23 +1,23 @@
-//! What predicates say of the states of a committed trace, and of slips.
+//! Predicates evaluated on a committed trace, and their error messages.
 
 use std::collections::BTreeMap;
 
-use klog_trace::Told;
+use klog_trace::ClusterView;
 use klog_trace::property::PROPERTIES;
 use serde_json::Value as Json;
 
-use super::path::begins;
-use super::token::KEYWORDS;
+use super::parse::KEYWORDS;
+use super::path::root_names;
 use super::{HELP, Predicate, Value, Watch};
-use crate::committed::{committed, read, states};
+use crate::tests::{committed, read, states};
 
-/// Every state of a trace in which a follower cuts a committed record and then leads.
-fn kip101() -> Vec<Told> {
+/// Every state of a trace in which a follower truncates a committed record and then leads.
+fn kip101() -> Vec<ClusterView> {
     states(&read("diverge/kip101-scenario-1.jsonl"))
 }
 
 fn predicate(text: &str) -> Predicate {
-    Predicate::parse(text).unwrap_or_else(|mistake| panic!("{mistake}"))
+    Predicate::parse(text).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Predicates, and the steps after which each is true; 0 is the start.
@@ -69,7 +69,7 @@ const TRUE_AFTER: &[(&str, &str)] = &[
     ("b2.role.epoch = b2.leader_epoch", "0123456789"),
     ("controller.leader_epoch = 1 and controller.epoch = 1", "89"),
     ("controller.image.brokers[0].state = active", "0123456789"),
-    // Not written where they have their usual value.
+    // Fields that are not serialized when they have their default value.
     ("b1.log_start = 0 and b1.cut_off.len = 0 and b1.cut_off = {}", "0123456789"),
     ("b2.role.truncating = false", "0123478"),
     ("b1.flushing = none and b1.flushing.upto = none", "0123456789"),
@@ -78,7 +78,7 @@ const TRUE_AFTER: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn predicates_are_true_where_they_say() {
+fn predicates_hold_in_the_expected_states() {
     let states = kip101();
     for (text, steps) in TRUE_AFTER {
         let predicate = predicate(text);
@@ -92,13 +92,13 @@ fn predicates_are_true_where_they_say() {
 fn every_property_is_a_predicate() {
     for (property, id, _) in PROPERTIES {
         for state in kip101() {
-            assert_eq!(predicate(id).holds(&state), property.judge(&state).is_none(), "{id}");
+            assert_eq!(predicate(id).holds(&state), property.check(&state).is_none(), "{id}");
         }
     }
 }
 
 #[test]
-fn a_watch_shows_what_stands_there() {
+fn a_watch_shows_the_value_at_its_path() {
     let last = kip101().pop().expect("there is a state");
     let shown = |text: &str| Watch::parse(text).expect(text).value(&last).to_string();
     let rows = [
@@ -116,30 +116,30 @@ fn a_watch_shows_what_stands_there() {
     }
 }
 
-/// Slips: the text, the column of the caret, and the line below it.
-const MISTAKES: &[(&str, usize, &str)] = &[
+/// Invalid predicates: the text, the column of the caret, and the message.
+const ERRORS: &[(&str, usize, &str)] = &[
     ("", 0, "expected a path or a value"),
     ("b1.hv < 2", 3, "there is no `hv` here; did you mean `hw`?"),
-    ("some broker: HW < 2 and hww = 1", 13, "nothing is called `HW`; did you mean `hw`?"),
-    ("hw < 2", 0, "it is not said whose `hw` this is; did you mean `b1.hw`?"),
+    ("some broker: HW < 2 and hww = 1", 13, "unknown name `HW`; did you mean `hw`?"),
+    ("hw < 2", 0, "`hw` must be qualified; did you mean `b1.hw`?"),
     (
         "b1.hw = 0 or leader = b1",
         13,
-        "it is not said whose `leader` this is; did you mean `b1.leader` or `controller.leader`?",
+        "`leader` must be qualified; did you mean `b1.leader` or `controller.leader`?",
     ),
     ("b1.elr = {}", 3, "there is no `elr` here; did you mean `controller.elr`?"),
-    ("controler.isr = {1}", 0, "nothing is called `controler`; did you mean `controller`?"),
+    ("controler.isr = {1}", 0, "unknown name `controler`; did you mean `controller`?"),
     (
         "not comitted-survives",
         4,
-        "nothing is called `comitted-survives`; did you mean `committed-survives`?",
+        "unknown name `comitted-survives`; did you mean `committed-survives`?",
     ),
     ("b1.log[0].valu = 1", 10, "there is no `valu` here; did you mean `value`?"),
-    ("b1.log.size = 1", 7, "there is no `size` here, but len, [0]"),
-    ("b1.log[0][2] = 1", 10, "this is no list with a place 2"),
-    ("b1.log[x] = 1", 7, "expected a number: the first place is 0"),
-    ("b1.hw.x = 1", 6, "`hw` has no parts"),
-    ("b1.log.len.x = 1", 11, "there is no `x` here: this has no parts"),
+    ("b1.log.size = 1", 7, "there is no `size` here; expected one of len, [0]"),
+    ("b1.log[0][2] = 1", 10, "there is no element 2 here"),
+    ("b1.log[x] = 1", 7, "expected an index, counted from 0"),
+    ("b1.hw.x = 1", 6, "`hw` has no fields"),
+    ("b1.log.len.x = 1", 11, "there is no `x` here: this has no fields"),
     ("b1.hw", 5, "expected =, !=, <, <=, >, >= or `in`"),
     ("b1.hw < and", 8, "expected a path or a value"),
     ("b1.", 3, "expected a field"),
@@ -147,50 +147,50 @@ const MISTAKES: &[(&str, usize, &str)] = &[
     ("(b1.hw = 1", 10, "expected `and`, `or` or `)`"),
     ("some brokers: hw = 1", 5, "expected `broker:`"),
     ("all broker hw = 1", 11, "expected `:`"),
-    ("b1.hw == 1", 6, "`==` means nothing here; did you mean `=`?"),
-    ("b1.hw = 1 && b2.leads", 10, "`&&` means nothing here; did you mean `and`?"),
-    ("b1.hw = ü", 8, "`ü` means nothing here"),
-    ("b1.hw = 99999999999", 8, "this is too large"),
+    ("b1.hw == 1", 6, "`==` is not valid here; did you mean `=`?"),
+    ("b1.hw = 1 && b2.leads", 10, "`&&` is not valid here; did you mean `and`?"),
+    ("b1.hw = ü", 8, "`ü` is not valid here"),
+    ("b1.hw = 99999999999", 8, "the number is too large"),
     (
         "b1.life = upp",
         10,
         "expected `up`, `crashed`, `power-lost` or `stopped`; did you mean `up`?",
     ),
     ("b1.life in {up, down}", 16, "expected `up`, `crashed`, `power-lost` or `stopped`"),
-    ("b1.leads = 1", 11, "expected true or false, as on the left, and this is a number"),
-    ("controller.leader = b2.log", 20, "expected a number, as on the left, and this is a list"),
-    ("b1.leads < 1", 0, "expected a number, and this is true or false"),
-    ("b1 in b2.hw", 6, "expected a list, and this is a number"),
-    ("true in controller.isr", 0, "expected a number, as in the list, and this is true or false"),
-    ("{b1.hw} = {1}", 1, "expected a value: a set holds no paths"),
-    ("b1.hw in {1, true}", 13, "expected a number, as before, and this is true or false"),
+    ("b1.leads = 1", 11, "expected true or false, as on the left, found a number"),
+    ("controller.leader = b2.log", 20, "expected a number, as on the left, found a list"),
+    ("b1.leads < 1", 0, "expected a number, found true or false"),
+    ("b1 in b2.hw", 6, "expected a list, found a number"),
+    ("true in controller.isr", 0, "expected a number, as in the list, found true or false"),
+    ("{b1.hw} = {1}", 1, "expected a value: a set cannot contain paths"),
+    ("b1.hw in {1, true}", 13, "expected a number, as before, found true or false"),
     ("controller.image.brokers[0] = active", 0, "expected one of its fields: epoch, state"),
 ];
 
 #[test]
-fn a_slip_is_shown_in_its_place() {
-    for (text, column, what) in MISTAKES {
-        let mistake = Predicate::parse(text).expect_err(text).to_string();
-        assert_eq!(mistake, format!("{text}\n{}^\n{what}", " ".repeat(*column)));
+fn an_error_points_at_its_position() {
+    for (text, column, message) in ERRORS {
+        let error = Predicate::parse(text).expect_err(text).to_string();
+        assert_eq!(error, format!("{text}\n{}^\n{message}", " ".repeat(*column)));
     }
-    let mistake = Watch::parse("b1.hw = 2").expect_err("a watch is a path").to_string();
-    assert_eq!(mistake, "b1.hw = 2\n      ^\nexpected `.`, `[` or the end");
-    let mistake = Predicate::parse("b1.leads\nand\tü").expect_err("two lines").to_string();
-    assert_eq!(mistake, "b1.leads and ü\n             ^\n`ü` means nothing here");
+    let error = Watch::parse("b1.hw = 2").expect_err("a watch is a path").to_string();
+    assert_eq!(error, "b1.hw = 2\n      ^\nexpected `.`, `[` or the end");
+    let error = Predicate::parse("b1.leads\nand\tü").expect_err("two lines").to_string();
+    assert_eq!(error, "b1.leads and ü\n             ^\n`ü` is not valid here");
 }
 
 #[test]
-fn no_text_is_too_deep() {
+fn deep_nesting_does_not_overflow_the_stack() {
     for text in ["(", "{", "not ", "some broker: "] {
         let deep = Predicate::parse(&text.repeat(100_000)).expect_err("it does not end");
-        assert_eq!(deep.what, "there are more than 500 words and signs");
+        assert_eq!(deep.message, "there are more than 500 tokens");
     }
     let deep = format!("{}b1.leads{}", "(".repeat(248), ")".repeat(248));
     assert!(predicate(&deep).holds(&kip101()[9]));
 }
 
 #[test]
-fn what_the_help_shows_can_be_typed() {
+fn the_examples_in_the_help_parse() {
     let examples = HELP.lines().skip(1).take_while(|line| !line.is_empty());
     let examples: Vec<Predicate> = examples.map(predicate).collect();
     assert_eq!(examples.len(), 4);
@@ -198,7 +198,7 @@ fn what_the_help_shows_can_be_typed() {
 
 #[test]
 fn no_name_has_two_meanings() {
-    let mut names = begins(true);
+    let mut names = root_names(true);
     names.extend(KEYWORDS.map(str::to_owned));
     names.extend(PROPERTIES.map(|row| row.1.to_owned()));
     names.sort();
@@ -206,19 +206,19 @@ fn no_name_has_two_meanings() {
     assert!(twice.is_empty(), "{twice:?}");
 }
 
-/// Every path that was met, so that each is read once.
+/// Parsed watches by path, so that each is parsed once.
 type Watches = BTreeMap<String, Watch>;
 
-/// The JSON of a state, and what a watch of the same path shows, at every depth.
-fn compare(watches: &mut Watches, path: &str, json: &Json, state: &Told) {
+/// Compares the JSON of a state, recursively, with what a watch on the same path shows.
+fn compare(watches: &mut Watches, path: &str, json: &Json, state: &ClusterView) {
     let mut shown = |path: &str| {
-        let read = || Watch::parse(path).unwrap_or_else(|mistake| panic!("{mistake}"));
+        let read = || Watch::parse(path).unwrap_or_else(|error| panic!("{error}"));
         watches.entry(path.to_owned()).or_insert_with(read).value(state)
     };
     let value = shown(path);
     match json {
         Json::Null => assert_eq!(value, Value::None, "{path}"),
-        Json::Bool(flag) => assert_eq!(value, Value::Flag(*flag), "{path}"),
+        Json::Bool(flag) => assert_eq!(value, Value::Bool(*flag), "{path}"),
         Json::Number(number) => assert_eq!(value.to_string(), number.to_string(), "{path}"),
         Json::String(word) => assert_eq!(value, Value::Word(word.clone().into()), "{path}"),
         Json::Array(all) => {

@@ -1,8 +1,7 @@
-//! Looks up one field of an observation by its path, without building any other.
+//! Looks up one field of a view by its path, without building the others.
 //!
-//! A state is written into a [`Find`] as it would be into JSON. All that is not on the path is
-//! skipped, so a look-up costs little more than a walk over the names of the fields, and no list
-//! of fields is kept here that could grow stale.
+//! [`Lookup`] is a serde serializer that skips everything off the path. That costs little more than
+//! comparing field names, and needs no list of fields that could go stale.
 
 use std::fmt::Error;
 
@@ -10,54 +9,51 @@ use serde::ser::{
     Impossible, Serialize, SerializeSeq, SerializeStruct, SerializeTuple, Serializer,
 };
 
-use super::value::Value;
+use super::Value;
 
 /// One step of a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Into the field of that name.
     Field(String),
-    /// To the element at that place, 0 first.
     Index(usize),
-    /// To the number of elements.
     Len,
 }
 
-/// What `steps` lead to from `from`. `unset` is what the last field is where it is not written,
-/// since it has its usual value.
-pub fn find<T: Serialize>(from: &T, steps: &[Step], unset: &Value) -> Value {
-    from.serialize(Find { steps, unset }).expect("observations are plain data")
+/// The value at `steps` in `from`. `unset` is returned if serde skips the last field because it has
+/// its default value.
+pub fn lookup<T: Serialize>(from: &T, steps: &[Step], unset: &Value) -> Value {
+    from.serialize(Lookup { steps, unset }).expect("observations are plain data")
 }
 
 #[derive(Clone, Copy)]
-struct Find<'p> {
+struct Lookup<'p> {
     steps: &'p [Step],
     unset: &'p Value,
 }
 
-impl<'p> Find<'p> {
-    /// A value that has no parts: nothing is found in it.
-    fn plain(self, value: Value) -> Value {
+impl<'p> Lookup<'p> {
+    /// A scalar: any longer path into it yields `none`.
+    fn scalar(self, value: Value) -> Value {
         if self.steps.is_empty() { value } else { Value::None }
     }
 
     fn all(self, len: Option<usize>) -> Elements<'p> {
         let all = Vec::with_capacity(if self.steps.is_empty() { len.unwrap_or(0) } else { 0 });
-        Elements { find: self, passed: 0, found: Value::None, all }
+        Elements { lookup: self, count: 0, found: Value::None, all }
     }
 }
 
-/// The elements of a list on the way.
+/// Visits the elements of a list.
 struct Elements<'p> {
-    find: Find<'p>,
-    passed: usize,
+    lookup: Lookup<'p>,
+    count: usize,
     found: Value,
     all: Vec<Value>,
 }
 
-/// The fields of a structure on the way.
+/// Visits the fields of a struct.
 struct Fields<'p> {
-    find: Find<'p>,
+    lookup: Lookup<'p>,
     found: Value,
     all: Vec<(&'static str, Value)>,
 }
@@ -65,12 +61,12 @@ struct Fields<'p> {
 macro_rules! numbers {
     ($($name:ident: $type:ty),*) => {
         $(fn $name(self, number: $type) -> Result<Value, Error> {
-            Ok(self.plain(Value::Number(i64::from(number))))
+            Ok(self.scalar(Value::Number(i64::from(number))))
         })*
     };
 }
 
-impl<'p> Serializer for Find<'p> {
+impl<'p> Serializer for Lookup<'p> {
     type Ok = Value;
     type Error = Error;
     type SerializeSeq = Elements<'p>;
@@ -87,15 +83,15 @@ impl<'p> Serializer for Find<'p> {
     );
 
     fn serialize_u64(self, number: u64) -> Result<Value, Error> {
-        Ok(self.plain(Value::Number(i64::try_from(number).map_err(|_| Error)?)))
+        Ok(self.scalar(Value::Number(i64::try_from(number).map_err(|_| Error)?)))
     }
 
     fn serialize_bool(self, flag: bool) -> Result<Value, Error> {
-        Ok(self.plain(Value::Flag(flag)))
+        Ok(self.scalar(Value::Bool(flag)))
     }
 
     fn serialize_str(self, text: &str) -> Result<Value, Error> {
-        Ok(self.plain(Value::Word(text.to_owned().into())))
+        Ok(self.scalar(Value::Word(text.to_owned().into())))
     }
 
     fn serialize_unit_variant(
@@ -104,7 +100,7 @@ impl<'p> Serializer for Find<'p> {
         _: u32,
         variant: &'static str,
     ) -> Result<Value, Error> {
-        Ok(self.plain(Value::Word(variant.into())))
+        Ok(self.scalar(Value::Word(variant.into())))
     }
 
     fn serialize_none(self) -> Result<Value, Error> {
@@ -124,10 +120,10 @@ impl<'p> Serializer for Find<'p> {
     }
 
     fn serialize_struct(self, _: &'static str, _: usize) -> Result<Fields<'p>, Error> {
-        Ok(Fields { find: self, found: Value::None, all: Vec::new() })
+        Ok(Fields { lookup: self, found: Value::None, all: Vec::new() })
     }
 
-    // No observation has any of these.
+    // No view contains any of the following.
 
     fn serialize_f32(self, _: f32) -> Result<Value, Error> {
         Err(Error)
@@ -209,21 +205,21 @@ impl SerializeSeq for Elements<'_> {
     type Error = Error;
 
     fn serialize_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
-        match self.find.steps.split_first() {
-            None => self.all.push(value.serialize(self.find)?),
-            Some((Step::Index(at), steps)) if *at == self.passed => {
-                self.found = value.serialize(Find { steps, ..self.find })?;
+        match self.lookup.steps.split_first() {
+            None => self.all.push(value.serialize(self.lookup)?),
+            Some((Step::Index(at), steps)) if *at == self.count => {
+                self.found = value.serialize(Lookup { steps, ..self.lookup })?;
             }
             _ => {}
         }
-        self.passed += 1;
+        self.count += 1;
         Ok(())
     }
 
     fn end(self) -> Result<Value, Error> {
-        Ok(match self.find.steps.first() {
+        Ok(match self.lookup.steps.first() {
             None => Value::List(self.all),
-            Some(Step::Len) => Value::Number(self.passed as i64),
+            Some(Step::Len) => Value::Number(self.count as i64),
             _ => self.found,
         })
     }
@@ -251,10 +247,10 @@ impl SerializeStruct for Fields<'_> {
         key: &'static str,
         value: &T,
     ) -> Result<(), Error> {
-        match self.find.steps.split_first() {
-            None => self.all.push((key, value.serialize(self.find)?)),
+        match self.lookup.steps.split_first() {
+            None => self.all.push((key, value.serialize(self.lookup)?)),
             Some((Step::Field(name), steps)) if name == key => {
-                self.found = value.serialize(Find { steps, ..self.find })?;
+                self.found = value.serialize(Lookup { steps, ..self.lookup })?;
             }
             _ => {}
         }
@@ -262,15 +258,17 @@ impl SerializeStruct for Fields<'_> {
     }
 
     fn skip_field(&mut self, key: &'static str) -> Result<(), Error> {
-        let Some((Step::Field(name), rest)) = self.find.steps.split_first() else { return Ok(()) };
-        // What lies in a field further on is not there either.
+        let Some((Step::Field(name), rest)) = self.lookup.steps.split_first() else {
+            return Ok(());
+        };
+        // The fields nested in a skipped field are absent too.
         if name == key && !rest.iter().any(|step| matches!(step, Step::Field(_))) {
-            self.found = self.find.unset.clone();
+            self.found = self.lookup.unset.clone();
         }
         Ok(())
     }
 
     fn end(self) -> Result<Value, Error> {
-        Ok(if self.find.steps.is_empty() { Value::Fields(self.all) } else { self.found })
+        Ok(if self.lookup.steps.is_empty() { Value::Fields(self.all) } else { self.found })
     }
 }

@@ -1,11 +1,11 @@
-//! The committed traces, for tests.
+//! Test fixtures: the committed traces and their states.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use klog_trace::{Told, Trace};
+use klog_trace::{ClusterView, Trace};
 
-/// Every committed trace by its path under `traces/`, in the order of these.
+/// Every committed trace with its path under `traces/`, sorted by path.
 pub fn committed() -> Vec<(String, Trace)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../traces");
     let files = |folder: &PathBuf| {
@@ -30,8 +30,8 @@ pub fn read(name: &str) -> Trace {
 }
 
 /// Every state of a trace, the start first.
-pub fn states(trace: &Trace) -> Vec<Told> {
-    let mut states = vec![Told::at(&trace.start, trace.header.bounds.policy())];
+pub fn states(trace: &Trace) -> Vec<ClusterView> {
+    let mut states = vec![ClusterView::at(&trace.start, trace.header.bounds.policy())];
     for step in &trace.steps {
         states.push(states[states.len() - 1].after(step));
     }

@@ -1,0 +1,162 @@
+//! A trace in text-based diagram languages: Mermaid, PlantUML and Graphviz.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::{Step, Trace};
+
+use crate::in_flight::{Delivery, InFlight, node_of};
+use crate::sequence::title;
+use crate::text::node as name;
+
+pub fn mermaid(trace: &Trace) -> String {
+    let text = |text: &str| escape(text, "#");
+    let mut diagram = format!("sequenceDiagram\n    title: {}\n", text(&title(trace)));
+    for node in 0..=trace.header.bounds.brokers {
+        let _ = writeln!(diagram, "    participant {}", name(node));
+    }
+    let outline = outline(trace);
+    let last = outline.lines.len();
+    for (number, line) in (1..).zip(&outline.lines) {
+        let Line { from, at, text: what } = line;
+        let (at, what) = (name(*at), text(what));
+        let violation = outline.violation.as_ref().filter(|_| number == last);
+        if violation.is_some() {
+            diagram += "    rect rgb(255, 220, 220)\n";
+        }
+        let _ = match from {
+            Some(from) => writeln!(diagram, "    {}->>{at}: {what}", name(*from)),
+            None => writeln!(diagram, "    Note over {at}: {what}"),
+        };
+        if let Some(violation) = violation {
+            let _ = writeln!(diagram, "    Note over {at}: {}\n    end", text(violation));
+        }
+    }
+    diagram
+}
+
+pub fn plantuml(trace: &Trace) -> String {
+    let text = |text: &str| escape(text, "&#");
+    let mut diagram = format!("@startuml\ntitle {}\n", text(&title(trace)));
+    for node in 0..=trace.header.bounds.brokers {
+        let _ = writeln!(diagram, "participant {}", name(node));
+    }
+    let outline = outline(trace);
+    for Line { from, at, text: what } in &outline.lines {
+        let (at, what) = (name(*at), text(what));
+        let _ = match from {
+            Some(from) => writeln!(diagram, "{} -> {at} : {what}", name(*from)),
+            None => writeln!(diagram, "note over {at} : {what}"),
+        };
+    }
+    if let (Some(violation), Some(last)) = (&outline.violation, outline.lines.last()) {
+        let _ = writeln!(diagram, "note over {} #FFDCDC : {}", name(last.at), text(violation));
+    }
+    diagram + "@enduml\n"
+}
+
+/// A line of a sequence diagram.
+struct Line {
+    /// The sender, if the step receives something.
+    from: Option<Node>,
+    at: Node,
+    text: String,
+}
+
+/// A sequence diagram, independent of the language it is written in.
+struct Outline {
+    lines: Vec<Line>,
+    /// The note on the last step, if the trace ends in a violation.
+    violation: Option<String>,
+}
+
+/// One line per step. A message is drawn where it is received, labelled with when it was sent.
+fn outline(trace: &Trace) -> Outline {
+    let mut in_flight = InFlight::at_start(trace);
+    let lines = trace.steps.iter().map(|step| {
+        let (number, at) = (step.step, node_of(step.action));
+        let (from, text) = match in_flight.advance(step) {
+            Delivery::Nothing => (None, format!("{number}. {}", step.action)),
+            Delivery::Message(sent) => {
+                let text = format!("{number}. {} ({})", sent.label(), when(sent.step));
+                (Some(sent.envelope.from), text)
+            }
+            Delivery::Metadata(published) => {
+                (Some(CONTROLLER), format!("{number}. metadata ({})", when(published)))
+            }
+        };
+        Line { from, at, text }
+    });
+    let header = &trace.header;
+    let violation = header.verdict == "violated";
+    Outline {
+        lines: lines.collect(),
+        violation: violation.then(|| format!("{} is violated", header.property)),
+    }
+}
+
+fn when(step: usize) -> String {
+    if step == 0 { "sent before".into() } else { format!("sent in step {step}") }
+}
+
+/// Escapes every character that could be markup as `prefix`, its code point and `;`. Common
+/// punctuation is markup only when doubled (`--`, `//`, `[[`).
+fn escape(text: &str, prefix: &str) -> String {
+    let mut last = None;
+    let mut escape = String::new();
+    for c in text.chars() {
+        let is_plain = c.is_ascii_alphanumeric() || c == ' ';
+        let is_punctuation = ".,:()[]'?=@-".contains(c) && last != Some(c);
+        if is_plain || is_punctuation {
+            escape.push(c);
+        } else {
+            let _ = write!(escape, "{prefix}{};", u32::from(c));
+        }
+        last = Some(c);
+    }
+    escape
+}
+
+/// The happens-before graph: a step precedes the next step at the same node, and every step that
+/// receives what it sent.
+pub fn dot(trace: &Trace) -> String {
+    let mut graph = format!(
+        "digraph trace {{\n    label={};\n    node [shape=box];\n    s0 [label=\"start\"];\n",
+        quoted(&title(trace))
+    );
+    let violated = trace.header.verdict == "violated";
+    let mut in_flight = InFlight::at_start(trace);
+    let mut last_at = BTreeMap::new();
+    for step in &trace.steps {
+        let number = step.step;
+        let label = quoted(&format!("{number}. {}", step.action));
+        let color = if violated && number == trace.steps.len() { ", color=red" } else { "" };
+        let _ = writeln!(graph, "    s{number} [label={label}{color}];");
+        for node in nodes_of(step) {
+            let before = last_at.insert(node, number).unwrap_or(0);
+            let _ = writeln!(graph, "    s{before} -> s{number} [label=\"{}\"];", name(node));
+        }
+        let (sent, what) = match in_flight.advance(step) {
+            Delivery::Nothing => continue,
+            Delivery::Message(sent) => (sent.step, sent.label()),
+            Delivery::Metadata(published) => (published, "metadata".to_owned()),
+        };
+        let what = quoted(&what);
+        let _ = writeln!(graph, "    s{sent} -> s{number} [label={what}, style=dashed];");
+    }
+    graph + "}\n"
+}
+
+/// The node at which a step happens, and every node that it changes.
+fn nodes_of(step: &Step) -> BTreeSet<Node> {
+    let controller = step.controller.iter().map(|_| CONTROLLER);
+    let changed = step.brokers.keys().copied().chain(controller);
+    changed.chain([node_of(step.action)]).collect()
+}
+
+/// A DOT string literal. In a label, `&` starts a character entity.
+fn quoted(text: &str) -> String {
+    let text = text.replace('\\', "\\\\").replace('"', "\\\"").replace('&', "&amp;");
+    format!("\"{}\"", text.replace('\n', "\\n"))
+}

@@ -1,0 +1,275 @@
+//! Reconstructs the messages in flight along a trace, to match each delivery with the step that
+//! sent it. A trace records only sends and discards.
+
+use std::collections::BTreeSet;
+
+use klog_trace::action::{CONTROLLER, Connection, Node};
+use klog_trace::message::Kind;
+use klog_trace::trace::DiscardedMessage;
+use klog_trace::{Action, Envelope, ProcessState, Step, Trace};
+
+use crate::text;
+
+/// A message that was sent and not yet delivered.
+pub(crate) struct PendingMessage {
+    pub envelope: Envelope,
+    pub connection: Connection,
+    /// The step that sent it; 0 if it was in flight at the start.
+    pub step: usize,
+}
+
+impl PendingMessage {
+    pub fn label(&self) -> String {
+        text::message(&self.envelope.message)
+    }
+
+    fn is_on(&self, from: Node, to: Node, connection: Connection, kind: Kind) -> bool {
+        (self.envelope.from, self.envelope.to, self.connection, self.kind())
+            == (from, to, connection, kind)
+    }
+
+    fn kind(&self) -> Kind {
+        Kind::of(&self.envelope.message)
+    }
+}
+
+/// What a step receives.
+pub(crate) enum Delivery {
+    /// A local step.
+    Nothing,
+    Message(PendingMessage),
+    /// Metadata records; the number is the step that published the latest of them.
+    Metadata(usize),
+}
+
+/// The messages and metadata records in flight.
+pub(crate) struct InFlight {
+    /// Oldest first.
+    pub messages: Vec<PendingMessage>,
+    /// Unapplied metadata records: the broker, and the step that published the record.
+    records: Vec<(Node, usize)>,
+    /// Brokers whose process does not run.
+    down: BTreeSet<Node>,
+}
+
+impl InFlight {
+    pub fn at_start(trace: &Trace) -> Self {
+        let sent = trace.start.in_flight.iter().cloned();
+        let messages =
+            sent.map(|envelope| PendingMessage { envelope, connection: Connection::Open, step: 0 });
+        Self { messages: messages.collect(), records: Vec::new(), down: BTreeSet::new() }
+    }
+
+    /// Applies a step and returns what it receives.
+    pub fn advance(&mut self, step: &Step) -> Delivery {
+        let read = self.read(step.action);
+        match step.action {
+            Action::Crash { broker }
+            | Action::PowerLoss { broker, .. }
+            | Action::Stop { broker } => self.disconnect(broker),
+            Action::Reset { one, other } => self.reset(one, other),
+            _ => {}
+        }
+        for (&node, view) in &step.brokers {
+            if view.life == ProcessState::Up {
+                self.down.remove(&node);
+            } else {
+                self.down.insert(node);
+            }
+        }
+        // The response to a request from a broken connection is lost.
+        let response_lost =
+            matches!(&read, Delivery::Message(m) if m.connection == Connection::Broken);
+        for envelope in &step.sent {
+            let kind = Kind::of(&envelope.message);
+            // A fetch is retried until its receiver is back.
+            let reaches = kind == Kind::Fetch || !self.down.contains(&envelope.to);
+            // An idle follower has received its response within this step.
+            if reaches && (kind.is_request() || !response_lost) && step.idle != Some(envelope.to) {
+                let (envelope, connection) = (envelope.clone(), Connection::Open);
+                self.messages.push(PendingMessage { envelope, connection, step: step.step });
+            }
+        }
+        self.records.extend(step.published_to.iter().map(|node| (*node, step.step)));
+        step.discarded.iter().for_each(|discarded| self.discard(discarded));
+        read
+    }
+
+    fn read(&mut self, action: Action) -> Delivery {
+        if let Action::ApplyMetadata { broker, records } = action {
+            let mut newest = None;
+            for _ in 0..records {
+                let at = self.records.iter().position(|(node, _)| *node == broker);
+                newest = at.map(|at| self.records.remove(at).1).or(newest);
+            }
+            return newest.map_or(Delivery::Nothing, Delivery::Metadata);
+        }
+        let (to, channel) = route(action);
+        let at = channel.and_then(|(from, connection, kind)| {
+            self.messages.iter().position(|sent| sent.is_on(from, to, connection, kind))
+        });
+        at.map_or(Delivery::Nothing, |at| Delivery::Message(self.messages.remove(at)))
+    }
+
+    /// A broker's process ends. Its requests to live nodes may still be delivered. Messages to it
+    /// are lost, except fetches, which are retried.
+    fn disconnect(&mut self, broker: Node) {
+        self.records.retain(|(node, _)| *node != broker);
+        let down = &self.down;
+        self.messages.retain_mut(|sent| {
+            let open = sent.connection == Connection::Open;
+            if sent.envelope.from == broker && open && sent.kind().is_request() {
+                sent.connection = Connection::Broken;
+                return !down.contains(&sent.envelope.to);
+            }
+            sent.envelope.to != broker || open && sent.kind() == Kind::Fetch
+        });
+    }
+
+    /// A connection reset: responses are lost, requests may still be delivered.
+    fn reset(&mut self, one: Node, other: Node) {
+        self.messages.retain_mut(|sent| {
+            let Envelope { from, to, .. } = sent.envelope;
+            let between = (from, to) == (one, other) || (to, from) == (one, other);
+            if !between || sent.connection == Connection::Broken {
+                return true;
+            }
+            sent.connection = Connection::Broken;
+            sent.kind().is_request()
+        });
+    }
+
+    fn discard(&mut self, discarded: &DiscardedMessage) {
+        let matches = |s: &PendingMessage| {
+            (s.connection, &s.envelope) == (discarded.connection, &discarded.envelope)
+        };
+        if let Some(at) = self.messages.iter().position(matches) {
+            self.messages.remove(at);
+        }
+    }
+}
+
+/// The node at which a step happens.
+pub(crate) fn node_of(action: Action) -> Node {
+    route(action).0
+}
+
+/// The node at which a step happens, and the channel it receives from, if any.
+fn route(action: Action) -> (Node, Option<(Node, Connection, Kind)>) {
+    match action {
+        Action::DeliverFetch { from, to, connection } => {
+            (to, Some((from, connection, Kind::Fetch)))
+        }
+        Action::DeliverFetchAnswer { from, to } => {
+            (to, Some((from, Connection::Open, Kind::FetchAnswer)))
+        }
+        Action::DeliverAlterPartition { from, connection } => {
+            (CONTROLLER, Some((from, connection, Kind::AlterPartition)))
+        }
+        Action::AskOldController { from } => {
+            (CONTROLLER, Some((from, Connection::Open, Kind::AlterPartition)))
+        }
+        Action::DeliverAlterPartitionAnswer { to } => {
+            (to, Some((CONTROLLER, Connection::Open, Kind::AlterPartitionAnswer)))
+        }
+        Action::Produce { broker, .. }
+        | Action::Verdict { broker }
+        | Action::ApplyMetadata { broker, .. }
+        | Action::LagCheck { broker }
+        | Action::Crash { broker }
+        | Action::PowerLoss { broker, .. }
+        | Action::Restart { broker }
+        | Action::Stop { broker }
+        | Action::Resend { broker }
+        | Action::TimeOut { broker }
+        | Action::Truncate { broker }
+        | Action::Tick { broker }
+        | Action::Reset { other: broker, .. }
+        | Action::DeleteRecords { broker, .. }
+        | Action::Flush { broker }
+        | Action::Checkpoint { broker } => (broker, None),
+        Action::Fence { .. }
+        | Action::FenceRunning { .. }
+        | Action::ShutDown { .. }
+        | Action::Unfence { .. }
+        | Action::ChangeMinIsr { .. }
+        | Action::ClockJump
+        | Action::ClockSetback
+        | Action::ControllerFailover
+        | Action::StepDown
+        | Action::Move { .. } => (CONTROLLER, None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klog_trace::Message;
+
+    use super::*;
+    use crate::tests::committed;
+
+    #[test]
+    fn every_delivery_reads_a_message_that_was_sent() {
+        for (name, trace) in committed() {
+            let mut in_flight = InFlight::at_start(&trace);
+            for step in &trace.steps {
+                let context = format!("{name}, step {}: {}", step.step, step.action);
+                let reads = is_delivery(step.action);
+                match in_flight.advance(step) {
+                    Delivery::Nothing => assert!(!reads, "{context} finds nothing"),
+                    Delivery::Metadata(at) => assert!(at < step.step, "{context}"),
+                    Delivery::Message(sent) => check_responses(&sent, step, &context),
+                }
+            }
+        }
+    }
+
+    fn is_delivery(action: Action) -> bool {
+        matches!(action, Action::ApplyMetadata { .. }) || route(action).1.is_some()
+    }
+
+    /// A response echoes fields of its request, which exposes a wrong match.
+    fn check_responses(read: &PendingMessage, step: &Step, context: &str) {
+        for sent in &step.sent {
+            match (&*read.envelope.message, &*sent.message) {
+                (
+                    Message::Fetch { epoch, offset, .. },
+                    Message::FetchAnswer { of_epoch, of_offset, .. },
+                ) => assert_eq!((epoch, offset), (of_epoch, of_offset), "{context}"),
+                (Message::EpochEnd { epoch, .. }, Message::EpochEndAnswer { of_epoch, .. }) => {
+                    assert_eq!(epoch, of_epoch, "{context}");
+                }
+                (
+                    Message::AlterPartition { leader_epoch, partition_epoch, .. },
+                    Message::AlterPartitionAnswer { of_leader_epoch, of_partition_epoch, .. },
+                ) => assert_eq!(
+                    (leader_epoch, partition_epoch),
+                    (of_leader_epoch, of_partition_epoch),
+                    "{context}"
+                ),
+                _ => {}
+            }
+        }
+    }
+
+    #[test]
+    fn discarded_messages_were_in_flight() {
+        for (name, trace) in committed() {
+            let mut in_flight = InFlight::at_start(&trace);
+            for step in &trace.steps {
+                let without_discards = Step { discarded: Vec::new(), ..step.clone() };
+                in_flight.advance(&without_discards);
+                for discarded in &step.discarded {
+                    let before = in_flight.messages.len();
+                    in_flight.discard(discarded);
+                    assert_eq!(
+                        in_flight.messages.len() + 1,
+                        before,
+                        "{name}, step {}: {discarded:?}",
+                        step.step
+                    );
+                }
+            }
+        }
+    }
+}

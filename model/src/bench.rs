@@ -1,4 +1,4 @@
-//! What is measured, and against what: each case is one run of one search in a process of its own.
+//! The benchmarks of `check bench`: each case is one search, run in a process of its own.
 
 pub mod packed_log;
 
@@ -16,66 +16,85 @@ use crate::protocol::Protocol;
 use crate::scenario;
 use crate::search::{Engine, Limits, search};
 use crate::system::System;
+pub use crate::twin::deprecated::bench::*;
 use crate::twin::{Constants, Module, Twin};
 
 use packed_log::PackedLog;
 
-/// A run that can be measured.
+/// A model and the checker that searches it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Case {
     /// The election sample, an actor model with timers and crashes.
     Election(Searcher),
     /// Kip320 of the twin at (3,2,2,2).
     Kip320(Searcher),
-    /// A replicated log in one word.
+    /// A replicated log whose state is one `u64`.
     PackedLog(Searcher),
     /// The partition of this project in the scenario `under-min-isr`.
     Partition(Searcher),
 }
 
-/// Who searches.
+/// The checker that runs a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Searcher {
-    /// This project's engine with so many threads.
+    /// `levelwise` with this many threads.
     Ours(usize),
     /// stateright's breadth-first checker with one thread.
     Stateright,
 }
 
-/// What one run took.
+/// The size and cost of one run.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Measured {
+pub struct Measurement {
     /// Distinct states.
     pub unique: u64,
-    /// Generated states.
+    /// States generated, duplicates included.
     pub generated: u64,
     /// Wall time.
     pub seconds: f64,
-    /// Growth of the process's largest resident memory.
+    /// Growth of the process's peak resident set size.
     pub bytes: u64,
 }
 
-/// What a run is compared with.
+impl Measurement {
+    /// Distinct states per second.
+    #[expect(clippy::cast_precision_loss, reason = "a rate")]
+    pub fn unique_per_second(self) -> f64 {
+        self.unique as f64 / self.seconds
+    }
+
+    /// Generated states per second.
+    #[expect(clippy::cast_precision_loss, reason = "a rate")]
+    pub fn generated_per_second(self) -> f64 {
+        self.generated as f64 / self.seconds
+    }
+
+    /// Bytes of memory per distinct state.
+    #[expect(clippy::cast_precision_loss, reason = "an average")]
+    pub fn bytes_per_state(self) -> f64 {
+        self.bytes as f64 / self.unique as f64
+    }
+}
+
+/// The baseline of a benchmark, with its label.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Reference {
     /// Another run.
     Case(&'static str, Case),
     /// A figure that was measured elsewhere and can't be measured here.
-    Figure(&'static str, Measured),
+    Figure(&'static str, Measurement),
 }
 
-/// A comparison.
+/// A case and its baseline.
 #[derive(Clone, Copy, Debug, PartialEq)]
+#[expect(missing_docs, reason = "the names say it")]
 pub struct Bench {
-    /// Its name.
     pub name: &'static str,
-    /// What is measured.
     pub ours: Case,
-    /// What it is compared with.
     pub reference: Reference,
 }
 
-/// Every comparison.
+/// Every benchmark.
 pub const BENCHES: [Bench; 6] = [
     Bench {
         name: "actors-1-thread",
@@ -90,10 +109,15 @@ pub const BENCHES: [Bench; 6] = [
     Bench {
         name: "kip320-3-2-2-2",
         ours: Case::Kip320(Searcher::Ours(2)),
-        // It was measured on two cores of the same kind; it needs Java and TLC.
+        // Measured once on two cores of the same kind, since it needs Java and TLC.
         reference: Reference::Figure(
             "TLC, 2 workers",
-            Measured { unique: 737_794, generated: 1_967_560, seconds: 57.9, bytes: 2_587_718_779 },
+            Measurement {
+                unique: 737_794,
+                generated: 1_967_560,
+                seconds: 57.9,
+                bytes: 2_587_718_779,
+            },
         ),
     },
     Bench {
@@ -116,19 +140,19 @@ pub const BENCHES: [Bench; 6] = [
 impl Case {
     /// Its name, which [`Case::by_name`] reads back.
     pub fn name(self) -> String {
-        let (what, who) = match self {
-            Self::Election(who) => ("election", who),
-            Self::Kip320(who) => ("kip320", who),
-            Self::PackedLog(who) => ("packed-log", who),
-            Self::Partition(who) => ("partition", who),
+        let (model, searcher) = match self {
+            Self::Election(searcher) => ("election", searcher),
+            Self::Kip320(searcher) => ("kip320", searcher),
+            Self::PackedLog(searcher) => ("packed-log", searcher),
+            Self::Partition(searcher) => ("partition", searcher),
         };
-        match who {
-            Searcher::Ours(threads) => format!("{what}/{threads}"),
-            Searcher::Stateright => format!("{what}/stateright"),
+        match searcher {
+            Searcher::Ours(threads) => format!("{model}/{threads}"),
+            Searcher::Stateright => format!("{model}/stateright"),
         }
     }
 
-    /// Those that are compared, each once.
+    /// Every case of [`BENCHES`], without duplicates.
     pub fn all() -> Vec<Self> {
         let mut all = Vec::new();
         for bench in &BENCHES {
@@ -145,105 +169,85 @@ impl Case {
         all
     }
 
-    /// The case with this name, of those that are compared.
+    /// Looks a name up in [`Case::all`].
     pub fn by_name(name: &str) -> Option<Self> {
         Self::all().into_iter().find(|case| case.name() == name)
     }
 
-    /// Runs it.
-    pub fn run(self) -> Measured {
+    /// Runs the search to exhaustion in this process.
+    pub fn run(self) -> Measurement {
         match self {
-            Self::Election(who) => {
+            Self::Election(searcher) => {
                 let model = election::model(&election::Setup::large());
-                match who {
+                match searcher {
                     Searcher::Stateright => by_stateright(model),
                     Searcher::Ours(threads) => {
                         ours(threads, || Actors::new(Stateright::new(model).unbounded(), 0))
                     }
                 }
             }
-            Self::Kip320(who) => {
+            Self::Kip320(searcher) => {
                 let constants =
                     Constants { replicas: 3, log_size: 2, max_records: 2, max_leader_epoch: 2 };
                 let module = Module::by_name("kip320").expect("a module");
-                plain(Twin { module, constants, without: None }, who)
+                plain(Twin { module, constants, without: None }, searcher)
             }
-            Self::PackedLog(who) => plain(PackedLog, who),
-            Self::Partition(who) => partition(who),
+            Self::PackedLog(searcher) => plain(PackedLog, searcher),
+            Self::Partition(searcher) => partition(searcher),
         }
     }
 }
 
-fn measured(run: impl FnOnce() -> (u64, u64)) -> Measured {
+fn measure(run: impl FnOnce() -> (u64, u64)) -> Measurement {
     let (before, started) = (peak_rss_bytes(), Instant::now());
     let (unique, generated) = run();
     let seconds = started.elapsed().as_secs_f64();
-    Measured { unique, generated, seconds, bytes: peak_rss_bytes() - before }
+    Measurement { unique, generated, seconds, bytes: peak_rss_bytes() - before }
 }
 
-fn ours<S: Space>(threads: usize, space: impl FnOnce() -> S) -> Measured {
-    measured(|| {
+fn ours<S: Space>(threads: usize, space: impl FnOnce() -> S) -> Measurement {
+    measure(|| {
         let options = Options { threads, ..Options::default() };
         let outcome: Outcome = levelwise::search(&space(), &options);
-        assert!(outcome.exhausted(), "what is measured is searched to its end");
+        assert!(outcome.exhausted(), "a benchmark exhausts its state space");
         (outcome.unique, outcome.counts.generated)
     })
 }
 
-fn by_stateright<M>(model: M) -> Measured
+fn by_stateright<M>(model: M) -> Measurement
 where
     M: Model + Send + Sync + 'static,
     M::State: std::hash::Hash + Clone + PartialEq + Send + Sync,
     M::Action: Clone + PartialEq,
 {
-    measured(|| {
+    measure(|| {
         let checker = model.checker().threads(1).spawn_bfs().join();
         (checker.unique_state_count() as u64, checker.state_count() as u64)
     })
 }
 
-fn plain<M>(model: M, who: Searcher) -> Measured
+fn plain<M>(model: M, searcher: Searcher) -> Measurement
 where
     M: levelwise::Codec + Send + Sync + 'static,
     M::State: std::hash::Hash + Clone + PartialEq + Send + Sync,
     M::Action: Clone + PartialEq,
 {
-    match who {
+    match searcher {
         Searcher::Stateright => by_stateright(model),
         Searcher::Ours(threads) => ours(threads, || Plain::new(model)),
     }
 }
 
-fn partition(who: Searcher) -> Measured {
+fn partition(searcher: Searcher) -> Measurement {
     let bounds = scenario::by_name("under-min-isr").expect("a scenario").bounds;
-    let (engine, threads) = match who {
+    let (engine, threads) = match searcher {
         Searcher::Ours(threads) => (Engine::Levelwise, threads),
         Searcher::Stateright => (Engine::Stateright, 1),
     };
-    measured(|| {
+    measure(|| {
         let system = Arc::new(System::new(Protocol::klog(), bounds));
         let limits = Limits { threads, engine, ..Limits::default() };
         let figures = search(&system, None, &limits).figures;
         (figures.unique, figures.generated)
     })
-}
-
-impl Measured {
-    /// Distinct states a second.
-    #[expect(clippy::cast_precision_loss, reason = "a rate")]
-    pub fn unique_per_second(self) -> f64 {
-        self.unique as f64 / self.seconds
-    }
-
-    /// Generated states a second.
-    #[expect(clippy::cast_precision_loss, reason = "a rate")]
-    pub fn generated_per_second(self) -> f64 {
-        self.generated as f64 / self.seconds
-    }
-
-    /// Bytes of memory a distinct state.
-    #[expect(clippy::cast_precision_loss, reason = "an average")]
-    pub fn bytes_per_state(self) -> f64 {
-        self.bytes as f64 / self.unique as f64
-    }
 }

@@ -1,123 +1,200 @@
-//! The twin of the public TLA+ ladder (hachikuji/kafka-specification): its modules as plain models,
-//! so that counts, depths and verdicts can be compared with those of TLC.
+//! The twin: a Rust transcription of the public TLA+ modules of hachikuji/kafka-specification ("the
+//! ladder"), so that state counts, depths and verdicts can be compared with TLC's.
 //!
-//! It is written from the published next-state relations and shares nothing with the actors of
-//! this crate. There are no messages, no restarts and no acknowledgements in it: replicas read
-//! each other's state, and the controller's requests are a set that never shrinks. What the
-//! relations leave out, or get wrong, is left as published.
+//! It is written from the published next-state relations and shares nothing with the actors of this
+//! crate. It has no messages, restarts or acknowledgements: replicas read each other's state, and
+//! the controller's requests are a set that never shrinks. Omissions and errors of the originals
+//! are kept.
+//!
+//! `ladder` lists the modules, `state` has their variables, `next` their actions and `properties`
+//! their invariants. This file connects them to the checkers.
 
-mod action;
 pub mod async_isr;
-mod bounds;
-mod controller;
-mod follow;
+pub(crate) mod deprecated;
 mod ladder;
-mod leader;
-mod log;
-mod model;
-mod order;
+mod next;
 mod pack;
 mod properties;
 pub mod run;
-mod set;
 mod state;
 #[cfg(test)]
 mod tests;
 
-pub use action::{Action, Published, Who};
-pub use bounds::{Constants, OutOfRange};
-pub use ladder::{Guard, MODULES, Module};
-pub use log::{Log, Record};
-pub use order::Order;
-pub use properties::Property;
-pub use set::{Id, Set};
-pub use state::{Replica, Requests, Said, State};
+use std::fmt;
+use std::ops::RangeInclusive;
 
-/// A module within constants, perhaps with a guard taken out.
+use levelwise::{Codec, Symmetric};
+use stateright::{Model, Property as Condition};
+
+pub use deprecated::twin::*;
+pub use ladder::{Action, ActionName, Arguments, Guard, MODULES, Module};
+pub use properties::Property;
+pub use state::{Id, LeaderAndIsr, Log, Permutation, Record, Replica, Requests, Set, State};
+
+/// A TLA+ module with values for its constants, optionally with one guard removed.
 #[derive(Clone, Copy, Debug)]
 pub struct Twin {
-    /// The module.
+    /// One of [`MODULES`].
     pub module: &'static Module,
-    /// The constants, which passed their check.
+    /// Must have passed [`Constants::check`].
     pub constants: Constants,
-    /// The guard that is taken out.
+    /// The guard to remove.
     pub without: Option<Guard>,
 }
 
 impl Twin {
-    /// The one initial state.
+    /// `Init`, which has a single state.
     pub fn initial(&self) -> State {
         State::initial(&self.constants)
     }
 
-    /// Every order of the replicas.
-    pub fn orders(&self) -> Vec<Order> {
-        Order::all(0, self.constants.replicas)
+    /// Every permutation of the replicas.
+    pub fn orders(&self) -> Vec<Permutation> {
+        Permutation::all(0, self.constants.replicas)
+    }
+}
+
+/// The constants of the specification.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Constants {
+    /// The number of replicas.
+    pub replicas: Id,
+    /// How many records a log can hold.
+    pub log_size: u8,
+    /// How many records are ever written.
+    pub max_records: u8,
+    /// The largest leader epoch; the first is 0.
+    pub max_leader_epoch: u8,
+}
+
+impl Constants {
+    /// Checks that the constants fit the state representation.
+    pub fn check(&self) -> Result<(), OutOfRange> {
+        check_range("--replicas", self.replicas, 1..=State::MAX_REPLICAS)?;
+        check_range("--log-size", self.log_size, 1..=Log::CAPACITY)?;
+        check_range("--max-records", self.max_records, 1..=Log::MAX_RECORDS)?;
+        check_range("--max-leader-epoch", self.max_leader_epoch, 0..=Requests::CAPACITY - 1)
+    }
+}
+
+/// A constant that is too small or too large.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OutOfRange {
+    /// The flag that sets it.
+    pub flag: &'static str,
+    /// The rejected value.
+    pub given: u8,
+    /// The supported values.
+    pub range: RangeInclusive<u8>,
+}
+
+impl fmt::Display for OutOfRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (min, max) = (self.range.start(), self.range.end());
+        write!(f, "{} must be {min} to {max}, not {}", self.flag, self.given)
+    }
+}
+
+impl std::error::Error for OutOfRange {}
+
+fn check_range(flag: &'static str, given: u8, range: RangeInclusive<u8>) -> Result<(), OutOfRange> {
+    if range.contains(&given) { Ok(()) } else { Err(OutOfRange { flag, given, range }) }
+}
+
+impl Model for Twin {
+    type State = State;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<State> {
+        vec![self.initial()]
     }
 
-    /// Whether a guard lets a step happen that everything else allows; if not, it is told to
-    /// `refused`.
-    #[inline]
-    fn lets(&self, guard: Guard, holds: bool, refused: &mut impl FnMut(Guard)) -> bool {
-        let lets = holds || self.without == Some(guard);
-        if !lets {
-            refused(guard);
-        }
-        lets
+    fn actions(&self, state: &State, actions: &mut Vec<Action>) {
+        self.successors(state, &mut |action, _| actions.push(action));
     }
 
-    /// Every successor with the action that leads to it, once for each way. Equal actions lead to
-    /// equal states.
-    pub fn successors(&self, state: &State, each: &mut impl FnMut(Action, State)) {
-        self.explore(state, each, &mut |_| ());
+    fn next_state(&self, state: &State, action: Action) -> Option<State> {
+        let mut found = None;
+        self.successors(state, &mut |taken, next| {
+            if taken == action {
+                found = Some(next);
+            }
+        });
+        found
     }
 
-    /// The same, and every step that everything but guards allows with the first of them that
-    /// refuses it.
-    pub fn explore(
+    fn format_action(&self, action: &Action) -> String {
+        action.to_string()
+    }
+
+    fn properties(&self) -> Vec<Condition<Self>> {
+        Property::ALL.map(condition).to_vec()
+    }
+}
+
+fn condition(property: Property) -> Condition<Twin> {
+    let holds: fn(&Twin, &State) -> bool = match property {
+        Property::WeakIsr => |_, state| Property::WeakIsr.holds(state),
+        Property::StrongIsr => |_, state| Property::StrongIsr.holds(state),
+        Property::LeaderInIsr => |_, state| Property::LeaderInIsr.holds(state),
+        Property::EpochsMonotone => |_, state| Property::EpochsMonotone.holds(state),
+        Property::HwAgree => |_, state| Property::HwAgree.holds(state),
+        Property::LogMatching => |_, state| Property::LogMatching.holds(state),
+        Property::HwWithinLog => |_, state| Property::HwWithinLog.holds(state),
+    };
+    Condition::always(property.name(), holds)
+}
+
+impl Codec for Twin {
+    fn pack(&self, state: &State, row: &mut Vec<u32>) {
+        Twin::pack(self, state, row);
+    }
+
+    fn unpack(&self, row: &[u32]) -> State {
+        Twin::unpack(self, row)
+    }
+
+    fn kinds(&self) -> Vec<String> {
+        Action::KINDS.iter().map(ToString::to_string).collect()
+    }
+
+    fn kind(&self, action: &Action) -> usize {
+        action.kind_index()
+    }
+
+    fn guards(&self) -> Vec<String> {
+        self.module.guards.iter().map(|guard| guard.name().to_owned()).collect()
+    }
+
+    fn steps(
         &self,
         state: &State,
-        each: &mut impl FnMut(Action, State),
-        refused: &mut impl FnMut(Guard),
+        each: &mut impl FnMut(Action, Option<State>),
+        blocked: &mut impl FnMut(usize),
     ) {
-        for &by in self.module.actions {
-            let each = &mut |who, next| each(Action { by, who }, next);
-            match by {
-                Published::ControllerElectLeader => controller::elect(self, state, each),
-                Published::ControllerShrinkIsr => controller::shrink(self, state, each),
-                Published::BecomeLeader => leader::become_leader(state, each),
-                Published::LeaderWrite => leader::write(self, state, each),
-                Published::LeaderExpandIsr => leader::expand_isr(self, state, each, refused),
-                Published::LeaderShrinkIsr => leader::shrink_isr(self, state, each, refused),
-                Published::LeaderIncHighWatermark => leader::move_hw(self, state, each),
-                Published::BecomeFollowerTruncateToHighWatermark => follow::cut_at_hw(state, each),
-                Published::BecomeFollowerTruncateKip101 => follow::cut_by_epoch(state, each),
-                Published::BecomeFollowerTruncateKip279 => follow::cut_where_logs_part(state, each),
-                Published::FollowerReplicate => leader::fetch_unfenced(state, each),
-                Published::LeaderExpandIsrBetterFencing => {
-                    leader::expand_isr_in_epoch(self, state, each, refused);
-                }
-                Published::LeaderShrinkIsrBetterFencing => {
-                    leader::shrink_isr_in_epoch(self, state, each, refused);
-                }
-                Published::ImprovedLeaderIncHighWatermark => leader::move_hw_in_epoch(state, each),
-                Published::BecomeFollower => follow::follow(state, each),
-                Published::FollowerFetch => leader::fetch_after_same_epoch(state, each),
-                Published::FollowerTruncate => leader::truncate_on_fetch(state, each),
-                Published::FencedLeaderExpandIsr => {
-                    leader::expand_isr_fenced(self, state, each, refused);
-                }
-                Published::FencedLeaderShrinkIsr => {
-                    leader::shrink_isr_fenced(self, state, each, refused);
-                }
-                Published::FencedLeaderIncHighWatermark => {
-                    leader::move_hw_fenced(self, state, each, refused);
-                }
-                Published::FencedBecomeFollowerAndTruncate => {
-                    follow::cut_fenced(self, state, each, refused);
-                }
-                Published::FencedFollowerFetch => leader::fetch_fenced(self, state, each, refused),
-            }
-        }
+        let number = |guard| self.module.guards.iter().position(|it| *it == guard);
+        let blocked = &mut |guard| blocked(number(guard).expect("a guard of the module"));
+        self.explore(state, &mut |action, next| each(action, Some(next)), blocked);
+    }
+}
+
+impl Symmetric for Twin {
+    type Renaming = Permutation;
+
+    fn orders(&self) -> Vec<Vec<u8>> {
+        let replicas = self.constants.replicas;
+        Twin::orders(self).iter().map(|permutation| permutation.ids(replicas)).collect()
+    }
+
+    fn renaming(&self, permutation: &[u8]) -> Permutation {
+        Permutation::new(permutation)
+    }
+
+    fn rename(&self, state: &State, by: &Permutation) -> State {
+        state.permute(by)
+    }
+
+    fn rename_action(&self, action: Action, by: &Permutation) -> Action {
+        action.permute(by)
     }
 }

@@ -1,17 +1,17 @@
-//! A replicated log in one word: three replicas that hold a few entries, of which only the epoch
-//! matters. It is here to measure the search, not to claim anything of a protocol.
+//! A replicated log whose state fits a `u64`: three replicas with a few entries, each just an
+//! epoch. It exists to benchmark the search and says nothing about any protocol.
 
 use levelwise::Codec;
 use stateright::{Model, Property};
 
-/// Entries of a log, at most.
+/// The maximum length of a log.
 const ENTRIES: u64 = 7;
-/// The largest epoch; the first is 1, and 0 marks an empty place.
+/// The largest epoch; the first is 1, and 0 marks an empty slot.
 const LAST_EPOCH: u64 = 3;
 const REPLICAS: u64 = 3;
 const WIDTH: u64 = 2 * ENTRIES + 6;
 
-/// A state: 20 bits a replica.
+/// A state: 20 bits per replica.
 pub type State = u64;
 
 /// One replica: two bits an entry, three for the high watermark, two for the epoch, one for
@@ -62,22 +62,22 @@ fn below(log: u64, offset: u64) -> u64 {
     log & ((1 << (2 * offset)) - 1)
 }
 
-/// What can happen; the numbers are replicas'.
+/// A step; the numbers are replica ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// The first takes over, and the second, whose log is no longer, knows.
+    /// The first replica is elected with the vote of the second, whose log is at most as long.
     Elect(u8, u8),
     /// A leader appends an entry.
     Append(u8),
-    /// A follower takes the first entry in which its log and the leader's differ.
+    /// A follower copies the first entry in which its log differs from the leader's.
     Copy(u8, u8),
-    /// A follower that has all entries takes the leader's high watermark.
+    /// A follower that has all entries learns the leader's high watermark.
     Tell(u8, u8),
     /// A leader commits an entry that two replicas have.
     Commit(u8),
 }
 
-/// The model.
+/// The stateright model; it has no parameters.
 #[derive(Clone, Copy, Debug)]
 pub struct PackedLog;
 

@@ -1,25 +1,186 @@
-//! The twin of AsyncIsr: ISR changes by request and update, with a leader that never changes.
+//! The twin of the AsyncIsr module: ISR changes by request and update, under a fixed leader.
 //!
 //! Requests and updates are sets that never shrink, so any of them can arrive late, often or never.
 
-mod pack;
-mod state;
-
 use std::fmt;
 
-use super::bounds::{OutOfRange, within};
-use super::{Id, Order, Set};
-pub use state::{Requests, State, Updates, Versioned};
+use levelwise::{Codec, Symmetric};
+use stateright::{Model, Property as Condition};
 
-/// The leader, as published a constant.
+pub use super::deprecated::async_isr::*;
+use super::pack::{Bits, Reader, Writer, width, words};
+use super::{Id, OutOfRange, Permutation, Set, check_range};
+
+/// A constant of the TLA+ module.
 const LEADER: Id = 0;
 
-/// A guard that can be taken out.
+/// The module with its state constraint, optionally with one guard removed.
+#[derive(Clone, Copy, Debug)]
+pub struct AsyncIsr {
+    /// The number of replicas, leader included.
+    pub replicas: Id,
+    /// States with a larger offset are left out.
+    pub max_offset: u8,
+    /// States with a larger version are left out.
+    pub max_version: u8,
+    /// The guard to remove.
+    pub without: Option<Guard>,
+}
+
+impl AsyncIsr {
+    /// The invariants expected to hold under any bounds: the one that the module is published with.
+    pub const HOLDS: &[Property] = &Property::ALL;
+
+    /// Checks that the bounds fit the state representation.
+    pub fn check(&self) -> Result<(), OutOfRange> {
+        check_range("--replicas", self.replicas, 1..=State::MAX_REPLICAS)?;
+        check_range("--max-offset", self.max_offset, 0..=State::MAX_OFFSET)?;
+        check_range("--max-version", self.max_version, 0..=State::MAX_VERSION)
+    }
+
+    /// `Init`, which has a single state.
+    pub fn initial(&self) -> State {
+        State::initial(self.replicas)
+    }
+
+    /// The state constraint. States outside it are neither counted nor expanded.
+    pub fn admits(&self, state: &State) -> bool {
+        state.offsets().iter().all(|offset| *offset <= self.max_offset)
+            && state.controller.version <= self.max_version
+    }
+
+    /// The smallest end offset in the maximal ISR.
+    pub fn high_watermark(&self, state: &State) -> u8 {
+        let guarded = self.without != Some(Guard::MaximalIsr);
+        let maximal =
+            if guarded { state.leader.isr.union(state.pending) } else { state.leader.isr };
+        let offsets = maximal.members().map(|id| state.offset(id));
+        offsets.min().expect("the leader is in its ISR")
+    }
+
+    /// Every permutation of the followers.
+    pub fn orders(&self) -> Vec<Permutation> {
+        Permutation::all(LEADER + 1, self.replicas)
+    }
+
+    /// `Next`: every successor of an admitted state with its action, including successors outside
+    /// the constraint. Equal actions lead to equal states.
+    pub fn successors(&self, state: &State, each: &mut impl FnMut(Action, State)) {
+        self.explore(state, each, &mut || ());
+    }
+
+    /// The only guard that blocks steps. The other is part of the high watermark's definition.
+    pub const BLOCKING_GUARD: Guard = Guard::VersionCheck;
+
+    /// Like [`Self::successors`], and calls `blocked` for each request that
+    /// [`Self::BLOCKING_GUARD`] rejects.
+    pub fn explore(
+        &self,
+        state: &State,
+        each: &mut impl FnMut(Action, State),
+        blocked: &mut impl FnMut(),
+    ) {
+        let VersionedIsr { isr, version } = state.controller;
+        for id in isr.without(LEADER).members() {
+            each(Action::ControllerShrinkIsr(id), state.controller_writes(isr.without(id)));
+        }
+        let unchecked = self.without == Some(Guard::VersionCheck);
+        for request in state.requests.iter() {
+            if unchecked || request.version == version {
+                let next = state.controller_writes(request.isr);
+                each(Action::ControllerHandleRequest(request), next);
+            } else {
+                blocked();
+            }
+        }
+        self.leader_requests(state, each);
+        each(Action::LeaderWrite, state.append(LEADER));
+        for update in state.updates.iter().filter(|it| it.version > state.leader.version) {
+            each(Action::LeaderHandleUpdate(update), state.leader_applies(update));
+        }
+        let others = Set::first(self.replicas).without(LEADER);
+        let end = state.offset(LEADER);
+        for id in others.members().filter(|id| state.offset(*id) < end) {
+            each(Action::FollowerReplicate(id), state.append(id));
+        }
+    }
+
+    fn leader_requests(self, state: &State, each: &mut impl FnMut(Action, State)) {
+        let isr = state.leader.isr;
+        for id in isr.without(LEADER).members() {
+            each(Action::LeaderRequestShrinkIsr(id), state.leader_requests(isr.without(id)));
+        }
+        let hw = self.high_watermark(state);
+        let outside = (0..self.replicas).filter(|id| !isr.has(*id));
+        for id in outside.filter(|id| state.offset(*id) >= hw) {
+            each(Action::LeaderRequestExpandIsr(id), state.leader_requests(isr.with(id)));
+        }
+    }
+
+    /// How many words a state is packed into.
+    pub fn words(&self) -> usize {
+        let widths = Widths::of(*self);
+        let versions = u32::from(self.max_version) + 1;
+        words(widths.first(self.replicas) + versions * widths.of_version())
+    }
+
+    /// Appends [`Self::words`] words for an admitted state or a successor of one. The ISRs of
+    /// controller and leader and the pending fields are omitted: they follow from requests and
+    /// updates.
+    pub fn pack(&self, state: &State, out: &mut Vec<u32>) {
+        let widths = Widths::of(*self);
+        let mut words = Writer::new(out);
+        let mut bits = Bits::default();
+        bits.put(state.controller.version.into(), widths.version);
+        bits.put(state.leader.version.into(), widths.version);
+        for offset in state.offsets() {
+            bits.put((*offset).into(), widths.offset);
+        }
+        words.put(bits);
+        for version in 0..=self.max_version {
+            let mut bits = Bits::default();
+            bits.put(state.requests.bits(version).into(), widths.isrs);
+            let isr = state.updates.of(version + 1).unwrap_or(Set::EMPTY);
+            bits.put((isr.bits() >> (LEADER + 1)).into(), widths.isr);
+            words.put(bits);
+        }
+        words.finish();
+    }
+
+    /// The inverse of [`Self::pack`].
+    pub fn unpack(&self, words: &[u32]) -> State {
+        let widths = Widths::of(*self);
+        let mut words = Reader::new(words);
+        let mut state = self.initial();
+        let mut bits = words.take(widths.first(self.replicas));
+        let newest = bits.take(widths.version) as u8;
+        let known = bits.take(widths.version) as u8;
+        for offset in state.offsets_mut() {
+            *offset = bits.take(widths.offset) as u8;
+        }
+        for version in 0..=self.max_version {
+            let mut bits = words.take(widths.of_version());
+            state.requests.add_bits(version, bits.take(widths.isrs) as u16);
+            let others = bits.take(widths.isr) as u8;
+            if version < newest {
+                state.updates.push(Set::from_bits(others << (LEADER + 1)).with(LEADER));
+            }
+        }
+        let all = state.controller.isr;
+        let of = |version| VersionedIsr { isr: state.updates.of(version).unwrap_or(all), version };
+        (state.controller, state.leader) = (of(newest), of(known));
+        state.pending = state.requests.union(known);
+        state.pending_version = (state.pending != Set::EMPTY).then_some(known);
+        state
+    }
+}
+
+/// A guard that can be removed, to see what it protects against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Guard {
-    /// The high watermark counts the members that are asked for too.
+    /// The high watermark also waits for requested ISR members.
     MaximalIsr,
-    /// The controller takes a change of its newest version only.
+    /// The controller accepts only a request based on its current version.
     VersionCheck,
 }
 
@@ -36,7 +197,7 @@ impl Guard {
     }
 }
 
-/// What the module claims.
+/// The module's invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Property {
     /// The controller's ISR has everything below the high watermark.
@@ -54,7 +215,7 @@ impl Property {
         }
     }
 
-    /// Whether the state has it.
+    /// Evaluates the invariant in a state.
     pub fn holds(self, twin: &AsyncIsr, state: &State) -> bool {
         match self {
             Self::ValidHighWatermark => {
@@ -65,21 +226,21 @@ impl Property {
     }
 }
 
-/// An action as it was taken, by its published name.
+/// An action with its arguments, named as in the TLA+ module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Action {
-    /// The controller takes a replica out of the ISR.
+    /// The controller removes a replica from the ISR.
     ControllerShrinkIsr(Id),
-    /// The controller takes a change that the leader asked for.
-    ControllerHandleRequest(Versioned),
-    /// The leader asks for an ISR without a replica.
+    /// The controller accepts a request of the leader.
+    ControllerHandleRequest(VersionedIsr),
+    /// The leader requests the removal of a replica from the ISR.
     LeaderRequestShrinkIsr(Id),
-    /// The leader asks for an ISR with a replica.
+    /// The leader requests the addition of a replica to the ISR.
     LeaderRequestExpandIsr(Id),
     /// The leader appends a record.
     LeaderWrite,
-    /// The leader learns of a version.
-    LeaderHandleUpdate(Versioned),
+    /// The leader applies an update from the controller.
+    LeaderHandleUpdate(VersionedIsr),
     /// A follower copies a record.
     FollowerReplicate(Id),
 }
@@ -96,7 +257,7 @@ impl Action {
         "follower-replicates",
     ];
 
-    /// The place of its kind in `KINDS`.
+    /// The index of its kind in [`Action::KINDS`].
     pub fn kind_index(self) -> usize {
         match self {
             Self::ControllerShrinkIsr(_) => 0,
@@ -109,23 +270,25 @@ impl Action {
         }
     }
 
-    /// The same action with the replicas' new names; the leader keeps its own.
+    /// The action with its replica ids permuted.
     #[must_use]
-    pub fn permute(self, order: &Order) -> Self {
-        let to = |id| order.of(id);
+    pub fn permute(self, permutation: &Permutation) -> Self {
+        let to = |id| permutation.of(id);
         match self {
             Self::ControllerShrinkIsr(id) => Self::ControllerShrinkIsr(to(id)),
-            Self::ControllerHandleRequest(it) => Self::ControllerHandleRequest(it.permute(order)),
+            Self::ControllerHandleRequest(it) => {
+                Self::ControllerHandleRequest(it.permute(permutation))
+            }
             Self::LeaderRequestShrinkIsr(id) => Self::LeaderRequestShrinkIsr(to(id)),
             Self::LeaderRequestExpandIsr(id) => Self::LeaderRequestExpandIsr(to(id)),
             Self::LeaderWrite => Self::LeaderWrite,
-            Self::LeaderHandleUpdate(it) => Self::LeaderHandleUpdate(it.permute(order)),
+            Self::LeaderHandleUpdate(it) => Self::LeaderHandleUpdate(it.permute(permutation)),
             Self::FollowerReplicate(id) => Self::FollowerReplicate(to(id)),
         }
     }
 }
 
-/// The published name, then what it is about: `ControllerHandleRequest({r1, r2} of version 0)`.
+/// The TLA+ name and its argument: `ControllerHandleRequest({r1, r2} of version 0)`.
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -140,107 +303,329 @@ impl fmt::Display for Action {
     }
 }
 
-/// The module within its constraint, perhaps with a guard taken out.
-#[derive(Clone, Copy, Debug)]
-pub struct AsyncIsr {
-    /// How many replicas.
-    pub replicas: Id,
-    /// States with a larger offset are left out.
-    pub max_offset: u8,
-    /// States with a larger version are left out.
-    pub max_version: u8,
-    /// The guard that is taken out.
-    pub without: Option<Guard>,
+/// The module's variables; `Copy`, with no heap allocation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct State {
+    /// The controller's ISR: always the latest update.
+    pub controller: VersionedIsr,
+    /// The leader's ISR: some update, or the initial version.
+    pub leader: VersionedIsr,
+    /// The union of the ISRs that the leader has requested at its current version.
+    pub pending: Set,
+    /// The leader's current version, if it has sent a request based on it.
+    pub pending_version: Option<u8>,
+    /// Unused slots are 0.
+    offsets: [u8; Self::MAX_REPLICAS as usize],
+    count: Id,
+    pub requests: Requests,
+    pub updates: Updates,
 }
 
-impl AsyncIsr {
-    /// What is expected to hold within all bounds: the one claim that the module is published with.
-    pub const HOLDS: &[Property] = &Property::ALL;
+impl State {
+    /// The largest supported number of replicas.
+    pub const MAX_REPLICAS: Id = 5;
 
-    /// Whether states within this constraint fit; if not, the first bound that is to blame.
-    pub fn check(&self) -> Result<(), OutOfRange> {
-        within("--replicas", self.replicas, 1..=State::MOST_REPLICAS)?;
-        within("--max-offset", self.max_offset, 0..=State::MOST_OFFSET)?;
-        within("--max-version", self.max_version, 0..=State::MOST_VERSION)
-    }
+    /// The largest supported `max_offset`.
+    pub const MAX_OFFSET: u8 = 15;
 
-    /// The one initial state.
-    pub fn initial(&self) -> State {
-        State::initial(self.replicas)
-    }
+    /// The largest supported `max_version`.
+    pub const MAX_VERSION: u8 = 7;
 
-    /// Whether the constraint admits the state. Who it does not admit is not counted, and nothing
-    /// is looked for behind it.
-    pub fn admits(&self, state: &State) -> bool {
-        state.offsets().iter().all(|offset| *offset <= self.max_offset)
-            && state.controller.version <= self.max_version
-    }
-
-    /// The smallest offset of the ISR that may be in force.
-    pub fn high_watermark(&self, state: &State) -> u8 {
-        let guarded = self.without != Some(Guard::MaximalIsr);
-        let maximal =
-            if guarded { state.leader.isr.union(state.pending) } else { state.leader.isr };
-        let offsets = maximal.members().map(|id| state.offset(id));
-        offsets.min().expect("the leader is in its ISR")
-    }
-
-    /// Every order of the replicas; the leader keeps its name.
-    pub fn orders(&self) -> Vec<Order> {
-        Order::all(LEADER + 1, self.replicas)
-    }
-
-    /// Every successor of a state that is admitted, admitted or not, with the action that leads to
-    /// it, once for each way. Equal actions lead to equal states.
-    pub fn successors(&self, state: &State, each: &mut impl FnMut(Action, State)) {
-        self.explore(state, each, &mut || ());
-    }
-
-    /// The guard that refuses requests. The other one refuses nothing: it is in what the high
-    /// watermark is.
-    pub const REFUSES: Guard = Guard::VersionCheck;
-
-    /// The same, and every request that [`Self::REFUSES`] refuses.
-    pub fn explore(
-        &self,
-        state: &State,
-        each: &mut impl FnMut(Action, State),
-        refused: &mut impl FnMut(),
-    ) {
-        let Versioned { isr, version } = state.controller;
-        for id in isr.without(LEADER).members() {
-            each(Action::ControllerShrinkIsr(id), state.controller_writes(isr.without(id)));
+    fn initial(replicas: Id) -> Self {
+        let all = VersionedIsr { isr: Set::first(replicas), version: 0 };
+        Self {
+            controller: all,
+            leader: all,
+            pending: Set::EMPTY,
+            pending_version: None,
+            offsets: [0; Self::MAX_REPLICAS as usize],
+            count: replicas,
+            requests: Requests::NONE,
+            updates: Updates::NONE,
         }
-        let unchecked = self.without == Some(Guard::VersionCheck);
-        for request in state.requests.iter() {
-            if unchecked || request.version == version {
-                let next = state.controller_writes(request.isr);
-                each(Action::ControllerHandleRequest(request), next);
-            } else {
-                refused();
+    }
+
+    /// Each replica's end offset.
+    pub fn offsets(&self) -> &[u8] {
+        &self.offsets[..self.count.into()]
+    }
+
+    fn offsets_mut(&mut self) -> &mut [u8] {
+        &mut self.offsets[..self.count.into()]
+    }
+
+    /// A replica's end offset.
+    pub fn offset(&self, id: Id) -> u8 {
+        self.offsets[usize::from(id)]
+    }
+
+    /// The controller commits the next version and sends the update.
+    fn controller_writes(&self, isr: Set) -> Self {
+        let mut next = *self;
+        next.controller = VersionedIsr { isr, version: self.controller.version + 1 };
+        next.updates.push(isr);
+        next
+    }
+
+    fn leader_requests(&self, isr: Set) -> Self {
+        let mut next = *self;
+        let version = self.leader.version;
+        next.requests.add_bits(version, 1 << index(isr));
+        next.pending = self.pending.union(isr);
+        next.pending_version = Some(version);
+        next
+    }
+
+    fn leader_applies(&self, update: VersionedIsr) -> Self {
+        let (pending, pending_version) = (Set::EMPTY, None);
+        Self { leader: update, pending, pending_version, ..*self }
+    }
+
+    /// The replica's log grows by one record.
+    fn append(&self, id: Id) -> Self {
+        let mut next = *self;
+        next.offsets[usize::from(id)] += 1;
+        next
+    }
+
+    /// The state with its replica ids permuted.
+    #[must_use]
+    pub fn permute(&self, permutation: &Permutation) -> Self {
+        let mut next = *self;
+        next.controller = self.controller.permute(permutation);
+        next.leader = self.leader.permute(permutation);
+        next.pending = permutation.of_set(self.pending);
+        for (id, offset) in (0..).zip(self.offsets()) {
+            next.offsets[usize::from(permutation.of(id))] = *offset;
+        }
+        next.requests = Requests::NONE;
+        for VersionedIsr { isr, version } in self.requests.iter() {
+            next.requests.add_bits(version, 1 << index(permutation.of_set(isr)));
+        }
+        for isr in &mut next.updates.isrs {
+            *isr = permutation.of_set(*isr);
+        }
+        next
+    }
+}
+
+/// An ISR with its version: a request, an update, or what the controller holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct VersionedIsr {
+    /// The ISR. The leader is always in it.
+    pub isr: Set,
+    /// In a request, the version that the change is based on.
+    pub version: u8,
+}
+
+impl VersionedIsr {
+    /// With its replica ids permuted.
+    #[must_use]
+    pub fn permute(self, permutation: &Permutation) -> Self {
+        Self { isr: permutation.of_set(self.isr), ..self }
+    }
+}
+
+impl fmt::Display for VersionedIsr {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of version {}", self.isr, self.version)
+    }
+}
+
+/// How many versions the leader can know: all that the constraint admits.
+const VERSIONS: usize = State::MAX_VERSION as usize + 1;
+
+/// Every request that the leader has sent: by version, one bit per possible ISR.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Requests([u16; VERSIONS]);
+
+impl Requests {
+    const NONE: Self = Self([0; VERSIONS]);
+
+    /// The requests, by ascending version.
+    pub fn iter(&self) -> impl Iterator<Item = VersionedIsr> {
+        (0..)
+            .zip(self.0)
+            .flat_map(|(version, isrs)| members(isrs).map(move |isr| VersionedIsr { isr, version }))
+    }
+
+    /// The ISRs requested at this version, one bit each.
+    fn bits(&self, version: u8) -> u16 {
+        self.0[usize::from(version)]
+    }
+
+    fn add_bits(&mut self, version: u8, isrs: u16) {
+        self.0[usize::from(version)] |= isrs;
+    }
+
+    /// The union of the ISRs requested at this version.
+    fn union(&self, version: u8) -> Set {
+        members(self.bits(version)).fold(Set::EMPTY, Set::union)
+    }
+}
+
+/// The bit that represents an ISR. The leader is in every ISR, so it is left out.
+fn index(isr: Set) -> u8 {
+    isr.bits() >> (LEADER + 1)
+}
+
+/// The ISRs whose bits are set.
+fn members(isrs: u16) -> impl Iterator<Item = Set> {
+    let mut rest = isrs;
+    std::iter::from_fn(move || {
+        let index = (rest != 0).then(|| rest.trailing_zeros() as u8)?;
+        rest &= rest - 1;
+        Some(Set::from_bits(index << (LEADER + 1)).with(LEADER))
+    })
+}
+
+/// Every update that the controller has sent: one ISR per version, from version 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Updates {
+    isrs: [Set; VERSIONS],
+    count: u8,
+}
+
+impl Updates {
+    const NONE: Self = Self { isrs: [Set::EMPTY; VERSIONS], count: 0 };
+
+    /// The updates, oldest first.
+    pub fn iter(&self) -> impl Iterator<Item = VersionedIsr> {
+        let isrs = self.isrs[..self.count.into()].iter();
+        (1..).zip(isrs).map(|(version, isr)| VersionedIsr { isr: *isr, version })
+    }
+
+    /// The ISR of this version, if there is such an update.
+    fn of(&self, version: u8) -> Option<Set> {
+        let isrs = &self.isrs[..self.count.into()];
+        isrs.get(usize::from(version.checked_sub(1)?)).copied()
+    }
+
+    /// Adds the next. There is room for one version more than the constraint admits.
+    fn push(&mut self, isr: Set) {
+        self.isrs[usize::from(self.count)] = isr;
+        self.count += 1;
+    }
+}
+
+/// The bit width of each packed field, with room for successors just outside the constraint.
+struct Widths {
+    offset: u32,
+    version: u32,
+    /// An ISR, without a bit for the leader, which is always a member.
+    isr: u32,
+    /// A set of ISRs.
+    isrs: u32,
+}
+
+impl Widths {
+    fn of(twin: AsyncIsr) -> Self {
+        let isr = u32::from(twin.replicas) - 1;
+        Self {
+            offset: width(twin.max_offset + 1),
+            version: width(twin.max_version + 1),
+            isr,
+            isrs: 1 << isr,
+        }
+    }
+
+    /// The two versions and all offsets.
+    fn first(&self, replicas: Id) -> u32 {
+        2 * self.version + self.offset * u32::from(replicas)
+    }
+
+    /// The requests based on one version, and the update to the next.
+    fn of_version(&self) -> u32 {
+        self.isrs + self.isr
+    }
+}
+
+impl Model for AsyncIsr {
+    type State = State;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<Self::State> {
+        vec![self.initial()]
+    }
+
+    fn actions(&self, state: &Self::State, actions: &mut Vec<Self::Action>) {
+        self.successors(state, &mut |action, _| actions.push(action));
+    }
+
+    fn next_state(&self, state: &Self::State, action: Self::Action) -> Option<Self::State> {
+        let mut found = None;
+        self.successors(state, &mut |taken, next| {
+            if taken == action {
+                found = Some(next);
             }
-        }
-        self.leader_asks(state, each);
-        each(Action::LeaderWrite, state.moved(LEADER));
-        for update in state.updates.iter().filter(|it| it.version > state.leader.version) {
-            each(Action::LeaderHandleUpdate(update), state.leader_takes(update));
-        }
-        let others = Set::first(self.replicas).without(LEADER);
-        let end = state.offset(LEADER);
-        for id in others.members().filter(|id| state.offset(*id) < end) {
-            each(Action::FollowerReplicate(id), state.moved(id));
-        }
+        });
+        found
     }
 
-    fn leader_asks(self, state: &State, each: &mut impl FnMut(Action, State)) {
-        let isr = state.leader.isr;
-        for id in isr.without(LEADER).members() {
-            each(Action::LeaderRequestShrinkIsr(id), state.leader_asks(isr.without(id)));
-        }
-        let hw = self.high_watermark(state);
-        let outside = (0..self.replicas).filter(|id| !isr.has(*id));
-        for id in outside.filter(|id| state.offset(*id) >= hw) {
-            each(Action::LeaderRequestExpandIsr(id), state.leader_asks(isr.with(id)));
-        }
+    fn format_action(&self, action: &Self::Action) -> String {
+        action.to_string()
+    }
+
+    fn properties(&self) -> Vec<Condition<Self>> {
+        let valid = Property::ValidHighWatermark;
+        vec![Condition::always(valid.name(), |twin, state| {
+            Property::ValidHighWatermark.holds(twin, state)
+        })]
+    }
+
+    fn within_boundary(&self, state: &Self::State) -> bool {
+        self.admits(state)
+    }
+}
+
+impl Codec for AsyncIsr {
+    fn pack(&self, state: &Self::State, row: &mut Vec<u32>) {
+        AsyncIsr::pack(self, state, row);
+    }
+
+    fn unpack(&self, row: &[u32]) -> Self::State {
+        AsyncIsr::unpack(self, row)
+    }
+
+    fn kinds(&self) -> Vec<String> {
+        Action::KINDS.iter().map(ToString::to_string).collect()
+    }
+
+    fn kind(&self, action: &Self::Action) -> usize {
+        action.kind_index()
+    }
+
+    fn guards(&self) -> Vec<String> {
+        vec![Self::BLOCKING_GUARD.name().to_owned()]
+    }
+
+    fn steps(
+        &self,
+        state: &Self::State,
+        each: &mut impl FnMut(Self::Action, Option<Self::State>),
+        blocked: &mut impl FnMut(usize),
+    ) {
+        self.explore(state, &mut |action, next| each(action, Some(next)), &mut || blocked(0));
+    }
+}
+
+impl Symmetric for AsyncIsr {
+    type Renaming = Permutation;
+
+    fn orders(&self) -> Vec<Vec<u8>> {
+        AsyncIsr::orders(self).iter().map(|permutation| permutation.ids(self.replicas)).collect()
+    }
+
+    fn renaming(&self, permutation: &[u8]) -> Permutation {
+        Permutation::new(permutation)
+    }
+
+    fn rename(&self, state: &Self::State, by: &Permutation) -> Self::State {
+        state.permute(by)
+    }
+
+    fn rename_action(&self, action: Self::Action, by: &Permutation) -> Self::Action {
+        action.permute(by)
     }
 }

@@ -1,6 +1,8 @@
-//! The modules: which action each of them has in place of which.
+//! The modules of the ladder, and the actions and guards that each consists of.
 
-use super::{Property, Published};
+use std::fmt;
+
+use super::{Id, Permutation, Property};
 
 /// A module of the ladder.
 #[derive(Debug)]
@@ -10,41 +12,28 @@ pub struct Module {
     /// The name of the published module.
     pub published: &'static str,
     /// Its actions, in the order of its next-state relation.
-    pub actions: &'static [Published],
-    /// Guards that can be taken out.
+    pub actions: &'static [ActionName],
+    /// The guards that can be removed.
     pub guards: &'static [Guard],
-    /// What is expected to hold within all constants.
+    /// The invariants expected to hold for all constants.
     ///
-    /// Only Kip320 is published with claims: LeaderInIsr, WeakIsr and StrongIsr are its theorems.
-    /// Of Kip320FirstTry it is published that StrongIsr fails. All else was settled by exhaustion:
-    /// a property is left out where any configuration breaks it, however large, and stays where
-    /// none did that was exhausted: those of TLC's figures, and up to four replicas, three records
-    /// or four leader epochs. Each property that is left out has its shortest violation among the
-    /// tests.
+    /// Only Kip320 is published with theorems (LeaderInIsr, WeakIsr, StrongIsr), and Kip320FirstTry
+    /// with the remark that StrongIsr fails. The rest comes from exhaustive searches: TLC's
+    /// configurations, and up to four replicas, three records or four leader epochs. A property is
+    /// listed if none of them violates it; for every other, the tests have a shortest violation.
     pub holds: &'static [Property],
 }
 
-/// What breaks in no module.
-const EVERYWHERE: &[Property] = &[Property::LeaderInIsr, Property::HwWithinLog];
-
-/// A guard that can be taken out of a module to see what it is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Guard {
-    /// A follower asks for its truncation offset in the leader's epoch.
-    FenceTruncate,
-    /// A follower fetches in the leader's epoch.
-    FenceFetch,
-    /// Members of the ISR are in the leader's epoch when the high watermark moves.
-    FenceHw,
-    /// Who joins the ISR is in the leader's epoch.
-    FenceExpand,
-    /// Nobody joins before the high watermark has reached the leader's own epoch.
-    EpochHw,
-    /// Who joins has reached the high watermark.
-    ExpandHw,
-    /// Only the true leader writes the ISR.
-    FenceIsrWrite,
+impl Module {
+    /// The module with this name.
+    pub fn by_name(name: &str) -> Option<&'static Self> {
+        static LADDER: &[Module] = &MODULES;
+        LADDER.iter().find(|module| module.name == name)
+    }
 }
+
+/// The invariants that no module violates.
+const EVERYWHERE: &[Property] = &[Property::LeaderInIsr, Property::HwWithinLog];
 
 /// Every module, oldest first.
 pub const MODULES: [Module; 5] = [
@@ -52,15 +41,15 @@ pub const MODULES: [Module; 5] = [
         name: "hw",
         published: "KafkaTruncateToHighWatermark",
         actions: &[
-            Published::ControllerElectLeader,
-            Published::ControllerShrinkIsr,
-            Published::BecomeLeader,
-            Published::LeaderExpandIsr,
-            Published::LeaderShrinkIsr,
-            Published::LeaderWrite,
-            Published::LeaderIncHighWatermark,
-            Published::BecomeFollowerTruncateToHighWatermark,
-            Published::FollowerReplicate,
+            ActionName::ControllerElectLeader,
+            ActionName::ControllerShrinkIsr,
+            ActionName::BecomeLeader,
+            ActionName::LeaderExpandIsr,
+            ActionName::LeaderShrinkIsr,
+            ActionName::LeaderWrite,
+            ActionName::LeaderIncHighWatermark,
+            ActionName::BecomeFollowerTruncateToHighWatermark,
+            ActionName::FollowerReplicate,
         ],
         guards: &[Guard::FenceIsrWrite],
         holds: EVERYWHERE,
@@ -69,15 +58,15 @@ pub const MODULES: [Module; 5] = [
         name: "kip101",
         published: "Kip101",
         actions: &[
-            Published::ControllerElectLeader,
-            Published::ControllerShrinkIsr,
-            Published::BecomeLeader,
-            Published::LeaderExpandIsr,
-            Published::LeaderShrinkIsr,
-            Published::LeaderWrite,
-            Published::LeaderIncHighWatermark,
-            Published::BecomeFollowerTruncateKip101,
-            Published::FollowerReplicate,
+            ActionName::ControllerElectLeader,
+            ActionName::ControllerShrinkIsr,
+            ActionName::BecomeLeader,
+            ActionName::LeaderExpandIsr,
+            ActionName::LeaderShrinkIsr,
+            ActionName::LeaderWrite,
+            ActionName::LeaderIncHighWatermark,
+            ActionName::BecomeFollowerTruncateKip101,
+            ActionName::FollowerReplicate,
         ],
         guards: &[Guard::FenceIsrWrite],
         holds: EVERYWHERE,
@@ -86,15 +75,15 @@ pub const MODULES: [Module; 5] = [
         name: "kip279",
         published: "Kip279",
         actions: &[
-            Published::ControllerElectLeader,
-            Published::ControllerShrinkIsr,
-            Published::BecomeLeader,
-            Published::LeaderExpandIsr,
-            Published::LeaderShrinkIsr,
-            Published::LeaderWrite,
-            Published::LeaderIncHighWatermark,
-            Published::BecomeFollowerTruncateKip279,
-            Published::FollowerReplicate,
+            ActionName::ControllerElectLeader,
+            ActionName::ControllerShrinkIsr,
+            ActionName::BecomeLeader,
+            ActionName::LeaderExpandIsr,
+            ActionName::LeaderShrinkIsr,
+            ActionName::LeaderWrite,
+            ActionName::LeaderIncHighWatermark,
+            ActionName::BecomeFollowerTruncateKip279,
+            ActionName::FollowerReplicate,
         ],
         guards: &[Guard::FenceIsrWrite],
         holds: EVERYWHERE,
@@ -103,16 +92,16 @@ pub const MODULES: [Module; 5] = [
         name: "kip320-first-try",
         published: "Kip320FirstTry",
         actions: &[
-            Published::ControllerElectLeader,
-            Published::ControllerShrinkIsr,
-            Published::BecomeLeader,
-            Published::LeaderExpandIsrBetterFencing,
-            Published::LeaderShrinkIsrBetterFencing,
-            Published::LeaderWrite,
-            Published::ImprovedLeaderIncHighWatermark,
-            Published::BecomeFollower,
-            Published::FollowerFetch,
-            Published::FollowerTruncate,
+            ActionName::ControllerElectLeader,
+            ActionName::ControllerShrinkIsr,
+            ActionName::BecomeLeader,
+            ActionName::LeaderExpandIsrBetterFencing,
+            ActionName::LeaderShrinkIsrBetterFencing,
+            ActionName::LeaderWrite,
+            ActionName::ImprovedLeaderIncHighWatermark,
+            ActionName::BecomeFollower,
+            ActionName::FollowerFetch,
+            ActionName::FollowerTruncate,
         ],
         guards: &[Guard::EpochHw, Guard::FenceIsrWrite],
         holds: &[Property::LeaderInIsr, Property::LogMatching, Property::HwWithinLog],
@@ -121,15 +110,15 @@ pub const MODULES: [Module; 5] = [
         name: "kip320",
         published: "Kip320",
         actions: &[
-            Published::ControllerElectLeader,
-            Published::ControllerShrinkIsr,
-            Published::BecomeLeader,
-            Published::FencedLeaderExpandIsr,
-            Published::FencedLeaderShrinkIsr,
-            Published::LeaderWrite,
-            Published::FencedLeaderIncHighWatermark,
-            Published::FencedBecomeFollowerAndTruncate,
-            Published::FencedFollowerFetch,
+            ActionName::ControllerElectLeader,
+            ActionName::ControllerShrinkIsr,
+            ActionName::BecomeLeader,
+            ActionName::FencedLeaderExpandIsr,
+            ActionName::FencedLeaderShrinkIsr,
+            ActionName::LeaderWrite,
+            ActionName::FencedLeaderIncHighWatermark,
+            ActionName::FencedBecomeFollowerAndTruncate,
+            ActionName::FencedFollowerFetch,
         ],
         guards: &[
             Guard::FenceTruncate,
@@ -144,12 +133,23 @@ pub const MODULES: [Module; 5] = [
     },
 ];
 
-impl Module {
-    /// The module with this name.
-    pub fn by_name(name: &str) -> Option<&'static Self> {
-        static LADDER: &[Module] = &MODULES;
-        LADDER.iter().find(|module| module.name == name)
-    }
+/// A guard that can be removed from a module, to see what it protects against.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Guard {
+    /// A follower requests its truncation offset in the leader's epoch.
+    FenceTruncate,
+    /// A follower fetches in the leader's epoch.
+    FenceFetch,
+    /// Members of the ISR are in the leader's epoch when the high watermark moves.
+    FenceHw,
+    /// A replica that joins the ISR is in the leader's epoch.
+    FenceExpand,
+    /// No replica joins before the high watermark has reached the leader's own epoch.
+    EpochHw,
+    /// A replica that joins has reached the high watermark.
+    ExpandHw,
+    /// Only the true leader writes the ISR.
+    FenceIsrWrite,
 }
 
 impl Guard {
@@ -163,6 +163,165 @@ impl Guard {
             Self::EpochHw => "epoch-hw",
             Self::ExpandHw => "expand-hw",
             Self::FenceIsrWrite => "fence-isr-write",
+        }
+    }
+}
+
+/// The name of an action in the TLA+ modules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ActionName {
+    /// KafkaReplication: the controller makes another member of the ISR the leader.
+    ControllerElectLeader,
+    /// KafkaReplication: the controller removes a failed broker from the ISR.
+    ControllerShrinkIsr,
+    /// KafkaReplication: a replica applies a request that makes it the leader.
+    BecomeLeader,
+    /// KafkaReplication: a presumed leader appends a new record.
+    LeaderWrite,
+    /// KafkaReplication: the true leader adds a replica to the ISR.
+    LeaderExpandIsr,
+    /// KafkaReplication: the true leader removes a replica from the ISR.
+    LeaderShrinkIsr,
+    /// KafkaReplication: a presumed leader moves its high watermark by one.
+    LeaderIncHighWatermark,
+    /// KafkaReplication: a follower copies the next record of a presumed leader.
+    FollowerReplicate,
+    /// KafkaTruncateToHighWatermark: a new follower truncates to its high watermark.
+    BecomeFollowerTruncateToHighWatermark,
+    /// Kip101: a new follower truncates by the epoch of its last record.
+    BecomeFollowerTruncateKip101,
+    /// Kip279: a new follower truncates to where its log diverges from the leader's.
+    BecomeFollowerTruncateKip279,
+    /// Kip320FirstTry: as `LeaderExpandIsr`, with the epochs of records compared.
+    LeaderExpandIsrBetterFencing,
+    /// Kip320FirstTry: as `LeaderShrinkIsr`, with the epochs of records compared.
+    LeaderShrinkIsrBetterFencing,
+    /// Kip320FirstTry: as `LeaderIncHighWatermark`, with the epochs of records compared.
+    ImprovedLeaderIncHighWatermark,
+    /// Kip320FirstTry: a replica becomes a follower without truncating.
+    BecomeFollower,
+    /// Kip320FirstTry: as `FollowerReplicate`, if the preceding records have the same epoch.
+    FollowerFetch,
+    /// Kip320FirstTry: a follower truncates to where its log diverges from the leader's.
+    FollowerTruncate,
+    /// Kip320: as `LeaderExpandIsr`, within one leader epoch.
+    FencedLeaderExpandIsr,
+    /// Kip320: as `LeaderShrinkIsr`, and also removes a follower in another leader epoch.
+    FencedLeaderShrinkIsr,
+    /// Kip320: as `LeaderIncHighWatermark`, within one leader epoch.
+    FencedLeaderIncHighWatermark,
+    /// Kip320: as `BecomeFollowerTruncateKip279`, within one leader epoch.
+    FencedBecomeFollowerAndTruncate,
+    /// Kip320: as `FollowerReplicate`, within one leader epoch.
+    FencedFollowerFetch,
+}
+
+impl ActionName {
+    /// The index of its kind in [`Action::KINDS`]. No two actions of a module share a kind.
+    pub fn kind_index(self) -> usize {
+        match self {
+            Self::ControllerElectLeader => 0,
+            Self::ControllerShrinkIsr => 1,
+            Self::BecomeLeader => 2,
+            Self::LeaderWrite => 3,
+            Self::LeaderExpandIsr
+            | Self::LeaderExpandIsrBetterFencing
+            | Self::FencedLeaderExpandIsr => 4,
+            Self::LeaderShrinkIsr
+            | Self::LeaderShrinkIsrBetterFencing
+            | Self::FencedLeaderShrinkIsr => 5,
+            Self::LeaderIncHighWatermark
+            | Self::ImprovedLeaderIncHighWatermark
+            | Self::FencedLeaderIncHighWatermark => 6,
+            Self::BecomeFollowerTruncateToHighWatermark
+            | Self::BecomeFollowerTruncateKip101
+            | Self::BecomeFollowerTruncateKip279
+            | Self::BecomeFollower
+            | Self::FencedBecomeFollowerAndTruncate => 7,
+            Self::FollowerReplicate | Self::FollowerFetch | Self::FencedFollowerFetch => 8,
+            Self::FollowerTruncate => 9,
+        }
+    }
+}
+
+/// The arguments of an action: replicas and leader epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Arguments {
+    /// One replica.
+    One(Id),
+    /// A replica, and the epoch of the request that it applies.
+    InEpoch(Id, u8),
+    /// A leader, and the replica that it adds to or removes from the ISR.
+    Member(Id, Id),
+    /// A follower and its leader.
+    Follower(Id, Id),
+    /// A follower, its new leader, and the epoch of the request that it applies.
+    FollowerInEpoch(Id, Id, u8),
+}
+
+/// An action (`by`) with its arguments (`who`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Action {
+    pub by: ActionName,
+    pub who: Arguments,
+}
+
+impl Action {
+    /// The kinds of action. Every module has one action of each kind, except that only
+    /// kip320-first-try has the last.
+    pub const KINDS: &[&str] = &[
+        "controller-elects",
+        "controller-shrinks",
+        "becomes-leader",
+        "leader-writes",
+        "expands-isr",
+        "shrinks-isr",
+        "moves-hw",
+        "becomes-follower",
+        "fetches",
+        "truncates",
+    ];
+
+    /// The index of its kind in [`Action::KINDS`].
+    pub fn kind_index(self) -> usize {
+        self.by.kind_index()
+    }
+
+    /// The action with its replica ids permuted.
+    #[must_use]
+    pub fn permute(self, permutation: &Permutation) -> Self {
+        let to = |id| permutation.of(id);
+        let who = match self.who {
+            Arguments::One(id) => Arguments::One(to(id)),
+            Arguments::InEpoch(id, epoch) => Arguments::InEpoch(to(id), epoch),
+            Arguments::Member(leader, id) => Arguments::Member(to(leader), to(id)),
+            Arguments::Follower(id, leader) => Arguments::Follower(to(id), to(leader)),
+            Arguments::FollowerInEpoch(id, leader, epoch) => {
+                Arguments::FollowerInEpoch(to(id), to(leader), epoch)
+            }
+        };
+        Self { who, ..self }
+    }
+}
+
+/// The published name, then the replicas: `FencedFollowerFetch(r2 from r1)`.
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}({})", self.by, self.who)
+    }
+}
+
+impl fmt::Display for Arguments {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::One(id) => write!(f, "r{}", id + 1),
+            Self::InEpoch(id, epoch) => write!(f, "r{}, epoch {epoch}", id + 1),
+            Self::Member(leader, id) => write!(f, "r{}, member r{}", leader + 1, id + 1),
+            Self::Follower(id, leader) => write!(f, "r{} from r{}", id + 1, leader + 1),
+            Self::FollowerInEpoch(id, leader, epoch) => {
+                write!(f, "r{} of r{}, epoch {epoch}", id + 1, leader + 1)
+            }
         }
     }
 }

@@ -1,12 +1,12 @@
-//! States as few words: every field in as many bits as the constants need.
+//! Bit-packs states into `u32` words, each field as wide as the constants require.
 //!
-//! What follows from the rest of a state is not packed. A replica's leader is that of the request
-//! of its epoch, the quorum's leader that of the newest request, and a record's epoch is one per
-//! record: it is packed beside the logs, which then hold ids only.
+//! Derivable fields are omitted: a replica's leader is that of the request of its epoch, and the
+//! quorum's leader that of the latest request. A record's epoch is stored once, so logs hold only
+//! ids.
 
-use super::{Constants, Record, Said, Set, State, Twin};
+use super::{Constants, LeaderAndIsr, Record, Set, State, Twin};
 
-/// Numbers of few bits, one behind the other: at most 64 in all.
+/// A sequence of bit fields, at most 64 bits in all.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Bits {
     bits: u64,
@@ -14,14 +14,14 @@ pub(super) struct Bits {
 }
 
 impl Bits {
-    /// Adds a number of this width, with fewer than 64 bits before it.
+    /// Appends a field. Fewer than 64 bits must be in use.
     #[inline]
     pub fn put(&mut self, number: u64, width: u32) {
         self.bits |= number << self.count;
         self.count += width;
     }
 
-    /// Takes out the first number, of this width, which is less than 64.
+    /// Removes the first field, whose width must be less than 64.
     #[inline]
     pub fn take(&mut self, width: u32) -> u64 {
         let number = low(self.bits, width);
@@ -30,7 +30,7 @@ impl Bits {
     }
 }
 
-/// Bits as words.
+/// Appends bit fields to a vector of words.
 pub(super) struct Writer<'a> {
     words: &'a mut Vec<u32>,
     /// Fewer than 64 bits.
@@ -38,12 +38,11 @@ pub(super) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    /// Writes behind what is there.
     pub fn new(words: &'a mut Vec<u32>) -> Self {
         Self { words, rest: Bits::default() }
     }
 
-    /// Adds these bits, with nothing behind them.
+    /// `bits` must be zero above its count.
     #[inline]
     pub fn put(&mut self, bits: Bits) {
         self.rest.put(bits.bits, bits.count);
@@ -54,7 +53,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Ends the last word.
+    /// Writes the remaining bits, padded to a word.
     #[inline]
     pub fn finish(self) {
         let Bits { bits, count } = self.rest;
@@ -67,7 +66,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// The bits that a writer wrote.
+/// Reads what a [`Writer`] wrote.
 pub(super) struct Reader<'a> {
     words: &'a [u32],
     /// Fewer than 64 bits.
@@ -75,13 +74,11 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Reads from the first.
     pub fn new(words: &'a [u32]) -> Self {
         Self { words, rest: Bits::default() }
     }
 
-    /// The next bits, as many as this; what stands behind them has no meaning. A word that is
-    /// missing reads as 0.
+    /// The next `count` bits; higher bits of the result are unspecified. Missing words read as 0.
     #[inline]
     pub fn take(&mut self, count: u32) -> Bits {
         let Bits { bits, count: had } = self.rest;
@@ -106,9 +103,9 @@ fn low(number: u64, width: u32) -> u64 {
     number & ((1 << width) - 1)
 }
 
-/// How many bits the numbers from 0 to `most` need.
-pub(super) fn width(most: u8) -> u32 {
-    u8::BITS - most.leading_zeros()
+/// The bit width of the numbers from 0 to `max`.
+pub(super) fn width(max: u8) -> u32 {
+    u8::BITS - max.leading_zeros()
 }
 
 /// How many words these bits need.
@@ -116,27 +113,22 @@ pub(super) fn words(bits: u32) -> usize {
     bits.div_ceil(u32::BITS) as usize
 }
 
-/// The bits of each field, and of some fields together.
+/// The bit widths of fields and groups of fields.
 struct Widths {
     /// An offset in a log, the end included; also a number of records in it.
     offset: u32,
-    /// A record's id, or that there is none.
+    /// An optional record id.
     record: u32,
-    /// A leader epoch.
     epoch: u32,
-    /// A leader epoch, or that there is none; also a number of requests.
+    /// An optional leader epoch; also a number of requests.
     some_epoch: u32,
-    /// A leader, or that there is none.
+    /// An optional leader.
     leader: u32,
-    /// A set of replicas.
     set: u32,
-    /// A log.
     log: u32,
-    /// A replica.
     replica: u32,
     /// The epochs of all records.
     epochs: u32,
-    /// The requests.
     requests: u32,
 }
 
@@ -157,7 +149,7 @@ impl Widths {
         Self { offset, record, epoch, some_epoch, leader, set, log, replica, epochs, requests }
     }
 
-    /// What stands behind the requests.
+    /// The fields that follow the requests.
     #[inline]
     fn rest(&self) -> u32 {
         self.epochs + self.record + self.some_epoch + self.set
@@ -169,7 +161,7 @@ fn optional(number: Option<u8>) -> u64 {
     number.map_or(0, |number| u64::from(number) + 1)
 }
 
-fn of_optional(number: u64) -> Option<u8> {
+fn from_optional(number: u64) -> Option<u8> {
     number.checked_sub(1).map(|number| number as u8)
 }
 
@@ -181,7 +173,7 @@ impl Twin {
         words(replicas + widths.requests + widths.rest())
     }
 
-    /// Appends the words of a state that is reachable: as many for each.
+    /// Appends [`Twin::words`] words for a reachable state.
     pub fn pack(&self, state: &State, out: &mut Vec<u32>) {
         let widths = Widths::of(self.constants);
         let mut words = Writer::new(out);
@@ -199,9 +191,9 @@ impl Twin {
             words.put(bits);
         }
         let mut bits = Bits::default();
-        for (_, said) in state.requests.iter() {
-            bits.put(optional(said.leader), widths.leader);
-            bits.put(said.isr.bits().into(), widths.set);
+        for (_, request) in state.requests.iter() {
+            bits.put(optional(request.leader), widths.leader);
+            bits.put(request.isr.bits().into(), widths.set);
         }
         bits.count = widths.requests;
         words.put(bits);
@@ -214,11 +206,11 @@ impl Twin {
         words.finish();
     }
 
-    /// The state that was packed into these words.
+    /// The inverse of [`Twin::pack`].
     pub fn unpack(&self, words: &[u32]) -> State {
         let widths = Widths::of(self.constants);
         let mut words = Reader::new(words);
-        let mut replicas = [Bits::default(); State::MOST_REPLICAS as usize];
+        let mut replicas = [Bits::default(); State::MAX_REPLICAS as usize];
         for bits in &mut replicas[..self.constants.replicas.into()] {
             *bits = words.take(widths.replica);
         }
@@ -228,23 +220,23 @@ impl Twin {
         let epochs = rest.take(widths.epochs);
         state.next_record = rest.take(widths.record) as u8;
         for _ in 0..rest.take(widths.some_epoch) {
-            let leader = of_optional(requests.take(widths.leader));
-            let isr = Set::of_bits(requests.take(widths.set) as u8);
-            state.requests.push(Said { leader, isr });
+            let leader = from_optional(requests.take(widths.leader));
+            let isr = Set::from_bits(requests.take(widths.set) as u8);
+            state.requests.push(LeaderAndIsr { leader, isr });
         }
-        state.quorum.isr = Set::of_bits(rest.take(widths.set) as u8);
-        state.quorum.leader = state.requests.newest().and_then(|said| said.leader);
+        state.quorum.isr = Set::from_bits(rest.take(widths.set) as u8);
+        state.quorum.leader = state.requests.newest().and_then(|request| request.leader);
         let State { requests, .. } = state;
         for (replica, mut bits) in state.replicas_mut().iter_mut().zip(replicas) {
             let mut ids = Bits { bits: bits.take(widths.log), count: widths.log };
-            while let Some(id) = of_optional(ids.take(widths.record)) {
+            while let Some(id) = from_optional(ids.take(widths.record)) {
                 let epoch = low(epochs >> (u32::from(id) * widths.epoch), widths.epoch) as u8;
                 replica.log.push(Record { id, epoch });
             }
             replica.hw = bits.take(widths.offset) as u8;
-            replica.epoch = of_optional(bits.take(widths.some_epoch));
+            replica.epoch = from_optional(bits.take(widths.some_epoch));
             replica.leader = replica.epoch.and_then(|epoch| requests.of(epoch)?.leader);
-            replica.isr = Set::of_bits(bits.take(widths.set) as u8);
+            replica.isr = Set::from_bits(bits.take(widths.set) as u8);
         }
         state
     }

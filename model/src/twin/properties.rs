@@ -1,11 +1,11 @@
-//! What the modules claim.
+//! The invariants checked on the modules of the ladder.
 
 use super::{Id, Set, State};
 
-/// A property of a state.
+/// An invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Property {
-    /// The ISR that a leader believes in has its log up to its high watermark.
+    /// Every member of a presumed leader's own ISR has that leader's log up to its high watermark.
     WeakIsr,
     /// The quorum's ISR has the log of every presumed leader up to its high watermark.
     StrongIsr,
@@ -46,7 +46,7 @@ impl Property {
         }
     }
 
-    /// Whether the state has it.
+    /// Evaluates the invariant in a state.
     pub fn holds(self, state: &State) -> bool {
         match self {
             Self::WeakIsr => each_leader(state, |leader| state.replica(leader).isr),
@@ -72,7 +72,7 @@ impl Property {
     }
 }
 
-/// Whether each presumed leader's log below its high watermark is that of all these.
+/// Whether every member of `isr(leader)` has each presumed leader's log below its high watermark.
 fn each_leader(state: &State, isr: impl Fn(Id) -> Set) -> bool {
     state.ids().filter(|id| state.presumes(*id)).all(|leader| {
         let hw = state.replica(leader).hw;

@@ -1,4 +1,4 @@
-//! Running a module of the twin: the same report as of any other run.
+//! Searches a module of the twin, and builds the same report as for any other run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,36 +8,37 @@ use klog_trace::property::Kind;
 use levelwise::{Hit, Outcome, Plain, Reduced, Symmetric, Until, Unusable, replay};
 
 use super::async_isr::AsyncIsr;
+pub use super::deprecated::run::*;
 use super::{Action, OutOfRange, Twin, async_isr};
 use crate::report::{self, Report, Row, Subject, Within};
 use crate::search::{Engine, Figures, Files, Identity, Limits, across};
 
-/// A module, within bounds, perhaps with a guard taken out.
+/// A TLA+ module with its constants, optionally with one guard removed.
 #[derive(Clone, Copy, Debug)]
-pub enum Published {
-    /// One of the ladder.
+pub enum Spec {
+    /// A module of the ladder.
     Ladder(Twin),
-    /// AsyncIsr.
+    /// The AsyncIsr module, which has its own variables and actions.
     AsyncIsr(AsyncIsr),
 }
 
 /// What to run.
 #[derive(Clone, Debug)]
 pub struct Job {
-    /// The module.
-    pub module: Published,
-    /// Search for a violation of this property alone, and end there; all that the module is
-    /// expected to hold, and the whole space, if `None`.
+    /// The specification to search.
+    pub module: Spec,
+    /// Check only this property and stop at its first violation. With `None`, search the whole
+    /// space for all that the module is expected to satisfy.
     pub only: Option<&'static str>,
-    /// Whether states that differ in the replicas' names only are taken as one.
+    /// Whether to apply symmetry reduction over replica ids.
     pub symmetry: bool,
 }
 
-impl Published {
+impl Spec {
     /// The name of AsyncIsr on the command line.
     pub const ASYNC_ISR: &'static str = "async-isr";
 
-    /// Whether its states fit; if not, the first bound that is to blame.
+    /// Checks that the constants fit the state representation.
     pub fn check(&self) -> Result<(), OutOfRange> {
         match self {
             Self::Ladder(twin) => twin.constants.check(),
@@ -53,7 +54,7 @@ impl Published {
         }
     }
 
-    /// What it is expected to hold, without a guard taken out.
+    /// The invariants expected to hold when no guard is removed.
     fn holds(&self) -> Vec<&'static str> {
         match self {
             Self::Ladder(twin) => twin.module.holds.iter().map(|p| p.name()).collect(),
@@ -95,34 +96,33 @@ impl Published {
 }
 
 impl Job {
-    /// What it asks: checkpoints and processes of another question are refused.
+    /// Identifies the search, so that checkpoints and peers of a different one are rejected.
     pub fn identity(&self) -> Identity {
         Identity::new(&self.module.subject(), self.only, self.symmetry)
     }
 }
 
-/// Runs a module. It is an error if the search could not begin.
+/// Runs a module. Fails if the search cannot start.
 pub fn run(job: &Job, limits: &Limits, files: &Files) -> Result<Report, Unusable> {
     run_with_seed(job, limits, files, 0)
 }
 
-/// Runs a module twice, with other fingerprints the second time, and says whether both found the
-/// same.
+/// Runs a module twice with different fingerprint seeds, and reports whether the results agree.
 pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, Unusable> {
     let first = run(job, limits, files)?;
     Ok(first.audited_by(&run_with_seed(job, limits, files, 1)?))
 }
 
 fn run_with_seed(job: &Job, limits: &Limits, files: &Files, seed: u64) -> Result<Report, Unusable> {
-    let how = (limits, files, seed);
+    let settings = (limits, files, seed);
     match job.module {
-        Published::Ladder(twin) => {
+        Spec::Ladder(twin) => {
             let guards: Vec<_> = twin.module.guards.iter().map(|guard| guard.name()).collect();
-            run_model(job, twin, (Action::KINDS, &guards), how)
+            run_model(job, twin, (Action::KINDS, &guards), settings)
         }
-        Published::AsyncIsr(twin) => {
-            let guards = [AsyncIsr::REFUSES.name()];
-            run_model(job, twin, (async_isr::Action::KINDS, &guards), how)
+        Spec::AsyncIsr(twin) => {
+            let guards = [AsyncIsr::BLOCKING_GUARD.name()];
+            run_model(job, twin, (async_isr::Action::KINDS, &guards), settings)
         }
     }
 }
@@ -139,69 +139,69 @@ where
     M::Action: Clone + std::fmt::Display,
 {
     let started = Instant::now();
-    let judged = job.only.map_or_else(|| job.module.holds(), |only| vec![only]);
+    let checked = job.only.map_or_else(|| job.module.holds(), |only| vec![only]);
     let properties = model.properties();
-    let is_judged = |(n, property): (usize, &stateright::Property<M>)| {
-        if judged.contains(&property.name) { 1 << n } else { 0 }
+    let goal_bit = |(n, property): (usize, &stateright::Property<M>)| {
+        if checked.contains(&property.name) { 1 << n } else { 0 }
     };
-    let goals: u64 = properties.iter().enumerate().map(is_judged).sum();
+    let goals: u64 = properties.iter().enumerate().map(goal_bit).sum();
     let until = if job.only.is_some() { Until::AllHit } else { Until::Exhausted };
     let options = limits.options(goals, until);
-    let sentences = |path: Vec<M::Action>| path.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let judging = Judging { job, judged, names, started };
+    let labels = |path: Vec<M::Action>| path.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let builder = ReportBuilder { job, checked, names, started };
     if limits.engine == Engine::Timely && job.symmetry {
         let space = Arc::new(Reduced::new(model, seed));
         let outcome = across::of_space(&space, goals, until, limits);
         let path = |ordinals: &[u16]| space.path_along(ordinals);
-        let told = |ordinals: &[u16]| sentences(path(ordinals).expect(ANSWERS_ALIKE));
-        Ok(judging.across(&outcome, told))
+        let describe = |ordinals: &[u16]| labels(path(ordinals).expect(DETERMINISTIC));
+        Ok(builder.across(&outcome, describe))
     } else if limits.engine == Engine::Timely {
         let space = Arc::new(Plain::new(model).with_seed(seed));
         let outcome = across::of_space(&space, goals, until, limits);
-        let path = |ordinals: &[u16]| replay(&*space, ordinals).expect(ANSWERS_ALIKE);
-        Ok(judging.across(&outcome, |ordinals| sentences(path(ordinals).into_actions())))
+        let path = |ordinals: &[u16]| replay(&*space, ordinals).expect(DETERMINISTIC);
+        Ok(builder.across(&outcome, |ordinals| labels(path(ordinals).into_actions())))
     } else if job.symmetry {
         let space = Reduced::new(model, seed);
         let outcome = files.search(&space, options, &limits.watch)?;
-        let told = |hit| sentences(space.path(&outcome, hit).expect(ANSWERS_ALIKE));
-        Ok(judging.report(&outcome, told))
+        let describe = |hit| labels(space.path(&outcome, hit).expect(DETERMINISTIC));
+        Ok(builder.report(&outcome, describe))
     } else {
         let space = Plain::new(model).with_seed(seed);
         let outcome = files.search(&space, options, &limits.watch)?;
-        let path = |hit| outcome.path(&space, hit).expect(ANSWERS_ALIKE);
-        Ok(judging.report(&outcome, |hit| sentences(path(hit).into_actions())))
+        let path = |hit| outcome.path(&space, hit).expect(DETERMINISTIC);
+        Ok(builder.report(&outcome, |hit| labels(path(hit).into_actions())))
     }
 }
 
-const ANSWERS_ALIKE: &str = "a model answers the same";
+const DETERMINISTIC: &str = "the model is deterministic";
 
-/// What a report is made of beside the outcome.
-struct Judging<'a> {
+/// What a report needs apart from the search outcome.
+struct ReportBuilder<'a> {
     job: &'a Job,
-    judged: Vec<&'static str>,
-    /// The kinds of action, and the guards that refuse them.
+    checked: Vec<&'static str>,
+    /// The kinds of action and the guards.
     names: (&'a [&'static str], &'a [&'static str]),
     started: Instant,
 }
 
-impl Judging<'_> {
-    /// Of a search by the engine of this project.
-    fn report(&self, outcome: &Outcome, told: impl Fn(Hit) -> Vec<String>) -> Report {
-        let hit = |id: &str| outcome.hit(id).map(|hit| (hit.steps(), Some(told(hit))));
-        self.assemble(Figures::of(outcome, &told), hit)
+impl ReportBuilder<'_> {
+    /// For a search by `levelwise`.
+    fn report(&self, outcome: &Outcome, describe: impl Fn(Hit) -> Vec<String>) -> Report {
+        let hit = |id: &str| outcome.hit(id).map(|hit| (hit.steps(), Some(describe(hit))));
+        self.assemble(Figures::of(outcome, &describe), hit)
     }
 
-    /// Of a search by a dataflow.
+    /// For a distributed search by `levelwise-timely`.
     fn across(
         &self,
         outcome: &levelwise_timely::Outcome,
-        told: impl Fn(&[u16]) -> Vec<String>,
+        describe: impl Fn(&[u16]) -> Vec<String>,
     ) -> Report {
         let hit = |id: &str| {
             let hit = outcome.hit(id)?;
-            Some((hit.steps, hit.ordinals.as_deref().map(&told)))
+            Some((hit.steps, hit.ordinals.as_deref().map(&describe)))
         };
-        self.assemble(Figures::across(outcome, &told), hit)
+        self.assemble(Figures::across(outcome, &describe), hit)
     }
 
     /// `hit` has the length of the path to a violation, and the path if it is known.
@@ -228,7 +228,7 @@ impl Judging<'_> {
                 told: hit.and_then(|hit| hit.1),
             }
         };
-        let rows = self.judged.iter().map(row).collect();
+        let rows = self.checked.iter().map(row).collect();
         let subject = self.job.module.subject();
         let report = Report::new(subject, figures, self.names, rows, self.started);
         Report { symmetry: self.job.symmetry, ..report }

@@ -1,154 +1,35 @@
-//! A state of the ladder: a small value without a heap.
+//! The variables of the ladder's modules, as small `Copy` values without heap allocation.
 
-use super::{Constants, Id, Log, Order, Record, Set};
+use std::fmt;
 
-/// One replica: its log and what it was told of the partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Replica {
-    /// The log.
-    pub log: Log,
-    /// High watermark, exclusive.
-    pub hw: u8,
-    /// The newest leader epoch it was told.
-    pub epoch: Option<u8>,
-    /// The leader of that epoch: always the one in the request of that epoch.
-    pub leader: Option<Id>,
-    /// The ISR of that epoch; a leader keeps it up to date.
-    pub isr: Set,
-}
+use super::Constants;
 
-impl Replica {
-    const NEW: Self = Self { log: Log::EMPTY, hw: 0, epoch: None, leader: None, isr: Set::EMPTY };
-
-    /// End offset of the log.
-    #[inline]
-    pub fn end(&self) -> u8 {
-        self.log.end()
-    }
-
-    /// Whether it was told of no epoch as late as this.
-    #[inline]
-    pub(super) fn is_news(&self, epoch: u8) -> bool {
-        self.epoch.is_none_or(|newest| newest < epoch)
-    }
-
-    /// Follows, or leads by, this request.
-    #[inline]
-    pub(super) fn take(&mut self, epoch: u8, said: Said) {
-        self.epoch = Some(epoch);
-        self.leader = said.leader;
-        self.isr = said.isr;
-    }
-
-    /// Cuts the log, and the high watermark with it.
-    #[inline]
-    pub(super) fn cut(&mut self, to: u8) {
-        self.log = self.log.below(to);
-        self.hw = self.hw.min(to);
-    }
-
-    /// The record at this offset.
-    #[inline]
-    pub fn at(&self, offset: u8) -> Option<Record> {
-        self.log.at(offset)
-    }
-
-    fn permute(&self, order: &Order) -> Self {
-        let leader = self.leader.map(|id| order.of(id));
-        Self { leader, isr: order.of_set(self.isr), ..*self }
-    }
-}
-
-/// What the controller says of the partition. Its leader epoch is its place among the requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Said {
-    /// The leader, if there is one.
-    pub leader: Option<Id>,
-    /// The ISR.
-    pub isr: Set,
-}
-
-impl Said {
-    const NOTHING: Self = Self { leader: None, isr: Set::EMPTY };
-
-    fn permute(self, order: &Order) -> Self {
-        let leader = self.leader.map(|id| order.of(id));
-        Self { leader, isr: order.of_set(self.isr) }
-    }
-}
-
-/// The controller's requests, one for each leader epoch there was.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Requests {
-    said: [Said; Self::ROOM as usize],
-    count: u8,
-}
-
-impl Requests {
-    /// How many there is room for.
-    pub const ROOM: u8 = 8;
-
-    /// No request.
-    pub const NONE: Self = Self { said: [Said::NOTHING; Self::ROOM as usize], count: 0 };
-
-    /// How many there are.
-    #[inline]
-    pub fn count(&self) -> u8 {
-        self.count
-    }
-
-    /// The newest.
-    #[inline]
-    pub fn newest(&self) -> Option<Said> {
-        self.of(self.count.checked_sub(1)?)
-    }
-
-    /// The one of this epoch.
-    #[inline]
-    pub fn of(&self, epoch: u8) -> Option<Said> {
-        self.said[..self.count.into()].get(usize::from(epoch)).copied()
-    }
-
-    /// Each with its epoch.
-    #[inline]
-    pub fn iter(&self) -> impl Iterator<Item = (u8, Said)> {
-        (0..).zip(self.said[..self.count.into()].iter().copied())
-    }
-
-    /// Adds one in the next epoch. There is room for it.
-    #[inline]
-    pub fn push(&mut self, said: Said) {
-        self.said[usize::from(self.count)] = said;
-        self.count += 1;
-    }
-}
-
-/// One state.
+/// The values of all variables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct State {
-    /// Those that are not there are as new.
-    replicas: [Replica; Self::MOST_REPLICAS as usize],
+    /// Unused slots keep their initial value.
+    replicas: [Replica; Self::MAX_REPLICAS as usize],
     count: Id,
     /// The id of the next record.
     pub next_record: u8,
     /// The controller's requests, by leader epoch.
     pub requests: Requests,
-    /// The quorum's word: the newest request, with the ISR as the leader has changed it since.
-    pub quorum: Said,
+    /// The quorum state: the latest request, with any ISR changes that the leader has made since.
+    pub quorum: LeaderAndIsr,
 }
 
 impl State {
-    /// How many replicas there is room for.
-    pub const MOST_REPLICAS: Id = 5;
+    /// The largest supported number of replicas.
+    pub const MAX_REPLICAS: Id = 5;
 
-    /// The one initial state.
+    /// `Init`, which has a single state.
     pub fn initial(constants: &Constants) -> Self {
         Self {
-            replicas: [Replica::NEW; Self::MOST_REPLICAS as usize],
+            replicas: [Replica::NEW; Self::MAX_REPLICAS as usize],
             count: constants.replicas,
             next_record: 0,
             requests: Requests::NONE,
-            quorum: Said { leader: None, isr: Set::first(constants.replicas) },
+            quorum: LeaderAndIsr { leader: None, isr: Set::first(constants.replicas) },
         }
     }
 
@@ -158,13 +39,12 @@ impl State {
         &self.replicas[..self.count.into()]
     }
 
-    /// Every replica, to be changed.
     #[inline]
     pub(super) fn replicas_mut(&mut self) -> &mut [Replica] {
         &mut self.replicas[..self.count.into()]
     }
 
-    /// A replica.
+    /// The replica with this id.
     #[inline]
     pub fn replica(&self, id: Id) -> &Replica {
         &self.replicas[usize::from(id)]
@@ -187,7 +67,7 @@ impl State {
         self.replica(id).leader == Some(id)
     }
 
-    /// Whether it believes so and the quorum agrees.
+    /// Whether it is the true leader: it presumes so, and the quorum has the same leader and epoch.
     #[inline]
     pub fn truly_leads(&self, id: Id) -> bool {
         self.presumes(id)
@@ -203,17 +83,366 @@ impl State {
         next
     }
 
-    /// The same state with the replicas' new names.
+    /// The state with its replica ids permuted.
     #[must_use]
-    pub fn permute(&self, order: &Order) -> Self {
+    pub fn permute(&self, permutation: &Permutation) -> Self {
         let mut next = *self;
         for (id, replica) in (0..).zip(self.replicas()) {
-            next.replicas[usize::from(order.of(id))] = replica.permute(order);
+            next.replicas[usize::from(permutation.of(id))] = replica.permute(permutation);
         }
-        for said in &mut next.requests.said[..self.requests.count.into()] {
-            *said = said.permute(order);
+        for request in &mut next.requests.by_epoch[..self.requests.count.into()] {
+            *request = request.permute(permutation);
         }
-        next.quorum = self.quorum.permute(order);
+        next.quorum = self.quorum.permute(permutation);
         next
     }
+}
+
+/// A replica's log and its view of the partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Replica {
+    pub log: Log,
+    /// High watermark, exclusive.
+    pub hw: u8,
+    /// The latest leader epoch it has applied.
+    pub epoch: Option<u8>,
+    /// The leader of that epoch: always the one in the request of that epoch.
+    pub leader: Option<Id>,
+    /// The ISR of that epoch; a leader keeps it up to date.
+    pub isr: Set,
+}
+
+impl Replica {
+    const NEW: Self = Self { log: Log::EMPTY, hw: 0, epoch: None, leader: None, isr: Set::EMPTY };
+
+    /// End offset of the log.
+    #[inline]
+    pub fn end(&self) -> u8 {
+        self.log.end()
+    }
+
+    /// Whether its own epoch is older than `epoch`.
+    #[inline]
+    pub(super) fn is_older_than(&self, epoch: u8) -> bool {
+        self.epoch.is_none_or(|newest| newest < epoch)
+    }
+
+    /// Applies a LeaderAndIsr request.
+    #[inline]
+    pub(super) fn apply(&mut self, epoch: u8, request: LeaderAndIsr) {
+        self.epoch = Some(epoch);
+        self.leader = request.leader;
+        self.isr = request.isr;
+    }
+
+    /// Truncates the log and clamps the high watermark.
+    #[inline]
+    pub(super) fn truncate(&mut self, to: u8) {
+        self.log = self.log.below(to);
+        self.hw = self.hw.min(to);
+    }
+
+    /// The record at this offset.
+    #[inline]
+    pub fn at(&self, offset: u8) -> Option<Record> {
+        self.log.at(offset)
+    }
+
+    fn permute(&self, permutation: &Permutation) -> Self {
+        let leader = self.leader.map(|id| permutation.of(id));
+        Self { leader, isr: permutation.of_set(self.isr), ..*self }
+    }
+}
+
+/// A LeaderAndIsr request. Its leader epoch is its index in [`Requests`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct LeaderAndIsr {
+    pub leader: Option<Id>,
+    pub isr: Set,
+}
+
+impl LeaderAndIsr {
+    const NOTHING: Self = Self { leader: None, isr: Set::EMPTY };
+
+    fn permute(self, permutation: &Permutation) -> Self {
+        let leader = self.leader.map(|id| permutation.of(id));
+        Self { leader, isr: permutation.of_set(self.isr) }
+    }
+}
+
+/// Every request that the controller has sent, one per leader epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Requests {
+    by_epoch: [LeaderAndIsr; Self::CAPACITY as usize],
+    count: u8,
+}
+
+impl Requests {
+    /// The maximum number of requests.
+    pub const CAPACITY: u8 = 8;
+
+    /// No request.
+    pub const NONE: Self =
+        Self { by_epoch: [LeaderAndIsr::NOTHING; Self::CAPACITY as usize], count: 0 };
+
+    /// The number of requests, which is also the next leader epoch.
+    #[inline]
+    pub fn count(&self) -> u8 {
+        self.count
+    }
+
+    /// The request of the latest epoch.
+    #[inline]
+    pub fn newest(&self) -> Option<LeaderAndIsr> {
+        self.of(self.count.checked_sub(1)?)
+    }
+
+    /// The request of this epoch.
+    #[inline]
+    pub fn of(&self, epoch: u8) -> Option<LeaderAndIsr> {
+        self.by_epoch[..self.count.into()].get(usize::from(epoch)).copied()
+    }
+
+    /// Each request with its epoch.
+    #[inline]
+    pub fn iter(&self) -> impl Iterator<Item = (u8, LeaderAndIsr)> {
+        (0..).zip(self.by_epoch[..self.count.into()].iter().copied())
+    }
+
+    /// Adds the request of the next epoch. There must be room for it.
+    #[inline]
+    pub fn push(&mut self, request: LeaderAndIsr) {
+        self.by_epoch[usize::from(self.count)] = request;
+        self.count += 1;
+    }
+}
+
+/// A log in a `u64`, cheap to copy and compare: one byte per record from the lowest, then zeros.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Log(u64);
+
+impl Log {
+    /// The log without a record.
+    pub const EMPTY: Self = Self(0);
+
+    /// The maximum length of a log.
+    pub const CAPACITY: u8 = 8;
+
+    /// The most records that can ever be written; an id has four bits.
+    pub const MAX_RECORDS: u8 = 15;
+
+    /// The log end offset.
+    #[inline]
+    pub fn end(self) -> u8 {
+        Self::CAPACITY - (self.0.leading_zeros() / 8) as u8
+    }
+
+    /// Whether it has no record.
+    #[inline]
+    pub fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    /// The record at this offset.
+    #[inline]
+    pub fn at(self, offset: u8) -> Option<Record> {
+        if offset < Self::CAPACITY {
+            Record::from_byte((self.0 >> (8 * offset)) as u8)
+        } else {
+            None
+        }
+    }
+
+    /// The last record.
+    #[inline]
+    pub fn last(self) -> Option<Record> {
+        self.at(self.end().wrapping_sub(1))
+    }
+
+    /// The records in order.
+    #[inline]
+    pub fn records(self) -> impl Iterator<Item = Record> {
+        let mut rest = self.0;
+        std::iter::from_fn(move || {
+            let record = Record::from_byte(rest as u8);
+            rest >>= 8;
+            record
+        })
+    }
+
+    /// Appends a record. The log must not be full.
+    #[inline]
+    pub fn push(&mut self, record: Record) {
+        self.0 |= u64::from(record.byte()) << (8 * self.end());
+    }
+
+    /// The prefix below this offset.
+    #[inline]
+    #[must_use]
+    pub fn below(self, end: u8) -> Self {
+        if end < Self::CAPACITY { Self(self.0 & ((1 << (8 * end)) - 1)) } else { self }
+    }
+}
+
+impl fmt::Debug for Log {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.records()).finish()
+    }
+}
+
+/// A record: its id, unique over all logs, and the leader epoch it was written in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Record {
+    pub id: u8,
+    pub epoch: u8,
+}
+
+impl Record {
+    /// The record as a byte that is not 0.
+    #[inline]
+    fn byte(self) -> u8 {
+        0x80 | self.epoch << 4 | self.id
+    }
+
+    #[inline]
+    fn from_byte(byte: u8) -> Option<Self> {
+        (byte != 0).then_some(Self { id: byte & 0xf, epoch: byte >> 4 & 7 })
+    }
+}
+
+/// A replica's index from 0; displayed from r1.
+pub type Id = u8;
+
+/// A set of replicas, one bit each.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Set(u8);
+
+impl Set {
+    /// Replicas 0 to `count` − 1.
+    #[inline]
+    pub fn first(count: Id) -> Self {
+        Self(((1_u16 << count) - 1) as u8)
+    }
+
+    /// The empty set.
+    pub const EMPTY: Self = Self(0);
+
+    /// Whether `id` is a member.
+    #[inline]
+    pub fn has(self, id: Id) -> bool {
+        self.0 >> id & 1 != 0
+    }
+
+    /// With `id`.
+    #[inline]
+    #[must_use]
+    pub fn with(self, id: Id) -> Self {
+        Self(self.0 | 1 << id)
+    }
+
+    /// Without `id`.
+    #[inline]
+    #[must_use]
+    pub fn without(self, id: Id) -> Self {
+        Self(self.0 & !(1 << id))
+    }
+
+    /// With all of `other`.
+    #[inline]
+    #[must_use]
+    pub fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    /// The members in order.
+    #[inline]
+    pub fn members(self) -> impl Iterator<Item = Id> {
+        let mut rest = self.0;
+        std::iter::from_fn(move || {
+            let id = rest.trailing_zeros() as Id;
+            rest &= rest.wrapping_sub(1);
+            (id < 8).then_some(id)
+        })
+    }
+
+    /// The set as a number, a bit for each replica.
+    #[inline]
+    pub(super) fn bits(self) -> u8 {
+        self.0
+    }
+
+    /// The inverse of [`Set::bits`].
+    #[inline]
+    pub(super) fn from_bits(bits: u8) -> Self {
+        Self(bits)
+    }
+}
+
+impl fmt::Display for Set {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("{")?;
+        for (index, id) in self.members().enumerate() {
+            write!(f, "{}r{}", if index == 0 { "" } else { ", " }, id + 1)?;
+        }
+        f.write_str("}")
+    }
+}
+
+const MAX_REPLICAS: usize = State::MAX_REPLICAS as usize;
+
+/// A permutation of the replica ids, for symmetry reduction. The image of every set is precomputed,
+/// since it is needed many times per state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Permutation {
+    ids: [Id; MAX_REPLICAS],
+    sets: [Set; 1 << MAX_REPLICAS],
+}
+
+impl Permutation {
+    /// Maps replica `i` to `ids[i]`, which must be distinct. Further replicas map to themselves.
+    pub fn new(ids: &[Id]) -> Self {
+        let identity = std::array::from_fn(|id| id as Id);
+        let mut permutation = Self { ids: identity, sets: [Set::EMPTY; 1 << MAX_REPLICAS] };
+        permutation.ids[..ids.len()].copy_from_slice(ids);
+        for bits in 0..1 << MAX_REPLICAS {
+            let members = Set::from_bits(bits).members().map(|id| permutation.ids[usize::from(id)]);
+            permutation.sets[usize::from(bits)] = members.fold(Set::EMPTY, Set::with);
+        }
+        permutation
+    }
+
+    /// The images of the first `count` replicas.
+    pub fn ids(&self, count: Id) -> Vec<Id> {
+        self.ids[..count.into()].to_vec()
+    }
+
+    /// The image of a replica.
+    #[inline]
+    pub fn of(&self, id: Id) -> Id {
+        self.ids[usize::from(id)]
+    }
+
+    /// The image of a set.
+    #[inline]
+    pub fn of_set(&self, set: Set) -> Set {
+        self.sets[usize::from(set.bits()) % self.sets.len()]
+    }
+
+    /// Every permutation of `count` replicas that fixes the first `fixed`, starting with the
+    /// identity.
+    pub fn all(fixed: Id, count: Id) -> Vec<Self> {
+        let mut all = vec![(0..fixed).collect::<Vec<_>>()];
+        for _ in fixed..count {
+            all = all.iter().flat_map(|ids| extensions(ids, count)).collect();
+        }
+        all.iter().map(|ids| Self::new(ids)).collect()
+    }
+}
+
+fn extensions(ids: &[Id], count: Id) -> impl Iterator<Item = Vec<Id>> {
+    let free = (0..count).filter(move |id| !ids.contains(id));
+    free.map(move |id| ids.iter().copied().chain([id]).collect())
 }

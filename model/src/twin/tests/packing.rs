@@ -1,11 +1,11 @@
-//! Every reachable state survives the packer, and no two of them pack alike.
+//! Packing round-trips and is injective on all reachable states.
 
 use std::collections::BTreeSet;
 
 use super::pack::{Bits, Reader, Writer};
 use super::*;
 
-/// Numbers of every width beside each other, at every place in a word.
+/// Adjacent fields of every width, at every position in a word.
 #[test]
 fn bits_are_read_as_they_were_written() {
     for (one, other) in (0..=64).flat_map(|one| (0..=64).map(move |other| (one, other))) {
@@ -66,7 +66,7 @@ fn every_state_of_async_isr_is_unpacked_as_it_was_packed() {
         let mut next = BTreeSet::new();
         for state in reachable_async(twin) {
             next.insert(state);
-            // The search may pack a state before it asks whether the state is admitted.
+            // The search may pack a state before it checks the constraint.
             twin.successors(&state, &mut |_, state| {
                 next.insert(state);
             });
@@ -90,12 +90,12 @@ fn the_largest_constants_fit() {
     assert_eq!(twin.constants.check(), Ok(()));
     let mut state = twin.initial();
     for (epoch, id) in (0..8).zip((0..5).cycle()) {
-        state.requests.push(Said { leader: Some(id), isr: Set::first(5).without(id) });
-        state.quorum = Said { leader: Some(id), isr: Set::first(5) };
-        let taken = state.requests.of(epoch).expect("just pushed");
+        state.requests.push(LeaderAndIsr { leader: Some(id), isr: Set::first(5).without(id) });
+        state.quorum = LeaderAndIsr { leader: Some(id), isr: Set::first(5) };
+        let request = state.requests.of(epoch).expect("just pushed");
         state = state.with(id, |replica| {
             replica.hw = 8;
-            replica.take(epoch, taken);
+            replica.apply(epoch, request);
         });
     }
     for id in 0..5 {
@@ -121,8 +121,8 @@ fn states_take_few_words() {
 
 #[test]
 fn constants_that_do_not_fit_are_named_with_their_range() {
-    let says = |of| constants(of).check().map_err(|error| error.to_string());
-    assert_eq!(says((1, 1, 1, 0)), Ok(()));
+    let check = |of| constants(of).check().map_err(|error| error.to_string());
+    assert_eq!(check((1, 1, 1, 0)), Ok(()));
     for (of, error) in [
         ((0, 1, 1, 0), "--replicas must be 1 to 5, not 0"),
         ((6, 9, 1, 0), "--replicas must be 1 to 5, not 6"),
@@ -132,13 +132,13 @@ fn constants_that_do_not_fit_are_named_with_their_range() {
         ((5, 8, 16, 0), "--max-records must be 1 to 15, not 16"),
         ((5, 8, 15, 8), "--max-leader-epoch must be 0 to 7, not 8"),
     ] {
-        assert_eq!(says(of), Err(error.to_string()));
+        assert_eq!(check(of), Err(error.to_string()));
     }
-    let says = |replicas, offset, version| {
+    let check = |replicas, offset, version| {
         async_twin(replicas, offset, version, None).check().map_err(|error| error.to_string())
     };
-    assert_eq!(says(5, 15, 7), Ok(()));
-    assert_eq!(says(0, 1, 1), Err("--replicas must be 1 to 5, not 0".to_string()));
-    assert_eq!(says(5, 16, 1), Err("--max-offset must be 0 to 15, not 16".to_string()));
-    assert_eq!(says(5, 1, 8), Err("--max-version must be 0 to 7, not 8".to_string()));
+    assert_eq!(check(5, 15, 7), Ok(()));
+    assert_eq!(check(0, 1, 1), Err("--replicas must be 1 to 5, not 0".to_string()));
+    assert_eq!(check(5, 16, 1), Err("--max-offset must be 0 to 15, not 16".to_string()));
+    assert_eq!(check(5, 1, 8), Err("--max-version must be 0 to 7, not 8".to_string()));
 }

@@ -1,4 +1,4 @@
-//! What a step costs. To be run by hand, and alone:
+//! Microbenchmarks of a step. Run them on an idle machine:
 //! `cargo test -p klog-model --lib twin::tests::speed -- --ignored --nocapture`.
 
 use std::hint::black_box;
@@ -6,21 +6,21 @@ use std::time::Instant;
 
 use super::*;
 
-/// Prints the best time of a few runs for each of the things that a run says it did.
+/// Prints the best time per operation of nine runs; `run` returns its number of operations.
 fn best(what: &str, mut run: impl FnMut() -> u32) {
     let times = (0..9).map(|_| {
         let start = Instant::now();
         let count = run();
         (start.elapsed(), count)
     });
-    let (least, count) = times.min().expect("nine runs");
-    let each = least.as_secs_f64() * 1e9 / f64::from(count);
-    println!("{what}: {each:.1} ns each, {least:.1?} for {count}");
+    let (min, count) = times.min().expect("nine runs");
+    let each = min.as_secs_f64() * 1e9 / f64::from(count);
+    println!("{what}: {each:.1} ns each, {min:.1?} for {count}");
 }
 
 #[test]
 #[ignore = "prints times"]
-fn of_all_steps_of_kip320() {
+fn successors_of_kip320() {
     let twin = twin("kip320", (3, 2, 2, 2), None);
     let states = reachable(&twin);
     println!("{} bytes a state, {} words packed", size_of::<State>(), twin.words());
@@ -55,10 +55,10 @@ fn of_all_steps_of_kip320() {
     });
 }
 
-/// On few states, so that memory does not count.
+/// On a small sample, so that cache misses do not count.
 #[test]
 #[ignore = "prints times"]
-fn of_the_parts() {
+fn packing_permuting_and_properties() {
     let twin = twin("kip320", (3, 2, 2, 2), None);
     let sample: Vec<_> = reachable(&twin).into_iter().step_by(200).collect();
     let each = |what: &str, run: &mut dyn FnMut(&State)| {
@@ -78,9 +78,9 @@ fn of_the_parts() {
         twin.pack(state, &mut words);
         black_box(twin.unpack(&words));
     });
-    let order = Order::new(&[2, 0, 1]);
+    let permutation = Permutation::new(&[2, 0, 1]);
     each("permute", &mut |state| {
-        black_box(state.permute(&order));
+        black_box(state.permute(&permutation));
     });
     for property in Property::ALL {
         each(property.name(), &mut |state| {

@@ -1,0 +1,548 @@
+//! The next-state relations of the ladder. Where the modules differ in an action, its variants
+//! follow each other, oldest first.
+
+use super::{
+    Action, ActionName, Arguments, Constants, Guard, Id, LeaderAndIsr, Record, Set, State, Twin,
+};
+
+impl Twin {
+    /// `Next`: every successor with its action, as many times as TLC generates it. Equal actions
+    /// lead to equal states.
+    pub fn successors(&self, state: &State, each: &mut impl FnMut(Action, State)) {
+        self.explore(state, each, &mut |_| ());
+    }
+
+    /// Like [`Twin::successors`], and for each step that only guards disable, reports the first
+    /// such guard to `blocked`.
+    pub fn explore(
+        &self,
+        state: &State,
+        each: &mut impl FnMut(Action, State),
+        blocked: &mut impl FnMut(Guard),
+    ) {
+        for &by in self.module.actions {
+            let each = &mut |who, next| each(Action { by, who }, next);
+            match by {
+                ActionName::ControllerElectLeader => controller_elect(self, state, each),
+                ActionName::ControllerShrinkIsr => controller_shrink(self, state, each),
+                ActionName::BecomeLeader => become_leader(state, each),
+                ActionName::LeaderWrite => write(self, state, each),
+                ActionName::LeaderExpandIsr => expand_isr(self, state, each, blocked),
+                ActionName::LeaderShrinkIsr => shrink_isr(self, state, each, blocked),
+                ActionName::LeaderIncHighWatermark => advance_hw(self, state, each),
+                ActionName::BecomeFollowerTruncateToHighWatermark => truncate_to_hw(state, each),
+                ActionName::BecomeFollowerTruncateKip101 => truncate_by_epoch(state, each),
+                ActionName::BecomeFollowerTruncateKip279 => truncate_at_divergence(state, each),
+                ActionName::FollowerReplicate => fetch_unfenced(state, each),
+                ActionName::LeaderExpandIsrBetterFencing => {
+                    expand_isr_in_epoch(self, state, each, blocked);
+                }
+                ActionName::LeaderShrinkIsrBetterFencing => {
+                    shrink_isr_in_epoch(self, state, each, blocked);
+                }
+                ActionName::ImprovedLeaderIncHighWatermark => advance_hw_in_epoch(state, each),
+                ActionName::BecomeFollower => become_follower(state, each),
+                ActionName::FollowerFetch => fetch_after_same_epoch(state, each),
+                ActionName::FollowerTruncate => truncate_on_fetch(state, each),
+                ActionName::FencedLeaderExpandIsr => {
+                    expand_isr_fenced(self, state, each, blocked);
+                }
+                ActionName::FencedLeaderShrinkIsr => {
+                    shrink_isr_fenced(self, state, each, blocked);
+                }
+                ActionName::FencedLeaderIncHighWatermark => {
+                    advance_hw_fenced(self, state, each, blocked);
+                }
+                ActionName::FencedBecomeFollowerAndTruncate => {
+                    truncate_fenced(self, state, each, blocked);
+                }
+                ActionName::FencedFollowerFetch => fetch_fenced(self, state, each, blocked),
+            }
+        }
+    }
+
+    /// Evaluates a guard on a step that is otherwise enabled, and reports it to `blocked` if it
+    /// fails. A removed guard always passes.
+    #[inline]
+    fn passes(&self, guard: Guard, holds: bool, blocked: &mut impl FnMut(Guard)) -> bool {
+        let passes = holds || self.without == Some(guard);
+        if !passes {
+            blocked(guard);
+        }
+        passes
+    }
+}
+
+// The controller, the same in all modules.
+
+/// Elects any other member of the ISR.
+fn controller_elect(twin: &Twin, state: &State, each: &mut impl FnMut(Arguments, State)) {
+    if !has_epoch_left(twin, state) {
+        return;
+    }
+    let LeaderAndIsr { leader, isr } = state.quorum;
+    for id in isr.members().filter(|id| leader != Some(*id)) {
+        each(Arguments::One(id), send_request(state, LeaderAndIsr { leader: Some(id), isr }));
+    }
+}
+
+/// A broker fails: it loses leadership, and leaves the ISR unless it is the last member.
+fn controller_shrink(twin: &Twin, state: &State, each: &mut impl FnMut(Arguments, State)) {
+    if !has_epoch_left(twin, state) {
+        return;
+    }
+    let LeaderAndIsr { leader, isr } = state.quorum;
+    for id in state.ids() {
+        let rest = isr.without(id);
+        if leader == Some(id) {
+            let isr = if rest == Set::EMPTY && isr.has(id) { isr } else { rest };
+            each(Arguments::One(id), send_request(state, LeaderAndIsr { leader: None, isr }));
+        } else if isr.has(id) {
+            each(Arguments::One(id), send_request(state, LeaderAndIsr { leader, isr: rest }));
+        }
+    }
+}
+
+#[inline]
+fn has_epoch_left(twin: &Twin, state: &State) -> bool {
+    state.requests.count() <= twin.constants.max_leader_epoch
+}
+
+/// The controller sends a LeaderAndIsr request in the next leader epoch.
+fn send_request(state: &State, request: LeaderAndIsr) -> State {
+    let mut next = *state;
+    next.requests.push(request);
+    next.quorum = request;
+    next
+}
+
+// Role changes and truncation.
+
+/// A replica applies any request that makes it the leader and is newer than its own epoch.
+fn become_leader(state: &State, each: &mut impl FnMut(Arguments, State)) {
+    for (epoch, request) in state.requests.iter() {
+        if let Some(id) = request.leader
+            && state.replica(id).is_older_than(epoch)
+        {
+            let next = state.with(id, |replica| replica.apply(epoch, request));
+            each(Arguments::InEpoch(id, epoch), next);
+        }
+    }
+}
+
+/// A request that is newer than the epoch of replica `id` and makes it a follower.
+struct RoleChange {
+    epoch: u8,
+    request: LeaderAndIsr,
+    leader: Id,
+    id: Id,
+}
+
+fn for_each_role_change(state: &State, mut visit: impl FnMut(&RoleChange)) {
+    for (epoch, request) in state.requests.iter() {
+        let Some(leader) = request.leader else { continue };
+        for id in state.ids().filter(|id| *id != leader) {
+            if state.replica(id).is_older_than(epoch) {
+                visit(&RoleChange { epoch, request, leader, id });
+            }
+        }
+    }
+}
+
+/// The replica becomes a follower and truncates to `to`. Disabled if its log is shorter.
+fn follow_and_truncate(
+    state: &State,
+    change: &RoleChange,
+    to: u8,
+    each: &mut impl FnMut(Arguments, State),
+) {
+    if to <= state.replica(change.id).end() {
+        let next = state.with(change.id, |replica| {
+            replica.truncate(to);
+            replica.apply(change.epoch, change.request);
+        });
+        each(Arguments::FollowerInEpoch(change.id, change.leader, change.epoch), next);
+    }
+}
+
+/// KafkaTruncateToHighWatermark: truncates to the replica's own high watermark.
+fn truncate_to_hw(state: &State, each: &mut impl FnMut(Arguments, State)) {
+    for_each_role_change(state, |change| {
+        follow_and_truncate(state, change, state.replica(change.id).hw, each);
+    });
+}
+
+/// Kip101: truncates to the start of the leader's first larger epoch, or to the leader's log end if
+/// both end in the same epoch. As published, a replica that is behind in that epoch cannot follow.
+fn truncate_by_epoch(state: &State, each: &mut impl FnMut(Arguments, State)) {
+    for_each_role_change(state, |change| {
+        let (replica, leader) = (state.replica(change.id), state.replica(change.leader));
+        let to = match (replica.log.last(), leader.log.last()) {
+            (None, _) => 0,
+            (Some(_), None) => replica.hw,
+            (Some(own), Some(last)) if last.epoch == own.epoch => leader.end(),
+            (Some(own), Some(_)) => {
+                let larger = leader.log.records().position(|record| record.epoch > own.epoch);
+                larger.map_or(replica.hw, |offset| offset as u8)
+            }
+        };
+        follow_and_truncate(state, change, to, each);
+    });
+}
+
+/// One past the last offset at which both logs hold the same record.
+#[inline]
+fn common_end(state: &State, one: Id, other: Id) -> u8 {
+    let (one, other) = (state.replica(one).log, state.replica(other).log);
+    let same = |end: &u8| one.at(end - 1) == other.at(end - 1);
+    (1..=one.end().min(other.end())).rev().find(same).unwrap_or(0)
+}
+
+/// Kip279: truncates to where the logs diverge, whatever role the new leader believes it has. As
+/// published, an empty log generates the successor twice.
+fn truncate_at_divergence(state: &State, each: &mut impl FnMut(Arguments, State)) {
+    for_each_role_change(state, |change| {
+        if state.replica(change.id).log.is_empty() {
+            follow_and_truncate(state, change, 0, each);
+        }
+        follow_and_truncate(state, change, common_end(state, change.leader, change.id), each);
+    });
+}
+
+/// Kip320FirstTry: no truncation yet.
+fn become_follower(state: &State, each: &mut impl FnMut(Arguments, State)) {
+    for_each_role_change(state, |change| {
+        follow_and_truncate(state, change, state.replica(change.id).end(), each);
+    });
+}
+
+/// Kip320: as Kip279, but only if the leader is in exactly the epoch of the request.
+fn truncate_fenced(
+    twin: &Twin,
+    state: &State,
+    each: &mut impl FnMut(Arguments, State),
+    blocked: &mut impl FnMut(Guard),
+) {
+    let leads = |id: Id, epoch| state.presumes(id) && state.replica(id).epoch == Some(epoch);
+    for_each_role_change(state, |change| {
+        if twin.passes(Guard::FenceTruncate, leads(change.leader, change.epoch), blocked) {
+            follow_and_truncate(state, change, common_end(state, change.leader, change.id), each);
+        }
+    });
+}
+
+// Writes and fetches.
+
+/// A presumed leader appends a new record, within `max_records` and `log_size`.
+fn write(twin: &Twin, state: &State, each: &mut impl FnMut(Arguments, State)) {
+    let Constants { log_size, max_records, .. } = twin.constants;
+    if state.next_record >= max_records {
+        return;
+    }
+    for id in state.ids().filter(|id| state.presumes(*id)) {
+        let replica = state.replica(id);
+        if let Some(epoch) = replica.epoch
+            && replica.end() < log_size
+        {
+            let record = Record { id: state.next_record, epoch };
+            let mut next = state.with(id, |replica| replica.log.push(record));
+            next.next_record += 1;
+            each(Arguments::One(id), next);
+        }
+    }
+}
+
+/// Each enabled follower copies the next record of its leader's log, if there is one.
+fn fetch(
+    state: &State,
+    mut enabled: impl FnMut(Id, Id) -> bool,
+    each: &mut impl FnMut(Arguments, State),
+) {
+    for (follower, leader) in followers(state) {
+        let end = state.replica(follower).end();
+        let Some(record) = state.replica(leader).at(end) else { continue };
+        if enabled(leader, follower) {
+            let leader_hw = state.replica(leader).hw;
+            let next = state.with(follower, |replica| {
+                replica.log.push(record);
+                replica.hw = leader_hw.min(end + 1);
+            });
+            each(Arguments::Follower(follower, leader), next);
+        }
+    }
+}
+
+/// Up to KIP-279: fetches from any presumed leader.
+fn fetch_unfenced(state: &State, each: &mut impl FnMut(Arguments, State)) {
+    fetch(state, |leader, follower| agree(state, leader, follower), each);
+}
+
+/// Kip320FirstTry: only if the preceding records have the same epoch.
+fn fetch_after_same_epoch(state: &State, each: &mut impl FnMut(Arguments, State)) {
+    let end = |id| state.replica(id).end();
+    fetch(state, |one, other| caught_up_in_epoch(state, one, other, end(other)), each);
+}
+
+/// Kip320: only in the leader's epoch.
+fn fetch_fenced(
+    twin: &Twin,
+    state: &State,
+    each: &mut impl FnMut(Arguments, State),
+    blocked: &mut impl FnMut(Guard),
+) {
+    let enabled = |leader, follower| {
+        agree(state, leader, follower)
+            && twin.passes(Guard::FenceFetch, same_epoch(state, leader, follower), blocked)
+    };
+    fetch(state, enabled, each);
+}
+
+/// Kip320FirstTry: a follower finds that its log has diverged, and truncates it.
+fn truncate_on_fetch(state: &State, each: &mut impl FnMut(Arguments, State)) {
+    for (follower, leader) in followers(state) {
+        let (own, leaders) = (state.replica(follower), state.replica(leader));
+        let diverged = || {
+            let same =
+                |offset| own.at(offset).map(|r| r.epoch) == leaders.at(offset).map(|r| r.epoch);
+            own.end() > leaders.end() || own.end() > 0 && !same(own.end() - 1)
+        };
+        if agree(state, leader, follower) && diverged() {
+            let to = common_end(state, leader, follower);
+            let next = state.with(follower, |replica| replica.truncate(to));
+            each(Arguments::Follower(follower, leader), next);
+        }
+    }
+}
+
+// The high watermark.
+
+/// Each enabled leader advances its high watermark by one.
+fn advance_hw_if(
+    state: &State,
+    mut enabled: impl FnMut(Id, u8) -> bool,
+    each: &mut impl FnMut(Arguments, State),
+) {
+    for leader in state.ids() {
+        if enabled(leader, state.replica(leader).hw) {
+            each(Arguments::One(leader), state.with(leader, |replica| replica.hw += 1));
+        }
+    }
+}
+
+/// Up to KIP-279: its ISR follows and has the record.
+fn advance_hw(twin: &Twin, state: &State, each: &mut impl FnMut(Arguments, State)) {
+    let has = |leader: Id, id: Id, hw| follows(state, leader, id) && state.replica(id).end() > hw;
+    let enabled = |leader: Id, hw| {
+        let isr = state.replica(leader).isr;
+        hw < twin.constants.log_size
+            && state.presumes(leader)
+            && isr.members().all(|id| has(leader, id, hw))
+    };
+    advance_hw_if(state, enabled, each);
+}
+
+/// Kip320FirstTry: its ISR holds a record of the same epoch there.
+fn advance_hw_in_epoch(state: &State, each: &mut impl FnMut(Arguments, State)) {
+    let enabled = |leader: Id, hw| {
+        let replica = state.replica(leader);
+        state.presumes(leader)
+            && replica.end() > hw
+            && replica.isr.members().all(|id| caught_up_in_epoch(state, leader, id, hw + 1))
+    };
+    advance_hw_if(state, enabled, each);
+}
+
+/// Kip320: its ISR is in its epoch and has the record.
+fn advance_hw_fenced(
+    twin: &Twin,
+    state: &State,
+    each: &mut impl FnMut(Arguments, State),
+    blocked: &mut impl FnMut(Guard),
+) {
+    let enabled = |leader: Id, hw| {
+        let isr = state.replica(leader).isr;
+        let has = |id: Id| agree(state, leader, id) && state.replica(id).end() > hw;
+        let in_epoch = || isr.members().all(|id| same_epoch(state, leader, id));
+        state.replica(leader).end() > hw
+            && isr.members().all(has)
+            && twin.passes(Guard::FenceHw, in_epoch(), blocked)
+    };
+    advance_hw_if(state, enabled, each);
+}
+
+// ISR changes by the leader.
+
+/// The leader writes another ISR into the quorum.
+#[inline]
+fn write_isr(state: &State, leader: Id, isr: Set) -> State {
+    let mut next = state.with(leader, |replica| replica.isr = isr);
+    next.quorum.isr = isr;
+    next
+}
+
+/// Removes each member once per true disjunct, as TLC does.
+fn shrink(
+    twin: &Twin,
+    state: &State,
+    reasons: impl Fn(Id, Id, u8) -> usize,
+    each: &mut impl FnMut(Arguments, State),
+    blocked: &mut impl FnMut(Guard),
+) {
+    for leader in state.ids().filter(|id| state.presumes(*id)) {
+        let (isr, end) = (state.replica(leader).isr, state.replica(leader).end());
+        let leads = state.truly_leads(leader);
+        for id in isr.without(leader).members() {
+            for _ in 0..reasons(leader, id, end) {
+                if twin.passes(Guard::FenceIsrWrite, leads, blocked) {
+                    each(Arguments::Member(leader, id), write_isr(state, leader, isr.without(id)));
+                }
+            }
+        }
+    }
+}
+
+/// Adds each replica that may join.
+fn expand<R: FnMut(Guard)>(
+    twin: &Twin,
+    state: &State,
+    may_join: impl Fn(Id, Id, u8, &mut R) -> bool,
+    each: &mut impl FnMut(Arguments, State),
+    blocked: &mut R,
+) {
+    for leader in state.ids().filter(|id| state.presumes(*id)) {
+        let (isr, hw) = (state.replica(leader).isr, state.replica(leader).hw);
+        let leads = state.truly_leads(leader);
+        for id in state.ids().filter(|id| !isr.has(*id)) {
+            if may_join(leader, id, hw, blocked)
+                && twin.passes(Guard::FenceIsrWrite, leads, blocked)
+            {
+                each(Arguments::Member(leader, id), write_isr(state, leader, isr.with(id)));
+            }
+        }
+    }
+}
+
+/// The leader knows that no record of an earlier epoch is committed past its high watermark.
+#[inline]
+fn hw_in_own_epoch(state: &State, leader: Id) -> bool {
+    let replica = state.replica(leader);
+    let at_hw = replica.at(replica.hw).map(|record| record.epoch);
+    replica.hw == replica.end() || at_hw.is_some() && at_hw == replica.epoch
+}
+
+/// Up to KIP-279.
+fn shrink_isr(
+    twin: &Twin,
+    state: &State,
+    each: &mut impl FnMut(Arguments, State),
+    blocked: &mut impl FnMut(Guard),
+) {
+    let lags = |leader, id, end| (!caught_up(state, leader, id, end)).into();
+    shrink(twin, state, lags, each, blocked);
+}
+
+/// Up to KIP-279.
+fn expand_isr<R: FnMut(Guard)>(
+    twin: &Twin,
+    state: &State,
+    each: &mut impl FnMut(Arguments, State),
+    blocked: &mut R,
+) {
+    let enabled = |leader, id, hw, _: &mut R| caught_up(state, leader, id, hw);
+    expand(twin, state, enabled, each, blocked);
+}
+
+/// Kip320FirstTry.
+fn shrink_isr_in_epoch(
+    twin: &Twin,
+    state: &State,
+    each: &mut impl FnMut(Arguments, State),
+    blocked: &mut impl FnMut(Guard),
+) {
+    let lags = |leader, id, end| (!caught_up_in_epoch(state, leader, id, end)).into();
+    shrink(twin, state, lags, each, blocked);
+}
+
+/// Kip320FirstTry.
+fn expand_isr_in_epoch<R: FnMut(Guard)>(
+    twin: &Twin,
+    state: &State,
+    each: &mut impl FnMut(Arguments, State),
+    blocked: &mut R,
+) {
+    let enabled = |leader, id, hw, blocked: &mut R| {
+        caught_up_in_epoch(state, leader, id, hw)
+            && twin.passes(Guard::EpochHw, hw_in_own_epoch(state, leader), blocked)
+    };
+    expand(twin, state, enabled, each, blocked);
+}
+
+/// Kip320. As published, another epoch and a shorter log are two disjuncts with the same successor.
+fn shrink_isr_fenced(
+    twin: &Twin,
+    state: &State,
+    each: &mut impl FnMut(Arguments, State),
+    blocked: &mut impl FnMut(Guard),
+) {
+    let reasons = |leader, id, end| {
+        let together = agree(state, leader, id) && same_epoch(state, leader, id);
+        usize::from(!together) + usize::from(state.replica(id).end() < end)
+    };
+    shrink(twin, state, reasons, each, blocked);
+}
+
+/// Kip320.
+fn expand_isr_fenced<R: FnMut(Guard)>(
+    twin: &Twin,
+    state: &State,
+    each: &mut impl FnMut(Arguments, State),
+    blocked: &mut R,
+) {
+    let enabled = |leader: Id, id: Id, hw: u8, blocked: &mut R| {
+        agree(state, leader, id)
+            && twin.passes(Guard::FenceExpand, same_epoch(state, leader, id), blocked)
+            && twin.passes(Guard::ExpandHw, state.replica(id).end() >= hw, blocked)
+            && twin.passes(Guard::EpochHw, hw_in_own_epoch(state, leader), blocked)
+    };
+    expand(twin, state, enabled, each, blocked);
+}
+
+// Conditions that several actions share.
+
+/// Every replica that has a leader, with its leader. A leader is its own.
+#[inline]
+fn followers(state: &State) -> impl Iterator<Item = (Id, Id)> {
+    (0..).zip(state.replicas()).filter_map(|(id, replica)| Some((id, replica.leader?)))
+}
+
+#[inline]
+fn follows(state: &State, leader: Id, follower: Id) -> bool {
+    state.replica(follower).leader == Some(leader)
+}
+
+/// Both replicas believe that `leader` is the leader.
+#[inline]
+fn agree(state: &State, leader: Id, follower: Id) -> bool {
+    state.presumes(leader) && follows(state, leader, follower)
+}
+
+/// Kip320: both are in the same epoch.
+#[inline]
+fn same_epoch(state: &State, leader: Id, follower: Id) -> bool {
+    state.replica(leader).epoch == state.replica(follower).epoch
+}
+
+/// Up to KIP-279: both logs reach to `end`.
+#[inline]
+fn caught_up(state: &State, leader: Id, follower: Id, end: u8) -> bool {
+    let reaches = |id| state.replica(id).end() >= end;
+    follows(state, leader, follower) && reaches(leader) && reaches(follower)
+}
+
+/// Kip320FirstTry: both logs reach `end`, and their records just below it have the same epoch.
+#[inline]
+fn caught_up_in_epoch(state: &State, leader: Id, follower: Id, end: u8) -> bool {
+    let below = |id| end.checked_sub(1).map(|offset| state.replica(id).at(offset).map(|r| r.epoch));
+    agree(state, leader, follower)
+        && (end == 0 || below(leader) == below(follower) && below(leader) != Some(None))
+}

@@ -1,0 +1,189 @@
+//! The actions' labels, their guards, and their symmetry under permutations of the replicas.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::*;
+
+#[test]
+fn an_action_determines_the_next_state() {
+    for module in &MODULES {
+        let twin = twin(module.name, (2, 2, 2, 2), None);
+        let mut kinds = BTreeSet::new();
+        for state in reachable(&twin) {
+            let mut by_action = BTreeMap::new();
+            twin.successors(&state, &mut |action, next| {
+                assert_eq!(*by_action.entry(action).or_insert(next), next, "{action}");
+                kinds.insert(action.kind_index());
+            });
+        }
+        let listed: BTreeSet<_> = module.actions.iter().map(|by| by.kind_index()).collect();
+        assert_eq!(kinds, listed, "each action of {} is taken", module.name);
+        assert_eq!(module.actions.len(), listed.len(), "{}", module.name);
+    }
+}
+
+#[test]
+fn an_action_of_async_isr_determines_the_next_state() {
+    let twin = async_twin(3, 2, 2, None);
+    let mut kinds = BTreeSet::new();
+    for state in reachable_async(twin) {
+        let mut by_action = BTreeMap::new();
+        twin.successors(&state, &mut |action, next| {
+            assert_eq!(*by_action.entry(action).or_insert(next), next, "{action}");
+            kinds.insert(action.kind_index());
+        });
+    }
+    assert!(kinds.into_iter().eq(0..async_isr::Action::KINDS.len()));
+}
+
+#[test]
+fn actions_are_displayed_with_their_tla_names() {
+    let shown = |by, who| Action { by, who }.to_string();
+    for (by, who, expected) in [
+        (ActionName::ControllerElectLeader, Arguments::One(0), "ControllerElectLeader(r1)"),
+        (ActionName::BecomeLeader, Arguments::InEpoch(1, 1), "BecomeLeader(r2, epoch 1)"),
+        (
+            ActionName::FencedLeaderShrinkIsr,
+            Arguments::Member(0, 2),
+            "FencedLeaderShrinkIsr(r1, member r3)",
+        ),
+        (ActionName::FollowerFetch, Arguments::Follower(1, 0), "FollowerFetch(r2 from r1)"),
+        (
+            ActionName::BecomeFollower,
+            Arguments::FollowerInEpoch(1, 0, 2),
+            "BecomeFollower(r2 of r1, epoch 2)",
+        ),
+    ] {
+        assert_eq!(shown(by, who), expected);
+    }
+    let request = async_isr::VersionedIsr { isr: Set::first(2), version: 0 };
+    let action = async_isr::Action::ControllerHandleRequest(request);
+    assert_eq!(action.to_string(), "ControllerHandleRequest({r1, r2} of version 0)");
+    assert_eq!(async_isr::Action::FollowerReplicate(1).to_string(), "FollowerReplicate(r2)");
+}
+
+/// The guards that are evaluated last in all their actions.
+const LAST: [Guard; 4] =
+    [Guard::FenceTruncate, Guard::FenceFetch, Guard::FenceHw, Guard::FenceIsrWrite];
+
+#[test]
+fn a_guard_blocks_the_steps_that_its_removal_enables() {
+    for module in &MODULES {
+        let guarded = twin(module.name, (2, 2, 2, 2), None);
+        let steps = |twin: &Twin, state: &State| {
+            let mut steps = 0;
+            twin.successors(state, &mut |_, _| steps += 1);
+            steps
+        };
+        let mut all = BTreeMap::new();
+        for state in reachable(&guarded) {
+            let mut blocked = BTreeMap::new();
+            guarded.explore(&state, &mut |_, _| (), &mut |guard| {
+                *blocked.entry(guard).or_insert(0) += 1;
+            });
+            for guard in module.guards {
+                let reported = blocked.remove(guard).unwrap_or(0);
+                let without = Twin { without: Some(*guard), ..guarded };
+                let more = steps(&without, &state) - steps(&guarded, &state);
+                // If several guards block a step, only the first is reported.
+                let fits = if LAST.contains(guard) { reported == more } else { reported >= more };
+                assert!(fits, "{} {}: {reported}, {more}", module.name, guard.name());
+                *all.entry(guard).or_insert(0) += reported;
+            }
+            assert!(blocked.is_empty(), "{}: a guard of another module", module.name);
+        }
+        assert!(all.values().all(|reported| *reported > 0), "{}: {all:?}", module.name);
+    }
+}
+
+#[test]
+fn the_version_check_blocks_the_steps_that_its_removal_enables() {
+    let guarded = async_twin(3, 2, 2, None);
+    let without = AsyncIsr { without: Some(AsyncIsr::BLOCKING_GUARD), ..guarded };
+    let mut all = 0;
+    for state in reachable_async(guarded) {
+        let (mut steps, mut blocked, mut more) = (0, 0, 0);
+        guarded.explore(&state, &mut |_, _| steps += 1, &mut || blocked += 1);
+        without.successors(&state, &mut |_, _| more += 1);
+        assert_eq!(steps + blocked, more);
+        all += blocked;
+    }
+    assert!(all > 0);
+}
+
+#[test]
+fn permutations_commute_with_steps() {
+    let of_all = MODULES
+        .iter()
+        .flat_map(|module| [(2, 2, 2, 1), (3, 1, 1, 1)].map(|of| twin(module.name, of, None)));
+    for twin in of_all {
+        for state in reachable(&twin) {
+            for permutation in twin.orders() {
+                let mut before = Vec::new();
+                let mut after = Vec::new();
+                twin.successors(&state.permute(&permutation), &mut |action, next| {
+                    before.push((action, next));
+                });
+                twin.successors(&state, &mut |action, next| {
+                    after.push((action.permute(&permutation), next.permute(&permutation)));
+                });
+                before.sort_unstable();
+                after.sort_unstable();
+                assert_eq!(before, after, "{twin:?} {permutation:?} {state:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn properties_are_symmetric() {
+    let twin = twin("hw", (3, 1, 1, 1), None);
+    for state in reachable(&twin) {
+        for permutation in twin.orders() {
+            for property in Property::ALL {
+                assert_eq!(property.holds(&state), property.holds(&state.permute(&permutation)));
+            }
+        }
+    }
+}
+
+#[test]
+fn async_isr_is_symmetric_in_its_followers() {
+    let twin = async_twin(3, 2, 2, None);
+    for state in reachable_async(twin) {
+        for permutation in twin.orders() {
+            let mut before = Vec::new();
+            let mut after = Vec::new();
+            twin.successors(&state.permute(&permutation), &mut |action, next| {
+                before.push((action, next));
+            });
+            twin.successors(&state, &mut |action, next| {
+                after.push((action.permute(&permutation), next.permute(&permutation)));
+            });
+            before.sort_unstable();
+            after.sort_unstable();
+            assert_eq!(before, after, "{permutation:?} {state:?}");
+        }
+    }
+}
+
+#[test]
+fn every_permutation_is_listed_once() {
+    let ids = |permutation: &Permutation, count| {
+        (0..count).map(|id| permutation.of(id)).collect::<Vec<_>>()
+    };
+    assert_eq!(Permutation::all(0, 1), [Permutation::new(&[0])]);
+    assert_eq!(
+        Permutation::all(1, 3),
+        [Permutation::new(&[0, 1, 2]), Permutation::new(&[0, 2, 1])]
+    );
+    let all = Permutation::all(0, 5);
+    assert_eq!(ids(&all[0], 5), [0, 1, 2, 3, 4]);
+    assert_eq!(
+        all.iter().map(|permutation| ids(permutation, 5)).collect::<BTreeSet<_>>().len(),
+        120
+    );
+    assert!(all.iter().all(|permutation| permutation.of_set(Set::first(5)) == Set::first(5)));
+    let permutation = Permutation::new(&[2, 0, 1]);
+    assert_eq!(permutation.of_set(Set::first(2)), Set::EMPTY.with(2).with(0));
+}

@@ -270,6 +270,8 @@ impl Action {
     }
 }
 
+/// One sentence. The Explorer names steps by these sentences in its stories, and by their hashes
+/// in links, so rewording one affects both.
 impl fmt::Display for Action {
     #[expect(clippy::too_many_lines, reason = "a table: one sentence after another")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -283,8 +285,8 @@ impl fmt::Display for Action {
             Self::DeliverFetch { from, to, connection } => {
                 write!(f, "b{from}'s fetch reaches b{to}{}", suffix(connection))
             }
-            Self::DeliverFetchAnswer { from, to } => write!(f, "b{from}'s answer reaches b{to}"),
-            Self::Verdict { broker } => write!(f, "b{broker} answers waiting produces"),
+            Self::DeliverFetchAnswer { from, to } => write!(f, "b{from}'s response reaches b{to}"),
+            Self::Verdict { broker } => write!(f, "b{broker} completes delayed produces"),
             Self::ApplyMetadata { broker, records: 1 } => {
                 write!(f, "b{broker} applies the next metadata record")
             }
@@ -296,7 +298,7 @@ impl fmt::Display for Action {
                 write!(f, "b{from}'s ISR proposal reaches the controller{}", suffix(connection))
             }
             Self::DeliverAlterPartitionAnswer { to } => {
-                write!(f, "the controller's answer reaches b{to}")
+                write!(f, "the controller's response reaches b{to}")
             }
             Self::Crash { broker } => write!(f, "b{broker}'s process dies"),
             Self::PowerLoss { broker, keep } => {
@@ -308,7 +310,7 @@ impl fmt::Display for Action {
             Self::Move { to } => write!(f, "controller moves the leadership to b{to}"),
             Self::Checkpoint { broker } => write!(f, "b{broker} checkpoints its high watermark"),
             Self::FenceRunning { broker } => {
-                write!(f, "controller fences b{broker}, which runs on")
+                write!(f, "controller fences b{broker}, still running")
             }
             Self::ShutDown { broker } => write!(f, "b{broker} begins a controlled shutdown"),
             Self::Stop { broker } => write!(f, "b{broker} stops cleanly"),
@@ -320,8 +322,8 @@ impl fmt::Display for Action {
             }
             Self::Resend { broker } => write!(f, "b{broker} sends its ISR proposal again"),
             Self::ChangeMinIsr { to } => write!(f, "min.insync.replicas is set to {to}"),
-            Self::TimeOut { broker } => write!(f, "b{broker}'s waiting produces time out"),
-            Self::Truncate { broker } => write!(f, "b{broker} cuts its log as it was told"),
+            Self::TimeOut { broker } => write!(f, "b{broker}'s delayed produces time out"),
+            Self::Truncate { broker } => write!(f, "b{broker} truncates its log"),
             Self::Tick { broker } => write!(f, "b{broker}'s shrink task runs"),
             Self::ClockJump => write!(f, "more than the lag limit passes"),
             Self::ClockSetback => write!(f, "the clock is set back"),

@@ -1,8 +1,8 @@
-//! How long one waits for the Explorer's page, built as `cargo run` builds it:
-//! `cargo bench -p klog-conform --bench explorer --profile dev`.
+//! The latency of the Explorer's page, in the profile of `cargo run`: `cargo bench -p klog-conform
+//! --bench explorer --profile dev`.
 
-#[path = "../workspace/browser/long.rs"]
-mod long;
+#[path = "../workspace/browser/long_path.rs"]
+mod long_path;
 
 use std::hint::black_box;
 use std::path::Path;
@@ -11,60 +11,57 @@ use std::time::{Duration, Instant};
 use criterion::Criterion;
 use mimalloc::MiMalloc;
 
-use long::Page;
+use long_path::Page;
 
 /// As in `check` and `conform`.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// Something that one waits for.
-struct Wait {
-    what: &'static str,
-    /// How long it may take.
-    most: Duration,
-    /// The page before that.
-    before: fn() -> Page,
-    ask: fn(&Page) -> String,
+struct Case {
+    name: &'static str,
+    target: Duration,
+    setup: fn() -> Page,
+    request: fn(&Page) -> String,
 }
 
-const WAITS: [Wait; 2] = [
-    Wait {
-        what: "a step at depth 120",
-        most: Duration::from_millis(5),
-        before: || {
+const CASES: [Case; 2] = [
+    Case {
+        name: "a step at depth 120",
+        target: Duration::from_millis(5),
+        setup: || {
             let page = Page::new();
             page.open(120);
             page
         },
-        ask: |page| page.step(120),
+        request: |page| page.step(120),
     },
-    Wait {
-        what: "the link to a way of 5,000 steps",
-        most: Duration::from_secs(1),
-        before: Page::new,
-        ask: |page| page.open(5_000),
+    Case {
+        name: "the link to a path of 5,000 steps",
+        target: Duration::from_secs(1),
+        setup: Page::new,
+        request: |page| page.open(5_000),
     },
 ];
 
 fn main() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("in the workspace");
     let mut criterion = Criterion::default()
-        // Beside what cargo builds, wherever the bench is started from.
+        // Under `target/`, whatever the working directory is.
         .output_directory(&root.join("target").join("criterion"))
         .sample_size(20)
         .warm_up_time(Duration::from_secs(1))
         .measurement_time(Duration::from_secs(5))
         .configure_from_args();
     let mut group = criterion.benchmark_group("explorer");
-    let mut said = Vec::new();
-    for Wait { what, most, before, ask } in WAITS {
+    let mut summary = Vec::new();
+    for Case { name, target, setup, request } in CASES {
         let mut fastest = Duration::MAX;
-        group.bench_function(what, |bencher| {
+        group.bench_function(name, |bencher| {
             bencher.iter_custom(|rounds| {
                 let round = |_| {
-                    let page = before();
+                    let page = setup();
                     let began = Instant::now();
-                    black_box(ask(&page));
+                    black_box(request(&page));
                     began.elapsed()
                 };
                 let took: Vec<Duration> = (0..rounds).map(round).collect();
@@ -73,11 +70,11 @@ fn main() {
             });
         });
         if fastest < Duration::MAX {
-            let verdict = if fastest <= most { "reached" } else { "MISSED" };
-            said.push(format!("{what}: {fastest:.2?} at best; {most:?} {verdict}"));
+            let verdict = if fastest <= target { "reached" } else { "MISSED" };
+            summary.push(format!("{name}: {fastest:.2?} at best; {target:?} {verdict}"));
         }
     }
     group.finish();
     criterion.final_summary();
-    println!("{}", said.join("\n"));
+    println!("{}", summary.join("\n"));
 }

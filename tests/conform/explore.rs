@@ -1,38 +1,37 @@
-//! The real code as one side of the Explorer's page.
+//! The real code as a side of the Explorer.
 //!
-//! The model says what can happen in a state; the real code takes the step, and what is shown is
-//! seen on it alone.
+//! The model decides which actions are enabled. The real code executes them, and everything shown
+//! is observed on the real code.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klog::disk::MemDisk;
-use klog_check::library::{Item, Library, Opened, Story};
-use klog_check::models::{ModelSide, Models};
-use klog_check::side::Side;
-use klog_check::way::Guide;
+use klog_check::explorer::library::{Item, Library, NavigatorCache, Story};
+use klog_check::explorer::models::{ModelSide, Models};
+use klog_check::explorer::navigator::{Navigator, Side};
 use klog_trace::trace::{Bounds, Start};
 use klog_trace::{Action, Connection, Envelope, Step, Told, Trace};
 
 use crate::adapter::{Cluster, Fault};
 use crate::lockstep::discarded;
 
-/// The name of the real code, where protocols are named.
+/// The name of the real code in the protocol menu and in links.
 pub const CODE: &str = "replica.rs";
 
 /// The real code within the bounds of a scenario.
-struct Code(ModelSide);
+struct CodeSide(ModelSide);
 
-/// The real cluster, and the state of the model that says what can happen.
+/// The real cluster, and the model state that decides which actions are enabled.
 #[derive(Clone)]
-struct Stand {
+struct LockstepState {
     row: Vec<u32>,
     cluster: Cluster<MemDisk>,
-    told: Told,
+    view: Told,
 }
 
-impl Side for Code {
-    type State = Stand;
+impl Side for CodeSide {
+    type State = LockstepState;
 
     fn name(&self) -> &str {
         CODE
@@ -42,7 +41,7 @@ impl Side for Code {
         self.0.bounds()
     }
 
-    fn start(&self) -> (Stand, Start) {
+    fn start(&self) -> (LockstepState, Start) {
         let bounds = self.0.bounds();
         let begin = || -> Result<_, Fault> {
             let cluster = Cluster::<MemDisk>::new(bounds)?;
@@ -53,85 +52,90 @@ impl Side for Code {
             let in_flight = cluster.in_flight().cloned().collect();
             Ok((cluster, Start { brokers, controller, in_flight }))
         };
-        let (cluster, start) = begin().expect("a new cluster shows how it begins");
-        let (row, told) = (self.0.start().0, Told::at(&start, bounds.policy()));
-        (Stand { row, cluster, told }, start)
+        let (cluster, start) = begin().expect("a new cluster can be observed");
+        let (row, view) = (self.0.start().0, Told::state(&start, bounds.policy()));
+        (LockstepState { row, cluster, view }, start)
     }
 
-    fn enabled(&self, at: &Stand) -> Vec<Action> {
-        self.0.enabled(&at.row)
+    fn enabled(&self, state: &LockstepState) -> Vec<Action> {
+        self.0.enabled(&state.row)
     }
 
-    fn take(&self, at: &Stand, action: Action, step: usize) -> Result<(Stand, Step), String> {
+    fn take(
+        &self,
+        state: &LockstepState,
+        action: Action,
+        step: usize,
+    ) -> Result<(LockstepState, Step), String> {
         let system = self.0.system();
-        let outcome = system.step(&system.state(&at.row), action);
+        let outcome = system.step(&system.state(&state.row), action);
         let discarded = discarded(&outcome);
-        let mut cluster = at.cluster.clone();
+        let mut cluster = state.cluster.clone();
         let run = |cluster: &mut Cluster<MemDisk>| -> Result<Step, Fault> {
-            let seen = cluster.take(action, Some(outcome.idle.is_some()))?;
+            let observed = cluster.take(action, Some(outcome.idle.is_some()))?;
             cluster.discard(&discarded)?;
             let mut brokers = BTreeMap::new();
-            for (id, old) in (1..).zip(&at.told.brokers) {
+            for (id, old) in (1..).zip(&state.view.brokers) {
                 let now = cluster.observe(id)?;
                 if now != *old {
                     brokers.insert(id, now);
                 }
             }
             let controller = cluster.observe_controller()?;
-            let controller = Some(controller).filter(|now| *now != at.told.controller);
+            let controller = Some(controller).filter(|now| *now != state.view.controller);
             Ok(Step {
                 step,
                 action,
                 brokers,
                 controller,
-                sent: seen.sent,
+                sent: observed.sent,
                 discarded: discarded.clone(),
-                idle: seen.idle,
-                published_to: seen.published_to,
-                answers: seen.answers,
+                idle: observed.idle,
+                published_to: observed.published_to,
+                answers: observed.answers,
                 committed: Vec::new(),
             })
         };
         let mut step = run(&mut cluster).map_err(|fault| fault.to_string())?;
-        let told = at.told.after(&step);
-        step.committed = told.ghost.committed_since(&at.told.ghost);
-        Ok((Stand { row: outcome.row.row(), cluster, told }, step))
+        let view = state.view.after(&step);
+        step.committed = view.ghost.committed_since(&state.view.ghost);
+        Ok((LockstepState { row: outcome.row.row(), cluster, view }, step))
     }
 
-    fn fingerprint(&self, at: &Stand) -> u64 {
-        self.0.fingerprint(&at.row)
+    fn fingerprint(&self, state: &LockstepState) -> u64 {
+        self.0.fingerprint(&state.row)
     }
 
-    fn in_flight(&self, at: &Stand) -> Vec<(Connection, Envelope)> {
-        at.cluster.flying().map(|m| (m.connection, m.envelope.clone())).collect()
+    fn in_flight(&self, state: &LockstepState) -> Vec<(Connection, Envelope)> {
+        state.cluster.flying().map(|m| (m.connection, m.envelope.clone())).collect()
     }
 
-    fn record(&self, way: &[Action], property: &str, verdict: &str) -> Trace {
-        self.0.record(way, property, verdict)
+    fn record(&self, path: &[Action], property: &str, verdict: &str) -> Trace {
+        self.0.record(path, property, verdict)
     }
 }
 
-/// All that the model can open, and the real code on each of its scenarios.
+/// The model's library, with the real code as an additional protocol.
 pub struct WithCode {
     models: Models,
     rules: Vec<Item>,
     stories: Vec<Arc<Story>>,
-    opened: Opened,
+    navigators: NavigatorCache,
 }
 
 impl WithCode {
-    /// The real code is named first, so it is what others are compared with.
+    /// Lists the real code first, which makes it the default for comparisons.
     pub fn new(models: Models) -> Self {
-        let sentence = "the real code, as it is in this repository".to_owned();
+        let sentence = "the real replica implementation".to_owned();
         let code = Item { name: CODE.to_owned(), sentence };
         let rules = std::iter::once(code).chain(models.rules().iter().cloned()).collect();
-        let stories = models.stories().iter().map(|story| beside_code(story)).collect();
-        Self { models, rules, stories, opened: Opened::default() }
+        let stories = models.stories().iter().map(|story| compared_with_code(story)).collect();
+        Self { models, rules, stories, navigators: NavigatorCache::default() }
     }
 }
 
-fn beside_code(story: &Story) -> Arc<Story> {
-    Arc::new(Story { beside: CODE.to_owned(), ..story.clone() })
+fn compared_with_code(story: &Story) -> Arc<Story> {
+    Arc::new(Story { compare_with: CODE.to_owned(), ..story.clone() })
 }
 
 impl Library for WithCode {
@@ -148,18 +152,19 @@ impl Library for WithCode {
     }
 
     fn story(&self, name: &str) -> Option<Arc<Story>> {
-        self.models.story(name).map(|story| beside_code(&story))
+        self.models.story(name).map(|story| compared_with_code(&story))
     }
 
     fn import(&self, trace: &Trace) -> Result<String, String> {
         self.models.import(trace)
     }
 
-    fn open(&self, scenario: &str, rules: &str) -> Result<Arc<dyn Guide>, String> {
+    fn open(&self, scenario: &str, rules: &str) -> Result<Arc<dyn Navigator>, String> {
         if rules != CODE {
             return self.models.open(scenario, rules);
         }
         let bounds = self.models.bounds(scenario)?;
-        self.opened.or_open(scenario, rules, || ModelSide::new("klog", scenario, bounds).map(Code))
+        self.navigators
+            .get_or_open(scenario, rules, || ModelSide::new("klog", scenario, bounds).map(CodeSide))
     }
 }

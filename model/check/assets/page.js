@@ -1,14 +1,15 @@
-// Exchanges the part of the page that a step changes, and steps by keyboard. Without it every
-// button still works: each is a part of a form.
+// Adds partial page updates and keyboard shortcuts. Every button submits a form, so the page also
+// works without this script.
 const keys = {
-  ArrowLeft: "back", h: "back", b: "back", ArrowRight: "on", l: "on", ".": "failing", n: "mendable", m: "map", c: "compare",
+  ArrowLeft: "back", h: "back", b: "back", ArrowRight: "forward", l: "forward",
+  ".": "failing", n: "recoverable", m: "map", c: "compare",
 };
 
 async function show(address, remember) {
-  const answer = await fetch(address.replace("/?", "/view?"));
-  if (!answer.ok) return alert(await answer.text());
+  const response = await fetch(address.replace("/?", "/view?"));
+  if (!response.ok) return alert(await response.text());
   const old = document.querySelector("main");
-  old.outerHTML = await answer.text();
+  old.outerHTML = await response.text();
   const now = document.querySelector("main").dataset.address;
   if (remember) history.pushState(null, "", now);
   choose(0);
@@ -18,12 +19,12 @@ function steps() {
   return [...document.querySelectorAll(".next li button")];
 }
 
-// The step that Enter takes: the one on the way, or the one chosen with the arrows.
+// Moves the selection, which Enter takes. It starts on the next step of the current path.
 function choose(by) {
   const all = steps();
   if (!all.length) return;
   const known = all.findIndex((step) => step.classList.contains("chosen"));
-  const first = Math.max(0, all.findIndex((step) => step.hasAttribute("data-on-way")));
+  const first = Math.max(0, all.findIndex((step) => step.hasAttribute("data-on-path")));
   const at = known < 0 ? first : (known + by + all.length) % all.length;
   all.forEach((step, i) => step.classList.toggle("chosen", i === at));
   if (by) all[at].scrollIntoView({ block: "nearest" });
@@ -52,11 +53,11 @@ document.addEventListener("keydown", (event) => {
   event.preventDefault();
 });
 
-// A trace of the reader's own. What is wrong with it is said by who reads it.
+// Uploads a trace file. The server validates it.
 document.querySelector("#file").addEventListener("change", async (event) => {
-  const answer = await fetch("/open", { method: "POST", body: event.target.files[0] });
+  const response = await fetch("/open", { method: "POST", body: event.target.files[0] });
   event.target.value = "";
-  answer.ok ? location.assign(await answer.text()) : alert(await answer.text());
+  response.ok ? location.assign(await response.text()) : alert(await response.text());
 });
 
 addEventListener("change", (event) => event.target.name === "to" && event.target.form.requestSubmit());

@@ -4,16 +4,16 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use klog_check::library::Library as _;
-use klog_check::models::Models;
-use klog_check::serve::Server;
+use klog_check::explorer::library::Library as _;
+use klog_check::explorer::models::Models;
+use klog_check::explorer::serve::Server;
 use klog_conform::explore::{CODE, WithCode};
 use klog_conform::files;
 
 use super::complain;
 use super::edges::scenario;
 
-/// What is asked for.
+/// The arguments of `conform explore`.
 #[derive(Debug, clap::Args)]
 pub struct Explore {
     /// A trace file to open.
@@ -21,23 +21,23 @@ pub struct Explore {
     /// The scenario that opens first (`check list scenarios`).
     #[arg(long, default_value = "one-crash")]
     scenario: String,
-    /// The address to serve on.
+    /// The address to listen on.
     #[arg(long, default_value = "127.0.0.1:3000")]
     address: SocketAddr,
 }
 
-/// Serves until the process is told to end; returns the exit code if it cannot.
-pub fn run(wanted: &Explore) -> u8 {
+/// Serves until the process is killed. Returns an exit code if it cannot start.
+pub fn run(args: &Explore) -> u8 {
     let serve = || {
-        let first = scenario(&wanted.scenario)?;
-        let server = Server::bind(wanted.address)?;
+        let first = scenario(&args.scenario)?;
+        let server = Server::bind(args.address)?;
         let library = WithCode::new(Models::new(first.name, first.bounds));
-        let page = match &wanted.trace {
+        let page = match &args.trace {
             Some(file) => format!("?of={}&with={CODE}", library.import(&files::read(file)?)?),
             None => format!("?of={}&rules=klog&with={CODE}", first.name),
         };
         server.announce(&page)?;
         server.serve(Arc::new(library))
     };
-    serve().map_or_else(|what: String| complain(&what), |()| 0)
+    serve().map_or_else(|error: String| complain(&error), |()| 0)
 }

@@ -1,21 +1,24 @@
-//! The Explorer as a browser meets it: what it sends, how much, and to whom.
+//! The Explorer over HTTP: its responses, their sizes, and its origin checks.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
-use klog_trace::Trace;
+use klog_trace::{Action, Connection, Trace};
 use tempfile::TempDir;
 
 use crate::support::{binary, run};
 
-/// A running `explore`, which ends with this.
+const FETCH: Action = Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open };
+const CRASH: Action = Action::Crash { broker: 1 };
+
+/// A running `explore` process, killed on drop.
 struct Explorer {
     process: Child,
     /// Where it serves, such as `127.0.0.1:40123`.
     host: String,
-    /// The page it says to open.
+    /// The page whose URL it printed.
     first: String,
 }
 
@@ -36,28 +39,28 @@ impl Explorer {
 
     /// Status and body of a page.
     fn get(&self, page: &str) -> (u16, String) {
-        self.ask(page, &self.host, "")
+        self.get_with(page, &self.host, "")
     }
 
-    fn ask(&self, page: &str, host: &str, headers: &str) -> (u16, String) {
+    fn get_with(&self, page: &str, host: &str, headers: &str) -> (u16, String) {
         self.send(&format!("GET {page} HTTP/1.1\r\nHost: {host}\r\n{headers}"), b"")
     }
 
-    /// Opens a trace: its address, or what is wrong with it.
+    /// Uploads a trace. The body of the response is its URL, or an error message.
     fn open(&self, text: &[u8]) -> (u16, String) {
-        let (host, long) = (&self.host, text.len());
-        let head = format!("POST /open HTTP/1.1\r\nHost: {host}\r\nContent-Length: {long}\r\n");
+        let (host, length) = (&self.host, text.len());
+        let head = format!("POST /open HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n");
         self.send(&head, text)
     }
 
     fn send(&self, head: &str, body: &[u8]) -> (u16, String) {
         let mut stream = TcpStream::connect(&self.host).expect("it listens");
         write!(stream, "{head}Connection: close\r\n\r\n").expect("sent");
-        // It may have answered already that this is too much.
+        // The server may already have rejected the body as too large.
         let _ = stream.write_all(body);
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("an answer in UTF-8");
-        let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).expect("a UTF-8 response");
+        let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
         let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
         assert!(
             head.contains("content-security-policy: default-src 'none'") || status != Some(200)
@@ -84,14 +87,15 @@ fn address(page: &str) -> String {
     between(page, "data-address=\"", "\"").replace("&amp;", "&")
 }
 
-/// The address after a step of this sentence.
-fn take(explorer: &Explorer, at: &str, sentence: &str) -> String {
+/// Takes the action in the state at this URL, and returns the new URL.
+fn take(explorer: &Explorer, at: &str, action: Action) -> String {
+    let sentence = action.to_string();
     let view = explorer.get(&at.replace("/?", "/view?")).1;
     let step = view
         .split("name=\"take\" value=\"")
         .skip(1)
         .find(|step| step.contains(&format!(">{sentence}")));
-    let step = step.unwrap_or_else(|| panic!("`{sentence}` cannot happen in {view}"));
+    let step = step.unwrap_or_else(|| panic!("`{sentence}` is not enabled in {view}"));
     let code = step.split('"').next().expect("a code");
     let (status, after) = explorer.get(&format!("{}&take={code}", at.replace("/?", "/view?")));
     assert_eq!(status, 200, "{at} and {code}: {after}");
@@ -99,17 +103,17 @@ fn take(explorer: &Explorer, at: &str, sentence: &str) -> String {
 }
 
 #[test]
-fn a_step_is_small_however_long_the_way() {
+fn responses_stay_small_on_a_long_path() {
     let explorer = Explorer::start("check");
     let mut at = explorer.first.clone();
     for _ in 0..120 {
-        at = take(&explorer, &at, "b2's fetch reaches b1");
+        at = take(&explorer, &at, FETCH);
     }
     let (status, view) = explorer.get(&at.replace("/?", "/view?"));
     assert_eq!(status, 200);
     assert!(view.contains("step 120 of 120"), "{view}");
     assert!(view.len() <= 20_000, "a step has {} bytes", view.len());
-    // A server that has never been there: all in one request.
+    // A server with a cold cache replays the whole path in one request.
     let cold = Explorer::start("check").get(&at);
     assert!(cold.1.contains("step 120 of 120"));
     assert!(cold.1.len() <= 150_000, "a link has {} bytes", cold.1.len());
@@ -123,39 +127,39 @@ fn a_step_is_small_however_long_the_way() {
 }
 
 #[test]
-fn only_its_own_pages_may_ask() {
+fn foreign_hosts_and_origins_are_rejected() {
     let explorer = Explorer::start("check");
     assert_eq!(explorer.get("/").0, 200);
-    let (status, why) = explorer.ask("/", "evil.example", "");
+    let (status, why) = explorer.get_with("/", "evil.example", "");
     assert_eq!((status, why.lines().count()), (403, 1), "{why}");
     let own = explorer.host.clone();
-    assert_eq!(explorer.ask("/", &own, "Origin: http://evil.example\r\n").0, 403);
-    assert_eq!(explorer.ask("/", &own, &format!("Origin: http://{own}\r\n")).0, 200);
+    assert_eq!(explorer.get_with("/", &own, "Origin: http://evil.example\r\n").0, 403);
+    assert_eq!(explorer.get_with("/", &own, &format!("Origin: http://{own}\r\n")).0, 200);
 }
 
 #[test]
-fn a_link_says_where_it_cannot_be_followed_any_more() {
+fn a_stale_or_damaged_link_is_reported() {
     let explorer = Explorer::start("check");
-    let at = take(&explorer, &explorer.first.clone(), "b1's process dies");
+    let at = take(&explorer, &explorer.first.clone(), CRASH);
     let whole = explorer.get(&at).1;
     assert!(!whole.contains("other bounds"), "{whole}");
-    let way = between(&at, "way=", "&");
+    let path = between(&at, "way=", "&");
     let broken =
-        at.replace(&format!("way={way}"), &format!("way=AAAA{way}")).replace("at=1", "at=2");
+        at.replace(&format!("way={path}"), &format!("way=AAAA{path}")).replace("at=1", "at=2");
     let page = explorer.get(&broken).1;
-    assert!(page.contains("Step 1 of this way cannot happen under klog"), "{page}");
+    assert!(page.contains("Step 1 of this path is not enabled under klog"), "{page}");
     let end = at.split("end=").nth(1).expect("an end");
     let other = explorer.get(&at.replace(end, "AAAA")).1;
     assert!(other.contains("This link was made with other bounds"), "{other}");
     for (wrong, remedy) in [("way=AAA", "copy it again"), ("of=none", "check list scenarios")] {
-        let (status, what) = explorer.get(&format!("/?{wrong}"));
-        assert_eq!((status, what.lines().count()), (404, 1), "{what}");
-        assert!(what.contains(remedy), "{what}");
+        let (status, message) = explorer.get(&format!("/?{wrong}"));
+        assert_eq!((status, message.lines().count()), (404, 1), "{message}");
+        assert!(message.contains(remedy), "{message}");
     }
 }
 
 #[test]
-fn a_way_leaves_as_a_trace_that_replays() {
+fn a_path_downloads_as_a_trace_that_replays() {
     let explorer = Explorer::start("check");
     let failing = explorer.get("/view?of=kip101-scenario-1&go=failing").1;
     assert!(failing.contains("✗ candidates-complete"), "{failing}");
@@ -163,45 +167,45 @@ fn a_way_leaves_as_a_trace_that_replays() {
     let trace = Trace::parse(&text).expect("a trace");
     assert_eq!(trace.header.verdict, "violated");
     let folder = TempDir::new().expect("a folder");
-    let path = folder.path().join("way.jsonl");
+    let path = folder.path().join("path.jsonl");
     fs::write(&path, text).expect("written");
     let replayed = run("conform", &["replay", path.to_str().expect("a name")]);
     assert_eq!(replayed.code, Some(0), "{}", replayed.err);
 }
 
 #[test]
-fn the_real_code_can_be_looked_at_beside_the_model() {
+fn the_real_code_can_be_compared_with_the_model() {
     let explorer = Explorer::start("conform");
     let page = explorer.get("/view?of=one-crash&rules=klog&with=replica.rs").1;
-    assert!(page.contains("Both show the same in every state up to here."), "{page}");
-    let parts = "/view?of=kip101-scenario-1&with=replica.rs&go=failing";
-    let page = explorer.get(parts).1;
-    assert!(page.contains("They part in step 13"), "{page}");
+    assert!(page.contains("Both sides agree in every state so far."), "{page}");
+    let diverging = "/view?of=kip101-scenario-1&with=replica.rs&go=failing";
+    let page = explorer.get(diverging).1;
+    assert!(page.contains("They diverge at step 13"), "{page}");
 }
 
 #[test]
-fn a_state_is_found_by_what_is_true_of_it() {
+fn a_state_is_found_by_predicate() {
     let explorer = Explorer::start("check");
-    let find = |what: &str| {
+    let find = |predicate: &str| {
         let page = format!(
             "/view?of=one-crash&rules=kafka-0.10&find={}",
-            what.replace(' ', "+").replace('<', "%3C")
+            predicate.replace(' ', "+").replace('<', "%3C")
         );
         explorer.get(&page).1
     };
     assert!(find("not committed-survives").contains("✗ committed-survives"));
     let none = explorer.get("/view?of=fast-failover&find=b1.leo+=+9").1;
-    assert!(none.contains("in none of the 1086 states that can follow"), "{none}");
-    let slip = find("b1.hwm = 1");
-    assert!(slip.contains('^') && slip.contains("did you mean"), "{slip}");
+    assert!(none.contains("false in all 1086 reachable states"), "{none}");
+    let typo = find("b1.hwm = 1");
+    assert!(typo.contains('^') && typo.contains("did you mean"), "{typo}");
 }
 
 #[test]
-fn a_trace_of_thousands_of_steps_comes_in_small_pieces() {
+fn responses_stay_small_for_an_imported_trace_of_thousands_of_steps() {
     let explorer = Explorer::start("check");
-    let fetch = take(&explorer, &explorer.first.clone(), "b2's fetch reaches b1");
-    let way = between(&fetch, "way=", "&").repeat(5000);
-    let long = explorer.get(&format!("/trace?of=one-crash&rules=klog&way={way}&at=5000"));
+    let fetch = take(&explorer, &explorer.first.clone(), FETCH);
+    let path = between(&fetch, "way=", "&").repeat(5000);
+    let long = explorer.get(&format!("/trace?of=one-crash&rules=klog&way={path}&at=5000"));
     assert_eq!((long.0, Trace::parse(&long.1).map(|trace| trace.steps.len())), (200, Ok(5000)));
 
     let other = Explorer::start("check");
@@ -213,29 +217,30 @@ fn a_trace_of_thousands_of_steps_comes_in_small_pieces() {
         let view = other.get(&address(&page.1).replace("/?", "/view?")).1;
         assert!(view.contains(&format!("step {at} of 5000")), "{view}");
         assert!(view.len() <= 20_000, "step {at} has {} bytes", view.len());
-        let aside = take(&other, &address(&page.1), "b1's process dies");
-        let view = other.get(&aside.replace("/?", "/view?")).1;
+        let branch = take(&other, &address(&page.1), CRASH);
+        let view = other.get(&branch.replace("/?", "/view?")).1;
         assert!(view.contains(&format!("step {0} of {0}", at + 1)), "{view}");
-        assert!(view.len() <= 20_000 && aside.len() <= 2_000, "{aside}");
+        assert!(view.len() <= 20_000 && branch.len() <= 2_000, "{branch}");
     }
-    // Who was not given the trace cannot follow such a link, and says what to do.
-    let (status, what) = explorer.get(&opened);
-    assert_eq!((status, what.trim_end().ends_with("open its file again")), (404, true), "{what}");
+    // A server that has not imported the trace cannot follow the link, and says what to do.
+    let (status, message) = explorer.get(&opened);
+    assert_eq!(status, 404, "{message}");
+    assert!(message.trim_end().ends_with("open its file again"), "{message}");
 }
 
 #[test]
-fn what_is_no_trace_is_refused_with_place_and_reason() {
+fn an_invalid_upload_is_rejected_with_position_and_reason() {
     let explorer = Explorer::start("check");
-    let (status, what) = explorer.open(b"{}");
+    let (status, message) = explorer.open(b"{}");
     assert_eq!(status, 404);
-    assert!(what.starts_with("line 1, column 2: missing field"), "{what}");
-    let (status, what) = explorer.open(&vec![b' '; (8 << 20) + 1]);
-    assert_eq!(status, 413, "{what}");
-    assert!(what.starts_with("a trace has 8 MiB at most"), "{what}");
+    assert!(message.starts_with("line 1, column 2: missing field"), "{message}");
+    let (status, message) = explorer.open(&vec![b' '; (8 << 20) + 1]);
+    assert_eq!(status, 413, "{message}");
+    assert!(message.starts_with("the trace is larger than 8 MiB"), "{message}");
 }
 
 #[test]
-fn a_way_is_gone_along_to_what_one_looks_for() {
+fn find_go_and_watch_work_along_a_path() {
     let explorer = Explorer::start("check");
     let story = |more: &str| explorer.get(&format!("/view?of=kip101-scenario-1&{more}")).1;
     let page = story("find=b2.life+%3D+crashed&along=way");
@@ -247,6 +252,6 @@ fn a_way_is_gone_along_to_what_one_looks_for() {
     let page = story("at=11&watch=b1.hw,+b2.hw,+b2.leo");
     let row = "<th>11</th><td>2</td><td>1</td><td>2</td>";
     assert!(page.contains(row), "{page}");
-    let slip = story("watch=b1.hwm");
-    assert!(slip.contains("did you mean"), "{slip}");
+    let typo = story("watch=b1.hwm");
+    assert!(typo.contains("did you mean"), "{typo}");
 }

@@ -1,5 +1,5 @@
-//! Chromium without a window, driven over its DevTools protocol through two pipes: no port is
-//! opened, and no crate is needed whose features would have the model built anew.
+//! Headless Chromium, driven by the DevTools protocol over two pipes. This opens no port, and needs
+//! no crate whose features would force a rebuild of the model.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
@@ -9,7 +9,8 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-/// Chromium reads commands from file 3 and answers in file 4. The shell lays its own ends there.
+/// Chromium reads commands from descriptor 3 and responds on 4; the shell redirects our pipes
+/// there.
 const PIPES: &str = "exec chromium \"$@\" 3<&0 4>&1 </dev/null >/dev/null 2>&1";
 const ARGS: [&str; 8] = [
     "--headless",
@@ -22,14 +23,14 @@ const ARGS: [&str; 8] = [
     "--remote-debugging-pipe",
 ];
 
-/// A running browser, which ends with this. What is asked goes to the tab that was opened last.
+/// A running browser, killed on drop. Commands go to the most recently opened tab.
 pub struct Chromium {
     process: Child,
     to: ChildStdin,
     from: BufReader<ChildStdout>,
     commands: u64,
     tab: Option<String>,
-    /// All that was heard and not asked for, in its order.
+    /// Every message that was not a response, in order.
     events: Vec<Value>,
     /// Its profile, and what it downloads.
     folder: TempDir,
@@ -51,8 +52,8 @@ impl Chromium {
         Self { process, to, from, commands: 0, tab: None, events: Vec::new(), folder }
     }
 
-    /// The next message. A dialogue holds up all else, so it is a failure.
-    fn hear(&mut self) -> Value {
+    /// The next message. A dialog would block the page, so it fails the test.
+    fn receive(&mut self) -> Value {
         let mut message = Vec::new();
         self.from.read_until(0, &mut message).expect("a pipe");
         assert_eq!(message.pop(), Some(0), "chromium has ended; is it installed?");
@@ -61,7 +62,7 @@ impl Chromium {
         message
     }
 
-    /// What a command answers.
+    /// Sends a command and returns its result.
     pub fn call(&mut self, method: &str, params: &Value) -> Value {
         self.commands += 1;
         let mut command = json!({"id": self.commands, "method": method, "params": params});
@@ -70,7 +71,7 @@ impl Chromium {
         }
         write!(self.to, "{command}\0").expect("chromium listens");
         loop {
-            let mut message = self.hear();
+            let mut message = self.receive();
             if message["id"] == self.commands {
                 assert!(message["error"].is_null(), "{method}: {message}");
                 return message["result"].take();
@@ -79,16 +80,16 @@ impl Chromium {
         }
     }
 
-    /// Calls, and waits for the first event after that which is as wanted.
-    fn call_until(&mut self, method: &str, params: &Value, wanted: impl Fn(&Value) -> bool) {
+    /// Sends a command, then waits for a matching event.
+    fn call_until(&mut self, method: &str, params: &Value, matches: impl Fn(&Value) -> bool) {
         let mut next = self.events.len();
         self.call(method, params);
         loop {
-            if self.events[next..].iter().any(&wanted) {
+            if self.events[next..].iter().any(&matches) {
                 return;
             }
             next = self.events.len();
-            let event = self.hear();
+            let event = self.receive();
             self.events.push(event);
         }
     }
@@ -107,38 +108,42 @@ impl Chromium {
         self.call_until("Page.navigate", &json!({"url": address}), loaded);
     }
 
-    /// What an expression is in the page; a promise is waited for.
-    pub fn ask(&mut self, expression: &str) -> Value {
+    /// Evaluates an expression in the page, awaiting it if it is a promise.
+    pub fn eval(&mut self, expression: &str) -> Value {
         let params = json!({
             "expression": expression, "awaitPromise": true, "returnByValue": true,
         });
-        let mut answer = self.call("Runtime.evaluate", &params);
-        assert!(answer["exceptionDetails"].is_null(), "{expression}: {answer}");
-        answer["result"]["value"].take()
+        let mut response = self.call("Runtime.evaluate", &params);
+        assert!(response["exceptionDetails"].is_null(), "{expression}: {response}");
+        response["result"]["value"].take()
     }
 
-    /// Does what leads to another page, and waits for that.
-    pub fn leave(&mut self, expression: &str) {
+    /// Evaluates an expression that navigates, and waits for the new page to load.
+    pub fn eval_and_navigate(&mut self, expression: &str) {
         let loaded = |event: &Value| event["method"] == "Page.loadEventFired";
         self.call_until("Runtime.evaluate", &json!({"expression": expression}), loaded);
     }
 
-    /// What an expression that gives a text gives.
+    /// Evaluates an expression that yields a string.
     pub fn text(&mut self, expression: &str) -> String {
-        let value = self.ask(expression);
+        let value = self.eval(expression);
         value.as_str().unwrap_or_else(|| panic!("{expression} is {value}")).to_owned()
     }
 
     /// Waits until an expression is true in the page, 20 seconds at most.
     pub fn wait(&mut self, expression: &str) {
-        let came = self.ask(&format!(
+        let satisfied = self.eval(&format!(
             "(async () => {{ for (let i = 0; i < 2000; i++) {{ if ({expression}) return true; \
              await new Promise(go => setTimeout(go, 10)); }} return false; }})()"
         ));
-        assert!(came == true, "never came: {expression}\n{}", self.text("document.body.innerText"));
+        assert!(
+            satisfied == true,
+            "timed out: {expression}\n{}",
+            self.text("document.body.innerText")
+        );
     }
 
-    /// Presses a key and lets it go.
+    /// Presses and releases a key.
     pub fn press(&mut self, key: &str) {
         let (code, text) = match key {
             "Tab" => (9, ""),
@@ -157,7 +162,7 @@ impl Chromium {
         }
     }
 
-    /// Follows an address that is a file, and reads it.
+    /// Downloads a URL and returns the file's content.
     pub fn download(&mut self, address: &str) -> String {
         let folder = self.folder.path().join("downloads");
         let allow = json!({"behavior": "allow", "downloadPath": folder, "eventsEnabled": true});
@@ -169,31 +174,30 @@ impl Chromium {
         std::fs::read_to_string(file.path()).expect("a text")
     }
 
-    /// Writes what the tab shows as a picture: this many pixels wide, and as high as it is.
-    pub fn picture(&mut self, path: &Path, width: u32, height: u32) {
+    /// Saves a full-page screenshot at this viewport size.
+    pub fn screenshot(&mut self, path: &Path, width: u32, height: u32) {
         let size =
             json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
         self.call("Emulation.setDeviceMetricsOverride", &size);
         let whole = json!({"captureBeyondViewport": true});
-        let picture = self.call("Page.captureScreenshot", &whole);
+        let screenshot = self.call("Page.captureScreenshot", &whole);
         let file = File::create(path).expect("the picture can be written");
         let decode = Command::new("base64").arg("-d").stdin(Stdio::piped()).stdout(file).spawn();
         let mut decode = decode.expect("base64 of coreutils");
-        let text = picture["data"].as_str().expect("a picture").as_bytes();
+        let text = screenshot["data"].as_str().expect("a picture").as_bytes();
         decode.stdin.take().expect("it is piped").write_all(text).expect("it reads");
         assert!(decode.wait().expect("it ends").success());
     }
 
-    /// What a page must not do: ask another host than this, or complain (errors, broken policy).
-    pub fn offences(&self, host: &str) -> Vec<String> {
-        let is_offence = |event: &&Value| {
+    /// Requests to other hosts, console errors, exceptions and content policy violations.
+    pub fn violations(&self, host: &str) -> Vec<String> {
+        let is_violation = |event: &&Value| {
             let params = &event["params"];
             match event["method"].as_str() {
                 Some("Network.requestWillBeSent") => {
                     let url = params["request"]["url"].as_str().unwrap_or_default();
                     !url.starts_with(&format!("http://{host}/"))
                 }
-                // A browser asks every server for an icon, which no page has named.
                 Some("Log.entryAdded") => {
                     let entry = &params["entry"];
                     entry["level"] == "error"
@@ -203,13 +207,13 @@ impl Chromium {
                 _ => false,
             }
         };
-        self.events.iter().filter(is_offence).map(Value::to_string).collect()
+        self.events.iter().filter(is_violation).map(Value::to_string).collect()
     }
 }
 
 impl Drop for Chromium {
     fn drop(&mut self) {
-        // It may have ended before, which is told elsewhere. Its folder can go only after it.
+        // It may have exited already. Wait for it, so that its folder can be removed.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,5 +1,5 @@
-//! What `check export` writes, as the programs read it that it is written for: every committed
-//! trace, and one whose names try to be markup.
+//! Feeds the output of `check export` to the tools it is meant for: every committed trace, and one
+//! with markup in its names.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use crate::chromium::Chromium;
 use crate::packages::{from_npm, from_pypi};
 use crate::target;
 
-/// Each trace by its name, and as this format has it.
+/// The name, content and export of each trace.
 fn exports(format: &str) -> Vec<(String, Trace, String)> {
     let format = Format::by_name(format).expect("a format");
     let paths = files::committed(&target()).expect("traces are committed");
@@ -32,17 +32,18 @@ fn exports(format: &str) -> Vec<(String, Trace, String)> {
     written.collect()
 }
 
-/// What a program that reads standard input answers.
-fn answer(command: &mut Command, input: &str) -> String {
+/// Pipes `input` through a program and returns its standard output.
+fn pipe(command: &mut Command, input: &str) -> String {
     let command = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut process = command.spawn().expect("./.ci/run installs the program");
     let mut to = process.stdin.take().expect("it is piped");
-    // It may answer before it has read all, and wait until that is read.
+    // Write from another thread: the program may fill its output pipe before it has read
+    // everything.
     std::thread::scope(|scope| {
         scope.spawn(move || to.write_all(input.as_bytes()));
-        let said = process.wait_with_output().expect("it ends");
-        assert!(!said.stdout.is_empty(), "{}", String::from_utf8_lossy(&said.stderr));
-        String::from_utf8(said.stdout).expect("a text")
+        let output = process.wait_with_output().expect("it ends");
+        assert!(!output.stdout.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).expect("a text")
     })
 }
 
@@ -53,30 +54,30 @@ fn mermaid_reads_each_step() {
     };
     let mut chromium = Chromium::start();
     chromium.open("about:blank");
-    chromium.ask(&format!("{mermaid};0"));
+    chromium.eval(&format!("{mermaid};0"));
     let mut read = |text: &str| {
-        chromium.ask(&format!(
+        chromium.eval(&format!(
             "mermaid.parse({text}).then(() => mermaid.mermaidAPI.getDiagramFromText({text}))\
              .then(it => [it.type, it.db.getMessages().length], why => String(why))",
             text = json!(text)
         ))
     };
     for (name, trace, text) in exports("mermaid") {
-        // A frame in red begins, says what is violated, and ends.
+        // The red frame adds three elements: its start, the violation, and its end.
         let frame = if trace.header.verdict == "violated" { 3 } else { 0 };
         assert_eq!(read(&text), json!(["sequence", trace.steps.len() + frame]), "{name}\n{text}");
     }
-    let refused = read("sequenceDiagram\n    Note ovr b1: x\n");
-    assert!(refused.as_str().is_some_and(|why| why.contains("Parse error")), "{refused}");
+    let invalid = read("sequenceDiagram\n    Note ovr b1: x\n");
+    assert!(invalid.as_str().is_some_and(|why| why.contains("Parse error")), "{invalid}");
 }
 
 #[test]
 fn plantuml_reads_each_broker() {
     let exports = exports("plantuml");
-    let refused = "@startuml\nnote ovr b1 : x\n@enduml\n";
-    let all: String = exports.iter().map(|(_, _, text)| text.as_str()).chain([refused]).collect();
-    let answer = answer(Command::new("plantuml").arg("-syntax"), &all);
-    let mut lines = answer.lines();
+    let invalid = "@startuml\nnote ovr b1 : x\n@enduml\n";
+    let all: String = exports.iter().map(|(_, _, text)| text.as_str()).chain([invalid]).collect();
+    let output = pipe(Command::new("plantuml").arg("-syntax"), &all);
+    let mut lines = output.lines();
     for (name, trace, text) in &exports {
         let nodes = format!("({} participants)", trace.header.bounds.brokers + 1);
         let read = [lines.next(), lines.next()];
@@ -85,8 +86,8 @@ fn plantuml_reads_each_broker() {
     assert_eq!(lines.next(), Some("ERROR"));
 }
 
-/// Answers with a line for each trace: the step of each state, or what is wrong. The parser makes a
-/// type for each record it reads; one for all that are alike takes a tenth of the time.
+/// Prints a line per trace: the step number of each state, or the error. The parser creates a type
+/// for every record; caching those makes it ten times faster.
 const READ_ITF: &str = "
 import collections, functools, itf_py, json, sys
 alike = functools.cache(collections.namedtuple)
@@ -106,8 +107,8 @@ fn itf_has_a_state_for_each_step() {
     let exports = exports("itf");
     let texts = exports.iter().map(|(_, _, text)| text.as_str());
     let texts: Vec<&str> = texts.chain(["{\"states\": []}"]).collect();
-    let answer = answer(Command::new(python).args(["-c", READ_ITF]), &json!(texts).to_string());
-    let mut lines = answer.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+    let output = pipe(Command::new(python).args(["-c", READ_ITF]), &json!(texts).to_string());
+    let mut lines = output.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
     for (name, trace, _) in &exports {
         let steps: Vec<usize> = (0..=trace.steps.len()).collect();
         assert_eq!(lines.next(), Some(json!(steps)), "{name}");

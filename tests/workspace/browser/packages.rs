@@ -1,4 +1,4 @@
-//! Packages of npm and PyPI, fetched once into `target/`: no test needs them but those here.
+//! The npm and PyPI packages that only these tests need, fetched once into `target/`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -14,24 +14,24 @@ const OFFLINE: [&str; 7] = [
     "ConnectTimeoutError",
 ];
 
-/// Runs what fetches a package. False, with the reason printed, only if there is no network.
+/// Runs a download command. Returns false if there is no network, and panics on any other error.
 fn fetch(package: &str, command: &mut Command) -> bool {
     let Output { status, stderr, .. } = command.output().expect("./.ci/run installs the program");
-    let said = String::from_utf8_lossy(&stderr);
-    let offline = OFFLINE.iter().any(|code| said.contains(code));
-    assert!(status.success() || offline, "{package}: {said}");
+    let stderr = String::from_utf8_lossy(&stderr);
+    let offline = OFFLINE.iter().any(|code| stderr.contains(code));
+    assert!(status.success() || offline, "{package}: {stderr}");
     if !status.success() {
-        println!("left out: {package} cannot be fetched without a network");
+        println!("skipped: {package} cannot be fetched without a network");
     }
     status.success()
 }
 
-/// A file of a package of npm, such as `dist/it.js` of `it`. None only without a network.
+/// Reads a file from an npm package. `None` if there is no network.
 pub fn from_npm(target: &Path, name: &str, version: &str, file: &str) -> Option<String> {
     let packed = format!("{name}-{version}.tgz");
     let package = format!("{name}@{version}");
     let mut npm = Command::new("npm");
-    // By itself it goes on trying for minutes where there is no network.
+    // By default npm retries for minutes when offline.
     npm.args(["--fetch-retry-mintimeout=1000", "--fetch-retry-maxtimeout=5000"]);
     npm.current_dir(target).args(["pack", &package]);
     if !target.join(&packed).exists() && !fetch(&package, &mut npm) {
@@ -44,18 +44,18 @@ pub fn from_npm(target: &Path, name: &str, version: &str, file: &str) -> Option<
     Some(String::from_utf8(text.stdout).expect("a text"))
 }
 
-/// A Python that knows this package of PyPI. None only without a network.
+/// A Python interpreter with this PyPI package installed. `None` if there is no network.
 pub fn from_pypi(target: &Path, name: &str, version: &str) -> Option<PathBuf> {
     let folder = target.join(format!("{name}-{version}"));
     let python = folder.join("bin/python");
-    let mut known = Command::new(&python);
-    let known = known.args(["-c", &format!("import {}", name.replace('-', "_"))]).output();
-    if known.is_ok_and(|known| known.status.success()) {
+    let mut import = Command::new(&python);
+    let import = import.args(["-c", &format!("import {}", name.replace('-', "_"))]).output();
+    if import.is_ok_and(|import| import.status.success()) {
         return Some(python);
     }
-    let made = Command::new("python3").args(["-m", "venv", "--clear"]).arg(&folder).output();
-    let made = made.expect("python3 is installed");
-    assert!(made.status.success(), "python3 -m venv: {}", String::from_utf8_lossy(&made.stdout));
+    let venv = Command::new("python3").args(["-m", "venv", "--clear"]).arg(&folder).output();
+    let venv = venv.expect("python3 is installed");
+    assert!(venv.status.success(), "python3 -m venv: {}", String::from_utf8_lossy(&venv.stdout));
     let package = format!("{name}=={version}");
     let mut pip = Command::new(&python);
     fetch(&package, pip.args(["-m", "pip", "install", &package])).then_some(python)

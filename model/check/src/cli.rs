@@ -1,0 +1,155 @@
+//! The command `check`: from its arguments to its output and exit code.
+//!
+//! `dispatch` leads to the module of each subcommand. A subcommand returns its result as text, and
+//! [`main`] prints it.
+
+// Input.
+mod args;
+mod model_args;
+mod traces;
+
+// Subcommands.
+mod bench;
+mod inspect;
+mod list;
+mod mutants;
+mod record;
+mod run;
+pub mod suite;
+mod twin;
+
+// Output.
+mod counterexample;
+pub mod exit;
+pub mod formats;
+mod progress;
+
+mod parallel;
+
+use std::io::Write;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use clap::{CommandFactory, Parser};
+use klog_trace::usage::{one_line, say};
+use levelwise::panic_message;
+
+use args::{Args, Command};
+
+/// One line that says what is wrong and what to do.
+type UsageError = String;
+
+/// The exit code and the text for standard output.
+type CommandResult = Result<(u8, String), UsageError>;
+
+/// Parses the arguments, runs the command and prints its result.
+pub fn main() -> ExitCode {
+    report_panics_in_one_line();
+    let args = match Args::try_parse() {
+        Ok(args) => args,
+        Err(error) if error.use_stderr() => {
+            let is_command = |word: &String| Args::command().find_subcommand(word).is_some();
+            let subcommand = std::env::args().nth(1).filter(is_command);
+            say(&one_line("check", subcommand.as_deref(), &error.to_string()));
+            return ExitCode::from(exit::USAGE);
+        }
+        // `--help` or `--version`.
+        Err(error) => return print(&error.to_string(), exit::OK),
+    };
+    let interrupted = Arc::new(AtomicBool::new(false));
+    if args.searches() {
+        handle_signals(&interrupted);
+    }
+    match dispatch(args, &interrupted) {
+        Ok((code, text)) => print(&text, code),
+        Err(error) => {
+            say(&format!("check: {error}"));
+            ExitCode::from(exit::USAGE)
+        }
+    }
+}
+
+fn dispatch(args: Args, interrupted: &Arc<AtomicBool>) -> CommandResult {
+    match args.command {
+        None => run::validate_engine(&args.options).map(|()| match args.suite {
+            args::Suite::Ci => suite::standard(&args.options, interrupted),
+            args::Suite::Deep => suite::deep(&args.options, interrupted),
+        }),
+        Some(Command::Run(command)) => run::run_one(&command, interrupted),
+        Some(Command::Suite(command)) => {
+            run::validate_engine(&command.options)?;
+            suite::custom(&command, interrupted)
+        }
+        Some(Command::Twin(command)) => twin::twin(&command, interrupted),
+        Some(Command::Mutants(command)) => mutants::mutants(&command, interrupted),
+        Some(Command::Bench(command)) => bench::bench(&command),
+        Some(Command::List(command)) => list::list(&command),
+        Some(Command::Record(command)) => record::record_catalogue(&command),
+        Some(Command::Show(command)) => inspect::show(&command),
+        Some(Command::Export(command)) => inspect::export(&command),
+        Some(Command::Explain(command)) => inspect::explain(&command),
+        Some(Command::Compare(command)) => inspect::compare(&command),
+        Some(Command::Find(command)) => inspect::find(&command),
+        Some(Command::Completions { shell }) => {
+            let mut text = Vec::new();
+            clap_complete::generate(shell, &mut Args::command(), "check", &mut text);
+            Ok((exit::OK, String::from_utf8(text).expect("completion scripts are UTF-8")))
+        }
+        Some(Command::Explore(command)) => inspect::explore(&command),
+    }
+}
+
+/// Reports a panic like any other error. If the model panicked, the report has the path to it.
+fn report_panics_in_one_line() {
+    std::panic::set_hook(Box::new(|panic| {
+        let message = panic_message(panic.payload()).replace('\n', " ");
+        let location =
+            panic.location().map(|location| format!(" at {}:{}", location.file(), location.line()));
+        say(&format!("check: panicked{}: {message}", location.unwrap_or_default()));
+    }));
+}
+
+/// Prints the result. Exits with `code`, unless writing fails.
+fn print(text: &str, code: u8) -> ExitCode {
+    let mut out = std::io::stdout().lock();
+    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+        // A closed pipe (`check | head`) is not an error.
+        Err(e) if e.kind() != std::io::ErrorKind::BrokenPipe => {
+            say(&format!("check: cannot write the result: {e}; free some space"));
+            ExitCode::from(exit::INTERNAL)
+        }
+        _ => ExitCode::from(code),
+    }
+}
+
+/// Makes a termination signal stop the search, so that the partial result is printed. If a handler
+/// cannot be registered, only that result is lost.
+fn handle_signals(interrupted: &Arc<AtomicBool>) {
+    use signal_hook::consts::{SIGINT, SIGTERM};
+    let register = |signal, flag: &Arc<AtomicBool>| {
+        let _ = signal_hook::flag::register(signal, Arc::clone(flag));
+    };
+    register(SIGINT, interrupted);
+    register(SIGTERM, interrupted);
+    #[cfg(unix)]
+    {
+        register(signal_hook::consts::SIGHUP, interrupted);
+        // Treat the file size limit (`ulimit -f`) like a full disk: the write fails.
+        register(signal_hook::consts::SIGXFSZ, &Arc::default());
+    }
+}
+
+/// The error for an unknown name; `list` is the topic of `check list` that has the valid ones.
+fn unknown<'a>(
+    what: &str,
+    name: &str,
+    known: impl Iterator<Item = &'a str>,
+    list: &str,
+) -> UsageError {
+    let known: Vec<&str> = known.collect();
+    format!(
+        "unknown {what} `{name}`: expected one of {} (see `check list {list}`)",
+        known.join(", ")
+    )
+}

@@ -1,0 +1,470 @@
+//! The subcommands and flags of `check`. The doc comments here are its help text.
+
+use std::path::PathBuf;
+
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
+use klog_show::export;
+use klog_show::predicate::HELP;
+
+use super::formats::{FORMATS, Format};
+use super::model_args::{ModelArgs, in_range};
+
+const EXAMPLES: &str = "\
+Examples:
+  check                                             the standard suite, about a minute
+  check --suite deep                                large scenarios, up to an hour
+  check run --scenario one-crash --protocol kafka-0.10
+                                                    the shortest trace that loses a record
+  check run --scenario one-crash --fault truncate-to-hw --format json
+  check run --brokers 3 --records 2 --moves 1 --crashes 1 --min-isr 2
+  check run --scenario one-crash --protocol kafka-0.10 --record out
+                                                    the same, saved for show and conform replay
+  check run --scenario three-brokers --memory-limit 256M --spill tmp --checkpoint ckpt
+                                                    spill to disk, and write a checkpoint
+  check run --scenario three-brokers --resume ckpt  resume that search
+  check twin --module kip320 --replicas 3 --log-size 2 --max-records 2 --max-leader-epoch 2
+                                                    the public TLA+ module, with TLC's state counts
+  check show traces/diverge/kip101-scenario-1.jsonl
+  check export traces/diverge/kip101-scenario-1.jsonl --to mermaid
+  check explain traces/diverge/kip101-scenario-1.jsonl
+  check compare kafka-0.10 klog --trace traces/diverge/kip101-scenario-1.jsonl
+  check find 'b1.hw < b2.hw and controller.leader = b1' --scenario fast-failover
+  check explore --scenario one-crash --protocol kafka-0.10
+";
+
+/// Does a replication rule lose a committed record under any interleaving?
+#[derive(Debug, Parser)]
+#[command(
+    name = "check",
+    version,
+    before_help = EXAMPLES,
+    max_term_width = 100,
+    args_conflicts_with_subcommands = true
+)]
+pub struct Args {
+    #[command(subcommand)]
+    pub command: Option<Command>,
+    /// The suite to run when no command is given. On two cores with 16 GiB, ci takes a minute and
+    /// deep up to an hour.
+    #[arg(long, value_enum, default_value_t = Suite::Ci)]
+    pub suite: Suite,
+    #[command(flatten)]
+    pub options: SearchOptions,
+}
+
+/// What `check` runs without a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Suite {
+    /// The standard suite: each Kafka version, each fault, and klog in every small scenario.
+    Ci,
+    /// klog in the large scenarios; safety properties only.
+    Deep,
+}
+
+impl Args {
+    /// Whether the command prints a partial result when it is interrupted.
+    pub fn searches(&self) -> bool {
+        use Command::{Mutants, Run, Suite, Twin};
+        matches!(self.command, None | Some(Run(_) | Suite(_) | Twin(_) | Mutants(_)))
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Model-check one protocol in one scenario.
+    Run(Run),
+    /// Run the checks in a suite file and compare them with its expected results.
+    Suite(CustomSuite),
+    /// Check a port of one of Kafka's public TLA+ modules, for comparison with TLC.
+    Twin(Twin),
+    /// Mutate each rule of the model and report which check kills each mutant.
+    Mutants(Mutants),
+    /// Benchmark the search engine against other model checkers.
+    Bench(Bench),
+    /// List protocols, faults, rules, properties, actions, scenarios, traces or bug reports.
+    List(List),
+    /// Regenerate the committed counterexample and witness traces.
+    Record(Record),
+    /// Print a trace step by step, or draw it.
+    Show(Show),
+    /// Convert a trace to another tool's format, or to an HTML report.
+    Export(Export),
+    /// Explain a trace: the effect of each step, and the point of no return.
+    Explain(Explain),
+    /// Replay one trace under two protocols and show where they diverge.
+    Compare(Compare),
+    /// Find the shortest path to a state that satisfies a predicate.
+    Find(Find),
+    /// Print a shell completion script.
+    Completions {
+        /// The shell to generate it for.
+        shell: clap_complete::Shell,
+    },
+    /// Step through a scenario in the browser.
+    Explore(Explore),
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct Run {
+    #[command(flatten)]
+    pub model: ModelArgs,
+    /// Check only this property or witness (`check list properties`).
+    #[arg(long)]
+    pub property: Option<String>,
+    /// Also check the progress (liveness) properties: the partition can settle, delayed produces
+    /// can complete, and no fair behaviour livelocks. Keeps the whole state graph in memory.
+    #[arg(long, conflicts_with_all = ["hosts", "spill", "checkpoint", "resume", "property"])]
+    pub progress: bool,
+    /// Merge equivalent states: renumber partition epochs from the oldest in use, and ignore the
+    /// progress of followers that do not count for the high watermark. Not with faults.
+    #[arg(long, conflicts_with = "progress")]
+    pub symmetry: bool,
+    /// Save each counterexample and witness as a trace in this folder.
+    #[arg(long, value_name = "FOLDER")]
+    pub record: Option<PathBuf>,
+    #[command(flatten)]
+    pub files: FileOptions,
+    #[command(flatten)]
+    pub hosts: HostOptions,
+    #[command(flatten)]
+    pub options: SearchOptions,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct CustomSuite {
+    /// A JSON file with a scenario, a protocol and an expected verdict in each row
+    /// (docs/suite.schema.json).
+    pub file: PathBuf,
+    #[command(flatten)]
+    pub options: SearchOptions,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct Twin {
+    /// The module: hw, kip101, kip279, kip320-first-try, kip320 or async-isr.
+    #[arg(long)]
+    pub module: String,
+    /// Number of replicas.
+    #[arg(long, default_value_t = 3, allow_negative_numbers = true)]
+    pub replicas: u8,
+    /// Maximum number of records in a log [default: 2].
+    #[arg(long, allow_negative_numbers = true)]
+    pub log_size: Option<u8>,
+    /// Total number of records written [default: 2].
+    #[arg(long, allow_negative_numbers = true)]
+    pub max_records: Option<u8>,
+    /// The largest leader epoch; the first is 0 [default: 2].
+    #[arg(long, allow_negative_numbers = true)]
+    pub max_leader_epoch: Option<u8>,
+    /// async-isr: the largest offset in the state constraint [default: 1].
+    #[arg(long, allow_negative_numbers = true)]
+    pub max_offset: Option<u8>,
+    /// async-isr: the largest version in the state constraint [default: 2].
+    #[arg(long, allow_negative_numbers = true)]
+    pub max_version: Option<u8>,
+    /// Check only this property, and stop at its shortest counterexample.
+    #[arg(long)]
+    pub property: Option<String>,
+    /// Remove this guard from the module.
+    #[arg(long, value_name = "GUARD")]
+    pub without: Option<String>,
+    /// Merge states that differ only by a permutation of the replicas.
+    #[arg(long)]
+    pub symmetry: bool,
+    #[command(flatten)]
+    pub files: FileOptions,
+    #[command(flatten)]
+    pub hosts: HostOptions,
+    #[command(flatten)]
+    pub options: SearchOptions,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct Mutants {
+    /// Mutate only this rule (`check list rules`).
+    #[arg(long, value_name = "NAME")]
+    pub rule: Option<String>,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t = MutantFormat::Human)]
+    pub format: MutantFormat,
+    /// Number of mutants to check in parallel. Does not affect the result.
+    #[arg(long, value_name = "N", allow_negative_numbers = true,
+        value_parser = clap::value_parser!(u16).range(1..=256))]
+    pub threads: Option<u16>,
+}
+
+/// Output formats of `check mutants`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum MutantFormat {
+    /// Plain text.
+    Human,
+    /// Markdown tables.
+    Markdown,
+    /// One JSON document.
+    Json,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct Bench {
+    /// Run only this benchmark.
+    #[arg(long, value_name = "NAME")]
+    pub only: Option<String>,
+    /// Runs per benchmark; the median is reported.
+    #[arg(long, default_value_t = 5, allow_negative_numbers = true,
+        value_parser = in_range(1..=99))]
+    pub runs: u8,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t = BenchFormat::Human)]
+    pub format: BenchFormat,
+    /// Run one side of a benchmark once, in this process, such as election/1.
+    #[arg(long, conflicts_with_all = ["only", "runs", "format"])]
+    pub case: Option<String>,
+}
+
+/// Output formats of `check bench`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum BenchFormat {
+    /// Plain text.
+    Human,
+    /// One JSON document.
+    Json,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct List {
+    /// What to list.
+    #[arg(value_enum)]
+    pub what: Topic,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Topic {
+    /// The ladder: Kafka versions, each defined as klog plus faults.
+    Protocols,
+    /// Known bugs that can be injected with --fault, and what catches each.
+    Faults,
+    /// Safety properties, progress properties and witnesses.
+    Properties,
+    /// The kinds of step in a trace.
+    Actions,
+    /// Scenarios with their bounds.
+    Scenarios,
+    /// The committed traces.
+    Traces,
+    /// Public bug reports, and how each is covered here.
+    Cases,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct Record {
+    /// The output folder; traces go into its `conform/` and `diverge/`.
+    #[arg(long, default_value = "traces")]
+    pub to: PathBuf,
+    /// Write nothing, only report which files differ (exit 16 if any does).
+    #[arg(long)]
+    pub check: bool,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct Show {
+    /// The trace file (`check list traces`).
+    pub trace: PathBuf,
+    /// Output format.
+    #[arg(long = "as", value_enum, default_value_t = ShowAs::Text)]
+    pub show_as: ShowAs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum ShowAs {
+    /// Each step and what it changes.
+    Text,
+    /// A sequence diagram.
+    Svg,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct Export {
+    /// The trace file. With --to html, several files or folders are allowed.
+    #[arg(required = true, value_name = "TRACE")]
+    pub traces: Vec<PathBuf>,
+    /// Output format.
+    #[arg(long, value_name = "FORMAT", value_parser = export_format())]
+    pub to: export::Format,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct Explain {
+    /// The trace file (`check list traces`).
+    pub trace: PathBuf,
+    /// Explore at most this many states to find the point of no return.
+    #[arg(long, value_name = "N", default_value_t = 200_000)]
+    pub max_states: usize,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct Compare {
+    /// A protocol, optionally with faults: kafka-0.10, klog+truncate-to-hw.
+    pub one: String,
+    /// The protocol to compare it with.
+    pub other: String,
+    /// The trace to replay under both.
+    #[arg(long)]
+    pub trace: PathBuf,
+}
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = HELP)]
+pub struct Find {
+    /// The condition that the state must satisfy.
+    pub predicate: String,
+    #[command(flatten)]
+    pub model: ModelArgs,
+    /// Give up after this many states (exit 3).
+    #[arg(long, value_name = "N", default_value_t = 200_000)]
+    pub max_states: usize,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct Explore {
+    /// A trace file to open.
+    #[arg(conflicts_with = "stock")]
+    pub trace: Option<PathBuf>,
+    #[command(flatten)]
+    pub model: ModelArgs,
+    /// Serve stateright's own Explorer instead.
+    #[arg(long)]
+    pub stock: bool,
+    /// The address to listen on.
+    #[arg(long, default_value = "127.0.0.1:3000")]
+    pub address: std::net::SocketAddr,
+}
+
+/// The limits, engine and output format of a search.
+#[derive(Clone, Debug, ClapArgs)]
+pub struct SearchOptions {
+    /// Output format.
+    #[arg(long, value_name = "FORMAT", default_value = FORMATS[0].name, value_parser = format())]
+    pub format: Format,
+    /// How to report the status of a long search on standard error. (Unrelated to `check run
+    /// --progress`, which checks liveness.)
+    #[arg(long, value_name = "HOW", value_enum, default_value_t = ShowProgress::Auto)]
+    pub show_progress: ShowProgress,
+    /// Stop each search after this many distinct states, plus the remaining successors of the state
+    /// being expanded (exit 3).
+    #[arg(long, value_name = "N", allow_negative_numbers = true,
+        value_parser = count)]
+    pub max_states: Option<u64>,
+    /// Stop the whole command after this many seconds (exit 3).
+    #[arg(long, value_name = "S", allow_negative_numbers = true,
+        value_parser = clap::value_parser!(i64).range(1..=31_536_000))]
+    pub max_seconds: Option<i64>,
+    /// Stop each search at this depth; the initial state has depth 1 (exit 3).
+    #[arg(long, value_name = "N", allow_negative_numbers = true,
+        value_parser = clap::value_parser!(u32).range(1..))]
+    pub max_depth: Option<u32>,
+    /// Stop each search whose states need more memory than this, such as 512M or 16G (exit 3),
+    /// unless --spill is given.
+    #[arg(long, value_name = "SIZE", allow_negative_numbers = true, value_parser = size)]
+    pub memory_limit: Option<u64>,
+    /// Number of threads; one per core by default. A suite uses them to run searches in parallel.
+    /// Does not affect the result.
+    #[arg(long, value_name = "N", allow_negative_numbers = true,
+        value_parser = clap::value_parser!(u16).range(1..=256))]
+    pub threads: Option<u16>,
+    /// The search engine.
+    #[arg(long, value_enum, default_value_t = Engine::Levelwise)]
+    pub engine: Engine,
+    /// Detect fingerprint collisions by searching again with another hash seed (exit 70 if the
+    /// results differ).
+    #[arg(long)]
+    pub audit: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum ShowProgress {
+    /// `line` on a terminal, `plain` otherwise.
+    Auto,
+    /// One line, redrawn up to ten times a second.
+    Line,
+    /// A line after 1, 2, 5 and 10 seconds, then every 10.
+    Plain,
+    /// Like `plain`, as JSON objects.
+    Json,
+    /// No status output.
+    None,
+}
+
+/// See [`klog_model::search::Engine`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Engine {
+    /// This project's parallel breadth-first checker.
+    Levelwise,
+    /// stateright's breadth-first checker, for comparison (not for `check twin`).
+    Stateright,
+    /// The same search as a timely dataflow (what --hosts uses).
+    Timely,
+}
+
+/// Spilling and checkpointing.
+#[derive(Clone, Debug, ClapArgs)]
+pub struct FileOptions {
+    /// When --memory-limit is reached, spill to this folder instead of stopping. The result is the
+    /// same.
+    #[arg(long, value_name = "FOLDER")]
+    pub spill: Option<PathBuf>,
+    /// Write a checkpoint to this folder after each level of the search, for --resume.
+    #[arg(long, value_name = "FOLDER")]
+    pub checkpoint: Option<PathBuf>,
+    /// Resume from the checkpoint in this folder and keep updating it. The result is that of an
+    /// uninterrupted search.
+    #[arg(long, value_name = "FOLDER", conflicts_with = "checkpoint")]
+    pub resume: Option<PathBuf>,
+}
+
+/// Distributed search.
+#[derive(Clone, Debug, ClapArgs)]
+pub struct HostOptions {
+    /// Distribute the search over the processes in this file, one HOST:PORT per line.
+    #[arg(long, value_name = "FILE", requires = "process")]
+    #[arg(conflicts_with_all = ["spill", "checkpoint", "resume"])]
+    pub hosts: Option<PathBuf>,
+    /// The index of this process in the hosts file, from 0.
+    #[arg(long, value_name = "N", requires = "hosts")]
+    pub process: Option<usize>,
+    /// How long to wait for the other processes to connect.
+    #[arg(long, value_name = "S", default_value_t = 60, requires = "hosts")]
+    pub wait_seconds: u16,
+}
+
+fn export_format() -> impl TypedValueParser<Value = export::Format> {
+    let names = export::FORMATS.map(|format| PossibleValue::new(format.name).help(format.what));
+    PossibleValuesParser::new(names)
+        .map(|name| export::Format::by_name(&name).expect("clap validated the name"))
+}
+
+fn format() -> impl TypedValueParser<Value = Format> {
+    let names = FORMATS.map(|format| PossibleValue::new(format.name).help(format.description));
+    PossibleValuesParser::new(names)
+        .map(|name| Format::by_name(&name).expect("clap validated the name"))
+}
+
+/// Parses a positive number of states.
+fn count(text: &str) -> Result<u64, String> {
+    let number = text.parse().ok().filter(|number| *number > 0);
+    number.ok_or_else(|| format!("it is not in 1..={}", u64::MAX))
+}
+
+/// Parses a number of bytes. K, M, G and KiB, MiB, GiB all mean powers of 1024.
+fn size(text: &str) -> Result<u64, String> {
+    let number = text.strip_suffix("iB").unwrap_or(text);
+    let units = [('K', 10), ('M', 20), ('G', 30)];
+    let in_units =
+        units.iter().find_map(|(unit, shift)| Some((number.strip_suffix(*unit)?, *shift)));
+    let (digits, shift) = in_units.unwrap_or((text, 0));
+    let bytes = digits.parse::<u64>().ok().and_then(|n| n.checked_mul(1 << shift));
+    let bytes = bytes.filter(|bytes| *bytes >= 1 << 20);
+    let max = u64::MAX >> 30;
+    let hint = "expected a size such as 512M, 16G or 16GiB";
+    bytes.ok_or_else(|| format!("{hint}, from 1M to {max}G"))
+}

@@ -1,0 +1,192 @@
+//! A counterexample as text: the effects of each step, and the commands to examine it further.
+
+use std::fmt::Write as _;
+
+use klog_model::report::{Report, Row, Within};
+use klog_model::text;
+use klog_show::gist::gist;
+use klog_trace::property::{Reason, broken};
+use klog_trace::{Action, Step, Told};
+
+use super::model_args::model_flags;
+use crate::explorer::link::StepCode;
+use crate::explorer::models::ModelSide;
+use crate::explorer::navigator::{
+    CachingNavigator, Navigator as _, describe_recoverability, new_violations, taken,
+};
+use crate::explorer::search::holders;
+
+/// Limits the search for the point of no return to a second or two.
+const MAX_STATES: usize = 50_000;
+
+/// Describes the path of a result row: with the effects of each step if it can be replayed,
+/// otherwise one sentence per step. Empty if the path is unknown.
+pub fn counterexample(run: &Report, row: &Row) -> String {
+    let Some(sentences) = &row.told else { return String::new() };
+    let replay = row.path.as_ref().and_then(|path| navigator_and_path(run, path));
+    let Some((navigator, path)) = replay else { return text::path(sentences) };
+    let end = navigator.follow(&path, usize::MAX);
+    let steps = taken(end.recent);
+    // A cycle refers to its first step by number, so no step may be folded.
+    if let Some(first) = row.round_from {
+        let text = describe_steps(&end.before, &steps, QuietSteps::List);
+        return format!("{text}      repeats forever from step {first}\n");
+    }
+    let text = describe_steps(&end.before, &steps, QuietSteps::Fold);
+    format!("{text}\n{}\n", describe_recoverability(&navigator, &path, MAX_STATES))
+}
+
+/// `None` for a TLA+ twin and for custom rules, which cannot be replayed here.
+fn navigator_and_path(
+    run: &Report,
+    path: &[Action],
+) -> Option<(CachingNavigator<ModelSide>, Vec<StepCode>)> {
+    let Within::Scenario(bounds) = &run.bounds else { return None };
+    let side = ModelSide::new(&text::protocol(run), &run.scenario, bounds.clone()).ok()?;
+    Some((CachingNavigator::new(side), path.iter().copied().map(StepCode::of).collect()))
+}
+
+/// The commands that open, record, replay and export the path of a result row.
+pub fn follow_up_commands(run: &Report, row: &Row) -> String {
+    let (Within::Scenario(bounds), Some(path)) = (&run.bounds, &row.path) else {
+        return String::new();
+    };
+    let rules = text::protocol(run);
+    let flags = model_flags(&run.scenario, &rules, bounds);
+    let codes: String = path.iter().map(|action| StepCode::of(*action).to_string()).collect();
+    let (of, at) = (&run.scenario, path.len());
+    let link = rules.replace('+', "%2B");
+    let (record, file) = match &row.trace {
+        Some(file) => (String::new(), file.clone()),
+        None => (
+            format!("  record   check run{flags} --property {} --record out\n", row.id),
+            format!("out/{of}-{rules}-{}.jsonl", row.id),
+        ),
+    };
+    format!(
+        "  open     check explore{flags}\n           \
+         http://127.0.0.1:3000/?of={of}&rules={link}&way={codes}&at={at}\n\
+         {record}  replay   conform replay {file}\n  export   check export {file} --to html\n"
+    )
+}
+
+/// How to print steps that change no log, high watermark, leader or ISR.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QuietSteps {
+    /// One line each.
+    List,
+    /// One line for each run of consecutive ones.
+    Fold,
+}
+
+/// Describes each step with its effects and the properties it violates. If a committed record is
+/// missing at the end, also tracks which brokers hold a copy.
+pub fn describe_steps(start: &Told, steps: &[Step], quiet: QuietSteps) -> String {
+    let lost = lost(start, steps);
+    let (mut text, mut view) = (String::new(), start.clone());
+    let mut folded: Vec<&Step> = Vec::new();
+    for step in steps {
+        let after = view.after(step);
+        let mut lines = gist(&view, step);
+        if let Some(record) = lost {
+            let (then, now) = (record.holders(&view), record.holders(&after));
+            if then != now {
+                lines.push(record.copies(&now));
+            }
+        }
+        let broken = new_violations(&view, &after);
+        view = after;
+        if lines.is_empty() && broken.is_empty() && quiet == QuietSteps::Fold {
+            folded.push(step);
+            continue;
+        }
+        text += &fold(&mut folded);
+        let mark = if broken.is_empty() { ' ' } else { '✗' };
+        let _ = writeln!(text, "{mark}{:>3}  {}", step.step, step.action);
+        for line in lines {
+            let _ = writeln!(text, "        {line}");
+        }
+        for (id, reason) in broken {
+            let _ = writeln!(text, "        ✗ {id}: {reason}");
+        }
+    }
+    text + &fold(&mut folded)
+}
+
+/// Drains a run of quiet steps into one line.
+fn fold(steps: &mut Vec<&Step>) -> String {
+    let line = match steps[..] {
+        [] => String::new(),
+        [step] => format!("{:>4}  {}\n", step.step, step.action),
+        [first, .., last] => {
+            let what = "steps that change no log, high watermark, leader or ISR";
+            format!("{:>4}  to {}: {} {what}\n", first.step, last.step, steps.len())
+        }
+    };
+    steps.clear();
+    line
+}
+
+pub fn final_view(start: &Told, steps: &[Step]) -> Told {
+    steps.iter().fold(start.clone(), |view, step| view.after(step))
+}
+
+/// A committed record that is missing from a broker that must have it.
+#[derive(Clone, Copy)]
+struct LostRecord {
+    offset: u8,
+    value: u8,
+}
+
+/// The record that is missing in the final state, if any.
+fn lost(start: &Told, steps: &[Step]) -> Option<LostRecord> {
+    broken(&final_view(start, steps)).find_map(|(_, reason)| match reason {
+        Reason::Missing { offset, value, .. } | Reason::Incomplete { offset, value, .. } => {
+            Some(LostRecord { offset, value })
+        }
+        _ => None,
+    })
+}
+
+impl LostRecord {
+    fn holders(self, view: &Told) -> Vec<String> {
+        holders(view, self.offset.into(), self.value).map(|id| format!("b{id}")).collect()
+    }
+
+    fn copies(self, holders: &[String]) -> String {
+        let Self { value, .. } = self;
+        match holders {
+            [] => format!("→ no copy of value {value} is left"),
+            [one] => format!("→ 1 copy of value {value}: {one}"),
+            more => format!("→ {} copies of value {value}: {}", more.len(), more.join(", ")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quiet_steps_are_folded_and_numbers_stay() {
+        let step = |step| Step {
+            step,
+            action: Action::ClockJump,
+            brokers: std::collections::BTreeMap::new(),
+            controller: None,
+            sent: Vec::new(),
+            discarded: Vec::new(),
+            idle: None,
+            published_to: Vec::new(),
+            answers: Vec::new(),
+            committed: Vec::new(),
+        };
+        let steps = [step(3), step(4), step(5)];
+        let mut all: Vec<&Step> = steps.iter().collect();
+        let what = "steps that change no log, high watermark, leader or ISR";
+        assert_eq!(fold(&mut all), format!("   3  to 5: 3 {what}\n"));
+        assert_eq!((all.len(), fold(&mut all)), (0, String::new()));
+        let one = fold(&mut vec![&steps[1]]);
+        assert_eq!(one, format!("   4  {}\n", Action::ClockJump));
+    }
+}

@@ -1,0 +1,353 @@
+//! The output formats of a search: plain text, JSON, JUnit XML and GitHub annotations.
+//!
+//! docs/check.schema.json is generated from [`Document`] and [`Line`], doc comments included.
+
+mod junit;
+
+use std::fmt::{self, Write as _};
+use std::io::IsTerminal;
+
+use clap::builder::styling::{AnsiColor, Style};
+use klog_model::report::{Outcome, Report, Row};
+use klog_model::text;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::counterexample::{counterexample, follow_up_commands};
+use super::exit::{self, Criterion, RowStatus, has_internal_error};
+
+/// The results of `check run`, `check twin` or a suite.
+#[derive(Clone, Copy, Debug)]
+pub struct Results<'a> {
+    /// Never empty.
+    pub runs: &'a [Report],
+    pub criterion: Criterion,
+    pub exit: u8,
+}
+
+/// A value of `--format`.
+#[derive(Clone, Copy)]
+pub struct Format {
+    pub name: &'static str,
+    pub description: &'static str,
+    write: fn(&Results<'_>) -> String,
+}
+
+/// Every format; the first is the default.
+pub const FORMATS: [Format; 5] = [
+    Format { name: "human", description: "Plain text", write: human },
+    Format { name: "json", description: "One JSON document", write: json },
+    Format {
+        name: "jsonl",
+        description: "JSON Lines: one object per property and one per run",
+        write: json_lines,
+    },
+    Format {
+        name: "junit",
+        description: "JUnit XML for CI systems: one test case per property",
+        write: junit::write,
+    },
+    Format {
+        name: "github",
+        description: "GitHub Actions workflow commands, shown as annotations",
+        write: github,
+    },
+];
+
+impl Format {
+    pub fn by_name(name: &str) -> Option<Self> {
+        FORMATS.into_iter().find(|format| format.name == name)
+    }
+
+    pub fn write(self, results: &Results<'_>) -> String {
+        (self.write)(results)
+    }
+}
+
+impl fmt::Debug for Format {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+/// The report of one run, or the table of a suite.
+fn human(results: &Results<'_>) -> String {
+    match (results.criterion, results.runs) {
+        (Criterion::Properties, [run]) => run_text(run),
+        (_, runs) => suite_text(runs, results.exit),
+    }
+}
+
+fn run_text(report: &Report) -> String {
+    let mut text = text::report(report);
+    for row in report.violated() {
+        if row.told.is_some() {
+            let (id, path, next) =
+                (row.id, counterexample(report, row), follow_up_commands(report, row));
+            let _ = writeln!(text, "\n{id} is violated by:\n\n{path}\n{next}");
+        }
+    }
+    for file in report.properties.iter().filter_map(|row| row.trace.as_ref()) {
+        let _ = writeln!(text, "recorded to {file}");
+    }
+    text
+}
+
+fn suite_text(reports: &[Report], code: u8) -> String {
+    let mut text = text::table(reports);
+    text += "\noutside: states with more failures than the protocol claims to tolerate; the \
+             properties\nabout committed records are not checked there\n";
+    let loss = reports.iter().find_map(|r| {
+        let row = r.violated().find(|row| row.id == "committed-survives")?;
+        Some((r, row, row.told.as_ref()?.len()))
+    });
+    if let Some((report, row, steps)) = loss {
+        let (protocol, scenario) = (text::protocol(report), &report.scenario);
+        let (path, next) = (counterexample(report, row), follow_up_commands(report, row));
+        let _ = writeln!(
+            text,
+            "\nThe shortest interleaving of {scenario} in which {protocol} loses a committed \
+             record ({steps} steps):\n\n{path}\n{next}"
+        );
+    }
+    let klog = || reports.iter().filter(|r| r.faults.is_empty());
+    let sum = |field: fn(&Report) -> u64| {
+        text::thousands(klog().filter(|r| r.exhausted()).map(field).sum())
+    };
+    let (states, outside) = (sum(|r| r.unique), sum(|r| r.outside_claim));
+    let _ = writeln!(
+        text,
+        "klog: {states} states in exhausted searches, {outside} of them outside the claim."
+    );
+    for r in klog().filter(|r| !r.exhausted()) {
+        let _ = writeln!(text, "{}", text::brief(r));
+    }
+    if code != exit::OK {
+        let _ = writeln!(text, "NOT everything is as expected and complete (exit {code}).");
+    }
+    text
+}
+
+/// Colour only emphasises these words; it carries no information of its own.
+const HIGHLIGHTED: [&str; 4] = ["VIOLATED", "NOT AS EXPECTED", "PANICKED", "✗"];
+
+/// Highlights failures on a terminal, or if `CLICOLOR_FORCE` is set. Respects `NO_COLOR` and
+/// `TERM=dumb`.
+pub fn colourize(text: String) -> String {
+    let terminal = || {
+        let enabled = anstyle_query::clicolor() != Some(false);
+        enabled && anstyle_query::term_supports_color() && std::io::stdout().is_terminal()
+    };
+    let coloured = !anstyle_query::no_color() && (anstyle_query::clicolor_force() || terminal());
+    if coloured { highlight(&text) } else { text }
+}
+
+fn highlight(text: &str) -> String {
+    let style = Style::new().bold().fg_color(Some(AnsiColor::Red.into()));
+    let paint = |text: String, word: &&str| text.replace(word, &format!("{style}{word}{style:#}"));
+    HIGHLIGHTED.iter().fold(text.to_owned(), paint)
+}
+
+/// The output of `--format json`: one document for any number of runs.
+///
+/// It is deterministic except for `seconds`, `peak_rss_bytes`, `memo_hit_rate`, `spilled_bytes` and
+/// `resumed_levels`, unless a time or memory limit, an interruption or a disk error ended a search.
+#[derive(Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct Document<'a> {
+    /// The version of this format: `klog-check/1`.
+    pub schema: &'static str,
+    /// The runs, in the order of the plain-text table.
+    pub runs: &'a [Report],
+    /// The exit code of the command; see docs/checking.md.
+    pub exit: u8,
+}
+
+/// One line of `--format jsonl`. Each run has one line per property and witness, followed by one
+/// line for the run itself.
+#[derive(Serialize, JsonSchema)]
+#[serde(tag = "line", rename_all = "kebab-case")]
+#[schemars(deny_unknown_fields)]
+pub enum Line<'a> {
+    /// The result for one property or witness.
+    Property {
+        /// The number of its run, from 1.
+        run: usize,
+        /// The scenario (`check list scenarios`).
+        scenario: &'a str,
+        /// The protocol with any added faults: `kafka-0.10`, or `klog+FAULT`.
+        protocol: String,
+        /// Whether it passed.
+        judged: RowStatus,
+        /// The result, as in `properties` of `--format json`.
+        row: &'a Row,
+        /// The shortest counterexample or witness, one sentence per step; null if there is none.
+        path: Option<&'a [String]>,
+    },
+    /// The summary of one run.
+    Run {
+        /// The number of the run, from 1.
+        run: usize,
+        /// The scenario (`check list scenarios`).
+        scenario: &'a str,
+        /// The protocol with any added faults: `kafka-0.10`, or `klog+FAULT`.
+        protocol: String,
+        /// `exhausted` if every state within the budgets was explored, otherwise `bounded`.
+        verdict: &'static str,
+        /// What ended a bounded search: `depth`, `states`, `time`, `memory`, `interruption`,
+        /// `goal`, `panic`, `disk` or `worker`. Null if it was exhausted.
+        bounded_by: Option<&'static str>,
+        /// The number of properties and witnesses that failed.
+        failed: usize,
+        /// Distinct states.
+        unique: u64,
+        /// Generated states, the initial one included.
+        generated: u64,
+        /// Length of the longest shortest path, the initial state counted as 1.
+        depth: u64,
+        /// Wall-clock time of this run.
+        seconds: f64,
+    },
+}
+
+fn json(results: &Results<'_>) -> String {
+    let &Results { runs, exit, .. } = results;
+    let document = Document { schema: "klog-check/1", runs, exit };
+    serde_json::to_string_pretty(&document).expect("a report is plain data") + "\n"
+}
+
+fn json_lines(results: &Results<'_>) -> String {
+    let lines = (1..).zip(results.runs).flat_map(|(number, run)| lines_of(results, number, run));
+    let text = |line: Line<'_>| serde_json::to_string(&line).expect("a report is plain data");
+    lines.map(|line| text(line) + "\n").collect()
+}
+
+fn lines_of<'a>(results: &Results<'_>, number: usize, run: &'a Report) -> Vec<Line<'a>> {
+    let (scenario, criterion) = (run.scenario.as_str(), results.criterion);
+    let mut failed = 0;
+    let row = |row: &'a Row| {
+        let judged = criterion.status(run, row);
+        failed += usize::from(judged == RowStatus::Failed);
+        let (protocol, path) = (text::protocol(run), row.told.as_deref());
+        Line::Property { run: number, scenario, protocol, judged, row, path }
+    };
+    let mut lines: Vec<Line<'_>> = run.properties.iter().map(row).collect();
+    lines.push(Line::Run {
+        run: number,
+        scenario,
+        protocol: text::protocol(run),
+        verdict: run.verdict,
+        bounded_by: run.bounded_by,
+        failed,
+        unique: run.unique,
+        generated: run.generated,
+        depth: run.depth,
+        seconds: run.seconds,
+    });
+    lines
+}
+
+/// An error for each failed property, a warning for each bounded search, and a summary notice.
+fn github(results: &Results<'_>) -> String {
+    let mut commands = String::new();
+    for run in results.runs {
+        for row in &run.properties {
+            if results.criterion.status(run, row) == RowStatus::Failed {
+                let title = format!("{}: {}", title(run), row.id);
+                let message = format!("{}\n{}", verdict(row), counterexample(run, row));
+                commands += &workflow_command("error", &title, &message);
+            }
+        }
+        if has_internal_error(run) {
+            commands += &workflow_command("error", &title(run), &text::report(run));
+        } else if !run.as_far_as_asked() {
+            commands += &workflow_command("warning", &title(run), &text::brief(run));
+        }
+    }
+    let summary = match results.runs {
+        [run] => text::brief(run),
+        runs if results.exit == exit::OK => format!("{} runs, all as expected", runs.len()),
+        runs => format!("{} runs, not all as expected and complete", runs.len()),
+    };
+    commands + &workflow_command("notice", &format!("check (exit {})", results.exit), &summary)
+}
+
+/// Escapes the characters that are special in a workflow command.
+fn workflow_command(kind: &str, title: &str, message: &str) -> String {
+    let data = |text: &str| text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A");
+    let property = |text: &str| data(text).replace(':', "%3A").replace(',', "%2C");
+    format!("::{kind} title={}::{}\n", property(title), data(message.trim_end()))
+}
+
+/// For example `one-crash under kafka-0.10`.
+fn title(run: &Report) -> String {
+    format!("{} under {}", run.scenario, text::protocol(run))
+}
+
+/// The result of a row, and the expected result if it differs.
+fn verdict(row: &Row) -> String {
+    let describe = |outcome: Outcome, steps: Option<usize>| {
+        let word = match outcome {
+            Outcome::Holds => "holds",
+            Outcome::Violated => "violated",
+            Outcome::Witnessed => "witnessed",
+            Outcome::NotFound => "not found",
+        };
+        steps.map_or_else(|| word.to_owned(), |steps| format!("{word} at step {steps}"))
+    };
+    let found = describe(row.result, row.steps);
+    match row.expected {
+        Some(expected) if !row.as_expected() => {
+            format!("{found}; expected: {}", describe(expected, row.expected_steps))
+        }
+        _ => found,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klog_model::report::{Job, run};
+    use klog_model::scenario;
+    use klog_model::search::{Asked, Files, Limits};
+
+    use super::*;
+
+    fn loss() -> Report {
+        let scenario = scenario::by_name("one-crash").expect("a scenario");
+        let job = Job {
+            scenario: scenario.name.to_owned(),
+            protocol: klog_model::protocol::Protocol::by_name("a protocol").expect("a rung"),
+            bounds: scenario.bounds,
+            only: Some("committed-survives"),
+            asked: Asked::Safety,
+            symmetry: false,
+            expected: None,
+        };
+        run(&job, &Limits::default(), &Files::default()).expect("only files can fail")
+    }
+
+    #[test]
+    fn a_github_command_is_escaped_into_one_line() {
+        let mut run = loss();
+        run.scenario = "100 %, a:b\r\n::error::".to_owned();
+        let runs = [run];
+        let results = Results { runs: &runs, criterion: Criterion::Properties, exit: 12 };
+        let text = Format::by_name("github").expect("a format").write(&results);
+        let lines: Vec<&str> = text.lines().collect();
+        assert_eq!(lines.len(), 2, "{text}");
+        let title = "::error title=100 %25%2C a%3Ab%0D%0A%3A%3Aerror%3A%3A under kafka-0.10%3A \
+                 committed-survives::violated at step ";
+        assert!(lines[0].starts_with(title) && lines[0].contains("%0A   1  "), "{text}");
+        assert!(lines[1].starts_with("::notice title=check (exit 12)::"), "{text}");
+    }
+
+    #[test]
+    fn format_names_are_unique() {
+        for format in FORMATS {
+            assert_eq!(
+                Format::by_name(format.name).map(|it| it.description),
+                Some(format.description)
+            );
+        }
+    }
+}

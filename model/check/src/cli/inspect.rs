@@ -1,0 +1,202 @@
+//! The commands that examine one path: `show`, `export`, `explain`, `compare`, `find`, `explore`.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use klog_model::system::System;
+use klog_show::export::html::{Part, report};
+use klog_show::export::{self, Format};
+use klog_show::lanes::lanes_text;
+use klog_show::predicate::Predicate;
+use klog_show::sequence;
+use klog_show::text::differences;
+use klog_trace::{Step, Told, Trace};
+use stateright::Model as _;
+
+use super::args::{Compare, Explain, Explore, Export, Find, Show, ShowAs};
+use super::counterexample::{QuietSteps, describe_steps, final_view};
+use super::formats::colourize;
+use super::model_args::{DEFAULT_PROTOCOL, DEFAULT_SCENARIO};
+use super::traces::{read_trace, traces_in};
+use super::{CommandResult, exit};
+use crate::explorer::library::Library as _;
+use crate::explorer::link::StepCode;
+use crate::explorer::models::{ModelSide, Models, navigator_for, protocol_spec};
+use crate::explorer::navigator::{
+    CachingNavigator, Navigator as _, describe_recoverability, first_divergence, taken,
+};
+use crate::explorer::search::SearchResult;
+use crate::explorer::serve::Server;
+use crate::explorer::stock::StockModel;
+
+/// Limits the search for each trace's point of no return to a few seconds.
+const EXPORT_MAX_STATES: usize = 200_000;
+
+pub fn show(command: &Show) -> CommandResult {
+    let trace = read_trace(&command.trace)?;
+    let text = match command.show_as {
+        ShowAs::Text => klog_show::text::trace(&trace),
+        ShowAs::Svg => sequence::sequence(&trace),
+    };
+    Ok((exit::OK, text))
+}
+
+/// Converts one trace to another tool's format, or any number to one HTML report.
+pub fn export(command: &Export) -> CommandResult {
+    let mut files = Vec::new();
+    for path in &command.traces {
+        if path.is_dir() {
+            files.extend(traces_in(path)?);
+        } else {
+            files.push(path.clone());
+        }
+    }
+    let traces = files.iter().map(|file| read_trace(file));
+    let mut traces = traces.collect::<Result<Vec<_>, _>>()?;
+    // Counterexamples first.
+    traces.sort_by_key(|trace| trace.header.verdict != "violated");
+    let text = match (&traces[..], command.to) {
+        ([], _) => return Err("the folder has no traces; `check record` writes some".to_owned()),
+        (traces, Format { name: "html", .. }) => {
+            report(&traces.iter().map(report_section).collect::<Vec<_>>())
+        }
+        ([trace], to) => export::export(trace, to),
+        (_, Format { name, .. }) => {
+            return Err(format!(
+                "the {name} format holds a single trace; name one, or use --to html"
+            ));
+        }
+    };
+    Ok((exit::OK, text))
+}
+
+/// Annotates a trace with each step's alternatives and the point of no return. A trace recorded
+/// under custom rules cannot be replayed here and gets neither.
+fn report_section(trace: &Trace) -> Part<'_> {
+    let Ok(navigator) = navigator_for(trace) else { return trace.into() };
+    let path = StepCode::path(&trace.steps);
+    let others = trace.steps.iter().enumerate().map(|(at, taken)| {
+        let next = navigator.next(&path[..at]).into_iter().map(|next| next.step);
+        next.filter(|step| step.action != taken.action).collect::<Vec<Step>>()
+    });
+    let others = others.collect();
+    Part {
+        trace,
+        others,
+        mendable: Some(describe_recoverability(&navigator, &path, EXPORT_MAX_STATES)),
+    }
+}
+
+pub fn explain(command: &Explain) -> CommandResult {
+    let trace = read_trace(&command.trace)?;
+    let start = Told::at(&trace.start, trace.header.bounds.policy());
+    let title = sequence::title(&trace);
+    let recoverability = describe_recoverability(
+        &navigator_for(&trace)?,
+        &StepCode::path(&trace.steps),
+        command.max_states,
+    );
+    Ok((exit::OK, format!("{}\n{recoverability}\n", describe_path(&title, &start, &trace.steps))))
+}
+
+pub fn compare(command: &Compare) -> CommandResult {
+    let trace = read_trace(&command.trace)?;
+    let path = StepCode::path(&trace.steps);
+    let side = |rules: &str| {
+        let bounds = trace.header.bounds.clone();
+        Ok::<_, String>(CachingNavigator::new(ModelSide::new(
+            rules,
+            &trace.header.scenario,
+            bounds,
+        )?))
+    };
+    let (one, other) = (side(&command.one)?, side(&command.other)?);
+    let mut skipped = String::new();
+    for navigator in [&one, &other] {
+        if let Some(step) = navigator.follow(&path, 0).first_skipped {
+            let name = navigator.name();
+            let _ = writeln!(skipped, "step {step} is not enabled under {name} and was skipped");
+        }
+    }
+    let (ours, theirs) = (one.states(&path), other.states(&path));
+    let (one, other) = (&command.one, &command.other);
+    let Some(at) = first_divergence(&ours, &theirs) else {
+        let all = trace.steps.len();
+        return Ok((exit::OK, format!("{skipped}{one} and {other} agree in all {all} steps\n")));
+    };
+    let mut text = format!("{skipped}{one} and {other} diverge at {}:\n", step_label(&trace, at));
+    for row in differences(&ours[at], &theirs[at]) {
+        let _ = writeln!(text, "        {row}");
+    }
+    for (name, states) in [(one, &ours), (other, &theirs)] {
+        let last = states.last().expect("a path has a start");
+        let _ = write!(text, "\nat the end under {name}:\n{}", lanes_text(last));
+    }
+    Ok((exit::OK, text))
+}
+
+fn step_label(trace: &Trace, at: usize) -> String {
+    match at.checked_sub(1) {
+        Some(step) => format!("step {at}, {}", trace.steps[step].action),
+        None => "the initial state".to_owned(),
+    }
+}
+
+pub fn find(command: &Find) -> CommandResult {
+    let text = &command.predicate;
+    let predicate =
+        Predicate::parse(text).map_err(|error| format!("invalid predicate:\n{error}"))?;
+    let (scenario, protocol, bounds) = command.model.resolve()?;
+    let rules = protocol_spec(&protocol);
+    let navigator = CachingNavigator::new(ModelSide::new(&rules, scenario.name, bounds)?);
+    match navigator.find(&[], command.max_states, &|view| predicate.holds(view)) {
+        SearchResult::Path(path) => {
+            let title = format!("{text}\n{} steps of {} under {rules}", path.len(), scenario.name);
+            let end = navigator.follow(&path, usize::MAX);
+            Ok((exit::OK, describe_path(&title, &end.before, &taken(end.recent))))
+        }
+        SearchResult::Exhausted(all) => {
+            Ok((exit::NO_WITNESS, format!("{text}: false in all {all} reachable states\n")))
+        }
+        SearchResult::Bounded(explored) => Ok((
+            exit::INCOMPLETE,
+            format!("{text}: false in the first {explored} states; raise --max-states\n"),
+        )),
+    }
+}
+
+/// Each step with its effects, then the final state.
+fn describe_path(title: &str, start: &Told, steps: &[Step]) -> String {
+    let (path, end) = (describe_steps(start, steps, QuietSteps::List), final_view(start, steps));
+    colourize(format!("{title}\n\n{path}\n{}", lanes_text(&end)))
+}
+
+/// Serves the Explorer until the process is killed; Ctrl-C needs no handler.
+pub fn explore(command: &Explore) -> CommandResult {
+    let (scenario, protocol, bounds) = command.model.resolve()?;
+    let rules = protocol_spec(&protocol);
+    let is_default = (scenario.name, rules.as_str()) == (DEFAULT_SCENARIO, DEFAULT_PROTOCOL);
+    if command.trace.is_some() && !(is_default && bounds == scenario.bounds) {
+        return Err("a trace sets its own scenario and protocol; remove the other options".into());
+    }
+    let server = Server::bind(command.address)?;
+    if command.stock {
+        let address = server.announce("")?;
+        // stateright binds the address itself and panics on failure, so ours was only a probe.
+        drop(server);
+        let model = StockModel(System::new(protocol, bounds));
+        let stock = std::thread::spawn(move || model.checker().serve(address));
+        stock.join().map_err(|_| format!("the Explorer on {address} ended"))?;
+        return Ok((exit::OK, String::new()));
+    }
+    let models = Models::new(scenario.name, bounds);
+    let page = match &command.trace {
+        Some(file) => format!("?of={}", models.import(&read_trace(file)?)?),
+        None => {
+            format!("?of={}&rules={}", scenario.name, rules.replace('+', "%2B"))
+        }
+    };
+    server.announce(&page)?;
+    server.serve(Arc::new(models))?;
+    Ok((exit::OK, String::new()))
+}

@@ -1,0 +1,353 @@
+//! The flags that select what to check (scenario, protocol, faults, bounds), parsed and printed.
+
+use std::fmt::Write as _;
+
+use clap::builder::RangedI64ValueParser;
+use clap::{Args as ClapArgs, ValueEnum};
+use klog_model::fault::Fault;
+use klog_model::protocol::{LADDER, Protocol};
+use klog_model::scenario::{self, Scenario};
+use klog_trace::trace::{self, Bounds};
+use serde_json::Value;
+
+use super::{UsageError, unknown};
+
+pub const DEFAULT_SCENARIO: &str = "one-crash";
+pub const DEFAULT_PROTOCOL: &str = "klog";
+
+/// A scenario, a protocol, and overrides of their faults and bounds.
+#[derive(Clone, Debug, ClapArgs)]
+pub struct ModelArgs {
+    /// The scenario (`check list scenarios`).
+    #[arg(long, default_value = DEFAULT_SCENARIO)]
+    pub scenario: String,
+    /// The protocol (`check list protocols`).
+    #[arg(long, default_value = DEFAULT_PROTOCOL)]
+    pub protocol: String,
+    /// Inject this fault (`check list faults`); may be repeated.
+    #[arg(long = "fault", value_name = "FAULT")]
+    pub faults: Vec<String>,
+    /// Number of brokers, 1 to 5.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(1..=5))]
+    pub brokers: Option<u8>,
+    /// `min.insync.replicas`, 1 to 5.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(1..=5))]
+    pub min_isr: Option<u8>,
+    /// Number of records that clients produce.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub records: Option<u8>,
+    /// An `acks` setting that producers may use; may be repeated.
+    #[arg(long, value_enum)]
+    pub acks: Vec<Acks>,
+    /// Budget of leadership moves.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub moves: Option<u8>,
+    /// Budget of process crashes.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub crashes: Option<u8>,
+    /// Budget of power losses.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub power_losses: Option<u8>,
+    /// Budget of lag checks that find a lagging follower, with `--clock slow`.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub lag_checks: Option<u8>,
+    /// Budget of high watermark checkpoints.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub checkpoints: Option<u8>,
+    /// Budget of session expiries that fence a running broker.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub fences: Option<u8>,
+    /// Budget of controlled shutdowns.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub shutdowns: Option<u8>,
+    /// Budget of connection resets between running nodes.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub resets: Option<u8>,
+    /// Budget of changes to `min.insync.replicas`.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub min_isr_changes: Option<u8>,
+    /// Budget of produce timeouts.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub timeouts: Option<u8>,
+    /// Budget of clock jumps past the lag limit, with `--clock exact`.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub clock_jumps: Option<u8>,
+    /// Budget of backward clock jumps, with `--clock exact`.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub clock_setbacks: Option<u8>,
+    /// Budget of deletions of committed records by a leader.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub deletions: Option<u8>,
+    /// Budget of controller failovers that leave a stale controller running.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub controller_failovers: Option<u8>,
+    /// Budget of flushes that run concurrently with writes to the log.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub flushes: Option<u8>,
+    /// Number of leader epochs to explore; 0 for no limit.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub leader_epochs: Option<u8>,
+    /// How time passes.
+    #[arg(long, value_enum)]
+    pub clock: Option<Clock>,
+    /// How much of the unflushed log survives a power loss.
+    #[arg(long, value_enum)]
+    pub flush: Option<Flush>,
+    /// Whether the controller tracks eligible leader replicas (KIP-966).
+    #[arg(long, value_enum)]
+    pub elr: Option<Elr>,
+    /// Whether a broker outside ISR and ELR may be elected.
+    #[arg(long, value_enum)]
+    pub unclean: Option<Unclean>,
+    /// Whether a broker may apply several metadata records in one step.
+    #[arg(long, value_enum)]
+    pub metadata: Option<Metadata>,
+    /// Whether to merge steps whose interleaving cannot be observed.
+    #[arg(long, value_enum)]
+    pub interleaving: Option<Interleaving>,
+}
+
+/// A parser whose error message names the valid range.
+pub fn in_range(range: std::ops::RangeInclusive<i64>) -> RangedI64ValueParser<u8> {
+    clap::value_parser!(u8).range(range)
+}
+
+/// Mirrors an enum of klog-trace, which does not depend on clap, as a flag value.
+macro_rules! choice {
+    ($(#[$doc:meta])* $name:ident = $target:path { $($(#[$of:meta])* $variant:ident,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+        pub enum $name {
+            $($(#[$of])* $variant,)*
+        }
+
+        impl From<$name> for $target {
+            fn from(chosen: $name) -> Self {
+                match chosen {
+                    $($name::$variant => Self::$variant,)*
+                }
+            }
+        }
+    };
+}
+
+choice! {
+    /// See [`trace::Clock`].
+    Clock = trace::Clock {
+        /// More than the lag limit may pass between any two steps.
+        Slow,
+        /// Time stands still except for clock jumps.
+        Exact,
+    }
+}
+
+choice! {
+    /// See [`trace::Flush`].
+    Flush = trace::Flush {
+        /// Any prefix.
+        Any,
+        /// Nothing or all of it.
+        NoneOrAll,
+    }
+}
+
+choice! {
+    /// See [`trace::Elr`].
+    Elr = trace::Elr {
+        /// A replica that leaves the ISR can stay eligible for election.
+        On,
+        /// No ELR, as before KIP-966.
+        Off,
+    }
+}
+
+choice! {
+    /// See [`trace::Unclean`].
+    Unclean = trace::Unclean {
+        /// Only the last known leader.
+        Forbidden,
+        /// Any active replica.
+        Allowed,
+    }
+}
+
+choice! {
+    /// See [`trace::Metadata`].
+    Metadata = trace::Metadata {
+        /// Any number of records per step.
+        Coalesced,
+        /// One record per step.
+        OneByOne,
+    }
+}
+
+choice! {
+    /// See [`trace::Interleaving`].
+    Interleaving = trace::Interleaving {
+        /// Merge them, which gives fewer states.
+        Merged,
+        /// Deliver every message in a separate step.
+        Full,
+    }
+}
+
+/// See [`klog_trace::Acks`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Acks {
+    /// No response.
+    #[value(name = "0")]
+    None,
+    /// Wait for the leader's append.
+    #[value(name = "1")]
+    Leader,
+    /// Wait for the whole ISR.
+    All,
+}
+
+impl ModelArgs {
+    /// Looks up the scenario and the protocol, and applies the overrides.
+    pub fn resolve(&self) -> Result<(Scenario, Protocol, Bounds), UsageError> {
+        let all = scenario::scenarios();
+        let names = all.iter().map(|s| s.name);
+        let scenario = scenario::by_name(&self.scenario)
+            .ok_or_else(|| unknown("scenario", &self.scenario, names, "scenarios"))?;
+        let versions = LADDER.iter().map(|r| r.0);
+        let mut protocol = Protocol::by_name(&self.protocol)
+            .ok_or_else(|| unknown("protocol", &self.protocol, versions, "protocols"))?;
+        for name in &self.faults {
+            let known = Fault::ALL.iter().map(|f| f.info().name);
+            let fault =
+                Fault::by_name(name).ok_or_else(|| unknown("fault", name, known, "faults"))?;
+            if !protocol.faults.contains(&fault) {
+                protocol.faults.push(fault);
+            }
+        }
+        let bounds = self.apply(scenario.bounds.clone());
+        validate_clock(&bounds)?;
+        Ok((scenario, protocol, bounds))
+    }
+
+    /// Applies the flags to a scenario's bounds.
+    fn apply(&self, mut bounds: Bounds) -> Bounds {
+        let set = |field: &mut u8, flag: Option<u8>| *field = flag.unwrap_or(*field);
+        set(&mut bounds.brokers, self.brokers);
+        set(&mut bounds.min_isr, self.min_isr);
+        set(&mut bounds.records, self.records);
+        set(&mut bounds.moves, self.moves);
+        set(&mut bounds.crashes, self.crashes);
+        set(&mut bounds.power_losses, self.power_losses);
+        set(&mut bounds.lag_checks, self.lag_checks);
+        set(&mut bounds.checkpoints, self.checkpoints);
+        set(&mut bounds.fences, self.fences);
+        set(&mut bounds.shutdowns, self.shutdowns);
+        set(&mut bounds.resets, self.resets);
+        set(&mut bounds.min_isr_changes, self.min_isr_changes);
+        set(&mut bounds.timeouts, self.timeouts);
+        set(&mut bounds.clock_jumps, self.clock_jumps);
+        set(&mut bounds.clock_setbacks, self.clock_setbacks);
+        set(&mut bounds.deletions, self.deletions);
+        set(&mut bounds.controller_failovers, self.controller_failovers);
+        set(&mut bounds.flushes, self.flushes);
+        set(&mut bounds.leader_epochs, self.leader_epochs);
+        bounds.clock = self.clock.map_or(bounds.clock, Into::into);
+        bounds.flush = self.flush.map_or(bounds.flush, Into::into);
+        bounds.elr = self.elr.map_or(bounds.elr, Into::into);
+        bounds.unclean = self.unclean.map_or(bounds.unclean, Into::into);
+        bounds.metadata = self.metadata.map_or(bounds.metadata, Into::into);
+        bounds.interleaving = self.interleaving.map_or(bounds.interleaving, Into::into);
+        if !self.acks.is_empty() {
+            let acks = self.acks.iter().map(|acks| match acks {
+                Acks::None => klog_trace::Acks::None,
+                Acks::Leader => klog_trace::Acks::Leader,
+                Acks::All => klog_trace::Acks::All,
+            });
+            bounds.acks = acks.collect();
+            bounds.acks.sort_unstable();
+            bounds.acks.dedup();
+        }
+        bounds
+    }
+}
+
+/// Rejects a budget that this clock never spends: the run would claim more than it explored.
+fn validate_clock(bounds: &Bounds) -> Result<(), UsageError> {
+    let Some(budget) = bounds.never_spent().next() else { return Ok(()) };
+    let (clock, remedy) = match bounds.clock {
+        trace::Clock::Slow => ("a slow", "add --clock exact"),
+        trace::Clock::Exact => {
+            ("an exact", "use --lag-checks 0, and --clock-jumps 1 to let time pass")
+        }
+    };
+    Err(format!("there are no {} with {clock} clock; {remedy}", budget.words()))
+}
+
+/// The flags of `check run` and `check explore` for these rules and bounds.
+pub fn model_flags(scenario: &str, rules: &str, bounds: &Bounds) -> String {
+    let protocol = rules.replace('+', " --fault ");
+    let overrides =
+        scenario::by_name(scenario).map(|scenario| override_flags(&scenario.bounds, bounds));
+    format!(" --scenario {scenario} --protocol {protocol}{}", overrides.unwrap_or_default())
+}
+
+/// The flags that turn the bounds `from` into `to`. Each flag is named after its field.
+fn override_flags(from: &Bounds, to: &Bounds) -> String {
+    let fields = |bounds| match serde_json::to_value(bounds) {
+        Ok(Value::Object(fields)) => fields,
+        _ => unreachable!("bounds are an object"),
+    };
+    let (from_acks, to_acks) = (&from.acks, &to.acks);
+    let (from, to) = (fields(from), fields(to));
+    // Serialisation omits fields that have their default value.
+    let default = |name: &str| match name {
+        "clock" => Value::from("slow"),
+        "flush" => "any".into(),
+        "elr" => "on".into(),
+        "unclean" => "forbidden".into(),
+        "metadata" => "coalesced".into(),
+        _ => 0.into(),
+    };
+    let mut names: Vec<&String> = from.keys().chain(to.keys()).collect();
+    names.sort();
+    names.dedup();
+    let mut flags = String::new();
+    if from_acks != to_acks {
+        flags.extend(to_acks.iter().map(|acks| format!(" --acks {}", acks.word())));
+    }
+    for name in names.into_iter().filter(|name| *name != "acks") {
+        let of = |fields: &serde_json::Map<String, Value>| {
+            fields.get(name).cloned().unwrap_or_else(|| default(name))
+        };
+        let (from, to) = (of(&from), of(&to));
+        if from != to {
+            let value = to.as_str().map_or_else(|| to.to_string(), str::to_owned);
+            let _ = write!(flags, " --{} {value}", name.replace('_', "-"));
+        }
+    }
+    flags
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use klog_model::scenario::scenarios;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Flags {
+        #[command(flatten)]
+        model: ModelArgs,
+    }
+
+    #[test]
+    fn override_flags_turn_any_scenario_into_any_other() {
+        for from in scenarios() {
+            for to in scenarios() {
+                let flags = override_flags(&from.bounds, &to.bounds);
+                let flags = Flags::try_parse_from(format!("check{flags}").split(' '));
+                let bounds = flags.expect("flags").model.apply(from.bounds.clone());
+                assert_eq!(bounds, to.bounds, "{} of {}", to.name, from.name);
+            }
+        }
+    }
+}

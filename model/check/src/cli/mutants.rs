@@ -1,0 +1,92 @@
+//! `check mutants`: mutation testing of the model's rules.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use klog_model::mutants::Mutant;
+use klog_model::mutants::judge::{Fate, SCENARIOS, STATES, Verdict, judge};
+use klog_model::mutants::page;
+use klog_model::mutants::survivors::reason;
+use klog_model::rules::Rules;
+use klog_model::search::Limits;
+use serde_json::json;
+
+use super::args::{MutantFormat, Mutants};
+use super::parallel::{parallel_map, threads};
+use super::{CommandResult, exit, unknown};
+
+/// Checks the mutants in parallel and reports them in a fixed order.
+pub fn mutants(command: &Mutants, interrupted: &Arc<AtomicBool>) -> CommandResult {
+    let mut mutants = Mutant::all();
+    if let Some(rule) = &command.rule {
+        mutants.retain(|mutant| mutant.rule == *rule);
+        if mutants.is_empty() {
+            return Err(unknown("rule", rule, Rules::NAMES.iter().copied(), "rules"));
+        }
+    }
+    let states = Some(STATES);
+    let limits = Limits { states, interrupted: Arc::clone(interrupted), ..Limits::default() };
+    silence_worker_panics();
+    let verdicts = check_all(&mutants, command.threads, &limits);
+    let code = if interrupted.load(Ordering::Relaxed) {
+        exit::INTERRUPTED
+    } else if verdicts.iter().any(Verdict::is_unexpected) {
+        exit::UNEXPECTED
+    } else {
+        exit::OK
+    };
+    let text = match command.format {
+        MutantFormat::Human if code == exit::INTERRUPTED => {
+            let (checked, all) = (verdicts.len(), mutants.len());
+            page::human(&verdicts)
+                + &format!("\nInterrupted: {checked} of {all} mutants were checked.\n")
+        }
+        MutantFormat::Human => page::human(&verdicts),
+        MutantFormat::Markdown => page::markdown(&verdicts),
+        MutantFormat::Json => document(&verdicts, code),
+    };
+    Ok((code, text))
+}
+
+/// The name of the worker threads.
+const WORKER: &str = "mutant";
+
+/// A panic kills the mutant and is reported in the table, so it is not printed as well.
+fn silence_worker_panics() {
+    let previous = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if std::thread::current().name() != Some(WORKER) {
+            previous(panic);
+        }
+    }));
+}
+
+fn check_all(mutants: &[Mutant], thread_count: Option<u16>, limits: &Limits) -> Vec<Verdict> {
+    let order: Vec<usize> = (0..mutants.len()).collect();
+    parallel_map(threads(thread_count), WORKER, &order, |at| {
+        let interrupted = || limits.interrupted.load(Ordering::Relaxed);
+        let verdict = (!interrupted()).then(|| judge(&mutants[at], &SCENARIOS, limits));
+        // The verdict of an interrupted search means nothing.
+        verdict.filter(|_| !interrupted())
+    })
+}
+
+fn document(verdicts: &[Verdict], code: u8) -> String {
+    let mutant = |v: &Verdict| {
+        let (result, scenario, by) = match &v.fate {
+            Fate::Noticed(scenario, notice) => ("noticed", Some(scenario), Some(notice)),
+            Fate::Same => ("same", None, None),
+            Fate::NeverAsked => ("never-asked", None, None),
+            Fate::Survives { differs, .. } => ("survives", Some(&differs.0), None),
+        };
+        let by = by.map(ToString::to_string);
+        let reason = reason(&v.name);
+        let (worth, why) = (reason.map(|row| row.1.word()), reason.map(|row| row.2));
+        json!({ "mutant": v.name, "rule": v.rule, "result": result, "scenario": scenario,
+            "by": by, "worth": worth, "why": why })
+    };
+    let mutants: Vec<_> = verdicts.iter().map(mutant).collect();
+    let document = json!({ "schema": "klog-mutants/1", "states": STATES, "mutants": mutants,
+        "exit": code });
+    serde_json::to_string_pretty(&document).expect("plain data") + "\n"
+}

@@ -1,0 +1,129 @@
+//! Writing trace files: `check record` and `check run --record`.
+
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::io;
+use std::io::Write as _;
+use std::path::Path;
+
+use klog_model::catalogue::{Recorded, Wanted, catalogue};
+use klog_model::record::{Purpose, record};
+use klog_model::report::{Job, Report};
+use klog_model::system::System;
+use klog_model::text;
+use klog_trace::Trace;
+use klog_trace::property::Kind;
+
+use super::args::Record;
+use super::traces::trace_files;
+use super::{CommandResult, UsageError, exit};
+
+/// Writes (or compares) every trace of the catalogue.
+pub fn record_catalogue(command: &Record) -> CommandResult {
+    let mut differing = 0;
+    let mut text = String::new();
+    let mut known = Vec::new();
+    let search = |entry: &Wanted| entry.record().ok_or_else(|| no_path(entry));
+    for recorded in catalogue().iter().map(search) {
+        for Recorded { file, trace } in recorded? {
+            let file = command.to.join(file);
+            let new = trace.to_text();
+            let state = match fs::read(&file) {
+                Ok(old) if old == new.as_bytes() => "unchanged",
+                Ok(_) => "changed",
+                Err(_) => "new",
+            };
+            if state != "unchanged" {
+                differing += 1;
+                if !command.check {
+                    write_atomically(&file, &new, "--to")?;
+                }
+            }
+            let _ = writeln!(text, "{state:<10} {} ({})", file.display(), summary(&trace));
+            known.push(file);
+        }
+    }
+    // An unknown file may be the user's: report it, but leave it alone.
+    for file in trace_files(&command.to).unwrap_or_default() {
+        if !known.contains(&file) {
+            differing += 1;
+            let file = file.display();
+            let _ = writeln!(text, "unknown    {file} (not in the catalogue; remove it)");
+        }
+    }
+    let code = if command.check && differing > 0 { exit::UNEXPECTED } else { exit::OK };
+    if code != exit::OK {
+        let to = command.to.display();
+        let _ = writeln!(
+            text,
+            "{differing} traces differ; `check record --to {to}` rewrites the known ones"
+        );
+    }
+    Ok((code, text))
+}
+
+/// Creates the output folder up front, so that an error shows before a long search.
+pub fn prepare(folder: &Path) -> Result<(), UsageError> {
+    fs::create_dir_all(folder)
+        .map_err(|e| format!("{}: {e}; choose a writable folder with --record", folder.display()))
+}
+
+/// Saves every path of the report and notes the file names in it. Never overwrites a file; the
+/// first error is returned after all other paths are saved.
+pub fn record_paths(job: &Job, report: &mut Report, folder: &Path) -> Result<(), UsageError> {
+    let system = System::new(job.protocol.clone(), job.bounds.clone());
+    let protocol = text::protocol(report);
+    let mut result = Ok(());
+    for row in &mut report.properties {
+        let Some(path) = &row.path else { continue };
+        let verdict = if row.kind == Kind::Witness.name() { "witnessed" } else { "violated" };
+        let purpose = Purpose { scenario: &job.scenario, property: row.id, verdict };
+        let text = record(&system, path, &purpose).to_text();
+        let file = folder.join(format!("{}-{protocol}-{}.jsonl", job.scenario, row.id));
+        match write_new(&file, &text) {
+            Ok(()) => row.trace = Some(file.display().to_string()),
+            Err(error) => result = result.and(Err(error)),
+        }
+    }
+    result
+}
+
+/// Writes the file, unless it exists.
+fn write_new(file: &Path, text: &str) -> Result<(), UsageError> {
+    match fs::read(file) {
+        Ok(existing) if existing == text.as_bytes() => Ok(()),
+        Ok(_) => {
+            let conflict = "already exists with different content";
+            Err(format!("{} {conflict}; choose another folder with --record", file.display()))
+        }
+        Err(_) => write_atomically(file, text, "--record"),
+    }
+}
+
+fn no_path(entry: &Wanted) -> UsageError {
+    format!("{}: no path to {} in {}", entry.name, entry.row, entry.scenario)
+}
+
+fn summary(trace: &Trace) -> String {
+    let h = &trace.header;
+    format!("{} {} in {} steps", h.property, h.verdict, h.steps)
+}
+
+/// Writes through a temporary file, so that a full disk cannot leave half a trace. An existing file
+/// with the temporary name is not overwritten.
+fn write_atomically(file: &Path, text: &str, flag: &str) -> Result<(), UsageError> {
+    let folder = file.parent().unwrap_or(Path::new("."));
+    let temporary = file.with_extension("jsonl.tmp");
+    let error = |at: &Path, e: io::Error| {
+        let at = at.display();
+        if e.kind() == io::ErrorKind::AlreadyExists {
+            format!("{at} already exists; move it away, or choose another folder with {flag}")
+        } else {
+            format!("{at}: {e}; choose a writable folder with {flag}")
+        }
+    };
+    fs::create_dir_all(folder).map_err(|e| error(file, e))?;
+    let mut new = File::create_new(&temporary).map_err(|e| error(&temporary, e))?;
+    let written = new.write_all(text.as_bytes()).and_then(|()| fs::rename(&temporary, file));
+    written.inspect_err(|_| drop(fs::remove_file(&temporary))).map_err(|e| error(file, e))
+}

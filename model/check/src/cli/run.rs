@@ -1,0 +1,241 @@
+//! `check run`, and the setup of a search that it shares with `check twin` and the suites.
+
+use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
+
+use klog_model::protocol::Protocol;
+use klog_model::report::{Job, Report, run, run_twice};
+use klog_model::search::across::Met;
+use klog_model::search::{Asked, Engine, Files, Goal, Identity, Kept, Limits, Watch};
+use klog_trace::usage::say;
+use levelwise::Unusable;
+use levelwise_timely::{Hosts, Meeting, Team};
+
+use super::args::{self, HostOptions, SearchOptions};
+use super::exit::{self, Criterion};
+use super::formats::{FORMATS, Format, Results, colourize};
+use super::parallel::threads;
+use super::progress::ProgressReporter;
+use super::{CommandResult, UsageError, record, unknown};
+
+/// A process that is silent for this long is considered lost.
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandResult {
+    validate_engine(&command.options)?;
+    let (scenario, protocol, bounds) = command.model.resolve()?;
+    let only = command.property.as_deref().map(goal).transpose()?.map(|goal| goal.row().0);
+    let asked = if command.progress { Asked::Progress } else { Asked::Safety };
+    validate_progress(command, only, asked)?;
+    validate_symmetry(command, &protocol, only)?;
+    let expected = klog_model::suite::expectation(scenario.name, &protocol, &bounds);
+    let (scenario, symmetry) = (scenario.name.to_owned(), command.symmetry);
+    let job = Job { scenario, protocol, bounds, only, asked, symmetry, expected };
+    let identity = job.identity();
+    let files = search_files(&command.files, &command.options, &identity)?;
+    if let Some(folder) = &command.record {
+        record::prepare(folder)?;
+    }
+    let mut limits = limits(&command.options, interrupted);
+    connect_hosts(&command.hosts, &command.options, &identity, &mut limits)?;
+    limits.watch = ProgressReporter::new(command.options.show_progress, 1).watch(&job.scenario);
+    let run = if command.options.audit { run_twice } else { run };
+    finish(run(&job, &limits, &files), |mut report| {
+        let mut exit = Criterion::Properties.exit(std::slice::from_ref(&report));
+        // A search may have taken hours, so print its result even if recording fails.
+        if let Some(folder) = &command.record
+            && let Err(error) = record::record_paths(&job, &mut report, folder)
+        {
+            say(&format!("check: {error}"));
+            exit = exit::INTERNAL;
+        }
+        let results = Results { runs: &[report], criterion: Criterion::Properties, exit };
+        (exit, render(&results, command.options.format))
+    })
+}
+
+/// Looks up a property or witness.
+pub fn goal(id: &str) -> Result<Goal, UsageError> {
+    let known = Goal::rows(Asked::Progress).map(|goal| goal.row().0);
+    Goal::of(id).ok_or_else(|| unknown("property", id, known, "properties"))
+}
+
+/// stateright has no fingerprint seed, depth limit or memory limit.
+pub fn validate_engine(options: &SearchOptions) -> Result<(), UsageError> {
+    let given = [
+        ("--audit", options.audit),
+        ("--max-depth", options.max_depth.is_some()),
+        ("--memory-limit", options.memory_limit.is_some()),
+    ];
+    match given.into_iter().find(|(_, given)| *given) {
+        Some((option, _)) if options.engine == args::Engine::Stateright => {
+            Err(format!("{option} is not supported by stateright; remove --engine"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Progress properties need the whole state graph, which only levelwise keeps, in memory.
+fn validate_progress(
+    command: &args::Run,
+    only: Option<&str>,
+    asked: Asked,
+) -> Result<(), UsageError> {
+    if !Goal::is_of_graph(only.and_then(Goal::of), asked) {
+        return Ok(());
+    }
+    let files = &command.files;
+    let uses_files =
+        [&files.spill, &files.checkpoint, &files.resume].into_iter().any(Option::is_some);
+    if command.options.engine == args::Engine::Levelwise
+        && !uses_files
+        && command.hosts.hosts.is_none()
+    {
+        return Ok(());
+    }
+    let reason = "progress properties need the state graph in the memory of one process";
+    Err(format!("{reason}; remove --engine, --spill, --checkpoint, --resume and --hosts"))
+}
+
+/// The symmetry reduction is sound only for safety properties under the correct rules.
+fn validate_symmetry(
+    command: &args::Run,
+    protocol: &Protocol,
+    only: Option<&str>,
+) -> Result<(), UsageError> {
+    let needs_graph = Goal::is_of_graph(only.and_then(Goal::of), Asked::Safety);
+    match command.symmetry {
+        true if !protocol.is_correct() => {
+            let faults = protocol.fault_names();
+            let rules = if faults.is_empty() { &protocol.name } else { &faults.join(" and ") };
+            Err(format!(
+                "symmetry reduction is unsound with faults; remove --symmetry to check {rules}"
+            ))
+        }
+        true if needs_graph => {
+            Err("progress properties need every state; remove --symmetry".into())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Validates the spill and checkpoint flags.
+pub fn search_files(
+    flags: &args::FileOptions,
+    options: &SearchOptions,
+    identity: &Identity,
+) -> Result<Files, UsageError> {
+    let kept = match (&flags.checkpoint, &flags.resume) {
+        (Some(folder), _) => Some(("--checkpoint", folder, false)),
+        (None, Some(folder)) => Some(("--resume", folder, true)),
+        (None, None) => None,
+    };
+    let flag = kept.map(|(flag, ..)| flag);
+    let spill = flags.spill.as_ref().map(|_| "--spill");
+    if let (Some(flag), true) = (flag.or(spill), options.engine != args::Engine::Levelwise) {
+        return Err(format!("{flag} requires the levelwise engine; remove --engine"));
+    }
+    if let (Some(flag), true) = (flag, options.audit) {
+        return Err(format!("--audit searches twice, so it cannot be used with {flag}"));
+    }
+    if flags.spill.is_some() && options.memory_limit.is_none() {
+        return Err("--spill requires --memory-limit".to_owned());
+    }
+    let kept = kept.map(|(_, folder, resume)| Kept {
+        folder: folder.clone(),
+        identity: identity.clone(),
+        resume,
+    });
+    Ok(Files { spill: flags.spill.clone(), kept })
+}
+
+pub fn limits(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> Limits {
+    Limits {
+        states: options.max_states,
+        depth: options.max_depth,
+        memory: options.memory_limit,
+        threads: threads(options.threads),
+        engine: match options.engine {
+            args::Engine::Levelwise => Engine::Levelwise,
+            args::Engine::Stateright => Engine::Stateright,
+            args::Engine::Timely => Engine::Timely,
+        },
+        deadline: options
+            .max_seconds
+            .map(|s| Instant::now() + Duration::from_secs(s.unsigned_abs())),
+        interrupted: Arc::clone(interrupted),
+        met: Met::default(),
+        watch: Watch::default(),
+    }
+}
+
+/// Connects to the other processes, if there is a hosts file. All must agree on `identity` and on
+/// the limits.
+pub fn connect_hosts(
+    flags: &HostOptions,
+    options: &SearchOptions,
+    identity: &Identity,
+    limits: &mut Limits,
+) -> Result<(), UsageError> {
+    let (Some(path), Some(process)) = (&flags.hosts, flags.process) else { return Ok(()) };
+    if options.engine == args::Engine::Stateright {
+        return Err("--hosts uses the timely engine; remove --engine".into());
+    }
+    if options.audit {
+        return Err("--audit cannot be used with --hosts; remove one of them".into());
+    }
+    let name = path.display();
+    let text = fs::read_to_string(path)
+        .map_err(|e| format!("{name}: {e}; name a file with HOST:PORT in each line"))?;
+    let hosts = Hosts::read(&text).map_err(|error| format!("{name}: {error}"))?;
+    let limit = |limit: Option<u64>| limit.map_or_else(|| "none".to_owned(), |n| n.to_string());
+    let (depth, states) = (limit(limits.depth.map(u64::from)), limit(limits.states));
+    let question = format!("{identity}, max depth {depth}, max states {states}");
+    let meeting = Meeting {
+        hosts: &hosts,
+        process,
+        workers: threads(options.threads),
+        question: &question,
+        wait: Duration::from_secs(flags.wait_seconds.into()),
+        patience: PEER_TIMEOUT,
+    };
+    let team = Team::meet(&meeting).map_err(|e| format!("{name}: {e}"))?;
+    let processes = hosts.processes();
+    say(&format!("check: {processes} processes connected; starting the search"));
+    limits.engine = Engine::Timely;
+    limits.met = Met::with(team);
+    Ok(())
+}
+
+/// Renders the report of a search, or says in one line why it could not start.
+pub fn finish(
+    result: Result<Report, Unusable>,
+    render: impl FnOnce(Report) -> (u8, String),
+) -> CommandResult {
+    match result {
+        Ok(report) => {
+            for error in report.disk.iter().chain(&report.trouble) {
+                say(&format!("check: {error}"));
+            }
+            Ok(render(report))
+        }
+        Err(error @ Unusable::Interrupted { .. }) => {
+            say(&format!("check: {error}"));
+            Ok((exit::INTERRUPTED, String::new()))
+        }
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// The exit code and the output for these runs.
+pub fn evaluate(runs: &[Report], criterion: Criterion, format: Format) -> (u8, String) {
+    let exit = criterion.exit(runs);
+    (exit, render(&Results { runs, criterion, exit }, format))
+}
+
+fn render(results: &Results<'_>, format: Format) -> String {
+    let text = format.write(results);
+    if format.name == FORMATS[0].name { colourize(text) } else { text }
+}

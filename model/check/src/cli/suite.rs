@@ -1,0 +1,288 @@
+//! Suites of runs: the standard one, the deep one, and `check suite FILE` with its file format.
+//!
+//! docs/suite.schema.json is generated from [`SuiteFile`], doc comments included.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use clap::Parser;
+use klog_model::report::{Job, Outcome, Report, run, run_twice};
+use klog_model::search::{Asked, Files, Goal, Limits};
+use klog_model::{suite, text};
+use klog_trace::property::Kind;
+use klog_trace::usage::{one_line, say};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::args::{self, SearchOptions};
+use super::exit::Criterion;
+use super::model_args::ModelArgs;
+use super::parallel::{parallel_map, threads};
+use super::progress::ProgressReporter;
+use super::run::{evaluate, goal, limits};
+use super::{CommandResult, UsageError};
+
+pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
+    let jobs: Vec<Job> = suite::suite().iter().map(suite::Expected::job).collect();
+    // Start the largest first, so that it does not run alone at the end.
+    let order: Vec<usize> = (0..jobs.len()).rev().collect();
+    let reports = run_all(&jobs, &order, options, interrupted);
+    evaluate(&reports, Criterion::Expectations, options.format)
+}
+
+/// Runs the deep suite sequentially: each search needs all threads and all memory.
+pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
+    let limits = limits(options, interrupted);
+    let run = if options.audit { run_twice } else { run };
+    let rows = suite::deep();
+    let reporter = ProgressReporter::new(options.show_progress, rows.len());
+    let mut reports = Vec::new();
+    for row in rows {
+        let (job, depth) = (row.job(), [limits.depth, row.levels].into_iter().flatten().min());
+        let limits = Limits { depth, watch: reporter.watch(&job.scenario), ..limits.clone() };
+        let report = run(&job, &limits, &Files::default()).expect("only files can fail");
+        let report = Report { levels: row.levels, ..report };
+        reporter.ended();
+        // The suite takes long, so report each result as it arrives.
+        say(&format!("check: {}", text::brief(&report)));
+        reports.push(report);
+    }
+    evaluate(&reports, Criterion::Expectations, options.format)
+}
+
+/// `check suite`.
+pub fn custom(command: &args::CustomSuite, interrupted: &Arc<AtomicBool>) -> CommandResult {
+    let (row, jobs): (Vec<SuiteRow>, Vec<Job>) = read(&command.file)?.into_iter().unzip();
+    let order: Vec<usize> = (0..jobs.len()).collect();
+    let reports = run_all(&jobs, &order, &command.options, interrupted);
+    let reports = row.iter().zip(reports).map(|(row, report)| row.with_expectations(report));
+    let reports: Vec<Report> = reports.collect();
+    Ok(evaluate(&reports, Criterion::Expectations, command.options.format))
+}
+
+/// Runs the searches in parallel, each on one thread.
+fn run_all(
+    jobs: &[Job],
+    order: &[usize],
+    options: &SearchOptions,
+    interrupted: &Arc<AtomicBool>,
+) -> Vec<Report> {
+    let limits = Limits { threads: 1, ..limits(options, interrupted) };
+    let run = if options.audit { run_twice } else { run };
+    let reporter = ProgressReporter::new(options.show_progress, jobs.len());
+    let run = |job: &Job| {
+        let limits = Limits { watch: reporter.watch(&job.scenario), ..limits.clone() };
+        let report = run(job, &limits, &Files::default()).expect("only files can fail");
+        reporter.ended();
+        report
+    };
+    parallel_map(threads(options.threads), "suite", order, |at| Some(run(&jobs[at])))
+}
+
+fn read(file: &Path) -> Result<Vec<(SuiteRow, Job)>, UsageError> {
+    let name = file.display();
+    let text = fs::read_to_string(file)
+        .map_err(|e| format!("{name}: {e}; name a file that follows docs/suite.schema.json"))?;
+    let rows = SuiteFile::parse(&text).map_err(|error| format!("{name}: {error}"))?.rows;
+    let job = |(row, line): (SuiteRow, usize)| {
+        let job = job(&row).map_err(|error| format!("{name}: line {line}: {error}"))?;
+        Ok((row, job))
+    };
+    rows.into_iter().zip(row_lines(&text)).map(job).collect()
+}
+
+/// Parses the row like the flags of `check run`.
+fn job(row: &SuiteRow) -> Result<Job, UsageError> {
+    #[derive(Parser)]
+    struct Flags {
+        #[command(flatten)]
+        model: ModelArgs,
+    }
+    let flags = Flags::try_parse_from(["run".to_owned()].into_iter().chain(row.flags()));
+    let describe = |error: clap::Error| one_line("check", Some("run"), &error.to_string());
+    let flags = flags.map_err(|error| describe(error).replacen("check: ", "", 1))?;
+    let (scenario, protocol, bounds) = flags.model.resolve()?;
+    let goal = row.property.as_deref().map(goal).transpose()?;
+    row.validate(goal.map(|goal| goal.row().1))?;
+    Ok(Job {
+        scenario: scenario.name.to_owned(),
+        protocol,
+        bounds,
+        only: goal.map(|goal: Goal| goal.row().0),
+        asked: Asked::Safety,
+        symmetry: false,
+        expected: None,
+    })
+}
+
+/// The input of `check suite FILE`: runs and their expected results. An expected violation passes;
+/// any other result than the expected one gives exit code 16.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SuiteFile {
+    /// The location of this schema, for editors. `check` ignores it.
+    #[serde(rename = "$schema", default)]
+    pub schema: Option<String>,
+    /// The runs; at least one.
+    pub rows: Vec<SuiteRow>,
+}
+
+/// One run and its expected result.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "Wanted")]
+pub struct SuiteRow {
+    /// The scenario (`check list scenarios`).
+    pub scenario: String,
+    /// The protocol (`check list protocols`), optionally with faults (`check list faults`):
+    /// `klog+truncate-to-hw`.
+    pub protocol: String,
+    /// Overrides of the scenario's bounds, named like the flags of `check run` without the leading
+    /// dashes: `{"crashes": 0, "min-isr": 2}`.
+    #[serde(default)]
+    pub bounds: BTreeMap<String, Flag>,
+    /// The one property or witness to check (`check list properties`). If omitted, the run explores
+    /// all states and `expect` must be `holds`, which then applies to every safety property.
+    #[serde(default)]
+    pub property: Option<String>,
+    /// The expected result.
+    pub expect: Expect,
+    /// The expected length of the shortest counterexample or witness, in steps. If omitted, any
+    /// length passes. Only with `violated` and `witnessed`.
+    #[serde(default)]
+    pub steps: Option<usize>,
+}
+
+/// The value of a flag.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged)]
+pub enum Flag {
+    /// A count or budget: `"crashes": 2`.
+    Number(u8),
+    /// A choice: `"clock": "exact"`.
+    Word(String),
+    /// The values of a repeatable flag: `"acks": ["1", "all"]`.
+    Words(Vec<String>),
+}
+
+/// An expected result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Expect {
+    /// The property has no counterexample.
+    Holds,
+    /// The property has a counterexample.
+    Violated,
+    /// The witness is reachable.
+    Witnessed,
+    /// The witness is unreachable.
+    NotFound,
+}
+
+impl From<Expect> for Outcome {
+    fn from(expect: Expect) -> Self {
+        match expect {
+            Expect::Holds => Self::Holds,
+            Expect::Violated => Self::Violated,
+            Expect::Witnessed => Self::Witnessed,
+            Expect::NotFound => Self::NotFound,
+        }
+    }
+}
+
+impl SuiteFile {
+    fn parse(text: &str) -> Result<Self, String> {
+        let file: Self = serde_json::from_str(text)
+            .map_err(|error| format!("{error}; see docs/suite.schema.json"))?;
+        if file.rows.is_empty() {
+            return Err("line 1: there is nothing to run; add a row".to_owned());
+        }
+        Ok(file)
+    }
+}
+
+/// The line on which each row begins, from 1. `text` must be a valid suite file.
+fn row_lines(text: &str) -> Vec<usize> {
+    let (mut lines, mut line, mut depth) = (Vec::new(), 1, 0);
+    let (mut quoted, mut escaped) = (false, false);
+    for byte in text.bytes() {
+        match byte {
+            b'\n' => line += 1,
+            _ if escaped => escaped = false,
+            b'\\' => escaped = true,
+            b'"' => quoted = !quoted,
+            _ if quoted => {}
+            b'{' | b'[' => {
+                depth += 1;
+                // Depth 1 is the file's object, and depth 2 is `rows`.
+                if byte == b'{' && depth == 3 {
+                    lines.push(line);
+                }
+            }
+            b'}' | b']' => depth -= 1,
+            _ => {}
+        }
+    }
+    lines
+}
+
+impl SuiteRow {
+    /// The equivalent flags of `check run`.
+    fn flags(&self) -> Vec<String> {
+        let mut rules = self.protocol.split('+').map(str::to_owned);
+        let mut flags = vec!["--scenario".to_owned(), self.scenario.clone()];
+        flags.extend(["--protocol".to_owned(), rules.next().unwrap_or_default()]);
+        flags.extend(rules.flat_map(|fault| ["--fault".to_owned(), fault]));
+        for (name, value) in &self.bounds {
+            let values = match value {
+                Flag::Number(number) => vec![number.to_string()],
+                Flag::Word(word) => vec![word.clone()],
+                Flag::Words(words) => words.clone(),
+            };
+            let name = format!("--{}", name.replace('_', "-"));
+            flags.extend(values.into_iter().flat_map(|value| [name.clone(), value]));
+        }
+        flags
+    }
+
+    /// Rejects an expectation that does not fit the `kind` of the row's property.
+    fn validate(&self, kind: Option<Kind>) -> Result<(), &'static str> {
+        let witness = kind == Some(Kind::Witness);
+        match self.expect {
+            Expect::Violated if kind.is_none() => Err("say which `property` is violated"),
+            Expect::Violated | Expect::Holds if witness => {
+                Err("a witness is `witnessed` or `not-found`")
+            }
+            Expect::Witnessed | Expect::NotFound if !witness => {
+                Err("a property `holds` or is `violated`; name a witness, or expect one of these")
+            }
+            Expect::Holds | Expect::NotFound if self.steps.is_some() => {
+                Err("only `violated` and `witnessed` have a path; remove `steps`")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn with_expectations(&self, mut report: Report) -> Report {
+        let applies = |kind| self.property.is_some() || kind != Kind::Witness.name();
+        for row in report.properties.iter_mut().filter(|row| applies(row.kind)) {
+            row.expected = Some(self.expect.into());
+            row.expected_steps = self.steps;
+        }
+        report
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_line_of_a_row_is_that_of_its_brace() {
+        let text = "{\"$schema\": \"a{[\\\"{\",\n\"rows\": [{\"a\": {}}, {\n}\n,\n{\"b\": [{}]}]}";
+        assert_eq!(row_lines(text), [2, 2, 5]);
+    }
+}

@@ -1,0 +1,101 @@
+//! `check twin`: checks the Rust port of a module of the public TLA+ ladder.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use klog_model::twin::async_isr::{self, AsyncIsr};
+use klog_model::twin::run::{Job, Published, run, run_twice};
+use klog_model::twin::{Constants, MODULES, Module, Property, Twin};
+
+use super::args::{self, Engine};
+use super::exit::Criterion;
+use super::progress::ProgressReporter;
+use super::run::{connect_hosts, evaluate, finish, limits, search_files};
+use super::{CommandResult, UsageError};
+
+pub fn twin(command: &args::Twin, interrupted: &Arc<AtomicBool>) -> CommandResult {
+    let options = &command.options;
+    if options.engine == Engine::Stateright {
+        return Err("`check twin` is not supported by stateright; remove --engine".into());
+    }
+    let job = job(command)?;
+    let mut limits = limits(options, interrupted);
+    let identity = job.identity();
+    let files = search_files(&command.files, options, &identity)?;
+    connect_hosts(&command.hosts, options, &identity, &mut limits)?;
+    limits.watch = ProgressReporter::new(options.show_progress, 1).watch(&command.module);
+    let run = if options.audit { run_twice } else { run };
+    finish(run(&job, &limits, &files), |report| {
+        evaluate(&[report], Criterion::Properties, options.format)
+    })
+}
+
+fn job(command: &args::Twin) -> Result<Job, UsageError> {
+    let module = resolve_module(command)?;
+    module.check().map_err(|out_of_range| out_of_range.to_string())?;
+    let known: Vec<&'static str> = match module {
+        Published::Ladder(_) => Property::ALL.iter().map(|p| p.name()).collect(),
+        Published::AsyncIsr(_) => async_isr::Property::ALL.iter().map(|p| p.name()).collect(),
+    };
+    let only = match &command.property {
+        None => None,
+        Some(name) => Some(one_of("property", name, &known, |known| known)?),
+    };
+    Ok(Job { module, only: only.copied(), symmetry: command.symmetry })
+}
+
+/// The module with its constants. Rejects the constants of other modules.
+fn resolve_module(command: &args::Twin) -> Result<Published, UsageError> {
+    let (module, replicas) = (command.module.as_str(), command.replicas);
+    let ladder_flags = [
+        ("--log-size", command.log_size),
+        ("--max-records", command.max_records),
+        ("--max-leader-epoch", command.max_leader_epoch),
+    ];
+    let async_isr_flags =
+        [("--max-offset", command.max_offset), ("--max-version", command.max_version)];
+    let reject = |flags: &[(&str, Option<u8>)], valid: &str| {
+        let given = flags.iter().find(|flag| flag.1.is_some());
+        given.map_or(Ok(()), |(flag, _)| Err(format!("{flag} is not for {module}; it has {valid}")))
+    };
+    if module == Published::ASYNC_ISR {
+        reject(&ladder_flags, "--replicas, --max-offset and --max-version")?;
+        let guards = async_isr::Guard::ALL;
+        let without = removed_guard(command, &guards, |guard| guard.name())?;
+        let [max_offset, max_version] =
+            [command.max_offset.unwrap_or(1), command.max_version.unwrap_or(2)];
+        return Ok(Published::AsyncIsr(AsyncIsr { replicas, max_offset, max_version, without }));
+    }
+    let Some(module) = Module::by_name(module) else {
+        let names = MODULES.iter().map(|m| m.name).chain([Published::ASYNC_ISR]);
+        let names = names.collect::<Vec<_>>().join(", ");
+        return Err(format!("there is no module `{module}`; choose one of {names}"));
+    };
+    let valid = "--replicas, --log-size, --max-records and --max-leader-epoch";
+    reject(&async_isr_flags, valid)?;
+    let without = removed_guard(command, module.guards, |guard| guard.name())?;
+    let [log_size, max_records, max_leader_epoch] = ladder_flags.map(|flag| flag.1.unwrap_or(2));
+    let constants = Constants { replicas, log_size, max_records, max_leader_epoch };
+    Ok(Published::Ladder(Twin { module, constants, without }))
+}
+
+fn removed_guard<G: Copy>(
+    command: &args::Twin,
+    guards: &[G],
+    name: impl Fn(&G) -> &'static str,
+) -> Result<Option<G>, UsageError> {
+    let Some(requested) = &command.without else { return Ok(None) };
+    one_of("guard", requested, guards, name).map(|guard| Some(*guard))
+}
+
+fn one_of<'a, T>(
+    what: &str,
+    requested: &str,
+    all: &'a [T],
+    name: impl Fn(&'a T) -> &'static str,
+) -> Result<&'a T, UsageError> {
+    all.iter().find(|one| name(one) == requested).ok_or_else(|| {
+        let names = all.iter().map(name).collect::<Vec<_>>().join(", ");
+        format!("this module has no {what} `{requested}`; it has {names}")
+    })
+}

@@ -1,0 +1,19 @@
+//! The Explorer: a web page for stepping through a scenario.
+//!
+//! A request arrives in [`serve`]. [`query`] resolves its parameters: it opens a scenario of the
+//! [`library`] (which [`models`] fills with the model and its [`stories`]) and decodes the path in
+//! the [`link`]. A [`navigator`] replays that path and can [`search`] from its end. [`page`]
+//! renders the result.
+//!
+//! The command line uses the same navigator to explain and compare traces.
+
+pub mod library;
+pub mod link;
+pub mod models;
+pub mod navigator;
+pub mod page;
+pub mod query;
+pub mod search;
+pub mod serve;
+pub mod stock;
+pub mod stories;

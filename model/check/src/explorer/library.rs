@@ -1,0 +1,75 @@
+//! What the Explorer can open: scenarios, protocols, stories and imported traces.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use klog_trace::Trace;
+
+use super::link::StepCode;
+use super::navigator::{CachingNavigator, Navigator, Side};
+
+/// The content that the Explorer serves. Errors are messages for the user.
+pub trait Library: Send + Sync {
+    /// The scenarios, the default first.
+    fn scenarios(&self) -> &[Item];
+
+    /// The protocols, the default first.
+    fn rules(&self) -> &[Item];
+
+    /// The guided stories. A story's name can be opened like a scenario.
+    fn stories(&self) -> &[Arc<Story>];
+
+    /// The story or imported trace with this name.
+    fn story(&self, name: &str) -> Option<Arc<Story>>;
+
+    /// Imports a trace and returns the name to open it by. Fails if its protocol is unknown.
+    fn import(&self, trace: &Trace) -> Result<String, String>;
+
+    /// Opens a scenario, story or imported trace under the protocol `rules`.
+    fn open(&self, scenario: &str, rules: &str) -> Result<Arc<dyn Navigator>, String>;
+}
+
+/// A menu entry.
+#[derive(Clone, Debug)]
+pub struct Item {
+    pub name: String,
+    /// Shown as its tooltip.
+    pub sentence: String,
+}
+
+/// A predefined path: a guided story, or an imported trace.
+#[derive(Clone, Debug)]
+pub struct Story {
+    /// Identifies it in links.
+    pub name: String,
+    pub title: String,
+    /// The protocol that it runs under.
+    pub rules: String,
+    /// The protocol that makes the most instructive comparison.
+    pub compare_with: String,
+    pub path: Vec<StepCode>,
+    /// One per step; empty for an imported trace.
+    pub captions: Vec<String>,
+}
+
+/// One navigator per scenario and protocol, so that cached states outlive a request.
+#[derive(Default)]
+pub struct NavigatorCache(Mutex<BTreeMap<(String, String), Arc<dyn Navigator>>>);
+
+impl NavigatorCache {
+    pub fn get_or_open<S: Side + 'static>(
+        &self,
+        scenario: &str,
+        rules: &str,
+        open: impl FnOnce() -> Result<S, String>,
+    ) -> Result<Arc<dyn Navigator>, String> {
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match cache.entry((scenario.to_owned(), rules.to_owned())) {
+            Entry::Occupied(known) => Ok(Arc::clone(known.get())),
+            Entry::Vacant(new) => {
+                Ok(Arc::clone(new.insert(Arc::new(CachingNavigator::new(open()?)))))
+            }
+        }
+    }
+}

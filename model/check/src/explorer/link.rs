@@ -1,0 +1,125 @@
+//! The encoding of a path in a URL.
+//!
+//! A link must outlive the version of the model that made it, so a step is identified by a hash of
+//! its action, not by its index among the enabled actions. If that action is no longer enabled, the
+//! page skips it and says so.
+
+use std::fmt;
+
+use klog_trace::trace::fnv1a;
+use klog_trace::{Action, Step};
+
+/// The URL-safe Base64 alphabet.
+const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+
+/// Characters per step.
+const WIDTH: usize = 4;
+
+/// A 24-bit hash that identifies an action in a link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct StepCode([u8; WIDTH]);
+
+impl StepCode {
+    pub fn of(action: Action) -> Self {
+        Self::of_text(&action.to_string())
+    }
+
+    pub fn path(steps: &[Step]) -> Vec<Self> {
+        steps.iter().map(|step| Self::of(step.action)).collect()
+    }
+
+    pub fn of_text(text: &str) -> Self {
+        let hash = fnv1a(text);
+        // Fold in the upper half, which is mixed best: the texts are short and similar.
+        let hash = hash ^ (hash >> 32);
+        Self(std::array::from_fn(|at| DIGITS[(hash >> (6 * at)) as usize & 63]))
+    }
+
+    /// Extends the fingerprint of a path by this step.
+    pub(crate) fn after(self, path: u64) -> u64 {
+        // FNV-1a, seeded with the path so far.
+        let mix = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+        self.0.iter().fold(path.wrapping_add(0xcbf2_9ce4_8422_2325), mix)
+    }
+
+    /// The value of the `way` parameter for this path.
+    pub fn encode(path: &[Self]) -> String {
+        path.iter().map(Self::to_string).collect()
+    }
+
+    /// The inverse of [`Self::encode`].
+    pub fn parse(link: &str) -> Result<Vec<Self>, String> {
+        let whole = link.len().is_multiple_of(WIDTH);
+        // Equivalent to `DIGITS.contains`, but faster on long paths.
+        let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+        if !whole || !link.bytes().all(is_digit) {
+            return Err("the link is damaged: its path is truncated or has invalid characters; \
+                        copy it again"
+                .to_owned());
+        }
+        let codes = link.as_bytes().chunks_exact(WIDTH);
+        Ok(codes.map(|code| Self(code.try_into().expect("chunks are exact"))).collect())
+    }
+}
+
+impl fmt::Display for StepCode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // A single write: a page with a long path prints hundreds of codes.
+        f.write_str(str::from_utf8(&self.0).expect("digits are ASCII"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_round_trips() {
+        let codes = [Action::Crash { broker: 1 }, Action::ClockJump].map(StepCode::of);
+        let link = StepCode::encode(&codes);
+        assert_eq!((link.len(), StepCode::parse(&link)), (2 * WIDTH, Ok(codes.to_vec())));
+        assert!(StepCode::parse(&link[1..]).is_err());
+        assert!(StepCode::parse("ab/=").is_err());
+    }
+
+    #[test]
+    fn step_codes_do_not_collide() {
+        let mut known = std::collections::BTreeMap::new();
+        for broker in 1..=5 {
+            let keeps = (0..=20).map(|keep| Action::PowerLoss { broker, keep });
+            let reads = (1..=20).map(|records| Action::ApplyMetadata { broker, records });
+            let deletes = (1..=20).map(|to| Action::DeleteRecords { broker, to });
+            let fetches = (1..=5).flat_map(|to| {
+                use klog_trace::Connection::{Broken, Open};
+                [
+                    Action::DeliverFetch { from: broker, to, connection: Open },
+                    Action::DeliverFetch { from: broker, to, connection: Broken },
+                    Action::DeliverFetchAnswer { from: broker, to },
+                    Action::Reset { one: broker, other: to },
+                ]
+            });
+            let alone = [
+                Action::Crash { broker },
+                Action::Restart { broker },
+                Action::Fence { broker },
+                Action::FenceRunning { broker },
+                Action::Unfence { broker },
+                Action::ShutDown { broker },
+                Action::Stop { broker },
+                Action::Verdict { broker },
+                Action::LagCheck { broker },
+                Action::Tick { broker },
+                Action::TimeOut { broker },
+                Action::Resend { broker },
+                Action::Checkpoint { broker },
+                Action::Flush { broker },
+                Action::Truncate { broker },
+                Action::Move { to: broker },
+            ];
+            for action in keeps.chain(reads).chain(deletes).chain(fetches).chain(alone) {
+                let other = known.insert(StepCode::of(action), action);
+                assert!(other.is_none(), "{action} and {other:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! The model in the Explorer: as a [`Side`] to step through, and as the [`Library`] of scenarios.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use klog_model::fault::Fault;
+use klog_model::network;
+use klog_model::protocol::{LADDER, Protocol};
+use klog_model::record::{Purpose, record, start_of, step_of};
+use klog_model::scenario::scenarios;
+use klog_model::system::System;
+use klog_trace::trace::{Bounds, Header, Start};
+use klog_trace::{Action, Connection, Envelope, Step, Trace};
+
+use super::library::{Item, Library, NavigatorCache, Story};
+use super::link::StepCode;
+use super::navigator::{CachingNavigator, Navigator, Side};
+use super::stories::{StoryBounds, stories};
+
+/// A protocol within the bounds of a scenario.
+pub struct ModelSide {
+    name: String,
+    scenario: String,
+    system: System,
+}
+
+impl ModelSide {
+    pub fn system(&self) -> &System {
+        &self.system
+    }
+
+    /// `rules` is a protocol with optional faults, such as `klog+truncate-to-hw`.
+    pub fn new(rules: &str, scenario: &str, bounds: Bounds) -> Result<Self, String> {
+        let system = System::new(parse_protocol(rules)?, bounds);
+        Ok(Self { name: rules.into(), scenario: scenario.into(), system })
+    }
+}
+
+impl Side for ModelSide {
+    type State = Vec<u32>;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn bounds(&self) -> &Bounds {
+        &self.system.bounds
+    }
+
+    fn start(&self) -> (Vec<u32>, Start) {
+        let start = self.system.initial();
+        (start.row(), start_of(&self.system, &start))
+    }
+
+    fn enabled(&self, row: &Vec<u32>) -> Vec<Action> {
+        let mut actions = Vec::new();
+        if self.system.admits(row) {
+            self.system.enabled(&self.system.state(row), &mut actions);
+        }
+        actions
+    }
+
+    fn take(
+        &self,
+        row: &Vec<u32>,
+        action: Action,
+        step: usize,
+    ) -> Result<(Vec<u32>, Step), String> {
+        let before = self.system.state(row);
+        let outcome = self.system.step(&before, action);
+        Ok((outcome.row.row(), step_of(&self.system, step, &before, action, &outcome)))
+    }
+
+    fn fingerprint(&self, row: &Vec<u32>) -> u64 {
+        self.system.space().fingerprint(row)
+    }
+
+    fn in_flight(&self, row: &Vec<u32>) -> Vec<(Connection, Envelope)> {
+        let row = self.system.state(row);
+        network::messages(&row).map(|m| (m.connection, m.envelope.clone())).collect()
+    }
+
+    fn record(&self, path: &[Action], property: &str, verdict: &str) -> Trace {
+        record(&self.system, path, &Purpose { scenario: &self.scenario, property, verdict })
+    }
+}
+
+/// The model's [`Library`]: every scenario and story, under every protocol and fault.
+pub struct Models {
+    scenarios: Vec<Item>,
+    bounds: BTreeMap<String, Bounds>,
+    rules: Vec<Item>,
+    stories: Vec<Arc<Story>>,
+    imports: Mutex<Vec<Import>>,
+    opened: NavigatorCache,
+}
+
+/// An imported trace.
+struct Import {
+    story: Arc<Story>,
+    scenario: String,
+    bounds: Bounds,
+}
+
+const IMPORT_PREFIX: &str = "trace-";
+
+/// Beyond this, the oldest imported trace is dropped.
+const MAX_IMPORTS: usize = 100;
+
+impl Models {
+    /// Lists `scenario` first, and gives it the bounds `first`.
+    pub fn new(scenario: &str, first: Bounds) -> Self {
+        let item =
+            |name: &str, sentence: &str| Item { name: name.into(), sentence: sentence.into() };
+        let mut all = scenarios();
+        all.sort_by_key(|s| s.name != scenario);
+        let mut bounds: BTreeMap<String, Bounds> =
+            all.iter().map(|s| (s.name.to_owned(), s.bounds.clone())).collect();
+        let mut all_stories = Vec::new();
+        for story in stories() {
+            let own = match story.bounds {
+                StoryBounds::Bounds(own) => *own,
+                StoryBounds::Scenario(of) => bounds[&of].clone(),
+            };
+            bounds.insert(story.name.to_owned(), own);
+            let (path, captions) =
+                story.steps.into_iter().map(|s| (StepCode::of_text(&s.action), s.say)).unzip();
+            let (name, title) = (story.name.to_owned(), story.title);
+            let (rules, compare_with) = (story.rules, story.compare_with);
+            all_stories.push(Arc::new(Story { name, title, rules, compare_with, path, captions }));
+        }
+        // Override last, so that stories keep the scenario's original bounds.
+        bounds.insert(scenario.to_owned(), first);
+        let mut rules: Vec<Item> =
+            LADDER.iter().map(|version| item(version.0, version.1)).collect();
+        rules.sort_by_key(|version| version.name != "klog");
+        rules.extend(Fault::ALL.iter().map(|fault| {
+            let info = fault.info();
+            item(&format!("klog+{}", info.name), info.sentence)
+        }));
+        let scenarios = all.iter().map(|s| item(s.name, s.sentence)).collect();
+        let (imports, opened) = (Mutex::default(), NavigatorCache::default());
+        Self { scenarios, bounds, rules, stories: all_stories, imports, opened }
+    }
+
+    fn imported<T>(&self, name: &str, of: impl Fn(&Import) -> T) -> Option<T> {
+        let imports = self.imports.lock().unwrap_or_else(PoisonError::into_inner);
+        imports.iter().find(|import| import.story.name == name).map(of)
+    }
+
+    /// The bounds of a scenario, story or imported trace.
+    pub fn bounds(&self, scenario: &str) -> Result<Bounds, String> {
+        let known = self.bounds.get(scenario).cloned();
+        known.or_else(|| self.imported(scenario, |import| import.bounds.clone())).ok_or_else(|| {
+            if scenario.starts_with(IMPORT_PREFIX) {
+                return format!("`{scenario}` is no longer loaded; open its file again");
+            }
+            format!("unknown scenario `{scenario}`; see `check list scenarios`")
+        })
+    }
+}
+
+impl Library for Models {
+    fn scenarios(&self) -> &[Item] {
+        &self.scenarios
+    }
+
+    fn rules(&self) -> &[Item] {
+        &self.rules
+    }
+
+    fn stories(&self) -> &[Arc<Story>] {
+        &self.stories
+    }
+
+    fn story(&self, name: &str) -> Option<Arc<Story>> {
+        let own = self.stories.iter().find(|story| story.name == name).cloned();
+        own.or_else(|| self.imported(name, |import| Arc::clone(&import.story)))
+    }
+
+    fn import(&self, trace: &Trace) -> Result<String, String> {
+        let rules = trace_protocol_spec(trace)?;
+        let name = format!("{IMPORT_PREFIX}{}", trace.fingerprint());
+        let story = Story {
+            name: name.clone(),
+            title: klog_show::sequence::title(trace),
+            compare_with: if rules == "klog" { "kafka-0.10" } else { "klog" }.to_owned(),
+            rules,
+            path: StepCode::path(&trace.steps),
+            captions: Vec::new(),
+        };
+        let mut imports = self.imports.lock().unwrap_or_else(PoisonError::into_inner);
+        imports.retain(|import| import.story.name != name);
+        if imports.len() == MAX_IMPORTS {
+            imports.remove(0);
+        }
+        let Header { scenario, bounds, .. } = trace.header.clone();
+        imports.push(Import { story: Arc::new(story), scenario, bounds });
+        Ok(name)
+    }
+
+    fn open(&self, scenario: &str, rules: &str) -> Result<Arc<dyn Navigator>, String> {
+        let bounds = self.bounds(scenario)?;
+        let name = self.imported(scenario, |import| import.scenario.clone());
+        let name = name.unwrap_or_else(|| scenario.to_owned());
+        self.opened.get_or_open(scenario, rules, || ModelSide::new(rules, &name, bounds))
+    }
+}
+
+/// A protocol as links and commands spell it: `NAME+FAULT+FAULT`.
+pub fn protocol_spec(protocol: &Protocol) -> String {
+    let own = Protocol::by_name(&protocol.name).map_or(0, |version| version.faults.len());
+    let added = protocol.fault_names().into_iter().skip(own).map(|name| format!("+{name}"));
+    std::iter::once(protocol.name.clone()).chain(added).collect()
+}
+
+/// The inverse of [`protocol_spec`].
+fn parse_protocol(rules: &str) -> Result<Protocol, String> {
+    let mut words = rules.split('+');
+    let name = words.next().unwrap_or_default();
+    let unknown = || format!("unknown protocol `{name}`; see `check list protocols`");
+    let mut protocol = Protocol::by_name(name).ok_or_else(unknown)?;
+    for word in words {
+        let unknown = || format!("unknown fault `{word}`; see `check list faults`");
+        let fault = Fault::by_name(word).ok_or_else(unknown)?;
+        if !protocol.faults.contains(&fault) {
+            protocol.faults.push(fault);
+        }
+    }
+    Ok(protocol)
+}
+
+/// The protocol that a trace was recorded under, in the same notation.
+fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
+    let header = &trace.header;
+    let added = header.faults.iter().map(|name| format!("+{name}"));
+    // The protocol may have gained faults since the recording; the header is authoritative.
+    let version = parse_protocol(&header.protocol)?;
+    let is_subset = version.fault_names().iter().all(|name| header.faults.contains(name));
+    let base = if is_subset { version } else { Protocol::klog() };
+    let text: String = std::iter::once(base.name).chain(added).collect();
+    Ok(protocol_spec(&parse_protocol(&text)?))
+}
+
+/// A navigator with the trace's protocol and bounds. Fails if the protocol is unknown.
+pub fn navigator_for(trace: &Trace) -> Result<CachingNavigator<ModelSide>, String> {
+    let Header { scenario, bounds, .. } = &trace.header;
+    Ok(CachingNavigator::new(ModelSide::new(
+        &trace_protocol_spec(trace)?,
+        scenario,
+        bounds.clone(),
+    )?))
+}

@@ -1,0 +1,426 @@
+//! Replays paths on the model or the real code, and caches the states along them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use klog_trace::property::{PROPERTIES, Reason, Seen, WITNESSES, Witness, broken};
+use klog_trace::trace::{Bounds, Budget, Start};
+use klog_trace::{Action, Connection, Envelope, Step, Told, Trace};
+
+use super::link::StepCode;
+use super::search::{Recoverability, Search, SearchResult, StateMap, map, recoverability};
+
+/// The cache of path nodes is cleared when it grows beyond this.
+const CACHE_SIZE: usize = 1 << 13;
+
+/// How many states back [`Successor::same_as`] looks.
+const CYCLE_WINDOW: usize = 8;
+
+/// A state machine that the Explorer can show: a protocol of the model, or the real code. A
+/// comparison has two sides.
+pub trait Side: Send + Sync {
+    type State: Clone + Send + Sync;
+
+    /// For example `klog`, `kafka-0.10` or `replica.rs`.
+    fn name(&self) -> &str;
+
+    fn bounds(&self) -> &Bounds;
+
+    /// The initial state.
+    fn start(&self) -> (Self::State, Start);
+
+    /// The enabled actions, in a fixed order; none in a state outside the bounds.
+    fn enabled(&self, state: &Self::State) -> Vec<Action>;
+
+    /// Takes an enabled action as step number `step` of the path.
+    fn take(
+        &self,
+        state: &Self::State,
+        action: Action,
+        step: usize,
+    ) -> Result<(Self::State, Step), String>;
+
+    /// Equal for states with the same future behaviour.
+    fn fingerprint(&self, state: &Self::State) -> u64;
+
+    /// The messages in flight, oldest first on each connection.
+    fn in_flight(&self, state: &Self::State) -> Vec<(Connection, Envelope)>;
+
+    /// Records the path as a trace, with this property and verdict in its header.
+    fn record(&self, path: &[Action], property: &str, verdict: &str) -> Trace;
+}
+
+/// Answers queries about paths through a [`Side`], hiding its state type.
+pub trait Navigator: Send + Sync {
+    /// See [`Side::name`].
+    fn name(&self) -> &str;
+
+    /// See [`Side::bounds`].
+    fn bounds(&self) -> &Bounds;
+
+    /// Replays the path, and keeps up to `recent` of its last steps.
+    fn follow(&self, path: &[StepCode], recent: usize) -> Position;
+
+    /// The steps that are enabled at the end of the path.
+    fn next(&self, path: &[StepCode]) -> Vec<Successor>;
+
+    /// Every state along the path, beginning with the initial one.
+    fn states(&self, path: &[StepCode]) -> Vec<Told>;
+
+    /// A shortest extension of the path to a state that satisfies the predicate.
+    fn find(
+        &self,
+        path: &[StepCode],
+        max_states: usize,
+        predicate: &dyn Fn(&Told) -> bool,
+    ) -> SearchResult;
+
+    /// Finds the path's point of no return.
+    fn recoverability(&self, path: &[StepCode], max_states: usize) -> Recoverability;
+
+    /// Groups the states reachable from the end of the path by `key`.
+    fn map(
+        &self,
+        path: &[StepCode],
+        max_states: usize,
+        key: &dyn Fn(&Told) -> Vec<String>,
+    ) -> StateMap;
+
+    /// The path as a trace.
+    fn record(&self, path: &[StepCode]) -> Trace;
+}
+
+/// The state at the end of a path, with the last steps that led to it.
+#[derive(Clone, Debug)]
+pub struct Position {
+    /// The brokers, the controller and the ghost state.
+    pub view: Told,
+    /// The messages in flight, oldest first on each connection.
+    pub in_flight: Vec<(Connection, Envelope)>,
+    /// The length of the path, including skipped steps.
+    pub depth: usize,
+    /// The last steps, oldest first.
+    pub recent: Vec<ReplayedStep>,
+    /// The state before `recent`.
+    pub before: Told,
+    /// The number of the first step that was not enabled, from 1.
+    pub first_skipped: Option<usize>,
+    /// How much of each budget the path has used.
+    pub spent: [u8; Budget::ALL.len()],
+}
+
+/// The outcome of replaying one step of a path.
+#[derive(Clone, Debug)]
+pub enum ReplayedStep {
+    Taken(Box<Step>),
+    /// The action was not enabled.
+    Skipped(StepCode),
+}
+
+/// The steps that were taken.
+pub fn taken(replayed: Vec<ReplayedStep>) -> Vec<Step> {
+    let taken = replayed.into_iter().filter_map(|replayed| match replayed {
+        ReplayedStep::Taken(step) => Some(*step),
+        ReplayedStep::Skipped(_) => None,
+    });
+    taken.collect()
+}
+
+/// An enabled step.
+#[derive(Clone, Debug)]
+pub struct Successor {
+    pub step: Step,
+    /// The ids of the properties that hold before the step and not after it.
+    pub violates: Vec<&'static str>,
+    /// The witnesses that it shows for the first time on this path.
+    pub witnesses: Vec<Witness>,
+    /// If it returns to a recent state, the depth of that state.
+    pub same_as: Option<usize>,
+}
+
+/// A [`Navigator`] that caches the states of the paths it has replayed.
+pub struct CachingNavigator<S: Side> {
+    side: S,
+    cache: Mutex<BTreeMap<u64, Arc<PathNode<S::State>>>>,
+}
+
+/// A state, linked to the path that reached it.
+struct PathNode<T> {
+    state: T,
+    view: Told,
+    /// The last step and the node before it; `None` for the initial state.
+    parent: Option<(ReplayedStep, Arc<Self>)>,
+    depth: usize,
+    first_skipped: Option<usize>,
+    spent: [u8; Budget::ALL.len()],
+    /// The witnesses seen along the path.
+    witnesses: BTreeSet<Witness>,
+}
+
+impl<T> PathNode<T> {
+    /// This node and its predecessors, back to the initial state.
+    fn ancestors(self: &Arc<Self>) -> impl Iterator<Item = &Arc<Self>> {
+        std::iter::successors(Some(self), |at| at.parent.as_ref().map(|(_, before)| before))
+    }
+}
+
+/// Drops iteratively: recursion would overflow the stack on a path of thousands of steps.
+impl<T> Drop for PathNode<T> {
+    fn drop(&mut self) {
+        let mut before = self.parent.take();
+        while let Some((_, node)) = before {
+            before = Arc::into_inner(node).and_then(|mut node| node.parent.take());
+        }
+    }
+}
+
+impl<S: Side> CachingNavigator<S> {
+    pub fn new(side: S) -> Self {
+        Self { side, cache: Mutex::default() }
+    }
+
+    /// The node at the end of a path, replayed from the longest cached prefix.
+    fn node(&self, path: &[StepCode]) -> Arc<PathNode<S::State>> {
+        let mut keys = vec![0];
+        for code in path {
+            keys.push(code.after(keys[keys.len() - 1]));
+        }
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        // Leave room for a very long path, so that it too is replayed only once.
+        if cache.len() > CACHE_SIZE.max(2 * path.len()) {
+            cache.clear();
+        }
+        let known = (0..keys.len()).rev().find_map(|at| Some((at, cache.get(&keys[at])?.clone())));
+        let (at, mut node) = known.unwrap_or_else(|| {
+            let (state, start) = self.side.start();
+            let view = Told::at(&start, self.side.bounds().policy());
+            let (spent, witnesses) = ([0; Budget::ALL.len()], BTreeSet::new());
+            let node = PathNode {
+                state,
+                view,
+                parent: None,
+                depth: 0,
+                first_skipped: None,
+                spent,
+                witnesses,
+            };
+            (0, Arc::new(node))
+        });
+        cache.insert(keys[at], Arc::clone(&node));
+        for (code, key) in path[at..].iter().zip(&keys[at + 1..]) {
+            node = Arc::new(self.step(node, *code));
+            cache.insert(*key, Arc::clone(&node));
+        }
+        node
+    }
+
+    fn step(&self, before: Arc<PathNode<S::State>>, code: StepCode) -> PathNode<S::State> {
+        let depth = before.depth + 1;
+        let (mut spent, mut first_skipped) = (before.spent, before.first_skipped);
+        let enabled = self.side.enabled(&before.state);
+        let action = enabled.into_iter().find(|action| StepCode::of(*action) == code);
+        let taken = action.and_then(|action| {
+            let (state, step) = self.side.take(&before.state, action, depth).ok()?;
+            Some((action, state, step))
+        });
+        let mut witnesses = before.witnesses.clone();
+        let (state, view, replayed) = if let Some((action, state, step)) = taken {
+            if let Some(budget) = Budget::of(action) {
+                spent[budget as usize] += 1;
+            }
+            let view = before.view.after(&step);
+            witnesses.extend(witnessed(&before.view, &view, &step));
+            (state, view, ReplayedStep::Taken(Box::new(step)))
+        } else {
+            first_skipped = first_skipped.or(Some(depth));
+            (before.state.clone(), before.view.clone(), ReplayedStep::Skipped(code))
+        };
+        PathNode {
+            state,
+            view,
+            parent: Some((replayed, before)),
+            depth,
+            first_skipped,
+            spent,
+            witnesses,
+        }
+    }
+}
+
+impl<S: Side> Navigator for CachingNavigator<S> {
+    fn name(&self) -> &str {
+        self.side.name()
+    }
+
+    fn bounds(&self) -> &Bounds {
+        self.side.bounds()
+    }
+
+    fn follow(&self, path: &[StepCode], recent: usize) -> Position {
+        let node = self.node(path);
+        let recent = recent.min(node.depth);
+        let mut last: Vec<ReplayedStep> = node
+            .ancestors()
+            .take(recent)
+            .filter_map(|at| at.parent.as_ref())
+            .map(|(step, _)| step.clone())
+            .collect();
+        last.reverse();
+        let first = node.ancestors().nth(recent).expect("`recent` is at most the depth");
+        Position {
+            view: node.view.clone(),
+            in_flight: self.side.in_flight(&node.state),
+            depth: node.depth,
+            recent: last,
+            before: first.view.clone(),
+            first_skipped: node.first_skipped,
+            spent: node.spent,
+        }
+    }
+
+    fn next(&self, path: &[StepCode]) -> Vec<Successor> {
+        let node = self.node(path);
+        let ancestors = node
+            .ancestors()
+            .take(CYCLE_WINDOW)
+            .map(|at| (self.side.fingerprint(&at.state), at.depth));
+        let ancestors: Vec<(u64, usize)> = ancestors.collect();
+        let enabled = self.side.enabled(&node.state).into_iter();
+        let next = enabled.filter_map(|action| {
+            let (state, step) = self.side.take(&node.state, action, node.depth + 1).ok()?;
+            let after = node.view.after(&step);
+            let violates =
+                new_violations(&node.view, &after).into_iter().map(|(id, _)| id).collect();
+            let witnesses = witnessed(&node.view, &after, &step);
+            let witnesses = witnesses.filter(|witness| !node.witnesses.contains(witness)).collect();
+            let state = self.side.fingerprint(&state);
+            let same_as = ancestors.iter().find(|known| known.0 == state).map(|known| known.1);
+            Some(Successor { step, violates, witnesses, same_as })
+        });
+        next.collect()
+    }
+
+    fn states(&self, path: &[StepCode]) -> Vec<Told> {
+        let node = self.node(path);
+        let mut states: Vec<Told> = node.ancestors().map(|at| at.view.clone()).collect();
+        states.reverse();
+        states
+    }
+
+    fn find(
+        &self,
+        path: &[StepCode],
+        max_states: usize,
+        predicate: &dyn Fn(&Told) -> bool,
+    ) -> SearchResult {
+        let node = self.node(path);
+        Search::new(&self.side, max_states, predicate).from(&node.state, &node.view)
+    }
+
+    fn recoverability(&self, path: &[StepCode], max_states: usize) -> Recoverability {
+        let node = self.node(path);
+        let ancestors = node.ancestors().map(|at| (at.depth, &at.state, &at.view));
+        recoverability(&self.side, max_states, ancestors)
+    }
+
+    fn map(
+        &self,
+        path: &[StepCode],
+        max_states: usize,
+        key: &dyn Fn(&Told) -> Vec<String>,
+    ) -> StateMap {
+        let node = self.node(path);
+        map(&self.side, (&node.state, &node.view), max_states, key)
+    }
+
+    fn record(&self, path: &[StepCode]) -> Trace {
+        let node = self.node(path);
+        let mut actions: Vec<Action> = node
+            .ancestors()
+            .filter_map(|at| match &at.parent {
+                Some((ReplayedStep::Taken(step), _)) => Some(step.action),
+                _ => None,
+            })
+            .collect();
+        actions.reverse();
+        match broken(&node.view).next() {
+            Some((id, _)) => self.side.record(&actions, id, "violated"),
+            None => self.side.record(&actions, PROPERTIES[0].1, "holds"),
+        }
+    }
+}
+
+/// The witnesses that a step shows.
+fn witnessed(before: &Told, after: &Told, step: &Step) -> impl Iterator<Item = Witness> {
+    let sent: Vec<&Envelope> = step.sent.iter().collect();
+    WITNESSES.map(|row| row.0).into_iter().filter(move |witness| {
+        let (action, answers) = (&step.action, &step.answers[..]);
+        witness.seen(&Seen { before, action, after, sent: &sent, answers })
+    })
+}
+
+/// The properties that hold `before` and not `after`, each with its id and the reason.
+pub fn new_violations(before: &Told, after: &Told) -> Vec<(&'static str, Reason)> {
+    let known: Vec<&str> = broken(before).map(|(id, _)| id).collect();
+    broken(after).filter(|(id, _)| !known.contains(id)).collect()
+}
+
+/// One sentence on the path's point of no return, or on why it is unknown.
+pub fn describe_recoverability(
+    navigator: &dyn Navigator,
+    path: &[StepCode],
+    max_states: usize,
+) -> String {
+    match navigator.follow(path, 0).first_skipped {
+        Some(step) => {
+            let name = navigator.name();
+            format!("step {step} is not enabled under {name} within these bounds")
+        }
+        None => navigator.recoverability(path, max_states).to_string(),
+    }
+}
+
+/// The index of the first state in which the brokers or the controller differ.
+pub fn first_divergence(one: &[Told], other: &[Told]) -> Option<usize> {
+    let differ = |(one, other): (&Told, &Told)| {
+        (&one.brokers, &one.controller) != (&other.brokers, &other.controller)
+    };
+    one.iter().zip(other).position(differ)
+}
+
+#[cfg(test)]
+mod tests {
+    use klog_model::scenario::by_name;
+
+    use super::*;
+    use crate::explorer::models::ModelSide;
+
+    fn navigator() -> CachingNavigator<ModelSide> {
+        let bounds = by_name("one-crash").expect("a scenario").bounds;
+        CachingNavigator::new(ModelSide::new("klog", "one-crash", bounds).expect("rules"))
+    }
+
+    #[test]
+    fn dropping_a_long_path_does_not_overflow_the_stack() {
+        let fetch = StepCode::of_text("b2's fetch reaches b1");
+        let walked = std::thread::Builder::new().stack_size(1 << 18).spawn(move || {
+            let navigator = navigator();
+            let end = navigator.follow(&vec![fetch; 20_000], 3);
+            (end.depth, end.recent.len(), end.first_skipped)
+        });
+        let walked = walked.expect("a thread").join();
+        assert_eq!(walked.expect("it does not run out of stack"), (20_000, 3, None));
+    }
+
+    #[test]
+    fn a_disabled_step_is_skipped_and_reported() {
+        let navigator = navigator();
+        let path =
+            ["client produces to b1, acks=all", "b2 restarts and registers", "b2's process dies"];
+        let end = navigator.follow(&path.map(StepCode::of_text), 9);
+        let taken: Vec<bool> =
+            end.recent.iter().map(|step| matches!(step, ReplayedStep::Taken(_))).collect();
+        assert_eq!((taken, end.first_skipped), (vec![true, false, true], Some(2)));
+        assert_eq!(navigator.states(&path.map(StepCode::of_text)).len(), 4);
+    }
+}

@@ -1,0 +1,306 @@
+//! The query string of a page, and the page state that it resolves to.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use klog_show::predicate::{Predicate, Watch};
+use klog_trace::property::broken;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::library::{Library, Story};
+use super::link::StepCode;
+use super::navigator::Navigator;
+use super::search::SearchResult;
+
+/// Limits each search of a page to a second or two.
+pub const MAX_STATES: usize = 50_000;
+
+/// A link that shares more steps than this with its story gives only their number (`own`).
+const MAX_STEPS_IN_URL: usize = 400;
+
+/// The query parameters. Saved links depend on their names and values.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Query {
+    /// A scenario, a story or an imported trace.
+    pub of: Option<String>,
+    /// The protocol.
+    pub rules: Option<String>,
+    /// A second protocol to compare it with.
+    pub with: Option<String>,
+    /// The path begins with this many steps of the story.
+    pub own: Option<usize>,
+    /// The rest of the path, as step codes.
+    #[serde(rename = "way")]
+    pub path: Option<String>,
+    /// The current position on the path, in steps.
+    pub at: Option<usize>,
+    /// The slider's position; overrides `at`.
+    pub to: Option<usize>,
+    /// Steps to take from the current position.
+    pub take: Option<String>,
+    /// Jump to a step number, to the first violation (`failing`), or to the last state before the
+    /// point of no return (`mendable`).
+    pub go: Option<String>,
+    /// A new value for `with`, or `off`.
+    pub compare: Option<String>,
+    /// A predicate: advance to the nearest state that satisfies it.
+    pub find: Option<String>,
+    /// If set, `find` looks only along the current path.
+    pub along: Option<String>,
+    /// Comma-separated expressions whose values are shown after each step.
+    pub watch: Option<String>,
+    /// If set, show the map of reachable states.
+    pub map: Option<String>,
+    /// A hash of the current state when the link was made, to detect a stale link.
+    pub end: Option<String>,
+}
+
+/// What a page shows: a [`Query`] with its names resolved and its commands applied.
+pub struct PageState {
+    /// The scenario, story or imported trace.
+    pub of: String,
+    pub story: Option<Arc<Story>>,
+    pub rules: String,
+    pub navigator: Arc<dyn Navigator>,
+    /// The other side of the comparison.
+    pub with: Option<Arc<dyn Navigator>>,
+    /// The protocol that the compare button offers.
+    pub compare_with: String,
+    pub path: Vec<StepCode>,
+    /// The current position on the path, in steps.
+    pub at: usize,
+    /// The text to leave in the search field.
+    pub search_text: String,
+    /// A search result or parse error to show.
+    pub note: Option<String>,
+    pub show_map: bool,
+    pub watched: Vec<Watch>,
+    /// The query parameters that have no visible form field.
+    fields: Vec<(&'static str, String)>,
+    /// A hash of the current state.
+    end: String,
+    /// Whether the link led to a different state when it was made.
+    pub is_stale_link: bool,
+}
+
+impl PageState {
+    /// Fails with a message for the user if the query names something unknown.
+    pub fn resolve(library: &dyn Library, query: &Query) -> Result<Self, String> {
+        let first = library.stories().first().map(|story| story.name.as_str());
+        let of = non_empty(query.of.as_ref()).or(first).ok_or("there is nothing to show")?;
+        let story = library.story(of);
+        let default = story.as_ref().map_or(&library.rules()[0].name, |story| &story.rules);
+        let rules = non_empty(query.rules.as_ref()).unwrap_or(default).to_owned();
+        let navigator = library.open(of, &rules)?;
+        let with = match non_empty(query.compare.as_ref()) {
+            Some("off") => None,
+            Some(rules) => Some(rules),
+            None => non_empty(query.with.as_ref()),
+        };
+        let with = with.map(|rules| library.open(of, rules)).transpose()?;
+        let own = story.as_ref().map(|story| &story.compare_with);
+        let mut others = own.into_iter().chain(library.rules().iter().map(|item| &item.name));
+        let compare_with = others.find(|name| **name != rules).unwrap_or(&rules).clone();
+        let path = path(query, story.as_deref())?;
+        let at = query.to.or(query.at).unwrap_or(0).min(path.len());
+        let mut page = Self {
+            of: of.to_owned(),
+            story,
+            rules,
+            navigator,
+            with,
+            compare_with,
+            path,
+            at,
+            search_text: String::new(),
+            note: None,
+            show_map: non_empty(query.map.as_ref()).is_some(),
+            watched: Vec::new(),
+            fields: Vec::new(),
+            end: String::new(),
+            is_stale_link: false,
+        };
+        page.take(query)?;
+        page.go(query)?;
+        page.find(query);
+        page.watch(query);
+        page.fields = page.fields();
+        let view = page.navigator.follow(page.here(), 0).view;
+        let text = format!("{:?} {:?}", view.brokers, view.controller);
+        page.end = StepCode::of_text(&text).to_string();
+        page.is_stale_link = non_empty(query.end.as_ref()).is_some_and(|saved| saved != page.end);
+        Ok(page)
+    }
+
+    fn take(&mut self, query: &Query) -> Result<(), String> {
+        let Some(take) = non_empty(query.take.as_ref()) else { return Ok(()) };
+        self.advance(&StepCode::parse(take)?);
+        Ok(())
+    }
+
+    /// Takes these steps. The rest of the path is kept only if they follow it.
+    fn advance(&mut self, steps: &[StepCode]) {
+        if !self.path[self.at..].starts_with(steps) {
+            self.path.truncate(self.at);
+            self.path.extend(steps);
+        }
+        self.at += steps.len();
+    }
+
+    fn go(&mut self, query: &Query) -> Result<(), String> {
+        match non_empty(query.go.as_ref()) {
+            None => {}
+            Some("failing") => {
+                let states = self.navigator.states(&self.path);
+                match states.iter().position(|view| broken(view).next().is_some()) {
+                    Some(failing) => self.at = failing,
+                    None => self.note = Some("no property is violated on this path".to_owned()),
+                }
+            }
+            Some("mendable") => {
+                let recoverability = self.navigator.recoverability(&self.path, MAX_STATES);
+                self.note = Some(recoverability.to_string());
+                let point = recoverability.at().filter(|at| *at < self.path.len());
+                self.at = point.unwrap_or(self.at);
+            }
+            Some(number) => {
+                let number = number.parse::<usize>();
+                let number =
+                    number.map_err(|_| "`go` must be a number, `failing` or `mendable`")?;
+                self.at = number.min(self.path.len());
+            }
+        }
+        Ok(())
+    }
+
+    /// Advances to a state that satisfies the predicate, or notes that there is none.
+    fn find(&mut self, query: &Query) {
+        let Some(text) = non_empty(query.find.as_ref()) else { return };
+        text.clone_into(&mut self.search_text);
+        // Every button submits the search field; these ones do not mean a search.
+        let others = [&query.take, &query.go, &query.compare, &query.map];
+        if others.into_iter().any(|other| non_empty(other.as_ref()).is_some()) {
+            return;
+        }
+        let predicate = match Predicate::parse(text) {
+            Ok(predicate) => predicate,
+            Err(error) => return self.note = Some(error.to_string()),
+        };
+        if non_empty(query.along.as_ref()).is_some() {
+            let states = self.navigator.states(&self.path);
+            let next = (self.at + 1..states.len()).find(|at| predicate.holds(&states[*at]));
+            match next {
+                Some(next) => self.at = next,
+                None => self.note = Some(format!("{text}: in no later state of this path")),
+            }
+            return;
+        }
+        let found = self.navigator.find(self.here(), MAX_STATES, &|view| predicate.holds(view));
+        self.note = Some(match found {
+            SearchResult::Path(steps) if steps.is_empty() => {
+                format!("{text}: already true in this state")
+            }
+            SearchResult::Path(steps) => {
+                self.search_text.clear();
+                return self.advance(&steps);
+            }
+            SearchResult::Exhausted(all) => {
+                format!("{text}: false in all {all} reachable states")
+            }
+            SearchResult::Bounded(explored) => format!(
+                "{text}: false in the nearest {explored} states; `check find` searches further"
+            ),
+        });
+    }
+
+    fn watch(&mut self, query: &Query) {
+        let expressions =
+            non_empty(query.watch.as_ref()).unwrap_or_default().split(',').map(str::trim);
+        for expression in expressions.filter(|expression| !expression.is_empty()) {
+            match Watch::parse(expression) {
+                Ok(watch) => self.watched.push(watch),
+                Err(error) => self.note = Some(error.to_string()),
+            }
+        }
+    }
+
+    /// The path up to the current state.
+    pub fn here(&self) -> &[StepCode] {
+        &self.path[..self.at]
+    }
+
+    pub fn title(&self) -> String {
+        format!("{} under {}, step {} of {}", self.of, self.rules, self.at, self.path.len())
+    }
+
+    /// The text of the watch field.
+    pub fn watched_text(&self) -> String {
+        let expressions: Vec<String> = self.watched.iter().map(ToString::to_string).collect();
+        expressions.join(", ")
+    }
+
+    fn fields(&self) -> Vec<(&'static str, String)> {
+        let with = self.with.as_ref().map(|navigator| ("with", navigator.name().to_owned()));
+        // Links should outlive the server's imports, so only a long path refers to its story.
+        let story = self.story.as_ref().map_or(&[][..], |story| &story.path);
+        let same = story.iter().zip(&self.path).take_while(|(one, other)| one == other).count();
+        let own = if same > MAX_STEPS_IN_URL { same } else { 0 };
+        let fixed = [
+            ("of", self.of.clone()),
+            ("rules", self.rules.clone()),
+            ("way", StepCode::encode(&self.path[own..])),
+            ("at", self.at.to_string()),
+        ];
+        let own = (own > 0).then(|| ("own", own.to_string()));
+        fixed.into_iter().chain(own).chain(with).collect()
+    }
+
+    /// The permalink of the current state.
+    pub fn address(&self) -> String {
+        let watched = Some(("watch", self.watched_text())).filter(|(_, text)| !text.is_empty());
+        let end = Some(("end", self.end.clone()));
+        let fields = self.fields.iter().cloned().chain(watched).chain(end);
+        let fields: Vec<String> =
+            fields.map(|(name, value)| format!("{name}={}", percent_encode(&value))).collect();
+        format!("/?{}", fields.join("&"))
+    }
+
+    /// The hidden form fields that carry this state to the next request.
+    pub fn hidden(&self) -> Markup {
+        html! {
+            @for (name, value) in &self.fields {
+                input type="hidden" name=(name) value=(value);
+            }
+        }
+    }
+}
+
+fn non_empty(text: Option<&String>) -> Option<&str> {
+    text.map(|text| text.trim()).filter(|text| !text.is_empty())
+}
+
+/// The whole path that a query describes.
+fn path(query: &Query, story: Option<&Story>) -> Result<Vec<StepCode>, String> {
+    let story = story.map_or(&[][..], |story| &story.path);
+    let Some(path) = &query.path else { return Ok(story.to_vec()) };
+    let own = query.own.unwrap_or(0);
+    let own = story.get(..own).ok_or("the link is for a longer trace; open its file")?;
+    Ok([own, &StepCode::parse(path)?].concat())
+}
+
+fn percent_encode(text: &str) -> String {
+    let mut encoded = String::with_capacity(text.len());
+    for byte in text.bytes() {
+        match byte {
+            b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'_' | b'.' => {
+                encoded.push(char::from(byte));
+            }
+            _ => {
+                let _ = write!(encoded, "%{byte:02X}");
+            }
+        }
+    }
+    encoded
+}

@@ -1,0 +1,385 @@
+//! Small breadth-first searches from one state: for a predicate, for the point of no return, and
+//! for the map of reachable states.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::ops::ControlFlow::{Break, Continue};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use klog_model::bfs::Bfs;
+use klog_trace::action::Node;
+use klog_trace::progress::is_mended;
+use klog_trace::property::broken;
+use klog_trace::{Connection, Envelope, Message, Record, Told};
+
+use super::link::StepCode;
+use super::navigator::Side;
+
+thread_local! {
+    /// Set when the client that this thread searches for has disconnected.
+    static CANCELLED: RefCell<Arc<AtomicBool>> = RefCell::default();
+}
+
+/// Runs `work`. Once `cancelled` is set, its searches stop early and their results are meaningless.
+pub(crate) fn with_cancellation<T>(cancelled: Arc<AtomicBool>, work: impl FnOnce() -> T) -> T {
+    let before = CANCELLED.replace(cancelled);
+    let result = work();
+    CANCELLED.set(before);
+    result
+}
+
+/// A transition, as passed to the visitor of [`explore`].
+struct Edge<'a, T> {
+    /// The source state. States are numbered in the order of discovery.
+    from: usize,
+    /// A shortest path that ends with this step.
+    path: &'a dyn Fn() -> Vec<StepCode>,
+    /// The target state.
+    to: usize,
+    /// The target state, if this is its first visit.
+    new: Option<(&'a T, &'a Told)>,
+}
+
+/// What the visitor wants the search to do next.
+enum Control {
+    Continue,
+    /// Do not expand the target state.
+    Prune,
+    Stop,
+}
+
+/// Visits the transitions reachable from a state, breadth first. States whose fingerprint is
+/// already in `visited` are not expanded again.
+fn explore<S: Side>(
+    side: &S,
+    (state, view): (&S::State, &Told),
+    visited: &mut Bfs<u64, StepCode>,
+    mut visit: impl FnMut(&Edge<'_, S::State>) -> Control,
+) {
+    let cancelled = CANCELLED.with_borrow(Arc::clone);
+    visited.explore(
+        (side.fingerprint(state), (state.clone(), view.clone())),
+        |(state, view), at| {
+            if cancelled.load(Ordering::Relaxed) {
+                return Break(());
+            }
+            for action in side.enabled(&state) {
+                let Ok((next, step)) = side.take(&state, action, 1) else { continue };
+                let (code, key) = (StepCode::of(action), side.fingerprint(&next));
+                let view = at.discover(code, key).map(|_| view.after(&step));
+                let to = at.found().number_of(&key).expect("it was just discovered");
+                let new = view.as_ref().map(|view| (&next, view));
+                let control =
+                    visit(&Edge { from: at.number, path: &|| at.path_with(code), to, new });
+                match (control, view) {
+                    (Control::Continue, Some(view)) => at.enqueue(to, (next, view)),
+                    (Control::Continue | Control::Prune, _) => {}
+                    (Control::Stop, _) => return Break(()),
+                }
+            }
+            Continue(())
+        },
+    );
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SearchResult {
+    /// A shortest path to a matching state.
+    Path(Vec<StepCode>),
+    /// None of this many reachable states matches.
+    Exhausted(usize),
+    /// The search gave up after this many states.
+    Bounded(usize),
+}
+
+/// A search for a predicate that can be repeated from several states without revisiting any.
+pub(crate) struct Search<'a, S: Side> {
+    side: &'a S,
+    max_states: usize,
+    predicate: &'a dyn Fn(&Told) -> bool,
+    is_dead_end: &'a dyn Fn(&S::State, &Told) -> bool,
+    visited: Bfs<u64, StepCode>,
+}
+
+impl<'a, S: Side> Search<'a, S> {
+    pub fn new(side: &'a S, max_states: usize, predicate: &'a dyn Fn(&Told) -> bool) -> Self {
+        Self { side, max_states, predicate, is_dead_end: &|_, _| false, visited: Bfs::default() }
+    }
+
+    /// Skips the successors of states from which the predicate is known to be unreachable.
+    fn pruning(self, is_dead_end: &'a dyn Fn(&S::State, &Told) -> bool) -> Self {
+        Self { is_dead_end, ..self }
+    }
+
+    /// Finds a shortest path to a matching state. State counts include earlier calls.
+    pub fn from(&mut self, state: &S::State, view: &Told) -> SearchResult {
+        if (self.predicate)(view) {
+            return SearchResult::Path(Vec::new());
+        }
+        if (self.is_dead_end)(state, view) {
+            return SearchResult::Exhausted(self.visited.states() + 1);
+        }
+        let mut found = None;
+        explore(self.side, (state, view), &mut self.visited, |edge| {
+            let Some((state, view)) = edge.new else { return Control::Continue };
+            if (self.predicate)(view) {
+                found = Some(SearchResult::Path((edge.path)()));
+            } else if edge.to + 1 >= self.max_states {
+                found = Some(SearchResult::Bounded(edge.to + 1));
+            } else if (self.is_dead_end)(state, view) {
+                return Control::Prune;
+            } else {
+                return Control::Continue;
+            }
+            Control::Stop
+        });
+        found.unwrap_or(SearchResult::Exhausted(self.visited.states()))
+    }
+}
+
+/// Up to which step of a path the partition can still recover fully.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Recoverability {
+    Until {
+        /// The number of steps after which recovery is last possible.
+        at: usize,
+        /// A shortest path from there to a recovered state.
+        recovery: Vec<StepCode>,
+        /// The states explored after the next step without finding a recovered one. Excludes the
+        /// successors of states in which a committed record has no copy left.
+        explored: usize,
+    },
+    /// Not even from the initial state, within these bounds.
+    Never,
+    /// The search from the state after `at` steps hit its limit.
+    Unknown { at: usize, explored: usize },
+}
+
+impl Recoverability {
+    /// The number of steps after which recovery is last possible, if known.
+    pub fn at(&self) -> Option<usize> {
+        if let Self::Until { at, .. } = self { Some(*at) } else { None }
+    }
+}
+
+impl fmt::Display for Recoverability {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let goal = "recover (every broker in sync, with every committed record)";
+        match self {
+            Self::Until { at, recovery, explored: 0 } => {
+                let more = recovery.len();
+                write!(f, "after step {at} the partition can still {goal} in {more} steps")
+            }
+            Self::Until { at, recovery, explored } => write!(
+                f,
+                "step {} is the point of no return: before it, the partition can {goal} in {} \
+                 steps; after it, it cannot within these bounds ({explored} states explored, \
+                 stopping wherever a record's last copy is lost)",
+                at + 1,
+                recovery.len()
+            ),
+            Self::Never => write!(f, "within these bounds the partition can never {goal}"),
+            Self::Unknown { at, explored } => write!(
+                f,
+                "the point of no return is not known: the search from step {at} gave up after \
+                 {explored} states"
+            ),
+        }
+    }
+}
+
+/// Walks back along a path to the last state from which the partition can recover. Whatever is
+/// reachable from a state is reachable from its predecessor, so there is only one such boundary.
+pub(crate) fn recoverability<'a, S: Side + 'a>(
+    side: &S,
+    max_states: usize,
+    ancestors: impl Iterator<Item = (usize, &'a S::State, &'a Told)>,
+) -> Recoverability {
+    let is_dead_end = |state: &S::State, view: &Told| is_lost(view, &side.in_flight(state));
+    let mut search = Search::new(side, max_states, &is_mended).pruning(&is_dead_end);
+    let mut explored = 0;
+    for (at, state, view) in ancestors {
+        match search.from(state, view) {
+            SearchResult::Path(recovery) => {
+                return Recoverability::Until { at, recovery, explored };
+            }
+            SearchResult::Exhausted(states) => explored = states,
+            SearchResult::Bounded(explored) => return Recoverability::Unknown { at, explored },
+        }
+    }
+    Recoverability::Never
+}
+
+/// Whether a committed record is in no log and no message, so that nothing can restore it.
+fn is_lost(view: &Told, in_flight: &[(Connection, Envelope)]) -> bool {
+    let ghost = &view.ghost;
+    let sent = |value| {
+        in_flight.iter().any(|(_, envelope)| match &*envelope.message {
+            Message::FetchAnswer { records, .. } => records.iter().any(|it| it.value == value),
+            _ => false,
+        })
+    };
+    let is_lost = |(offset, value): (usize, &Option<u8>)| {
+        let Some(value) = *value else { return false };
+        let is_held = holders(view, offset, value).next().is_some();
+        offset >= ghost.deleted.into() && !is_held && !sent(value)
+    };
+    ghost.committed.iter().enumerate().any(is_lost)
+}
+
+/// The brokers, running or not, that have this value at this offset.
+pub(crate) fn holders(view: &Told, offset: usize, value: u8) -> impl Iterator<Item = Node> {
+    let has = move |log: &[Record]| log.get(offset).is_some_and(|record| record.value == value);
+    let brokers = (1..).zip(&view.brokers).filter(move |(_, broker)| has(&broker.log));
+    brokers.map(|(id, _)| id)
+}
+
+/// The reachable states, condensed into groups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StateMap {
+    /// Nearest first; the first one contains the starting state.
+    pub groups: Vec<Group>,
+    /// Whether the search stopped at its state limit.
+    pub is_bounded: bool,
+}
+
+/// States with the same key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Group {
+    pub key: Vec<String>,
+    pub states: usize,
+    /// How many of them violate a property.
+    pub violating: usize,
+    /// A shortest path to one of them.
+    pub path: Vec<StepCode>,
+    /// The indices of the groups that are one step away.
+    pub to: BTreeSet<usize>,
+}
+
+/// Groups the states reachable from `from` by `key`.
+pub(crate) fn map<S: Side>(
+    side: &S,
+    from: (&S::State, &Told),
+    max_states: usize,
+    key: &dyn Fn(&Told) -> Vec<String>,
+) -> StateMap {
+    let (mut groups, mut numbers) = (Vec::<Group>::new(), BTreeMap::new());
+    // The group of each state, by the state's number.
+    let mut group_of = Vec::new();
+    let mut add = |view: &Told, path: &dyn Fn() -> Vec<StepCode>, groups: &mut Vec<Group>| {
+        let key = key(view);
+        let number = *numbers.entry(key.clone()).or_insert(groups.len());
+        if number == groups.len() {
+            groups.push(Group { key, states: 0, violating: 0, path: path(), to: BTreeSet::new() });
+        }
+        groups[number].states += 1;
+        groups[number].violating += usize::from(broken(view).next().is_some());
+        number
+    };
+    group_of.push(add(from.1, &Vec::new, &mut groups));
+    let mut is_bounded = false;
+    explore(side, from, &mut Bfs::default(), |edge| {
+        if let Some((_, view)) = edge.new {
+            if group_of.len() >= max_states {
+                is_bounded = true;
+                return Control::Stop;
+            }
+            group_of.push(add(view, edge.path, &mut groups));
+        }
+        if group_of[edge.from] != group_of[edge.to] {
+            groups[group_of[edge.from]].to.insert(group_of[edge.to]);
+        }
+        Control::Continue
+    });
+    StateMap { groups, is_bounded }
+}
+
+#[cfg(test)]
+mod tests {
+    use klog_model::scenario::by_name;
+    use klog_show::predicate::Watch;
+    use klog_trace::property::Property;
+
+    use super::*;
+    use crate::explorer::models::ModelSide;
+    use crate::explorer::navigator::{CachingNavigator, Navigator};
+
+    /// The reference searches share no visited set and prune nothing.
+    #[test]
+    fn the_point_of_no_return_matches_independent_searches() {
+        let mut points = 0;
+        for (rules, scenario) in [
+            ("klog+hw-under-min-isr", "under-min-isr"),
+            ("klog+elect-outside-isr", "isr-race"),
+            ("klog+resume-epoch-after-restart", "power-loss"),
+        ] {
+            let bounds = by_name(scenario).expect("a scenario").bounds;
+            let navigator =
+                CachingNavigator::new(ModelSide::new(rules, scenario, bounds).expect("rules"));
+            let lost = |view: &_| Property::CommittedSurvives.judge(view).is_some();
+            let SearchResult::Path(path) = navigator.find(&[], 1 << 20, &lost) else {
+                panic!("{rules} loses nothing in {scenario}")
+            };
+            let found = |at| navigator.find(&path[..at], 1 << 20, &is_mended);
+            let all = (0..=path.len()).map(|at| matches!(found(at), SearchResult::Path(_)));
+            let point = all.collect::<Vec<_>>().iter().rposition(|can| *can);
+            let result = navigator.recoverability(&path, 1 << 20);
+            assert_eq!(result.at(), point, "{rules} in {scenario}: {result}");
+            if let Recoverability::Until { at, recovery, .. } = &result {
+                let end = navigator.follow(&[&path[..*at], recovery].concat(), 0);
+                assert!(end.first_skipped.is_none() && is_mended(&end.view), "{result}");
+                points += usize::from(*at < path.len());
+            }
+        }
+        assert!(points > 1, "only {points} paths have such a point");
+    }
+
+    #[test]
+    fn a_bounded_search_reports_an_unknown_point_of_no_return() {
+        let bounds = by_name("one-crash").expect("a scenario").bounds;
+        let navigator =
+            CachingNavigator::new(ModelSide::new("klog", "one-crash", bounds).expect("rules"));
+        let path = [StepCode::of_text("client produces to b1, acks=all")];
+        let result = navigator.recoverability(&path, 2);
+        assert_eq!(result, Recoverability::Unknown { at: 1, explored: 2 });
+        assert!(result.to_string().contains("is not known"));
+    }
+
+    #[test]
+    fn a_cancelled_search_stops() {
+        let bounds = by_name("one-crash").expect("a scenario").bounds;
+        let navigator =
+            CachingNavigator::new(ModelSide::new("klog", "one-crash", bounds).expect("rules"));
+        let explored = |cancelled| {
+            with_cancellation(Arc::new(AtomicBool::new(cancelled)), || {
+                navigator.find(&[], 1 << 20, &|_| false)
+            })
+        };
+        assert_eq!(explored(true), SearchResult::Exhausted(1));
+        assert!(matches!(explored(false), SearchResult::Exhausted(all) if all > 10_000));
+    }
+
+    #[test]
+    fn a_map_covers_every_state_and_has_a_path_to_each_group() {
+        let bounds = by_name("fast-failover").expect("a scenario").bounds;
+        let side = ModelSide::new("klog", "fast-failover", bounds).expect("rules");
+        let navigator = CachingNavigator::new(side);
+        let leader = Watch::parse("controller.leader").expect("a path");
+        let key = |view: &_| vec![leader.value(view).to_string()];
+        let map = navigator.map(&[], 1 << 20, &key);
+        // A search that finds nothing counts all states.
+        let all = navigator.find(&[], 1 << 20, &|_| false);
+        let states = map.groups.iter().map(|group| group.states).sum();
+        assert_eq!((all, map.is_bounded), (SearchResult::Exhausted(states), false));
+        assert!(map.groups.len() > 1);
+        for group in &map.groups {
+            let end = navigator.follow(&group.path, 0);
+            assert_eq!((end.first_skipped, key(&end.view)), (None, group.key.clone()));
+            assert!(group.to.iter().all(|to| map.groups[*to] != *group));
+        }
+        assert!(navigator.map(&[], states - 1, &key).is_bounded);
+        assert!(!navigator.map(&[], states, &key).is_bounded);
+    }
+}

@@ -1,0 +1,209 @@
+//! The Explorer's HTTP server: the page, its assets, and trace upload and download.
+
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::rejection::BytesRejection;
+use axum::extract::{DefaultBodyLimit, Query as QueryParams, Request, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use klog_trace::Trace;
+use tokio::net::TcpListener;
+
+use super::library::Library;
+use super::page::{document, fragment};
+use super::query::{PageState, Query};
+use super::search::with_cancellation;
+
+const STYLE: &str = include_str!("../../assets/page.css");
+const SCRIPT: &str = include_str!("../../assets/page.js");
+
+/// The page loads nothing from elsewhere, and cannot be framed.
+const POLICY: &str = "default-src 'none'; style-src 'self' 'unsafe-inline'; script-src 'self'; \
+                      connect-src 'self'; img-src 'self' data:; base-uri 'none'; \
+                      form-action 'self'; frame-ancestors 'none'";
+
+const MAX_TRACE_BYTES: usize = 8 << 20;
+
+/// A bound socket that is not serving yet.
+pub struct Server {
+    listener: std::net::TcpListener,
+    address: SocketAddr,
+}
+
+impl Server {
+    /// Port 0 picks any free port.
+    pub fn bind(requested: SocketAddr) -> Result<Self, String> {
+        let bind = || {
+            let listener = std::net::TcpListener::bind(requested)?;
+            listener.set_nonblocking(true)?;
+            let address = listener.local_addr()?;
+            Ok(Self { listener, address })
+        };
+        bind().map_err(|e: io::Error| {
+            format!("cannot listen on {requested}: {e}; choose another --address")
+        })
+    }
+
+    /// Prints the URL of `page` on standard output, and returns the bound address.
+    pub fn announce(&self, page: &str) -> Result<SocketAddr, String> {
+        let address = self.address;
+        let line = format!("exploring on http://{address}/{page} (Ctrl-C to stop)\n");
+        let printed = io::stdout().write_all(line.as_bytes());
+        printed.map(|()| address).map_err(|e| {
+            format!("cannot print the address http://{address}/: {e}; free some space")
+        })
+    }
+
+    /// Serves until the process ends.
+    pub fn serve(self, library: Arc<dyn Library>) -> Result<(), String> {
+        let Self { listener, address } = self;
+        let run = || {
+            let runtime = tokio::runtime::Builder::new_multi_thread().enable_io().build()?;
+            let router = router(library, address);
+            runtime.block_on(
+                async move { axum::serve(TcpListener::from_std(listener)?, router).await },
+            )
+        };
+        run().map_err(|e: io::Error| {
+            format!("cannot serve on {address}: {e}; choose another --address")
+        })
+    }
+}
+
+fn router(library: Arc<dyn Library>, address: SocketAddr) -> Router {
+    let asset = |content_type: &'static str, text: String| {
+        get(move || async move { ([(header::CONTENT_TYPE, content_type)], text) })
+    };
+    Router::new()
+        .route("/", get(page))
+        .route("/view", get(view))
+        .route("/trace", get(trace))
+        .route("/sequence.svg", get(sequence))
+        .route("/open", post(open).layer(DefaultBodyLimit::max(MAX_TRACE_BYTES)))
+        .route("/page.css", asset("text/css; charset=utf-8", klog_show::palette::css() + STYLE))
+        .route("/page.js", asset("text/javascript; charset=utf-8", SCRIPT.to_owned()))
+        .with_state(library)
+        .layer(middleware::from_fn(move |request, next| guard(address, request, next)))
+}
+
+type SharedLibrary = State<Arc<dyn Library>>;
+
+/// The whole page.
+async fn page(library: SharedLibrary, QueryParams(query): QueryParams<Query>) -> Response {
+    run_blocking(library, move |library| Ok(html(document(library, &query)?.into_string()))).await
+}
+
+/// The part of the page that changes with each step.
+async fn view(library: SharedLibrary, QueryParams(query): QueryParams<Query>) -> Response {
+    let render = move |library: &dyn Library| {
+        let page = PageState::resolve(library, &query)?;
+        Ok(html(fragment(&page).into_string()))
+    };
+    run_blocking(library, render).await
+}
+
+/// The current path as a trace file for `check show` and `conform replay`.
+async fn trace(library: SharedLibrary, QueryParams(query): QueryParams<Query>) -> Response {
+    let record = move |library: &dyn Library| {
+        let page = PageState::resolve(library, &query)?;
+        let text = page.navigator.record(page.here()).to_text();
+        let name = HeaderValue::from_static("attachment; filename=\"trace.jsonl\"");
+        let content_type = HeaderValue::from_static("application/jsonl");
+        Ok(([(header::CONTENT_TYPE, content_type), (header::CONTENT_DISPOSITION, name)], text)
+            .into_response())
+    };
+    run_blocking(library, record).await
+}
+
+/// Imports an uploaded trace, and responds with the URL of its initial state.
+async fn open(library: SharedLibrary, text: Result<Bytes, BytesRejection>) -> Response {
+    let Ok(text) = text else {
+        let message = "the trace is larger than 8 MiB; open a shorter one\n";
+        return (StatusCode::PAYLOAD_TOO_LARGE, message).into_response();
+    };
+    let import = move |library: &dyn Library| {
+        let trace = Trace::from_bytes(&text).map_err(|e| e.to_string())?;
+        Ok(format!("/?of={}", library.import(&trace)?).into_response())
+    };
+    run_blocking(library, import).await
+}
+
+/// The current path as a sequence diagram.
+async fn sequence(library: SharedLibrary, QueryParams(query): QueryParams<Query>) -> Response {
+    let draw = move |library: &dyn Library| {
+        let page = PageState::resolve(library, &query)?;
+        let text = klog_show::sequence::sequence(&page.navigator.record(page.here()));
+        Ok(([(header::CONTENT_TYPE, "image/svg+xml")], text).into_response())
+    };
+    run_blocking(library, draw).await
+}
+
+fn html(text: String) -> Response {
+    ([(header::CONTENT_TYPE, "text/html; charset=utf-8")], text).into_response()
+}
+
+/// Cancels a request's searches when its future is dropped, as it is if the client disconnects.
+#[derive(Default)]
+struct CancelOnDrop(Arc<AtomicBool>);
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Runs `work` on the blocking pool, so that a long search does not delay other requests.
+async fn run_blocking(
+    State(library): SharedLibrary,
+    work: impl FnOnce(&dyn Library) -> Result<Response, String> + Send + 'static,
+) -> Response {
+    let cancel = CancelOnDrop::default();
+    let cancelled = Arc::clone(&cancel.0);
+    let work = move || with_cancellation(cancelled, || work(library.as_ref()));
+    let result = tokio::task::spawn_blocking(work).await;
+    match result {
+        Ok(Ok(response)) => response,
+        Ok(Err(message)) => (StatusCode::NOT_FOUND, message + "\n").into_response(),
+        Err(_) => (StatusCode::INTERNAL_SERVER_ERROR, "the page failed; see the terminal\n")
+            .into_response(),
+    }
+}
+
+/// Rejects requests for other hosts (DNS rebinding) or from other origins, and adds the security
+/// headers.
+async fn guard(address: SocketAddr, request: Request, next: Next) -> Response {
+    if let Err(message) = check_origin(request.headers(), address) {
+        return (StatusCode::FORBIDDEN, message + "\n").into_response();
+    }
+    let mut response = next.run(request).await;
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
+    response
+}
+
+/// Checks that the `Host` and `Origin` headers name this server.
+fn check_origin(headers: &HeaderMap, address: SocketAddr) -> Result<(), String> {
+    let port = address.port();
+    let names = [format!("localhost:{port}"), format!("127.0.0.1:{port}"), format!("[::1]:{port}")];
+    let ours = |host: &str| host == address.to_string() || names.iter().any(|name| name == host);
+    let text = |value: Option<&HeaderValue>| value.map(|v| v.to_str().unwrap_or("").to_owned());
+    let host = text(headers.get(header::HOST)).unwrap_or_default();
+    if !ours(&host) {
+        return Err(format!("this is {address}, not `{host}`; open http://{address}/"));
+    }
+    match text(headers.get(header::ORIGIN)) {
+        Some(origin) if !origin.strip_prefix("http://").is_some_and(ours) => {
+            Err(format!("requests from the origin `{origin}` are not allowed"))
+        }
+        _ => Ok(()),
+    }
+}

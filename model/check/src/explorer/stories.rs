@@ -1,0 +1,118 @@
+//! Guided stories: paths with a caption for each step, read from `stories/*.json`.
+//!
+//! Each caption comes with predicates that state its claims, and the tests check them.
+
+use klog_trace::trace::Bounds;
+use serde::Deserialize;
+
+/// In menu order.
+const FILES: [(&str, &str); 11] = [
+    ("lag-of-one-round", include_str!("../../stories/lag-of-one-round.json")),
+    ("isr-shrink", include_str!("../../stories/isr-shrink.json")),
+    ("maximal-isr", include_str!("../../stories/maximal-isr.json")),
+    ("under-the-minimum", include_str!("../../stories/under-the-minimum.json")),
+    ("last-replica-standing", include_str!("../../stories/last-replica-standing.json")),
+    ("eligible-leader-replicas", include_str!("../../stories/eligible-leader-replicas.json")),
+    ("kip101-scenario-1", include_str!("../../stories/kip101-scenario-1.json")),
+    ("kip101-scenario-2", include_str!("../../stories/kip101-scenario-2.json")),
+    ("there-and-back", include_str!("../../stories/there-and-back.json")),
+    ("x1-skipped-epoch", include_str!("../../stories/x1-skipped-epoch.json")),
+    ("x2-old-news", include_str!("../../stories/x2-old-news.json")),
+];
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StoryFile {
+    /// The file's stem, which identifies the story in links.
+    #[serde(skip)]
+    pub name: &'static str,
+    pub title: String,
+    /// The protocol, as `NAME+FAULT`.
+    pub rules: String,
+    /// The protocol that makes the most instructive comparison.
+    pub compare_with: String,
+    #[serde(flatten)]
+    pub bounds: StoryBounds,
+    pub steps: Vec<StoryStep>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StoryBounds {
+    /// The bounds of the named scenario.
+    Scenario(String),
+    Bounds(Box<Bounds>),
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StoryStep {
+    #[serde(rename = "do")]
+    pub action: String,
+    /// The caption.
+    pub say: String,
+    /// Predicates that hold after the step.
+    pub claims: Vec<String>,
+    /// The error codes that clients receive in this step, 0 for success. Not checked if empty.
+    #[serde(default)]
+    pub responses: Vec<i16>,
+}
+
+pub fn stories() -> Vec<StoryFile> {
+    let read = |(name, text): (&'static str, &str)| {
+        let story = serde_json::from_str(text).unwrap_or_else(|e| panic!("the story {name}: {e}"));
+        StoryFile { name, ..story }
+    };
+    FILES.map(read).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use klog_show::predicate::Predicate;
+    use klog_trace::Told;
+
+    use super::stories;
+    use crate::explorer::library::Library as _;
+    use crate::explorer::models::Models;
+    use crate::explorer::navigator::ReplayedStep;
+
+    #[test]
+    fn every_claim_of_a_story_holds() {
+        let models = Models::new("one-crash", klog_trace::trace::Bounds::NOTHING);
+        for (story, file) in models.stories().iter().zip(stories()) {
+            let navigator = models.open(&story.name, &story.rules).expect("it can be opened");
+            let end = navigator.follow(&story.path, usize::MAX);
+            for (number, (replayed, step)) in (1..).zip(end.recent.iter().zip(&file.steps)) {
+                let context = format!("{}, step {number}: {}", story.name, step.action);
+                let ReplayedStep::Taken(taken) = replayed else { panic!("{context}: not enabled") };
+                let responses: Vec<i16> = taken.answers.iter().map(|answer| answer.error).collect();
+                let expected = &step.responses;
+                assert!(expected.is_empty() || *expected == responses, "{context}: {responses:?}");
+            }
+            let states: Vec<Told> = navigator.states(&story.path);
+            for (number, (state, step)) in (1..).zip(states[1..].iter().zip(&file.steps)) {
+                assert!(!step.claims.is_empty(), "{}: step {number} claims nothing", story.name);
+                for claim in &step.claims {
+                    let context = format!("{}, step {number}: {claim}", story.name);
+                    let predicate =
+                        Predicate::parse(claim).unwrap_or_else(|e| panic!("{context}: {e}"));
+                    assert!(predicate.holds(state), "{context}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_comparison_protocol_avoids_the_final_violation() {
+        let models = Models::new("one-crash", klog_trace::trace::Bounds::NOTHING);
+        for (story, file) in models.stories().iter().zip(stories()) {
+            let other = models.open(&story.name, &story.compare_with).expect("it can be opened");
+            let end = other.follow(&story.path, 0).view;
+            let last = file.steps.last().expect("a story has steps");
+            for violation in last.claims.iter().filter(|claim| claim.starts_with("not ")) {
+                let predicate = Predicate::parse(violation).expect("a valid predicate");
+                assert!(!predicate.holds(&end), "{}: {violation} in {}", story.name, other.name());
+            }
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! Renders Explorer pages for paths of any length, without a server.
+
+use klog_check::explorer::library::Library as _;
+use klog_check::explorer::link::StepCode;
+use klog_check::explorer::models::Models;
+use klog_check::explorer::page::fragment;
+use klog_check::explorer::query::{PageState, Query};
+use klog_model::scenario::scenarios;
+use klog_trace::{Action, Connection};
+
+/// A page with its own state cache.
+pub struct Page {
+    models: Models,
+    /// The code of the step that the path repeats.
+    step: String,
+}
+
+impl Page {
+    /// Starts with a cold cache.
+    pub fn new() -> Self {
+        let first = scenarios().swap_remove(0);
+        // An empty fetch, so that every state on the path costs the same.
+        let step = Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open };
+        let step = StepCode::of(step).to_string();
+        Self { models: Models::new(first.name, first.bounds), step }
+    }
+
+    /// Opens a link to the state at `depth`.
+    pub fn open(&self, depth: usize) -> String {
+        self.render(depth, None)
+    }
+
+    /// Takes one step from the state at `depth`, as a click does.
+    pub fn step(&self, depth: usize) -> String {
+        self.render(depth, Some(self.step.clone()))
+    }
+
+    fn render(&self, at: usize, take: Option<String>) -> String {
+        let path = Some(self.step.repeat(at));
+        let of = Some(self.models.scenarios()[0].name.clone());
+        let rules = Some(self.models.rules()[0].name.clone());
+        let query = Query { of, rules, path, at: Some(at), take, ..Query::default() };
+        let page = PageState::resolve(&self.models, &query).expect("a page");
+        fragment(&page).into_string()
+    }
+}

@@ -1,0 +1,237 @@
+//! The Explorer in a real browser: keyboard, links, accessibility and layout. Needs Debian's
+//! `chromium`.
+
+mod chromium;
+mod exports;
+mod instructions;
+mod long_path;
+mod packages;
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use serde_json::{Value, json};
+
+use chromium::Chromium;
+
+const STORY: &str = "?of=kip101-scenario-1";
+
+fn target() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace").join("target")
+}
+
+/// A running `conform explore` process, killed on drop.
+struct Explorer {
+    process: Child,
+    /// Where it serves, such as `127.0.0.1:40123`.
+    host: String,
+}
+
+impl Explorer {
+    fn start() -> Self {
+        let mut process = Command::new(env!("CARGO_BIN_EXE_conform"))
+            .args(["explore", "--address", "127.0.0.1:0"])
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("conform starts");
+        let mut line = String::new();
+        let out = process.stdout.take().expect("it is piped");
+        BufReader::new(out).read_line(&mut line).expect("it says where it serves");
+        let address = line.split_once("http://").expect("an address").1;
+        let host = address.split('/').next().expect("a host").to_owned();
+        Self { process, host }
+    }
+
+    /// The story from its start, in a new browser.
+    fn story(&self) -> Chromium {
+        let mut chromium = Chromium::start();
+        chromium.open(&format!("http://{}/{STORY}", self.host));
+        chromium
+    }
+}
+
+impl Drop for Explorer {
+    fn drop(&mut self) {
+        self.process.kill().expect("it ran until now");
+        self.process.wait().expect("it ends");
+    }
+}
+
+/// Presses a key that leads to this step.
+fn go(chromium: &mut Chromium, key: &str, step: usize) {
+    chromium.press(key);
+    let condition =
+        format!("document.querySelector('.toolbar').innerText.includes('step {step} of')");
+    chromium.wait(&condition);
+}
+
+#[test]
+fn a_story_is_stepped_by_keyboard_and_downloaded_as_a_trace() {
+    let explorer = Explorer::start();
+    let mut chromium = explorer.story();
+    let violated = "document.querySelector('p.violated')?.innerText ?? ''";
+    let mut step = 0;
+    while chromium.text(violated).is_empty() {
+        step += 1;
+        go(&mut chromium, if step % 2 == 0 { "ArrowRight" } else { "Enter" }, step);
+    }
+    let reason = chromium.text(violated);
+    assert_eq!(step, 14, "{reason}");
+    assert!(reason.starts_with("✗ candidates-complete: "), "{reason}");
+
+    go(&mut chromium, "ArrowRight", 15);
+    go(&mut chromium, ".", 14);
+    assert_eq!(chromium.text(violated), reason);
+
+    chromium.press("c");
+    chromium.wait("document.querySelectorAll('.sides > div').length === 2");
+    let divergence = chromium.text("document.querySelector('.divergence').innerText");
+    assert!(divergence.starts_with("They diverge at step "), "{divergence}");
+    assert!(divergence.lines().count() > 1, "{divergence}");
+    chromium.eval("history.back()");
+    chromium.wait("!document.querySelector('.sides')");
+
+    let link = chromium.text("location.href");
+    let shown = chromium.text("document.querySelector('main').innerText");
+    chromium.open(&link);
+    assert_eq!(chromium.text("document.querySelector('main').innerText"), shown);
+
+    let trace = chromium.download(&link.replace("/?", "/trace?"));
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("trace.jsonl");
+    fs::write(&path, trace).expect("the trace can be written");
+    let replay = Command::new(env!("CARGO_BIN_EXE_conform")).arg("replay").arg(path).output();
+    let replay = replay.expect("conform starts");
+    assert_eq!(replay.status.code(), Some(0), "{}", String::from_utf8_lossy(&replay.stderr));
+    assert_eq!(chromium.violations(&explorer.host), Vec::<String>::new());
+}
+
+#[test]
+fn text_fields_and_trace_upload_work() {
+    let explorer = Explorer::start();
+    let mut chromium = explorer.story();
+    // Typing must not trigger shortcuts, and Enter must search even at step 0.
+    chromium.press("/");
+    chromium.call("Input.insertText", &json!({"text": "b2.hw = 1"}));
+    chromium.press("Enter");
+    chromium.wait("document.querySelector('.toolbar').innerText.includes('step 4 of 4')");
+    chromium.eval("document.querySelector('[name=watch]').focus()");
+    chromium.call("Input.insertText", &json!({"text": "b2.hw, controller.isr"}));
+    chromium.press("Enter");
+    chromium.wait("document.querySelectorAll('.watched tr').length === 6");
+    chromium.eval("document.activeElement.blur()");
+    chromium.press("m");
+    chromium.wait("document.querySelectorAll('.map button').length > 1");
+
+    // Download the story as a trace, and upload it again.
+    chromium.eval_and_navigate(&format!(
+        "(async () => {{ const text = await (await fetch('/trace{STORY}&at=17')).text(); \
+         const files = new DataTransfer(); files.items.add(new File([text], 'path.jsonl')); \
+         const field = document.querySelector('#file'); field.files = files.files; \
+         field.dispatchEvent(new Event('change')); }})()"
+    ));
+    chromium.wait("location.search.startsWith('?of=trace-')");
+    chromium.wait("document.querySelector('.toolbar')?.innerText.includes('step 0 of 17')");
+    go(&mut chromium, "n", 15);
+    let note = chromium.text("document.querySelector('pre.warning').innerText");
+    assert!(note.starts_with("step 16 is the point of no return"), "{note}");
+    assert_eq!(chromium.violations(&explorer.host), Vec::<String>::new());
+}
+
+/// Every enabled, visible control.
+const CONTROLS: &str = "[...document.querySelectorAll('a[href], button, select, summary, \
+                        input:not([type=hidden])')].filter(it => !it.disabled && \
+                        it.checkVisibility())";
+
+#[test]
+fn tab_reaches_every_control_with_a_visible_focus() {
+    let explorer = Explorer::start();
+    let mut chromium = explorer.story();
+    let controls = chromium.eval(&format!("(window.left = new Set({CONTROLS})).size"));
+    let controls = controls.as_u64().expect("a number");
+    assert!(controls > 10, "only {controls} controls");
+    // Scrollable regions take the focus too.
+    for _ in 0..2 * controls {
+        chromium.press("Tab");
+        let hidden = chromium.eval(
+            "(() => { const at = document.activeElement; left.delete(at); \
+             const { outlineStyle, outlineWidth } = getComputedStyle(at); \
+             return at !== document.body && (outlineStyle === 'none' || outlineWidth === '0px') \
+             ? at.outerHTML : null; })()",
+        );
+        assert_eq!(hidden, Value::Null, "no visible focus");
+    }
+    assert_eq!(chromium.eval("[...left].map(it => it.outerHTML)"), json!([]), "Tab skips these");
+
+    let tree = chromium.call("Accessibility.getFullAXTree", &json!({}));
+    let nodes = tree["nodes"].as_array().expect("nodes");
+    let has = |node: &Value, name: &str| {
+        let properties = node["properties"].as_array();
+        properties.is_some_and(|all| {
+            all.iter().any(|it| it["name"] == name && it["value"]["value"] == true)
+        })
+    };
+    let focusable: Vec<_> = nodes.iter().filter(|node| has(node, "focusable")).collect();
+    assert!(focusable.len() as u64 >= controls, "{} can be focused", focusable.len());
+    let nameless = |node: &&&Value| node["name"]["value"].as_str().is_none_or(str::is_empty);
+    assert_eq!(focusable.iter().find(nameless), None, "a control without a name");
+}
+
+#[test]
+fn axe_finds_nothing_serious() {
+    let Some(axe) = packages::from_npm(&target(), "axe-core", "4.14.1", "axe.min.js") else {
+        return;
+    };
+    let explorer = Explorer::start();
+    let mut chromium = explorer.story();
+    for scheme in ["light", "dark"] {
+        for compared in [false, true] {
+            chromium.open(&format!("http://{}/{STORY}&go=failing", explorer.host));
+            emulate_media(&mut chromium, "", scheme);
+            if compared {
+                chromium.press("c");
+                chromium.wait("document.querySelector('.sides')");
+            }
+            chromium.eval(&format!("{axe};0"));
+            let found = chromium.eval(
+                "axe.run().then(found => found.violations\
+                 .filter(it => ['serious', 'critical'].includes(it.impact))\
+                 .map(it => [it.id, it.help, ...it.nodes.map(node => node.html)]))",
+            );
+            assert_eq!(found, json!([]), "{scheme}, compared: {compared}: {found:#}");
+        }
+    }
+}
+
+/// Emulates a media type (empty for the screen) and a colour scheme.
+fn emulate_media(chromium: &mut Chromium, medium: &str, scheme: &str) {
+    let scheme = json!([{"name": "prefers-color-scheme", "value": scheme}]);
+    chromium.call("Emulation.setEmulatedMedia", &json!({"media": medium, "features": scheme}));
+}
+
+/// Nothing may be wider than the window. Also saves screenshots to `target/screenshots/`.
+#[test]
+fn the_page_fits_on_every_screen() {
+    let folder = target().join("screenshots");
+    fs::create_dir_all(&folder).expect("a folder");
+    let explorer = Explorer::start();
+    let mut chromium = explorer.story();
+    go(&mut chromium, ".", 14);
+    let screenshot = |chromium: &mut Chromium, name: &str, width, height| {
+        chromium.screenshot(&folder.join(name), width, height);
+        let wide = chromium.eval("document.documentElement.scrollWidth");
+        assert_eq!(wide, width, "{name}: the page is wider than the window");
+    };
+    screenshot(&mut chromium, "1280x800.png", 1280, 800);
+    screenshot(&mut chromium, "390.png", 390, 844);
+    emulate_media(&mut chromium, "", "dark");
+    screenshot(&mut chromium, "dark.png", 1280, 800);
+    emulate_media(&mut chromium, "print", "light");
+    screenshot(&mut chromium, "print.png", 794, 1123);
+    emulate_media(&mut chromium, "", "light");
+    chromium.press("c");
+    chromium.wait("document.querySelector('.sides')");
+    screenshot(&mut chromium, "comparison.png", 1280, 800);
+}

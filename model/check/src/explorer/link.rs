@@ -4,10 +4,12 @@
 //! its action, not by its index among the enabled actions. If that action is no longer enabled, the
 //! page skips it and says so.
 
+use std::any::type_name;
 use std::fmt;
 
+use klog_trace::action::CONTROLLER;
 use klog_trace::trace::fnv1a;
-use klog_trace::{Action, Step};
+use klog_trace::{Action, Connection, Step, Told, view};
 
 /// The URL-safe Base64 alphabet.
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -21,14 +23,33 @@ pub struct StepCode([u8; WIDTH]);
 
 impl StepCode {
     pub fn of(action: Action) -> Self {
-        Self::of_text(&action.to_string())
+        Self::of_text(&link_key(action))
     }
 
     pub fn path(steps: &[Step]) -> Vec<Self> {
         steps.iter().map(|step| Self::of(step.action)).collect()
     }
 
-    pub fn of_text(text: &str) -> Self {
+    /// Identifies a state, for the `end` parameter of a link.
+    pub fn of_state(view: &Told) -> Self {
+        // `Debug` prints the names of structs. Saved links were made with these.
+        let frozen_names = [
+            (type_name::<view::BrokerState>(), "BrokerState"),
+            (type_name::<view::Flushing>(), "Flushing"),
+            (type_name::<view::Heard>(), "Heard"),
+            (type_name::<view::Progress>(), "Progress"),
+            (type_name::<view::Waiting>(), "Waiting"),
+        ];
+        let mut text = format!("{:?} {:?}", view.brokers, view.controller);
+        for (path, frozen) in frozen_names {
+            if let Some(name) = path.rsplit(':').next().filter(|name| *name != frozen) {
+                text = text.replace(&format!("{name} {{"), &format!("{frozen} {{"));
+            }
+        }
+        Self::of_text(&text)
+    }
+
+    fn of_text(text: &str) -> Self {
         let hash = fnv1a(text);
         // Fold in the upper half, which is mixed best: the texts are short and similar.
         let hash = hash ^ (hash >> 32);
@@ -66,6 +87,76 @@ impl fmt::Display for StepCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // A single write: a page with a long path prints hundreds of codes.
         f.write_str(str::from_utf8(&self.0).expect("digits are ASCII"))
+    }
+}
+
+/// The text that is hashed for an action. It is a stored format and never shown: rewording it
+/// breaks saved links, which is why it is separate from the action's `Display`.
+#[expect(clippy::too_many_lines, reason = "a table")]
+fn link_key(action: Action) -> String {
+    let late = |c: Connection| {
+        if c == Connection::Broken { " (on a connection that broke)" } else { "" }
+    };
+    match action {
+        Action::Produce { broker, acks } => {
+            format!("client produces to b{broker}, acks={}", acks.word())
+        }
+        Action::DeliverFetch { from, to, connection } => {
+            format!("b{from}'s fetch reaches b{to}{}", late(connection))
+        }
+        Action::DeliverFetchAnswer { from, to } => format!("b{from}'s answer reaches b{to}"),
+        Action::Verdict { broker } => format!("b{broker} answers waiting produces"),
+        Action::ApplyMetadata { broker, records: 1 } => {
+            format!("b{broker} applies the next metadata record")
+        }
+        Action::ApplyMetadata { broker, records } => {
+            format!("b{broker} applies {records} metadata records as one")
+        }
+        Action::LagCheck { broker } => format!("b{broker} checks for lag and finds it"),
+        Action::DeliverAlterPartition { from, connection } => {
+            format!("b{from}'s ISR proposal reaches the controller{}", late(connection))
+        }
+        Action::DeliverAlterPartitionAnswer { to } => {
+            format!("the controller's answer reaches b{to}")
+        }
+        Action::Crash { broker } => format!("b{broker}'s process dies"),
+        Action::PowerLoss { broker, keep } => {
+            format!("b{broker} loses power and keeps {keep} records")
+        }
+        Action::Restart { broker } => format!("b{broker} restarts and registers"),
+        Action::Fence { broker } => format!("controller fences b{broker}"),
+        Action::Unfence { broker } => format!("controller unfences b{broker}"),
+        Action::Move { to } => format!("controller moves the leadership to b{to}"),
+        Action::Checkpoint { broker } => format!("b{broker} checkpoints its high watermark"),
+        Action::FenceRunning { broker } => {
+            format!("controller fences b{broker}, which runs on")
+        }
+        Action::ShutDown { broker } => format!("b{broker} begins a controlled shutdown"),
+        Action::Stop { broker } => format!("b{broker} stops cleanly"),
+        Action::Reset { one: CONTROLLER, other } => {
+            format!("the connection between b{other} and the controller breaks")
+        }
+        Action::Reset { one, other } => {
+            format!("the connections between b{one} and b{other} break")
+        }
+        Action::Resend { broker } => format!("b{broker} sends its ISR proposal again"),
+        Action::ChangeMinIsr { to } => format!("min.insync.replicas is set to {to}"),
+        Action::TimeOut { broker } => format!("b{broker}'s waiting produces time out"),
+        Action::Truncate { broker } => format!("b{broker} cuts its log as it was told"),
+        Action::Tick { broker } => format!("b{broker}'s shrink task runs"),
+        Action::ClockJump => "more than the lag limit passes".into(),
+        Action::ClockSetback => "the clock is set back".into(),
+        Action::DeleteRecords { broker, to } => {
+            format!("b{broker} deletes its records below offset {to}")
+        }
+        Action::ControllerFailover => {
+            "another controller takes over, and the old one does not know it".into()
+        }
+        Action::AskOldController { from } => {
+            format!("b{from}'s ISR proposal reaches the old controller")
+        }
+        Action::StepDown => "the old controller learns of the new one".into(),
+        Action::Flush { broker } => format!("b{broker} begins to flush its log"),
     }
 }
 

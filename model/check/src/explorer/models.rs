@@ -124,7 +124,7 @@ impl Models {
             };
             bounds.insert(story.name.to_owned(), own);
             let (path, captions) =
-                story.steps.into_iter().map(|s| (StepCode::of_text(&s.action), s.say)).unzip();
+                story.steps.into_iter().map(|s| (StepCode::of(s.action), s.say)).unzip();
             let (name, title) = (story.name.to_owned(), story.title);
             let (rules, compare_with) = (story.rules, story.compare_with);
             all_stories.push(Arc::new(Story { name, title, rules, compare_with, path, captions }));

@@ -391,6 +391,7 @@ pub fn first_divergence(one: &[Told], other: &[Told]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use klog_model::scenario::by_name;
+    use klog_trace::Acks;
 
     use super::*;
     use crate::explorer::models::ModelSide;
@@ -402,7 +403,8 @@ mod tests {
 
     #[test]
     fn dropping_a_long_path_does_not_overflow_the_stack() {
-        let fetch = StepCode::of_text("b2's fetch reaches b1");
+        let fetch =
+            StepCode::of(Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open });
         let walked = std::thread::Builder::new().stack_size(1 << 18).spawn(move || {
             let navigator = navigator();
             let end = navigator.follow(&vec![fetch; 20_000], 3);
@@ -415,12 +417,15 @@ mod tests {
     #[test]
     fn a_disabled_step_is_skipped_and_reported() {
         let navigator = navigator();
-        let path =
-            ["client produces to b1, acks=all", "b2 restarts and registers", "b2's process dies"];
-        let end = navigator.follow(&path.map(StepCode::of_text), 9);
+        let path = [
+            Action::Produce { broker: 1, acks: Acks::All },
+            Action::Restart { broker: 2 },
+            Action::Crash { broker: 2 },
+        ];
+        let end = navigator.follow(&path.map(StepCode::of), 9);
         let taken: Vec<bool> =
             end.recent.iter().map(|step| matches!(step, ReplayedStep::Taken(_))).collect();
         assert_eq!((taken, end.first_skipped), (vec![true, false, true], Some(2)));
-        assert_eq!(navigator.states(&path.map(StepCode::of_text)).len(), 4);
+        assert_eq!(navigator.states(&path.map(StepCode::of)).len(), 4);
     }
 }

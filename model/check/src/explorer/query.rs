@@ -128,8 +128,7 @@ impl PageState {
         page.watch(query);
         page.fields = page.fields();
         let view = page.navigator.follow(page.here(), 0).view;
-        let text = format!("{:?} {:?}", view.brokers, view.controller);
-        page.end = StepCode::of_text(&text).to_string();
+        page.end = StepCode::of_state(&view).to_string();
         page.is_stale_link = non_empty(query.end.as_ref()).is_some_and(|saved| saved != page.end);
         Ok(page)
     }
@@ -303,4 +302,29 @@ fn percent_encode(text: &str) -> String {
         }
     }
     encoded
+}
+
+#[cfg(test)]
+mod tests {
+    use klog_trace::trace::Bounds;
+
+    use super::*;
+    use crate::explorer::models::Models;
+
+    #[test]
+    fn saved_links_lead_to_the_same_state() {
+        let models = Models::new("one-crash", Bounds::NOTHING);
+        for (of, path, end) in [
+            ("isr-shrink", "lSEqY8FyUOBnY8FyWUIQ", "axLX"),
+            ("isr-shrink", "lSEqY8FyUOBnY8FyWUIQd6p6zkS9TI6M9zOnvhd3IoHZ", "--CK"),
+            ("exact-clock", "lSEqY87_", "0Tij"),
+            ("deep-flush", "lSEqd5Gj", "oQ9-"),
+        ] {
+            let query = serde_json::json!({"of": of, "way": path, "at": path.len() / 4});
+            let query = serde_json::from_value(query).expect("a query");
+            let page = PageState::resolve(&models, &query).expect("a page");
+            let skipped = page.navigator.follow(page.here(), 0).first_skipped;
+            assert_eq!((skipped, page.end.as_str()), (None, end), "{of}: {path}");
+        }
+    }
 }

@@ -301,6 +301,7 @@ mod tests {
     use klog_model::scenario::by_name;
     use klog_show::predicate::Watch;
     use klog_trace::property::Property;
+    use klog_trace::{Acks, Action};
 
     use super::*;
     use crate::explorer::models::ModelSide;
@@ -341,7 +342,7 @@ mod tests {
         let bounds = by_name("one-crash").expect("a scenario").bounds;
         let navigator =
             CachingNavigator::new(ModelSide::new("klog", "one-crash", bounds).expect("rules"));
-        let path = [StepCode::of_text("client produces to b1, acks=all")];
+        let path = [StepCode::of(Action::Produce { broker: 1, acks: Acks::All })];
         let result = navigator.recoverability(&path, 2);
         assert_eq!(result, Recoverability::Unknown { at: 1, explored: 2 });
         assert!(result.to_string().contains("is not known"));

@@ -2,6 +2,7 @@
 //!
 //! Each caption comes with predicates that state its claims, and the tests check them.
 
+use klog_trace::Action;
 use klog_trace::trace::Bounds;
 use serde::Deserialize;
 
@@ -47,8 +48,9 @@ pub enum StoryBounds {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StoryStep {
+    /// Written as in a trace file.
     #[serde(rename = "do")]
-    pub action: String,
+    pub action: Action,
     /// The caption.
     pub say: String,
     /// Predicates that hold after the step.

@@ -250,7 +250,7 @@ pub enum Topic {
     Actions,
     /// Scenarios with their bounds.
     Scenarios,
-    /// The committed traces.
+    /// The built-in traces. Their paths work in any directory.
     Traces,
     /// Public bug reports, and how each is covered here.
     Cases,

@@ -17,7 +17,7 @@ use super::args::{Compare, Explain, Explore, Export, Find, Show, ShowAs};
 use super::counterexample::{QuietSteps, describe_steps, final_view};
 use super::formats::colourize;
 use super::model_args::{DEFAULT_PROTOCOL, DEFAULT_SCENARIO};
-use super::traces::{read_trace, traces_in};
+use super::traces::{expand, read_trace};
 use super::{CommandResult, exit};
 use crate::explorer::library::Library as _;
 use crate::explorer::link::StepCode;
@@ -45,11 +45,7 @@ pub fn show(command: &Show) -> CommandResult {
 pub fn export(command: &Export) -> CommandResult {
     let mut files = Vec::new();
     for path in &command.traces {
-        if path.is_dir() {
-            files.extend(traces_in(path)?);
-        } else {
-            files.push(path.clone());
-        }
+        files.extend(expand(path)?);
     }
     let traces = files.iter().map(|file| read_trace(file));
     let mut traces = traces.collect::<Result<Vec<_>, _>>()?;

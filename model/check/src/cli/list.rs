@@ -1,7 +1,5 @@
 //! `check list`: the reference tables.
 
-use std::path::Path;
-
 use klog_model::cases::{self, Case};
 use klog_model::fault::{Caught, Fault, FaultInfo};
 use klog_model::protocol::{KAFKA, KAFKA_ALONE, LADDER, Rung};
@@ -33,7 +31,7 @@ pub fn list(command: &List) -> CommandResult {
             all.iter().map(line).collect()
         }
         Topic::Traces => {
-            let files = traces::trace_files(Path::new("traces"))?;
+            let files = traces::committed()?;
             files.iter().map(|file| file.display().to_string()).collect()
         }
         Topic::Cases => cases::cases().map(Case::line).collect(),

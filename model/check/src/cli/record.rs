@@ -15,7 +15,7 @@ use klog_trace::Trace;
 use klog_trace::property::Kind;
 
 use super::args::Record;
-use super::traces::trace_files;
+use super::traces::{FOLDERS, traces_in};
 use super::{CommandResult, UsageError, exit};
 
 /// Writes (or compares) every trace of the catalogue.
@@ -44,7 +44,8 @@ pub fn record_catalogue(command: &Record) -> CommandResult {
         }
     }
     // An unknown file may be the user's: report it, but leave it alone.
-    for file in trace_files(&command.to).unwrap_or_default() {
+    let on_disk = |folder| traces_in(&command.to.join(folder)).unwrap_or_default();
+    for file in FOLDERS.into_iter().flat_map(on_disk) {
         if !known.contains(&file) {
             differing += 1;
             let file = file.display();

@@ -316,7 +316,7 @@ mod tests {
         let scenario = scenario::by_name("one-crash").expect("a scenario");
         let job = Job {
             scenario: scenario.name.to_owned(),
-            protocol: klog_model::protocol::Protocol::by_name("a protocol").expect("a rung"),
+            protocol: klog_model::protocol::Protocol::by_name("kafka-0.10").expect("a protocol"),
             bounds: scenario.bounds,
             only: Some("committed-survives"),
             asked: Asked::Safety,

@@ -25,6 +25,7 @@ Examples:
   check run --scenario three-brokers --resume ckpt  resume that search
   check twin --module kip320 --replicas 3 --log-size 2 --max-records 2 --max-leader-epoch 2
                                                     the public TLA+ module, with TLC's state counts
+  check list faults                                 the known bugs, and what catches each
   check show traces/diverge/kip101-scenario-1.jsonl
   check export traces/diverge/kip101-scenario-1.jsonl --to mermaid
   check explain traces/diverge/kip101-scenario-1.jsonl
@@ -235,7 +236,18 @@ pub enum BenchFormat {
 pub struct List {
     /// What to list.
     #[arg(value_enum)]
-    pub what: Topic,
+    pub topic: Topic,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t = ListFormat::Human)]
+    pub format: ListFormat,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum ListFormat {
+    /// Plain text.
+    Human,
+    /// Markdown tables.
+    Markdown,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -244,6 +256,8 @@ pub enum Topic {
     Protocols,
     /// Known bugs that can be injected with --fault, and what catches each.
     Faults,
+    /// The decision functions of the model, which faults and mutants replace.
+    Rules,
     /// Safety properties, progress properties and witnesses.
     Properties,
     /// The kinds of step in a trace.

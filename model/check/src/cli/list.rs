@@ -1,62 +1,233 @@
-//! `check list`: the reference tables.
+//! `check list`: the reference tables, generated from the definitions that the checker uses.
 
-use klog_model::cases::{self, Case};
-use klog_model::fault::{Caught, Fault, FaultInfo};
-use klog_model::protocol::{KAFKA, KAFKA_ALONE, LADDER, Rung};
-use klog_model::scenario::{self, Scenario};
-use klog_model::text;
+use std::fmt::Write as _;
+
+use klog_model::fault::{Caught, Fault};
+use klog_model::protocol::{LADDER, Protocol};
+use klog_model::rules::Rules;
+use klog_model::scenario::{self, Scenario, Suite};
+use klog_model::{cases, text};
 use klog_trace::Action;
-use klog_trace::progress::PROGRESS;
-use klog_trace::property::{PROPERTIES, WITNESSES};
+use klog_trace::progress::{Asks, PROGRESS, Progress};
+use klog_trace::property::{Kind, PROPERTIES, Property, WITNESSES};
 
-use super::args::{List, Topic};
+use super::args::{List, ListFormat, Topic};
 use super::{CommandResult, exit, traces};
 
 pub fn list(command: &List) -> CommandResult {
-    let lines: Vec<String> = match command.what {
-        Topic::Protocols => LADDER.iter().map(rung_text).collect(),
-        Topic::Faults => Fault::ALL.iter().map(|f| fault_text(&f.info())).collect(),
-        Topic::Properties => {
-            let always = PROPERTIES.iter().map(|p| format!("always   {:<20} {}", p.1, p.2));
-            let seen = WITNESSES.iter().map(|w| format!("witness  {:<20} {}", w.1, w.2));
-            let stays = PROGRESS.iter().map(|p| format!("progress {:<20} {}", p.1, p.2));
-            always.chain(stays).chain(seen).collect()
-        }
-        Topic::Actions => Action::KINDS.iter().map(|kind| (*kind).to_owned()).collect(),
-        Topic::Scenarios => {
-            let all = scenario::scenarios();
-            let line = |s: &Scenario| {
-                format!("{:<16} {}\n{:<16} {}", s.name, s.sentence, "", text::within(&s.bounds))
-            };
-            all.iter().map(line).collect()
-        }
+    let entries = match command.topic {
+        Topic::Protocols => protocols(),
+        Topic::Faults => Fault::ALL.iter().copied().map(fault).collect(),
+        Topic::Rules => Rules::NAMES.iter().map(|name| Entry::new(name, "")).collect(),
+        Topic::Properties => properties(),
+        Topic::Actions => actions(),
+        Topic::Scenarios => scenario::scenarios().iter().map(scenario).collect(),
         Topic::Traces => {
             let files = traces::committed()?;
-            files.iter().map(|file| file.display().to_string()).collect()
+            files.iter().map(|file| Entry::new(&file.to_string_lossy(), "")).collect()
         }
-        Topic::Cases => cases::cases().map(Case::line).collect(),
+        Topic::Cases => return Ok((exit::OK, bug_reports(command.format))),
     };
-    Ok((exit::OK, lines.join("\n") + "\n"))
+    let text = match command.format {
+        ListFormat::Human => plain_text(&entries),
+        ListFormat::Markdown => markdown(&entries),
+    };
+    Ok((exit::OK, text))
 }
 
-fn rung_text((name, sentence, faults): &Rung) -> String {
-    let alone = KAFKA_ALONE.iter().filter(|_| *name == KAFKA);
-    let broken: Vec<&str> = faults.iter().chain(alone).map(|f| f.info().name).collect();
-    let broken = if broken.is_empty() { "nothing".into() } else { broken.join(", ") };
-    format!("{name:<12} {sentence}\n{:<12} broken: {broken}", "")
+struct Entry {
+    name: String,
+    description: String,
+    /// Labelled lines in plain text, further columns in Markdown.
+    details: Vec<(&'static str, String)>,
 }
 
-fn fault_text(i: &FaultInfo) -> String {
-    let caught = match i.caught {
+impl Entry {
+    fn new(name: &str, description: &str) -> Self {
+        // A description may be a doc comment of several lines.
+        let description = description.split_whitespace().collect::<Vec<_>>().join(" ");
+        Self { name: name.to_owned(), description, details: Vec::new() }
+    }
+
+    /// Adds a detail, unless it is empty.
+    fn with(mut self, label: &'static str, value: &str) -> Self {
+        if !value.is_empty() {
+            self.details.push((label, value.to_owned()));
+        }
+        self
+    }
+}
+
+/// Each protocol by how its faults differ from those of the next newer one.
+fn protocols() -> Vec<Entry> {
+    let faults = |name| Protocol::by_name(name).expect("a protocol of the ladder").fault_names();
+    let difference = |one, other| {
+        let (mut one, other) = (faults(one), faults(other));
+        one.retain(|fault| !other.contains(fault));
+        one.join(", ")
+    };
+    let entries = LADDER.iter().enumerate().map(|(index, &(name, description, _))| {
+        let entry = Entry::new(name, description);
+        let Some(&(newer, ..)) = LADDER.get(index + 1) else { return entry };
+        entry
+            .with("based on", newer)
+            .with("adds faults", &difference(name, newer))
+            .with("omits faults", &difference(newer, name))
+    });
+    entries.collect()
+}
+
+fn fault(fault: Fault) -> Entry {
+    let info = fault.info();
+    let caught = match info.caught {
         Caught::By(scenario, goal, steps) => {
-            format!("caught by {} in {scenario}, {steps} steps", goal.row().0)
+            format!("{} in {scenario}, {steps} steps", goal.row().0)
         }
         Caught::With(other, scenario, goal, steps) => {
-            let (goal, other) = (goal.row().0, other.info().name);
-            format!("caught with {other} by {goal} in {scenario}, {steps} steps")
+            let (property, other) = (goal.row().0, other.info().name);
+            format!("{property} in {scenario}, {steps} steps, together with {other}")
         }
-        Caught::Never(_, why) => format!("caught by nothing: {why}"),
+        Caught::Never(scenarios, why) => format!("nothing in {}: {why}", scenarios.join(", ")),
     };
-    let FaultInfo { name, sentence, report, rule, .. } = i;
-    format!("{name:<42} {sentence} ({report}; breaks {rule}; {caught})")
+    Entry::new(info.name, info.sentence)
+        .with("rule", info.rule)
+        .with("source", info.report)
+        .with("caught by", &caught)
+}
+
+fn properties() -> Vec<Entry> {
+    let entry = |id, description, kind: Kind| Entry::new(id, description).with("kind", kind.name());
+    let safety = PROPERTIES.iter().map(|&(property, id, description)| {
+        let claim = "until an unclean election, or until min ISR brokers have lost the same \
+                     committed record in power losses";
+        entry(id, description, Kind::Always)
+            .with("claimed", if property.within_claim_only() { claim } else { "" })
+            .with("note", note(property))
+    });
+    let progress = PROGRESS.iter().map(|&(progress, id, description)| {
+        let claim = "within the claim, while a member of the ISR or ELR is running, or was shut \
+                     down cleanly, in its registered broker epoch";
+        let settles = matches!(progress, Progress::CanSettle | Progress::NoFairLivelock);
+        let actions = match progress.asks() {
+            Asks::Possible => "reachable by",
+            Asks::Fair => "weakly fair to",
+        };
+        entry(id, description, Kind::Progress)
+            .with("claimed", if settles { claim } else { "" })
+            .with(actions, &progress.by().join(", "))
+    });
+    let witnesses =
+        WITNESSES.iter().map(|&(_, id, description)| entry(id, description, Kind::Witness));
+    safety.chain(progress).chain(witnesses).collect()
+}
+
+/// Fine print that the one-sentence description leaves out.
+fn note(property: Property) -> &'static str {
+    match property {
+        Property::CommittedSurvives => {
+            "a record that a leader deleted is not required in a log that starts after it"
+        }
+        Property::AcknowledgedHonestly => "the min ISR is the one that the leader knew",
+        Property::EndOffsetKept => "so the end offset that consumers see never decreases (KIP-207)",
+        _ => "",
+    }
+}
+
+/// The descriptions are the doc comments of [`Action`], taken from its JSON schema.
+fn actions() -> Vec<Entry> {
+    let schema = schemars::schema_for!(Action).to_value();
+    let variants = schema["oneOf"].as_array().expect("an enum");
+    let entry = |kind: &str| {
+        let variant = variants.iter().find(|it| it["properties"]["kind"]["const"] == kind);
+        Entry::new(kind, variant.and_then(|it| it["description"].as_str()).unwrap_or_default())
+    };
+    Action::KINDS.into_iter().map(entry).collect()
+}
+
+fn scenario(scenario: &Scenario) -> Entry {
+    let suite = match scenario.suite {
+        Suite::Ci => "the standard suite".to_owned(),
+        Suite::Deep => "the deep suite".to_owned(),
+        Suite::DeepTo(depth) => format!("the deep suite, to depth {depth} and up to symmetry"),
+        Suite::None => "no suite".to_owned(),
+    };
+    Entry::new(scenario.name, scenario.sentence)
+        .with("bounds", &text::within(&scenario.bounds))
+        .with("klog checked in", &suite)
+}
+
+fn bug_reports(format: ListFormat) -> String {
+    match format {
+        ListFormat::Human => cases::cases().map(|case| case.line() + "\n").collect(),
+        ListFormat::Markdown => cases::markdown(),
+    }
+}
+
+/// One unindented line per entry, with its details indented below.
+fn plain_text(entries: &[Entry]) -> String {
+    let width = entries.iter().map(|entry| entry.name.len()).max().unwrap_or(0);
+    let mut text = String::new();
+    for Entry { name, description, details } in entries {
+        let _ = writeln!(text, "{}", format!("{name:<width$}  {description}").trim_end());
+        for (label, value) in details {
+            let _ = writeln!(text, "    {label}: {value}");
+        }
+    }
+    text
+}
+
+fn markdown(entries: &[Entry]) -> String {
+    let mut labels = Vec::new();
+    for (label, _) in entries.iter().flat_map(|entry| &entry.details) {
+        if !labels.contains(label) {
+            labels.push(*label);
+        }
+    }
+    let row = |first: [&str; 2], rest: &[&str]| {
+        let cells: Vec<String> =
+            first.iter().chain(rest).map(|it| it.replace('|', "\\|")).collect();
+        format!("| {} |\n", cells.join(" | "))
+    };
+    let mut text = row(["name", "description"], &labels);
+    text += &row(["---"; 2], &vec!["---"; labels.len()]);
+    for Entry { name, description, details } in entries {
+        let value = |label: &&str| details.iter().find(|it| it.0 == *label).map_or("", |it| &it.1);
+        let values: Vec<&str> = labels.iter().map(value).collect();
+        text += &row([&format!("`{name}`"), description], &values);
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::ValueEnum as _;
+
+    use super::*;
+
+    #[test]
+    fn every_topic_prints_in_every_format() {
+        for &topic in Topic::value_variants() {
+            for &format in ListFormat::value_variants() {
+                let (code, text) = list(&List { topic, format }).expect("a list");
+                assert!(code == exit::OK && text.lines().count() > 2, "{topic:?}: {text}");
+            }
+        }
+    }
+
+    #[test]
+    fn every_action_has_a_description() {
+        for action in actions() {
+            assert_ne!(action.description, "", "{}", action.name);
+        }
+    }
+
+    #[test]
+    fn details_are_indented_lines_or_columns() {
+        let entries =
+            [Entry::new("a", "x\n y").with("rule", ""), Entry::new("bb", "").with("rule", "p|q")];
+        assert_eq!(plain_text(&entries), "a   x y\nbb\n    rule: p|q\n");
+        let table = "| name | description | rule |\n| --- | --- | --- |\n\
+                     | `a` | x y |  |\n| `bb` |  | p\\|q |\n";
+        assert_eq!(markdown(&entries), table);
+    }
 }

@@ -53,7 +53,7 @@ impl Side for CodeSide {
             Ok((cluster, Start { brokers, controller, in_flight }))
         };
         let (cluster, start) = begin().expect("a new cluster can be observed");
-        let (row, view) = (self.0.start().0, Told::state(&start, bounds.policy()));
+        let (row, view) = (self.0.start().0, Told::at(&start, bounds.policy()));
         (LockstepState { row, cluster, view }, start)
     }
 

@@ -34,7 +34,6 @@ impl StepCode {
     pub fn of_state(view: &Told) -> Self {
         // `Debug` prints the names of structs. Saved links were made with these.
         let frozen_names = [
-            (type_name::<view::BrokerState>(), "BrokerState"),
             (type_name::<view::Flushing>(), "Flushing"),
             (type_name::<view::Heard>(), "Heard"),
             (type_name::<view::Progress>(), "Progress"),

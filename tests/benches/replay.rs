@@ -1,7 +1,7 @@
-//! How many steps of the committed traces are replayed in a second.
+//! Replay throughput on the committed traces, in steps per second.
 //!
-//! `cargo bench -p klog-conform`. Each step takes real frames in and out, bytes encoded and
-//! decoded, and compares the complete state of every node.
+//! `cargo bench -p klog-conform`. Each step encodes and decodes real frames and compares the
+//! complete state of every node.
 
 #[cfg(feature = "mutants")]
 extern crate klog_mutated as klog;
@@ -13,7 +13,7 @@ use std::time::Duration;
 use criterion::{Criterion, Throughput};
 use klog::disk::MemDisk;
 use klog_conform::files;
-use klog_conform::replay::{Doomed, replay};
+use klog_conform::replay::{StaleCheck, replay};
 use klog_trace::Trace;
 use mimalloc::MiMalloc;
 
@@ -21,13 +21,13 @@ use mimalloc::MiMalloc;
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// Steps a second that a replay must reach (conformance, row 3).
-const WANTED: f64 = 100_000.0;
+/// The required steps per second.
+const TARGET: f64 = 100_000.0;
 
 fn replay_all(traces: &[Trace]) -> usize {
     let steps = |trace| {
-        let done = replay::<MemDisk>(black_box(trace), Doomed::Once);
-        done.expect("every committed trace replays").steps
+        let result = replay::<MemDisk>(black_box(trace), StaleCheck::Once);
+        result.expect("every committed trace replays").steps
     };
     traces.iter().map(steps).sum()
 }
@@ -39,7 +39,7 @@ fn main() {
     let steps = replay_all(&traces);
 
     let mut criterion = Criterion::default()
-        // Beside what cargo builds, wherever the bench is started from.
+        // Independent of the working directory.
         .output_directory(&root.join("target").join("criterion"))
         .warm_up_time(Duration::from_secs(1))
         .measurement_time(Duration::from_secs(5))
@@ -62,9 +62,9 @@ fn main() {
     criterion.final_summary();
     if fastest < Duration::MAX {
         let rate = f64::from(u32::try_from(steps).expect("few steps")) / fastest.as_secs_f64();
-        let verdict = if rate >= WANTED { "reached" } else { "MISSED" };
+        let verdict = if rate >= TARGET { "reached" } else { "MISSED" };
         println!(
-            "{} traces, {steps} steps: {rate:.0} steps/s at best, {:.2} us a step; {WANTED:.0} \
+            "{} traces, {steps} steps: {rate:.0} steps/s at best, {:.2} us a step; {TARGET:.0} \
              steps/s {verdict}",
             traces.len(),
             1e6 / rate

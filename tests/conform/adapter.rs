@@ -1,62 +1,59 @@
-//! Drives real brokers and a real controller by the steps of a trace.
+//! Drives real brokers and a real controller through the steps of a trace.
 //!
-//! What is here are facts of the network and the environment, the same as in the model: who hears
-//! what, in which order, what a death takes away. Every decision of the protocol is made by the
-//! real code, on bytes that the real code sent.
+//! The adapter plays the network and the environment as the model does: who receives what, in which
+//! order, and what a crash destroys. Every protocol decision is made by the implementation, on
+//! bytes that the implementation sent.
+//!
+//! The path of a step:
+//!
+//! 1. [`Cluster::apply`] charges the budget and dispatches on the action: a delivery goes to
+//!    `network`, a produce to `clients`, a failure or an admin operation to `environment`.
+//! 2. `broker` calls the real node.
+//! 3. `network` routes the node's output and publishes new metadata.
+//! 4. `observe` translates frames and node states into the trace format, for the caller to compare.
+//! 5. `reduction` checks that the messages which the model discards have no effect.
+//!
+//! `storage` has the disks. `sharing` makes a cluster cheap to clone and to fingerprint.
 
-mod at_hand;
-mod bag;
 mod broker;
-mod budget;
 mod clients;
-mod consumers;
-mod controllers;
-mod decode;
-mod doomed;
+pub(crate) mod deprecated;
 mod environment;
-mod fault;
-mod hidden;
-mod idle;
-mod journal;
-mod memo;
-mod moments;
+mod network;
 mod observe;
-mod route;
-mod seen;
-mod shared;
+mod reduction;
+mod sharing;
 mod storage;
-mod time;
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::sync::Arc;
 
 use klog::controller::{Controller, Elr, UncleanElection};
-use klog::log::LogConfig;
-use klog::node::{ClientId, ControllerNode, ControllerOutput, Node, NodeConfig, Outgoing, Peer};
-use klog::replica::{Config, Role};
+use klog::disk::DiskError;
+use klog::log::{LogConfig, LogError};
+use klog::node::{
+    ClientId, ControllerNode, ControllerOutput, Node, NodeConfig, NodeError, Outgoing, Peer,
+};
+use klog::replica::Config;
 use klog::types::{BrokerEpoch, BrokerId};
 use klog::wire::TopicId;
 use klog_trace::action::{CONTROLLER, Node as Id};
 use klog_trace::message::Kind;
 use klog_trace::trace::{self, Bounds, Interleaving};
-use klog_trace::{Acks, Action, Connection, Envelope, Life, Step};
+use klog_trace::{Action, ClientAnswer, Connection, Envelope, Step};
 
-pub use at_hand::{Flying, Frame};
-use bag::{Bag, Channel, Posted};
-use broker::{Broker, Given, Notes, Process};
-use budget::Budget;
+pub use crate::adapter::deprecated::adapter::*;
+use broker::{Broker, BrokerCache, BrokerInput, Process};
 use clients::Clients;
-pub use consumers::Fetched;
-pub use fault::Fault;
-pub use hidden::Look;
-pub(crate) use hidden::fingerprint;
-pub use journal::Journal;
-pub use memo::Memo;
-pub use moments::{End, Recovered, recover};
-pub use seen::{Idle, Seen};
-use shared::Shared;
-pub use storage::Storage;
-use time::Time;
+pub use clients::PollResult;
+use environment::{Alive, Budget, Time};
+pub use network::{FrameId, InFlightMessage};
+use network::{Network, SharedMessage};
+pub(crate) use sharing::fingerprint;
+use sharing::{ControllerCache, Shared};
+pub use sharing::{FingerprintScope, Memo};
+pub use storage::{CrashKind, Recovery, SnapshotDisk, Storage, recover};
 
 const TOPIC: &str = "orders";
 const TOPIC_ID: TopicId = TopicId([7; 16]);
@@ -66,36 +63,47 @@ const CLIENT: Peer = Peer::Client(ClientId(1));
 /// Brokers 1 to n, a controller, and everything in flight between them.
 #[derive(Clone)]
 pub struct Cluster<D: Storage> {
-    brokers: Vec<Shared<Broker<D>, Notes>>,
-    controller: Shared<ControllerNode, controllers::Notes>,
-    /// The one before, as long as it does not know that it was replaced.
-    old_controller: Option<Shared<ControllerNode, controllers::Notes>>,
+    brokers: Vec<Shared<Broker<D>, BrokerCache>>,
+    controller: Shared<ControllerNode, ControllerCache>,
+    /// The previous controller, until it learns that it was replaced.
+    old_controller: Option<Shared<ControllerNode, ControllerCache>>,
     budget: Budget,
     interleaving: Interleaving,
-    bag: Bag,
-    /// Messages that were removed as doomed, and could still arrive.
-    doomed: Vec<(Connection, Posted)>,
+    network: Network,
+    /// Messages that the model discarded as stale, and that could still arrive.
+    stale: Vec<(Connection, SharedMessage)>,
     clients: Shared<Clients>,
     time: Time,
-    /// Room for what a node sends in a step; empty between steps.
+    /// Reused buffers for the output of a node; empty between steps.
     out: Vec<Outgoing>,
     controller_out: Vec<ControllerOutput>,
-    /// The brokers that may have changed in the step taken last, one bit each.
+    /// Bit set of the brokers that the last step may have changed.
     touched: u32,
-    /// What brokers did before, if they need not do the same again.
     memo: Option<Arc<Memo<D>>>,
-    home: D::Home,
+    storage_root: D::Home,
 }
 
-fn config(broker: Id, replica: Config) -> NodeConfig {
-    NodeConfig {
-        id: BrokerId(broker.into()),
-        topic: TOPIC.to_owned(),
-        topic_id: TOPIC_ID,
-        partition: PARTITION,
-        replica,
-        log: LogConfig::default(),
-    }
+/// What a step emitted, apart from the new states of the nodes.
+#[derive(Debug, Default)]
+pub struct StepOutput {
+    /// Messages sent, in order, including those that are dropped.
+    pub sent: Vec<Envelope>,
+    /// Responses to producers.
+    pub answers: Vec<ClientAnswer>,
+    /// The follower that received an idle fetch response within the step.
+    pub idle: Option<Id>,
+    /// The brokers that can apply this step's metadata record on its own.
+    pub published_to: Vec<Id>,
+}
+
+/// Who decides whether a fetch response is idle. An idle response only makes the follower repeat
+/// its fetch, and is delivered in the step that sends it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IdleSource {
+    /// The trace. Correct as long as the implementation agrees with it.
+    AsTold,
+    /// The implementation. Needed where it diverges from the trace, as the response may differ.
+    AsFound,
 }
 
 impl<D: Storage> Cluster<D> {
@@ -103,9 +111,9 @@ impl<D: Storage> Cluster<D> {
     /// that says so, and every follower has sent its first fetch.
     ///
     /// The bounds have at least one broker and a min ISR of at least 1.
-    pub fn new(bounds: &Bounds) -> Result<Self, Fault> {
+    pub fn new(bounds: &Bounds) -> Result<Self, AdapterError> {
         let &Bounds { brokers, min_isr, interleaving, elr, unclean, clock, .. } = bounds;
-        let home = D::home()?;
+        let storage_root = D::home()?;
         let ids = (1..=brokers).map(|id| BrokerId(id.into())).collect();
         let elr = match elr {
             trace::Elr::On => Elr::On,
@@ -123,20 +131,20 @@ impl<D: Storage> Cluster<D> {
             old_controller: None,
             budget: Budget::of(bounds),
             interleaving,
-            bag: Bag::default(),
-            doomed: Vec::new(),
+            network: Network::default(),
+            stale: Vec::new(),
             clients: Shared::new(Clients::new()),
             time: Time::new(clock),
             out: Vec::new(),
             controller_out: Vec::new(),
             touched: 0,
             memo: None,
-            home,
+            storage_root,
         };
         for id in 1..=brokers {
-            let disk = D::fresh(&cluster.home, id)?;
-            let life = cluster.time.config(BrokerEpoch(id.into()));
-            let (node, _) = Node::open(disk, config(id, life))?;
+            let disk = D::fresh(&cluster.storage_root, id)?;
+            let replica = cluster.time.config(BrokerEpoch(id.into()));
+            let (node, _) = Node::open(disk, config(id, replica))?;
             cluster.brokers.push(Shared::new(Broker {
                 process: Some(Process::Up(Box::new(node))),
                 unread: VecDeque::from([Arc::clone(&image)]),
@@ -145,132 +153,105 @@ impl<D: Storage> Cluster<D> {
             }));
         }
         for id in 1..=brokers {
-            cluster.apply_metadata(id, 1, &mut Seen::default())?;
+            cluster.apply_metadata(id, 1, &mut StepOutput::default())?;
         }
         Ok(cluster)
     }
 
-    /// The same cluster, whose brokers do not do again what this memo knows.
+    /// Makes the brokers reuse the transitions cached in `memo`.
     #[must_use]
     pub fn with_memo(self, memo: Arc<Memo<D>>) -> Self {
         Self { memo: Some(memo), ..self }
     }
 
-    /// Takes one step: the action and, where steps are merged, the reading of an answer that makes
-    /// its follower do nothing but ask again. What the step discards is left for
-    /// [`Cluster::discard`].
-    pub fn apply(&mut self, step: &Step, idle: Idle) -> Result<Seen, Fault> {
-        let told = (idle == Idle::AsTold).then_some(step.idle.is_some());
-        self.take(step.action, told)
+    /// Executes one step of a trace: its action and, with merged interleaving, the delivery of an
+    /// idle fetch response. The caller passes the step's stale messages to [`Cluster::discard`].
+    pub fn apply(&mut self, step: &Step, idle: IdleSource) -> Result<StepOutput, AdapterError> {
+        let is_idle = (idle == IdleSource::AsTold).then_some(step.idle.is_some());
+        self.step(step.action, is_idle)
     }
 
-    /// The same of an action, with whether an answer is read at once; if nobody told, the real code
-    /// says it.
-    pub fn take(&mut self, action: Action, reads_at_once: Option<bool>) -> Result<Seen, Fault> {
+    /// Executes one action. `is_idle` says whether the fetch response that it causes is delivered
+    /// in the same step; with `None`, a dry run on the follower decides.
+    pub fn step(
+        &mut self,
+        action: Action,
+        is_idle: Option<bool>,
+    ) -> Result<StepOutput, AdapterError> {
         self.touched = 0;
         self.budget.spend(action)?;
-        let mut seen = Seen::default();
-        self.act(action, &mut seen)?;
-        let reads = match reads_at_once {
-            Some(told) => told,
+        let mut output = StepOutput::default();
+        self.act(action, &mut output)?;
+        let is_idle = match is_idle {
+            Some(is_idle) => is_idle,
             None => self.interleaving == Interleaving::Merged && self.is_idle(action)?,
         };
-        if reads {
-            self.read_idle_answer(action, &mut seen)?;
+        if is_idle {
+            self.deliver_idle_response(action, &mut output)?;
         }
-        self.publish(&mut seen)?;
-        Ok(seen)
+        self.publish(&mut output)?;
+        Ok(output)
     }
 
-    fn act(&mut self, action: Action, seen: &mut Seen) -> Result<(), Fault> {
+    fn act(&mut self, action: Action, output: &mut StepOutput) -> Result<(), AdapterError> {
         match action {
-            Action::Produce { broker, acks } => self.produce(broker, acks, seen),
+            Action::Produce { broker, acks } => self.produce(broker, acks, output),
             Action::DeliverFetch { from, to, connection } => {
-                self.deliver((from, to, connection, Kind::Fetch), seen)
+                self.deliver((from, to, connection, Kind::Fetch), output)
             }
             Action::DeliverFetchAnswer { from, to } => {
-                self.deliver((from, to, Connection::Open, Kind::FetchAnswer), seen)
+                self.deliver((from, to, Connection::Open, Kind::FetchAnswer), output)
             }
-            Action::Verdict { broker } => self.give(broker, Given::CompleteProduces, seen),
-            Action::ApplyMetadata { broker, records } => self.apply_metadata(broker, records, seen),
+            Action::Verdict { broker } => {
+                self.dispatch(broker, BrokerInput::CompleteProduces, output)
+            }
+            Action::ApplyMetadata { broker, records } => {
+                self.apply_metadata(broker, records, output)
+            }
             Action::LagCheck { broker } | Action::Tick { broker } => {
                 self.time.check(action)?;
-                self.give(broker, Given::CheckLag, seen)
+                self.dispatch(broker, BrokerInput::CheckLag, output)
             }
-            Action::Resend { broker } => self.give(broker, Given::ResendProposal, seen),
-            Action::TimeOut { broker } => self.give(broker, Given::ExpireProduces, seen),
+            Action::Resend { broker } => self.dispatch(broker, BrokerInput::ResendProposal, output),
+            Action::TimeOut { broker } => {
+                self.dispatch(broker, BrokerInput::ExpireProduces, output)
+            }
             Action::DeliverAlterPartition { from, connection } => {
-                self.deliver((from, CONTROLLER, connection, Kind::AlterPartition), seen)
+                self.deliver((from, CONTROLLER, connection, Kind::AlterPartition), output)
             }
             Action::DeliverAlterPartitionAnswer { to } => {
                 let kind = Kind::AlterPartitionAnswer;
-                self.deliver((CONTROLLER, to, Connection::Open, kind), seen)
+                self.deliver((CONTROLLER, to, Connection::Open, kind), output)
             }
-            Action::Crash { broker } => self.die(broker, None),
-            Action::PowerLoss { broker, keep } => self.die(broker, Some(keep)),
+            Action::Crash { broker } => self.crash(broker, None),
+            Action::PowerLoss { broker, keep } => self.crash(broker, Some(keep)),
             Action::Restart { broker } => self.restart(broker),
             Action::Flush { broker } => self.flush(broker),
             Action::Stop { broker } => self.stop(broker),
-            Action::Reset { one, other } => self.reset(one, other, seen),
+            Action::Reset { one, other } => self.reset(one, other, output),
             Action::Fence { broker } => self.fence(broker, Alive::No),
             Action::FenceRunning { broker } => self.fence(broker, Alive::Yes),
             Action::ShutDown { broker } => self.shut_down(broker),
             Action::ChangeMinIsr { to } => self.change_min_isr(to),
-            Action::Truncate { broker } => Err(Fault::not_enabled(format!(
-                "b{broker} has cut its log already: here a cut is no step of its own"
+            Action::Truncate { broker } => Err(AdapterError::not_enabled(format!(
+                "b{broker} has already truncated its log: truncation is not a separate step here"
             ))),
             Action::ClockJump | Action::ClockSetback => {
-                // What is recent changes everywhere.
+                // This changes on every broker which timestamps count as recent.
                 self.touched = u32::MAX;
-                self.time.take(action)
+                self.time.shift(action)
             }
             Action::ControllerFailover => self.fail_over(),
-            Action::AskOldController { from } => self.ask_old_controller(from, seen),
+            Action::AskOldController { from } => self.deliver_to_old_controller(from, output),
             Action::StepDown => self.step_down(),
             Action::Unfence { broker } => self.unfence(broker),
             Action::Move { to } => self.move_leader(to),
-            Action::DeleteRecords { broker, to } => self.delete_records(broker, to, seen),
+            Action::DeleteRecords { broker, to } => self.delete_records(broker, to, output),
             Action::Checkpoint { broker } => self.node(broker)?.checkpoint_hw().map_err(Into::into),
         }
     }
 
-    fn produce(&mut self, broker: Id, acks: Acks, seen: &mut Seen) -> Result<(), Fault> {
-        self.budget.check_produce(self.clients.produced(), acks)?;
-        let node = self.running(broker)?;
-        if !matches!(node.replica().role(), Role::Leader(_)) {
-            return Err(Fault::not_enabled(format!(
-                "b{broker} does not lead, so no client asks it"
-            )));
-        }
-        let before = node.replica().leo();
-        let sending = self.clients.send(acks)?;
-        let sent = self.run(broker, Given::Produce(&sending.frame))?;
-        let appended = self.running(broker)?.replica().leo() > before;
-        self.clients.taken(broker, &sending, appended.then_some(before))?;
-        self.carry(broker, sent, seen)
-    }
-
-    /// Delivers the oldest message of a line.
-    fn deliver(
-        &mut self,
-        (from, to, connection, kind): (Id, Id, Connection, Kind),
-        seen: &mut Seen,
-    ) -> Result<(), Fault> {
-        let channel = Channel { from, to, connection, kind };
-        let nothing = || {
-            let name = kind.name();
-            Fault::not_enabled(format!("no {name} is on its way from b{from} to b{to}"))
-        };
-        let message = self.bag.pop(channel).ok_or_else(nothing)?;
-        match kind {
-            Kind::Fetch | Kind::FetchAnswer | Kind::AlterPartitionAnswer => {
-                self.give(to, Given::Message(&message, connection), seen)
-            }
-            Kind::AlterPartition => self.judge(&message, connection, seen),
-        }
-    }
-
-    /// How many brokers there are.
+    /// The number of brokers, which is also the highest broker id.
     pub fn brokers(&self) -> Id {
         self.brokers.len() as Id
     }
@@ -280,25 +261,71 @@ impl<D: Storage> Cluster<D> {
         self.clients.produced()
     }
 
-    /// Whether the broker may show another state than before the step taken last.
+    /// Whether the last step may have changed this broker's view.
     pub fn may_have_changed(&self, id: Id) -> bool {
         self.touched & 1 << id != 0
     }
+}
 
-    /// Every message in flight.
-    pub fn in_flight(&self) -> impl Iterator<Item = &Envelope> {
-        self.bag.messages().map(|message| &message.envelope)
+fn config(broker: Id, replica: Config) -> NodeConfig {
+    NodeConfig {
+        id: BrokerId(broker.into()),
+        topic: TOPIC.to_owned(),
+        topic_id: TOPIC_ID,
+        partition: PARTITION,
+        replica,
+        log: LogConfig::default(),
     }
 }
 
-/// Whether a broker's process runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Alive {
-    Yes,
-    No,
+/// Why a step could not be executed, or its result not be expressed in the trace format.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AdapterError {
+    /// The step is not enabled on the real cluster: nothing to deliver, or the broker is down.
+    NotEnabled(String),
+    /// A difference that no field of a view shows: the implementation holds or sent something that
+    /// a trace cannot express, or that is inconsistent.
+    Hidden(String),
+    /// The disk or the adapter itself failed.
+    Internal(String),
 }
 
-/// Whether a broker that died lost anything.
-fn life_after(keep: Option<u8>) -> Life {
-    if keep.is_some() { Life::PowerLost } else { Life::Crashed }
+impl AdapterError {
+    pub(crate) fn not_enabled(what: impl Into<String>) -> Self {
+        Self::NotEnabled(what.into())
+    }
+
+    pub(crate) fn hidden(what: impl Into<String>) -> Self {
+        Self::Hidden(what.into())
+    }
+}
+
+impl fmt::Display for AdapterError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotEnabled(what) | Self::Hidden(what) | Self::Internal(what) => f.write_str(what),
+        }
+    }
+}
+
+impl From<NodeError> for AdapterError {
+    fn from(error: NodeError) -> Self {
+        match error {
+            NodeError::Storage(error) => error.into(),
+            // The implementation rejected a frame that it encoded itself.
+            error => Self::Hidden(error.to_string()),
+        }
+    }
+}
+
+impl From<LogError> for AdapterError {
+    fn from(error: LogError) -> Self {
+        Self::Internal(error.to_string())
+    }
+}
+
+impl From<DiskError> for AdapterError {
+    fn from(error: DiskError) -> Self {
+        LogError::from(error).into()
+    }
 }

@@ -1,43 +1,42 @@
-//! The class of a step: what the protocol decided it by, and what came of it.
+//! Equivalence classes of steps, by the conditions that decided a step and by its effects.
 //!
-//! Two steps of one class differ in numbers alone. What is compared are the facts that rules ask
-//! for ([`Class::of`]), each reduced to what it makes a difference by: which of two epochs is the
-//! newer one, not how large they are.
-
-mod read;
+//! Two steps of one class differ only in numbers. [`Class::of`] reduces each fact that a rule reads
+//! to what matters: which of two epochs is newer, not how large they are.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::fmt;
 
+use klog_model::network;
 use klog_model::row::{Row as _, Whole};
 use klog_model::system::Outcome;
-use klog_trace::action::Node;
-use klog_trace::view::Outcome as Fate;
-use klog_trace::{Acks, Action, BrokerView, Image, Life, Role};
+use klog_trace::action::{CONTROLLER, Connection, Node};
+use klog_trace::message::Kind;
+use klog_trace::view::Outcome as ProposalOutcome;
+use klog_trace::{Acks, Action, BrokerView, Image, Life, Message, Role};
 
-use read::{Read, says};
+pub use crate::adapter::deprecated::class::*;
 
-/// Facts that have one of a few values, each with its word.
+/// Defines enums with a label for each value. Labels are part of the JSON keys of `conform core`.
 macro_rules! facts {
-    ($($(#[$what:meta])* $fact:ident { $($value:ident = $word:literal,)* })*) => { $(
+    ($($(#[$what:meta])* $fact:ident { $($value:ident = $label:literal,)* })*) => { $(
         $(#[$what])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         enum $fact { $($value),* }
 
         impl $fact {
-            const WORDS: &[&str] = &[$($word),*];
+            const LABELS: &[&str] = &[$($label),*];
 
-            fn word(self) -> &'static str {
-                Self::WORDS[self as usize]
+            fn label(self) -> &'static str {
+                Self::LABELS[self as usize]
             }
         }
     )* };
 }
 
 facts! {
-    /// What a broker is.
-    Part {
+    /// A broker's role, or why it has none.
+    Status {
         Leader = "leader",
         Follower = "follower",
         Leaderless = "follower of nobody",
@@ -46,58 +45,55 @@ facts! {
         PowerLost = "without power",
         Stopped = "stopped",
     }
-    /// What a leader knows of its ISR.
+    /// The state of a leader's ISR.
     Isr {
         Committed = "committed",
         Expanding = "proposed larger",
         Shrinking = "proposed smaller",
         Unknown = "of unknown outcome",
     }
-    /// The last epoch in the log of who fetches, beside the newest in its leader's.
-    Last {
+    /// A fetch's last fetched epoch, relative to the latest epoch in the leader's log.
+    LastEpoch {
         None = "none",
         Smaller = "older",
         Equal = "same",
         Larger = "newer",
         Unknown = "older and unknown",
     }
-    /// What becomes of a log.
-    Log {
+    LogChange {
         Same = "same",
         Longer = "longer",
-        Cut = "cut",
+        Truncated = "cut",
         Deleted = "begins later",
     }
-    /// What the controller changes.
-    Change {
+    ControllerChange {
         Nothing = "nothing",
         Registration = "what it knows of brokers or the minimum",
         Joins = "the ISR grows",
         Leaves = "the ISR shrinks",
-        SameAgain = "the same leader, another epoch",
+        EpochBump = "the same leader, another epoch",
         Elected = "a leader out of the ISR",
         ElectedFromElr = "a leader out of the ELR",
         ElectedUncleanly = "a leader out of neither",
-        Orphaned = "no leader",
+        Leaderless = "no leader",
     }
 }
 
-/// What whoever asked was told.
+/// The kind of response in a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Told {
+enum Response {
     Nothing,
-    /// An error, or 0.
+    /// An error code, or 0.
     Code(i16),
     Records,
-    /// Where the logs diverge.
+    /// A diverging epoch.
     Diverging,
 }
 
-/// Where a fetch begins, beside the log start, the high watermark, the start of the epoch and the
-/// log end of its leader.
-type Place = [Ordering; 4];
+/// A fetch offset compared with the leader's log start, high watermark, epoch start and LEO.
+type FetchPosition = [Ordering; 4];
 
-const PLACES: [&str; 4] =
+const POSITION_FACTS: [&str; 4] =
     ["offset to log start", "offset to HW", "offset to epoch start", "offset to log end"];
 const OFFSETS: &[&str] = &["below", "at", "above"];
 const EPOCHS: &[&str] = &["older", "same", "newer"];
@@ -105,56 +101,57 @@ const EPOCHS: &[&str] = &["older", "same", "newer"];
 /// A class of steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Class {
-    /// The action, by its place in [`Action::KINDS`].
+    /// An index into [`Action::KINDS`].
     kind: u8,
-    /// What a producer waits for.
     acks: Option<Acks>,
-    told: Told,
-    /// What the acting broker was, and is.
-    part: Option<[Part; 2]>,
-    /// What it knew of its ISR, and knows, if it was or is a leader.
+    response: Response,
+    /// The acting broker's status before and after the step.
+    status: Option<[Status; 2]>,
+    /// Its ISR state before and after, as leader.
     isr: Option<[Option<Isr>; 2]>,
-    /// The leader epoch of what it read, beside its own.
+    /// The leader epoch of the delivered message, relative to the receiver's.
     epoch: Option<Ordering>,
-    place: Option<Place>,
-    last: Option<Last>,
-    log: Log,
-    /// What became of its high watermark.
+    position: Option<FetchPosition>,
+    last: Option<LastEpoch>,
+    log: LogChange,
+    /// The new high watermark, relative to the old one.
     hw: Ordering,
-    change: Change,
+    change: ControllerChange,
 }
 
 impl Class {
-    /// The class of this step.
+    /// Classifies the step from `before` to `after`.
     pub fn of(before: &Whole<'_>, action: Action, after: &Outcome<'_>) -> Self {
         let acting = action.nodes().map(|[_, acting]| acting);
         let views = acting.map(|n| (before.broker(n), after.row.broker(n)));
         let receiver = views.map(|(old, _)| old);
-        let read = Read::of(before, action);
+        let delivery = Delivery::of(before, action);
         let own = match action {
             Action::DeliverAlterPartition { .. } | Action::AskOldController { .. } => {
                 Some(before.controller().image.leader_epoch)
             }
             _ => receiver.and_then(|view| view.role.epoch()),
         };
-        let epoch = read.epoch.map(|epoch| Some(epoch).cmp(&own));
-        let told = told(action, &read, after);
-        // Nobody but a leader looks into a fetch, nor a leader into one of another epoch. One that
-        // is not served says nothing of its sender, so that the ISR does not matter to it.
-        let looked = epoch == Some(Ordering::Equal);
-        let leader = receiver.filter(|view| looked && view.leads().is_some());
+        let epoch = delivery.epoch.map(|epoch| Some(epoch).cmp(&own));
+        let response = response(action, &delivery, after);
+        // Only a leader of the same epoch examines a fetch. One that is not served does not update
+        // the follower's progress, so the ISR is irrelevant to it.
+        let same_epoch = epoch == Some(Ordering::Equal);
+        let leader = receiver.filter(|view| same_epoch && view.leads().is_some());
         let is_fetch = matches!(action, Action::DeliverFetch { .. });
-        let served = leader.is_some() && matches!(told, Told::Records | Told::Code(0));
+        let served = leader.is_some() && matches!(response, Response::Records | Response::Code(0));
         Self {
             kind: action.kind_index() as u8,
             acks: if let Action::Produce { acks, .. } = action { Some(acks) } else { None },
-            told,
-            part: views.map(|(old, new)| [part(old), part(new)]),
+            response,
+            status: views.map(|(old, new)| [status(old), status(new)]),
             isr: views.filter(|_| served || !is_fetch).map(|(old, new)| [isr(old), isr(new)]),
             epoch,
-            place: leader.zip(read.asks).and_then(|(leader, asks)| place(leader, asks.offset?)),
-            last: leader.zip(read.asks).map(|(leader, asks)| last_epoch(leader, asks.last)),
-            log: views.map_or(Log::Same, |(old, new)| log(old, new)),
+            position: leader
+                .zip(delivery.fetch)
+                .and_then(|(leader, fetch)| position(leader, fetch.offset?)),
+            last: leader.zip(delivery.fetch).map(|(leader, fetch)| last_epoch(leader, fetch.last)),
+            log: views.map_or(LogChange::Same, |(old, new)| log(old, new)),
             hw: views.map_or(Ordering::Equal, |(old, new)| new.hw.cmp(&old.hw)),
             change: change(&before.controller().image, &after.row.controller().image),
         }
@@ -165,107 +162,185 @@ impl Class {
         Action::KINDS[usize::from(self.kind)]
     }
 
-    /// What the step was decided by beside the broker that acts: each fact with its value and all
-    /// that it could have.
+    /// The facts that decided the step, other than the broker's status: name, value, and all
+    /// possible values.
     fn causes(&self) -> Vec<(&'static str, &'static str, &'static [&'static str])> {
-        let word = |order: Ordering, words: &'static [&str]| words[(order as i8 + 1) as usize];
+        let label = |order: Ordering, labels: &'static [&str]| labels[(order as i8 + 1) as usize];
         let mut all = Vec::new();
         if let Some([Some(isr), _]) = self.isr {
-            all.push(("ISR", isr.word(), Isr::WORDS));
+            all.push(("ISR", isr.label(), Isr::LABELS));
         }
         if let Some(epoch) = self.epoch {
-            all.push(("leader epoch", word(epoch, EPOCHS), EPOCHS));
+            all.push(("leader epoch", label(epoch, EPOCHS), EPOCHS));
         }
-        for (name, order) in PLACES.into_iter().zip(self.place.into_iter().flatten()) {
-            all.push((name, word(order, OFFSETS), OFFSETS));
+        for (name, order) in POSITION_FACTS.into_iter().zip(self.position.into_iter().flatten()) {
+            all.push((name, label(order, OFFSETS), OFFSETS));
         }
         if let Some(last) = self.last {
-            all.push(("last epoch", last.word(), Last::WORDS));
+            all.push(("last epoch", last.label(), LastEpoch::LABELS));
         }
         all
     }
 }
 
-/// The class in words: what it was decided by, then what came of it.
+/// The conditions, a colon, then the effects.
 impl fmt::Display for Class {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.kind())?;
         if let Some(acks) = self.acks {
             write!(f, " acks={}", acks.word())?;
         }
-        if let Some([part, _]) = self.part {
-            write!(f, ", {}", part.word())?;
+        if let Some([status, _]) = self.status {
+            write!(f, ", {}", status.label())?;
         }
         for (name, value, _) in self.causes() {
             write!(f, ", {name} {value}")?;
         }
         write!(f, ":")?;
-        match self.told {
-            Told::Nothing => write!(f, " nobody is told anything")?,
-            Told::Code(code) => write!(f, " code {code}")?,
-            Told::Records => write!(f, " records")?,
-            Told::Diverging => write!(f, " the logs diverge")?,
+        match self.response {
+            Response::Nothing => write!(f, " nobody is told anything")?,
+            Response::Code(code) => write!(f, " code {code}")?,
+            Response::Records => write!(f, " records")?,
+            Response::Diverging => write!(f, " the logs diverge")?,
         }
-        match self.part {
-            Some([old, new]) if old != new => write!(f, ", then {}", new.word())?,
+        match self.status {
+            Some([old, new]) if old != new => write!(f, ", then {}", new.label())?,
             _ => {}
         }
         match self.isr {
-            Some([old, Some(new)]) if old != Some(new) => write!(f, ", ISR then {}", new.word())?,
+            Some([old, Some(new)]) if old != Some(new) => write!(f, ", ISR then {}", new.label())?,
             _ => {}
         }
-        if self.log != Log::Same {
-            write!(f, ", log {}", self.log.word())?;
+        if self.log != LogChange::Same {
+            write!(f, ", log {}", self.log.label())?;
         }
         match self.hw {
             Ordering::Less => write!(f, ", HW falls")?,
             Ordering::Equal => {}
             Ordering::Greater => write!(f, ", HW rises")?,
         }
-        if self.change != Change::Nothing {
-            write!(f, ", controller: {}", self.change.word())?;
+        if self.change != ControllerChange::Nothing {
+            write!(f, ", controller: {}", self.change.label())?;
         }
         Ok(())
     }
 }
 
-/// By kind of action, each value of a fact that none of these classes was decided by, though others
-/// were decided by that fact; and how many values there are in all.
-pub fn never<'a>(classes: impl Iterator<Item = &'a Class>) -> (Vec<String>, usize) {
-    let (mut could_be, mut are) = (BTreeSet::new(), BTreeSet::new());
+/// For each kind of action and each fact that decides it, the values that none of these classes
+/// has; and the total number of values.
+pub fn uncovered_values<'a>(classes: impl Iterator<Item = &'a Class>) -> (Vec<String>, usize) {
+    let (mut possible, mut covered) = (BTreeSet::new(), BTreeSet::new());
     for class in classes {
         for (name, value, values) in class.causes() {
-            are.insert((class.kind, name, value));
-            could_be.extend(values.iter().map(|value| (class.kind, name, *value)));
+            covered.insert((class.kind, name, value));
+            possible.extend(values.iter().map(|value| (class.kind, name, *value)));
         }
     }
-    let told = |(kind, name, value): &(u8, &str, &str)| {
+    let describe = |(kind, name, value): &(u8, &str, &str)| {
         format!("{}: {name} {value}", Action::KINDS[usize::from(*kind)])
     };
-    (could_be.difference(&are).map(told).collect(), could_be.len())
+    (possible.difference(&covered).map(describe).collect(), possible.len())
 }
 
-/// What whoever asked was told: by the answer that is delivered, by the one that is sent, or, a
-/// client, at once.
-fn told(action: Action, read: &Read, after: &Outcome<'_>) -> Told {
-    let asker = action.nodes().map(|[from, _]| from);
+/// The fetch offset and last epoch in a follower's request.
+#[derive(Clone, Copy)]
+struct FollowerPosition {
+    offset: Option<u8>,
+    last: Option<u8>,
+}
+
+/// The relevant content of the message or metadata record that a step delivers.
+#[derive(Default)]
+struct Delivery {
+    /// Its leader epoch.
+    epoch: Option<u8>,
+    /// Set for Fetch and OffsetsForLeaderEpoch requests.
+    fetch: Option<FollowerPosition>,
+    response: Option<Response>,
+}
+
+impl Delivery {
+    fn of(row: &Whole<'_>, action: Action) -> Self {
+        let open = Connection::Open;
+        let (from, to, on, kind) = match action {
+            Action::DeliverFetch { from, to, connection } => (from, to, connection, Kind::Fetch),
+            Action::DeliverFetchAnswer { from, to } => (from, to, open, Kind::FetchAnswer),
+            Action::DeliverAlterPartition { from, connection } => {
+                (from, CONTROLLER, connection, Kind::AlterPartition)
+            }
+            Action::AskOldController { from } => (from, CONTROLLER, open, Kind::AlterPartition),
+            Action::DeliverAlterPartitionAnswer { to } => {
+                (CONTROLLER, to, open, Kind::AlterPartitionAnswer)
+            }
+            Action::ApplyMetadata { broker, records } => {
+                let newest = network::unread(row, broker).nth(usize::from(records) - 1);
+                let epoch = newest.map(|record| network::image_of(record).leader_epoch);
+                return Self { epoch, ..Self::default() };
+            }
+            _ => return Self::default(),
+        };
+        let is_delivered = |m: &&network::InFlight| {
+            (m.envelope.from, m.envelope.to, m.connection, m.kind()) == (from, to, on, kind)
+        };
+        let message = network::heads(row).find(is_delivered).map(|m| &*m.envelope.message);
+        message.map_or_else(Self::default, Self::message)
+    }
+
+    fn message(message: &Message) -> Self {
+        match *message {
+            Message::Fetch { epoch, offset, last_epoch, .. } => Self {
+                epoch: Some(epoch),
+                fetch: Some(FollowerPosition { offset: Some(offset), last: last_epoch }),
+                ..Self::default()
+            },
+            Message::EpochEnd { epoch, asked } => Self {
+                epoch: Some(epoch),
+                fetch: Some(FollowerPosition { offset: None, last: Some(asked) }),
+                ..Self::default()
+            },
+            Message::FetchAnswer { of_epoch: epoch, .. }
+            | Message::EpochEndAnswer { of_epoch: epoch, .. }
+            | Message::AlterPartitionAnswer { of_leader_epoch: epoch, .. } => {
+                Self { epoch: Some(epoch), response: Some(response_in(message)), ..Self::default() }
+            }
+            Message::AlterPartition { leader_epoch, .. } => {
+                Self { epoch: Some(leader_epoch), ..Self::default() }
+            }
+        }
+    }
+}
+
+fn response_in(message: &Message) -> Response {
+    match message {
+        Message::FetchAnswer { error: 0, diverging: Some(_), .. } => Response::Diverging,
+        Message::FetchAnswer { error: 0, records, .. } if !records.is_empty() => Response::Records,
+        Message::FetchAnswer { error, .. }
+        | Message::EpochEndAnswer { error, .. }
+        | Message::AlterPartitionAnswer { error, .. } => Response::Code(*error),
+        _ => Response::Nothing,
+    }
+}
+
+/// The response that the step delivers, or else the one that it sends to a client or a requester.
+fn response(action: Action, delivery: &Delivery, after: &Outcome<'_>) -> Response {
+    let requester = action.nodes().map(|[from, _]| from);
     let sent = || {
-        let answer = after.sent.iter().find(|e| Some(e.to) == asker)?;
-        Some(says(&answer.message)).filter(|told| *told != Told::Nothing)
+        let reply = after.sent.iter().find(|e| Some(e.to) == requester)?;
+        Some(response_in(&reply.message)).filter(|response| *response != Response::Nothing)
     };
-    let answered = || after.answers.first().map(|answer| Told::Code(answer.error));
-    read.told.or_else(answered).or_else(sent).unwrap_or(Told::Nothing)
+    let to_client = || after.answers.first().map(|reply| Response::Code(reply.error));
+    delivery.response.or_else(to_client).or_else(sent).unwrap_or(Response::Nothing)
 }
 
-fn part(view: &BrokerView) -> Part {
+fn status(view: &BrokerView) -> Status {
     match (view.life, &view.role) {
-        (Life::Crashed, _) => Part::Crashed,
-        (Life::PowerLost, _) => Part::PowerLost,
-        (Life::Stopped, _) => Part::Stopped,
-        (Life::Up, Role::None) => Part::New,
-        (Life::Up, Role::Leader { .. }) => Part::Leader,
-        (Life::Up, Role::Follower { leader: None, .. }) => Part::Leaderless,
-        (Life::Up, Role::Follower { .. }) => Part::Follower,
+        (Life::Crashed, _) => Status::Crashed,
+        (Life::PowerLost, _) => Status::PowerLost,
+        (Life::Stopped, _) => Status::Stopped,
+        (Life::Up, Role::None) => Status::New,
+        (Life::Up, Role::Leader { .. }) => Status::Leader,
+        (Life::Up, Role::Follower { leader: None, .. }) => Status::Leaderless,
+        (Life::Up, Role::Follower { .. }) => Status::Follower,
     }
 }
 
@@ -274,54 +349,61 @@ fn isr(view: &BrokerView) -> Option<Isr> {
     let Some(proposal) = pending else { return Some(Isr::Committed) };
     let joins = |member: &(Node, Option<u8>)| !isr.contains(&member.0);
     Some(match proposal.outcome {
-        Fate::Unknown => Isr::Unknown,
-        Fate::Open if proposal.isr.iter().any(joins) => Isr::Expanding,
-        Fate::Open => Isr::Shrinking,
+        ProposalOutcome::Unknown => Isr::Unknown,
+        ProposalOutcome::Open if proposal.isr.iter().any(joins) => Isr::Expanding,
+        ProposalOutcome::Open => Isr::Shrinking,
     })
 }
 
-fn place(leader: &BrokerView, offset: u8) -> Option<Place> {
+fn position(leader: &BrokerView, offset: u8) -> Option<FetchPosition> {
     let Role::Leader { epoch_start, .. } = leader.role else { return None };
-    let places = [leader.log_start, leader.hw, epoch_start, leader.log.len() as u8];
-    Some(places.map(|place| offset.cmp(&place)))
+    let offsets = [leader.log_start, leader.hw, epoch_start, leader.log.len() as u8];
+    Some(offsets.map(|position| offset.cmp(&position)))
 }
 
-fn last_epoch(leader: &BrokerView, last: Option<u8>) -> Last {
-    let Some(last) = last else { return Last::None };
+fn last_epoch(leader: &BrokerView, last: Option<u8>) -> LastEpoch {
+    let Some(last) = last else { return LastEpoch::None };
     let newest = leader.epochs.last().map(|entry| entry.epoch);
     match Some(last).cmp(&newest) {
-        Ordering::Equal => Last::Equal,
-        Ordering::Greater => Last::Larger,
-        Ordering::Less if leader.epochs.iter().any(|entry| entry.epoch == last) => Last::Smaller,
-        Ordering::Less => Last::Unknown,
+        Ordering::Equal => LastEpoch::Equal,
+        Ordering::Greater => LastEpoch::Larger,
+        Ordering::Less if leader.epochs.iter().any(|entry| entry.epoch == last) => {
+            LastEpoch::Smaller
+        }
+        Ordering::Less => LastEpoch::Unknown,
     }
 }
 
-fn log(old: &BrokerView, new: &BrokerView) -> Log {
+fn log(old: &BrokerView, new: &BrokerView) -> LogChange {
     if new.log.len() < old.log.len() || new.first_difference(old, u8::MAX).is_some() {
-        Log::Cut
+        LogChange::Truncated
     } else if new.log.len() > old.log.len() {
-        Log::Longer
+        LogChange::Longer
     } else if new.log_start > old.log_start {
-        Log::Deleted
+        LogChange::Deleted
     } else {
-        Log::Same
+        LogChange::Same
     }
 }
 
-fn change(old: &Image, new: &Image) -> Change {
+fn change(old: &Image, new: &Image) -> ControllerChange {
     if old == new {
-        return Change::Nothing;
+        return ControllerChange::Nothing;
     }
-    let gone = |one: &Image, other: &Image| one.isr.iter().any(|n| !other.isr.contains(n));
+    let has_extra_member =
+        |one: &Image, other: &Image| one.isr.iter().any(|n| !other.isr.contains(n));
     match new.leader {
-        None if old.leader.is_some() => Change::Orphaned,
-        Some(_) if old.leader_epoch == new.leader_epoch && gone(new, old) => Change::Joins,
-        _ if old.leader_epoch == new.leader_epoch && gone(old, new) => Change::Leaves,
-        _ if old.leader_epoch == new.leader_epoch => Change::Registration,
-        leader if leader == old.leader => Change::SameAgain,
-        Some(leader) if old.isr.contains(&leader) => Change::Elected,
-        Some(leader) if old.elr.contains(&leader) => Change::ElectedFromElr,
-        _ => Change::ElectedUncleanly,
+        None if old.leader.is_some() => ControllerChange::Leaderless,
+        Some(_) if old.leader_epoch == new.leader_epoch && has_extra_member(new, old) => {
+            ControllerChange::Joins
+        }
+        _ if old.leader_epoch == new.leader_epoch && has_extra_member(old, new) => {
+            ControllerChange::Leaves
+        }
+        _ if old.leader_epoch == new.leader_epoch => ControllerChange::Registration,
+        leader if leader == old.leader => ControllerChange::EpochBump,
+        Some(leader) if old.isr.contains(&leader) => ControllerChange::Elected,
+        Some(leader) if old.elr.contains(&leader) => ControllerChange::ElectedFromElr,
+        _ => ControllerChange::ElectedUncleanly,
     }
 }

@@ -1,201 +1,184 @@
-//! A small set of ways that shows every class of step.
+//! The core set: a few paths that cover every class of step.
 //!
-//! Which classes there are is known from every step of every scenario. They are shown on ways with
-//! more room than a scenario has: as long as something new is near, a way goes on to it.
+//! The classes are collected from every edge of every scenario. The paths run under wider bounds
+//! than any scenario, so that each can continue as long as an uncovered class is near.
 
-mod finder;
-mod stroll;
-mod untold;
+mod search;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use klog_model::catalogue::{Recorded, Wanted, catalogue};
 use klog_model::protocol::Protocol;
 use klog_model::row::Row as _;
 use klog_model::scenario::Scenario;
-use klog_model::system::System;
+use klog_model::system::{Outcome, System};
+use klog_trace::action::Node;
 use klog_trace::trace::{Bounds, Budget};
-use klog_trace::{Acks, Action, Trace};
+use klog_trace::{Acks, Action, Expect, Trace};
 
+pub use crate::adapter::deprecated::core_set::*;
 use crate::class::Class;
 use crate::files;
 use crate::graph::Graph;
-use crate::script::{Scribe, sign};
-use finder::Finder;
-use stroll::{Avoids, Taken, stroll};
-use untold::untold;
+use crate::script::{TraceBuilder, with_fingerprint};
+use search::{AvoidFilter, ClassifiedStep, PathFinder, greedy_walk};
 
-/// The name in place of a scenario's: their bounds are wider than any.
+/// The scenario name in the headers of core-set traces, whose bounds belong to no scenario.
 pub const NAME: &str = "core";
 
-/// How many records there are on one way.
+/// The maximum number of records on one path.
 const RECORDS: u8 = 5;
 
-/// How often anything may go wrong on one way.
-const MANY: u8 = 20;
+/// The budget for each kind of failure on one path.
+const BUDGET: u8 = 20;
 
-/// What ways must be worth, in hundredths of what they cost: the best are taken first, in whatever
-/// scenario they are.
-const PASSES: [u64; 7] = [600, 400, 300, 200, 150, 120, 100];
+/// The minimum value of a path in each pass, as a percentage of its cost. The best paths of all
+/// scenarios are thus taken first.
+const THRESHOLDS: [u64; 7] = [600, 400, 300, 200, 150, 120, 100];
 
-/// A way and what it is possible within.
+/// A path of the model, with the class of each step.
 #[derive(Clone, Debug)]
-pub struct Way {
-    /// The bounds.
+pub struct ClassifiedPath {
+    /// Bounds under which every step is enabled.
     pub bounds: Bounds,
     /// Its steps, each with its class.
-    pub steps: Vec<Taken>,
+    pub steps: Vec<ClassifiedStep>,
 }
 
-impl Way {
-    /// The way as a trace, within bounds that it uses up.
+impl ClassifiedPath {
+    /// The path as a trace, with the tightest bounds that allow it.
     pub fn trace(&self) -> Trace {
         let actions = || self.steps.iter().map(|(action, _)| *action);
         let system = System::new(Protocol::klog(), self.bounds.clone());
-        // A value that is refused is free again, and still has a number.
+        // A rejected value is reused, but must still be within the bound on records.
         let mut records = 0;
-        Scribe::new(&system, NAME).write(actions(), |before, action, _| {
+        TraceBuilder::new(&system, NAME).build(actions(), |before, action, _| {
             if let Action::Produce { .. } = action {
                 records = records.max(before.client().produced + 1);
             }
         });
-        let asked = |acks: &Acks| {
-            actions().any(|a| matches!(a, Action::Produce { acks: asked, .. } if asked == *acks))
+        let requested = |acks: &Acks| {
+            actions()
+                .any(|a| matches!(a, Action::Produce { acks: requested, .. } if requested == *acks))
         };
-        let acks = self.bounds.acks.iter().copied().filter(asked).collect();
+        let acks = self.bounds.acks.iter().copied().filter(requested).collect();
         let used = |budget| actions().filter(|a| Budget::of(*a) == Some(budget)).count() as u8;
-        let system = System::new(Protocol::klog(), within(&self.bounds, records, acks, used));
-        sign(Scribe::new(&system, NAME).write(actions(), |_, _, _| {}))
+        let system = System::new(Protocol::klog(), with_budgets(&self.bounds, records, acks, used));
+        with_fingerprint(TraceBuilder::new(&system, NAME).build(actions(), |_, _, _| {}))
     }
 }
 
-/// The class of each step of a trace of the correct protocol.
-pub fn classes_of(trace: &Trace) -> Vec<Class> {
-    let system = System::new(Protocol::klog(), trace.header.bounds.clone());
-    classes_along(&system, trace.steps.iter().map(|step| step.action))
-}
-
-/// The class of each of these steps.
-pub(crate) fn classes_along(
-    system: &System,
-    actions: impl IntoIterator<Item = Action>,
-) -> Vec<Class> {
-    let mut classes = Vec::new();
-    Scribe::new(system, NAME).write(actions, |before, action, after| {
-        classes.push(Class::of(before, action, after));
-    });
-    classes
-}
-
-/// The classes that the committed core set shows, found from this folder or one above it. An error
-/// is one line.
-pub fn committed(here: &Path) -> Result<BTreeSet<Class>, String> {
-    let traces = files::committed(here)?.into_iter().map(|path| files::read(&path));
-    let traces = traces.collect::<Result<Vec<Trace>, String>>()?;
-    Ok(traces.iter().filter(|it| it.header.scenario == NAME).flat_map(classes_of).collect())
-}
-
-/// The classes of all steps, and ways that show them.
+/// The classes of all steps, and paths that cover them.
 #[derive(Debug, Default)]
 pub struct CoreSet {
-    /// Every class that is reached, and in how many steps.
+    /// Every reachable class, with its number of edges.
     pub classes: BTreeMap<Class, u64>,
-    /// The ways.
-    pub ways: Vec<Way>,
-    /// By the name of a broken rule that no way tells from the right one: a trace that does.
+    /// The paths that cover the classes.
+    pub ways: Vec<ClassifiedPath>,
+    /// For each faulty protocol that no path distinguishes from the correct one: its name, and a
+    /// trace that does.
     pub untold: Vec<(String, Trace)>,
 }
 
-/// Looks at every step of these scenarios, and finds ways that show every class.
+/// Classifies every edge of these scenarios, and finds paths that cover every class.
 pub fn core_set(scenarios: &[Scenario], threads: usize) -> CoreSet {
     let set = core_set_of(&Protocol::klog(), scenarios, threads, |_, _| false);
-    CoreSet { untold: untold(&set.ways, threads), ..set }
+    CoreSet { untold: undetected_faults(&set.ways, threads), ..set }
 }
 
-/// The same under any protocol. A way takes a step that it `avoids` only where a scenario's graph
-/// leads there.
+/// Like [`core_set`], for any protocol. A step that `avoids` selects is taken only as part of a
+/// path through a scenario's graph.
 pub(crate) fn core_set_of(
     protocol: &Protocol,
     scenarios: &[Scenario],
     threads: usize,
-    avoids: Avoids,
+    avoids: AvoidFilter,
 ) -> CoreSet {
-    let (mut open, mut times, mut finders) = (BTreeMap::new(), Vec::new(), Vec::new());
+    let (mut uncovered, mut counts, mut finders) = (BTreeMap::new(), Vec::new(), Vec::new());
     for scenario in scenarios {
         let system = System::new(protocol.clone(), scenario.bounds.clone());
         let graph = Graph::explore(&system, threads, Class::of, |class| {
-            let number = *open.entry(class).or_insert(times.len());
-            times.resize(times.len().max(number + 1), 0);
-            times[number] += 1;
+            let number = *uncovered.entry(class).or_insert(counts.len());
+            counts.resize(counts.len().max(number + 1), 0);
+            counts[number] += 1;
             number as u32
         });
-        finders.push(Finder::new(graph, scenario.bounds.brokers.into()));
+        finders.push(PathFinder::new(graph, scenario.bounds.brokers.into()));
     }
-    let classes = open.iter().map(|(class, number)| (*class, times[*number])).collect();
-    let mut ways = near(protocol, avoids, scenarios, &mut open);
-    ways.extend(far(protocol, avoids, scenarios, &mut finders, times.len(), &mut open));
-    prune(&mut ways);
-    CoreSet { classes, ways, untold: Vec::new() }
+    let classes = uncovered.iter().map(|(class, number)| (*class, counts[*number])).collect();
+    let mut paths = greedy_paths(protocol, avoids, scenarios, &mut uncovered);
+    paths.extend(guided_paths(
+        protocol,
+        avoids,
+        scenarios,
+        &mut finders,
+        counts.len(),
+        &mut uncovered,
+    ));
+    prune(&mut paths);
+    CoreSet { classes, ways: paths, untold: Vec::new() }
 }
 
-/// Ways from the start to whatever is near, then on to what is near from there.
-fn near(
+/// Greedy walks from the initial state, until no uncovered class is near.
+fn greedy_paths(
     protocol: &Protocol,
-    avoids: Avoids,
+    avoids: AvoidFilter,
     scenarios: &[Scenario],
-    open: &mut BTreeMap<Class, usize>,
-) -> Vec<Way> {
-    let mut ways = Vec::new();
-    for bounds in all_wide(scenarios) {
+    uncovered: &mut BTreeMap<Class, usize>,
+) -> Vec<ClassifiedPath> {
+    let mut paths = Vec::new();
+    for bounds in distinct_widened(scenarios) {
         let system = System::new(protocol.clone(), bounds);
         loop {
-            let steps = stroll(&system, &[], avoids, open);
+            let steps = greedy_walk(&system, &[], avoids, uncovered);
             if steps.is_empty() {
                 break;
             }
-            ways.push(Way { bounds: system.bounds.clone(), steps });
+            paths.push(ClassifiedPath { bounds: system.bounds.clone(), steps });
         }
     }
-    ways
+    paths
 }
 
-/// Ways to what is far, as a scenario's graph shows them, and on from there; of so many classes.
-fn far(
+/// Paths through the scenarios' graphs to the remaining classes, each extended by a greedy walk.
+/// `classes` is the total number of classes.
+fn guided_paths(
     protocol: &Protocol,
-    avoids: Avoids,
+    avoids: AvoidFilter,
     scenarios: &[Scenario],
-    finders: &mut [Finder],
+    finders: &mut [PathFinder],
     classes: usize,
-    open: &mut BTreeMap<Class, usize>,
-) -> Vec<Way> {
+    uncovered: &mut BTreeMap<Class, usize>,
+) -> Vec<ClassifiedPath> {
     let mut costs = vec![u64::MAX; classes];
     for finder in &*finders {
-        finder.lower(&mut costs);
+        finder.lower_costs(&mut costs);
     }
-    let mut ways = Vec::new();
-    for least in PASSES {
+    let mut paths = Vec::new();
+    for threshold in THRESHOLDS {
         for (scenario, finder) in scenarios.iter().zip(&mut *finders) {
-            let system = System::new(protocol.clone(), wide(&scenario.bounds));
+            let system = System::new(protocol.clone(), widened(&scenario.bounds));
             loop {
-                let mut worth = vec![0; costs.len()];
-                for class in open.values() {
-                    worth[*class] = costs[*class];
+                let mut values = vec![0; costs.len()];
+                for class in uncovered.values() {
+                    values[*class] = costs[*class];
                 }
-                let Some(way) = finder.way(&mut worth, least) else { break };
-                let begin: Vec<Action> = way.iter().map(|edge| edge.action).collect();
-                let steps = stroll(&system, &begin, avoids, open);
-                ways.push(Way { bounds: system.bounds.clone(), steps });
+                let Some(path) = finder.next_path(&mut values, threshold) else { break };
+                let prefix: Vec<Action> = path.iter().map(|edge| edge.action).collect();
+                let steps = greedy_walk(&system, &prefix, avoids, uncovered);
+                paths.push(ClassifiedPath { bounds: system.bounds.clone(), steps });
             }
         }
     }
-    ways
+    paths
 }
 
-/// The bounds of each sort of cluster that the scenarios have, the smaller ones first.
-fn all_wide(scenarios: &[Scenario]) -> Vec<Bounds> {
+/// The distinct widened bounds of the scenarios, smaller clusters first.
+fn distinct_widened(scenarios: &[Scenario]) -> Vec<Bounds> {
     let mut all: Vec<Bounds> = Vec::new();
     for scenario in scenarios {
-        let bounds = wide(&scenario.bounds);
+        let bounds = widened(&scenario.bounds);
         if !all.contains(&bounds) {
             all.push(bounds);
         }
@@ -204,16 +187,16 @@ fn all_wide(scenarios: &[Scenario]) -> Vec<Bounds> {
     all
 }
 
-/// The same cluster, in which more can happen than a search could look at.
-pub(crate) fn wide(bounds: &Bounds) -> Bounds {
-    let many = within(bounds, RECORDS, vec![Acks::Leader, Acks::All], |_| MANY);
-    let never: Vec<Budget> = many.never_spent().collect();
-    let budget = |budget| if never.contains(&budget) { 0 } else { MANY };
-    within(bounds, RECORDS, many.acks, budget)
+/// The same cluster, with budgets far too large for an exhaustive search.
+pub(crate) fn widened(bounds: &Bounds) -> Bounds {
+    let full = with_budgets(bounds, RECORDS, vec![Acks::Leader, Acks::All], |_| BUDGET);
+    let never: Vec<Budget> = full.never_spent().collect();
+    let budget = |budget| if never.contains(&budget) { 0 } else { BUDGET };
+    with_budgets(bounds, RECORDS, full.acks, budget)
 }
 
 /// The same cluster with other budgets.
-pub(crate) fn within(
+pub(crate) fn with_budgets(
     bounds: &Bounds,
     records: u8,
     acks: Vec<Acks>,
@@ -242,22 +225,94 @@ pub(crate) fn within(
     }
 }
 
-/// Takes away what others show too: whole ways, and the ends of ways.
-fn prune(ways: &mut Vec<Way>) {
-    let mut times: BTreeMap<Class, usize> = BTreeMap::new();
-    let all = ways.iter().flat_map(|way| &way.steps);
-    all.for_each(|(_, class)| *times.entry(*class).or_default() += 1);
-    ways.retain_mut(|way| {
+/// Removes the paths and path suffixes whose classes are covered elsewhere.
+fn prune(paths: &mut Vec<ClassifiedPath>) {
+    let mut counts: BTreeMap<Class, usize> = BTreeMap::new();
+    let all = paths.iter().flat_map(|path| &path.steps);
+    all.for_each(|(_, class)| *counts.entry(*class).or_default() += 1);
+    paths.retain_mut(|path| {
         let mut own: BTreeMap<Class, usize> = BTreeMap::new();
-        way.steps.iter().for_each(|(_, class)| *own.entry(*class).or_default() += 1);
-        let is_needless = own.iter().all(|(class, own)| times[class] > *own);
-        while let Some((_, class)) = way.steps.last()
-            && let Some(times) = times.get_mut(class)
-            && (is_needless || *times > 1)
+        path.steps.iter().for_each(|(_, class)| *own.entry(*class).or_default() += 1);
+        let is_redundant = own.iter().all(|(class, own)| counts[class] > *own);
+        while let Some((_, class)) = path.steps.last()
+            && let Some(counts) = counts.get_mut(class)
+            && (is_redundant || *counts > 1)
         {
-            *times -= 1;
-            way.steps.pop();
+            *counts -= 1;
+            path.steps.pop();
         }
-        !is_needless
+        !is_redundant
     });
+}
+
+/// The shortest counterexample of each faulty protocol in the catalogue that behaves like the
+/// correct one on all of these paths.
+fn undetected_faults(paths: &[ClassifiedPath], threads: usize) -> Vec<(String, Trace)> {
+    let faulty: Vec<Wanted> =
+        catalogue().into_iter().filter(|w| !w.protocol.is_correct()).collect();
+    let counterexample = |entry: &Wanted| {
+        if paths.iter().any(|path| distinguishes(path, entry)) {
+            return None;
+        }
+        let diverges = |it: &Recorded| it.trace.header.expect != Expect::Conform;
+        let trace = entry.record()?.into_iter().find(diverges)?.trace;
+        Some((entry.name.clone(), trace))
+    };
+    std::thread::scope(|scope| {
+        let search =
+            |chunk: &'_ [Wanted]| chunk.iter().filter_map(counterexample).collect::<Vec<_>>();
+        let chunks = faulty.chunks(faulty.len().div_ceil(threads.max(1)));
+        let workers: Vec<_> = chunks.map(|chunk| scope.spawn(move || search(chunk))).collect();
+        workers.into_iter().flat_map(|it| it.join().expect("a worker panicked")).collect()
+    })
+}
+
+/// Whether the faulty protocol deviates from the correct one on this path.
+fn distinguishes(path: &ClassifiedPath, entry: &Wanted) -> bool {
+    let system = |protocol| System::new(protocol, path.bounds.clone());
+    let (correct, faulty) = (system(Protocol::klog()), system(entry.protocol.clone()));
+    let (mut one, mut other) = (correct.initial(), faulty.initial());
+    path.steps.iter().any(|(action, _)| {
+        let mut enabled = Vec::new();
+        faulty.enabled(&other, &mut enabled);
+        if !enabled.contains(action) {
+            return true;
+        }
+        let (correct, faulty) = (correct.step(&one, *action), faulty.step(&other, *action));
+        let differs = !observably_equal(&correct, &faulty, path.bounds.brokers);
+        (one, other) = (correct.row, faulty.row);
+        differs
+    })
+}
+
+fn observably_equal(one: &Outcome<'_>, other: &Outcome<'_>, brokers: Node) -> bool {
+    (1..=brokers).all(|n| one.row.broker(n) == other.row.broker(n))
+        && one.row.controller() == other.row.controller()
+        && (&one.sent, &one.answers) == (&other.sent, &other.answers)
+}
+
+/// The class of each step of a trace of the correct protocol.
+pub fn classes_of(trace: &Trace) -> Vec<Class> {
+    let system = System::new(Protocol::klog(), trace.header.bounds.clone());
+    classes_along(&system, trace.steps.iter().map(|step| step.action))
+}
+
+/// The class of each of these steps.
+pub(crate) fn classes_along(
+    system: &System,
+    actions: impl IntoIterator<Item = Action>,
+) -> Vec<Class> {
+    let mut classes = Vec::new();
+    TraceBuilder::new(system, NAME).build(actions, |before, action, after| {
+        classes.push(Class::of(before, action, after));
+    });
+    classes
+}
+
+/// The classes that the committed core set covers. It is searched for in this folder and its
+/// ancestors. An error is one line.
+pub fn committed(here: &Path) -> Result<BTreeSet<Class>, String> {
+    let traces = files::committed(here)?.into_iter().map(|path| files::read(&path));
+    let traces = traces.collect::<Result<Vec<Trace>, String>>()?;
+    Ok(traces.iter().filter(|it| it.header.scenario == NAME).flat_map(classes_of).collect())
 }

@@ -1,7 +1,7 @@
-//! Traces in which one thing is another, and who notices.
+//! Tests the trace checks: corrupts a trace in one location and records which check detects it.
 //!
-//! [`one_place_off`] makes every such value; [`judge`] gives a trace to the same checks as
-//! `conform replay` does.
+//! [`value_corruptions`] and [`step_corruptions`] generate the corruptions; [`detect`] runs the
+//! same checks as `conform replay`.
 
 use std::collections::BTreeMap;
 
@@ -15,29 +15,31 @@ use klog_trace::trace::Start;
 use klog_trace::{BrokerView, Header, Step, Trace, check_header};
 use serde_json::Value;
 
-use crate::replay::{Doomed, replay};
+pub use crate::adapter::deprecated::corrupt::*;
+use crate::replay::{StaleCheck, replay};
 
-/// What is done to one place.
+/// A kind of corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Change {
-    /// A number is one greater (at its end, smaller), a word is another, nothing is 0.
+    /// A number is incremented (255 is decremented), a string replaced, a boolean negated, or null
+    /// becomes 0.
     Flipped,
-    /// A field or an item is not there.
+    /// A field or an array item is removed.
     Dropped,
-    /// An item is there twice.
+    /// An array item is repeated.
     Duplicated,
-    /// An item stands behind the next one.
+    /// An array item is swapped with the next.
     Reordered,
     /// Any of the last three, done to a whole step.
     OfStep,
 }
 
 impl Change {
-    /// What is done to fields.
+    /// The kinds that apply within a line.
     pub const OF_FIELDS: [Self; 4] =
         [Self::Flipped, Self::Dropped, Self::Duplicated, Self::Reordered];
 
-    /// Its name.
+    /// The name in the output of `conform corrupt`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Flipped => "flipped",
@@ -49,19 +51,19 @@ impl Change {
     }
 }
 
-/// A value that differs from another one in one place.
+/// A JSON value that differs from the original in one location.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Off {
-    /// The place, as a JSON pointer.
+pub struct Corruption {
+    /// The location, as a JSON pointer.
     pub at: String,
     /// What was done there.
     pub change: Change,
-    /// The value.
+    /// The whole value after the change.
     pub value: Value,
 }
 
-/// Words that stand for one of several things in a trace.
-const WORDS: [&str; 11] = [
+/// Strings that occur as enum values in traces.
+const ENUM_VALUES: [&str; 11] = [
     "up",
     "crashed",
     "power-lost",
@@ -75,65 +77,64 @@ const WORDS: [&str; 11] = [
     "all",
 ];
 
-/// Every value that differs from this one in one place: each number, word, item and field is
-/// changed in each way that it can be. A word is every other one that stands in traces.
-pub fn one_place_off(whole: &Value) -> Vec<Off> {
-    let mut places = Vec::new();
-    find_places(whole, String::new(), &mut places);
+/// Every corruption of `root` in one location, by every [`Change`] that applies there. A string is
+/// replaced by each of the enum values of traces in turn.
+pub fn value_corruptions(root: &Value) -> Vec<Corruption> {
+    let mut pointers = Vec::new();
+    collect_pointers(root, String::new(), &mut pointers);
     let mut all = Vec::new();
-    for at in places {
-        let found = whole.pointer(&at).expect("a place that was found");
+    for at in pointers {
+        let found = root.pointer(&at).expect("a collected pointer");
         let with = |edit: &dyn Fn(&mut Value)| {
-            let mut value = whole.clone();
+            let mut value = root.clone();
             edit(&mut value);
             value
         };
-        for other in others(found) {
+        for other in replacements(found) {
             let value =
-                with(&|whole| *whole.pointer_mut(&at).expect("the same place") = other.clone());
-            all.push(Off { at: at.clone(), change: Change::Flipped, value });
+                with(&|root| *root.pointer_mut(&at).expect("a collected pointer") = other.clone());
+            all.push(Corruption { at: at.clone(), change: Change::Flipped, value });
         }
         let Some((parent, name)) = at.rsplit_once('/') else { continue };
         for change in [Change::Dropped, Change::Duplicated, Change::Reordered] {
-            let value = with(&|whole| {
-                edit_list(whole.pointer_mut(parent).expect("what it stands in"), name, change);
+            let value = with(&|root| {
+                edit_container(root.pointer_mut(parent).expect("the parent exists"), name, change);
             });
-            if value != *whole {
-                all.push(Off { at: at.clone(), change, value });
+            if value != *root {
+                all.push(Corruption { at: at.clone(), change, value });
             }
         }
     }
     all
 }
 
-/// Every place of a value.
-fn find_places(value: &Value, at: String, places: &mut Vec<String>) {
+/// Collects the JSON pointers of a value and everything in it, children first.
+fn collect_pointers(value: &Value, at: String, pointers: &mut Vec<String>) {
     match value {
         Value::Array(items) => {
             for (n, item) in items.iter().enumerate() {
-                find_places(item, format!("{at}/{n}"), places);
+                collect_pointers(item, format!("{at}/{n}"), pointers);
             }
         }
         Value::Object(fields) => {
             for (name, field) in fields {
-                find_places(field, format!("{at}/{name}"), places);
+                collect_pointers(field, format!("{at}/{name}"), pointers);
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
-    places.push(at);
+    pointers.push(at);
 }
 
-/// What could stand in this place instead.
-fn others(value: &Value) -> Vec<Value> {
+fn replacements(value: &Value) -> Vec<Value> {
     match value {
         Value::Number(number) => {
             let old = number.as_i64().expect("a small number");
             vec![Value::from(if old == 255 { 254 } else { old + 1 })]
         }
         Value::String(word) => {
-            let others = WORDS.iter().filter(|other| *other != word);
-            others.copied().map(Value::from).collect()
+            let replacements = ENUM_VALUES.iter().filter(|other| *other != word);
+            replacements.copied().map(Value::from).collect()
         }
         Value::Null => vec![Value::from(0)],
         Value::Bool(old) => vec![Value::from(!old)],
@@ -141,12 +142,12 @@ fn others(value: &Value) -> Vec<Value> {
     }
 }
 
-/// Changes an item of a list, or takes a field away. Where there is nothing to change, nothing is.
-fn edit_list(parent: &mut Value, name: &str, change: Change) {
+/// Changes an array item or removes a field. Does nothing if the change does not apply.
+fn edit_container(parent: &mut Value, name: &str, change: Change) {
     match (parent, change) {
         (Value::Object(fields), Change::Dropped) => drop(fields.remove(name)),
         (Value::Array(items), _) => {
-            let at: usize = name.parse().expect("the place of an item");
+            let at: usize = name.parse().expect("an array index");
             match change {
                 Change::Dropped => drop(items.remove(at)),
                 Change::Duplicated => items.insert(at, items[at].clone()),
@@ -158,91 +159,9 @@ fn edit_list(parent: &mut Value, name: &str, change: Change) {
     }
 }
 
-/// Who notices that a trace is not what it was.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Noticed {
-    /// Whoever reads it: it is no trace.
-    Read,
-    /// The replay: it is not what the real code does.
-    Replayed,
-    /// Who compares the header with the lines behind it.
-    Claimed,
-    /// Nobody, and rightly: it is what the model does as well.
-    True,
-    /// Nobody: the model does the same, but for messages that it takes out of flight since nobody
-    /// would act on them.
-    Doomed,
-    /// Nobody: the model does the same, but for a step that does nothing, which it leaves out.
-    Idle,
-    /// Nobody.
-    Never,
-}
-
-/// Gives a trace to all that looks at one. Its fingerprint is made to fit first, since that tells
-/// of any change by itself. `None` if it says the same as `original`.
-pub fn judge(text: &str, original: &Trace) -> Option<Noticed> {
-    let Ok(mut trace) = Trace::parse(text) else { return Some(Noticed::Read) };
-    if trace == *original {
-        return None;
-    }
-    if trace.header.fingerprint == original.header.fingerprint {
-        trace.header.fingerprint = trace.fingerprint();
-    }
-    Some(if replay::<MemDisk>(&trace, Doomed::Once).is_err() {
-        Noticed::Replayed
-    } else if check_header(&trace).is_err() {
-        Noticed::Claimed
-    } else if (&trace.steps, &trace.header.bounds) != (&original.steps, &original.header.bounds) {
-        beside_the_model(&trace)
-    } else {
-        Noticed::Never
-    })
-}
-
-/// What the correct protocol says of a trace that the real code agrees with.
-fn beside_the_model(trace: &Trace) -> Noticed {
-    let system = System::new(Protocol::klog(), trace.header.bounds.clone());
-    let (mut row, mut enabled, mut verdict) = (system.initial(), Vec::new(), Noticed::True);
-    for step in &trace.steps {
-        enabled.clear();
-        system.enabled(&row, &mut enabled);
-        if !enabled.contains(&step.action) {
-            if shows_anything(step) {
-                return Noticed::Never;
-            }
-            verdict = Noticed::Idle;
-            continue;
-        }
-        let outcome = system.step(&row, step.action);
-        let mut told = step_of(&system, step.step, &row, step.action, &outcome);
-        if told.discarded != step.discarded {
-            verdict = verdict.max(Noticed::Doomed);
-            told.discarded.clone_from(&step.discarded);
-        }
-        // A node that is shown as it is, though it did not change, is no lie.
-        let same = |(n, view): &(&Node, &BrokerView)| outcome.row.broker(**n) == *view;
-        let shown = step.brokers.iter().filter(same);
-        told.brokers.extend(shown.map(|(n, view)| (*n, view.clone())));
-        if step.controller.as_ref() == Some(outcome.row.controller()) {
-            told.controller.clone_from(&step.controller);
-        }
-        if told != *step {
-            return Noticed::Never;
-        }
-        row = outcome.row;
-    }
-    verdict
-}
-
-fn shows_anything(step: &Step) -> bool {
-    let Step { brokers, controller, sent, answers, committed, .. } = step;
-    !(brokers.is_empty() && sent.is_empty() && answers.is_empty() && committed.is_empty())
-        || controller.is_some()
-}
-
-/// Every trace that lacks a step, has one twice, or two in the other order. The steps are numbered
-/// anew, and the header says how many there are.
-pub fn one_step_off(trace: &Trace) -> Vec<(Change, Trace)> {
+/// Every trace with one step dropped, duplicated or swapped with the next. Step numbers and the
+/// header's step count are adjusted.
+pub fn step_corruptions(trace: &Trace) -> Vec<(Change, Trace)> {
     let mut all = Vec::new();
     for at in 0..trace.steps.len() {
         for change in [Change::Dropped, Change::Duplicated, Change::Reordered] {
@@ -262,27 +181,108 @@ pub fn one_step_off(trace: &Trace) -> Vec<(Change, Trace)> {
     all
 }
 
-/// A place, with `*` for each number of an item, and what was done there.
-pub type Done = (String, Change);
+/// Which check detects a corruption, or why none does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Detection {
+    /// The parser.
+    Read,
+    /// The replay on the implementation.
+    Replayed,
+    /// The check of the header's claims against the steps.
+    Claimed,
+    /// None, correctly: the result is another valid behavior of the model.
+    True,
+    /// None: it differs from the model only in which stale messages are discarded.
+    Doomed,
+    /// None: it differs from the model only by a stuttering step.
+    Idle,
+    /// None, for any other reason.
+    Never,
+}
 
-/// What became of every change of a trace.
+/// Runs every check on a corrupted trace. The fingerprint is recomputed first, since it would
+/// reveal any change. `None` if the text parses to `original`.
+pub fn detect(text: &str, original: &Trace) -> Option<Detection> {
+    let Ok(mut trace) = Trace::parse(text) else { return Some(Detection::Read) };
+    if trace == *original {
+        return None;
+    }
+    if trace.header.fingerprint == original.header.fingerprint {
+        trace.header.fingerprint = trace.fingerprint();
+    }
+    Some(if replay::<MemDisk>(&trace, StaleCheck::Once).is_err() {
+        Detection::Replayed
+    } else if check_header(&trace).is_err() {
+        Detection::Claimed
+    } else if (&trace.steps, &trace.header.bounds) != (&original.steps, &original.header.bounds) {
+        check_against_model(&trace)
+    } else {
+        Detection::Never
+    })
+}
+
+/// Classifies a trace that the implementation accepts by running the correct model on it.
+fn check_against_model(trace: &Trace) -> Detection {
+    let system = System::new(Protocol::klog(), trace.header.bounds.clone());
+    let (mut row, mut enabled, mut verdict) = (system.initial(), Vec::new(), Detection::True);
+    for step in &trace.steps {
+        enabled.clear();
+        system.enabled(&row, &mut enabled);
+        if !enabled.contains(&step.action) {
+            if has_effect(step) {
+                return Detection::Never;
+            }
+            verdict = Detection::Idle;
+            continue;
+        }
+        let outcome = system.step(&row, step.action);
+        let mut expected = step_of(&system, step.step, &row, step.action, &outcome);
+        if expected.discarded != step.discarded {
+            verdict = verdict.max(Detection::Doomed);
+            expected.discarded.clone_from(&step.discarded);
+        }
+        // A step may also list the correct state of a node that did not change.
+        let same = |(n, view): &(&Node, &BrokerView)| outcome.row.broker(**n) == *view;
+        let shown = step.brokers.iter().filter(same);
+        expected.brokers.extend(shown.map(|(n, view)| (*n, view.clone())));
+        if step.controller.as_ref() == Some(outcome.row.controller()) {
+            expected.controller.clone_from(&step.controller);
+        }
+        if expected != *step {
+            return Detection::Never;
+        }
+        row = outcome.row;
+    }
+    verdict
+}
+
+fn has_effect(step: &Step) -> bool {
+    let Step { brokers, controller, sent, answers, committed, .. } = step;
+    !(brokers.is_empty() && sent.is_empty() && answers.is_empty() && committed.is_empty())
+        || controller.is_some()
+}
+
+/// A location, with `*` for each index, and the change made there.
+pub type LocatedChange = (String, Change);
+
+/// Detection counts over all corruptions of a trace.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
-    /// How often, by what was done and who noticed.
-    pub counts: BTreeMap<(Change, Noticed), u64>,
-    /// What nobody noticed, and how often.
-    pub unnoticed: BTreeMap<(Done, Noticed), u64>,
+    /// By kind of change and detecting check.
+    pub counts: BTreeMap<(Change, Detection), u64>,
+    /// The undetected corruptions, by location.
+    pub unnoticed: BTreeMap<(LocatedChange, Detection), u64>,
 }
 
 impl Survey {
-    fn add(&mut self, place: String, change: Change, noticed: Noticed) {
-        *self.counts.entry((change, noticed)).or_default() += 1;
-        if noticed >= Noticed::True {
-            *self.unnoticed.entry(((place, change), noticed)).or_default() += 1;
+    fn add(&mut self, location: String, change: Change, detection: Detection) {
+        *self.counts.entry((change, detection)).or_default() += 1;
+        if detection >= Detection::True {
+            *self.unnoticed.entry(((location, change), detection)).or_default() += 1;
         }
     }
 
-    /// Adds what became of others.
+    /// Adds the counts of another survey.
     pub fn merge(&mut self, other: Self) {
         for (key, count) in other.counts {
             *self.counts.entry(key).or_default() += count;
@@ -293,48 +293,48 @@ impl Survey {
     }
 }
 
-/// Changes every field of a trace once in each way, and each step. Of the other words that could
-/// stand in a place the first counts with which it is a trace.
+/// Applies every corruption to every field and step of a trace. Of the replacements for a string,
+/// only the first that parses is counted.
 pub fn survey(trace: &Trace) -> Survey {
     let mut survey = Survey::default();
     let text = trace.to_text();
     let lines: Vec<&str> = text.lines().collect();
     for (number, line) in lines.iter().enumerate() {
-        let whole: Value = serde_json::from_str(line).expect("a line of a trace");
-        let mut best: BTreeMap<(String, Change), Noticed> = BTreeMap::new();
-        for Off { at, change, value } in one_place_off(&whole) {
+        let root: Value = serde_json::from_str(line).expect("a line of a trace");
+        let mut best: BTreeMap<(String, Change), Detection> = BTreeMap::new();
+        for Corruption { at, change, value } in value_corruptions(&root) {
             let key = (at, change);
-            if best.get(&key).is_some_and(|noticed| *noticed != Noticed::Read) {
+            if best.get(&key).is_some_and(|detection| *detection != Detection::Read) {
                 continue;
             }
             let value = value.to_string();
-            let noticed = if is_line(number, &value) {
+            let detection = if parses_as_line(number, &value) {
                 let with = |at| if at == number { value.as_str() } else { lines[at] };
                 let changed: String = (0..lines.len()).flat_map(|at| [with(at), "\n"]).collect();
-                judge(&changed, trace)
+                detect(&changed, trace)
             } else {
-                Some(Noticed::Read)
+                Some(Detection::Read)
             };
-            best.extend(noticed.map(|noticed| (key, noticed)));
+            best.extend(detection.map(|detection| (key, detection)));
         }
-        let part = ["header", "start"].get(number).unwrap_or(&"step");
-        for ((at, change), noticed) in best {
+        let section = ["header", "start"].get(number).unwrap_or(&"step");
+        for ((at, change), detection) in best {
             let is_item = |name: &str| name.parse::<usize>().is_ok();
             let names = at.split('/').map(|name| if is_item(name) { "*" } else { name });
-            let place = names.collect::<Vec<_>>().join(".");
-            survey.add(format!("{part}{place}"), change, noticed);
+            let location = names.collect::<Vec<_>>().join(".");
+            survey.add(format!("{section}{location}"), change, detection);
         }
     }
-    for (change, changed) in one_step_off(trace) {
-        if let Some(noticed) = judge(&changed.to_text(), trace) {
-            survey.add(format!("step {}", change.name()), Change::OfStep, noticed);
+    for (change, changed) in step_corruptions(trace) {
+        if let Some(detection) = detect(&changed.to_text(), trace) {
+            survey.add(format!("step {}", change.name()), Change::OfStep, detection);
         }
     }
     survey
 }
 
-/// Whether a text can be this line of a trace. If not, the others need not be read.
-fn is_line(number: usize, text: &str) -> bool {
+/// A shortcut: if the changed line does not parse, the others need not be parsed.
+fn parses_as_line(number: usize, text: &str) -> bool {
     match number {
         0 => serde_json::from_str::<Header>(text).is_ok(),
         1 => serde_json::from_str::<Start>(text).is_ok(),
@@ -342,19 +342,19 @@ fn is_line(number: usize, text: &str) -> bool {
     }
 }
 
-/// Why nobody notices a change; `None` if nobody knows.
-pub fn reason(place: &str, noticed: Noticed) -> Option<&'static str> {
-    match (place, noticed) {
-        (_, Noticed::True) if place.starts_with("header.bounds") => {
-            Some("true as well: these bounds allow the same steps")
+/// Why a corruption goes undetected; `None` if that is unexplained.
+pub fn reason(location: &str, detection: Detection) -> Option<&'static str> {
+    match (location, detection) {
+        (_, Detection::True) if location.starts_with("header.bounds") => {
+            Some("still valid: these bounds allow the same steps")
         }
-        (_, Noticed::True) => {
-            Some("true as well: the model can take these steps, and shows the same")
+        (_, Detection::True) => {
+            Some("still valid: the model can take these steps with the same results")
         }
-        (_, Noticed::Idle) => Some("a step does nothing there, and the model leaves it out"),
-        (_, Noticed::Doomed) => Some("a message stays in flight, or does not, that nobody acts on"),
-        ("header.protocol" | "header.scenario", _) => Some("a name, which no line shows"),
-        ("start.in_flight.*", _) => Some("messages between other ends have no order"),
+        (_, Detection::Idle) => Some("a stuttering step, which the model omits"),
+        (_, Detection::Doomed) => Some("differs only in whether a stale message stays in flight"),
+        ("header.protocol" | "header.scenario", _) => Some("a name that no step depends on"),
+        ("start.in_flight.*", _) => Some("messages on different channels are unordered"),
         _ => None,
     }
 }

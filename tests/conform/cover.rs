@@ -1,100 +1,321 @@
-//! Ways through a graph that take each of its edges, with as few steps as can be.
+//! Covers every edge of a state graph with paths of minimum total length, and replays them.
 
-mod drive;
 mod flow;
-mod tour;
 
-pub use drive::{Driven, drive};
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::{Duration, Instant};
 
-/// Ways from the start that take every edge.
+use klog_model::system::System;
+use klog_trace::Action;
+
+use crate::adapter::Storage;
+pub use crate::adapter::deprecated::cover::*;
+use crate::lockstep::Difference;
+use crate::replay::{StaleCheck, replay};
+use crate::script::{TraceBuilder, with_fingerprint};
+
+/// Paths from the initial state that together take every edge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cover {
-    /// Each way as the numbers of its edges.
+    /// The paths, as edge indices.
     pub ways: Vec<Vec<u32>>,
-    /// No set of ways takes every edge in fewer steps.
+    /// The minimum total length of any such set of paths.
     pub least: u64,
 }
 
 impl Cover {
-    /// How many steps the ways have.
+    /// The total length of the paths.
     pub fn steps(&self) -> u64 {
-        self.ways.iter().map(|way| way.len() as u64).sum()
+        self.ways.iter().map(|path| path.len() as u64).sum()
     }
 }
 
-/// Ways that take every edge of a graph. Its nodes are 0 to `nodes`, exclusive; each way begins in
-/// node 0, from which every edge can be reached, and ends anywhere.
+/// Covers every edge of a graph with the nodes `0..nodes`. Each path starts at node 0, from which
+/// every edge must be reachable, and ends anywhere.
 ///
-/// Ways of more than `longest` steps are parted, which is at least 1. That costs the steps that
-/// lead back to where one was parted, so that there are more than the least number then.
+/// Paths longer than `longest`, which is at least 1, are split. Each piece needs a prefix that
+/// leads to its split point, so the total then exceeds the minimum.
 pub fn cover(nodes: usize, edges: &[(u32, u32)], longest: usize) -> Cover {
     let mut times = flow::repeats(nodes, edges);
     for times in &mut times {
         *times += 1;
     }
-    let ways = tour::walks(nodes, edges, &times);
+    let paths = euler_paths(nodes, edges, &times);
     let least = times.iter().sum();
-    let first = Firsts::of(nodes, edges);
-    Cover { ways: ways.iter().flat_map(|way| first.part(way, edges, longest)).collect(), least }
+    let shortest = ShortestPaths::of(nodes, edges);
+    let pieces = paths.iter().flat_map(|path| shortest.split(path, edges, longest));
+    Cover { ways: pieces.collect(), least }
 }
 
-/// The shortest way to each node.
-struct Firsts {
-    /// The edge by which it was found; none leads to the start.
-    by: Vec<Option<u32>>,
-    length: Vec<usize>,
+/// The index of a virtual edge back to node 0.
+const RESTART: u32 = u32::MAX;
+
+/// Paths from node 0 that take each edge exactly `times` times. Counting repeats, no other node may
+/// have more outgoing than incoming edges.
+///
+/// A path ends at a node with surplus incoming edges. A virtual edge from there to node 0 balances
+/// the graph, so that it has an Euler circuit (Hierholzer 1873), which is split at these edges.
+fn euler_paths(nodes: usize, edges: &[(u32, u32)], times: &[u64]) -> Vec<Vec<u32>> {
+    let (mut remaining, mut restarts) = (times.to_vec(), vec![0_i64; nodes]);
+    let mut out = vec![Vec::new(); nodes];
+    for ((number, &(from, to)), times) in (0..).zip(edges).zip(times) {
+        out[from as usize].push(number);
+        restarts[to as usize] += times.cast_signed();
+        restarts[from as usize] -= times.cast_signed();
+    }
+    restarts[0] = 0;
+    let (mut next, mut circuit, mut stack) = (vec![0; nodes], Vec::new(), vec![(0, RESTART)]);
+    while let Some(&(node, via)) = stack.last() {
+        let from = &out[node as usize];
+        let at = &mut next[node as usize];
+        while from.get(*at).is_some_and(|edge| remaining[*edge as usize] == 0) {
+            *at += 1;
+        }
+        if let Some(&edge) = from.get(*at) {
+            remaining[edge as usize] -= 1;
+            stack.push((edges[edge as usize].1, edge));
+        } else if restarts[node as usize] > 0 {
+            restarts[node as usize] -= 1;
+            stack.push((0, RESTART));
+        } else {
+            circuit.push(via);
+            stack.pop();
+        }
+    }
+    circuit.reverse();
+    let paths = circuit.split(|edge| *edge == RESTART).filter(|path| !path.is_empty());
+    paths.map(<[u32]>::to_vec).collect()
 }
 
-impl Firsts {
+/// A shortest-path tree rooted at node 0.
+struct ShortestPaths {
+    /// The edge into each node; `None` for the root.
+    last_edge: Vec<Option<u32>>,
+    distance: Vec<usize>,
+}
+
+impl ShortestPaths {
     fn of(nodes: usize, edges: &[(u32, u32)]) -> Self {
         let mut out = vec![Vec::new(); nodes];
         for (number, &(from, to)) in (0..).zip(edges) {
             out[from as usize].push((number, to));
         }
-        let (mut by, mut length) = (vec![None; nodes], vec![usize::MAX; nodes]);
-        length[0] = 0;
-        let mut found = vec![0];
+        let (mut last_edge, mut distance) = (vec![None; nodes], vec![usize::MAX; nodes]);
+        distance[0] = 0;
+        let mut queue = vec![0];
         let mut at = 0;
-        while let Some(&node) = found.get(at) {
+        while let Some(&node) = queue.get(at) {
             at += 1;
             for &(edge, to) in &out[node] {
                 let to = to as usize;
-                if length[to] == usize::MAX {
-                    (by[to], length[to]) = (Some(edge), length[node] + 1);
-                    found.push(to);
+                if distance[to] == usize::MAX {
+                    (last_edge[to], distance[to]) = (Some(edge), distance[node] + 1);
+                    queue.push(to);
                 }
             }
         }
-        Self { by, length }
+        Self { last_edge, distance }
     }
 
     fn to(&self, node: u32, edges: &[(u32, u32)]) -> Vec<u32> {
-        let before = |edge: &u32| self.by[edges[*edge as usize].0 as usize];
-        let mut way: Vec<u32> = std::iter::successors(self.by[node as usize], before).collect();
-        way.reverse();
-        way
+        let before = |edge: &u32| self.last_edge[edges[*edge as usize].0 as usize];
+        let mut path: Vec<u32> =
+            std::iter::successors(self.last_edge[node as usize], before).collect();
+        path.reverse();
+        path
     }
 
-    /// The way in parts, each with at most so many steps of it, behind those that lead to where it
-    /// goes on. It is parted where the start is near.
-    fn part(&self, way: &[u32], edges: &[(u32, u32)], longest: usize) -> Vec<Vec<u32>> {
-        let (mut parts, mut left) = (Vec::new(), way);
-        while !left.is_empty() {
-            let node = |at: usize| edges[left[at] as usize].0;
-            let near = |at: &usize| (self.length[node(*at) as usize], *at);
-            let end = match left.len() {
+    /// Splits a path into pieces of at most `longest` steps, each prefixed with a shortest path to
+    /// its first node. Splits at nodes close to the root.
+    fn split(&self, path: &[u32], edges: &[(u32, u32)], longest: usize) -> Vec<Vec<u32>> {
+        let (mut pieces, mut rest) = (Vec::new(), path);
+        while !rest.is_empty() {
+            let node = |at: usize| edges[rest[at] as usize].0;
+            let distance_at = |at: &usize| (self.distance[node(*at) as usize], *at);
+            let end = match rest.len() {
                 few if few <= longest => few,
-                _ => (longest.div_ceil(2)..=longest).min_by_key(near).unwrap_or(longest),
+                _ => (longest.div_ceil(2)..=longest).min_by_key(distance_at).unwrap_or(longest),
             };
-            let mut part = self.to(node(0), edges);
-            part.extend(&left[..end]);
-            parts.push(part);
-            left = &left[end..];
+            let mut piece = self.to(node(0), edges);
+            piece.extend(&rest[..end]);
+            pieces.push(piece);
+            rest = &rest[end..];
         }
-        parts
+        pieces
     }
 }
 
+/// The result of [`replay_paths`].
+#[derive(Debug, Default)]
+pub struct CoverSummary {
+    /// Steps executed on the implementation and compared.
+    pub steps: u64,
+    /// Distinct edges among them, by model state and action.
+    pub distinct: u64,
+    /// Time spent in the implementation and the comparison, summed over all threads.
+    pub took: Duration,
+    /// The first path on which model and implementation differ.
+    pub difference: Option<Difference>,
+}
+
+#[derive(Default)]
+struct ChunkResult {
+    steps: u64,
+    taken: BTreeSet<(u64, Action)>,
+    took: Duration,
+    difference: Option<Difference>,
+}
+
+/// Replays each path as a trace. Each thread stops at its first difference.
+pub fn replay_paths<D: Storage>(
+    system: &System,
+    scenario: &str,
+    paths: &[Vec<Action>],
+    threads: usize,
+) -> CoverSummary {
+    let size = paths.len().div_ceil(threads.max(1)).max(1);
+    let chunks: Vec<ChunkResult> = thread::scope(|scope| {
+        let spawn = |paths| {
+            let system = system.beside();
+            scope.spawn(move || replay_chunk::<D>(&system, scenario, paths))
+        };
+        let chunks: Vec<_> = paths.chunks(size).map(spawn).collect();
+        chunks.into_iter().map(|chunk| chunk.join().expect("a worker panicked")).collect()
+    });
+    let mut summary = CoverSummary::default();
+    let mut taken = BTreeSet::new();
+    for chunk in chunks {
+        summary.steps += chunk.steps;
+        summary.took += chunk.took;
+        summary.difference = summary.difference.or(chunk.difference);
+        taken.extend(chunk.taken);
+    }
+    CoverSummary { distinct: taken.len() as u64, ..summary }
+}
+
+fn replay_chunk<D: Storage>(system: &System, scenario: &str, paths: &[Vec<Action>]) -> ChunkResult {
+    let (builder, mut chunk) = (TraceBuilder::new(system, scenario), ChunkResult::default());
+    for path in paths {
+        let trace = builder.build(path.iter().copied(), |before, action, _| {
+            chunk.taken.insert((system.space().fingerprint(&before.row()), action));
+        });
+        let began = Instant::now();
+        let result = replay::<D>(&trace, StaleCheck::Once);
+        chunk.took += began.elapsed();
+        match result {
+            Ok(result) => chunk.steps += result.steps as u64,
+            Err(failure) => {
+                chunk.difference = Some(Difference { trace: with_fingerprint(trace), failure });
+                return chunk;
+            }
+        }
+    }
+    chunk
+}
+
 #[cfg(test)]
-#[path = "cover/tests.rs"]
-mod tests;
+mod tests {
+    use std::collections::{BTreeSet, VecDeque};
+
+    use super::{Cover, cover};
+
+    /// The minimum cover length, by searching all pairs of node and covered edges.
+    /// A restart is free.
+    fn brute_force(edges: &[(u32, u32)]) -> u64 {
+        let all = (1_u32 << edges.len()) - 1;
+        let (mut queue, mut visited) = (VecDeque::from([(0, 0, 0)]), BTreeSet::new());
+        while let Some((node, taken, steps)) = queue.pop_front() {
+            if !visited.insert((node, taken)) {
+                continue;
+            }
+            if taken == all {
+                return steps;
+            }
+            queue.push_front((0, taken, steps));
+            for (number, &(from, to)) in edges.iter().enumerate() {
+                if from == node {
+                    queue.push_back((to, taken | 1 << number, steps + 1));
+                }
+            }
+        }
+        unreachable!("every edge can be reached")
+    }
+
+    /// Checks that each path is connected, and that every edge is covered.
+    fn check(edges: &[(u32, u32)], cover: &Cover) {
+        let mut uncovered: BTreeSet<u32> = (0..).zip(edges).map(|(number, _)| number).collect();
+        for path in &cover.ways {
+            let mut node = 0;
+            for edge in path {
+                assert_eq!(edges[*edge as usize].0, node, "{edges:?}: {path:?}");
+                node = edges[*edge as usize].1;
+                uncovered.remove(edge);
+            }
+        }
+        assert_eq!(uncovered, BTreeSet::new(), "{edges:?}");
+    }
+
+    fn reachable(edges: &[(u32, u32)]) -> Vec<(u32, u32)> {
+        let mut nodes = BTreeSet::from([0]);
+        loop {
+            let more = edges.iter().filter(|(from, _)| nodes.contains(from)).map(|edge| edge.1);
+            let more: Vec<u32> = more.filter(|to| !nodes.contains(to)).collect();
+            if more.is_empty() {
+                return edges.iter().copied().filter(|(from, _)| nodes.contains(from)).collect();
+            }
+            nodes.extend(more);
+        }
+    }
+
+    #[test]
+    fn the_cover_is_minimal_on_every_graph_of_three_nodes_and_six_edges() {
+        let pairs: Vec<(u32, u32)> = (0..9).map(|pair| (pair / 3, pair % 3)).collect();
+        let mut graphs = 0;
+        for number in 0..9_usize.pow(6) {
+            let edge = |at: u32| pairs[number / 9_usize.pow(at) % 9];
+            let edges: Vec<(u32, u32)> = (0..6).map(edge).collect();
+            if !edges.is_sorted() || reachable(&edges).len() < edges.len() {
+                continue;
+            }
+            let found = cover(3, &edges, usize::MAX);
+            check(&edges, &found);
+            assert_eq!(
+                (found.least, found.steps()),
+                (brute_force(&edges), found.least),
+                "{edges:?}"
+            );
+            graphs += 1;
+        }
+        assert!(graphs > 1_000, "{graphs} graphs");
+    }
+
+    #[test]
+    fn the_cover_is_minimal_on_larger_random_graphs() {
+        let mut state = 1_u64;
+        let mut below = |end: u64| {
+            // A linear congruential generator (Knuth, MMIX).
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
+            ((state >> 33) % end) as u32
+        };
+        let mut repeated = 0;
+        for _ in 0..2_000 {
+            let edges: Vec<(u32, u32)> = (0..12).map(|_| (below(7), below(7))).collect();
+            let edges = reachable(&edges);
+            let found = cover(7, &edges, usize::MAX);
+            check(&edges, &found);
+            assert_eq!(
+                (found.least, found.steps()),
+                (brute_force(&edges), found.least),
+                "{edges:?}"
+            );
+            repeated += usize::from(found.least > edges.len() as u64);
+            let split = cover(7, &edges, 4);
+            check(&edges, &split);
+            assert_eq!(split.least, found.least);
+        }
+        assert!(repeated > 100, "only {repeated} take a step twice");
+    }
+}

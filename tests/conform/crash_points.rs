@@ -1,10 +1,10 @@
-//! Every moment at which a broker could have died in a trace, and what a recovery makes of it.
+//! Crashes each broker at every point of a trace and checks what recovery finds.
 //!
-//! The real brokers take the steps of a trace on disks that keep every state they were in: before,
-//! between and within the writes and flushes of a step. Each of these is an end of the process and
-//! of the machine. What the next process then finds must be what the model knows as a death before
-//! or after that step, and no shorter than it has to be: a process that dies loses no record that
-//! was there all along, and a machine none that was flushed.
+//! The real brokers run on disks that record every state before, between and within the writes and
+//! flushes of a step. Each state gets a process crash and every kind of power loss. Recovery must
+//! yield what a crash before or after that step yields in the model, and lose no more than it has
+//! to: a process crash loses no record that was there throughout the step, and a power loss none
+//! that was flushed.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -18,132 +18,142 @@ use klog_trace::action::Node as Id;
 use klog_trace::trace::{Bounds, Flush};
 use klog_trace::{Action, BrokerView, EpochStart, Life, Role, Trace};
 
-use crate::adapter::{Cluster, End, Fault, Idle, Journal, Recovered, recover};
+pub use crate::adapter::deprecated::crash_points::*;
+use crate::adapter::{
+    AdapterError, Cluster, CrashKind, IdleSource, Recovery, SnapshotDisk, recover,
+};
 
-/// What was looked at.
+/// How much [`check`] covered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Looked {
-    /// States of a disk in which its broker could have died, each different from the one before.
+pub struct CrashPointCounts {
+    /// Crash points: disk states, each different from the one before.
     pub moments: u64,
-    /// Recoveries of what an end left of them; where two ends leave the same, it is one.
+    /// Recoveries run. Crashes that leave the same disk count once.
     pub recoveries: u64,
-    /// Of these, recoveries of what was left by an end in the midst of another recovery.
+    /// Those among them that follow a second crash during recovery.
     pub nested: u64,
 }
 
-/// A recovery that found what it must not find.
+/// A recovery with a result that the model does not allow.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wrong {
+pub struct BadRecovery {
     /// The step of the trace; 0 is its start.
     pub step: usize,
-    /// The broker.
+    /// The broker that crashed.
     pub broker: Id,
-    /// Which of the moments of that step, from 1 on, and how many there are.
+    /// The crash point within the step, from 1, and how many the step has.
     pub moment: (usize, usize),
-    /// How it ended.
-    pub end: End,
-    /// Whether it ended once more while it recovered.
+    /// How the broker crashed.
+    pub end: CrashKind,
+    /// Whether it crashed again during recovery.
     pub nested: bool,
-    /// What is wrong with what was found.
+    /// What is wrong with the recovered state.
     pub what: String,
 }
 
-impl fmt::Display for Wrong {
+impl fmt::Display for BadRecovery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { step, broker, moment: (at, of), end, nested, what } = self;
-        let again = if *nested { ", and again while it recovered" } else { "" };
-        write!(f, "step {step}, b{broker}, moment {at} of {of}, {end:?}{again}: {what}")
+        let again = if *nested { ", and again during recovery" } else { "" };
+        write!(f, "step {step}, b{broker}, crash point {at} of {of}, {end:?}{again}: {what}")
     }
 }
 
-/// Why not every moment was looked at.
+/// Why [`check`] stopped early.
 #[derive(Clone, Debug)]
-pub enum Ended {
-    /// A recovery found what it must not find.
-    Wrong(Box<Wrong>),
-    /// The trace does not replay: in this step, for this reason.
-    Fault(usize, Fault),
+pub enum CrashPointError {
+    /// A recovery gave a wrong result.
+    Wrong(Box<BadRecovery>),
+    /// The trace fails to replay at this step.
+    Fault(usize, AdapterError),
 }
 
-impl fmt::Display for Ended {
+impl fmt::Display for CrashPointError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Wrong(wrong) => wrong.fmt(f),
-            Self::Fault(step, fault) => {
-                write!(f, "step {step}: {fault}; `conform replay` tells more")
+            Self::Wrong(bad) => bad.fmt(f),
+            Self::Fault(step, error) => {
+                write!(f, "step {step}: {error}; run `conform replay` for details")
             }
         }
     }
 }
 
-/// Lets every broker die at every moment of a trace of the correct protocol.
-pub fn look(trace: &Trace) -> Result<Looked, Ended> {
-    let system = System::new(Protocol::klog(), with_a_death(&trace.header.bounds));
-    let at = |step| move |fault| Ended::Fault(step, fault);
+/// Crashes every broker at every crash point of a trace of the correct protocol.
+pub fn check(trace: &Trace) -> Result<CrashPointCounts, CrashPointError> {
+    let system = System::new(Protocol::klog(), with_one_more_crash(&trace.header.bounds));
+    let at = |step| move |error| CrashPointError::Fault(step, error);
     let cluster = Cluster::new(&trace.header.bounds).map_err(at(0))?;
-    let mut run = Run { system: &system, cluster, flushed: Vec::new(), looked: Looked::default() };
+    let mut run =
+        Run { system: &system, cluster, flushed: Vec::new(), counts: CrashPointCounts::default() };
     let mut before = system.initial();
-    run.look_at(0, &before, &before)?;
+    run.check_step(0, &before, &before)?;
     for step in &trace.steps {
         let after = system.step(&before, step.action).row;
-        run.cluster.apply(step, Idle::AsTold).map_err(at(step.step))?;
+        run.cluster.apply(step, IdleSource::AsTold).map_err(at(step.step))?;
         run.cluster.discard(&step.discarded).map_err(at(step.step))?;
-        run.look_at(step.step, &before, &after)?;
+        run.check_step(step.step, &before, &after)?;
         before = after;
     }
-    Ok(run.looked)
+    Ok(run.counts)
 }
 
-/// The same bounds with room for one death more, which may take any end of a log.
-fn with_a_death(bounds: &Bounds) -> Bounds {
+/// Allows one more crash, and one more power loss that may lose any suffix of a log.
+fn with_one_more_crash(bounds: &Bounds) -> Bounds {
     let [crashes, power_losses] = [bounds.crashes, bounds.power_losses].map(|n| n + 1);
     Bounds { crashes, power_losses, flush: Flush::Any, ..bounds.clone() }
 }
 
-/// A trace on its way through the real code.
+/// A check in progress.
 struct Run<'s> {
     system: &'s System,
-    cluster: Cluster<Journal>,
-    /// How many records each broker knew to be flushed before this step.
+    cluster: Cluster<SnapshotDisk>,
+    /// Each broker's flushed offset before the current step.
     flushed: Vec<Option<u64>>,
-    looked: Looked,
+    counts: CrashPointCounts,
 }
 
 impl Run<'_> {
-    /// Lets every broker die at every moment of this step.
-    fn look_at<'a>(
+    /// Crashes every broker at every crash point of this step.
+    fn check_step<'a>(
         &mut self,
         step: usize,
         before: &Whole<'a>,
         after: &Whole<'a>,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), CrashPointError> {
         let brokers = 1..=self.system.bounds.brokers;
         for broker in brokers.clone() {
-            let moments = self.cluster.moments(broker);
-            if step > 0 && moments.len() < 2 {
+            let snapshots = self.cluster.take_snapshots(broker);
+            if step > 0 && snapshots.len() < 2 {
                 continue;
             }
-            let mut allowed = left(self.system, before, broker);
-            allowed.extend(left(self.system, after, broker));
-            allowed.extend(copied_first(before.broker(broker), after.broker(broker)));
+            let mut allowed = crash_states(self.system, before, broker);
+            allowed.extend(crash_states(self.system, after, broker));
+            allowed.extend(partial_appends(before.broker(broker), after.broker(broker)));
             let flushed = self.flushed.get(usize::from(broker) - 1).copied().flatten();
-            let judge = Judge { broker, before, after, allowed, flushed };
-            let wrong = |(at, end, nested, what)| {
-                let moment = (at + 1, moments.len());
-                Ended::Wrong(Box::new(Wrong { step, broker, moment, end, nested, what }))
+            let oracle = RecoveryOracle { broker, before, after, allowed, flushed };
+            let bad = |(at, end, nested, what)| {
+                let moment = (at + 1, snapshots.len());
+                CrashPointError::Wrong(Box::new(BadRecovery {
+                    step,
+                    broker,
+                    moment,
+                    end,
+                    nested,
+                    what,
+                }))
             };
-            judge.look_at(&moments, &mut self.looked).map_err(wrong)?;
+            oracle.check_all(&snapshots, &mut self.counts).map_err(bad)?;
         }
         self.flushed = brokers.map(|broker| self.cluster.flushed(broker)).collect();
         Ok(())
     }
 }
 
-/// What is on the disk of a dead broker, as far as the protocol goes.
-type Left = BrokerView;
+/// A view with only the fields that are stored on disk.
+type DurableState = BrokerView;
 
-/// The view without what a process makes of its disk.
-fn disk_of(view: &BrokerView) -> Left {
+fn durable_state(view: &BrokerView) -> DurableState {
     let BrokerView { log, log_start, epochs, hw_checkpoint, cut_off, .. } = view.clone();
     BrokerView {
         life: Life::Crashed,
@@ -163,26 +173,26 @@ fn disk_of(view: &BrokerView) -> Left {
     }
 }
 
-/// What the deaths that the model knows leave of a broker in this state.
-fn left(system: &System, row: &Whole<'_>, broker: Id) -> Vec<Left> {
+/// What each crash and power loss of the model leaves of a broker in this state.
+fn crash_states(system: &System, row: &Whole<'_>, broker: Id) -> Vec<DurableState> {
     let mut actions = Vec::new();
     system.enabled(row, &mut actions);
     let kills = |action: &Action| match *action {
         Action::Crash { broker: dies } | Action::PowerLoss { broker: dies, .. } => dies == broker,
         _ => false,
     };
-    let deaths = actions.into_iter().filter(kills);
-    let mut left: Vec<_> =
-        deaths.map(|death| disk_of(system.step(row, death).row.broker(broker))).collect();
+    let crashes = actions.into_iter().filter(kills);
+    let mut states: Vec<_> =
+        crashes.map(|crash| durable_state(system.step(row, crash).row.broker(broker))).collect();
     if row.broker(broker).life != Life::Up {
-        left.push(disk_of(row.broker(broker)));
+        states.push(durable_state(row.broker(broker)));
     }
-    left
+    states
 }
 
-/// A follower copies records first and then forgets what its leader has deleted (Q4). In the model
-/// that is one step; here it can die in between, with any number of the new records.
-fn copied_first(before: &BrokerView, after: &BrokerView) -> Vec<Left> {
+/// A follower appends records first and then advances its log start (Q4). That is atomic in the
+/// model; the implementation can crash in between, with any number of the new records.
+fn partial_appends(before: &BrokerView, after: &BrokerView) -> Vec<DurableState> {
     if after.log_start <= before.log_start || after.log.len() <= before.log.len() {
         return Vec::new();
     }
@@ -190,51 +200,53 @@ fn copied_first(before: &BrokerView, after: &BrokerView) -> Vec<Left> {
     let with = |end: usize| {
         let log = [&before.log, &after.log[old..end]].concat();
         let new = after.epochs.iter().filter(|e| (old..end).contains(&usize::from(e.offset)));
-        let known = |e: &&EpochStart| before.epochs.iter().all(|old| old.epoch != e.epoch);
-        let epochs = before.epochs.iter().chain(new.filter(known)).copied().collect();
-        disk_of(&BrokerView { log, epochs, ..before.clone() })
+        let is_new = |e: &&EpochStart| before.epochs.iter().all(|old| old.epoch != e.epoch);
+        let epochs = before.epochs.iter().chain(new.filter(is_new)).copied().collect();
+        durable_state(&BrokerView { log, epochs, ..before.clone() })
     };
     (old + 1..=after.log.len()).map(with).collect()
 }
 
-/// What a recovery may find.
-struct Judge<'j, 'a> {
+/// What a recovery may yield for one broker and step.
+struct RecoveryOracle<'j, 'a> {
     broker: Id,
     before: &'j Whole<'a>,
     after: &'j Whole<'a>,
-    allowed: Vec<Left>,
-    /// How many records it knew to be flushed before.
+    allowed: Vec<DurableState>,
+    /// The flushed offset before the step.
     flushed: Option<u64>,
 }
 
-impl Judge<'_, '_> {
-    /// Recovers after each end in each of these moments.
-    fn look_at(
+impl RecoveryOracle<'_, '_> {
+    /// Checks every kind of crash on every snapshot, and again during each recovery.
+    fn check_all(
         &self,
-        moments: &[MemDisk],
-        looked: &mut Looked,
-    ) -> Result<(), (usize, End, bool, String)> {
-        let mut known = BTreeSet::new();
-        let fingerprint = |end: End, disk: &MemDisk| {
+        snapshots: &[MemDisk],
+        counts: &mut CrashPointCounts,
+    ) -> Result<(), (usize, CrashKind, bool, String)> {
+        let mut visited = BTreeSet::new();
+        let fingerprint = |crash: CrashKind, disk: &MemDisk| {
             let hasher = BuildHasherDefault::<DefaultHasher>::default();
-            hasher.hash_one((end == End::Process, disk))
+            hasher.hash_one((crash == CrashKind::Process, disk))
         };
-        looked.moments += moments.len() as u64;
-        for (at, moment) in moments.iter().enumerate() {
-            for end in End::ALL {
-                let disk = end.of(moment);
-                if !known.insert(fingerprint(end, &disk)) {
+        counts.moments += snapshots.len() as u64;
+        for (at, snapshot) in snapshots.iter().enumerate() {
+            for crash in CrashKind::ALL {
+                let disk = crash.apply(snapshot);
+                if !visited.insert(fingerprint(crash, &disk)) {
                     continue;
                 }
-                looked.recoveries += 1;
-                let found = self.judge(end, disk).map_err(|what| (at, end, false, what))?;
-                for again in &found.moments {
-                    for end in End::ALL {
-                        let disk = end.of(again);
-                        if known.insert(fingerprint(end, &disk)) {
-                            looked.recoveries += 1;
-                            looked.nested += 1;
-                            self.judge(end, disk).map_err(|what| (at, end, true, what))?;
+                counts.recoveries += 1;
+                let recovery =
+                    self.check_recovery(crash, disk).map_err(|what| (at, crash, false, what))?;
+                for nested in &recovery.moments {
+                    for crash in CrashKind::ALL {
+                        let disk = crash.apply(nested);
+                        if visited.insert(fingerprint(crash, &disk)) {
+                            counts.recoveries += 1;
+                            counts.nested += 1;
+                            self.check_recovery(crash, disk)
+                                .map_err(|what| (at, crash, true, what))?;
                         }
                     }
                 }
@@ -243,27 +255,27 @@ impl Judge<'_, '_> {
         Ok(())
     }
 
-    /// What is wrong with what a recovery finds on this disk.
-    fn judge(&self, end: End, disk: MemDisk) -> Result<Recovered, String> {
-        let found = recover(disk, self.broker).map_err(|fault| format!("it fails: {fault}"))?;
-        let log = &found.view.log;
-        if !self.allowed.contains(&disk_of(&found.view)) {
-            return Err(format!("no death that the model knows leaves {:?}", found.view));
+    fn check_recovery(&self, crash: CrashKind, disk: MemDisk) -> Result<Recovery, String> {
+        let recovery =
+            recover(disk, self.broker).map_err(|error| format!("recovery fails: {error}"))?;
+        let log = &recovery.view.log;
+        if !self.allowed.contains(&durable_state(&recovery.view)) {
+            return Err(format!("no crash in the model leaves {:?}", recovery.view));
         }
         let (old, new) =
             (&self.before.broker(self.broker).log, &self.after.broker(self.broker).log);
         let kept = old.iter().zip(new).take_while(|(old, new)| old == new).count();
-        let least = match (end, self.flushed) {
-            (End::Process, _) => kept,
-            (End::Power(..), Some(flushed)) => kept.min(flushed as usize),
-            (End::Power(..), None) => 0,
+        let required = match (crash, self.flushed) {
+            (CrashKind::Process, _) => kept,
+            (CrashKind::Power(..), Some(flushed)) => kept.min(flushed as usize),
+            (CrashKind::Power(..), None) => 0,
         };
-        if log.len() < least {
-            return Err(format!("{} records are left, and {least} must be", log.len()));
+        if log.len() < required {
+            return Err(format!("{} records survive, but at least {required} must", log.len()));
         }
-        if found.clean && log != new {
-            return Err(format!("it is called clean, and its log is {log:?}"));
+        if recovery.clean && log != new {
+            return Err(format!("the shutdown is marked clean, but the log is {log:?}"));
         }
-        Ok(found)
+        Ok(recovery)
     }
 }

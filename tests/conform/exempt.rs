@@ -1,7 +1,7 @@
-//! Every field of the real replica's state, and what becomes of it in a comparison.
+//! How the comparison with the model treats each field of the real replica.
 //!
-//! The table is made by a macro that also takes each struct apart without `..`, so a field that the
-//! replica gets breaks the build here until somebody has said what it is.
+//! The macro that builds the table also destructures each struct without `..`, so a new field
+//! breaks the build until it is listed here.
 
 use klog::replica::io::{AlterPartitionRequest, BrokerImage};
 use klog::replica::isr::{IsrState, Membership};
@@ -10,14 +10,16 @@ use klog::replica::pending::Waiting;
 use klog::replica::progress::Progress;
 use klog::replica::{Config, Leader, Parts, Registration, Role};
 
-/// What becomes of a field.
+pub use crate::adapter::deprecated::exempt::*;
+
+/// How the comparison treats a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
-    /// It stands in a view, under this path.
+pub enum Treatment {
+    /// It appears in a view, under this path.
     Compared(&'static str),
     /// It must follow from what the adapter knows; if it does not, the replay fails.
     Checked(&'static str),
-    /// It is not looked at, for this reason.
+    /// It is ignored, for this reason.
     Exempt(&'static str),
 }
 
@@ -26,19 +28,19 @@ pub enum Fate {
 pub struct Row {
     /// The struct or variant.
     pub of: &'static str,
-    /// The field.
+    /// The field's name or tuple index.
     pub field: &'static str,
-    /// What becomes of it.
-    pub fate: Fate,
+    /// Whether it is compared, checked or exempt.
+    pub fate: Treatment,
 }
 
-macro_rules! fates {
-    ($($of:ty as $pattern:path { $($field:tt: $fate:ident($why:literal)),* $(,)? })*) => {
-        /// The table, in the order in which a replica is taken apart.
+macro_rules! treatments {
+    ($($of:ty as $pattern:path { $($field:tt: $treatment:ident($why:literal)),* $(,)? })*) => {
+        /// Every field of the replica, from the outermost struct inwards.
         pub const FIELDS: &[Row] = &[$($(Row {
             of: stringify!($pattern),
             field: stringify!($field),
-            fate: Fate::$fate($why),
+            fate: Treatment::$treatment($why),
         }),*),*];
 
         $(const _: fn(&$of) = |value| match value {
@@ -49,15 +51,15 @@ macro_rules! fates {
     };
 }
 
-fates! {
+treatments! {
     Parts<'_> as Parts {
-        id: Checked("the leader's own number in its ISR state is this one"),
+        id: Checked("equal to the leader's id in its ISR state"),
         config: Compared("see Config"),
         log: Compared("see LogState"),
         registration: Compared("see Registration"),
-        brokers: Checked("as in the image applied last; a leader's stand in role.known too"),
+        brokers: Checked("as in the last applied image; for a leader also in role.known"),
         role: Compared("role"),
-        in_flight: Compared("proposed_at; the whole of it stands in the message that carries it"),
+        in_flight: Compared("proposed_at, and in full in the AlterPartition request"),
     }
     Config as Config {
         broker_epoch: Compared("broker_epoch"),
@@ -66,7 +68,7 @@ fates! {
     }
     LogState as LogState {
         start: Compared("log_start"),
-        leo: Checked("the number of places in log"),
+        leo: Checked("the length of log"),
         hw: Compared("hw"),
         epochs: Compared("epochs"),
         flushed: Exempt("no rule of the protocol waits for it (D2)"),
@@ -91,7 +93,7 @@ fates! {
         waiting: Compared("waiting"),
     }
     IsrState as IsrState {
-        leader: Checked("the replica's own number"),
+        leader: Checked("the replica's own id"),
         membership: Compared("see Membership"),
         followers: Compared("role.followers"),
     }
@@ -100,12 +102,12 @@ fates! {
     }
     Membership as Membership::Pending {
         isr: Compared("role.isr"),
-        proposal: Compared("role.pending, and whole in the message that carries it"),
+        proposal: Compared("role.pending, and in full in the AlterPartition request"),
         outcome: Compared("role.pending.outcome"),
     }
     AlterPartitionRequest as AlterPartitionRequest {
-        broker: Checked("the replica's own number"),
-        broker_epoch: Checked("the replica's own life"),
+        broker: Checked("the replica's own id"),
+        broker_epoch: Checked("the replica's own broker epoch"),
         leader_epoch: Checked("that of the registration"),
         partition_epoch: Checked("that of the registration"),
         isr: Compared("role.pending.isr"),
@@ -124,6 +126,6 @@ fates! {
         base: Compared("waiting.offset"),
         required: Checked("base + 1: a produce has one record"),
         epoch: Compared("waiting.epoch"),
-        deadline_ms: Exempt("over whenever the environment says so, and not asked before (V4)"),
+        deadline_ms: Exempt("expires when the environment says so, and is not read before (V4)"),
     }
 }

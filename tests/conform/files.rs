@@ -5,26 +5,26 @@ use std::path::{Path, PathBuf};
 
 use klog_trace::Trace;
 
-/// The folders below a folder of recorded traces.
+/// The subfolders that `check record` writes.
 const FOLDERS: [&str; 3] = ["conform", "core", "diverge"];
 
 /// The folders of committed traces, from the workspace root.
 const COMMITTED: [&str; 3] = ["traces/conform", "traces/core", "traces/diverge"];
 
-/// Suffix of a trace file.
 const SUFFIX: &str = "jsonl";
 
-/// Every trace under these paths: a file is itself, a folder is its `*.jsonl` files by name, or
-/// those of the folders `conform`, `core` and `diverge` in it. An error is one line that names the
-/// path and the remedy; a folder without traces is one.
+/// Expands paths into trace files. A folder stands for its `*.jsonl` files, sorted by name, or for
+/// those in its subfolders `conform`, `core` and `diverge` if it has any. A folder without traces
+/// is an error. An error is one line with the path and the remedy.
 pub fn find(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     let mut found = Vec::new();
     for path in paths {
         if path.is_dir() {
-            // What `check record` writes: the two folders below count as this one.
-            let below = FOLDERS.map(|name| path.join(name));
-            let below: Vec<_> = below.into_iter().filter(|folder| folder.is_dir()).collect();
-            let folders = if below.is_empty() { std::slice::from_ref(path) } else { &below };
+            let subfolders = FOLDERS.map(|name| path.join(name));
+            let subfolders: Vec<_> =
+                subfolders.into_iter().filter(|folder| folder.is_dir()).collect();
+            let folders =
+                if subfolders.is_empty() { std::slice::from_ref(path) } else { &subfolders };
             for folder in folders {
                 found.extend(traces_in(folder)?);
             }
@@ -35,7 +35,7 @@ pub fn find(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     Ok(found)
 }
 
-/// The committed traces, found from this folder or one above it.
+/// The committed traces, searched for in this folder and its ancestors.
 pub fn committed(here: &Path) -> Result<Vec<PathBuf>, String> {
     let is_root = |folder: &&Path| COMMITTED.iter().any(|name| folder.join(name).is_dir());
     let root = here.ancestors().find(is_root).ok_or_else(|| {
@@ -67,7 +67,7 @@ fn traces_in(folder: &Path) -> Result<Vec<PathBuf>, String> {
     Ok(traces)
 }
 
-/// Reads a trace. An error is one line: path, line, column, what and remedy.
+/// Reads a trace. An error is one line: path, line, column, problem and remedy.
 pub fn read(path: &Path) -> Result<Trace, String> {
     let shown = path.display();
     let bytes =

@@ -1,7 +1,7 @@
-//! The graph of a scenario: every state by its number, and every step with its action.
+//! The state graph of a scenario, with numbered states and labeled edges.
 //!
-//! States are numbered as they are found breadth first, the initial one is 0. The numbers are the
-//! same for any number of threads.
+//! States are numbered in breadth-first order from the initial state, 0. The numbering does not
+//! depend on the number of threads.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -11,59 +11,59 @@ use klog_model::row::Whole;
 use klog_model::system::{Outcome, System};
 use klog_trace::Action;
 
-/// In the place of a state: outside of the bounds.
+/// The target of an edge that leaves the bounds.
 pub const OUTSIDE: u32 = u32::MAX;
 
-/// A step of a state.
+/// A transition of the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Edge<M> {
-    /// What is done.
+    /// The action, enabled in the source state.
     pub action: Action,
     /// The state it leads to, or [`OUTSIDE`].
     pub to: u32,
-    /// What is kept of what was noted of it.
+    /// The caller's data; see [`Graph::explore`].
     pub mark: M,
 }
 
-/// Every state within a system's bounds, and every step that is possible there.
+/// Every state within a system's bounds, with every enabled step.
 #[derive(Clone, Debug)]
 pub struct Graph<M> {
     edges: Vec<Edge<M>>,
-    /// Where the steps of each state end.
+    /// For each state, the end of its range in `edges`.
     ends: Vec<usize>,
 }
 
-/// A step as a thread took it.
-struct Successor<N> {
+/// An edge as a worker computes it, before its target has a number.
+struct Successor<L> {
     action: Action,
     fingerprint: u64,
-    note: N,
+    label: L,
     /// The state, if it is within the bounds and may be new.
     row: Option<Vec<u32>>,
 }
 
 impl<M> Graph<M> {
-    /// Looks at every state on this many threads, and notes something of every step. Of the notes,
-    /// which come in the order of the steps, something is kept.
-    pub fn explore<N: Send>(
+    /// Explores every state. `label` is called for each edge on the worker threads; `to_mark` then
+    /// converts the labels one by one, in edge order, into what is stored.
+    pub fn explore<L: Send>(
         system: &System,
         threads: usize,
-        note: impl Fn(&Whole<'_>, Action, &Outcome<'_>) -> N + Sync,
-        mut keep: impl FnMut(N) -> M,
+        label: impl Fn(&Whole<'_>, Action, &Outcome<'_>) -> L + Sync,
+        mut to_mark: impl FnMut(L) -> M,
     ) -> Self {
         let row = system.initial().row();
         let start = (system.space().fingerprint(&row), row);
         let (mut edges, mut ends) = (Vec::new(), Vec::new());
-        let expand = |found: &_, rows: Vec<_>| expand(&system.beside(), found, &rows, &note);
+        let expand = |found: &_, rows: Vec<_>| expand(&system.beside(), found, &rows, &label);
         Bfs::default().explore_on_threads(start, threads, expand, |successors, at| {
-            for Successor { action, fingerprint, note, row } in successors {
+            for Successor { action, fingerprint, label, row } in successors {
                 if let Some(row) = row
                     && let Some(number) = at.discover((), fingerprint)
                 {
                     at.enqueue(number, row);
                 }
                 let to = at.found().number_of(&fingerprint).map_or(OUTSIDE, |to| to as u32);
-                edges.push(Edge { action, to, mark: keep(note) });
+                edges.push(Edge { action, to, mark: to_mark(label) });
             }
             ends.push(edges.len());
             ControlFlow::<()>::Continue(())
@@ -76,31 +76,32 @@ impl<M> Graph<M> {
         self.ends.len()
     }
 
-    /// Every step of every state, by state.
+    /// Every edge, grouped by source state.
     pub fn edges(&self) -> &[Edge<M>] {
         &self.edges
     }
 
-    /// Where the steps of a state stand among all.
+    /// The range of a state's outgoing edges in [`Self::edges`].
     pub fn span(&self, state: u32) -> std::ops::Range<usize> {
         let state = state as usize;
         let start = state.checked_sub(1).map_or(0, |before| self.ends[before]);
         start..self.ends[state]
     }
-    /// The state of a step.
+
+    /// The source state of the edge with this index.
     pub fn state_of(&self, edge: usize) -> u32 {
         self.ends.partition_point(|end| *end <= edge) as u32
     }
 }
 
-/// Takes every step from these states.
-fn expand<N>(
+/// Computes the successors of each of these states.
+fn expand<L>(
     system: &System,
     found: &Bfs<u64, ()>,
     rows: &[Vec<u32>],
-    note: impl Fn(&Whole<'_>, Action, &Outcome<'_>) -> N,
-) -> Vec<Vec<Successor<N>>> {
-    let (mut actions, mut here) = (Vec::new(), BTreeSet::new());
+    label: impl Fn(&Whole<'_>, Action, &Outcome<'_>) -> L,
+) -> Vec<Vec<Successor<L>>> {
+    let (mut actions, mut queued) = (Vec::new(), BTreeSet::new());
     let successors = |row: &Vec<u32>| {
         let before = system.state(row);
         actions.clear();
@@ -111,9 +112,9 @@ fn expand<N>(
             let fingerprint = system.space().fingerprint(&row);
             let is_new = found.number_of(&fingerprint).is_none()
                 && system.admits(&row)
-                && here.insert(fingerprint);
-            let note = note(&before, action, &outcome);
-            Successor { action, fingerprint, note, row: is_new.then_some(row) }
+                && queued.insert(fingerprint);
+            let label = label(&before, action, &outcome);
+            Successor { action, fingerprint, label, row: is_new.then_some(row) }
         };
         actions.iter().map(take).collect()
     };

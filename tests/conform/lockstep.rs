@@ -1,12 +1,12 @@
-//! Every edge of a scenario's graph, on the real code.
+//! Runs the implementation in lockstep with the model on every edge of a scenario's state graph.
 //!
-//! The states of the model are looked at level by level. Beside each stands a real cluster that
-//! came there by the same steps. It takes every step that is possible there, and all that can be
-//! seen afterwards must be what the model says: the complete state of every node, what was sent,
-//! what clients were told. Nothing is sampled: all ways to a state are taken, and if the real code
-//! remembers by which it came, also where no view shows it, each is gone on from.
+//! The search is breadth first. Each model state is paired with a real cluster that reached it by
+//! the same steps. A clone of the cluster takes each enabled step, and everything observable must
+//! then match the model: the complete state of every node, messages sent, client responses. Nothing
+//! is sampled: if two paths to a model state leave the cluster in different states, even where no
+//! view shows it, both are explored.
 //!
-//! [`walk`] does so with the real code; [`crate::own`] puts brokers of somebody else there.
+//! [`walk`] tests `klog`; [`crate::own`] tests user-supplied brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{Break, Continue};
@@ -20,200 +20,183 @@ use klog_model::system::{Outcome, System};
 use klog_trace::trace::Discarded;
 use klog_trace::{Action, Expect, Trace};
 
-use crate::adapter::{Cluster, Fault, Look, Memo, Seen};
-use crate::replay::{Doomed, Failure, replay};
-use crate::script::sign;
+pub use crate::adapter::deprecated::lockstep::*;
+use crate::adapter::{AdapterError, Cluster, FingerprintScope, Memo, StepOutput};
+use crate::replay::{Failure, StaleCheck, replay};
+use crate::script::with_fingerprint;
 
-/// What came of a graph.
+/// The result of a lockstep walk.
 #[derive(Debug, Default)]
-pub struct Walked {
-    /// Steps of the model, each from its state.
+pub struct WalkSummary {
+    /// Edges of the model's graph that were taken.
     pub edges: u64,
-    /// Steps taken on the real code, each compared. More than of the model, if it was gone on from
-    /// several states of the real code beside one of the model.
+    /// Steps executed and compared. More than `edges` if a model state is paired with several
+    /// implementation states.
     pub steps: u64,
-    /// How often the real code really ran: for every step, or, with a memo, once for all steps in
-    /// which a broker in the same state is given the same.
+    /// How often the implementation ran: once per step or, with a memo, once per distinct pair of
+    /// broker state and input.
     pub executions: u64,
-    /// States of the model that were gone on from.
+    /// Distinct model states.
     pub states: u64,
-    /// The same with the cores of the real code's states that were found there ([`Look::Core`]). No
-    /// more than of the model, if its views show all that the real code goes by.
+    /// Distinct pairs of model state and [`FingerprintScope::Core`] fingerprint. Equal to `states`
+    /// if the views show everything that the implementation's decisions depend on.
     pub cores: u64,
-    /// The same with its whole states. Each was gone on from.
+    /// Distinct pairs of model state and complete implementation state. Each is explored.
     pub products: u64,
-    /// How often a step was not known beside the model, by kind; the real code knows all.
+    /// Steps that the system under test does not support, by kind of action. Empty for `klog`.
     pub not_supported: BTreeMap<&'static str, u64>,
-    /// Where model and code differ; nothing was looked at behind that level.
+    /// The first difference, at which the walk stopped.
     pub difference: Option<Difference>,
 }
 
-/// The shortest way to a difference between model and code.
+/// A path to a difference between model and implementation; from a walk, a shortest one.
 #[derive(Debug)]
 pub struct Difference {
-    /// The way, as a trace that does not replay.
+    /// The path, as a trace that fails to replay.
     pub trace: Trace,
-    /// What a replay says of it.
+    /// How its replay fails.
     pub failure: Box<Failure>,
 }
 
-/// What stands beside a state of the model, and takes the same steps.
-pub(crate) trait Beside: Clone + Send + Sync {
-    /// What is counted of the steps, beside how many there are.
+/// Takes every step of every state within the system's bounds, on this many threads.
+pub fn walk(system: &System, threads: usize) -> Result<WalkSummary, AdapterError> {
+    walk_from(system, Cluster::new(&system.bounds)?, threads)
+}
+
+/// Like [`walk`], with broker transitions cached in a [`Memo`].
+pub fn walk_with_memo(system: &System, threads: usize) -> Result<WalkSummary, AdapterError> {
+    let memo = Arc::new(Memo::default());
+    let cluster = Cluster::new(&system.bounds)?.with_memo(Arc::clone(&memo));
+    let summary = walk_from(system, cluster, threads)?;
+    Ok(WalkSummary { executions: memo.executions(), ..summary })
+}
+
+fn walk_from(
+    system: &System,
+    cluster: Cluster<MemDisk>,
+    threads: usize,
+) -> Result<WalkSummary, AdapterError> {
+    let (summary, path) = walk_with(system, cluster, threads, |()| ());
+    let difference = path.map(|path| difference_at(system, &path)).transpose()?;
+    Ok(WalkSummary { difference, ..summary })
+}
+
+/// An implementation that takes the same steps as the model.
+pub(crate) trait SystemUnderTest: Clone + Send + Sync {
+    /// Extra statistics collected by [`Self::step`].
     type Tally: Default + Send;
 
-    /// Equal for two that are equal, as far as this looks.
-    fn fingerprint(&self, look: Look) -> u64;
+    fn fingerprint(&self, scope: FingerprintScope) -> u64;
 
     /// Takes the step that leads the model from `before` to `outcome`.
-    fn take(
+    fn step(
         &mut self,
         system: &System,
         before: &Whole<'_>,
         action: Action,
         outcome: &Outcome<'_>,
         tally: &mut Self::Tally,
-    ) -> Fared;
+    ) -> StepOutcome;
 }
 
-/// How a step went beside the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fared {
-    /// All that can be seen is what the model says.
+pub(crate) enum StepOutcome {
+    /// Everything observable matches the model.
     Agrees,
-    /// Something is another.
     Differs,
-    /// It knows no such step, so there is nothing to go on from.
+    /// The system under test cannot take the step, so it has no successor.
     NotSupported,
 }
 
-impl Beside for Cluster<MemDisk> {
-    type Tally = ();
+/// The fingerprints of a model state and of the system under test.
+type ProductKey = (u64, u64);
 
-    fn fingerprint(&self, look: Look) -> u64 {
-        Self::fingerprint(self, look)
-    }
-
-    fn take(
-        &mut self,
-        system: &System,
-        before: &Whole<'_>,
-        action: Action,
-        outcome: &Outcome<'_>,
-        (): &mut (),
-    ) -> Fared {
-        if agrees(system, before, action, outcome, self) { Fared::Agrees } else { Fared::Differs }
-    }
+fn product_key(system: &System, row: &[u32], sut: &impl SystemUnderTest) -> ProductKey {
+    (system.space().fingerprint(row), sut.fingerprint(FingerprintScope::Whole))
 }
 
-/// A state of the model and the whole one beside it, by their fingerprints.
-type Both = (u64, u64);
-
-fn both(system: &System, row: &[u32], beside: &impl Beside) -> Both {
-    (system.space().fingerprint(row), beside.fingerprint(Look::Whole))
-}
-
-/// A state of the model, and what came there beside it.
-struct Place<B> {
+/// A model state, and the system under test that reached it.
+struct ProductState<S> {
     row: Vec<u32>,
-    beside: B,
-    /// Whether no other one has this state of the model.
+    sut: S,
+    /// Whether this is the first pair with this model state, so that edges are counted once.
     is_first: bool,
 }
 
-/// A step to something that was not known before this level.
-struct New<B> {
-    state: Both,
-    /// The fingerprint of what the real code goes by there.
+/// A step to a product state that no earlier level found.
+struct Successor<S> {
+    state: ProductKey,
+    /// The core fingerprint of `sut`.
     core: u64,
     row: Vec<u32>,
-    beside: B,
+    sut: S,
     action: Action,
 }
 
-/// The steps of one state, as a thread took them.
-struct Expanded<B: Beside> {
+/// A worker's result for one product state.
+struct Expansion<S: SystemUnderTest> {
     is_first: bool,
     steps: u64,
     not_supported: Vec<&'static str>,
-    tally: B::Tally,
-    new: Vec<New<B>>,
+    tally: S::Tally,
+    successors: Vec<Successor<S>>,
     /// The first step that differs.
     differs: Option<Action>,
 }
 
-/// Takes every step of every state within the system's bounds, on this many threads.
-pub fn walk(system: &System, threads: usize) -> Result<Walked, Fault> {
-    walk_from(system, Cluster::new(&system.bounds)?, threads)
-}
-
-/// The same, and no broker does again what it did in the same state before.
-pub fn walk_with_memo(system: &System, threads: usize) -> Result<Walked, Fault> {
-    let memo = Arc::new(Memo::default());
-    let cluster = Cluster::new(&system.bounds)?.with_memo(Arc::clone(&memo));
-    let walked = walk_from(system, cluster, threads)?;
-    Ok(Walked { executions: memo.executions(), ..walked })
-}
-
-fn walk_from(system: &System, cluster: Cluster<MemDisk>, threads: usize) -> Result<Walked, Fault> {
-    let (walked, way) = walk_beside(system, cluster, threads, |()| ());
-    let difference = way.map(|way| tell(system, &way)).transpose()?;
-    Ok(Walked { difference, ..walked })
-}
-
-/// The same with anything that can stand beside the initial state. Gives, in the place of a
-/// difference, the shortest way to one. Each state's tally is handed over, in the order of the
-/// steps; as all counts it says the same for any number of threads.
-pub(crate) fn walk_beside<B: Beside>(
+/// Walks the graph with any system under test. Leaves `difference` empty, and returns a shortest
+/// path to the first one instead. `add` gets each state's tally in search order; no count depends
+/// on the number of threads.
+pub(crate) fn walk_with<S: SystemUnderTest>(
     system: &System,
-    beside: B,
+    sut: S,
     threads: usize,
-    mut add: impl FnMut(B::Tally),
-) -> (Walked, Option<Vec<Action>>) {
+    mut add: impl FnMut(S::Tally),
+) -> (WalkSummary, Option<Vec<Action>>) {
     let row = system.initial().row();
-    let start = both(system, &row, &beside);
+    let start = product_key(system, &row, &sut);
     let mut states = BTreeSet::from([start.0]);
-    let mut cores = BTreeSet::from([(start.0, beside.fingerprint(Look::Core))]);
-    let (mut bfs, mut walked) = (Bfs::default(), Walked::default());
-    let start = (start, Place { row, beside, is_first: true });
-    let expand = |found: &_, places| expand(&system.beside(), found, places);
-    let differs = bfs.explore_on_threads(start, threads, expand, |expanded, at| {
-        walked.steps += expanded.steps;
-        walked.edges += if expanded.is_first { expanded.steps } else { 0 };
-        for kind in expanded.not_supported {
-            *walked.not_supported.entry(kind).or_default() += 1;
+    let mut cores = BTreeSet::from([(start.0, sut.fingerprint(FingerprintScope::Core))]);
+    let (mut bfs, mut summary) = (Bfs::default(), WalkSummary::default());
+    let start = (start, ProductState { row, sut, is_first: true });
+    let expand = |found: &_, share| expand(&system.beside(), found, share);
+    let differs = bfs.explore_on_threads(start, threads, expand, |expansion, at| {
+        summary.steps += expansion.steps;
+        summary.edges += if expansion.is_first { expansion.steps } else { 0 };
+        for kind in expansion.not_supported {
+            *summary.not_supported.entry(kind).or_default() += 1;
         }
-        add(expanded.tally);
-        if let Some(action) = expanded.differs {
+        add(expansion.tally);
+        if let Some(action) = expansion.differs {
             return Break(at.path_with(action));
         }
-        for New { state, core, row, beside, action } in expanded.new {
+        for Successor { state, core, row, sut, action } in expansion.successors {
             if let Some(number) = at.discover(action, state) {
                 cores.insert((state.0, core));
-                at.enqueue(number, Place { row, beside, is_first: states.insert(state.0) });
+                at.enqueue(number, ProductState { row, sut, is_first: states.insert(state.0) });
             }
         }
         Continue(())
     });
     let [states, cores, products] = [states.len(), cores.len(), bfs.states()].map(|n| n as u64);
-    (Walked { executions: walked.steps, states, cores, products, ..walked }, differs)
+    (WalkSummary { executions: summary.steps, states, cores, products, ..summary }, differs)
 }
 
-/// Takes every step from these places, up to the first that differs. What stands beside them is
-/// large, so each is let go when its steps are taken.
-fn expand<B: Beside>(
+/// Takes every step from these states, up to the first that differs. A system under test is large,
+/// so each is dropped as soon as it is expanded.
+fn expand<S: SystemUnderTest>(
     system: &System,
-    found: &Bfs<Both, Action>,
-    places: Vec<Place<B>>,
-) -> Vec<Expanded<B>> {
-    let (mut all, mut actions, mut here) = (Vec::new(), Vec::new(), BTreeSet::new());
-    for Place { row, beside, is_first } in places {
-        let mut expanded = Expanded {
+    found: &Bfs<ProductKey, Action>,
+    states: Vec<ProductState<S>>,
+) -> Vec<Expansion<S>> {
+    let (mut expansions, mut actions, mut queued) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for ProductState { row, sut, is_first } in states {
+        let mut expansion = Expansion {
             is_first,
             steps: 0,
             not_supported: Vec::new(),
-            tally: B::Tally::default(),
-            new: Vec::new(),
+            tally: S::Tally::default(),
+            successors: Vec::new(),
             differs: None,
         };
         let before = system.state(&row);
@@ -221,32 +204,55 @@ fn expand<B: Beside>(
         system.enabled(&before, &mut actions);
         for &action in &actions {
             let outcome = system.step(&before, action);
-            let mut beside = beside.clone();
-            let fared = beside.take(system, &before, action, &outcome, &mut expanded.tally);
-            if fared == Fared::NotSupported {
-                expanded.not_supported.push(action.kind());
+            let mut sut = sut.clone();
+            let result = sut.step(system, &before, action, &outcome, &mut expansion.tally);
+            if result == StepOutcome::NotSupported {
+                expansion.not_supported.push(action.kind());
                 continue;
             }
-            expanded.steps += 1;
-            if fared == Fared::Differs {
-                all.push(Expanded { differs: Some(action), ..expanded });
-                return all;
+            expansion.steps += 1;
+            if result == StepOutcome::Differs {
+                expansions.push(Expansion { differs: Some(action), ..expansion });
+                return expansions;
             }
             let row = outcome.row.row();
-            let state = both(system, &row, &beside);
-            if found.number_of(&state).is_none() && system.admits(&row) && here.insert(state) {
-                let core = beside.fingerprint(Look::Core);
-                expanded.new.push(New { state, core, row, beside, action });
+            let state = product_key(system, &row, &sut);
+            if found.number_of(&state).is_none() && system.admits(&row) && queued.insert(state) {
+                let core = sut.fingerprint(FingerprintScope::Core);
+                expansion.successors.push(Successor { state, core, row, sut, action });
             }
         }
-        // A whole level of these waits for the visitor.
-        expanded.new.shrink_to_fit();
-        all.push(expanded);
+        // These are held until the whole level is expanded.
+        expansion.successors.shrink_to_fit();
+        expansions.push(expansion);
     }
-    all
+    expansions
 }
 
-/// Takes the step on the real code. Whether all that can be seen is what the model says.
+impl SystemUnderTest for Cluster<MemDisk> {
+    type Tally = ();
+
+    fn fingerprint(&self, scope: FingerprintScope) -> u64 {
+        Self::fingerprint(self, scope)
+    }
+
+    fn step(
+        &mut self,
+        system: &System,
+        before: &Whole<'_>,
+        action: Action,
+        outcome: &Outcome<'_>,
+        (): &mut (),
+    ) -> StepOutcome {
+        if agrees(system, before, action, outcome, self) {
+            StepOutcome::Agrees
+        } else {
+            StepOutcome::Differs
+        }
+    }
+}
+
+/// Takes the step on the cluster. Returns whether everything observable matches the model.
 pub(crate) fn agrees(
     system: &System,
     before: &Whole<'_>,
@@ -254,7 +260,7 @@ pub(crate) fn agrees(
     outcome: &Outcome<'_>,
     cluster: &mut Cluster<MemDisk>,
 ) -> bool {
-    let Ok(seen) = cluster.take(action, Some(outcome.idle.is_some())) else { return false };
+    let Ok(output) = cluster.step(action, Some(outcome.idle.is_some())) else { return false };
     let brokers = (1..=system.bounds.brokers).all(|n| {
         let (old, new) = (before.broker(n), outcome.row.broker(n));
         if cluster.may_have_changed(n) {
@@ -266,36 +272,37 @@ pub(crate) fn agrees(
     let controller = cluster.controller_view();
     brokers
         && controller.is_ok_and(|view| *view == *outcome.row.controller())
-        && shows(outcome, &seen)
+        && output_matches(outcome, &output)
         && cluster.check_consumers(&system.view(&outcome.row)).is_ok()
         && cluster.discard(&discarded(outcome)).is_ok()
 }
 
-/// What the step removed, as a trace tells it.
+/// The stale messages that the step discarded, in the trace format.
 pub(crate) fn discarded(outcome: &Outcome<'_>) -> Vec<Discarded> {
     let removed = outcome.discarded.iter();
     removed.map(|m| Discarded { connection: m.connection, envelope: m.envelope.clone() }).collect()
 }
 
-/// Whether a step showed just this beside the states of the nodes.
-fn shows(outcome: &Outcome<'_>, seen: &Seen) -> bool {
-    let Seen { sent, answers, idle, published_to } = seen;
+fn output_matches(outcome: &Outcome<'_>, output: &StepOutput) -> bool {
+    let StepOutput { sent, answers, idle, published_to } = output;
     (&outcome.sent, &outcome.answers, &outcome.idle, &outcome.published_to)
         == (sent, answers, idle, published_to)
 }
 
-/// The path as a trace that must be agreed with, whichever rules it was made by.
+/// The path as a trace that expects conformance, even if the system's protocol is faulty.
 pub(crate) fn trace_of(system: &System, path: &[Action], scenario: &str) -> Trace {
     let mut trace = record(system, path, &Purpose { scenario, property: "none", verdict: "holds" });
     trace.header.expect = Expect::Conform;
-    sign(trace)
+    with_fingerprint(trace)
 }
 
-/// The path as a trace, and how a replay fails.
-fn tell(system: &System, path: &[Action]) -> Result<Difference, Fault> {
+/// Replays the path to get the details of the difference.
+fn difference_at(system: &System, path: &[Action]) -> Result<Difference, AdapterError> {
     let trace = trace_of(system, path, "edges");
-    match replay::<MemDisk>(&trace, Doomed::Once) {
+    match replay::<MemDisk>(&trace, StaleCheck::Once) {
         Err(failure) => Ok(Difference { trace, failure }),
-        Ok(_) => Err(Fault::Internal("a step differs, and a replay of it does not".to_owned())),
+        Ok(_) => {
+            Err(AdapterError::Internal("a step differs in lockstep but not in a replay".to_owned()))
+        }
     }
 }

@@ -1,70 +1,151 @@
-//! Brokers of your own in the place of the real code: do they follow the rules, on every edge?
+//! Checks your own broker implementation against the model, on every edge of a scenario.
 //!
-//! [`Broker`] is all that has to be written for it, in the words of a trace: no wire format.
-//! Everything but the brokers is played by the tool: the network, the controller, the clients.
-//! [`check`] takes every step of a scenario on them, each from its state, and compares all that can
-//! be seen afterwards. What is delivered is what they sent: each message was compared when it was
-//! sent, and the first that is another one ends it all.
+//! Implement [`Broker`] with the types of the trace format; no wire protocol is needed. The
+//! network, the controller and the clients are simulated. [`check`] takes every step from every
+//! state and compares everything observable. Each message is compared when it is sent, and the
+//! check stops at the first difference, so brokers only receive what their peers really sent.
 
-mod beside;
-mod input;
-mod mistake;
-mod report;
-mod shown;
+mod brokers;
+mod diagnosis;
 
+use std::fmt;
 use std::hash::Hash;
 use std::sync::Arc;
 
 use klog_model::protocol::Protocol;
 use klog_model::search::{Limits, search};
 use klog_model::system::System;
+use klog_model::text::thousands;
 use klog_trace::action::Node;
 use klog_trace::trace::Bounds;
-use klog_trace::{BrokerView, ClientAnswer, Envelope, Life, Message, Role};
+use klog_trace::{Acks, BrokerView, ClientAnswer, Envelope, Image, Life, Message, Role};
 use serde::Serialize;
 
-use crate::lockstep::{Difference, Walked, walk_beside};
-use crate::nearest::Nearest;
-use crate::replay::Why;
-use beside::{Brokers, Passed};
+pub use crate::adapter::deprecated::own::*;
+use crate::lockstep::{Difference, WalkSummary, walk_with};
+use crate::replay::FailureKind;
+use brokers::{Brokers, SkippedChecks};
+pub use diagnosis::{Diagnosis, KnownBug, Violation};
 
-pub use input::Input;
-pub use mistake::{Loss, Mistake};
-
-/// One broker of your own.
+/// A broker under test.
 ///
-/// Every step is taken on a clone. `Hash` tells its states apart, so it must take in everything
-/// that the broker goes by, and nothing that only counts up.
+/// Every step is taken on a clone. `Hash` identifies its states, so it must cover everything that
+/// affects the broker's behavior, and no ever-growing counter.
 pub trait Broker: Clone + Hash + Send + Sync {
-    /// Fields of [`BrokerView`] that it does not keep, by their paths: `role.known`. They are not
-    /// compared, and the result names them.
+    /// Paths of the [`BrokerView`] fields that it does not maintain, such as `role.known`. They are
+    /// not compared, and the report lists them.
     const NOT_KEPT: &'static [&'static str] = &[];
 
-    /// Something reaches the broker. What it does because of that goes into `output`, in order.
-    /// An input that it does not know must be refused; it is never taken for agreement.
+    /// Handles an input and writes the resulting messages to `output`, in order. Must return
+    /// [`NotSupported`] for an input that it does not implement; that never counts as agreement.
     fn take(&mut self, input: Input<'_>, output: &mut Output) -> Result<(), NotSupported>;
 
-    /// Its complete state. That of a dead one is what the next start would find.
+    /// Its complete state; for a dead broker, what the next start would recover.
     fn view(&self) -> BrokerView;
 
-    /// What it tells consumers, of a broker that leads. `None`: it cannot say. That is not compared
-    /// then, and the result says so.
-    fn consumers(&self) -> Option<Consumers> {
+    /// The offsets that it exposes to consumers as a leader. With `None` they are not compared, and
+    /// the report says so.
+    fn consumers(&self) -> Option<ConsumerOffsets> {
         None
     }
 }
 
-/// What a leader tells consumers.
+/// An input to a broker. Time arrives as input too, so a broker never reads a clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Input<'a> {
+    /// The metadata of the partition and of all brokers. It may have skipped some records.
+    Metadata(&'a Image),
+    /// A message, and who sent it: another broker, or the controller, which is 0.
+    Message(Node, &'a Message),
+    /// A client produces one record.
+    Produce {
+        /// The record's value. Values are numbered in the order in which they are produced.
+        value: u8,
+        /// What the client waits for.
+        acks: Acks,
+    },
+    /// Complete the delayed produces whose outcome is decided.
+    AnswerProduces,
+    /// The remaining delayed produces time out.
+    TimeOut,
+    /// Check for lagging followers. With the slow clock, the lag limit has passed since the last
+    /// fetch, and only a follower at the LEO is caught up.
+    CheckLag,
+    /// Resend a lost AlterPartition request.
+    Resend,
+    /// The connections to and from this node broke.
+    Disconnected {
+        /// A broker, or 0 for the controller.
+        from: Node,
+    },
+    /// As leader, delete the records below an offset.
+    DeleteRecords {
+        /// The first offset that is kept.
+        to: u8,
+    },
+    /// Write the high watermark checkpoint.
+    Checkpoint,
+    /// A flush of the log begins.
+    Flush,
+    /// More than the lag limit has passed (exact clock only).
+    ClockJump,
+    /// The clock was set back (exact clock only).
+    ClockSetback,
+    /// The process crashes. Everything written survives.
+    Crash,
+    /// The machine loses power, perhaps after its process died.
+    PowerLoss {
+        /// How many records of the log survive.
+        keep: u8,
+    },
+    /// Shut down cleanly.
+    Stop,
+    /// A new process starts on the same disk, and has registered.
+    Restart {
+        /// The broker epoch it was given.
+        broker_epoch: u8,
+    },
+}
+
+/// The broker does not implement this input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NotSupported;
+
+/// Collects what a broker sends while it handles an input.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Output {
+    from: Node,
+    sent: Vec<Envelope>,
+    answers: Vec<ClientAnswer>,
+}
+
+impl Output {
+    fn of(from: Node) -> Self {
+        Self { from, sent: Vec::new(), answers: Vec::new() }
+    }
+
+    /// Sends a message to a broker, or to the controller, which is 0.
+    pub fn send(&mut self, to: Node, message: Message) {
+        self.sent.push(Envelope { from: self.from, to, message: message.into() });
+    }
+
+    /// Responds to a producer.
+    pub fn answer(&mut self, answer: ClientAnswer) {
+        self.answers.push(answer);
+    }
+}
+
+/// The offsets that a leader exposes to consumers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Consumers {
-    /// Up to where they may read, exclusive.
+pub struct ConsumerOffsets {
+    /// Consumers may read below this offset.
     pub readable: u8,
-    /// The end of the log for one who asks for it, if it tells one (KIP-207).
+    /// The latest offset by ListOffsets; `None` while the leader withholds it (KIP-207).
     pub end: Option<u8>,
 }
 
-/// What a broker shows that runs over an empty disk and has heard of no metadata yet: a view to
-/// begin with, or to fill up what a broker has nothing to say of.
+/// The view of a running broker with an empty disk and no metadata. Use it as the initial state, or
+/// for the fields that your broker does not maintain.
 pub fn new_view(me: Node) -> BrokerView {
     BrokerView {
         life: Life::Up,
@@ -84,97 +165,91 @@ pub fn new_view(me: Node) -> BrokerView {
     }
 }
 
-/// The broker does not know such an input.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NotSupported;
-
-/// What a broker does because of an input.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Output {
-    from: Node,
-    sent: Vec<Envelope>,
-    answers: Vec<ClientAnswer>,
+/// Takes every step within these bounds, on this many threads. `make` creates the broker with a
+/// given id, in its first incarnation and without metadata.
+///
+/// # Panics
+/// If a broker panics. The bounds must have at least one broker and a min ISR of at least 1.
+pub fn check<B: Broker>(bounds: &Bounds, threads: usize, make: impl Fn(Node) -> B) -> CheckReport {
+    let system = Arc::new(System::new(Protocol::klog(), bounds.clone()));
+    let figures = search(&system, None, &Limits { threads, ..Limits::default() }).figures;
+    let fresh = Brokers::new(bounds.brokers, make);
+    let mut total_skipped = SkippedChecks::default();
+    let (mut walked, path) = match fresh.started(&system) {
+        Ok(brokers) => walk_with(&system, brokers, threads, |skipped| total_skipped.add(skipped)),
+        // They differ before the first step.
+        Err(_) => (WalkSummary::default(), Some(Vec::new())),
+    };
+    let found = path.map(|path| {
+        let (difference, nearest) = fresh.difference_at(&system, &path);
+        walked.difference = Some(difference);
+        let mistake = diagnosis::find_known_bug(&fresh, bounds, &path, threads);
+        // Acting on a stale message matches any protocol that keeps the message in flight, so a
+        // partial match means nothing then.
+        let fields_differ = matches!(walked.difference, Some(Difference { ref failure, .. })
+            if matches!(failure.why, FailureKind::Differs(_)));
+        Diagnosis {
+            nearest,
+            mistake: mistake.filter(|mistake| mistake.everywhere || fields_differ),
+        }
+    });
+    let with_count =
+        |field: &&'static str| (*field, total_skipped.fields.get(field).copied().unwrap_or(0));
+    let not_kept = B::NOT_KEPT.iter().map(with_count).collect();
+    let (total, consumers_unknown) = (figures.actions.iter().sum(), total_skipped.consumers);
+    CheckReport { walked, total, not_kept, consumers_unknown, found }
 }
 
-impl Output {
-    fn of(from: Node) -> Self {
-        Self { from, sent: Vec::new(), answers: Vec::new() }
-    }
-
-    /// Sends a message to a broker, or to the controller, which is 0.
-    pub fn send(&mut self, to: Node, message: Message) {
-        self.sent.push(Envelope { from: self.from, to, message: message.into() });
-    }
-
-    /// Tells the client what became of the value that it produced.
-    pub fn answer(&mut self, answer: ClientAnswer) {
-        self.answers.push(answer);
-    }
-}
-
-/// What came of a scenario.
+/// The result of [`check`].
 #[derive(Debug)]
-pub struct Checked {
-    /// How the walk over the steps of the model went.
-    pub walked: Walked,
-    /// How many steps there are.
+pub struct CheckReport {
+    /// The counts of the lockstep walk, and its first difference.
+    pub walked: WalkSummary,
+    /// The number of edges in the model's graph.
     pub total: u64,
-    /// What is not kept ([`Broker::NOT_KEPT`]), each with how often it would have differed.
+    /// Each field in [`Broker::NOT_KEPT`], with how often it would have differed.
     pub not_kept: Vec<(&'static str, u64)>,
-    /// How often a leader could not say what it tells consumers.
+    /// How often [`Broker::consumers`] returned `None` for a leader.
     pub consumers_unknown: u64,
-    /// What there is to say of the first difference, if there is one.
-    pub found: Option<Found>,
+    /// The diagnosis of the first difference, if there is one.
+    pub found: Option<Diagnosis>,
 }
 
-/// What there is to say of a difference, beside where it is.
-#[derive(Debug)]
-pub struct Found {
-    /// What the model could have done there.
-    pub nearest: Option<Nearest>,
-    /// The known mistake that comes to the same.
-    pub mistake: Option<Mistake>,
-}
-
-impl Checked {
-    /// Whether every step was taken, whichever way led there, and agrees.
+impl CheckReport {
+    /// Whether every edge was taken and agrees, on every path that leads to it.
     pub fn agrees(&self) -> bool {
-        let Walked { difference, not_supported, edges, .. } = &self.walked;
+        let WalkSummary { difference, not_supported, edges, .. } = &self.walked;
         difference.is_none() && not_supported.is_empty() && *edges == self.total
     }
 
-    /// The shortest way to a difference, and what differs.
+    /// A shortest path to a difference, and what differs.
     pub fn difference(&self) -> Option<&Difference> {
         self.walked.difference.as_ref()
     }
 }
 
-/// Takes every step within these bounds, on this many threads, with brokers that `make` makes by
-/// their numbers: new ones, in their first life, which have not heard of any metadata.
-///
-/// # Panics
-/// If a broker does. The bounds have at least one broker, and a minimum ISR of at least 1.
-pub fn check<B: Broker>(bounds: &Bounds, threads: usize, make: impl Fn(Node) -> B) -> Checked {
-    let system = Arc::new(System::new(Protocol::klog(), bounds.clone()));
-    let figures = search(&system, None, &Limits { threads, ..Limits::default() }).figures;
-    let new = Brokers::new(bounds.brokers, make);
-    let mut all = Passed::default();
-    let (mut walked, way) = match new.started(&system) {
-        Ok(brokers) => walk_beside(&system, brokers, threads, |passed| all.add(passed)),
-        // They differ before the first step.
-        Err(_) => (Walked::default(), Some(Vec::new())),
-    };
-    let found = way.map(|way| {
-        let (difference, nearest) = new.tell(&system, &way);
-        walked.difference = Some(difference);
-        let mistake = mistake::find(&new, bounds, &way, threads);
-        // Who acts on an old message does what any rules allow that keep it in flight.
-        let shows = matches!(walked.difference, Some(Difference { ref failure, .. })
-            if matches!(failure.why, Why::Differs(_)));
-        Found { nearest, mistake: mistake.filter(|mistake| mistake.everywhere || shows) }
-    });
-    let times = |field: &&'static str| (*field, all.fields.get(field).copied().unwrap_or(0));
-    let not_kept = B::NOT_KEPT.iter().map(times).collect();
-    let (total, consumers_unknown) = (figures.actions.iter().sum(), all.consumers);
-    Checked { walked, total, not_kept, consumers_unknown, found }
+impl fmt::Display for CheckReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { walked, total, not_kept, consumers_unknown, found } = self;
+        let verdict = match (&walked.difference, self.agrees()) {
+            (Some(_), _) => "stopped at a difference",
+            (None, true) => "every one agrees",
+            (None, false) => "these agree, the others were not checked",
+        };
+        writeln!(f, "edges {}/{}: {verdict}", thousands(walked.edges), thousands(*total))?;
+        for (kind, times) in &walked.not_supported {
+            writeln!(f, "not supported: {kind}, which was rejected {} times", thousands(*times))?;
+        }
+        for (field, times) in not_kept {
+            writeln!(f, "not compared: {field}, which differed {} times", thousands(*times))?;
+        }
+        if *consumers_unknown > 0 {
+            let times = thousands(*consumers_unknown);
+            writeln!(f, "not compared: consumer offsets, which were not reported {times} times")?;
+        }
+        if let Some(difference) = &walked.difference {
+            write!(f, "{}", difference.failure.describe("difference"))?;
+        }
+        found.as_ref().map_or(Ok(()), |found| found.fmt(f))
+    }
 }

@@ -1,10 +1,9 @@
-//! Replays a trace on the real code and compares everything that can be seen.
+//! Replays a trace on the implementation and compares everything observable.
 //!
-//! After each step the complete state of every node is compared, also of those that should not
-//! have changed, then what was sent and what clients were told. The ghost is advanced by what the
-//! real code shows, and every property is judged on every state.
+//! After each step the complete state of every node is compared, including those that should not
+//! have changed, then the messages sent and the client responses. The ghost is advanced from the
+//! observed state, and every property is evaluated on it.
 
-mod follow;
 mod report;
 
 use klog_trace::action::Node as Id;
@@ -16,96 +15,136 @@ use klog_trace::{
 };
 use serde::Serialize;
 
-use crate::adapter::{Cluster, Fault, Idle, Seen, Storage};
-pub use follow::{Followed, follow};
-pub use report::{Failure, Mismatch, NodeDifference, Why};
+pub use crate::adapter::deprecated::replay::*;
+use crate::adapter::{AdapterError, Cluster, IdleSource, StepOutput, Storage};
+pub use report::{Failure, FailureKind, Mismatch, NodeDifference};
 
-/// How often messages removed as doomed are tried out (conformance, rule 7).
+/// When to check that a message discarded as stale has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Doomed {
-    /// In the step that removes them.
+pub enum StaleCheck {
+    /// In the step that discards it.
     Once,
     /// In every later step too.
     InEveryStep,
 }
 
-/// A replay that showed what it had to show.
+/// The result of a replay that went as the trace's header expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Replayed {
-    /// Steps taken on the real code.
+pub struct ReplaySummary {
+    /// Steps executed on the implementation.
     pub steps: usize,
-    /// The step at which the code parted from the trace, as predicted; `None`: it agreed to the
-    /// end.
+    /// The step at which it diverged from the trace, as predicted; `None` if it agreed to the end.
     pub parted: Option<usize>,
-    /// How many times a removed message was tried out in a step after its own.
+    /// How often a stale message was checked again ([`StaleCheck::InEveryStep`]).
     pub late_tries: usize,
 }
 
 /// Replays the trace on disks of the kind `D`.
-pub fn replay<D: Storage>(trace: &Trace, doomed: Doomed) -> Result<Replayed, Box<Failure>> {
+pub fn replay<D: Storage>(
+    trace: &Trace,
+    stale_check: StaleCheck,
+) -> Result<ReplaySummary, Box<Failure>> {
     check_shape(trace)?;
     let mut run = Run::<D>::start(trace)?;
     for step in &trace.steps {
         let before = run.observed.clone();
-        let seen = run.take(step)?;
-        let differences = run.compare(step, &seen);
+        let output = run.step(step)?;
+        let differences = run.compare(step, &output);
         if differences.is_empty() && run.did_nothing(step, &before.brokers) {
-            let what = "it changes nothing and nobody is told anything".to_owned();
-            return Err(Failure::at(step.step, Some(step.action), Why::NotEnabled(what)));
+            let what = "it changes nothing and sends nothing".to_owned();
+            return Err(Failure::at(step.step, Some(step.action), FailureKind::NotEnabled(what)));
         }
-        let parted = judge_divergence(trace, step, differences)?;
-        let made = run.count_promises(step, &seen, &before);
-        if let Some((property, reason)) = run.broken().next() {
-            let why = Why::Broken { property: property.id(), reason: reason.to_string() };
+        let diverged_at = check_divergence(trace, step, differences)?;
+        let committed = run.advance_ghost(step, &output, &before);
+        if let Some((property, reason)) = run.violations().next() {
+            let why = FailureKind::Broken { property: property.id(), reason: reason.to_string() };
             return Err(Failure::at(step.step, Some(step.action), why));
         }
-        if parted.is_some() {
-            return Ok(run.replayed(parted));
+        if diverged_at.is_some() {
+            return Ok(run.summary(diverged_at));
         }
-        run.compare_promises(step, &made)?;
+        run.compare_committed(step, &committed)?;
         let discarded = run.cluster.discard(&step.discarded);
-        discarded.map_err(|fault| Run::<D>::fault(step, fault))?;
-        if doomed == Doomed::InEveryStep {
-            let tried = run.cluster.try_doomed_again();
-            run.late_tries += tried.map_err(|fault| Run::<D>::fault(step, fault))?;
+        discarded.map_err(|error| Run::<D>::failure(step, error))?;
+        if stale_check == StaleCheck::InEveryStep {
+            let checked = run.cluster.recheck_stale();
+            run.stale_rechecks += checked.map_err(|error| Run::<D>::failure(step, error))?;
         }
     }
     match &trace.header.expect {
-        Expect::Conform => Ok(run.replayed(None)),
-        Expect::Diverge(predicted) => Err(missing(trace, trace.steps.len(), predicted)),
+        Expect::Conform => Ok(run.summary(None)),
+        Expect::Diverge(predicted) => Err(missing_divergence(trace, trace.steps.len(), predicted)),
     }
 }
 
-/// Refuses what no cluster can be built for: a trace made by a program may name anything.
+/// The result of [`follow`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FollowSummary {
+    /// Steps executed on the implementation.
+    pub steps: usize,
+    /// The properties that it violated, each with the first step at which it did.
+    pub broken: Vec<(&'static str, usize)>,
+}
+
+/// Replays a trace of a faulty protocol on an implementation with the same bug. It must agree with
+/// every step, even where the header predicts that correct code diverges; violations are collected.
+/// A trace starts from a correctly initialized partition, so `enable_bugs` is called after setup.
+pub fn follow<D: Storage>(
+    trace: &Trace,
+    enable_bugs: impl FnOnce(),
+) -> Result<FollowSummary, Box<Failure>> {
+    let mut trace = trace.clone();
+    trace.header.expect = Expect::Conform;
+    check_shape(&trace)?;
+    let mut run = Run::<D>::start(&trace)?;
+    enable_bugs();
+    let mut broken: Vec<(&'static str, usize)> = Vec::new();
+    for step in &trace.steps {
+        let before = run.observed.clone();
+        let output = run.step(step)?;
+        check_divergence(&trace, step, run.compare(step, &output))?;
+        let committed = run.advance_ghost(step, &output, &before);
+        run.compare_committed(step, &committed)?;
+        let new = run.violations().map(|(property, _)| (property.id(), step.step));
+        let new: Vec<_> = new.filter(|(id, _)| broken.iter().all(|(old, _)| old != id)).collect();
+        broken.extend(new);
+        let discarded = run.cluster.discard(&step.discarded);
+        discarded.map_err(|error| Run::<D>::failure(step, error))?;
+    }
+    Ok(FollowSummary { steps: run.steps, broken })
+}
+
+/// Rejects a trace for which no cluster can be built: one made in memory has not been validated.
 fn check_shape(trace: &Trace) -> Result<(), Box<Failure>> {
     trace.check_shape().map_err(|error| {
         let TraceError { line, what, remedy, .. } = error;
-        let mut failure = Failure::at(line.saturating_sub(2), None, Why::Invalid { what, remedy });
+        let mut failure =
+            Failure::at(line.saturating_sub(2), None, FailureKind::Invalid { what, remedy });
         failure.line = line;
         failure
     })
 }
 
-/// One replay under way.
+/// A replay in progress.
 struct Run<'t, D: Storage> {
     trace: &'t Trace,
     cluster: Cluster<D>,
-    /// What the trace says of every node now.
+    /// The current state of each broker according to the trace.
     expected: Vec<&'t BrokerView>,
     expected_controller: &'t ControllerView,
     observed: Told,
     steps: usize,
-    late_tries: usize,
+    stale_rechecks: usize,
 }
 
 impl<'t, D: Storage> Run<'t, D> {
     fn start(trace: &'t Trace) -> Result<Self, Box<Failure>> {
         let bounds = &trace.header.bounds;
-        let fault = |fault| Failure::at(0, None, Why::from_fault(fault));
-        let cluster = Cluster::new(bounds).map_err(fault)?;
-        let controller = cluster.observe_controller().map_err(fault)?;
+        let error = |error| Failure::at(0, None, FailureKind::from_error(error));
+        let cluster = Cluster::new(bounds).map_err(error)?;
+        let controller = cluster.observe_controller().map_err(error)?;
         let brokers = (1..=cluster.brokers()).map(|id| cluster.observe(id));
-        let brokers = brokers.collect::<Result<_, _>>().map_err(fault)?;
+        let brokers = brokers.collect::<Result<_, _>>().map_err(error)?;
         let run = Self {
             trace,
             cluster,
@@ -118,35 +157,35 @@ impl<'t, D: Storage> Run<'t, D> {
                 ghost: Ghost::default(),
             },
             steps: 0,
-            late_tries: 0,
+            stale_rechecks: 0,
         };
         let mut differences = run.compare_nodes();
-        // Between different ends the order of messages in flight means nothing.
+        // Messages on different channels are unordered.
         let sorted = |mut messages: Vec<Envelope>| {
             messages.sort();
             messages
         };
         let expected = sorted(trace.start.in_flight.clone());
         let found = sorted(run.cluster.in_flight().cloned().collect());
-        compare_part("in_flight", 0, &expected, &found, &mut differences);
+        compare_field("in_flight", 0, &expected, &found, &mut differences);
         if differences.is_empty() {
             Ok(run)
         } else {
-            Err(Failure::at(0, None, Why::Differs(Mismatch::new(trace, 0, differences))))
+            Err(Failure::at(0, None, FailureKind::Differs(Mismatch::new(trace, 0, differences))))
         }
     }
 
-    /// Takes the step on the real code and looks at every node.
-    fn take(&mut self, step: &'t Step) -> Result<Seen, Box<Failure>> {
-        let parts_here = predicted_at(self.trace, step).is_some();
-        let idle = if parts_here { Idle::AsFound } else { Idle::AsTold };
-        let seen = self.cluster.apply(step, idle).and_then(|seen| {
+    /// Executes the step on the implementation and updates the observed and expected states.
+    fn step(&mut self, step: &'t Step) -> Result<StepOutput, Box<Failure>> {
+        let diverges_here = predicted_at(self.trace, step).is_some();
+        let idle = if diverges_here { IdleSource::AsFound } else { IdleSource::AsTold };
+        let output = self.cluster.apply(step, idle).and_then(|output| {
             self.observe()?;
             self.observed.controller = self.cluster.observe_controller()?;
             self.cluster.check_consumers(&self.observed)?;
-            Ok(seen)
+            Ok(output)
         });
-        let seen = seen.map_err(|fault| Self::fault(step, fault))?;
+        let output = output.map_err(|error| Self::failure(step, error))?;
         for (&id, view) in &step.brokers {
             self.expected[usize::from(id) - 1] = view;
         }
@@ -154,11 +193,11 @@ impl<'t, D: Storage> Run<'t, D> {
             self.expected_controller = view;
         }
         self.steps = step.step;
-        Ok(seen)
+        Ok(output)
     }
 
-    /// Looks at every broker that the last step did anything to; the others are as they were.
-    fn observe(&mut self) -> Result<(), Fault> {
+    /// Refreshes the views of the brokers that the last step may have changed.
+    fn observe(&mut self) -> Result<(), AdapterError> {
         for (id, view) in (1..).zip(&mut self.observed.brokers) {
             if self.cluster.may_have_changed(id) {
                 *view = self.cluster.observe(id)?;
@@ -172,80 +211,85 @@ impl<'t, D: Storage> Run<'t, D> {
         let mut differences = Vec::new();
         let pairs = self.expected.iter().zip(&self.observed.brokers);
         for (id, (expected, found)) in (1..).zip(pairs) {
-            compare_part("", id, *expected, found, &mut differences);
+            compare_field("", id, *expected, found, &mut differences);
         }
         let controller = &self.observed.controller;
-        compare_part("", 0, self.expected_controller, controller, &mut differences);
+        compare_field("", 0, self.expected_controller, controller, &mut differences);
         differences
     }
 
-    /// Every difference: the nodes, then what was sent, then what clients were told.
-    fn compare(&self, step: &Step, seen: &Seen) -> Vec<NodeDifference> {
+    /// Every difference: the nodes, then messages sent, then client responses.
+    fn compare(&self, step: &Step, output: &StepOutput) -> Vec<NodeDifference> {
         let mut differences = self.compare_nodes();
-        let sender = step.sent.first().or(seen.sent.first());
+        let sender = step.sent.first().or(output.sent.first());
         let sender = sender.map_or(0, |e| e.from);
-        compare_part("sent", sender, &step.sent, &seen.sent, &mut differences);
-        compare_part("answers", 0, &step.answers, &seen.answers, &mut differences);
-        compare_part("idle", sender, &step.idle, &seen.idle, &mut differences);
-        let (told, found) = (&step.published_to, &seen.published_to);
-        compare_part("published_to", 0, told, found, &mut differences);
+        compare_field("sent", sender, &step.sent, &output.sent, &mut differences);
+        compare_field("answers", 0, &step.answers, &output.answers, &mut differences);
+        compare_field("idle", sender, &step.idle, &output.idle, &mut differences);
+        let (expected, found) = (&step.published_to, &output.published_to);
+        compare_field("published_to", 0, expected, found, &mut differences);
         differences
     }
 
-    /// Whether an action that is only enabled if it does something did nothing. Every other one
-    /// takes at least a message, a metadata record or a budget.
+    /// Whether an action that is enabled only if it has an effect had none. Every other action
+    /// consumes at least a message, a metadata record or a budget.
     fn did_nothing(&self, step: &Step, before: &[BrokerView]) -> bool {
         use Action::{Checkpoint, LagCheck, Resend, Restart, TimeOut, Verdict};
-        let must = matches!(step.action, Verdict { .. } | LagCheck { .. } | Checkpoint { .. });
-        (must || matches!(step.action, Resend { .. } | TimeOut { .. } | Restart { .. }))
+        let needs_effect =
+            matches!(step.action, Verdict { .. } | LagCheck { .. } | Checkpoint { .. });
+        (needs_effect || matches!(step.action, Resend { .. } | TimeOut { .. } | Restart { .. }))
             && step.sent.is_empty()
             && step.answers.is_empty()
             && before == self.observed.brokers
     }
 
-    /// Advances the ghost by what the real code shows. Returns what was promised in this step:
-    /// offset and value.
-    fn count_promises(&mut self, step: &Step, seen: &Seen, before: &Told) -> Vec<Committed> {
+    /// Advances the ghost from the observed state. Returns the records committed in this step.
+    fn advance_ghost(&mut self, step: &Step, output: &StepOutput, before: &Told) -> Vec<Committed> {
         let world = &mut self.observed;
         let known = world.ghost.committed.clone();
-        world.remember(step.action, before, &seen.answers);
-        let made = (0..).zip(&world.ghost.committed).filter_map(|(at, value)| {
+        world.remember(step.action, before, &output.answers);
+        let committed = (0..).zip(&world.ghost.committed).filter_map(|(at, value)| {
             let is_new = known.get(usize::from(at)).copied().flatten().is_none();
             value.filter(|_| is_new).map(|value| (at, value))
         });
-        made.collect()
+        committed.collect()
     }
 
-    /// The properties that do not hold of what the real code shows.
-    fn broken(&self) -> impl Iterator<Item = (Property, Reason)> {
-        let judge =
+    /// The properties that the observed state violates.
+    fn violations(&self) -> impl Iterator<Item = (Property, Reason)> {
+        let violation =
             |&(property, ..): &(Property, _, _)| Some((property, property.judge(&self.observed)?));
-        PROPERTIES.iter().filter_map(judge)
+        PROPERTIES.iter().filter_map(violation)
     }
 
-    fn compare_promises(&self, step: &Step, made: &Vec<Committed>) -> Result<(), Box<Failure>> {
+    fn compare_committed(
+        &self,
+        step: &Step,
+        committed: &Vec<Committed>,
+    ) -> Result<(), Box<Failure>> {
         let mut differences = Vec::new();
-        compare_part("committed", 0, &step.committed, made, &mut differences);
+        compare_field("committed", 0, &step.committed, committed, &mut differences);
         if differences.is_empty() {
             return Ok(());
         }
         let mismatch = Mismatch::new(self.trace, step.step, differences);
-        let why = Why::Differs(mismatch);
+        let why = FailureKind::Differs(mismatch);
         Err(Failure::at(step.step, Some(step.action), why))
     }
 
-    fn fault(step: &Step, fault: Fault) -> Box<Failure> {
-        Failure::at(step.step, Some(step.action), Why::from_fault(fault))
+    fn failure(step: &Step, error: AdapterError) -> Box<Failure> {
+        Failure::at(step.step, Some(step.action), FailureKind::from_error(error))
     }
 
-    fn replayed(&self, parted: Option<usize>) -> Replayed {
-        Replayed { steps: self.steps, parted, late_tries: self.late_tries }
+    fn summary(&self, diverged_at: Option<usize>) -> ReplaySummary {
+        ReplaySummary { steps: self.steps, parted: diverged_at, late_tries: self.stale_rechecks }
     }
 }
 
-/// Compares as values; only what differs is looked at field by field.
-pub(crate) fn compare_part<T: PartialEq + Serialize>(
-    part: &str,
+/// Appends the differences between two values. The costly field-by-field diff runs only if they are
+/// unequal.
+pub(crate) fn compare_field<T: PartialEq + Serialize>(
+    prefix: &str,
     node: Id,
     expected: &T,
     found: &T,
@@ -257,11 +301,11 @@ pub(crate) fn compare_part<T: PartialEq + Serialize>(
     let rows = diff(expected, found).into_iter();
     differences.extend(rows.map(|row| NodeDifference {
         node,
-        difference: Difference { field: format!("{part}{}", row.field), ..row },
+        difference: Difference { field: format!("{prefix}{}", row.field), ..row },
     }));
 }
 
-/// The divergence that is predicted for this very step.
+/// The divergence that the header predicts for this step.
 fn predicted_at<'t>(trace: &'t Trace, step: &Step) -> Option<&'t Divergence> {
     match &trace.header.expect {
         Expect::Diverge(predicted) if predicted.step == step.step => Some(predicted),
@@ -269,9 +313,9 @@ fn predicted_at<'t>(trace: &'t Trace, step: &Step) -> Option<&'t Divergence> {
     }
 }
 
-/// What the differences of a step mean under the header's prediction: the step's number if the
-/// code parts here as predicted, `None` if it agrees and may.
-fn judge_divergence(
+/// Checks a step's differences against the header's prediction. Returns the step number if the
+/// implementation diverges here as predicted, and `None` if it agrees as expected.
+fn check_divergence(
     trace: &Trace,
     step: &Step,
     differences: Vec<NodeDifference>,
@@ -279,19 +323,18 @@ fn judge_divergence(
     let predicted = predicted_at(trace, step);
     match (predicted, differences.first()) {
         (None, None) => Ok(None),
-        (Some(predicted), None) => Err(missing(trace, step.step, predicted)),
+        (Some(predicted), None) => Err(missing_divergence(trace, step.step, predicted)),
         (Some(predicted), Some(first)) if first.is(predicted) => Ok(Some(step.step)),
         (predicted, Some(_)) => {
             let mut mismatch = Mismatch::new(trace, step.step, differences);
             mismatch.predicted = predicted.cloned();
-            Err(Failure::at(step.step, Some(step.action), Why::Differs(mismatch)))
+            Err(Failure::at(step.step, Some(step.action), FailureKind::Differs(mismatch)))
         }
     }
 }
 
-/// The code did not part from the trace where it should have.
-fn missing(trace: &Trace, step: usize, predicted: &Divergence) -> Box<Failure> {
+fn missing_divergence(trace: &Trace, step: usize, predicted: &Divergence) -> Box<Failure> {
     let predicted = predicted.clone();
     let action = step.checked_sub(1).and_then(|at| trace.steps.get(at));
-    Failure::at(step, action.map(|s| s.action), Why::NotParted { predicted })
+    Failure::at(step, action.map(|s| s.action), FailureKind::NotParted { predicted })
 }

@@ -1,4 +1,4 @@
-//! Traces of given steps of the correct protocol, as many as are wanted.
+//! Builds traces of the correct protocol from sequences of actions.
 
 use klog_model::record::{Purpose, record, step_of};
 use klog_model::row::Whole;
@@ -6,33 +6,35 @@ use klog_model::system::{Outcome, System};
 use klog_trace::property::Property;
 use klog_trace::{Action, Trace};
 
-/// Makes traces of one scenario.
-pub struct Scribe<'a> {
+pub use crate::adapter::deprecated::script::*;
+
+/// Builds any number of traces of one scenario.
+pub struct TraceBuilder<'a> {
     system: &'a System,
     /// A trace without steps.
-    begin: Trace,
+    empty: Trace,
 }
 
-impl<'a> Scribe<'a> {
-    /// Of this scenario, whose rules are the correct ones.
+impl<'a> TraceBuilder<'a> {
+    /// `system` must follow the correct protocol.
     pub fn new(system: &'a System, scenario: &str) -> Self {
-        // What a trace claims that is there for its steps: that nothing was lost.
+        // A header must claim something, even if the trace exists only for its steps.
         let property = Property::CommittedSurvives.id();
         let purpose = Purpose { scenario, property, verdict: "holds" };
-        Self { system, begin: record(system, &[], &purpose) }
+        Self { system, empty: record(system, &[], &purpose) }
     }
 
-    /// The trace of these steps; each is shown with the state it is taken in. Its fingerprint is
-    /// that of the trace without steps ([`sign`]).
-    pub fn write(
+    /// The trace of these actions. `visit` gets each step with the state before it. The header
+    /// keeps the fingerprint of the empty trace; see [`with_fingerprint`].
+    pub fn build(
         &self,
         actions: impl IntoIterator<Item = Action>,
-        mut show: impl FnMut(&Whole<'_>, Action, &Outcome<'_>),
+        mut visit: impl FnMut(&Whole<'_>, Action, &Outcome<'_>),
     ) -> Trace {
-        let (mut trace, mut row) = (self.begin.clone(), self.system.initial());
+        let (mut trace, mut row) = (self.empty.clone(), self.system.initial());
         for action in actions {
             let outcome = self.system.step(&row, action);
-            show(&row, action, &outcome);
+            visit(&row, action, &outcome);
             let number = trace.steps.len() + 1;
             trace.steps.push(step_of(self.system, number, &row, action, &outcome));
             row = outcome.row;
@@ -42,8 +44,8 @@ impl<'a> Scribe<'a> {
     }
 }
 
-/// The trace with its own fingerprint, as it is stored.
-pub fn sign(mut trace: Trace) -> Trace {
+/// Updates the fingerprint in the header, as a stored trace requires.
+pub fn with_fingerprint(mut trace: Trace) -> Trace {
     trace.header.fingerprint = trace.fingerprint();
     trace
 }

@@ -1,4 +1,4 @@
-//! One broker: what it can be given, and what it shows.
+//! One broker of the cluster: passes inputs to the real node, and caches what is observed of it.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -8,160 +8,202 @@ use klog::disk::MemDisk;
 use klog::node::{Node, Outgoing, Peer, Way};
 use klog::replica::io::MetadataImage;
 use klog::types::Offset;
-use klog_trace::action::Node as Id;
-use klog_trace::{BrokerView, Connection};
+use klog_trace::action::{CONTROLLER, Node as Id};
+use klog_trace::message::Kind;
+use klog_trace::{BrokerView, Connection, Envelope};
 
-use super::bag::InFlight;
-use super::consumers::Told;
-use super::route::{self, Answering, Sent, Taken};
-use super::shared::Shared;
-use super::{CLIENT, Cluster, Fault, Seen, Storage, observe};
-
-/// A broker: a running node, or what a dead one left.
-#[derive(Clone, Hash)]
-pub(super) enum Process<D> {
-    Up(Box<Node<D>>),
-    /// Its disk, and what a recovery over a copy of it finds.
-    Down(D, Box<BrokerView>),
-}
+use super::clients::ConsumerView;
+use super::network::{Outbound, RequestContext, WireMessage, decode_output, peer};
+use super::sharing::Shared;
+use super::{AdapterError, CLIENT, Cluster, StepOutput, Storage, observe};
 
 #[derive(Clone, Hash)]
 pub(super) struct Broker<D> {
-    /// `None` only while it changes from one to the other.
+    /// `None` only during a transition between up and down.
     pub process: Option<Process<D>>,
-    /// Metadata it has not read, oldest first.
+    /// Metadata images not applied yet, oldest first.
     pub unread: VecDeque<Arc<MetadataImage>>,
-    /// The image it applied last in this life.
+    /// The last image that this incarnation applied.
     pub applied: Option<Arc<MetadataImage>>,
-    /// The LEO at which its last flush of this life began. It is done, and the broker is not told
-    /// before it stops.
+    /// The LEO at which this incarnation's last flush began. The flush completes at once, but the
+    /// node is notified only when it stops.
     pub flush: Option<u8>,
 }
 
-/// What was found out about a broker as it is.
-#[derive(Default)]
-pub(super) struct Notes {
-    /// The fingerprint of its whole state, but for the numbers of requests.
-    pub whole: OnceLock<u64>,
-    /// The same with them.
-    pub state: OnceLock<u64>,
-    /// The fingerprint of what it goes by at this time.
-    pub core: OnceLock<(Option<i64>, u64)>,
-    /// What it shows at this time; noted only beside a memo, where many ask.
-    view: OnceLock<(Option<i64>, BrokerView)>,
-    /// What its consumers are told.
-    consumers: OnceLock<Told>,
+/// A running node, or what a dead one left behind.
+#[derive(Clone, Hash)]
+pub(super) enum Process<D> {
+    Up(Box<Node<D>>),
+    /// The disk, and the view that recovering a copy of it yields.
+    Down(D, Box<BrokerView>),
 }
 
-/// What a broker can be given. What it makes of it depends on its state and the time, and on
-/// nothing else.
+/// An input to a broker. The result depends only on the input, the broker's state and the time.
 #[derive(Clone, Copy, Hash)]
-pub(super) enum Given<'a> {
-    /// A client's frame.
+pub(super) enum BrokerInput<'a> {
+    /// An encoded Produce request.
     Produce(&'a [u8]),
-    /// A message of another node, on this kind of connection.
-    Message(&'a InFlight, Connection),
-    /// The connection to this node broke.
+    Message(&'a WireMessage, Connection),
     Disconnected(Peer),
-    /// The next so many records of metadata, applied as one.
+    /// Apply this many metadata records as one update.
     Metadata(u8),
-    /// Time to decide on the produces that wait.
     CompleteProduces,
-    /// Time to look for followers that lag.
     CheckLag,
-    /// Time to send its open proposal again.
     ResendProposal,
-    /// Every produce that waits has waited long enough.
+    /// Every delayed produce times out.
     ExpireProduces,
-    /// An order to forget the begin of its log, up to this offset.
+    /// Advance the log start to this offset.
     DeleteRecords(u8),
 }
 
-/// Whether a view is noted, for all others who ask.
+/// Whether an input changed a broker's view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Noting {
-    On,
-    Off,
-}
-
-/// What became of a broker that was given something.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
-    /// It shows the same as before.
+pub(super) enum ViewChange {
     Same,
-    /// It does not.
     Changed,
 }
 
-impl<D: Storage> Shared<Broker<D>, Notes> {
-    /// The complete state. What is recent is said by an exact clock only, so by its time, or none
-    /// where it is slow.
-    fn view(&self, now_ms: Option<i64>, noting: Noting) -> Result<Cow<'_, BrokerView>, Fault> {
-        let node = match &self.process {
-            Some(Process::Up(node)) => node,
-            Some(Process::Down(_, view)) => return Ok(Cow::Borrowed(view)),
-            None => return Err(Fault::Internal("a broker was lost in a failed step".to_owned())),
-        };
-        let noted = &self.notes().view;
-        if let Some((_, view)) = noted.get().filter(|(then, _)| *then == now_ms) {
-            return Ok(Cow::Borrowed(view));
-        }
-        let view = observe::broker_view(node, self.applied.as_deref(), now_ms)?;
-        let view = BrokerView { flushing: observe::flushing(node, self.flush)?, ..view };
-        if noting == Noting::Off || noted.get().is_some() {
-            return Ok(Cow::Owned(view));
-        }
-        Ok(Cow::Borrowed(&noted.get_or_init(|| (now_ms, view)).1))
+impl<D: Storage> Cluster<D> {
+    /// Executes an input on a running broker and routes its output.
+    pub(super) fn dispatch(
+        &mut self,
+        id: Id,
+        input: BrokerInput<'_>,
+        output: &mut StepOutput,
+    ) -> Result<(), AdapterError> {
+        let sent = self.execute(id, input)?;
+        self.route(id, sent, output)
     }
 
-    /// What its consumers are told, if it leads.
-    pub fn consumers(&self) -> Result<Option<Told>, Fault> {
-        let Some(Process::Up(node)) = &self.process else { return Ok(None) };
-        let noted = &self.notes().consumers;
-        if noted.get().is_none() && node.replica().leader().is_some() {
-            let told = Told::by(node.replica())?;
-            noted.get_or_init(|| told);
+    /// Executes an input on a running broker, through the memo if there is one.
+    pub(super) fn execute(
+        &mut self,
+        id: Id,
+        input: BrokerInput<'_>,
+    ) -> Result<Vec<Outbound>, AdapterError> {
+        self.running(id)?;
+        self.touched |= 1 << id;
+        let (now_ms, mut out) = (self.time.now_ms(), std::mem::take(&mut self.out));
+        let broker = &mut self.brokers[usize::from(id) - 1];
+        let sent = match &self.memo {
+            Some(memo) => {
+                memo.run(broker, &(input, now_ms), |it| it.handle(id, input, now_ms, &mut out))
+            }
+            None => broker.handle(id, input, now_ms, &mut out),
+        };
+        self.out = out;
+        sent
+    }
+
+    /// Executes an input on a copy of a running broker.
+    pub(super) fn dry_run(
+        &self,
+        id: Id,
+        input: BrokerInput<'_>,
+    ) -> Result<(Vec<Outbound>, ViewChange), AdapterError> {
+        let (now_ms, exact_ms) = (self.time.now_ms(), self.time.exact_ms());
+        let broker = &self.brokers[usize::from(id) - 1];
+        let (sent, is_same) = if let Some(memo) = &self.memo {
+            let mut copy = broker.clone();
+            let take = |it: &mut Broker<D>| it.handle(id, input, now_ms, &mut Vec::new());
+            let sent = memo.run(&mut copy, &(input, now_ms), take)?;
+            (sent, copy.view(exact_ms, Caching::On)? == broker.view(exact_ms, Caching::On)?)
+        } else {
+            let mut copy = Shared::new(broker.in_memory()?);
+            let before = copy.view(exact_ms, Caching::Off)?.into_owned();
+            let sent = copy.handle(id, input, now_ms, &mut Vec::new())?;
+            (sent, *copy.view(exact_ms, Caching::Off)? == before)
+        };
+        Ok((sent, if is_same { ViewChange::Same } else { ViewChange::Changed }))
+    }
+
+    /// Mutable access that bypasses the memo. Marks the broker as changed.
+    pub(super) fn broker(&mut self, id: Id) -> &mut Broker<D> {
+        self.touched |= 1 << id;
+        &mut self.brokers[usize::from(id) - 1]
+    }
+
+    /// Like [`Self::broker`], for the node of a running broker.
+    pub(super) fn node(&mut self, id: Id) -> Result<&mut Node<D>, AdapterError> {
+        match &mut self.broker(id).process {
+            Some(Process::Up(node)) => Ok(node),
+            _ => Err(down_error(id)),
         }
-        Ok(noted.get().copied())
+    }
+
+    /// The node of a running broker.
+    pub(super) fn running(&self, id: Id) -> Result<&Node<D>, AdapterError> {
+        match &self.brokers[usize::from(id) - 1].process {
+            Some(Process::Up(node)) => Ok(node),
+            _ => Err(down_error(id)),
+        }
+    }
+
+    pub(super) fn is_up(&self, id: Id) -> bool {
+        self.running(id).is_ok()
+    }
+
+    /// Whether the node's process is up. The controller always is.
+    pub fn is_running(&self, id: Id) -> bool {
+        id == CONTROLLER || self.is_up(id)
+    }
+
+    /// How many metadata records this broker has not applied yet.
+    pub fn unread(&self, id: Id) -> usize {
+        self.brokers[usize::from(id) - 1].unread.len()
+    }
+
+    /// Whether the broker has applied metadata since it started.
+    pub fn has_metadata(&self, id: Id) -> bool {
+        self.brokers[usize::from(id) - 1].applied.is_some()
     }
 }
 
+fn down_error(id: Id) -> AdapterError {
+    AdapterError::not_enabled(format!("b{id} is down"))
+}
+
 impl<D: Storage> Broker<D> {
-    /// Gives it to the node, which is up, and returns what that sends.
-    fn take(
+    /// Calls the real node, which must be up, and decodes its output.
+    fn handle(
         &mut self,
         id: Id,
-        given: Given<'_>,
+        input: BrokerInput<'_>,
         now_ms: i64,
         out: &mut Vec<Outgoing>,
-    ) -> Result<Vec<Sent>, Fault> {
-        let Some(Process::Up(node)) = &mut self.process else { return Err(is_down(id)) };
-        let mut answering = None;
-        match given {
-            Given::Produce(frame) => node.receive(CLIENT, Way::Request, frame, now_ms, out)?,
-            Given::Message(request, connection) => {
-                answering = Some(Answering { request, connection });
-                node.take(request, now_ms, out)?;
+    ) -> Result<Vec<Outbound>, AdapterError> {
+        let Some(Process::Up(node)) = &mut self.process else { return Err(down_error(id)) };
+        let mut context = None;
+        match input {
+            BrokerInput::Produce(frame) => {
+                node.receive(CLIENT, Way::Request, frame, now_ms, out)?;
             }
-            Given::Disconnected(peer) => node.disconnected(peer, now_ms, out),
-            Given::Metadata(records) => {
+            BrokerInput::Message(request, connection) => {
+                context = Some(RequestContext { request, connection });
+                let Envelope { from, message, .. } = &request.envelope;
+                let is_request = Kind::of(message).is_request();
+                let direction = if is_request { Way::Request } else { Way::Response };
+                node.receive(peer(*from), direction, &request.frame, now_ms, out)?;
+            }
+            BrokerInput::Disconnected(peer) => node.disconnected(peer, now_ms, out),
+            BrokerInput::Metadata(records) => {
                 let image = self.unread.drain(..usize::from(records)).next_back();
-                let image = image.ok_or_else(|| Fault::not_enabled("no record was named"))?;
+                let image = image
+                    .ok_or_else(|| AdapterError::not_enabled("no metadata record to apply"))?;
                 self.applied = Some(Arc::clone(&image));
                 node.metadata(MetadataImage::clone(&image), now_ms, out);
             }
-            Given::CompleteProduces => node.complete_produces(now_ms, out),
-            Given::CheckLag => node.check_lag(now_ms, out),
-            Given::ResendProposal => node.resend_proposal(now_ms, out),
-            // However the clock was set, they have waited long enough.
-            Given::ExpireProduces => node.expire_produces(i64::MAX, out),
-            Given::DeleteRecords(to) => node.delete_records(Offset(to.into()), out),
+            BrokerInput::CompleteProduces => node.complete_produces(now_ms, out),
+            BrokerInput::CheckLag => node.check_lag(now_ms, out),
+            BrokerInput::ResendProposal => node.resend_proposal(now_ms, out),
+            // Past every deadline, even after a clock setback.
+            BrokerInput::ExpireProduces => node.expire_produces(i64::MAX, out),
+            BrokerInput::DeleteRecords(to) => node.delete_records(Offset(to.into()), out),
         }
-        route::read(id, out, answering)
+        decode_output(id, out, context)
     }
 
-    /// The same broker over a copy of its disk in memory.
-    fn twin(&self) -> Result<Broker<MemDisk>, Fault> {
+    fn in_memory(&self) -> Result<Broker<MemDisk>, AdapterError> {
         let Self { process, unread, applied, flush } = self;
         let process = match process {
             Some(Process::Up(node)) => {
@@ -174,94 +216,63 @@ impl<D: Storage> Broker<D> {
     }
 }
 
-impl<D: Storage> Cluster<D> {
-    /// Gives something to a broker that is up, and carries what it sends.
-    pub(super) fn give(&mut self, id: Id, given: Given<'_>, seen: &mut Seen) -> Result<(), Fault> {
-        let sent = self.run(id, given)?;
-        self.carry(id, sent, seen)
-    }
-
-    /// Gives something to a broker that is up, and says what it sends.
-    pub(super) fn run(&mut self, id: Id, given: Given<'_>) -> Result<Vec<Sent>, Fault> {
-        self.running(id)?;
-        self.touched |= 1 << id;
-        let (now_ms, mut out) = (self.time.now_ms(), std::mem::take(&mut self.out));
-        let broker = &mut self.brokers[usize::from(id) - 1];
-        let sent = match &self.memo {
-            Some(memo) => {
-                memo.run(broker, &(given, now_ms), |it| it.take(id, given, now_ms, &mut out))
-            }
-            None => broker.take(id, given, now_ms, &mut out),
-        };
-        self.out = out;
-        sent
-    }
-
-    /// Gives something to a twin of a broker that is up. Says what that sends, and what became of
-    /// it.
-    pub(super) fn give_to_twin(
-        &self,
-        id: Id,
-        given: Given<'_>,
-    ) -> Result<(Vec<Sent>, Fate), Fault> {
-        let (now_ms, exact_ms) = (self.time.now_ms(), self.time.exact_ms());
-        let broker = &self.brokers[usize::from(id) - 1];
-        let (sent, is_same) = if let Some(memo) = &self.memo {
-            let mut twin = broker.clone();
-            let take = |it: &mut Broker<D>| it.take(id, given, now_ms, &mut Vec::new());
-            let sent = memo.run(&mut twin, &(given, now_ms), take)?;
-            (sent, twin.view(exact_ms, Noting::On)? == broker.view(exact_ms, Noting::On)?)
-        } else {
-            let mut twin = Shared::new(broker.twin()?);
-            let before = twin.view(exact_ms, Noting::Off)?.into_owned();
-            let sent = twin.take(id, given, now_ms, &mut Vec::new())?;
-            (sent, *twin.view(exact_ms, Noting::Off)? == before)
-        };
-        Ok((sent, if is_same { Fate::Same } else { Fate::Changed }))
-    }
-
-    /// A broker that something else than [`Given`] happens to.
-    pub(super) fn broker(&mut self, id: Id) -> &mut Broker<D> {
-        self.touched |= 1 << id;
-        &mut self.brokers[usize::from(id) - 1]
-    }
-
-    /// The same, of a broker that is up.
-    pub(super) fn node(&mut self, id: Id) -> Result<&mut Node<D>, Fault> {
-        match &mut self.broker(id).process {
-            Some(Process::Up(node)) => Ok(node),
-            _ => Err(is_down(id)),
-        }
-    }
-
-    /// The node of a broker that is up, to look at.
-    pub(super) fn running(&self, id: Id) -> Result<&Node<D>, Fault> {
-        match &self.brokers[usize::from(id) - 1].process {
-            Some(Process::Up(node)) => Ok(node),
-            _ => Err(is_down(id)),
-        }
-    }
-
-    pub(super) fn is_up(&self, id: Id) -> bool {
-        self.running(id).is_ok()
-    }
-
-    /// The complete state of a broker.
-    pub fn observe(&self, id: Id) -> Result<BrokerView, Fault> {
-        self.view(id).map(Cow::into_owned)
-    }
-
-    /// The same, to look at.
-    pub(crate) fn view(&self, id: Id) -> Result<Cow<'_, BrokerView>, Fault> {
-        let noting = if self.memo.is_some() { Noting::On } else { Noting::Off };
-        let view = self.brokers[usize::from(id) - 1].view(self.time.exact_ms(), noting);
-        view.map_err(|fault| match fault {
-            Fault::Hidden(what) => Fault::Hidden(format!("b{id}: {what}")),
-            other => other,
-        })
-    }
+/// Values derived from a broker's current state.
+#[derive(Default)]
+pub(super) struct BrokerCache {
+    /// The fingerprint of its complete state without correlation ids.
+    pub whole: OnceLock<u64>,
+    /// The fingerprint with correlation ids: the memo's key.
+    pub state: OnceLock<u64>,
+    /// The core fingerprint, and the time for which it is valid.
+    pub core: OnceLock<(Option<i64>, u64)>,
+    /// The view, and the time for which it is valid. Cached only with a memo, where it is reused.
+    view: OnceLock<(Option<i64>, BrokerView)>,
+    consumers: OnceLock<ConsumerView>,
 }
 
-fn is_down(id: Id) -> Fault {
-    Fault::not_enabled(format!("b{id} is down"))
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Caching {
+    On,
+    Off,
+}
+
+impl<D: Storage> Shared<Broker<D>, BrokerCache> {
+    /// The complete state. `now_ms` decides which timestamps are recent; it is `None` with the slow
+    /// clock.
+    pub fn view(
+        &self,
+        now_ms: Option<i64>,
+        caching: Caching,
+    ) -> Result<Cow<'_, BrokerView>, AdapterError> {
+        let node = match &self.process {
+            Some(Process::Up(node)) => node,
+            Some(Process::Down(_, view)) => return Ok(Cow::Borrowed(view)),
+            None => {
+                return Err(AdapterError::Internal(
+                    "a broker was lost in a failed step".to_owned(),
+                ));
+            }
+        };
+        let cached = &self.cache().view;
+        if let Some((_, view)) = cached.get().filter(|(cached_at, _)| *cached_at == now_ms) {
+            return Ok(Cow::Borrowed(view));
+        }
+        let view = observe::broker_view(node, self.applied.as_deref(), now_ms)?;
+        let view = BrokerView { flushing: observe::flushing(node, self.flush)?, ..view };
+        if caching == Caching::Off || cached.get().is_some() {
+            return Ok(Cow::Owned(view));
+        }
+        Ok(Cow::Borrowed(&cached.get_or_init(|| (now_ms, view)).1))
+    }
+
+    /// What consumers can see, if the broker is a leader.
+    pub fn consumers(&self) -> Result<Option<ConsumerView>, AdapterError> {
+        let Some(Process::Up(node)) = &self.process else { return Ok(None) };
+        let cached = &self.cache().consumers;
+        if cached.get().is_none() && node.replica().leader().is_some() {
+            let view = ConsumerView::of(node.replica())?;
+            cached.get_or_init(|| view);
+        }
+        Ok(cached.get().copied())
+    }
 }

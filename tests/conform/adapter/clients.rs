@@ -1,50 +1,137 @@
-//! The producers: real Produce frames in, answers out.
+//! The producers and consumers, which send real requests to the brokers.
 
 use std::collections::BTreeMap;
 
 use klog::log::batch::{self, NewRecord};
-use klog::types::Offset;
+use klog::node::{ClientId, Outgoing, Peer, Way};
+use klog::replica::io::{Effect, FetchRequest, Input, OffsetSpec, RequestId};
+use klog::replica::{Replica, Role};
+use klog::types::{ErrorCode, Offset};
 use klog::wire::{self, CorrelationId};
 use klog_trace::action::Node as Id;
-use klog_trace::{Acks, ClientAnswer};
+use klog_trace::view::World;
+use klog_trace::{Acks, ClientAnswer, Message};
 
-use super::decode;
-use super::fault::{Fault, small};
-use super::{PARTITION, TOPIC};
+use super::broker::BrokerInput;
+use super::observe::{self, to_u8};
+use super::{AdapterError, Cluster, PARTITION, StepOutput, Storage, TOPIC, TOPIC_ID};
 
-/// Every produce has waited long enough whenever the environment says so (V4), and the node is
-/// asked at no other time.
+/// A produce times out when the environment says so (V4); deadlines are checked at no other time.
 const TIMEOUT_MS: i32 = 0;
 
-/// A produce that was sent and is not answered.
+/// An id that no other request uses.
+const REQUEST: RequestId = RequestId(u64::MAX);
+
+/// A connection separate from the producers'.
+const CONSUMER: Peer = Peer::Client(ClientId(2));
+
+/// A broker's response to a consumer's fetch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PollResult {
+    /// Kafka's error code; 0 is success.
+    pub error: i16,
+    /// The log start offset; 0 with any error other than 1, offset out of range.
+    pub log_start: u8,
+    /// The record values from the fetch position on.
+    pub values: Vec<u8>,
+}
+
+impl<D: Storage> Cluster<D> {
+    /// A producer sends the next value to a leader.
+    pub(super) fn produce(
+        &mut self,
+        broker: Id,
+        acks: Acks,
+        output: &mut StepOutput,
+    ) -> Result<(), AdapterError> {
+        self.budget.check_produce(self.clients.produced(), acks)?;
+        let node = self.running(broker)?;
+        if !matches!(node.replica().role(), Role::Leader(_)) {
+            return Err(AdapterError::not_enabled(format!(
+                "b{broker} is not a leader, so no client produces to it"
+            )));
+        }
+        let before = node.replica().leo();
+        let request = self.clients.next_request(acks)?;
+        let sent = self.execute(broker, BrokerInput::Produce(&request.frame))?;
+        let appended = self.running(broker)?.replica().leo() > before;
+        self.clients.on_handled(broker, &request, appended.then_some(before))?;
+        self.route(broker, sent, output)
+    }
+
+    /// Sends a consumer's Fetch and ListOffsets (N1, N2) to every leader that the last step may
+    /// have changed. The responses must match the offsets that the properties are evaluated on.
+    pub fn check_consumers(&self, model: &impl World) -> Result<(), AdapterError> {
+        for (id, broker) in (1..).zip(&self.brokers).filter(|(id, _)| self.may_have_changed(*id)) {
+            if let Some(ConsumerView { start, upto, end }) = broker.consumers()? {
+                let readable = model.readable(id);
+                let upto = upto.unwrap_or(start.min(readable));
+                compare_offsets(id, (upto, end), (readable, model.told_end(id)))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fetches from `position` as a consumer, through the wire protocol.
+    pub fn poll(&mut self, broker: Id, position: u8) -> Result<PollResult, AdapterError> {
+        let (id, now_ms) = (CorrelationId(0), self.time.now_ms());
+        let (mut frame, mut out) = (Vec::with_capacity(96), std::mem::take(&mut self.out));
+        wire::encode_request(&mut frame, id, None, &consumer_fetch(position));
+        let node = self.node(broker)?;
+        node.receive(CONSUMER, Way::Request, &frame, now_ms, &mut out)?;
+        let response = out.pop().filter(|_| out.is_empty());
+        out.clear();
+        self.out = out;
+        let Some(Outgoing::Frame { to: CONSUMER, way: Way::Response, bytes }) = response else {
+            return Err(AdapterError::hidden(format!(
+                "b{broker} responds to a consumer's fetch with {response:?}"
+            )));
+        };
+        // The decoder needs the equivalent follower fetch.
+        let request = Message::Fetch {
+            epoch: 0,
+            offset: position,
+            last_epoch: None,
+            broker_epoch: 0,
+            log_start: 0,
+        };
+        match observe::response(&request, &bytes)?.1 {
+            Message::FetchAnswer { error, log_start, records, .. } => {
+                let values = records.iter().map(|record| record.value).collect();
+                Ok(PollResult { error, log_start, values })
+            }
+            other => Err(AdapterError::hidden(format!("a consumer's fetch returns {other:?}"))),
+        }
+    }
+}
+
+/// A Produce request that awaits its response.
 #[derive(Clone, Copy, Debug)]
-struct Produced {
+struct PendingProduce {
     value: u8,
     /// Where the leader appended it; `None` if it did not.
     offset: Option<u8>,
 }
 
-/// A produce frame on its way to a broker.
-pub struct Sending {
-    /// The frame.
-    pub frame: Vec<u8>,
+struct ProduceFrame {
+    frame: Vec<u8>,
     id: CorrelationId,
     value: u8,
     acks: Acks,
 }
 
-/// Every client, behind one connection to each broker.
+/// All producers, with one connection to each broker.
 #[derive(Clone, Debug)]
-pub struct Clients {
+pub(super) struct Clients {
     next_value: u16,
     next_id: i32,
-    waiting: BTreeMap<(Id, CorrelationId), Produced>,
+    pending: BTreeMap<(Id, CorrelationId), PendingProduce>,
 }
 
 impl Clients {
-    /// No client has sent anything; the first value is 1.
+    /// Values are numbered from 1.
     pub fn new() -> Self {
-        Self { next_value: 1, next_id: 0, waiting: BTreeMap::new() }
+        Self { next_value: 1, next_id: 0, pending: BTreeMap::new() }
     }
 
     /// How many values were appended.
@@ -52,11 +139,11 @@ impl Clients {
         self.next_value - 1
     }
 
-    /// The frame that produces the next value.
-    pub fn send(&mut self, acks: Acks) -> Result<Sending, Fault> {
-        let value = small("value", self.next_value)?;
+    /// Encodes a Produce request for the next value.
+    fn next_request(&mut self, acks: Acks) -> Result<ProduceFrame, AdapterError> {
+        let value = to_u8("value", self.next_value)?;
         let record = NewRecord { value: Some(&[value]), ..NewRecord::default() };
-        let records = batch::build(&[record]).map_err(|e| Fault::Internal(e.to_string()))?;
+        let records = batch::build(&[record]).map_err(|e| AdapterError::Internal(e.to_string()))?;
         let request = wire::ProduceRequest {
             transactional_id: None,
             acks: match acks {
@@ -77,58 +164,161 @@ impl Clients {
         self.next_id += 1;
         let mut frame = Vec::with_capacity(160);
         wire::encode_request(&mut frame, id, None, &request);
-        Ok(Sending { frame, id, value, acks })
+        Ok(ProduceFrame { frame, id, value, acks })
     }
 
-    /// The broker has read the frame and has appended the record there, or has not. A value that
-    /// was refused is free for the next try.
-    pub fn taken(
+    /// Records where the broker appended the value, if it did. A rejected value is reused.
+    fn on_handled(
         &mut self,
         broker: Id,
-        sent: &Sending,
+        request: &ProduceFrame,
         appended: Option<Offset>,
-    ) -> Result<(), Fault> {
-        let &Sending { id, value, acks, .. } = sent;
-        let offset = appended.map(decode::offset).transpose()?;
+    ) -> Result<(), AdapterError> {
+        let &ProduceFrame { id, value, acks, .. } = request;
+        let offset = appended.map(observe::offset).transpose()?;
         if offset.is_some() {
             self.next_value += 1;
         }
         if acks != Acks::None {
-            let produced = Produced { value, offset };
-            self.waiting.insert((broker, id), produced);
+            let produce = PendingProduce { value, offset };
+            self.pending.insert((broker, id), produce);
         }
         Ok(())
     }
 
-    /// A broker answered.
+    /// Decodes a Produce response.
     ///
-    /// The wire says −1 for the offset beside any error, also for a record that was appended and
-    /// whose fate is not known. A trace says where it stands, so the offset it was seen to be
-    /// appended at is given here.
-    pub fn answered(&mut self, broker: Id, frame: &[u8]) -> Result<ClientAnswer, Fault> {
-        let damaged = |e| Fault::hidden(format!("an answer to a produce does not decode: {e}"));
-        let response = wire::decode_response(frame).map_err(damaged)?;
+    /// On the wire the offset is −1 with any error, even if the record was appended and its outcome
+    /// is unknown. A trace has the offset in that case too, so the observed one is returned.
+    pub fn on_response(&mut self, broker: Id, frame: &[u8]) -> Result<ClientAnswer, AdapterError> {
+        let malformed = |e| AdapterError::hidden(format!("cannot decode a Produce response: {e}"));
+        let response = wire::decode_response(frame).map_err(malformed)?;
         let id = response.correlation_id;
-        let body: wire::ProduceResponse<'_> = response.body().map_err(damaged)?;
-        let parts = body.topics.iter().flat_map(|topic| &topic.partitions);
-        let [part] = parts.collect::<Vec<_>>()[..] else {
-            return Err(Fault::hidden("an answer to a produce is not about one partition"));
+        let body: wire::ProduceResponse<'_> = response.body().map_err(malformed)?;
+        let partitions = body.topics.iter().flat_map(|topic| &topic.partitions);
+        let [partition] = partitions.collect::<Vec<_>>()[..] else {
+            return Err(AdapterError::hidden(
+                "a Produce response is not for exactly one partition",
+            ));
         };
-        let unasked = || Fault::hidden(format!("b{broker} answered produce {id} once too often"));
-        let produced = self.waiting.remove(&(broker, id)).ok_or_else(unasked)?;
-        let told = part.base_offset.map(decode::offset).transpose()?;
-        let error = part.error.code();
-        if told.is_some() && told != produced.offset || error == 0 && told.is_none() {
-            return Err(Fault::hidden(format!(
-                "b{broker} told the client offset {told:?} of a record that it appended at {:?}",
-                produced.offset
+        let unsolicited =
+            || AdapterError::hidden(format!("b{broker} responded twice to produce {id}"));
+        let produce = self.pending.remove(&(broker, id)).ok_or_else(unsolicited)?;
+        let reported = partition.base_offset.map(observe::offset).transpose()?;
+        let error = partition.error.code();
+        if reported.is_some() && reported != produce.offset || error == 0 && reported.is_none() {
+            return Err(AdapterError::hidden(format!(
+                "b{broker} reported offset {reported:?} for a record that it appended at {:?}",
+                produce.offset
             )));
         }
-        Ok(ClientAnswer { value: produced.value, error, offset: produced.offset })
+        Ok(ClientAnswer { value: produce.value, error, offset: produce.offset })
     }
 
-    /// The broker died: it answers nothing any more.
-    pub fn died(&mut self, broker: Id) {
-        self.waiting.retain(|(asked, _), _| *asked != broker);
+    /// Forgets the requests to a dead broker.
+    pub fn on_broker_down(&mut self, broker: Id) {
+        self.pending.retain(|(target, _), _| *target != broker);
+    }
+}
+
+/// The offsets that a leader exposes to consumers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ConsumerView {
+    start: u8,
+    /// The offset after the last record that a fetch from `start` returns, if it returns any.
+    upto: Option<u8>,
+    /// The latest offset by ListOffsets, if available.
+    end: Option<u8>,
+}
+
+impl ConsumerView {
+    /// Queries a clone, so that the leader is not affected.
+    pub fn of(leader: &Replica) -> Result<Self, AdapterError> {
+        let mut leader = leader.clone();
+        let start = observe::offset(leader.log().start)?;
+        Ok(Self { start, upto: read_upto(&mut leader)?, end: latest_offset(&mut leader)? })
+    }
+}
+
+fn read_upto(replica: &mut Replica) -> Result<Option<u8>, AdapterError> {
+    let fetch = FetchRequest {
+        replica_id: None,
+        broker_epoch: None,
+        current_epoch: None,
+        offset: replica.log().start,
+        last_fetched_epoch: None,
+        log_start: Offset(0),
+        max_bytes: u32::MAX,
+    };
+    let input = Input::Fetch { now_ms: 0, request: REQUEST, fetch };
+    match single_effect(replica, input) {
+        Some(Effect::AnswerFetch { error: ErrorCode::None, read, .. }) => {
+            read.map(|read| observe::offset(read.upto)).transpose()
+        }
+        other => Err(AdapterError::hidden(format!("a consumer's fetch returns {other:?}"))),
+    }
+}
+
+/// `None` while the leader withholds it (KIP-207).
+fn latest_offset(replica: &mut Replica) -> Result<Option<u8>, AdapterError> {
+    let input =
+        Input::ListOffset { request: REQUEST, current_epoch: None, wanted: OffsetSpec::Latest };
+    match single_effect(replica, input) {
+        Some(Effect::AnswerListOffset { error: ErrorCode::OffsetNotAvailable, .. }) => Ok(None),
+        Some(Effect::AnswerListOffset { error: ErrorCode::None, offset: Some(end), .. }) => {
+            observe::offset(end).map(Some)
+        }
+        other => Err(AdapterError::hidden(format!(
+            "ListOffsets for the latest offset returns {other:?}"
+        ))),
+    }
+}
+
+/// The effect of an input, if there is exactly one.
+fn single_effect(replica: &mut Replica, input: Input) -> Option<Effect> {
+    let mut effects = Vec::new();
+    replica.step(input, &mut effects);
+    effects.pop().filter(|_| effects.is_empty())
+}
+
+fn compare_offsets(
+    id: Id,
+    actual: (u8, Option<u8>),
+    expected: (u8, Option<u8>),
+) -> Result<(), AdapterError> {
+    if actual == expected {
+        return Ok(());
+    }
+    let describe = |(upto, end): (u8, Option<u8>)| match end {
+        Some(end) => format!("read up to {upto} and get the latest offset {end}"),
+        None => format!("read up to {upto} and get no latest offset"),
+    };
+    Err(AdapterError::hidden(format!(
+        "consumers of b{id} {}; they should {}",
+        describe(actual),
+        describe(expected)
+    )))
+}
+
+fn consumer_fetch(position: u8) -> wire::FetchRequest<'static> {
+    let partition = wire::FetchPartition {
+        partition: PARTITION,
+        current_leader_epoch: None,
+        fetch_offset: Offset(position.into()),
+        last_fetched_epoch: None,
+        log_start_offset: None,
+        partition_max_bytes: i32::MAX,
+    };
+    wire::FetchRequest {
+        max_wait_ms: 0,
+        min_bytes: 0,
+        max_bytes: i32::MAX,
+        isolation_level: wire::IsolationLevel::ReadUncommitted,
+        session_id: 0,
+        session_epoch: -1,
+        topics: vec![wire::FetchTopic { topic_id: TOPIC_ID, partitions: vec![partition] }],
+        forgotten_topics: Vec::new(),
+        rack_id: "",
+        replica_state: wire::ReplicaState::default(),
     }
 }

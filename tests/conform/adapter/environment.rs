@@ -1,83 +1,101 @@
-//! Deaths, restarts, and what an operator or the controller's sessions do.
+//! The actions of the environment, and their budgets: crashes, restarts, connection resets,
+//! fencing, admin operations, controller failover and the clock.
+
+use std::sync::Arc;
 
 use klog::controller::{ControllerInput, MoveOutcome};
-use klog::node::{ControllerOutput, Node, Peer, take_clean_shutdown};
+use klog::node::{ControllerOutput, Node, take_clean_shutdown};
 use klog::replica::Config;
 use klog::replica::io::BrokerState;
 use klog::types::{BrokerEpoch, BrokerId, Offset};
 use klog_trace::action::{CONTROLLER, Node as Id};
-use klog_trace::{BrokerView, Connection, Life, Role};
-
-use super::bag::Channel;
-use super::broker::Given;
-use super::decode;
-use super::doomed::peer;
-use super::fault::Fault;
-use super::observe;
-use super::{Alive, Broker, Cluster, Process, Seen, Storage, config, life_after};
 use klog_trace::message::Kind;
+use klog_trace::trace::{self, Bounds, Clock};
+use klog_trace::{Acks, Action, BrokerView, Connection, Life, Role};
+
+use super::broker::{Broker, BrokerInput, Process};
+use super::network::{Channel, peer};
+use super::{AdapterError, Cluster, StepOutput, Storage, config, observe};
+
+/// Whether a broker's process runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Alive {
+    Yes,
+    No,
+}
 
 impl<D: Storage> Cluster<D> {
-    /// The process dies, or the machine loses power and keeps so many records of the log. Power may
-    /// also go where the process is dead already.
-    pub(super) fn die(&mut self, id: Id, keep: Option<u8>) -> Result<(), Fault> {
+    /// The process crashes or, with `keep`, the machine loses power and that many records survive.
+    /// A broker that has already crashed can still lose power.
+    pub(super) fn crash(&mut self, id: Id, keep: Option<u8>) -> Result<(), AdapterError> {
         let kept = keep.map(|keep| Offset(keep.into()));
-        let (mut disk, life, kept) = match self.broker(id).process.take() {
+        let (mut disk, epoch, kept) = match self.broker(id).process.take() {
             Some(Process::Up(node)) => {
-                let life = node.replica().config().broker_epoch;
+                let epoch = node.replica().config().broker_epoch;
                 let bytes = bytes_kept(&node, id, kept)?;
-                (node.into_disk(), life, bytes)
+                (node.into_disk(), epoch, bytes)
             }
             Some(Process::Down(disk, view)) if view.life == Life::Crashed && kept.is_some() => {
-                let life = BrokerEpoch(view.broker_epoch.into());
+                let epoch = BrokerEpoch(view.broker_epoch.into());
                 let bytes = disk.with_copy(|copy| {
-                    let (node, _) = Node::open(copy, config(id, Config::new(life)))?;
+                    let (node, _) = Node::open(copy, config(id, Config::new(epoch)))?;
                     bytes_kept(&node, id, kept)
                 })?;
-                (disk, life, bytes)
+                (disk, epoch, bytes)
             }
-            _ => return Err(Fault::not_enabled(format!("b{id} is down"))),
+            _ => return Err(AdapterError::not_enabled(format!("b{id} is down"))),
         };
         if let Some(kept) = kept {
             disk.lose_power(&kept)?;
         }
-        self.is_down(id, disk, life, life_after(keep))
+        self.mark_down(
+            id,
+            disk,
+            epoch,
+            if keep.is_some() { Life::PowerLost } else { Life::Crashed },
+        )
     }
 
-    /// The broker flushes its log beside its other work. Here that is done at once; it hears of it
-    /// when it stops.
-    pub(super) fn flush(&mut self, id: Id) -> Result<(), Fault> {
+    /// Starts a background flush. It completes at once, but the node is notified only when it
+    /// stops.
+    pub(super) fn flush(&mut self, id: Id) -> Result<(), AdapterError> {
         let node = self.node(id)?;
-        let upto = decode::offset(node.replica().leo())?;
+        let upto = observe::offset(node.replica().leo())?;
         let file = node.begin_flush()?;
         node.disk_mut().sync_file(&file)?;
         self.broker(id).flush = Some(upto);
         Ok(())
     }
 
-    /// The process of a broker that shuts down ends in order (B5, D3).
-    pub(super) fn stop(&mut self, id: Id) -> Result<(), Fault> {
+    /// Completes a controlled shutdown: the process exits cleanly (B5, D3).
+    pub(super) fn stop(&mut self, id: Id) -> Result<(), AdapterError> {
         let node = self.node(id)?;
         let leads = node.replica().leader().is_some();
         let broker = BrokerId(id.into());
         let leads = leads || self.controller.controller().partition().leader == Some(broker);
         if leads || self.session(id) != Some(BrokerState::ShuttingDown) {
-            return Err(Fault::not_enabled(format!("b{id} may not stop yet")));
+            return Err(AdapterError::not_enabled(format!("b{id} may not stop yet")));
         }
         if self.broker(id).flush.take().is_some() {
             self.node(id)?.end_flush(Ok(()), &mut Vec::new());
         }
         let Some(Process::Up(node)) = self.broker(id).process.take() else {
-            return Err(Fault::Internal(format!("b{id} is gone")));
+            return Err(AdapterError::Internal(format!("b{id} is gone")));
         };
-        let life = node.replica().config().broker_epoch;
+        let epoch = node.replica().config().broker_epoch;
         let disk = node.shut_down()?;
-        self.is_down(id, disk, life, Life::Stopped)
+        self.mark_down(id, disk, epoch, Life::Stopped)
     }
 
-    /// A process is gone, and this disk is left of it.
-    fn is_down(&mut self, id: Id, disk: D, epoch: BrokerEpoch, life: Life) -> Result<(), Fault> {
-        let view = disk.with_copy(|copy| found(copy, id, epoch, life))?;
+    /// Replaces a process by the disk that it left, and updates the network and the clients.
+    fn mark_down(
+        &mut self,
+        id: Id,
+        disk: D,
+        epoch: BrokerEpoch,
+        life: Life,
+    ) -> Result<(), AdapterError> {
+        let view = disk.with_copy(|copy| recovered_view(copy, id, epoch, life))?;
         *self.broker(id) = Broker {
             process: Some(Process::Down(disk, Box::new(view))),
             unread: std::collections::VecDeque::new(),
@@ -85,140 +103,144 @@ impl<D: Storage> Cluster<D> {
             flush: None,
         };
         let up: Vec<Id> = (1..=self.brokers()).filter(|id| self.is_up(*id)).collect();
-        self.bag.died(id, |to| to == CONTROLLER || up.contains(&to));
-        self.clients.died(id);
-        self.doomed_died(id);
+        self.network.on_broker_down(id, |to| to == CONTROLLER || up.contains(&to));
+        self.clients.on_broker_down(id);
+        self.stale_on_broker_down(id);
         Ok(())
     }
 
-    /// An operator, or the retention, lets a leader forget the begin of its log (G5).
-    pub(super) fn delete_records(&mut self, id: Id, to: u8, seen: &mut Seen) -> Result<(), Fault> {
-        if self.running(id)?.replica().leader().is_none() {
-            return Err(Fault::not_enabled(format!("b{id} does not lead, and deletes nothing")));
-        }
-        self.give(id, Given::DeleteRecords(to), seen)
-    }
-
-    /// The connections between two running nodes break, and both ends hear of it.
-    pub(super) fn reset(&mut self, one: Id, other: Id, seen: &mut Seen) -> Result<(), Fault> {
-        self.bag.reset(one, other);
-        self.doomed_reset(one, other);
-        for (me, from) in [(one, other), (other, one)] {
-            if me != CONTROLLER {
-                let lost = if from == CONTROLLER { Peer::Controller } else { peer(from) };
-                self.give(me, Given::Disconnected(lost), seen)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// A new process over the same disk: it registers, learns its broker epoch and recovers.
-    pub(super) fn restart(&mut self, id: Id) -> Result<(), Fault> {
+    /// Starts a new process on the same disk: it registers, gets its broker epoch and recovers.
+    pub(super) fn restart(&mut self, id: Id) -> Result<(), AdapterError> {
         if self.is_up(id) {
-            return Err(Fault::not_enabled(format!("b{id} is up")));
+            return Err(AdapterError::not_enabled(format!("b{id} is up")));
         }
         let Some(Process::Down(disk, view)) = self.broker(id).process.take() else {
-            return Err(Fault::Internal(format!("b{id} is gone")));
+            return Err(AdapterError::Internal(format!("b{id} is gone")));
         };
         let broker = BrokerId(id.into());
         let clean_shutdown = disk.with_copy(|mut copy| Ok(take_clean_shutdown(&mut copy)?))?;
         let register = ControllerInput::Register { broker, clean_shutdown };
         self.controller.step(register, &mut self.controller_out);
-        let refusal = |output: &ControllerOutput| match output {
+        let is_rejection = |output: &ControllerOutput| match output {
             ControllerOutput::RegistrationRefused { broker: to, .. } => *to == broker,
             _ => false,
         };
-        if let Some(at) = self.controller_out.iter().position(refusal) {
-            // The process goes on trying, with what it has read off its disk (B1).
+        if let Some(at) = self.controller_out.iter().position(is_rejection) {
+            // The process keeps retrying with the clean-shutdown marker that it has read (B1).
             self.controller_out.remove(at);
             self.broker(id).process = Some(Process::Down(disk, view));
             return Ok(());
         }
         let mut disk = disk.reopened()?;
         take_clean_shutdown(&mut disk)?;
-        let told = |output: &ControllerOutput| match *output {
+        let assigned_epoch = |output: &ControllerOutput| match *output {
             ControllerOutput::Registered { broker: to, epoch } if to == broker => Some(epoch),
             _ => None,
         };
-        let at = self.controller_out.iter().position(|o| told(o).is_some());
+        let at = self.controller_out.iter().position(|o| assigned_epoch(o).is_some());
         let output = at.map(|at| self.controller_out.remove(at));
-        let unregistered = || Fault::hidden(format!("b{id} was not told its broker epoch"));
-        let life = output.as_ref().and_then(told).ok_or_else(unregistered)?;
-        let (node, _) = Node::open(disk, config(id, self.time.config(life)))?;
+        let unregistered =
+            || AdapterError::hidden(format!("b{id} was not assigned a broker epoch"));
+        let epoch = output.as_ref().and_then(assigned_epoch).ok_or_else(unregistered)?;
+        let (node, _) = Node::open(disk, config(id, self.time.config(epoch)))?;
         self.broker(id).process = Some(Process::Up(Box::new(node)));
-        self.ask_again(id)
+        self.check_fetch_retries(id)
     }
 
-    /// Every other broker is told that its connection to this one broke. It must ask again for what
-    /// its fetch asked, if that is still its fetch, and for nothing else.
+    /// Notifies every other broker that its connection to the restarted one broke. It must resend
+    /// its lost fetch, if that is still current, and nothing else.
     ///
-    /// Who has an answer of the former life yet to read has not seen the connection break.
-    fn ask_again(&mut self, id: Id) -> Result<(), Fault> {
+    /// A follower that still has a response of the previous incarnation to read has not seen the
+    /// disconnect yet.
+    fn check_fetch_retries(&mut self, id: Id) -> Result<(), AdapterError> {
         let others = (1..=self.brokers()).filter(|other| *other != id);
         for other in others.filter(|other| self.is_up(*other)).collect::<Vec<_>>() {
-            let line = |from, to, kind| Channel { from, to, connection: Connection::Open, kind };
-            let answers = line(id, other, Kind::FetchAnswer);
-            if !self.bag.is_empty(answers) || self.is_doomed_on(answers) {
+            let channel = |from, to, kind| Channel { from, to, connection: Connection::Open, kind };
+            let responses = channel(id, other, Kind::FetchAnswer);
+            if !self.network.is_empty(responses) || self.has_stale_on(responses) {
                 continue;
             }
-            let lost = self.bag.take_all(line(other, id, Kind::Fetch));
+            let lost = self.network.take_all(channel(other, id, Kind::Fetch));
             let lost: Vec<_> = lost.into_iter().map(|message| message.envelope.clone()).collect();
-            let mut seen = Seen::default();
-            self.give(other, Given::Disconnected(peer(id)), &mut seen)?;
-            if seen.sent != lost {
-                let what = format!("b{other} lost {lost:?} and asks {:?} instead", seen.sent);
-                return Err(Fault::hidden(what));
+            let mut output = StepOutput::default();
+            self.dispatch(other, BrokerInput::Disconnected(peer(id)), &mut output)?;
+            if output.sent != lost {
+                let what = format!("b{other} lost {lost:?} but resends {:?}", output.sent);
+                return Err(AdapterError::hidden(what));
             }
         }
         Ok(())
     }
 
-    pub(super) fn fence(&mut self, id: Id, alive: Alive) -> Result<(), Fault> {
+    /// The connections between two running nodes break, and both ends are notified.
+    pub(super) fn reset(
+        &mut self,
+        one: Id,
+        other: Id,
+        output: &mut StepOutput,
+    ) -> Result<(), AdapterError> {
+        self.network.reset(one, other);
+        self.stale_on_reset(one, other);
+        for (me, from) in [(one, other), (other, one)] {
+            if me != CONTROLLER {
+                self.dispatch(me, BrokerInput::Disconnected(peer(from)), output)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn fence(&mut self, id: Id, alive: Alive) -> Result<(), AdapterError> {
         let fenced = self.session(id) == Some(BrokerState::Fenced);
         if fenced || self.is_up(id) != (alive == Alive::Yes) {
             let what = if alive == Alive::Yes { "running" } else { "dead" };
-            return Err(Fault::not_enabled(format!("b{id} is not a {what} broker in a session")));
+            return Err(AdapterError::not_enabled(format!(
+                "b{id} is not a {what}, unfenced broker"
+            )));
         }
         let broker = BrokerId(id.into());
         self.controller.step(ControllerInput::SessionExpired { broker }, &mut self.controller_out);
         Ok(())
     }
 
-    pub(super) fn shut_down(&mut self, id: Id) -> Result<(), Fault> {
+    pub(super) fn shut_down(&mut self, id: Id) -> Result<(), AdapterError> {
         let epoch = self.running(id)?.replica().config().broker_epoch;
         if self.session(id) != Some(BrokerState::Active) {
-            return Err(Fault::not_enabled(format!("b{id} is not active")));
+            return Err(AdapterError::not_enabled(format!("b{id} is not active")));
         }
         let broker = BrokerId(id.into());
         self.controller.step(ControllerInput::ShutDown { broker, epoch }, &mut self.controller_out);
         Ok(())
     }
 
-    pub(super) fn change_min_isr(&mut self, to: u8) -> Result<(), Fault> {
+    pub(super) fn change_min_isr(&mut self, to: u8) -> Result<(), AdapterError> {
         let min_isr = u32::from(to);
         if min_isr == 0 || self.controller.controller().partition().min_isr == min_isr {
-            return Err(Fault::not_enabled(format!("{to} is no other minimum")));
+            return Err(AdapterError::not_enabled(format!(
+                "the min ISR cannot be changed to {to}"
+            )));
         }
         let change = ControllerInput::ChangeMinIsr { min_isr };
         self.controller.step(change, &mut self.controller_out);
         Ok(())
     }
 
-    pub(super) fn unfence(&mut self, id: Id) -> Result<(), Fault> {
+    pub(super) fn unfence(&mut self, id: Id) -> Result<(), AdapterError> {
         let replica = self.running(id)?.replica();
         let epoch = replica.config().broker_epoch;
         if *replica.role() == klog::replica::Role::Idle {
-            return Err(Fault::not_enabled(format!("b{id} has applied no metadata in this life")));
+            return Err(AdapterError::not_enabled(format!(
+                "b{id} has applied no metadata since it started"
+            )));
         }
         if self.session(id) != Some(BrokerState::Fenced) {
-            return Err(Fault::not_enabled(format!("b{id} is not fenced")));
+            return Err(AdapterError::not_enabled(format!("b{id} is not fenced")));
         }
         let broker = BrokerId(id.into());
         self.controller.step(ControllerInput::Unfence { broker, epoch }, &mut self.controller_out);
         Ok(())
     }
 
-    pub(super) fn move_leader(&mut self, to: Id) -> Result<(), Fault> {
+    pub(super) fn move_leader(&mut self, to: Id) -> Result<(), AdapterError> {
         let broker = BrokerId(to.into());
         self.controller.step(ControllerInput::MoveLeader { to: broker }, &mut self.controller_out);
         let moved = |output: &ControllerOutput| match *output {
@@ -229,45 +251,232 @@ impl<D: Storage> Cluster<D> {
         let output = at.map(|at| self.controller_out.remove(at));
         match output.as_ref().and_then(moved) {
             Some(MoveOutcome::Moved) => Ok(()),
-            Some(MoveOutcome::NotNeeded) => Err(Fault::not_enabled(format!("b{to} leads already"))),
+            Some(MoveOutcome::NotNeeded) => {
+                Err(AdapterError::not_enabled(format!("b{to} leads already")))
+            }
             Some(MoveOutcome::NotAvailable) | None => {
-                Err(Fault::not_enabled(format!("b{to} may not lead")))
+                Err(AdapterError::not_enabled(format!("b{to} may not lead")))
             }
         }
     }
 
-    /// Where the broker stands with the controller.
+    /// DeleteRecords or retention advances a leader's log start (G5).
+    pub(super) fn delete_records(
+        &mut self,
+        id: Id,
+        to: u8,
+        output: &mut StepOutput,
+    ) -> Result<(), AdapterError> {
+        if self.running(id)?.replica().leader().is_none() {
+            return Err(AdapterError::not_enabled(format!(
+                "b{id} is not a leader and cannot delete records"
+            )));
+        }
+        self.dispatch(id, BrokerInput::DeleteRecords(to), output)
+    }
+
+    /// A new controller takes over with the committed metadata, which here is all metadata.
+    pub(super) fn fail_over(&mut self) -> Result<(), AdapterError> {
+        if self.old_controller.is_some() {
+            return Err(AdapterError::not_enabled("there is an old controller already"));
+        }
+        let mut old = self.controller.clone();
+        old.replace();
+        self.old_controller = Some(old);
+        Ok(())
+    }
+
+    /// The old controller learns of the new one.
+    pub(super) fn step_down(&mut self) -> Result<(), AdapterError> {
+        let missing = || AdapterError::not_enabled("there is no old controller");
+        self.old_controller.take().map(drop).ok_or_else(missing)
+    }
+
+    /// The broker's registration state at the controller.
     fn session(&self, id: Id) -> Option<BrokerState> {
         let brokers = self.controller.controller().brokers();
         brokers.get(&BrokerId(id.into())).map(|b| b.state)
     }
 }
 
-/// The bytes of each file that hold the records kept.
+/// For each file, how many bytes hold the records below `kept`.
 fn bytes_kept<D: Storage>(
     node: &Node<D>,
     id: Id,
     kept: Option<Offset>,
-) -> Result<Option<Vec<(String, u64)>>, Fault> {
+) -> Result<Option<Vec<(String, u64)>>, AdapterError> {
     let leo = node.replica().leo();
     if kept.is_some_and(|kept| kept > leo) {
-        return Err(Fault::not_enabled(format!("b{id} has only {leo} records")));
+        return Err(AdapterError::not_enabled(format!("b{id} has only {leo} records")));
     }
     Ok(kept.map(|kept| node.log().bytes_below(kept)).transpose()?)
 }
 
-/// What a dead broker shows: what a recovery over a copy of its disk finds, and no high watermark.
-fn found<D: Storage>(
+/// The view of a dead broker: what recovery finds on a copy of its disk, with no high watermark.
+fn recovered_view<D: Storage>(
     mut copy: D,
     id: Id,
     epoch: BrokerEpoch,
     life: Life,
-) -> Result<BrokerView, Fault> {
+) -> Result<BrokerView, AdapterError> {
     if life == Life::Stopped {
-        // D3: nothing can be taken any more from one that stopped in order.
+        // D3: after a clean shutdown, a power loss must lose nothing.
         copy.lose_power(&[])?;
     }
     let (node, _) = Node::open(copy, config(id, Config::new(epoch)))?;
     let view = observe::broker_view(&node, None, None)?;
     Ok(BrokerView { life, role: Role::None, partition_epoch: 0, hw: 0, ..view })
+}
+
+/// More than `replica.lag.time.max.ms`.
+const JUMP_MS: i64 = 60_000;
+
+/// More than all jumps together, so a timestamp from before a setback stays in the future.
+const SETBACK_MS: i64 = 1 << 40;
+
+/// The one clock that every broker reads.
+#[derive(Clone, Debug)]
+pub(super) struct Time {
+    clock: Clock,
+    now_ms: i64,
+}
+
+impl Time {
+    pub fn new(clock: Clock) -> Self {
+        Self { clock, now_ms: 0 }
+    }
+
+    pub fn now_ms(&self) -> i64 {
+        self.now_ms
+    }
+
+    /// The time if the clock is exact. With the slow clock no timestamp counts as recent.
+    pub fn exact_ms(&self) -> Option<i64> {
+        (self.clock == Clock::Exact).then_some(self.now_ms)
+    }
+
+    /// The replica's configuration. With the slow clock, more than the lag limit may pass between
+    /// any two steps, so only a follower at the leader's LEO is caught up. A negative limit has
+    /// that effect without advancing time.
+    pub fn config(&self, broker_epoch: BrokerEpoch) -> Config {
+        let config = Config::new(broker_epoch);
+        match self.clock {
+            Clock::Slow => Config { lag_max_ms: -1, ..config },
+            Clock::Exact => config,
+        }
+    }
+
+    /// Executes a clock jump or setback.
+    pub fn shift(&mut self, action: Action) -> Result<(), AdapterError> {
+        self.check(action)?;
+        self.now_ms += if action == Action::ClockJump { JUMP_MS } else { -SETBACK_MS };
+        Ok(())
+    }
+
+    /// Checks that the action is enabled with this kind of clock.
+    pub fn check(&self, action: Action) -> Result<(), AdapterError> {
+        let slow = matches!(action, Action::LagCheck { .. });
+        if slow == (self.clock == Clock::Slow) {
+            return Ok(());
+        }
+        let clock = if slow { "exact" } else { "slow" };
+        Err(AdapterError::not_enabled(format!("the clock of the header's bounds is {clock}")))
+    }
+}
+
+/// What the trace's bounds still allow the environment and the producers to do.
+#[derive(Clone, Debug)]
+pub(super) struct Budget {
+    bounds: Arc<Bounds>,
+    left: [u8; trace::Budget::ALL.len()],
+}
+
+impl Budget {
+    pub fn of(bounds: &Bounds) -> Self {
+        Self { bounds: Arc::new(bounds.clone()), left: bounds.budgets() }
+    }
+
+    /// Charges an action to its budget. Recovery actions, such as a restart, are free.
+    pub fn spend(&mut self, action: Action) -> Result<(), AdapterError> {
+        let Some(budget) = trace::Budget::of(action) else { return Ok(()) };
+        let left = &mut self.left[budget as usize];
+        let spent = || {
+            let name = budget.words();
+            AdapterError::not_enabled(format!("the {name} of the header's bounds are spent"))
+        };
+        *left = left.checked_sub(1).ok_or_else(spent)?;
+        Ok(())
+    }
+
+    /// Checks that the bounds allow one more record with these acks.
+    pub fn check_produce(&self, produced: u16, acks: Acks) -> Result<(), AdapterError> {
+        if produced >= u16::from(self.bounds.records) {
+            Err(AdapterError::not_enabled(
+                "all records of the header's bounds are already produced",
+            ))
+        } else if !self.bounds.acks.contains(&acks) {
+            Err(AdapterError::not_enabled("the header's bounds do not allow these acks"))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_budget_is_spent_only_by_its_own_action() {
+        let broker = 1;
+        let kinds = [
+            Action::Move { to: broker },
+            Action::Crash { broker },
+            Action::PowerLoss { broker, keep: 0 },
+            Action::LagCheck { broker },
+            Action::Checkpoint { broker },
+            Action::FenceRunning { broker },
+            Action::ShutDown { broker },
+            Action::Reset { one: broker, other: 2 },
+            Action::ChangeMinIsr { to: 2 },
+            Action::TimeOut { broker },
+            Action::ClockJump,
+            Action::ClockSetback,
+            Action::DeleteRecords { broker, to: 1 },
+            Action::ControllerFailover,
+            Action::Flush { broker },
+        ];
+        assert_eq!(kinds.len(), trace::Budget::ALL.len());
+        let bounds = Bounds {
+            records: 2,
+            acks: vec![Acks::All],
+            moves: 1,
+            crashes: 1,
+            power_losses: 1,
+            lag_checks: 1,
+            checkpoints: 1,
+            fences: 1,
+            shutdowns: 1,
+            resets: 1,
+            min_isr_changes: 1,
+            timeouts: 1,
+            clock_jumps: 1,
+            clock_setbacks: 1,
+            deletions: 1,
+            controller_failovers: 1,
+            flushes: 1,
+            ..Bounds::NOTHING
+        };
+        let mut budget = Budget::of(&bounds);
+        for action in kinds {
+            assert_eq!(budget.spend(action), Ok(()), "{action}");
+        }
+        for action in kinds {
+            assert!(matches!(budget.spend(action), Err(AdapterError::NotEnabled(_))), "{action}");
+        }
+        assert_eq!(budget.spend(Action::Restart { broker }), Ok(()), "recovery is free");
+        assert_eq!(budget.check_produce(1, Acks::All), Ok(()));
+        assert!(budget.check_produce(2, Acks::All).is_err(), "both records are produced");
+        assert!(budget.check_produce(0, Acks::Leader).is_err(), "acks=1 is not in the bounds");
+    }
 }

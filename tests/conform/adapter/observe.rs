@@ -1,11 +1,16 @@
-//! The complete state of a real node, in the words of a trace.
+//! Translates the implementation into the trace format: node states into views, frames into
+//! messages.
 //!
-//! [`crate::exempt`] says of each field of the real replica whether it is compared here, checked
-//! against something that is compared, or exempt, and why.
+//! Frames go through the real decoders. A field that the trace format lacks must have the only
+//! value possible here; anything else is an [`AdapterError::Hidden`] difference. [`crate::exempt`]
+//! lists how each field of the replica is treated.
+
+use std::borrow::Cow;
+use std::fmt;
 
 use klog::controller::Controller;
 use klog::disk::Disk;
-use klog::log::hw_file;
+use klog::log::{batch, hw_file};
 use klog::node::{ControllerNode, Node};
 use klog::replica::io::{
     AlterPartitionRequest, BrokerImage, BrokerState, MetadataImage, PartitionImage,
@@ -14,49 +19,83 @@ use klog::replica::isr::{IsrState, Membership, Outcome};
 use klog::replica::pending::Waiting;
 use klog::replica::progress::Progress;
 use klog::replica::{self, Leader, Parts, Registration};
-use klog::types::{BrokerEpoch, BrokerId};
+use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
+use klog::wire::{self, CorrelationId, DecodeError};
+use klog_trace::action::Node as Id;
 use klog_trace::message::{Image, Member};
 use klog_trace::view::{self, BrokerState as State, Flushing, Session};
-use klog_trace::{BrokerView, ControllerView, Life, Record, Role};
+use klog_trace::{BrokerView, ControllerView, EpochStart, Life, Message, Record, Role};
 
-use super::decode::{broker, epoch, epoch_start, life, offset, record};
-use super::fault::{Fault, small};
-use super::{PARTITION, TOPIC};
+use super::broker::Caching;
+use super::{AdapterError, Cluster, PARTITION, Storage, TOPIC, TOPIC_ID};
 
-/// Holds, or the replica contradicts what it was told.
-fn check(holds: bool, what: &str) -> Result<(), Fault> {
-    if holds { Ok(()) } else { Err(Fault::hidden(what)) }
+impl<D: Storage> Cluster<D> {
+    /// The complete state of a broker.
+    pub fn observe(&self, id: Id) -> Result<BrokerView, AdapterError> {
+        self.view(id).map(Cow::into_owned)
+    }
+
+    /// Like [`Self::observe`], but borrows a cached view.
+    pub(crate) fn view(&self, id: Id) -> Result<Cow<'_, BrokerView>, AdapterError> {
+        let caching = if self.memo.is_some() { Caching::On } else { Caching::Off };
+        let view = self.brokers[usize::from(id) - 1].view(self.time.exact_ms(), caching);
+        view.map_err(|error| match error {
+            AdapterError::Hidden(what) => AdapterError::Hidden(format!("b{id}: {what}")),
+            other => other,
+        })
+    }
+
+    /// The complete state of the controller.
+    pub fn observe_controller(&self) -> Result<ControllerView, AdapterError> {
+        self.controller_view().map(Cow::into_owned)
+    }
+
+    /// Like [`Self::observe_controller`], but borrows a cached view.
+    pub(crate) fn controller_view(&self) -> Result<Cow<'_, ControllerView>, AdapterError> {
+        let old = self.old_controller.as_deref();
+        let view = || controller_view(&self.controller, old);
+        let cached = &self.controller.cache().view;
+        if old.is_some() {
+            return view().map(Cow::Owned);
+        }
+        if cached.get().is_none() {
+            // Worth caching: many clusters share a controller.
+            let view = view()?;
+            cached.get_or_init(|| view);
+        }
+        Ok(Cow::Borrowed(cached.get().expect("just cached")))
+    }
 }
 
-/// The state of a broker that is up, and that applied this metadata image last in this life. What
-/// is recent is said by an exact clock only, so by its time, or none where it is slow.
-pub fn broker_view<D: Disk>(
+/// The view of a running broker. `image` is the last metadata that this incarnation applied.
+/// `now_ms` decides which timestamps are recent; it is `None` with the slow clock.
+pub(super) fn broker_view<D: Disk>(
     node: &Node<D>,
     image: Option<&MetadataImage>,
     now_ms: Option<i64>,
-) -> Result<BrokerView, Fault> {
+) -> Result<BrokerView, AdapterError> {
     if let Some(why) = node.failure() {
-        return Err(Fault::Internal(why.to_owned()));
+        return Err(AdapterError::Internal(why.to_owned()));
     }
     let parts = node.replica().parts();
-    check_hidden(&parts, image)?;
+    check_against_metadata(&parts, image)?;
     let log = log(node)?;
-    check(parts.log.leo.0 == log.len() as u64, "the LEO is another than the number of records")?;
+    check(parts.log.leo.0 == log.len() as u64, "the LEO differs from the number of records")?;
     let registration = parts.registration;
     let epochs = parts.log.epochs.entries().iter();
     Ok(BrokerView {
         life: Life::Up,
-        broker_epoch: life(parts.config.broker_epoch)?,
+        broker_epoch: broker_epoch_of(parts.config.broker_epoch)?,
         role: role(&parts, now_ms)?,
         partition_epoch: registration
-            .map_or(Ok(0), |known| small("partition epoch", known.partition_epoch.0))?,
+            .map_or(Ok(0), |known| to_u8("partition epoch", known.partition_epoch.0))?,
         epochs: epochs
             .map(|&(epoch, start)| epoch_start(epoch, start))
             .collect::<Result<_, _>>()?,
         hw: offset(parts.log.hw)?,
         hw_checkpoint: hw_checkpoint(node.log().disk())?,
         proposed_at: parts.in_flight.map(proposed_at).transpose()?,
-        waiting: waiting(&parts, &log)?,
+        waiting: delayed_produces(&parts, &log)?,
         log_start: offset(parts.log.start)?,
         diverged: None,
         cut_off: Vec::new(),
@@ -65,26 +104,31 @@ pub fn broker_view<D: Disk>(
     })
 }
 
-/// The flush that runs and began at this LEO, if the broker knows of one.
-pub fn flushing<D: Disk>(node: &Node<D>, began: Option<u8>) -> Result<Option<Flushing>, Fault> {
+/// The flush in progress, if any, which began at the LEO `began`.
+pub(super) fn flushing<D: Disk>(
+    node: &Node<D>,
+    began: Option<u8>,
+) -> Result<Option<Flushing>, AdapterError> {
     let running = began.zip(node.log().flushing());
     running.map(|(upto, uncut)| Ok(Flushing { upto, uncut: offset(uncut)? })).transpose()
 }
 
-/// Every record of the log, read from the disk, after the places of those before its start.
-fn log<D: Disk>(node: &Node<D>) -> Result<Vec<Record>, Fault> {
+/// Every record on disk, preceded by placeholders for those below the log start.
+fn log<D: Disk>(node: &Node<D>) -> Result<Vec<Record>, AdapterError> {
     let log = node.log();
     let mut records = vec![Record::DELETED; offset(log.start())?.into()];
-    let mut strange = None;
-    log.for_each_record(log.start(), log.leo(), |stamp, found| match record(stamp, found) {
-        Ok(found) => records.push(found),
-        Err(fault) => strange = strange.take().or(Some(fault)),
+    let mut first_error = None;
+    log.for_each_record(log.start(), log.leo(), |leader_epoch, found| {
+        match record(leader_epoch, found) {
+            Ok(found) => records.push(found),
+            Err(error) => first_error = first_error.take().or(Some(error)),
+        }
     })?;
-    strange.map_or(Ok(records), Err)
+    first_error.map_or(Ok(records), Err)
 }
 
 /// The checkpointed high watermark; 0 if there is none.
-fn hw_checkpoint<D: Disk>(disk: &D) -> Result<u8, Fault> {
+fn hw_checkpoint<D: Disk>(disk: &D) -> Result<u8, AdapterError> {
     let offsets = hw_file::read(disk, hw_file::HW_FILE)?;
     let ours = offsets
         .into_iter()
@@ -92,46 +136,49 @@ fn hw_checkpoint<D: Disk>(disk: &D) -> Result<u8, Fault> {
     ours.map_or(Ok(0), |(_, hw)| offset(hw))
 }
 
-/// What has no word in a trace, and must follow from what has.
-fn check_hidden(parts: &Parts<'_>, image: Option<&MetadataImage>) -> Result<(), Fault> {
+/// Checks the state that a view omits because it must equal the applied metadata.
+fn check_against_metadata(
+    parts: &Parts<'_>,
+    image: Option<&MetadataImage>,
+) -> Result<(), AdapterError> {
     let Some(image) = image else {
         return check(
             parts.registration.is_none() && parts.brokers.is_empty(),
-            "it knows metadata that it did not apply in this life",
+            "it has metadata that this incarnation did not apply",
         );
     };
     check(
         *parts.brokers == image.brokers,
-        "it knows the brokers otherwise than its metadata does",
+        "its broker registrations differ from the applied metadata",
     )?;
     parts.registration.map_or(Ok(()), |registration| {
         let Registration { leader: _, leader_epoch: _, partition_epoch: _, replicas, min_isr } =
             registration;
         check(
             *replicas == image.partition.replicas && *min_isr == image.partition.min_isr,
-            "it knows the assignment otherwise than its metadata does",
+            "its replicas or min ISR differ from the applied metadata",
         )
     })
 }
 
-/// Where a proposal was made: leader epoch and partition epoch.
-fn proposed_at(proposal: &AlterPartitionRequest) -> Result<(u8, u8), Fault> {
-    let partition_epoch = small("partition epoch", proposal.partition_epoch.0)?;
+/// The leader epoch and partition epoch of a proposal.
+fn proposed_at(proposal: &AlterPartitionRequest) -> Result<(u8, u8), AdapterError> {
+    let partition_epoch = to_u8("partition epoch", proposal.partition_epoch.0)?;
     Ok((epoch(proposal.leader_epoch)?, partition_epoch))
 }
 
-fn role(parts: &Parts<'_>, now_ms: Option<i64>) -> Result<Role, Fault> {
+fn role(parts: &Parts<'_>, now_ms: Option<i64>) -> Result<Role, AdapterError> {
     match (parts.role, parts.registration) {
         (replica::Role::Idle, _) => Ok(Role::None),
         (replica::Role::Follower, Some(known)) => Ok(Role::Follower {
             epoch: epoch(known.leader_epoch)?,
             leader: known.leader.map(broker).transpose()?,
-            // It asks with its fetch.
+            // There is no truncation phase: divergence is detected by Fetch.
             truncating: false,
         }),
         (replica::Role::Leader(leading), Some(known)) => leader(parts, known, leading, now_ms),
-        (replica::Role::Failed, _) => Err(Fault::Internal("a write failed".to_owned())),
-        (_, None) => Err(Fault::hidden("a role without a registration")),
+        (replica::Role::Failed, _) => Err(AdapterError::Internal("a write failed".to_owned())),
+        (_, None) => Err(AdapterError::hidden("a role without a registration")),
     }
 }
 
@@ -140,10 +187,10 @@ fn leader(
     registration: &Registration,
     leading: &Leader,
     now_ms: Option<i64>,
-) -> Result<Role, Fault> {
+) -> Result<Role, AdapterError> {
     let Leader { epoch_start, isr, waiting: _ } = leading;
     let IsrState { leader, membership, followers } = isr;
-    check(*leader == parts.id, "another leads in its place")?;
+    check(*leader == parts.id, "its ISR state names another leader")?;
     let committed = membership.committed().iter().copied();
     Ok(Role::Leader {
         epoch: epoch(registration.leader_epoch)?,
@@ -154,7 +201,7 @@ fn leader(
             .iter()
             .map(|(id, progress)| follower(parts, *id, progress, now_ms))
             .collect::<Result<_, _>>()?,
-        min_isr: small("min ISR", registration.min_isr)?,
+        min_isr: to_u8("min ISR", registration.min_isr)?,
         known: states(parts.brokers.iter())?,
     })
 }
@@ -164,10 +211,10 @@ fn follower(
     id: BrokerId,
     progress: &Progress,
     now_ms: Option<i64>,
-) -> Result<view::Progress, Fault> {
+) -> Result<view::Progress, AdapterError> {
     let Progress { leo, leader_leo_at_fetch, last_fetch_ms, last_caught_up_ms, broker_epoch } =
         *progress;
-    let heard = |now_ms: i64| -> Result<view::Heard, Fault> {
+    let heard = |now_ms: i64| -> Result<view::Heard, AdapterError> {
         let limit_ms = parts.config.lag_max_ms;
         let recent =
             |at: Option<i64>| at.is_some_and(|at| (now_ms - limit_ms..=now_ms).contains(&at));
@@ -180,42 +227,42 @@ fn follower(
     Ok(view::Progress {
         broker: broker(id)?,
         leo: leo.map(offset).transpose()?,
-        broker_epoch: broker_epoch.map(life).transpose()?,
+        broker_epoch: broker_epoch.map(broker_epoch_of).transpose()?,
         heard: now_ms.map(heard).transpose()?,
     })
 }
 
-/// The produces that wait; only a leader's do.
-fn waiting(parts: &Parts<'_>, log: &[Record]) -> Result<Vec<view::Waiting>, Fault> {
+/// Empty unless the broker is a leader.
+fn delayed_produces(parts: &Parts<'_>, log: &[Record]) -> Result<Vec<view::Waiting>, AdapterError> {
     let (replica::Role::Leader(leading), Some(known)) = (parts.role, parts.registration) else {
         return Ok(Vec::new());
     };
-    leading.waiting.values().map(|produce| waits(known, produce, log)).collect()
+    leading.waiting.values().map(|produce| delayed_produce(known, produce, log)).collect()
 }
 
-fn waits(
+fn delayed_produce(
     registration: &Registration,
     produce: &Waiting,
     log: &[Record],
-) -> Result<view::Waiting, Fault> {
+) -> Result<view::Waiting, AdapterError> {
     let Waiting { base, required, epoch: of, deadline_ms: _ } = *produce;
     check(
         required.0 == base.0 + 1 && of == registration.leader_epoch,
-        "a waiting produce of another epoch, or of more than one record",
+        "a delayed produce of another epoch, or of more than one record",
     )?;
     let at = offset(base)?;
     let record = log.get(usize::from(at));
-    let lost = || Fault::hidden("a produce waits for a record that is not in the log");
+    let lost = || AdapterError::hidden("a produce waits for a record that is not in the log");
     let value = record.ok_or_else(lost)?.value;
     Ok(view::Waiting { offset: at, value, epoch: epoch(of)? })
 }
 
-/// The open proposal.
+/// The pending ISR proposal.
 fn pending(
     parts: &Parts<'_>,
     registration: &Registration,
     membership: &Membership,
-) -> Result<Option<view::Proposal>, Fault> {
+) -> Result<Option<view::Proposal>, AdapterError> {
     let Membership::Pending { isr: _, proposal, outcome } = membership else {
         return Ok(None);
     };
@@ -224,19 +271,19 @@ fn pending(
         broker_epoch,
         leader_epoch,
         partition_epoch,
-        isr: wanted,
+        isr: members,
     } = proposal;
     check(
         (*proposer, *broker_epoch) == (parts.id, parts.config.broker_epoch)
             && (*leader_epoch, *partition_epoch)
                 == (registration.leader_epoch, registration.partition_epoch),
-        "an open proposal of another life or epoch",
+        "a pending proposal with a stale broker, leader or partition epoch",
     )?;
-    let member = |&(id, of): &(BrokerId, Option<BrokerEpoch>)| -> Result<Member, Fault> {
-        Ok((broker(id)?, of.map(life).transpose()?))
+    let member = |&(id, of): &(BrokerId, Option<BrokerEpoch>)| -> Result<Member, AdapterError> {
+        Ok((broker(id)?, of.map(broker_epoch_of).transpose()?))
     };
     Ok(Some(view::Proposal {
-        isr: wanted.iter().map(member).collect::<Result<_, _>>()?,
+        isr: members.iter().map(member).collect::<Result<_, _>>()?,
         outcome: match outcome {
             Outcome::Open => view::Outcome::Open,
             Outcome::Unknown => view::Outcome::Unknown,
@@ -247,7 +294,7 @@ fn pending(
 /// The registrations, broker 1 first.
 fn states<'a>(
     brokers: impl Iterator<Item = (&'a BrokerId, &'a BrokerImage)>,
-) -> Result<Vec<State>, Fault> {
+) -> Result<Vec<State>, AdapterError> {
     (1..)
         .zip(brokers)
         .map(|(number, (id, image))| {
@@ -258,25 +305,25 @@ fn states<'a>(
                 BrokerState::Fenced => Session::Fenced,
                 BrokerState::ShuttingDown => Session::ShuttingDown,
             };
-            Ok(State { epoch: life(epoch)?, state })
+            Ok(State { epoch: broker_epoch_of(epoch)?, state })
         })
         .collect()
 }
 
-/// The state of the controller, and of one before it that does not know that it was replaced.
-pub fn controller_view(
+/// `old` is a previous controller that does not know yet that it was replaced.
+fn controller_view(
     node: &ControllerNode,
     old: Option<&ControllerNode>,
-) -> Result<ControllerView, Fault> {
+) -> Result<ControllerView, AdapterError> {
     let controller = node.controller();
     Ok(ControllerView {
         image: controller_image(controller)?,
-        last_broker_epoch: life(controller.last_broker_epoch())?,
+        last_broker_epoch: broker_epoch_of(controller.last_broker_epoch())?,
         old: old.map(|old| controller_image(old.controller())).transpose()?,
     })
 }
 
-fn controller_image(controller: &Controller) -> Result<Image, Fault> {
+fn controller_image(controller: &Controller) -> Result<Image, AdapterError> {
     let PartitionImage {
         leader,
         leader_epoch,
@@ -293,11 +340,224 @@ fn controller_image(controller: &Controller) -> Result<Image, Fault> {
     Ok(Image {
         leader: leader.map(broker).transpose()?,
         leader_epoch: epoch(*leader_epoch)?,
-        partition_epoch: small("partition epoch", partition_epoch.0)?,
+        partition_epoch: to_u8("partition epoch", partition_epoch.0)?,
         isr: brokers(isr)?,
         elr: brokers(elr)?,
         last_leader: last_leader.map(broker).transpose()?,
-        min_isr: small("min ISR", *min_isr)?,
+        min_isr: to_u8("min ISR", *min_isr)?,
         brokers: states(controller.brokers().iter())?,
     })
+}
+
+/// Decodes a request sent by broker `from`.
+pub(super) fn request(from: Id, frame: &[u8]) -> Result<(CorrelationId, Message), AdapterError> {
+    let (header, request) = wire::decode_request(frame).map_err(undecodable)?;
+    let message = match request {
+        wire::Request::Fetch(fetch) => self::fetch(from, fetch)?,
+        wire::Request::AlterPartition(alter) => alter_partition(from, alter)?,
+        other => return Err(AdapterError::hidden(format!("a broker sent {other:?}"))),
+    };
+    Ok((header.correlation_id, message))
+}
+
+fn fetch(from: Id, fetch: wire::FetchRequest<'_>) -> Result<Message, AdapterError> {
+    let wire::ReplicaState { replica_id, replica_epoch } = fetch.replica_state;
+    check(replica_id == Some(BrokerId(from.into())), "a fetch with another broker's id")?;
+    let topic = only("a fetch", fetch.topics)?;
+    let partition = only("a fetch", topic.partitions)?;
+    check(
+        (topic.topic_id, partition.partition) == (TOPIC_ID, PARTITION),
+        "a fetch for another partition",
+    )?;
+    let missing = "a fetch without an epoch or a log start";
+    Ok(Message::Fetch {
+        epoch: epoch(partition.current_leader_epoch.ok_or(AdapterError::hidden(missing))?)?,
+        offset: offset(partition.fetch_offset)?,
+        last_epoch: partition.last_fetched_epoch.map(epoch).transpose()?,
+        broker_epoch: broker_epoch_of(replica_epoch.ok_or(AdapterError::hidden(missing))?)?,
+        log_start: offset(partition.log_start_offset.ok_or(AdapterError::hidden(missing))?)?,
+    })
+}
+
+fn alter_partition(from: Id, alter: wire::AlterPartitionRequest) -> Result<Message, AdapterError> {
+    check(alter.broker_id == BrokerId(from.into()), "an AlterPartition with another broker's id")?;
+    let topic = only("an AlterPartition", alter.topics)?;
+    let partition = only("an AlterPartition", topic.partitions)?;
+    check(
+        (topic.topic_id, partition.partition) == (TOPIC_ID, PARTITION),
+        "an AlterPartition for another partition",
+    )?;
+    let member = |m: &wire::IsrMember| -> Result<Member, AdapterError> {
+        Ok((broker(m.broker_id)?, m.broker_epoch.map(broker_epoch_of).transpose()?))
+    };
+    Ok(Message::AlterPartition {
+        broker_epoch: broker_epoch_of(alter.broker_epoch)?,
+        leader_epoch: epoch(partition.leader_epoch)?,
+        partition_epoch: to_u8("partition epoch", partition.partition_epoch.0)?,
+        isr: partition.new_isr.iter().map(member).collect::<Result<_, _>>()?,
+    })
+}
+
+/// Decodes the response to `request`.
+pub(super) fn response(
+    request: &Message,
+    frame: &[u8],
+) -> Result<(CorrelationId, Message), AdapterError> {
+    let response = wire::decode_response(frame).map_err(undecodable)?;
+    let id = response.correlation_id;
+    let message = match *request {
+        Message::Fetch { epoch, offset, .. } => {
+            fetch_response((epoch, offset), response.body().map_err(undecodable)?)?
+        }
+        Message::AlterPartition { leader_epoch, partition_epoch, .. } => {
+            let of = (leader_epoch, partition_epoch);
+            alter_partition_response(of, response.body().map_err(undecodable)?)?
+        }
+        Message::EpochEnd { .. } => {
+            return Err(AdapterError::hidden(
+                "a broker sent OffsetsForLeaderEpoch, but it finds divergence by Fetch",
+            ));
+        }
+        Message::FetchAnswer { .. }
+        | Message::EpochEndAnswer { .. }
+        | Message::AlterPartitionAnswer { .. } => {
+            return Err(AdapterError::hidden("a response to a response"));
+        }
+    };
+    Ok((id, message))
+}
+
+fn fetch_response(
+    (of_epoch, of_offset): (u8, u8),
+    response: wire::FetchResponse<'_>,
+) -> Result<Message, AdapterError> {
+    check(response.error == ErrorCode::None, "a top-level error in a fetch response")?;
+    let partition = only("a response", only("a response", response.topics)?.partitions)?;
+    let rejected = partition.error != ErrorCode::None;
+    // With any other error, the follower ignores the log start.
+    let has_log_start = matches!(partition.error, ErrorCode::None | ErrorCode::OffsetOutOfRange);
+    let log_start = partition.log_start_offset.filter(|_| has_log_start);
+    check(log_start.is_some() == has_log_start, "a fetch response without a log start")?;
+    // With an error, the follower ignores the high watermark, and a trace has 0.
+    let hw = match partition.high_watermark.filter(|_| !rejected) {
+        Some(hw) => offset(hw)?,
+        None if rejected => 0,
+        None => return Err(AdapterError::hidden("a fetch response without a high watermark")),
+    };
+    let diverging = partition.diverging_epoch;
+    Ok(Message::FetchAnswer {
+        of_epoch,
+        of_offset,
+        error: partition.error.code(),
+        hw,
+        log_start: log_start.map_or(Ok(0), offset)?,
+        records: records(of_offset, partition.records.unwrap_or_default())?,
+        diverging: diverging.map(|end| epoch_start(end.epoch, end.end_offset)).transpose()?,
+    })
+}
+
+/// The records of a fetch response, whose offsets must be consecutive from `first`.
+fn records(first: u8, mut bytes: &[u8]) -> Result<Vec<Record>, AdapterError> {
+    let mut records = Vec::new();
+    let malformed = |e| AdapterError::hidden(format!("records in a fetch response: expected {e}"));
+    while !bytes.is_empty() {
+        let header = batch::verify(bytes).map_err(malformed)?;
+        let (one, rest) = bytes.split_at(header.bytes as usize);
+        let leader_epoch =
+            header.leader_epoch.ok_or(AdapterError::hidden("a batch without a leader epoch"))?;
+        for record in batch::records(one).map_err(malformed)? {
+            let record = record.map_err(malformed)?;
+            check(
+                record.offset.0 == u64::from(first) + records.len() as u64,
+                "a gap between the records of a fetch response",
+            )?;
+            records.push(self::record(leader_epoch, &record)?);
+        }
+        bytes = rest;
+    }
+    Ok(records)
+}
+
+fn record(leader_epoch: Epoch, record: &batch::Record<'_>) -> Result<Record, AdapterError> {
+    match record.value {
+        Some(&[value]) => Ok((epoch(leader_epoch)?, value).into()),
+        other => Err(AdapterError::hidden(format!("no producer sent the record value {other:?}"))),
+    }
+}
+
+fn alter_partition_response(
+    (of_leader_epoch, of_partition_epoch): (u8, u8),
+    response: wire::AlterPartitionResponse,
+) -> Result<Message, AdapterError> {
+    let rejected = |error: ErrorCode| Message::AlterPartitionAnswer {
+        of_leader_epoch,
+        of_partition_epoch,
+        error: error.code(),
+        leader_epoch: 0,
+        partition_epoch: 0,
+        isr: Vec::new(),
+    };
+    if response.error != ErrorCode::None {
+        return Ok(rejected(response.error));
+    }
+    let partition = only("a response", only("a response", response.topics)?.partitions)?;
+    if partition.error != ErrorCode::None {
+        return Ok(rejected(partition.error));
+    }
+    let missing = AdapterError::hidden("an AlterPartition response without a leader epoch");
+    Ok(Message::AlterPartitionAnswer {
+        of_leader_epoch,
+        of_partition_epoch,
+        error: 0,
+        leader_epoch: epoch(partition.leader_epoch.ok_or(missing)?)?,
+        partition_epoch: to_u8("partition epoch", partition.partition_epoch.0)?,
+        isr: partition.isr.into_iter().map(broker).collect::<Result<_, _>>()?,
+    })
+}
+
+fn undecodable(error: DecodeError) -> AdapterError {
+    AdapterError::hidden(format!("cannot decode a frame of the implementation: {error}"))
+}
+
+/// Fails with a hidden difference unless the condition holds.
+fn check(holds: bool, what: &str) -> Result<(), AdapterError> {
+    if holds { Ok(()) } else { Err(AdapterError::hidden(what)) }
+}
+
+/// The only topic or partition of a message.
+fn only<T>(what: &str, items: Vec<T>) -> Result<T, AdapterError> {
+    let mut items = items.into_iter();
+    match (items.next(), items.next()) {
+        (Some(item), None) => Ok(item),
+        _ => Err(AdapterError::hidden(format!("{what} is not for exactly one partition"))),
+    }
+}
+
+pub(super) fn broker(id: BrokerId) -> Result<Id, AdapterError> {
+    to_u8("broker", id.0)
+}
+
+fn epoch(epoch: Epoch) -> Result<u8, AdapterError> {
+    to_u8("leader epoch", epoch.0)
+}
+
+pub(super) fn offset(offset: Offset) -> Result<u8, AdapterError> {
+    to_u8("offset", offset.0)
+}
+
+fn broker_epoch_of(epoch: BrokerEpoch) -> Result<u8, AdapterError> {
+    to_u8("broker epoch", epoch.0)
+}
+
+fn epoch_start(of: Epoch, at: Offset) -> Result<EpochStart, AdapterError> {
+    Ok((epoch(of)?, offset(at)?).into())
+}
+
+/// Narrows a number of the implementation to the `u8` that traces use.
+pub(super) fn to_u8<N>(what: &str, number: N) -> Result<u8, AdapterError>
+where
+    N: Copy + fmt::Display + TryInto<u8>,
+{
+    let too_big = |_| AdapterError::hidden(format!("{what} {number} does not fit a trace"));
+    number.try_into().map_err(too_big)
 }

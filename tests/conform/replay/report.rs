@@ -1,4 +1,4 @@
-//! What a failed replay says.
+//! Why a replay failed, and how that is reported.
 
 use std::fmt::{self, Write as _};
 
@@ -7,22 +7,22 @@ use klog_trace::diff::Difference;
 use klog_trace::trace::Divergence;
 use klog_trace::{Action, Trace};
 
-use crate::adapter::Fault;
+use crate::adapter::AdapterError;
 
-/// How many steps are told on the way to a mismatch, the failing one included.
-const STEPS_TOLD: usize = 5;
+/// How many steps a report lists, up to and including the failing one.
+const CONTEXT_STEPS: usize = 5;
 
-/// A differing field and whose it is. The left value is the trace's, the right one the code's.
+/// A differing field of a node. The left value is the trace's, the right one the code's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeDifference {
-    /// The broker, or 0 for the controller and for what concerns clients.
+    /// The broker, or 0 for the controller and the clients.
     pub node: Id,
     /// The field and both values.
     pub difference: Difference,
 }
 
 impl NodeDifference {
-    /// Whether it is the predicted one, to the value.
+    /// Whether node, field and both values are as predicted.
     pub fn is(&self, predicted: &Divergence) -> bool {
         let Divergence { step: _, node, field, faulty, correct } = predicted;
         let Difference { field: at, left, right } = &self.difference;
@@ -47,23 +47,21 @@ fn name(node: Id) -> String {
 /// Trace and code differ in a step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mismatch {
-    /// Every difference: brokers by number, the controller, messages sent, answers.
+    /// Every difference: brokers by id, the controller, messages sent, client responses.
     pub differences: Vec<NodeDifference>,
-    /// The steps up to this one, in words.
+    /// The numbers and descriptions of the last steps, up to this one.
     pub last_steps: Vec<(usize, String)>,
-    /// The difference that was predicted for this very step, if another one was.
+    /// The difference that was predicted for this step instead, if any.
     pub predicted: Option<Divergence>,
 }
 
 impl Mismatch {
-    /// A mismatch in this step.
-    ///
     /// # Panics
-    /// Without a difference.
+    /// If `differences` is empty.
     pub(crate) fn new(trace: &Trace, step: usize, differences: Vec<NodeDifference>) -> Self {
         assert!(!differences.is_empty(), "a mismatch has a difference");
         let upto = step.min(trace.steps.len());
-        let steps = &trace.steps[upto.saturating_sub(STEPS_TOLD)..upto];
+        let steps = &trace.steps[upto.saturating_sub(CONTEXT_STEPS)..upto];
         Self {
             differences,
             last_steps: steps.iter().map(|s| (s.step, s.action.to_string())).collect(),
@@ -71,7 +69,7 @@ impl Mismatch {
         }
     }
 
-    /// The first difference.
+    /// The difference that the headline reports.
     pub fn first(&self) -> &NodeDifference {
         &self.differences[0]
     }
@@ -79,42 +77,42 @@ impl Mismatch {
 
 /// Why a replay failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Why {
-    /// The trace cannot be replayed by anyone.
+pub enum FailureKind {
+    /// The trace is malformed.
     Invalid {
         /// What is wrong with it.
         what: String,
-        /// What to do.
+        /// How to fix it.
         remedy: &'static str,
     },
     /// Model and code differ.
     Differs(Mismatch),
-    /// The real code holds or says something that no trace can say.
+    /// The implementation holds or sent something that a trace cannot express.
     Hidden(String),
-    /// The real code broke a property.
+    /// The implementation violated a property.
     Broken {
         /// The property's id.
         property: &'static str,
         /// Why it does not hold.
         reason: String,
     },
-    /// The real code cannot take the step.
+    /// The step is not enabled on the implementation.
     NotEnabled(String),
-    /// The code agrees where it was predicted to part.
+    /// The implementation agrees where it was predicted to diverge.
     NotParted {
-        /// What was predicted.
+        /// The prediction in the trace's header.
         predicted: Divergence,
     },
     /// The disk or the adapter failed.
     Internal(String),
 }
 
-impl Why {
-    pub(super) fn from_fault(fault: Fault) -> Self {
-        match fault {
-            Fault::NotEnabled(what) => Self::NotEnabled(what),
-            Fault::Hidden(what) => Self::Hidden(what),
-            Fault::Internal(what) => Self::Internal(what),
+impl FailureKind {
+    pub(super) fn from_error(error: AdapterError) -> Self {
+        match error {
+            AdapterError::NotEnabled(what) => Self::NotEnabled(what),
+            AdapterError::Hidden(what) => Self::Hidden(what),
+            AdapterError::Internal(what) => Self::Internal(what),
         }
     }
 }
@@ -126,40 +124,40 @@ pub struct Failure {
     pub step: usize,
     /// Its line in the file.
     pub line: usize,
-    /// What was done.
+    /// The step's action; `None` at the start and for a malformed trace.
     pub action: Option<Action>,
     /// Why it failed.
-    pub why: Why,
+    pub why: FailureKind,
 }
 
 impl Failure {
-    pub(crate) fn at(step: usize, action: Option<Action>, why: Why) -> Box<Self> {
+    pub(crate) fn at(step: usize, action: Option<Action>, why: FailureKind) -> Box<Self> {
         Box::new(Self { step, line: step + 2, action, why })
     }
 
-    /// The exit code it asks for.
+    /// The exit code of `conform replay` for this failure.
     pub fn exit_code(&self) -> u8 {
         match self.why {
-            Why::Invalid { .. } => 2,
-            Why::Differs(_) | Why::Hidden(_) | Why::Broken { .. } => 17,
-            Why::NotEnabled(_) | Why::NotParted { .. } => 18,
-            Why::Internal(_) => 70,
+            FailureKind::Invalid { .. } => 2,
+            FailureKind::Differs(_) | FailureKind::Hidden(_) | FailureKind::Broken { .. } => 17,
+            FailureKind::NotEnabled(_) | FailureKind::NotParted { .. } => 18,
+            FailureKind::Internal(_) => 70,
         }
     }
 
     /// One word for a table.
     pub fn result(&self) -> &'static str {
         match self.why {
-            Why::Invalid { .. } => "invalid",
-            Why::Differs(_) | Why::Hidden(_) => "differs",
-            Why::Broken { .. } => "violates",
-            Why::NotEnabled(_) => "not-enabled",
-            Why::NotParted { .. } => "not-parted",
-            Why::Internal(_) => "failed",
+            FailureKind::Invalid { .. } => "invalid",
+            FailureKind::Differs(_) | FailureKind::Hidden(_) => "differs",
+            FailureKind::Broken { .. } => "violates",
+            FailureKind::NotEnabled(_) => "not-enabled",
+            FailureKind::NotParted { .. } => "not-parted",
+            FailureKind::Internal(_) => "failed",
         }
     }
 
-    /// The first line of the report: step, action, what, and what to do.
+    /// The first line of the report: step, action, problem and remedy.
     pub fn headline(&self) -> String {
         let mut text = format!("line {}: ", self.line);
         let at = match (self.step, &self.action) {
@@ -168,25 +166,27 @@ impl Failure {
             (step, None) => format!("step {step}"),
         };
         let _ = match &self.why {
-            Why::Invalid { what, remedy } => write!(text, "{what}; {remedy}"),
-            Why::Differs(mismatch) => write!(text, "{at}: {}", mismatch.first()),
-            Why::Hidden(what) => write!(text, "{at}: {what}; no trace can say so: mend the code"),
-            Why::Broken { property, reason } => {
-                write!(text, "{at}: the code breaks {property}: {reason}; mend the code")
+            FailureKind::Invalid { what, remedy } => write!(text, "{what}; {remedy}"),
+            FailureKind::Differs(mismatch) => write!(text, "{at}: {}", mismatch.first()),
+            FailureKind::Hidden(what) => {
+                write!(text, "{at}: {what}; a trace cannot express this: fix the code")
             }
-            Why::NotEnabled(what) => write!(
+            FailureKind::Broken { property, reason } => {
+                write!(text, "{at}: the code violates {property}: {reason}; fix the code")
+            }
+            FailureKind::NotEnabled(what) => write!(
                 text,
-                "{at} is not enabled: {what}; record the trace anew with `check record`"
+                "{at} is not enabled: {what}; record the trace again with `check record`"
             ),
-            Why::NotParted { predicted } => write!(
+            FailureKind::NotParted { predicted } => write!(
                 text,
-                "{at}: the code agrees, and {} of {} was predicted to part from the trace in step \
-                 {}; record the trace anew with `check record`",
+                "{at}: the code agrees, and {} of {} was predicted to diverge from the trace in \
+                 step {}; record the trace again with `check record`",
                 predicted.field,
                 name(predicted.node),
                 predicted.step
             ),
-            Why::Internal(what) => write!(
+            FailureKind::Internal(what) => write!(
                 text,
                 "{at}: {what}; this is not the trace's fault: set TMPDIR to a folder with room, or \
                  use --disk memory"
@@ -195,10 +195,10 @@ impl Failure {
         text
     }
 
-    /// The whole report on a trace, as it was named on the command line.
+    /// The full report, with the commands that reproduce and show a mismatch.
     pub fn report(&self, path: &str, disk: &str) -> String {
-        let mut text = self.told(path);
-        if let Why::Differs(_) = &self.why {
+        let mut text = self.describe(path);
+        if let FailureKind::Differs(_) = &self.why {
             let _ =
                 writeln!(text, "  replay: cargo run --bin conform -- replay {path} --disk {disk}");
             let _ = writeln!(text, "  show: cargo run --bin check -- show {path}");
@@ -206,17 +206,17 @@ impl Failure {
         text
     }
 
-    /// The same of a trace that stands in no file, or not under this name.
-    pub fn told(&self, name: &str) -> String {
+    /// The report without those commands, for a trace that is not stored under `name`.
+    pub fn describe(&self, name: &str) -> String {
         let mut text = format!("{name}: {}\n", self.headline());
-        if let Why::Differs(mismatch) = &self.why {
-            tell(mismatch, &mut text);
+        if let FailureKind::Differs(mismatch) = &self.why {
+            write_mismatch(mismatch, &mut text);
         }
         text
     }
 }
 
-fn tell(mismatch: &Mismatch, text: &mut String) {
+fn write_mismatch(mismatch: &Mismatch, text: &mut String) {
     if let Some(predicted) = &mismatch.predicted {
         let Divergence { node, field, faulty, correct, .. } = predicted;
         let _ = writeln!(

@@ -1,0 +1,213 @@
+//! The two searches for paths to uncovered classes: a greedy walk on the model for classes that are
+//! near, and a search in a scenario's graph for the rest.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::ControlFlow::{Break, Continue};
+
+use klog_model::bfs::Bfs;
+use klog_model::row::Whole;
+use klog_model::system::System;
+use klog_trace::Action;
+
+use crate::class::Class;
+use crate::graph::{Edge, Graph, OUTSIDE};
+
+/// How many edges a greedy walk explores to find the next uncovered class.
+const MAX_EXPLORED: usize = 60_000;
+
+/// A greedy walk stops at this length, so that its trace stays readable.
+const MAX_LENGTH: usize = 100;
+
+pub type ClassifiedStep = (Action, Class);
+
+/// Whether to avoid an action in a state.
+pub type AvoidFilter = fn(&Whole<'_>, Action) -> bool;
+
+/// Takes the steps of `prefix`, then repeatedly moves to the nearest step of an uncovered class.
+/// Removes the classes that it covers from `uncovered`.
+pub fn greedy_walk<T>(
+    system: &System,
+    prefix: &[Action],
+    avoids: AvoidFilter,
+    uncovered: &mut BTreeMap<Class, T>,
+) -> Vec<ClassifiedStep> {
+    let (mut path, mut row) = (Vec::new(), system.initial().row());
+    let (mut next, mut is_last) = (prefix.to_vec(), false);
+    loop {
+        for action in next {
+            let before = system.state(&row);
+            let outcome = system.step(&before, action);
+            let class = Class::of(&before, action, &outcome);
+            let is_new = uncovered.remove(&class).is_some();
+            path.push((action, class));
+            row = outcome.row.row();
+            // After an avoided step, stop at the first new class: others get paths of their own.
+            is_last |= avoids(&before, action);
+            if is_new && is_last {
+                return path;
+            }
+        }
+        if path.len() >= MAX_LENGTH {
+            return path;
+        }
+        next = nearest_uncovered(system, &row, avoids, uncovered);
+        if next.is_empty() {
+            return path;
+        }
+    }
+}
+
+/// A shortest path that ends with a step of an uncovered class; empty if none is near.
+fn nearest_uncovered<T>(
+    system: &System,
+    from: &[u32],
+    avoids: AvoidFilter,
+    uncovered: &BTreeMap<Class, T>,
+) -> Vec<Action> {
+    let (mut explored, mut actions) = (0, Vec::new());
+    let start = (system.space().fingerprint(from), from.to_vec());
+    let path = Bfs::default().explore(start, |row, at| {
+        if explored >= MAX_EXPLORED {
+            return Break(Vec::new());
+        }
+        let before = system.state(&row);
+        actions.clear();
+        system.enabled(&before, &mut actions);
+        actions.retain(|action| !avoids(&before, *action));
+        for &action in &actions {
+            explored += 1;
+            let outcome = system.step(&before, action);
+            if uncovered.contains_key(&Class::of(&before, action, &outcome)) {
+                return Break(at.path_with(action));
+            }
+            let row = outcome.row.row();
+            if let Some(number) = at.discover(action, system.space().fingerprint(&row)) {
+                at.enqueue(number, row);
+            }
+        }
+        Continue(())
+    });
+    path.unwrap_or_default()
+}
+
+/// The fixed cost of a trace, its header and start state, in steps.
+const TRACE_OVERHEAD: u64 = 3;
+
+/// How many steps ahead to search for an extension of a path.
+const LOOKAHEAD: u64 = 12;
+
+/// Finds paths that cover many classes in few steps, in a graph whose edges are marked with class
+/// numbers.
+pub struct PathFinder {
+    graph: Graph<u32>,
+    step_cost: u64,
+    /// Indexed by state, and reused across searches.
+    visits: Vec<Visit>,
+    searches: u32,
+}
+
+/// How a state was reached.
+#[derive(Clone, Copy, Default)]
+struct Visit {
+    /// The search for which this entry is valid.
+    search: u32,
+    steps: u32,
+    /// The index of the incoming edge.
+    via: usize,
+    /// The total value of the classes on the path.
+    value: u64,
+}
+
+impl PathFinder {
+    pub fn new(graph: Graph<u32>, step_cost: u64) -> Self {
+        Self { visits: vec![Visit::default(); graph.states()], graph, step_cost, searches: 0 }
+    }
+
+    /// Lowers the cost of each class to that of a shortest path to it in this graph.
+    pub fn lower_costs(&self, costs: &mut [u64]) {
+        let mut steps = vec![u64::MAX; self.graph.states()];
+        steps[0] = 1;
+        // States are numbered breadth first, so each depth is final when it is read.
+        for state in 0..self.graph.states() {
+            let here = steps[state];
+            for edge in &self.graph.edges()[self.graph.span(state as u32)] {
+                let cost = &mut costs[edge.mark as usize];
+                *cost = (*cost).min(self.step_cost * (here + TRACE_OVERHEAD));
+                if let Some(there) = steps.get_mut(edge.to as usize) {
+                    *there = (*there).min(here + 1);
+                }
+            }
+        }
+    }
+
+    /// A path whose value is at least `threshold` percent of its cost. It is extended as long as
+    /// that is cheaper than separate paths. Sets the value of the classes that it covers to 0.
+    pub fn next_path(&mut self, values: &mut [u64], threshold: u64) -> Option<Vec<Edge<u32>>> {
+        let mut path = Vec::new();
+        let mut extension = self.best(0, u64::MAX, values, threshold);
+        while let Some(edges) = extension {
+            for at in edges {
+                let edge = self.graph.edges()[at];
+                values[edge.mark as usize] = 0;
+                path.push(edge);
+            }
+            let end = path.last().map_or(OUTSIDE, |edge| edge.to);
+            extension = if end == OUTSIDE { None } else { self.best(end, LOOKAHEAD, values, 100) };
+        }
+        (!path.is_empty()).then_some(path)
+    }
+
+    /// Of the shortest paths from a state with at most `max_depth` steps, the one with the best
+    /// ratio of value to cost.
+    fn best(
+        &mut self,
+        from: u32,
+        max_depth: u64,
+        values: &[u64],
+        threshold: u64,
+    ) -> Option<Vec<usize>> {
+        self.searches += 1;
+        let search = self.searches;
+        let overhead = if from == 0 { TRACE_OVERHEAD } else { 0 };
+        let (mut queue, mut best) = (VecDeque::from([from]), None);
+        let mut best_percent = threshold;
+        self.visits[from as usize] = Visit { search, steps: 0, via: usize::MAX, value: 0 };
+        while let Some(state) = queue.pop_front() {
+            let here = self.visits[state as usize];
+            let steps = here.steps + 1;
+            if u64::from(steps) > max_depth {
+                break;
+            }
+            for at in self.graph.span(state) {
+                let Edge { to, mark, .. } = self.graph.edges()[at];
+                let mut sum = here.value;
+                if values[mark as usize] > 0 && !self.path_covers(state, mark) {
+                    sum += values[mark as usize];
+                    let percent = sum * 100 / (self.step_cost * (u64::from(steps) + overhead));
+                    if percent > best_percent || best.is_none() && percent == best_percent {
+                        (best_percent, best) = (percent, Some((state, at)));
+                    }
+                }
+                let Some(there) = self.visits.get_mut(to as usize) else { continue };
+                if there.search != search {
+                    queue.push_back(to);
+                } else if there.steps != steps || there.value >= sum {
+                    continue;
+                }
+                *there = Visit { search, steps, via: at, value: sum };
+            }
+        }
+        best.map(|(state, last)| self.path_to(state).into_iter().rev().chain([last]).collect())
+    }
+
+    /// The edges by which the current search reached a state, last edge first.
+    fn path_to(&self, state: u32) -> Vec<usize> {
+        let via =
+            |state: u32| Some(self.visits[state as usize].via).filter(|via| *via != usize::MAX);
+        std::iter::successors(via(state), |at| via(self.graph.state_of(*at))).collect()
+    }
+
+    fn path_covers(&self, state: u32, mark: u32) -> bool {
+        self.path_to(state).into_iter().any(|at| self.graph.edges()[at].mark == mark)
+    }
+}

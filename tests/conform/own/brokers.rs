@@ -1,0 +1,414 @@
+//! User-supplied brokers as a system under test: turns each action into inputs, and compares the
+//! result with the model.
+
+use std::collections::BTreeMap;
+
+use klog_model::network::{self, InFlight};
+use klog_model::row::{Row as _, Whole};
+use klog_model::system::{Outcome, System};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::diff::diff;
+use klog_trace::message::Kind;
+use klog_trace::{Action, BrokerView, Connection, Envelope, World};
+
+use super::{Broker, ConsumerOffsets, Input, NotSupported, Output};
+use crate::adapter::{FingerprintScope, fingerprint};
+use crate::lockstep::{Difference, StepOutcome, SystemUnderTest, trace_of};
+use crate::nearest::{self, NearestStep};
+use crate::replay::{Failure, FailureKind, Mismatch, NodeDifference, compare_field};
+
+/// The brokers under test, in order of id.
+#[derive(Clone)]
+pub struct Brokers<B>(Vec<B>);
+
+/// How the brokers deviate from the model.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Disagreement {
+    /// In their state, the messages sent or the client responses.
+    Fields(Vec<NodeDifference>),
+    /// A broker acts on a message that the model discarded as stale.
+    ActsOnStale(String),
+    NotSupported,
+}
+
+impl From<NotSupported> for Disagreement {
+    fn from(NotSupported: NotSupported) -> Self {
+        Self::NotSupported
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct SkippedChecks {
+    /// How often each field in [`Broker::NOT_KEPT`] would have differed.
+    pub fields: BTreeMap<&'static str, u64>,
+    /// How often a leader did not report its consumer offsets.
+    pub consumers: u64,
+}
+
+impl SkippedChecks {
+    pub fn add(&mut self, more: Self) {
+        self.consumers += more.consumers;
+        for (field, count) in more.fields {
+            *self.fields.entry(field).or_default() += count;
+        }
+    }
+}
+
+/// The last step that [`Brokers::replay_path`] took.
+pub struct ReplayedStep<'s, B> {
+    /// The model's state before it.
+    pub before: Whole<'s>,
+    /// The brokers after it.
+    pub brokers: Brokers<B>,
+    pub disagreement: Option<Disagreement>,
+}
+
+impl<B: Broker> Brokers<B> {
+    pub fn new(brokers: Node, make: impl Fn(Node) -> B) -> Self {
+        Self((1..=brokers).map(make).collect())
+    }
+
+    /// A copy that has applied the initial metadata. Each follower has sent its first fetch.
+    pub fn started(&self, system: &System) -> Result<Self, Disagreement> {
+        let (mut brokers, row) = (self.clone(), system.initial());
+        let first = Input::Metadata(&row.controller().image);
+        let mut output = Output::of(CONTROLLER);
+        for id in 1..=system.bounds.brokers {
+            brokers.dispatch(id, first, &mut output)?;
+        }
+        let mut sent: Vec<_> = network::messages(&row).map(|m| m.envelope.clone()).collect();
+        // Messages on different channels are unordered.
+        sent.sort();
+        output.sent.sort();
+        let differences =
+            brokers.compare(&row, (&sent, &output.sent), &mut SkippedChecks::default());
+        if differences.is_empty() { Ok(brokers) } else { Err(Disagreement::Fields(differences)) }
+    }
+
+    pub fn views(&self) -> Vec<BrokerView> {
+        self.0.iter().map(Broker::view).collect()
+    }
+
+    pub fn consumers(&self) -> Vec<Option<ConsumerOffsets>> {
+        self.0.iter().map(Broker::consumers).collect()
+    }
+
+    fn dispatch(
+        &mut self,
+        to: Node,
+        input: Input<'_>,
+        output: &mut Output,
+    ) -> Result<(), NotSupported> {
+        output.from = to;
+        self.0[usize::from(to) - 1].take(input, output)
+    }
+
+    /// Takes the step that leads the model from `before` to `outcome`, and compares.
+    fn try_step(
+        &mut self,
+        system: &System,
+        before: &Whole<'_>,
+        action: Action,
+        outcome: &Outcome<'_>,
+        skipped: &mut SkippedChecks,
+    ) -> Result<(), Disagreement> {
+        let mut output = Output::of(CONTROLLER);
+        for (to, input) in inputs(before, action, &outcome.row).ok_or(NotSupported)? {
+            self.dispatch(to, input, &mut output)?;
+        }
+        if let Some(follower) = outcome.idle {
+            // An idle fetch response is delivered in the step that sends it.
+            let response = output.sent.iter().rfind(|sent| sent.to == follower).cloned();
+            if let Some(Envelope { from, message, .. }) = response {
+                self.dispatch(follower, Input::Message(from, &message), &mut output)?;
+            }
+        }
+        let by_brokers = outcome.sent.iter().filter(|sent| sent.from != CONTROLLER);
+        let sent: Vec<Envelope> = by_brokers.cloned().collect();
+        let mut differences = self.compare(&outcome.row, (&sent, &output.sent), skipped);
+        compare_field("answers", 0, &outcome.answers, &output.answers, &mut differences);
+        self.compare_consumers(&system.view(&outcome.row), skipped, &mut differences);
+        if !differences.is_empty() {
+            return Err(Disagreement::Fields(differences));
+        }
+        outcome.discarded.iter().try_for_each(|message| self.check_stale(message, &outcome.row))
+    }
+
+    /// Every difference in the brokers' states, by id, then in the messages sent.
+    fn compare(
+        &self,
+        row: &Whole<'_>,
+        (expected, sent): (&Vec<Envelope>, &Vec<Envelope>),
+        skipped: &mut SkippedChecks,
+    ) -> Vec<NodeDifference> {
+        let mut differences = Vec::new();
+        for (id, broker) in (1..).zip(&self.0) {
+            compare_field("", id, row.broker(id), &broker.view(), &mut differences);
+        }
+        differences.retain(|row| {
+            let path = B::NOT_KEPT.iter().find(|path| is_under(&row.difference.field, path));
+            path.map(|path| *skipped.fields.entry(path).or_default() += 1).is_none()
+        });
+        let sender = expected.first().or(sent.first()).map_or(CONTROLLER, |envelope| envelope.from);
+        compare_field("sent", sender, expected, sent, &mut differences);
+        differences
+    }
+
+    /// Compares the offsets that leaders expose to consumers (N1, N2).
+    fn compare_consumers(
+        &self,
+        model: &impl World,
+        skipped: &mut SkippedChecks,
+        differences: &mut Vec<NodeDifference>,
+    ) {
+        for (id, broker) in (1..).zip(&self.0).filter(|(id, _)| model.leads(*id).is_some()) {
+            let expected =
+                ConsumerOffsets { readable: model.readable(id), end: model.told_end(id) };
+            match broker.consumers() {
+                Some(actual) => compare_field("consumers", id, &expected, &actual, differences),
+                None => skipped.consumers += 1,
+            }
+        }
+    }
+
+    /// Delivers a message that the model discarded as stale to a copy of its receiver. The copy
+    /// must not change, and may only send a response that has no effect.
+    fn check_stale(&self, message: &InFlight, row: &Whole<'_>) -> Result<(), Disagreement> {
+        let Envelope { from, to, .. } = message.envelope;
+        if to == CONTROLLER || !row.is_reachable(to) {
+            return Ok(());
+        }
+        let responses = self.dry_run(&message.envelope)?;
+        let is_delivered = message.connection == Connection::Open && row.is_reachable(from);
+        match &responses[..] {
+            [] => Ok(()),
+            [response] if message.kind() == Kind::Fetch && response.to == from => {
+                let sent = if is_delivered { self.dry_run(response)? } else { Vec::new() };
+                if sent.is_empty() {
+                    Ok(())
+                } else {
+                    Err(acts_on_stale(response, "sends something"))
+                }
+            }
+            _ => Err(acts_on_stale(&message.envelope, "sends something")),
+        }
+    }
+
+    /// Delivers a message to a copy of its receiver, which must not change. Returns what it sends.
+    fn dry_run(&self, envelope: &Envelope) -> Result<Vec<Envelope>, Disagreement> {
+        let &Envelope { from, to, ref message } = envelope;
+        let mut copy = self.clone();
+        let mut output = Output::of(to);
+        copy.dispatch(to, Input::Message(from, message), &mut output)?;
+        let index = usize::from(to) - 1;
+        if copy.0[index].view() == self.0[index].view() {
+            Ok(output.sent)
+        } else {
+            Err(acts_on_stale(envelope, "changes"))
+        }
+    }
+
+    /// Starts these fresh brokers and takes them along a path of `system`, up to the first
+    /// difference. `visit` is called after every step that agrees.
+    pub fn replay_path<'s>(
+        &self,
+        system: &'s System,
+        path: &[Action],
+        mut visit: impl FnMut(&Self, Action, &Outcome<'_>),
+    ) -> ReplayedStep<'s, B> {
+        let mut before = system.initial();
+        let mut brokers = match self.started(system) {
+            Ok(brokers) => brokers,
+            Err(disagreement) => {
+                return ReplayedStep {
+                    before,
+                    brokers: self.clone(),
+                    disagreement: Some(disagreement),
+                };
+            }
+        };
+        let mut row = before.clone();
+        for &action in path {
+            before = row;
+            let outcome = system.step(&before, action);
+            let result =
+                brokers.try_step(system, &before, action, &outcome, &mut SkippedChecks::default());
+            if let Err(disagreement) = result {
+                return ReplayedStep { before, brokers, disagreement: Some(disagreement) };
+            }
+            visit(&brokers, action, &outcome);
+            row = outcome.row;
+        }
+        ReplayedStep { before, brokers, disagreement: None }
+    }
+
+    /// The difference at the end of this path, as a replay reports it, and the nearest step of the
+    /// model.
+    ///
+    /// # Panics
+    /// If there is no difference this time, which means that a broker is nondeterministic.
+    pub fn difference_at(
+        &self,
+        system: &System,
+        path: &[Action],
+    ) -> (Difference, Option<NearestStep>) {
+        let trace = trace_of(system, path, "own");
+        let ReplayedStep { before, brokers, disagreement } =
+            self.replay_path(system, path, |_, _, _| ());
+        let why = match disagreement.expect("a broker must be deterministic") {
+            Disagreement::Fields(differences) => {
+                let mut mismatch = Mismatch::new(&trace, path.len(), differences);
+                let steps = (1..).zip(path).map(|(step, action)| (step, action.to_string()));
+                mismatch.last_steps = steps.collect();
+                FailureKind::Differs(mismatch)
+            }
+            Disagreement::ActsOnStale(what) => FailureKind::Hidden(what),
+            Disagreement::NotSupported => {
+                FailureKind::Hidden("a broker rejects the initial metadata".to_owned())
+            }
+        };
+        let mut enabled = Vec::new();
+        system.enabled(&before, &mut enabled);
+        let distance = |outcome: &Outcome<'_>| {
+            let views =
+                (1..).zip(&brokers.0).map(|(id, b)| diff(outcome.row.broker(id), &b.view()));
+            let kept = |field: &str| !B::NOT_KEPT.iter().any(|outer| is_under(field, outer));
+            Some(views.flatten().filter(|row| kept(&row.field)).count())
+        };
+        let nearest = path.last().and_then(|_| nearest::among(system, &before, enabled, distance));
+        let failure = Failure::at(path.len(), path.last().copied(), why);
+        (Difference { trace, failure }, nearest)
+    }
+}
+
+impl<B: Broker> SystemUnderTest for Brokers<B> {
+    type Tally = SkippedChecks;
+
+    fn fingerprint(&self, _: FingerprintScope) -> u64 {
+        fingerprint(&self.0)
+    }
+
+    fn step(
+        &mut self,
+        system: &System,
+        before: &Whole<'_>,
+        action: Action,
+        outcome: &Outcome<'_>,
+        skipped: &mut SkippedChecks,
+    ) -> StepOutcome {
+        match self.try_step(system, before, action, outcome, skipped) {
+            Ok(()) => StepOutcome::Agrees,
+            Err(Disagreement::NotSupported) => StepOutcome::NotSupported,
+            Err(_) => StepOutcome::Differs,
+        }
+    }
+}
+
+/// The inputs that an action causes, each with its broker; empty for a step of the controller.
+/// `None` if no [`Input`] expresses the action.
+fn inputs<'a>(
+    before: &Whole<'a>,
+    action: Action,
+    after: &Whole<'_>,
+) -> Option<Vec<(Node, Input<'a>)>> {
+    let delivered = |from, to, on, kind| delivered(before, (from, to, on, kind));
+    let one = |broker, input| Some(vec![(broker, input)]);
+    let all = |input| {
+        let up = (1..).take(after.actors() - 2).filter(|n| before.is_reachable(*n));
+        Some(up.map(|n| (n, input)).collect())
+    };
+    match action {
+        Action::Produce { broker, acks } => {
+            one(broker, Input::Produce { value: before.client().produced + 1, acks })
+        }
+        Action::DeliverFetch { from, to, connection } => {
+            delivered(from, to, connection, Kind::Fetch)
+        }
+        Action::DeliverFetchAnswer { from, to } => {
+            delivered(from, to, Connection::Open, Kind::FetchAnswer)
+        }
+        Action::DeliverAlterPartitionAnswer { to } => {
+            delivered(CONTROLLER, to, Connection::Open, Kind::AlterPartitionAnswer)
+        }
+        Action::ApplyMetadata { broker, records } => {
+            let newest = network::unread(before, broker).nth(usize::from(records) - 1)?;
+            one(broker, Input::Metadata(network::image_of(newest)))
+        }
+        Action::Verdict { broker } => one(broker, Input::AnswerProduces),
+        Action::TimeOut { broker } => one(broker, Input::TimeOut),
+        Action::LagCheck { broker } | Action::Tick { broker } => one(broker, Input::CheckLag),
+        Action::Resend { broker } => one(broker, Input::Resend),
+        Action::Reset { one, other } => {
+            let ends = [(one, other), (other, one)].into_iter().filter(|(me, _)| *me != CONTROLLER);
+            Some(ends.map(|(me, from)| (me, Input::Disconnected { from })).collect())
+        }
+        Action::DeleteRecords { broker, to } => one(broker, Input::DeleteRecords { to }),
+        Action::Checkpoint { broker } => one(broker, Input::Checkpoint),
+        Action::Flush { broker } => one(broker, Input::Flush),
+        Action::ClockJump => all(Input::ClockJump),
+        Action::ClockSetback => all(Input::ClockSetback),
+        Action::Crash { broker } => one(broker, Input::Crash),
+        Action::PowerLoss { broker, keep } => one(broker, Input::PowerLoss { keep }),
+        Action::Stop { broker } => one(broker, Input::Stop),
+        Action::Restart { broker } => {
+            let broker_epoch = after.controller().image.registered(broker).epoch;
+            one(broker, Input::Restart { broker_epoch })
+        }
+        // Truncation is a separate step only in faulty protocols.
+        Action::Truncate { .. } => None,
+        Action::DeliverAlterPartition { .. }
+        | Action::Fence { .. }
+        | Action::Unfence { .. }
+        | Action::FenceRunning { .. }
+        | Action::ShutDown { .. }
+        | Action::Move { .. }
+        | Action::ChangeMinIsr { .. }
+        | Action::ControllerFailover
+        | Action::AskOldController { .. }
+        | Action::StepDown => Some(Vec::new()),
+    }
+}
+
+/// The oldest message on a channel, as an input to its receiver.
+fn delivered<'a>(
+    before: &Whole<'a>,
+    channel: (Node, Node, Connection, Kind),
+) -> Option<Vec<(Node, Input<'a>)>> {
+    let mut messages = network::messages(before);
+    let on = |m: &&InFlight| (m.envelope.from, m.envelope.to, m.connection, m.kind());
+    let message = messages.find(|m| on(m) == channel)?;
+    Some(vec![(
+        message.envelope.to,
+        Input::Message(message.envelope.from, &message.envelope.message),
+    )])
+}
+
+fn acts_on_stale(envelope: &Envelope, does: &str) -> Disagreement {
+    let Envelope { from, to, message } = envelope;
+    Disagreement::ActsOnStale(format!(
+        "b{to} {does} because of a stale message from b{from}: {message:?}"
+    ))
+}
+
+/// Whether `field` is `path` or one of its subfields, ignoring list indices.
+fn is_under(field: &str, path: &str) -> bool {
+    let mut parts = field.split('.').map(|part| part.split('[').next());
+    path.split('.').all(|part| parts.next().flatten() == Some(part))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_covers_its_subfields_at_any_index_and_nothing_else() {
+        for field in ["role.followers", "role.followers[0].leo", "role.followers[12]"] {
+            assert!(is_under(field, "role.followers"), "{field}");
+        }
+        assert!(is_under("role.followers[1].leo", "role.followers.leo"));
+        for field in ["role", "role.followers_old", "log", "followers"] {
+            assert!(!is_under(field, "role.followers"), "{field}");
+        }
+        assert!(!is_under("role.followers", "role.followers.leo"));
+    }
+}

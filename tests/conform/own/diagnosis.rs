@@ -1,0 +1,258 @@
+//! Explains a difference: finds the known bug that the brokers share, and a property that they
+//! violate because of it.
+
+use std::fmt;
+use std::sync::Arc;
+
+use klog_model::fault::Fault;
+use klog_model::protocol::{LADDER, Protocol};
+use klog_model::row::Row as _;
+use klog_model::search::{Goal, Limits, search};
+use klog_model::system::{Outcome, System};
+use klog_model::text::path;
+use klog_trace::action::Node;
+use klog_trace::property::{PROPERTIES, Property, Reason};
+use klog_trace::trace::Bounds;
+use klog_trace::view::Policy;
+use klog_trace::{Action, BrokerView, ControllerView, Ghost, Told, World};
+
+use super::brokers::Brokers;
+use super::{Broker, ConsumerOffsets};
+use crate::lockstep::walk_with;
+use crate::nearest::NearestStep;
+
+/// Likely explanations of a difference.
+#[derive(Debug)]
+pub struct Diagnosis {
+    /// The step of the model that best matches what the brokers did.
+    pub nearest: Option<NearestStep>,
+    /// The known bug that behaves the same.
+    pub mistake: Option<KnownBug>,
+}
+
+/// A known bug that the brokers under test share.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KnownBug {
+    /// The name of the fault, or of an older Kafka version with several faults.
+    pub name: &'static str,
+    /// One sentence, with the public report.
+    pub what: String,
+    /// Whether the brokers match the faulty protocol on every edge, not just on the path to the
+    /// difference.
+    pub everywhere: bool,
+    /// A property that they violate as a result, within the same bounds.
+    pub loss: Option<Violation>,
+}
+
+/// A property violation reproduced on the brokers under test.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Violation {
+    /// The most serious of the violated properties.
+    pub property: Property,
+    /// Why their observed state violates it.
+    pub reason: Reason,
+    /// A shortest path to the violation.
+    pub way: Vec<Action>,
+}
+
+/// The known bug with which the model matches the brokers on every edge; failing that, the first
+/// with which it matches them along `path`.
+pub fn find_known_bug<B: Broker>(
+    fresh: &Brokers<B>,
+    bounds: &Bounds,
+    path: &[Action],
+    threads: usize,
+) -> Option<KnownBug> {
+    let mut first = None;
+    for (name, what, protocol) in known_bugs() {
+        let system = Arc::new(System::new(protocol, bounds.clone()));
+        let agreement = agreement_along(fresh, &system, path);
+        if agreement == Agreement::Differs {
+            continue;
+        }
+        let Ok(brokers) = fresh.started(&system) else { continue };
+        let (summary, differs) = walk_with(&system, brokers, threads, |_| ());
+        let everywhere = differs.is_none() && summary.not_supported.is_empty();
+        if everywhere || first.is_none() && agreement == Agreement::WholePath {
+            first = Some((KnownBug { name, what, everywhere, loss: None }, system));
+        }
+        if everywhere {
+            break;
+        }
+    }
+    let (bug, system) = first?;
+    Some(KnownBug { loss: find_violation(fresh, &system, threads), ..bug })
+}
+
+/// Controller faults under which epochs grow without bound, so that a walk would never end.
+const UNBOUNDED: [Fault; 2] = [Fault::ElectInactiveLastLeader, Fault::UncheckedPartitionEpoch];
+
+/// The candidates, each with name and description: single faults, then older Kafka versions.
+fn known_bugs() -> impl Iterator<Item = (&'static str, String, Protocol)> {
+    let faults = Fault::ALL.iter().filter(|fault| !UNBOUNDED.contains(fault)).map(|fault| {
+        let info = fault.info();
+        let what = format!("{} ({})", info.sentence, info.report);
+        (info.name, what, Protocol::klog_with(&[*fault]))
+    });
+    let versions = LADDER.iter().filter_map(|&(name, what, _)| {
+        let protocol = Protocol::by_name(name).filter(|protocol| !protocol.faults.is_empty());
+        Some((name, what.to_owned(), protocol?))
+    });
+    faults.chain(versions)
+}
+
+/// How far the brokers agree with a faulty protocol along a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Agreement {
+    WholePath,
+    /// Up to a step that is not enabled there: which steps are merged depends on the protocol.
+    EnabledPrefix,
+    Differs,
+}
+
+fn agreement_along<B: Broker>(fresh: &Brokers<B>, system: &System, path: &[Action]) -> Agreement {
+    let (mut row, mut enabled) = (system.initial(), Vec::new());
+    let steps = path.iter().take_while(|action| {
+        enabled.clear();
+        system.enabled(&row, &mut enabled);
+        let is_enabled = enabled.contains(action);
+        if is_enabled {
+            row = system.step(&row, **action).row;
+        }
+        is_enabled
+    });
+    let steps = steps.count();
+    match fresh.replay_path(system, &path[..steps], |_, _, _| ()).disagreement {
+        Some(_) => Agreement::Differs,
+        None if steps == path.len() => Agreement::WholePath,
+        None => Agreement::EnabledPrefix,
+    }
+}
+
+/// A counterexample of the faulty protocol that also holds for the observed brokers. Prefers a lost
+/// committed record, then diverged logs, then the shortest.
+fn find_violation<B: Broker>(
+    fresh: &Brokers<B>,
+    system: &Arc<System>,
+    threads: usize,
+) -> Option<Violation> {
+    let found = search(system, None, &Limits { threads, ..Limits::default() });
+    let mut paths: Vec<(Property, &Vec<Action>)> = PROPERTIES
+        .iter()
+        .filter_map(|&(property, ..)| Some((property, found.path(Goal::Violate(property))?)))
+        .collect();
+    paths.sort_by_key(|(property, path)| match property {
+        Property::CommittedSurvives => (0, 0),
+        Property::LogsMatch => (1, 0),
+        _ => (2, path.len()),
+    });
+    paths.into_iter().find_map(|(property, path)| {
+        let mut world = ObservedWorld::initial(system, &fresh.started(system).ok()?);
+        let last = fresh.replay_path(system, path, |brokers, action, outcome| {
+            world = world.after_step(brokers, action, outcome);
+        });
+        let reason = property.judge(&world).filter(|_| last.disagreement.is_none())?;
+        Some(Violation { property, reason, way: path.clone() })
+    })
+}
+
+/// The observed brokers and the model's controller, for evaluating properties.
+#[derive(Clone)]
+struct ObservedWorld {
+    view: Told,
+    /// The offsets that each broker reports; if it reports none, they are derived from its view.
+    consumers: Vec<Option<ConsumerOffsets>>,
+}
+
+impl ObservedWorld {
+    fn initial<B: Broker>(system: &System, brokers: &Brokers<B>) -> Self {
+        let controller = system.initial().controller().clone();
+        let (policy, ghost) = (system.bounds.policy(), Ghost::default());
+        let view = Told { brokers: brokers.views(), controller, policy, ghost };
+        Self { view, consumers: brokers.consumers() }
+    }
+
+    #[must_use]
+    fn after_step<B: Broker>(
+        &self,
+        brokers: &Brokers<B>,
+        action: Action,
+        outcome: &Outcome<'_>,
+    ) -> Self {
+        let controller = outcome.row.controller().clone();
+        let view = Told { brokers: brokers.views(), controller, ..self.view.clone() };
+        let mut after = Self { view, consumers: brokers.consumers() };
+        if let Some(ghost) = self.ghost().after(self, &after, action, &outcome.answers) {
+            after.view.ghost = ghost;
+        }
+        after
+    }
+
+    fn consumers(&self, broker: Node) -> Option<ConsumerOffsets> {
+        self.consumers[usize::from(broker) - 1]
+    }
+}
+
+impl World for ObservedWorld {
+    fn brokers(&self) -> Node {
+        self.view.brokers()
+    }
+
+    fn broker(&self, broker: Node) -> &BrokerView {
+        self.view.broker(broker)
+    }
+
+    fn controller(&self) -> &ControllerView {
+        self.view.controller()
+    }
+
+    fn policy(&self) -> Policy {
+        self.view.policy()
+    }
+
+    fn ghost(&self) -> &Ghost {
+        self.view.ghost()
+    }
+
+    fn readable(&self, broker: Node) -> u8 {
+        self.consumers(broker).map_or(self.view.readable(broker), |offsets| offsets.readable)
+    }
+
+    fn told_end(&self, broker: Node) -> Option<u8> {
+        self.consumers(broker).map_or(self.view.told_end(broker), |offsets| offsets.end)
+    }
+}
+
+impl fmt::Display for Diagnosis {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { nearest, mistake } = self;
+        if let Some(nearest) = nearest {
+            writeln!(f, "  {nearest}")?;
+        }
+        match mistake {
+            Some(mistake) => mistake.fmt(f),
+            None => writeln!(f, "no known bug behaves the same"),
+        }
+    }
+}
+
+impl fmt::Display for KnownBug {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name, what, everywhere, loss } = self;
+        let upto = if *everywhere { "on every edge" } else { "up to this step" };
+        writeln!(f, "known bug, the same {upto}: {name}: {what}")?;
+        match loss {
+            Some(loss) => loss.fmt(f),
+            None => writeln!(f, "no property violation was found within these bounds"),
+        }
+    }
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { property, reason, way: actions } = self;
+        let steps: Vec<String> = actions.iter().map(ToString::to_string).collect();
+        writeln!(f, "so these brokers violate {} in {} steps:", property.id(), actions.len())?;
+        writeln!(f, "{}  {reason}", path(&steps))
+    }
+}

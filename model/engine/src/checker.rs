@@ -1,4 +1,4 @@
-//! stateright's `Checker`, answered from a finished search.
+//! Implements stateright's `Checker` on the result of a finished search.
 
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -9,68 +9,21 @@ use stateright::report::{ReportData, ReportDiscovery, Reporter};
 use stateright::{Checker, Expectation, Model, Path};
 
 use crate::graph::{Answer, Lasso, explore_graph};
-use crate::kept::Kept;
+use crate::model_space::ModelSpace;
+use crate::options::Options;
 use crate::outcome::Outcome;
-use crate::plain::{Codec, Plain};
-use crate::replay::NoPath;
-use crate::search::{Options, search};
-use crate::space::Space;
+use crate::replay::PathError;
+use crate::search::search;
 
-/// A space that is made of a stateright model: its goals are the model's properties, in their
-/// order, and its actions are the model's.
-pub trait OfModel: Space<Action = <Self::Model as Model>::Action> {
-    /// The model.
-    type Model: Model;
-
-    /// The model.
-    fn model(&self) -> &Self::Model;
-
-    /// The state that a row stands for.
-    fn state(&self, row: &[u32]) -> <Self::Model as Model>::State;
-}
-
-impl<M> OfModel for Kept<M>
-where
-    M: Model + Sync,
-    M::State: Clone + Hash + PartialEq + Send + Sync,
-    M::Action: Clone + Send,
-{
-    type Model = M;
-
-    fn model(&self) -> &M {
-        Self::model(self)
-    }
-
-    fn state(&self, row: &[u32]) -> M::State {
-        Self::state(self, row).clone()
-    }
-}
-
-impl<M> OfModel for Plain<M>
-where
-    M: Codec + Sync,
-    M::Action: Clone,
-{
-    type Model = M;
-
-    fn model(&self) -> &M {
-        Self::model(self)
-    }
-
-    fn state(&self, row: &[u32]) -> M::State {
-        self.model().unpack(row)
-    }
-}
-
-/// Searches a space, and judges all properties of its model, those that are `eventually` too. The
-/// graph is kept only if there is one of them.
-pub fn check<'a, S: OfModel>(space: &'a S, options: &Options) -> Checked<'a, S> {
+/// Searches a space and checks all properties of its model. The state graph is recorded only if
+/// there is an `eventually` property.
+pub fn check<'a, S: ModelSpace>(space: &'a S, options: &Options) -> CheckResult<'a, S> {
     let properties = space.model().properties();
-    let asked = |n: usize| options.goals & 1 << n != 0;
+    let selected = |n: usize| options.goals & 1 << n != 0;
     let eventually = |(n, property): (usize, &stateright::Property<S::Model>)| {
-        property.expectation == Expectation::Eventually && asked(n)
+        property.expectation == Expectation::Eventually && selected(n)
     };
-    let all_asked = (0..properties.len()).all(asked);
+    let all_selected = (0..properties.len()).all(selected);
     let started = Instant::now();
     let (outcome, eventually) = if properties.iter().enumerate().any(eventually) {
         let (outcome, graph) = explore_graph(space, options);
@@ -78,32 +31,32 @@ pub fn check<'a, S: OfModel>(space: &'a S, options: &Options) -> Checked<'a, S> 
     } else {
         (search(space, options), Vec::new())
     };
-    Checked { space, outcome, eventually, all_asked, time: started.elapsed() }
+    CheckResult { space, outcome, eventually, all_selected, time: started.elapsed() }
 }
 
-/// A finished search as stateright's `Checker`, so that `assert_properties`, `assert_discovery`
-/// and `report` say what it found.
+/// A finished search as stateright's `Checker`, for `assert_properties`, `assert_discovery` and
+/// `report`.
 ///
-/// A search that was ended early is not done, and no assertion takes what it did not find for
-/// something that is not there. `report` says so once, where stateright's own would wait for it.
+/// A bounded search is not done, and no assertion passes because it found nothing. `report` prints
+/// its status once, where stateright's own would wait for completion.
 ///
-/// A discovery of an `eventually` property goes once around its cycle, if it has one. stateright's
-/// `assert_discovery` takes only those that end in a state without successors.
-pub struct Checked<'a, S: OfModel> {
+/// The discovery of an `eventually` property goes once around its cycle, if it has one.
+/// stateright's `assert_discovery` accepts only those that end in a terminal state.
+pub struct CheckResult<'a, S: ModelSpace> {
     space: &'a S,
     outcome: Outcome,
     eventually: Vec<(String, Answer<Lasso>)>,
-    /// Whether no property was left out.
-    all_asked: bool,
+    /// Whether `Options::goals` selected every property.
+    all_selected: bool,
     time: Duration,
 }
 
-type StateOf<S> = <<S as OfModel>::Model as Model>::State;
-type ActionOf<S> = <<S as OfModel>::Model as Model>::Action;
+type StateOf<S> = <<S as ModelSpace>::Model as Model>::State;
+type ActionOf<S> = <<S as ModelSpace>::Model as Model>::Action;
 type PathOf<S> = Path<StateOf<S>, ActionOf<S>>;
 
-impl<S: OfModel> Checked<'_, S> {
-    /// What the search found.
+impl<S: ModelSpace> CheckResult<'_, S> {
+    /// The verdict, counts and hits of the search.
     pub fn outcome(&self) -> &Outcome {
         &self.outcome
     }
@@ -117,7 +70,7 @@ impl<S: OfModel> Checked<'_, S> {
         self.eventually.iter().find(|(other, _)| other == name).map(|(_, answer)| answer)
     }
 
-    fn is_found(&self, name: &str) -> bool {
+    fn has_discovery(&self, name: &str) -> bool {
         let lasso = self.answer(name).and_then(Answer::violation);
         lasso.is_some() || self.outcome.hit(name).is_some()
     }
@@ -130,14 +83,14 @@ impl<S: OfModel> Checked<'_, S> {
         let path = match self.answer(name) {
             Some(answer) => {
                 let run = answer.violation()?.replay(self.space);
-                run.map(|run| run.path).map_err(NoPath::from)
+                run.map(|run| run.path).map_err(PathError::from)
             }
             None => self.outcome.path(self.space, self.outcome.hit(name)?),
         };
-        let path = path.unwrap_or_else(|wrong| panic!("{name}: {wrong}"));
+        let path = path.unwrap_or_else(|error| panic!("{name}: {error}"));
         let start = self.space.state(&path.start);
         let found = Path::from_actions(self.space.model(), start, &path.into_actions());
-        Some(found.unwrap_or_else(|| panic!("{name}: the model does not go the same way twice")))
+        Some(found.unwrap_or_else(|| panic!("{name}: the model is not deterministic")))
     }
 
     fn report_to<R: Reporter<S::Model>>(&self, reporter: &mut R)
@@ -161,7 +114,7 @@ impl<S: OfModel> Checked<'_, S> {
     }
 }
 
-impl<S: OfModel> Checker<S::Model> for Checked<'_, S> {
+impl<S: ModelSpace> Checker<S::Model> for CheckResult<'_, S> {
     fn model(&self) -> &S::Model {
         self.space.model()
     }
@@ -192,13 +145,13 @@ impl<S: OfModel> Checker<S::Model> for Checked<'_, S> {
         Vec::new()
     }
 
-    /// Whether each property is judged: it has its discovery, or there is none.
+    /// Whether every property is decided: it has a discovery, or provably has none.
     fn is_done(&self) -> bool {
         let open = |(_, answer): &(String, Answer<Lasso>)| matches!(answer, Answer::Open(_));
-        let looked = self.all_asked && self.outcome.exhausted();
+        let explored = self.all_selected && self.outcome.exhausted();
         let properties = self.model().properties();
-        let all_found = properties.iter().all(|property| self.is_found(property.name));
-        (looked && !self.eventually.iter().any(open)) || (all_found && !properties.is_empty())
+        let all_found = properties.iter().all(|property| self.has_discovery(property.name));
+        (explored && !self.eventually.iter().any(open)) || (all_found && !properties.is_empty())
     }
 
     fn report<R>(self, reporter: &mut R) -> Self

@@ -1,44 +1,44 @@
-//! A search that can be gone on with: what is known at the end of a level, in a folder.
+//! The checkpoint format: the state of a search at the end of a level, in a folder of three files.
 //!
-//! Three files: `fingerprints` has 8 bytes of each state, `links` 6 bytes (the place of its parent
-//! in the level before, and which action of the parent leads to it), both in the order in which
-//! states were found and the lower bytes first; they only grow. `manifest` is text: whose search it
-//! is, how many states each level has with checksums of both, and all that was counted and found.
-//! It is replaced as a whole, when the disk has what it tells of. What follows in the other files
-//! is of a level that was not complete, and ignored.
+//! `fingerprints` has 8 bytes per state. `links` has 6: the predecessor's index in the previous
+//! level, and the ordinal of its action. Both are append-only, little-endian and in discovery
+//! order.
 //!
-//! Rows of states are not kept. They are had again from the space, along the links.
+//! `manifest` is text: the identity of the search, all counts and hits, and the size and checksums
+//! of each level. It is replaced atomically once the other files are synced. Bytes beyond what it
+//! lists belong to an incomplete level and are ignored.
+//!
+//! Rows are not stored. Resuming regenerates them from the space by following the links.
 
-mod manifest;
-mod saved;
-
+use std::fmt::Write as _;
 use std::fs::{self, File, TryLockError};
-use std::io;
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use crate::disk::{DiskError, Quota, Sequence};
-use crate::frontier::Links;
-use crate::levels::encode_one;
-use crate::options::Refused;
+use crate::disk::{AppendFile, DiskError, Quota};
+use crate::options::OptionsError;
+use crate::outcome::{Counts, Hit};
+use crate::predecessors::{Links, decode_link, encode_link};
+use crate::space::{Goal, GoalKind, Space};
 
-pub use manifest::{Head, Level, Moment};
-pub use saved::Saved;
-
-/// Where and when a search writes what it takes to go on with it.
+/// Where and how often a search saves its progress for [`crate::resume`].
+///
+/// A checkpoint takes 14 bytes per state and covers all complete levels. It is also written when
+/// the search ends, for whatever reason. The space must be [repeatable](Space::is_repeatable).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// The folder. It is made if it is missing, and stays.
+    /// Created if it is missing, and left in place afterwards.
     pub folder: PathBuf,
-    /// What model and configuration it is. A search with another identity can't go on with it.
+    /// Names the model and its configuration. Resuming requires the same identity.
     pub identity: String,
-    /// It is written at the end of a level if so many were completed since it was written last.
+    /// Write at the end of a level if this many levels were completed since the last write.
     pub levels: Option<u32>,
-    /// The same, if so much time has passed.
+    /// Write at the end of a level if this much time has passed since the last write.
     pub time: Option<Duration>,
-    /// Bytes until the disk is full, for tests.
+    /// Simulates a full disk after this many bytes, for tests.
     #[doc(hidden)]
     pub quota: Option<u64>,
 }
@@ -52,84 +52,43 @@ impl Checkpoint {
     }
 }
 
-/// Why a search can't go on with a checkpoint.
+/// Why a checkpoint cannot be resumed.
+#[expect(missing_docs, reason = "the names say it")]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unusable {
-    /// The options are no use.
+pub enum ResumeError {
+    /// The options are invalid.
     #[error(transparent)]
-    Options(#[from] Refused),
+    Options(#[from] OptionsError),
     /// The options name no checkpoint.
     #[error("no checkpoint is named; name the folder of one")]
     Unnamed,
-    /// There is none.
+    /// The folder has no manifest.
     #[error("{}: there is no checkpoint; search without resuming", file.display())]
-    Missing {
-        /// The file that is not there.
-        file: PathBuf,
-    },
-    /// It was written by another version.
-    #[error("{}: format {got:?} is not {expected:?}; use the version that wrote it, or search anew",
+    Missing { file: PathBuf },
+    /// The checkpoint has another format version.
+    #[error("{}: format {got:?} is not {expected:?}; use the version that wrote it, or start over",
         file.display())]
-    Version {
-        /// The manifest.
-        file: PathBuf,
-        /// The format that this version reads.
-        expected: String,
-        /// That of the file.
-        got: String,
-    },
-    /// It is not what was written.
+    Version { file: PathBuf, expected: String, got: String },
+    /// The part `what` of a file is corrupt.
     #[error("{}: {what} is damaged: {expected} expected, {got} found; \
-        restore the folder from a copy, or search anew", file.display())]
-    Damaged {
-        /// The file.
-        file: PathBuf,
-        /// Which part of it.
-        what: String,
-        /// What it should be.
-        expected: String,
-        /// What it is.
-        got: String,
-    },
-    /// It is of another model, configuration or seed.
-    #[error("{}: it is of another search: {what} is {got} there and {expected} here; \
-        resume with what it was made with, or search anew", file.display())]
-    Foreign {
-        /// The file.
-        file: PathBuf,
-        /// What differs.
-        what: String,
-        /// What this search has.
-        expected: String,
-        /// What the checkpoint has.
-        got: String,
-    },
-    /// The search that wrote it went further than this one may.
-    #[error("{}: it has {got} {what}, the limit is {limit}; raise the limit, or search anew",
+        restore the folder from a copy, or start over", file.display())]
+    Damaged { file: PathBuf, what: String, expected: String, got: String },
+    /// The checkpoint belongs to another model, configuration or seed. `expected` is this search's
+    /// value of `what`, and `got` is the checkpoint's.
+    #[error("{}: it belongs to another search: {what} is {got} there and {expected} here; \
+        resume with the original settings, or start over", file.display())]
+    Foreign { file: PathBuf, what: String, expected: String, got: String },
+    /// The checkpoint already exceeds this search's limit on levels or states.
+    #[error("{}: it has {got} {what}, the limit is {limit}; raise the limit, or start over",
         file.display())]
-    Beyond {
-        /// The manifest.
-        file: PathBuf,
-        /// What is limited.
-        what: &'static str,
-        /// The limit.
-        limit: u64,
-        /// How many there are.
-        got: u64,
-    },
-    /// The user interrupted before the search went on. Nothing was changed.
+    Beyond { file: PathBuf, what: &'static str, limit: u64, got: u64 },
+    /// The user interrupted while the checkpoint was loading. It is unchanged.
     #[error("{}: interrupted while it was read; resume again", file.display())]
-    Interrupted {
-        /// The folder.
-        file: PathBuf,
-    },
-    /// The system has no memory for what was known.
+    Interrupted { file: PathBuf },
+    /// There is not enough memory to load the checkpoint.
     #[error("{}: no memory for its states; spill, or resume on a larger machine", file.display())]
-    Memory {
-        /// The folder.
-        file: PathBuf,
-    },
-    /// A file can't be used.
+    Memory { file: PathBuf },
+    /// An I/O operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
 }
@@ -137,69 +96,34 @@ pub enum Unusable {
 const FINGERPRINTS: &str = "fingerprints";
 const LINKS: &str = "links";
 const MANIFEST: &str = "manifest";
-/// The next manifest, until it is whole.
+/// The next manifest, until it is renamed into place.
 const NEW_MANIFEST: &str = "manifest.new";
 
-/// The bytes of a fingerprint.
-const FINGERPRINT: usize = size_of::<u64>();
+const FINGERPRINT_BYTES: usize = size_of::<u64>();
 
-/// Bytes that are hashed and handed on at a time.
+/// Bytes that are hashed and appended at a time.
 const PIECE: usize = 32 * 1024;
 
-/// One of the two growing files, with the hash of its open level.
-struct Column {
-    file: Sequence,
-    hash: Box<Xxh3>,
-    piece: Vec<u8>,
-}
-
-impl Column {
-    fn new(file: File, from: u64, path: PathBuf, what: &'static str, quota: Quota) -> Self {
-        let file = Sequence::new(file, from, path, what, quota);
-        Self { file, hash: Box::default(), piece: Vec::with_capacity(PIECE + FINGERPRINT) }
-    }
-
-    fn push(&mut self, bytes: &[u8]) -> Result<(), DiskError> {
-        self.piece.extend_from_slice(bytes);
-        if self.piece.len() >= PIECE { self.hand_on() } else { Ok(()) }
-    }
-
-    fn hand_on(&mut self) -> Result<(), DiskError> {
-        self.file.append(&self.piece)?;
-        self.hash.update(&self.piece);
-        self.piece.clear();
-        Ok(())
-    }
-
-    /// The hash of what came since the last time.
-    fn close(&mut self) -> Result<u64, DiskError> {
-        self.hand_on()?;
-        let hash = self.hash.digest();
-        self.hash.reset();
-        Ok(hash)
-    }
-}
-
-/// Writes a checkpoint while the search goes on.
-pub struct Log {
+/// Writes a checkpoint during a search.
+pub struct CheckpointWriter {
     folder: PathBuf,
     every: (Option<u32>, Option<Duration>),
     quota: Quota,
-    head: Head,
+    header: Header,
     fingerprints: Column,
     links: Column,
-    /// States of the level that is being found.
+    /// The number of states in the open level.
     open: u64,
-    levels: Vec<Level>,
-    /// What was known at the end of the last complete level.
-    latest: Option<Moment>,
+    levels: Vec<LevelSummary>,
+    /// The snapshot of the last complete level, unless it has been written.
+    latest: Option<Snapshot>,
     /// How many levels the manifest on disk has, and when it was written.
     written: (usize, Instant),
 }
 
-impl Log {
-    /// Begins a checkpoint in a folder that has none.
-    pub fn begin(checkpoint: &Checkpoint, head: Head) -> Result<Self, DiskError> {
+impl CheckpointWriter {
+    /// Starts a checkpoint in a folder that has none.
+    pub fn begin(checkpoint: &Checkpoint, header: Header) -> Result<Self, DiskError> {
         let folder = &checkpoint.folder;
         fs::create_dir_all(folder).map_err(|e| DiskError::new(folder, "make the folder", &e))?;
         let manifest = folder.join(MANIFEST);
@@ -209,38 +133,43 @@ impl Log {
             return Err(DiskError { remedy: "resume it, or name another folder", ..error });
         }
         let names = [FINGERPRINTS, LINKS, NEW_MANIFEST];
-        names.into_iter().try_for_each(|name| is_free(folder, name))?;
+        names.into_iter().try_for_each(|name| ensure_unused(folder, name))?;
         let files = [open(&folder.join(FINGERPRINTS), true)?, open(&folder.join(LINKS), true)?];
-        Self::new(checkpoint, head, files, Vec::new())
+        Self::new(checkpoint, header, files, Vec::new())
     }
 
-    /// Goes on with a checkpoint. What is not of a complete level is cut off.
-    pub fn go_on(checkpoint: &Checkpoint, head: Head, saved: Saved) -> Result<Self, DiskError> {
+    /// Continues a checkpoint, truncating any incomplete level.
+    pub fn resume(
+        checkpoint: &Checkpoint,
+        header: Header,
+        saved: CheckpointReader,
+    ) -> Result<Self, DiskError> {
         let (files, levels) = saved.into_parts();
-        Self::new(checkpoint, head, files, levels)
+        Self::new(checkpoint, header, files, levels)
     }
 
     fn new(
         checkpoint: &Checkpoint,
-        head: Head,
+        header: Header,
         [fingerprints, links]: [File; 2],
-        levels: Vec<Level>,
+        levels: Vec<LevelSummary>,
     ) -> Result<Self, DiskError> {
         let states: u64 = levels.iter().map(|level| level.states).sum();
         let quota = Quota::new(checkpoint.quota);
-        let column = |file: File, each: usize, name, what| {
-            let (path, len) = (checkpoint.folder.join(name), states * each as u64);
-            let now = file.metadata().map(|data| data.len());
-            let cut = now.and_then(|now| if now > len { file.set_len(len) } else { Ok(()) });
-            cut.map_err(|e| DiskError::new(&path, "shorten it", &e))?;
+        let column = |file: File, record_bytes: usize, name, what| {
+            let (path, len) = (checkpoint.folder.join(name), states * record_bytes as u64);
+            let actual = file.metadata().map(|data| data.len());
+            let truncated =
+                actual.and_then(|actual| if actual > len { file.set_len(len) } else { Ok(()) });
+            truncated.map_err(|e| DiskError::new(&path, "shorten it", &e))?;
             Ok(Column::new(file, len, path, what, quota.clone()))
         };
         Ok(Self {
             folder: checkpoint.folder.clone(),
             every: (checkpoint.levels, checkpoint.time),
-            head,
-            fingerprints: column(fingerprints, FINGERPRINT, FINGERPRINTS, "fingerprints")?,
-            links: column(links, Links::EACH, LINKS, "links")?,
+            header,
+            fingerprints: column(fingerprints, FINGERPRINT_BYTES, FINGERPRINTS, "fingerprints")?,
+            links: column(links, Links::BYTES, LINKS, "links")?,
             quota: quota.clone(),
             open: 0,
             latest: None,
@@ -249,7 +178,7 @@ impl Log {
         })
     }
 
-    /// Adds the next state of the level that is being found.
+    /// Appends a state to the open level.
     pub fn push(
         &mut self,
         fingerprint: u64,
@@ -257,15 +186,15 @@ impl Log {
     ) -> Result<(), DiskError> {
         self.open += 1;
         self.fingerprints.push(&fingerprint.to_le_bytes())?;
-        self.links.push(&encode_one(parent, ordinal))
+        self.links.push(&encode_link(parent, ordinal))
     }
 
-    /// A level is complete.
-    pub fn close(&mut self, moment: Moment) -> Result<(), DiskError> {
+    /// Completes the open level, and writes the manifest if it is due.
+    pub fn close(&mut self, snapshot: Snapshot) -> Result<(), DiskError> {
         let states = std::mem::take(&mut self.open);
         let (fingerprints, links) = (self.fingerprints.close()?, self.links.close()?);
-        self.levels.push(Level { states, fingerprints, links });
-        self.latest = Some(moment);
+        self.levels.push(LevelSummary { states, fingerprints, links });
+        self.latest = Some(snapshot);
         let (levels, when) = self.written;
         let enough = |every: u32| self.levels.len() - levels >= every as usize;
         let long = |time: Duration| when.elapsed() >= time;
@@ -275,44 +204,78 @@ impl Log {
         Ok(())
     }
 
-    /// Writes what was known at the end of the last complete level, if that was not done.
+    /// Syncs the data files and writes the manifest, unless it is up to date.
     pub fn write(&mut self) -> Result<(), DiskError> {
-        let Some(moment) = &self.latest else { return Ok(()) };
+        let Some(snapshot) = &self.latest else { return Ok(()) };
         self.fingerprints.file.sync()?;
         self.links.file.sync()?;
-        let text = self.head.render(moment, &self.levels);
-        replace(&self.folder, text.as_bytes(), &self.quota)?;
+        let text = self.header.render(snapshot, &self.levels);
+        replace_manifest(&self.folder, text.as_bytes(), &self.quota)?;
         self.latest = None;
         self.written = (self.levels.len(), Instant::now());
         Ok(())
     }
 
-    /// Removes it, since nobody may go on with it. Returns what the user is to be told.
+    /// Deletes the checkpoint of a space that is not repeatable. Returns the error to report.
     pub fn abandon(self) -> DiskError {
         for name in [MANIFEST, FINGERPRINTS, LINKS] {
-            // What can't be removed is found out when someone tries to resume.
+            // A file that cannot be removed is detected on resuming.
             let _ = fs::remove_file(self.folder.join(name));
         }
-        let cause = io::Error::other("unequal parts of its states hash alike");
+        let cause = io::Error::other("unequal components of its states hash alike");
         let error = DiskError::new(&self.folder, "keep a checkpoint of this model", &cause);
         DiskError { remedy: "let `Hash` write all that `Eq` compares", ..error }
     }
 
-    /// How much memory it takes.
+    /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         let columns = [&self.fingerprints, &self.links];
         let columns = columns.map(|column| column.file.bytes() + column.piece.capacity() as u64);
-        columns.iter().sum::<u64>() + (self.levels.capacity() * size_of::<Level>()) as u64
+        columns.iter().sum::<u64>() + (self.levels.capacity() * size_of::<LevelSummary>()) as u64
     }
 }
 
-/// Whether nothing gets lost if a file of this name is written: a checkpoint that was never
-/// complete leaves empty ones.
-fn is_free(folder: &Path, name: &str) -> Result<(), DiskError> {
+/// One of the two append-only files, with the running checksum of the open level.
+struct Column {
+    file: AppendFile,
+    hash: Box<Xxh3>,
+    piece: Vec<u8>,
+}
+
+impl Column {
+    fn new(file: File, from: u64, path: PathBuf, what: &'static str, quota: Quota) -> Self {
+        let file = AppendFile::new(file, from, path, what, quota);
+        Self { file, hash: Box::default(), piece: Vec::with_capacity(PIECE + FINGERPRINT_BYTES) }
+    }
+
+    fn push(&mut self, bytes: &[u8]) -> Result<(), DiskError> {
+        self.piece.extend_from_slice(bytes);
+        if self.piece.len() >= PIECE { self.flush() } else { Ok(()) }
+    }
+
+    fn flush(&mut self) -> Result<(), DiskError> {
+        self.file.append(&self.piece)?;
+        self.hash.update(&self.piece);
+        self.piece.clear();
+        Ok(())
+    }
+
+    /// Ends a level and returns its checksum.
+    fn close(&mut self) -> Result<u64, DiskError> {
+        self.flush()?;
+        let hash = self.hash.digest();
+        self.hash.reset();
+        Ok(hash)
+    }
+}
+
+/// Fails if writing this file would destroy data. Empty files, as left by a checkpoint that was
+/// never completed, may be overwritten.
+fn ensure_unused(folder: &Path, name: &str) -> Result<(), DiskError> {
     let path = folder.join(name);
     match fs::metadata(&path) {
-        Ok(there) if there.len() > 0 => {
-            let cause = io::Error::other("there is something of that name, and no checkpoint");
+        Ok(metadata) if metadata.len() > 0 => {
+            let cause = io::Error::other("the file exists, but the folder has no manifest");
             let error = DiskError::new(&path, "begin a checkpoint", &cause);
             Err(DiskError { remedy: "name another folder, or remove it", ..error })
         }
@@ -320,7 +283,7 @@ fn is_free(folder: &Path, name: &str) -> Result<(), DiskError> {
     }
 }
 
-/// Opens a file of a checkpoint for this process alone.
+/// Opens a checkpoint file and locks it exclusively.
 fn open(path: &Path, new: bool) -> Result<File, DiskError> {
     let failed = |e: &io::Error| DiskError::new(path, "open it", e);
     let file = File::options().read(true).write(true).create(new).truncate(false).open(path);
@@ -330,18 +293,18 @@ fn open(path: &Path, new: bool) -> Result<File, DiskError> {
             let error = failed(&io::Error::other("another search uses it"));
             Err(DiskError { remedy: "wait for it, or name another folder", ..error })
         }
-        // A file system without locks is not a reason to do without checkpoints.
+        // Checkpoints still work on a file system without locks.
         Ok(()) | Err(TryLockError::Error(_)) => Ok(file),
     }
 }
 
-/// Puts a manifest in the place of the one before, or nothing.
-fn replace(folder: &Path, text: &[u8], quota: &Quota) -> Result<(), DiskError> {
+/// Replaces the manifest atomically.
+fn replace_manifest(folder: &Path, text: &[u8], quota: &Quota) -> Result<(), DiskError> {
     let (path, new) = (folder.join(MANIFEST), folder.join(NEW_MANIFEST));
     let failed = |doing: &str, e: &io::Error| DiskError::new(&path, doing, e);
     let file = File::create(&new).map_err(|e| failed("make it", &e))?;
-    let mut sequence = Sequence::new(file, 0, new.clone(), "the manifest", quota.clone());
-    let written = sequence.append(text).and_then(|()| sequence.sync());
+    let mut out = AppendFile::new(file, 0, new.clone(), "the manifest", quota.clone());
+    let written = out.append(text).and_then(|()| out.sync());
     if written.is_err() {
         let _ = fs::remove_file(&new);
     }
@@ -350,4 +313,404 @@ fn replace(folder: &Path, text: &[u8], quota: &Quota) -> Result<(), DiskError> {
     #[cfg(unix)]
     File::open(folder).and_then(|it| it.sync_all()).map_err(|e| failed("sync its folder", &e))?;
     Ok(())
+}
+
+/// Bytes that are read at a time.
+const BUFFER: usize = 64 * 1024;
+
+/// A checkpoint whose manifest is intact and matches this search.
+pub struct CheckpointReader {
+    folder: PathBuf,
+    fingerprints: File,
+    links: File,
+    pub snapshot: Snapshot,
+    /// The complete levels.
+    pub levels: Vec<LevelSummary>,
+}
+
+impl CheckpointReader {
+    /// Reads the manifest, and checks that the data files are long enough.
+    pub fn open(checkpoint: &Checkpoint, header: &Header) -> Result<Self, ResumeError> {
+        let folder = checkpoint.folder.clone();
+        let manifest = folder.join(MANIFEST);
+        let bytes = fs::read(&manifest).map_err(|e| match e.kind() {
+            io::ErrorKind::NotFound => ResumeError::Missing { file: manifest.clone() },
+            _ => DiskError::new(&manifest, "read it", &e).into(),
+        })?;
+        let (snapshot, levels) = header.read(&bytes, &manifest)?;
+        let [fingerprints, links] = [FINGERPRINTS, LINKS].map(|name| {
+            let path = folder.join(name);
+            if path.exists() {
+                return Ok(open(&path, false)?);
+            }
+            let (expected, got) = ("a file".to_owned(), "none".to_owned());
+            Err(ResumeError::Damaged {
+                file: path,
+                what: "the checkpoint".to_owned(),
+                expected,
+                got,
+            })
+        });
+        let saved = Self { folder, fingerprints: fingerprints?, links: links?, snapshot, levels };
+        saved.validate(&manifest)?;
+        Ok(saved)
+    }
+
+    fn validate(&self, manifest: &Path) -> Result<(), ResumeError> {
+        let states = self.levels.iter().try_fold(0_u64, |sum, level| sum.checked_add(level.states));
+        let states = states.filter(|states| (1..1 << 56).contains(states));
+        let hits = self.snapshot.hits.iter().flatten();
+        let known = |hit: &Hit| {
+            let level = self.levels.get(hit.level as usize);
+            level.is_some_and(|level| u64::from(hit.index) < level.states)
+        };
+        let Some(states) = states.filter(|_| hits.clone().all(known)) else {
+            return Err(ResumeError::Damaged {
+                file: manifest.to_owned(),
+                what: "its list of levels".to_owned(),
+                expected: "states, and hits in them".to_owned(),
+                got: format!("{} levels", self.levels.len()),
+            });
+        };
+        let files = [
+            (&self.fingerprints, FINGERPRINTS, FINGERPRINT_BYTES),
+            (&self.links, LINKS, Links::BYTES),
+        ];
+        for (file, name, record_bytes) in files {
+            let path = self.folder.join(name);
+            let len = file.metadata().map_err(|e| DiskError::new(&path, "measure it", &e))?.len();
+            if len < states * record_bytes as u64 {
+                return Err(ResumeError::Damaged {
+                    file: path,
+                    what: "its length".to_owned(),
+                    expected: format!("{} bytes", states * record_bytes as u64),
+                    got: format!("{len}"),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    pub fn manifest_path(&self) -> PathBuf {
+        self.folder.join(MANIFEST)
+    }
+
+    pub fn fingerprints_path(&self) -> PathBuf {
+        self.folder.join(FINGERPRINTS)
+    }
+
+    /// The fingerprints of a level, in order.
+    pub fn fingerprints(
+        &self,
+        level: usize,
+    ) -> Result<Records<'_, FINGERPRINT_BYTES>, ResumeError> {
+        let checksum = self.levels[level].fingerprints;
+        Records::new(&self.fingerprints, self.fingerprints_path(), &self.levels, level, checksum)
+    }
+
+    /// The links of a level, in order.
+    pub fn links(&self, level: usize) -> Result<Records<'_, { Links::BYTES }>, ResumeError> {
+        let (path, checksum) = (self.folder.join(LINKS), self.levels[level].links);
+        Records::new(&self.links, path, &self.levels, level, checksum)
+    }
+
+    /// The open files and the levels, for a writer to continue with.
+    pub fn into_parts(self) -> ([File; 2], Vec<LevelSummary>) {
+        ([self.fingerprints, self.links], self.levels)
+    }
+}
+
+/// Reads the records of one level. The checksum is verified before the last one is returned.
+pub struct Records<'a, const N: usize> {
+    file: BufReader<&'a File>,
+    path: PathBuf,
+    level: usize,
+    left: u64,
+    hash: Box<Xxh3>,
+    checksum: u64,
+}
+
+impl<'a, const N: usize> Records<'a, N> {
+    fn new(
+        file: &'a File,
+        path: PathBuf,
+        levels: &[LevelSummary],
+        level: usize,
+        checksum: u64,
+    ) -> Result<Self, ResumeError> {
+        let before: u64 = levels[..level].iter().map(|level| level.states).sum();
+        let mut reader = BufReader::with_capacity(BUFFER, file);
+        let sought = reader.seek(SeekFrom::Start(before * N as u64));
+        sought.map_err(|e| DiskError::new(&path, "read it", &e))?;
+        let left = levels[level].states;
+        Ok(Self { file: reader, path, level, left, hash: Box::default(), checksum })
+    }
+
+    pub fn next(&mut self) -> Result<Option<[u8; N]>, ResumeError> {
+        if self.left == 0 {
+            return Ok(None);
+        }
+        let mut record = [0; N];
+        let read = self.file.read_exact(&mut record);
+        read.map_err(|e| DiskError::new(&self.path, "read it", &e))?;
+        self.hash.update(&record);
+        self.left -= 1;
+        if self.left == 0 && self.hash.digest() != self.checksum {
+            return Err(self.damaged(&hex(self.checksum), &hex(self.hash.digest())));
+        }
+        Ok(Some(record))
+    }
+
+    /// The error for corruption in this level.
+    pub fn damaged(&self, expected: &str, got: &str) -> ResumeError {
+        ResumeError::Damaged {
+            file: self.path.clone(),
+            what: format!("level {}", self.level),
+            expected: expected.to_owned(),
+            got: got.to_owned(),
+        }
+    }
+}
+
+impl Records<'_, FINGERPRINT_BYTES> {
+    pub fn fingerprint(&mut self) -> Result<Option<u64>, ResumeError> {
+        Ok(self.next()?.map(u64::from_le_bytes))
+    }
+}
+
+impl Records<'_, { Links::BYTES }> {
+    pub fn link(&mut self) -> Result<Option<(u32, u16)>, ResumeError> {
+        Ok(self.next()?.map(decode_link))
+    }
+}
+
+const NAME: &str = "levelwise checkpoint ";
+/// Stands for a goal that was not hit.
+const NONE: &str = "none";
+const FORMAT: &str = "levelwise checkpoint 1";
+/// How many characters of a file an error message quotes.
+const EXCERPT: usize = 60;
+
+/// The manifest lines that identify a search, as keys and values. They must match on resuming.
+#[derive(Clone, Debug)]
+pub struct Header {
+    lines: Vec<(&'static str, String)>,
+    goals: usize,
+}
+
+/// The manifest's entry for a complete level.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LevelSummary {
+    pub states: u64,
+    /// The checksum of its part of `fingerprints`.
+    pub fingerprints: u64,
+    /// The checksum of its part of `links`.
+    pub links: u64,
+}
+
+/// The counts and hits at the end of a level.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Snapshot {
+    pub counts: Counts,
+    /// The first hit of each goal.
+    pub hits: Vec<Option<Hit>>,
+}
+
+/// Escapes a name to one line of ASCII.
+fn escape(name: &str) -> String {
+    name.escape_default().to_string()
+}
+
+/// Escapes and truncates file content for an error message.
+fn excerpt(found: &str) -> String {
+    let escape = escape(found);
+    match escape.get(..EXCERPT) {
+        Some(start) => format!("{start}..."),
+        None => escape,
+    }
+}
+
+fn goal(goal: &Goal) -> String {
+    let sort = match goal.sort {
+        GoalKind::Always => "always",
+        GoalKind::Sometimes => "sometimes",
+        GoalKind::Tally => "tally",
+    };
+    format!("{sort} {}", escape(&goal.name))
+}
+
+impl Header {
+    /// `wanted` is the bit mask of the selected goals.
+    pub fn new<S: Space>(space: &S, wanted: u64, checkpoint: &Checkpoint) -> Self {
+        let mut lines = vec![
+            ("identity", escape(&checkpoint.identity)),
+            ("seed", hex(space.seed())),
+            ("wanted", hex(wanted)),
+        ];
+        let goals = space.goals();
+        lines.extend(goals.iter().map(|it| ("goal", goal(it))));
+        lines.extend(space.kinds().iter().map(|name| ("kind", escape(name))));
+        lines.extend(space.guards().iter().map(|name| ("guard", escape(name))));
+        Self { lines, goals: goals.len() }
+    }
+
+    fn count(&self, what: &str) -> usize {
+        self.lines.iter().filter(|line| line.0 == what).count()
+    }
+
+    pub fn render(&self, snapshot: &Snapshot, levels: &[LevelSummary]) -> String {
+        let mut text = format!("{FORMAT}\n");
+        for (what, value) in &self.lines {
+            line(&mut text, what, value);
+        }
+        let Counts { generated, left_bounds, kinds, refused, tallies } = &snapshot.counts;
+        line(&mut text, "generated", generated);
+        line(&mut text, "left_bounds", left_bounds);
+        for (what, counters) in [("kinds", kinds), ("refused", refused), ("tallies", tallies)] {
+            let counters: Vec<String> = counters.iter().map(u64::to_string).collect();
+            line(&mut text, what, counters.join(" "));
+        }
+        for hit in &snapshot.hits {
+            line(&mut text, "hit", hit.map_or(NONE.to_owned(), format_hit));
+        }
+        for LevelSummary { states, fingerprints, links } in levels {
+            line(&mut text, "level", format!("{states} {} {}", hex(*fingerprints), hex(*links)));
+        }
+        let checksum = xxh3_64(text.as_bytes());
+        line(&mut text, "check", hex(checksum));
+        text
+    }
+
+    /// Parses a manifest, which must have this header.
+    pub fn read(
+        &self,
+        bytes: &[u8],
+        file: &Path,
+    ) -> Result<(Snapshot, Vec<LevelSummary>), ResumeError> {
+        let text = verify(bytes, file)?;
+        let mut lines = Lines { file, rest: text.lines(), number: 1 };
+        lines.rest.next();
+        for (what, expected) in &self.lines {
+            let got = lines.raw()?;
+            if got.split_once(' ') != Some((what, expected)) {
+                let (file, got) = (file.to_owned(), got.to_owned());
+                let (what, expected) = ((*what).to_owned(), format!("{what} {expected}"));
+                return Err(ResumeError::Foreign { file, what, expected, got });
+            }
+        }
+        let counts = Counts {
+            generated: lines.value("generated", |value| value.parse().ok())?,
+            left_bounds: lines.value("left_bounds", |value| value.parse().ok())?,
+            kinds: lines.value("kinds", |value| counters(value, self.count("kind")))?,
+            refused: lines.value("refused", |value| counters(value, self.count("guard")))?,
+            tallies: lines.value("tallies", |value| counters(value, self.goals))?,
+        };
+        let hit = |text: &str| if text == NONE { Some(None) } else { parse_hit(text).map(Some) };
+        let hits = (0..self.goals).map(|_| lines.value("hit", hit));
+        let hits = hits.collect::<Result<_, _>>()?;
+        let mut levels = Vec::new();
+        while lines.rest.clone().next().is_some_and(|line| !line.starts_with("check ")) {
+            levels.push(lines.value("level", parse_level)?);
+        }
+        Ok((Snapshot { counts, hits }, levels))
+    }
+}
+
+fn line(text: &mut String, what: &str, value: impl std::fmt::Display) {
+    writeln!(text, "{what} {value}").expect("writing to a string cannot fail");
+}
+
+/// Verifies the format line and the final checksum line, and returns the text.
+fn verify<'a>(bytes: &'a [u8], file: &Path) -> Result<&'a str, ResumeError> {
+    let damaged = |what: &str, expected: String, got: String| ResumeError::Damaged {
+        file: file.to_owned(),
+        what: what.to_owned(),
+        expected,
+        got,
+    };
+    let first = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    if first != FORMAT.as_bytes() {
+        let (expected, got) = (FORMAT.to_owned(), excerpt(&String::from_utf8_lossy(first)));
+        let version = got.strip_prefix(NAME).and_then(|version| version.parse::<u32>().ok());
+        return Err(match version {
+            Some(_) => ResumeError::Version { file: file.to_owned(), expected, got },
+            None => damaged("its first line", expected, got),
+        });
+    }
+    let last = format!("check {}\n", hex(0)).len();
+    let (body, got) = bytes.split_at(bytes.len().saturating_sub(last));
+    let expected = format!("check {}\n", hex(xxh3_64(body)));
+    if got != expected.as_bytes() {
+        let got = String::from_utf8_lossy(got);
+        let got = got.lines().last().unwrap_or_default();
+        return Err(damaged("its checksum", expected.trim_end().to_owned(), excerpt(got)));
+    }
+    std::str::from_utf8(bytes)
+        .map_err(|e| damaged("its text", "UTF-8".to_owned(), escape(&e.to_string())))
+}
+
+struct Lines<'a> {
+    file: &'a Path,
+    rest: std::str::Lines<'a>,
+    number: usize,
+}
+
+impl<'a> Lines<'a> {
+    fn raw(&mut self) -> Result<&'a str, ResumeError> {
+        self.number += 1;
+        self.rest.next().ok_or_else(|| self.parse_error("a line", "the end"))
+    }
+
+    fn value<T>(
+        &mut self,
+        what: &str,
+        read: impl FnOnce(&str) -> Option<T>,
+    ) -> Result<T, ResumeError> {
+        let line = self.raw()?;
+        let value = line.split_once(' ').filter(|(name, _)| *name == what);
+        value.and_then(|(_, value)| read(value)).ok_or_else(|| self.parse_error(what, line))
+    }
+
+    fn parse_error(&self, expected: &str, got: &str) -> ResumeError {
+        ResumeError::Damaged {
+            file: self.file.to_owned(),
+            what: format!("line {}", self.number),
+            expected: format!("`{expected}`"),
+            got: format!("`{}`", excerpt(got)),
+        }
+    }
+}
+
+fn hex(number: u64) -> String {
+    format!("{number:016x}")
+}
+
+fn parse_hex(text: &str) -> Option<u64> {
+    u64::from_str_radix(text, 16).ok()
+}
+
+fn counters(text: &str, count: usize) -> Option<Vec<u64>> {
+    let all = text.split_terminator(' ').map(str::parse).collect::<Result<Vec<_>, _>>();
+    all.ok().filter(|all| all.len() == count)
+}
+
+fn format_hit(hit: Hit) -> String {
+    let ordinal = hit.ordinal.map_or("state".to_owned(), |ordinal| ordinal.to_string());
+    format!("{} {} {ordinal}", hit.level, hit.index)
+}
+
+fn parse_hit(text: &str) -> Option<Hit> {
+    let [level, index, ordinal] = text.split(' ').collect::<Vec<_>>().try_into().ok()?;
+    let ordinal = if ordinal == "state" { None } else { Some(ordinal.parse().ok()?) };
+    Some(Hit { level: level.parse().ok()?, index: index.parse().ok()?, ordinal })
+}
+
+fn parse_level(text: &str) -> Option<LevelSummary> {
+    let [states, fingerprints, links] = text.split(' ').collect::<Vec<_>>().try_into().ok()?;
+    let states = states.parse().ok().filter(|states| *states > 0 && *states <= u32::MAX.into())?;
+    Some(LevelSummary { states, fingerprints: parse_hex(fingerprints)?, links: parse_hex(links)? })
 }

@@ -1,7 +1,7 @@
-//! The numbers that stand for states and for their parts.
+//! Fingerprints: 64-bit hashes of states and of their components.
 //!
-//! Every function here has a fixed, published output for a given seed (XXH3, SipHash-1-3,
-//! splitmix64), so that what is stored or compared between runs means the same in all of them.
+//! All functions have a fixed, published output for a given seed (XXH3, SipHash-1-3, splitmix64),
+//! so fingerprints can be stored and compared across runs.
 
 use std::hash::{Hash, Hasher};
 
@@ -22,18 +22,18 @@ pub const fn mix(x: u64) -> u64 {
     x ^ (x >> 31)
 }
 
-/// The fingerprint of one value, from what its `Hash` writes. Unequal values whose `Hash` writes
-/// the same have the same fingerprint; [`crate::intern`] tells them apart.
+/// The fingerprint of a value, from its `Hash`. Unequal values collide if their `Hash` writes the
+/// same bytes; [`crate::intern`] distinguishes them.
 pub fn of_value<T: Hash + ?Sized>(value: &T, seed: u64) -> u64 {
-    let mut hasher = Fixed(SipHasher13::new_with_keys(seed, mix(!seed)));
+    let mut hasher = PortableHasher(SipHasher13::new_with_keys(seed, mix(!seed)));
     value.hash(&mut hasher);
     hasher.finish()
 }
 
-/// Writes integers in one byte order and one size, whatever the machine.
-struct Fixed(SipHasher13);
+/// Hashes integers with the same byte order and width on every platform.
+struct PortableHasher(SipHasher13);
 
-impl Hasher for Fixed {
+impl Hasher for PortableHasher {
     fn finish(&self) -> u64 {
         self.0.finish()
     }
@@ -64,7 +64,8 @@ impl Hasher for Fixed {
 }
 
 /// An upper bound on the probability that any two of `states` distinct states have the same 64-bit
-/// fingerprint: n² / 2⁶⁵.
+/// fingerprint: n² / 2⁶⁵. That is 3 in 10,000 for 10⁸ states. Another seed gives other
+/// fingerprints.
 #[expect(clippy::cast_precision_loss, reason = "a bound on a probability")]
 pub fn collision_bound(states: u64) -> f64 {
     let n = states as f64;
@@ -73,6 +74,7 @@ pub fn collision_bound(states: u64) -> f64 {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

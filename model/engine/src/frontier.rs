@@ -1,11 +1,14 @@
-//! The states of one level, in blocks of packed rows, and the links to their parents.
+//! The frontier: the states of one level, in blocks of packed rows, in memory or spilled.
+//!
+//! A [`Frontier`] collects the next level, and becomes a [`Queue`] when that level is expanded.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::disk::{DiskError, Scratch, Sequence};
-use crate::edits;
-use crate::spill::Slot;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::disk::{AppendFile, DiskError, SpillDir};
+use crate::space::apply_edits;
 
 /// Consecutive states of a level.
 #[derive(Clone, Debug, Default)]
@@ -16,31 +19,28 @@ pub struct Block {
 }
 
 impl Block {
-    /// An empty one with room for so many rows of so many words.
-    pub fn with_room(rows: usize, words: usize) -> Self {
+    /// `words` is the expected length of a row.
+    pub fn with_capacity(rows: usize, words: usize) -> Self {
         Self { words: Vec::with_capacity(rows * words), ends: Vec::with_capacity(rows) }
     }
 
-    /// How many states it has.
     pub fn len(&self) -> usize {
         self.ends.len()
     }
 
-    /// Adds a row.
     #[inline]
     pub fn push(&mut self, row: &[u32]) {
         self.words.extend_from_slice(row);
         self.ends.push(self.words.len() as u32);
     }
 
-    /// Adds the row that these edits make of another one.
+    /// Appends the row that results from applying `edits` to `before`.
     #[inline]
     pub fn push_edited(&mut self, before: &[u32], edits: &[u32]) {
-        edits::apply(edits, before, &mut self.words);
+        apply_edits(edits, before, &mut self.words);
         self.ends.push(self.words.len() as u32);
     }
 
-    /// The row of its n-th state.
     #[inline]
     pub fn row(&self, n: usize) -> &[u32] {
         let start = if n == 0 { 0 } else { self.ends[n - 1] };
@@ -53,7 +53,7 @@ impl Block {
         self.ends.extend(other.ends.iter().map(|end| end + shift));
     }
 
-    /// Keeps those states of which it is told so, by their numbers in the block.
+    /// Keeps the states whose index satisfies `keep`.
     pub fn retain(&mut self, mut keep: impl FnMut(usize) -> bool) {
         let all = std::mem::take(self);
         for n in (0..all.len()).filter(|n| keep(*n)) {
@@ -61,184 +61,175 @@ impl Block {
         }
     }
 
-    /// What it consists of: where each row ends, and the words.
+    /// The end offsets of the rows, and their words.
     pub fn parts(&self) -> (&[u32], &[u32]) {
         (&self.ends, &self.words)
     }
 
-    /// A block of what [`Self::parts`] gave.
-    pub fn of_parts(ends: Vec<u32>, words: Vec<u32>) -> Self {
+    pub fn from_parts(ends: Vec<u32>, words: Vec<u32>) -> Self {
         Self { words, ends }
     }
 
-    /// How much memory it takes.
+    /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         (size_of::<u32>() * (self.words.capacity() + self.ends.capacity())) as u64
     }
 }
 
-/// The states of a level in the order in which they were found.
+/// The states of the next level, in discovery order.
 #[derive(Debug, Default)]
 pub struct Frontier {
     slots: Vec<Slot>,
     len: u64,
-    /// Memory of the slots' own.
-    held: u64,
-    /// How many slots are of states that are surely new.
-    sure: usize,
+    /// Heap memory owned by the slots.
+    heap_bytes: u64,
+    /// How many leading slots hold states that are confirmed to be new.
+    confirmed: usize,
     /// How many slots were written to the file.
     written: usize,
-    file: Option<Sequence>,
+    file: Option<AppendFile>,
 }
 
-/// A block with fewer states than this is joined to the one before it.
+/// Adjacent blocks are merged as long as they have at most this many states together.
 const SMALL: usize = 128;
 
 impl Frontier {
-    /// How many states it has.
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// How many of them are in memory.
     pub fn states_in_memory(&self) -> usize {
         self.slots[self.written..].iter().map(Slot::len).sum()
     }
 
-    /// Adds a block at its end.
     pub fn push(&mut self, block: Block) {
         self.len += block.len() as u64;
-        let joins = self.slots.len() > self.sure;
+        let joins = self.slots.len() > self.confirmed;
         match self.slots.last_mut() {
-            Some(Slot::Here(last)) if joins && last.len() + block.len() <= SMALL => {
-                self.held -= last.bytes();
+            Some(Slot::InMemory(last)) if joins && last.len() + block.len() <= SMALL => {
+                self.heap_bytes -= last.bytes();
                 last.append(&block);
-                self.held += last.bytes();
+                self.heap_bytes += last.bytes();
             }
             _ if block.len() > 0 => {
-                self.held += block.bytes();
-                self.slots.push(Slot::Here(block));
+                self.heap_bytes += block.bytes();
+                self.slots.push(Slot::InMemory(block));
             }
             _ => {}
         }
     }
 
-    /// From here on it is uncertain whether states are new.
-    pub fn settle(&mut self) {
-        self.sure = self.slots.len();
+    /// Marks all states so far as confirmed to be new.
+    pub fn confirm_all(&mut self) {
+        self.confirmed = self.slots.len();
     }
 
-    /// Keeps of the states that were uncertain those of which it is told so, by their numbers among
-    /// them; all states are certain then.
-    pub fn settle_some(&mut self, mut keep: impl FnMut(usize) -> bool) {
-        let uncertain = self.slots.split_off(self.sure);
+    /// Confirms the unconfirmed states whose index among them satisfies `keep`, and drops the rest.
+    pub fn confirm_where(&mut self, mut keep: impl FnMut(usize) -> bool) {
+        let unconfirmed = self.slots.split_off(self.confirmed);
         let (mut number, written) = (0, self.written);
-        self.written = self.written.min(self.sure);
-        for (at, mut slot) in (self.sure..).zip(uncertain) {
+        self.written = self.written.min(self.confirmed);
+        for (at, mut slot) in (self.confirmed..).zip(unconfirmed) {
             let len = slot.len();
-            self.held -= slot.bytes();
+            self.heap_bytes -= slot.bytes();
             self.len -= len as u64;
             slot.retain(|n| keep(number + n));
             number += len;
             match slot {
-                Slot::Here(block) => self.push(block),
-                Slot::There(place) if place.len() > 0 => {
-                    self.len += place.len() as u64;
-                    self.held += place.bytes();
+                Slot::InMemory(block) => self.push(block),
+                Slot::OnDisk(spilled) if spilled.len() > 0 => {
+                    self.len += spilled.len() as u64;
+                    self.heap_bytes += spilled.bytes();
                     self.written += usize::from(at < written);
-                    self.slots.push(Slot::There(place));
+                    self.slots.push(Slot::OnDisk(spilled));
                 }
-                Slot::There(_) => {}
+                Slot::OnDisk(_) => {}
             }
         }
-        self.settle();
+        self.confirm_all();
     }
 
-    /// Writes what is in memory to disk.
-    pub fn spill(&mut self, scratch: &Scratch) -> Result<(), DiskError> {
+    /// Moves all blocks to disk.
+    pub fn spill(&mut self, dir: &SpillDir) -> Result<(), DiskError> {
         for slot in &mut self.slots[self.written..] {
-            self.held -= slot.bytes();
-            slot.spill(scratch, &mut self.file)?;
-            self.held += slot.bytes();
+            self.heap_bytes -= slot.bytes();
+            slot.spill(dir, &mut self.file)?;
+            self.heap_bytes += slot.bytes();
             self.written += 1;
         }
         Ok(())
     }
 
-    /// The same states, to be visited.
     pub fn into_queue(self) -> Queue {
         let tail = self.slots.len() - self.written;
-        let Self { slots, len, held, file, .. } = self;
-        Queue { slots: slots.into(), from: 0, first: 0, left: len, held, tail, file }
+        let Self { slots, len, heap_bytes, file, .. } = self;
+        Queue { slots: slots.into(), from: 0, first: 0, left: len, heap_bytes, tail, file }
     }
 
-    /// How much memory it takes.
+    /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         let slots = self.slots.capacity() * size_of::<Slot>();
-        self.held + slots as u64 + self.file.as_ref().map_or(0, Sequence::bytes)
+        self.heap_bytes + slots as u64 + self.file.as_ref().map_or(0, AppendFile::bytes)
     }
 }
 
-/// The states of a level that were not visited yet.
+/// The states of the current level that have not been expanded yet.
 #[derive(Debug, Default)]
 pub struct Queue {
     slots: VecDeque<Slot>,
-    /// The first state of the first block that was not visited.
+    /// The index of the next state within the first block.
     from: usize,
-    /// Its place in the level.
+    /// The index of the next state within the level.
     first: u32,
     left: u64,
-    /// Memory of the slots' own.
-    held: u64,
+    /// Heap memory owned by the slots.
+    heap_bytes: u64,
     /// How many slots at the end were never on disk.
     tail: usize,
-    file: Option<Sequence>,
+    file: Option<AppendFile>,
 }
 
 /// Consecutive states of one block.
 #[derive(Clone, Debug)]
-pub struct Part<'a> {
-    /// The block.
+pub struct BlockSlice<'a> {
     pub block: &'a Block,
-    /// Which of its states.
     pub range: Range<usize>,
-    /// The place of the range's first state in the level.
+    /// The index within the level of the first state of `range`.
     pub first: u32,
 }
 
-impl Part<'_> {
-    /// The row of the state at this place in the level.
+impl BlockSlice<'_> {
+    /// The row of the state with this index within the level.
     #[inline]
-    pub fn row_of(&self, place: u32) -> &[u32] {
-        self.block.row(self.range.start + (place - self.first) as usize)
+    pub fn row_of(&self, index: u32) -> &[u32] {
+        self.block.row(self.range.start + (index - self.first) as usize)
     }
 }
 
 impl Queue {
-    /// How many states are left.
     pub fn left(&self) -> u64 {
         self.left
     }
 
-    /// Reads the next states from disk, no fewer than `room`. Returns how much memory they take.
-    pub fn load(&mut self, room: usize) -> Result<u64, DiskError> {
-        let (mut room, mut bytes) = (room + self.from, 0);
+    /// Loads at least the next `count` states. Returns how much memory they take.
+    pub fn load(&mut self, count: usize) -> Result<u64, DiskError> {
+        let (mut count, mut bytes) = (count + self.from, 0);
         for slot in &mut self.slots {
-            self.held -= slot.bytes();
+            self.heap_bytes -= slot.bytes();
             let loaded = slot.load(self.file.as_ref());
-            self.held += slot.bytes();
+            self.heap_bytes += slot.bytes();
             loaded?;
             bytes += slot.bytes();
-            if slot.len() >= room {
+            if slot.len() >= count {
                 break;
             }
-            room -= slot.len();
+            count -= slot.len();
         }
         Ok(bytes)
     }
 
-    /// Writes to disk what was never there, but for the blocks of the next `keep` states.
-    pub fn spill(&mut self, keep: usize, scratch: &Scratch) -> Result<(), DiskError> {
+    /// Spills the blocks that were never on disk, except those of the next `keep` states.
+    pub fn spill(&mut self, keep: usize, dir: &SpillDir) -> Result<(), DiskError> {
         let (mut kept, mut states) = (0, 0);
         while kept < self.slots.len() && states < self.from + keep {
             states += self.slots[kept].len();
@@ -246,33 +237,33 @@ impl Queue {
         }
         let kept = kept.max(self.slots.len().saturating_sub(self.tail));
         for slot in self.slots.range_mut(kept..) {
-            self.held -= slot.bytes();
-            slot.spill(scratch, &mut self.file)?;
-            self.held += slot.bytes();
+            self.heap_bytes -= slot.bytes();
+            slot.spill(dir, &mut self.file)?;
+            self.heap_bytes += slot.bytes();
         }
         self.tail = 0;
         Ok(())
     }
 
-    /// The next states, no more than `room`, block by block, as far as they are in memory.
-    pub fn parts(&self, room: usize) -> Vec<Part<'_>> {
-        let (mut parts, mut room) = (Vec::new(), room);
+    /// Up to `count` next states, block by block, as far as they are in memory.
+    pub fn slices(&self, count: usize) -> Vec<BlockSlice<'_>> {
+        let (mut slices, mut count) = (Vec::new(), count);
         let (mut from, mut first) = (self.from, self.first);
         for slot in &self.slots {
-            let Slot::Here(block) = slot else { break };
-            let to = block.len().min(from + room);
-            parts.push(Part { block, range: from..to, first });
-            room -= to - from;
+            let Slot::InMemory(block) = slot else { break };
+            let to = block.len().min(from + count);
+            slices.push(BlockSlice { block, range: from..to, first });
+            count -= to - from;
             first += (to - from) as u32;
             from = 0;
-            if room == 0 {
+            if count == 0 {
                 break;
             }
         }
-        parts
+        slices
     }
 
-    /// Forgets the next `visited` states.
+    /// Drops the next `visited` states.
     pub fn advance(&mut self, visited: usize) {
         self.left -= visited as u64;
         self.first += visited as u32;
@@ -281,86 +272,132 @@ impl Queue {
             && self.from >= slot.len()
         {
             self.from -= slot.len();
-            self.held -= slot.bytes();
+            self.heap_bytes -= slot.bytes();
             self.slots.pop_front();
         }
         self.tail = self.tail.min(self.slots.len());
     }
 
-    /// How much memory it takes.
+    /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         let slots = self.slots.capacity() * size_of::<Slot>();
-        self.held + slots as u64 + self.file.as_ref().map_or(0, Sequence::bytes)
+        self.heap_bytes + slots as u64 + self.file.as_ref().map_or(0, AppendFile::bytes)
     }
 }
 
-/// Where each state of a level comes from: 6 bytes a state.
-#[derive(Clone, Debug, Default)]
-pub struct Links {
-    /// Its parent's place in the level before.
-    parents: Vec<u32>,
-    /// Which of the parent's actions leads to it, in the order in which a visit tells them.
-    ordinals: Vec<u16>,
+/// A block of a level.
+#[derive(Debug)]
+enum Slot {
+    InMemory(Block),
+    OnDisk(SpilledBlock),
 }
 
-impl Links {
-    /// Bytes that a link takes, in memory and in files.
-    pub const EACH: usize = size_of::<u32>() + size_of::<u16>();
+/// Where a block is in the level's file.
+#[derive(Debug)]
+struct SpilledBlock {
+    offset: u64,
+    states: u32,
+    words: u32,
+    checksum: u64,
+    /// How many of its states were not dropped.
+    left: u32,
+    /// One bit per state: whether it was dropped as a duplicate. `None` if none was.
+    dropped: Option<Box<[u64]>>,
+}
 
-    /// How many states the level has.
-    pub fn len(&self) -> usize {
-        self.parents.len()
+fn checksum(ends: &[u32], words: &[u32]) -> u64 {
+    let ends = xxh3_64_with_seed(bytemuck::cast_slice(ends), 0);
+    xxh3_64_with_seed(bytemuck::cast_slice(words), ends)
+}
+
+impl SpilledBlock {
+    fn len(&self) -> usize {
+        self.left as usize
     }
 
-    /// Makes room for so many more.
-    pub fn reserve(&mut self, more: usize) {
-        self.parents.reserve_exact(more);
-        self.ordinals.reserve_exact(more);
+    /// Memory in use, in bytes.
+    fn bytes(&self) -> u64 {
+        self.dropped.as_ref().map_or(0, |dropped| size_of_val::<[u64]>(dropped)) as u64
     }
 
-    /// Adds the next state of the level.
-    #[inline]
-    pub fn push(&mut self, parent: u32, ordinal: u16) {
-        self.parents.push(parent);
-        self.ordinals.push(ordinal);
+    /// Called at most once, when the block's states are confirmed.
+    fn retain(&mut self, mut keep: impl FnMut(usize) -> bool) {
+        assert!(self.dropped.is_none(), "a block is confirmed only once");
+        let mut dropped = vec![0; (self.states as usize).div_ceil(64)];
+        for n in (0..self.states as usize).filter(|n| !keep(*n)) {
+            dropped[n / 64] |= 1 << (n % 64);
+            self.left -= 1;
+        }
+        self.dropped = (self.left < self.states).then(|| dropped.into());
     }
 
-    /// Adds those of the next states.
-    pub fn append(&mut self, other: &Self) {
-        self.parents.extend_from_slice(&other.parents);
-        self.ordinals.extend_from_slice(&other.ordinals);
-    }
-
-    /// Parent and ordinal of the n-th state.
-    pub fn get(&self, n: usize) -> (u32, u16) {
-        (self.parents[n], self.ordinals[n])
-    }
-
-    /// Parent and ordinal of each state.
-    pub fn iter(&self) -> impl Iterator<Item = (u32, u16)> {
-        self.parents.iter().copied().zip(self.ordinals.iter().copied())
-    }
-
-    /// How much memory it takes when `more` were added.
-    pub fn bytes_with(&self, more: usize) -> u64 {
-        let capacity = grown(self.parents.capacity(), self.len() + more);
-        (capacity * Self::EACH) as u64
-    }
-
-    /// Gives back what is not needed when the level is complete.
-    pub fn close(&mut self) {
-        self.parents.shrink_to_fit();
-        self.ordinals.shrink_to_fit();
-    }
-
-    /// How much memory it takes.
-    pub fn bytes(&self) -> u64 {
-        (size_of::<u32>() * self.parents.capacity() + size_of::<u16>() * self.ordinals.capacity())
-            as u64
+    fn read(&self, file: &AppendFile) -> Result<Block, DiskError> {
+        let (mut ends, mut words) = (vec![0; self.states as usize], vec![0; self.words as usize]);
+        file.read(self.offset, bytemuck::cast_slice_mut(&mut ends))?;
+        let after_ends = self.offset + size_of_val::<[u32]>(&ends) as u64;
+        file.read(after_ends, bytemuck::cast_slice_mut(&mut words))?;
+        if checksum(&ends, &words) != self.checksum {
+            return Err(file.corrupted());
+        }
+        let mut block = Block::from_parts(ends, words);
+        if let Some(dropped) = &self.dropped {
+            block.retain(|n| dropped[n / 64] & 1 << (n % 64) == 0);
+        }
+        Ok(block)
     }
 }
 
-/// The capacity of a vector after it grew to this length.
-pub fn grown(capacity: usize, len: usize) -> usize {
-    if len <= capacity { capacity } else { len.max(2 * capacity) }
+impl Slot {
+    fn len(&self) -> usize {
+        match self {
+            Self::InMemory(block) => block.len(),
+            Self::OnDisk(spilled) => spilled.len(),
+        }
+    }
+
+    /// Keeps the states whose index satisfies `keep`.
+    fn retain(&mut self, mut keep: impl FnMut(usize) -> bool) {
+        match self {
+            Self::InMemory(block) if (0..block.len()).all(&mut keep) => {}
+            Self::InMemory(block) => block.retain(keep),
+            Self::OnDisk(spilled) => spilled.retain(keep),
+        }
+    }
+
+    fn load(&mut self, file: Option<&AppendFile>) -> Result<(), DiskError> {
+        if let Self::OnDisk(spilled) = self {
+            *self = Self::InMemory(spilled.read(file.expect("a block on disk has a file"))?);
+        }
+        Ok(())
+    }
+
+    /// Appends the block to the file, creating the file if necessary.
+    fn spill(&mut self, dir: &SpillDir, file: &mut Option<AppendFile>) -> Result<(), DiskError> {
+        let Self::InMemory(block) = self else { return Ok(()) };
+        if file.is_none() {
+            *file = Some(dir.create_file("the states of a level")?);
+        }
+        let file = file.as_mut().expect("it was just made");
+        let (ends, words) = block.parts();
+        let spilled = SpilledBlock {
+            offset: file.len(),
+            states: ends.len() as u32,
+            words: words.len() as u32,
+            checksum: checksum(ends, words),
+            left: ends.len() as u32,
+            dropped: None,
+        };
+        file.append(bytemuck::cast_slice(ends))?;
+        file.append(bytemuck::cast_slice(words))?;
+        *self = Self::OnDisk(spilled);
+        Ok(())
+    }
+
+    /// Heap memory in use.
+    fn bytes(&self) -> u64 {
+        match self {
+            Self::InMemory(block) => block.bytes(),
+            Self::OnDisk(spilled) => spilled.bytes(),
+        }
+    }
 }

@@ -1,58 +1,57 @@
-//! The graph of a search: every state by its breadth-first number, and all that can happen in it.
+//! The state graph, for reachability and liveness checks.
 //!
-//! A search forgets which states it did not find first, so it can't tell what is possible from
-//! everywhere, nor what may go on forever. The graph keeps just that: of every state the kinds of
-//! its actions and where they lead, and the tallies that it hit. Rows are not kept; they can be
-//! had again from the space ([`Graph::for_each_state`], [`Walk::replay`]).
+//! A plain search keeps only one predecessor per state, which is not enough to find cycles or to
+//! decide what is reachable from every state. The graph keeps the kind and target of every action,
+//! and the tallies that each state hits. Rows are regenerated from the space on demand
+//! ([`Graph::for_each_state`], [`Walk::replay`]).
 //!
-//! It takes 12 bytes a state, 6 an action, and a bit a state and tally. While the search goes on,
-//! it takes 16 to 24 bytes a state more.
+//! It takes 12 bytes per state, 6 per action, and one bit per state and tally, plus 16 to 24 bytes
+//! per state while it is recorded.
+//!
+//! | check | formula | counterexample |
+//! |---|---|---|
+//! | [`Graph::deadlock_free`] | | a state without enabled actions |
+//! | [`Graph::can_reach`] | AG EF goal | a state that cannot reach the goal |
+//! | [`Graph::eventually`] | ◇goal | a [`Lasso`] |
+//! | [`Graph::always_eventually`] | □◇goal | a lasso |
+//! | [`Graph::eventually_always`] | ◇□goal | a lasso |
+//! | [`Graph::leads_to`] | □(cause → ◇effect) | a lasso |
+//! | [`Graph::check_eventually`] | ◇goal for every tally, as in stateright | a lasso |
 
-mod answer;
-mod bits;
-mod fair;
-mod lasso;
-mod numbers;
-mod reach;
+mod check;
 pub(crate) mod record;
-mod region;
-mod rows;
-mod scc;
-mod walk;
 
 use std::ops::Range;
 
+use crate::options::Options;
 use crate::outcome::{Hit, Outcome};
-use crate::search::{Options, Progress, run};
-use crate::space::{Goal, Sort, Space};
-
-pub use answer::{Answer, Open, Stuck};
-pub use bits::Kinds;
-pub use fair::Fair;
-pub use lasso::{Lasso, Run};
-pub use walk::{Step, Walk};
-
-use bits::Bits;
+use crate::replay::{Path, ReplayError, replay};
+use crate::search::{Progress, run};
+use crate::space::{Goal, GoalKind, Sink, Space};
 use record::Recorder;
+
+pub use crate::deprecated::graph::*;
+pub use check::{Answer, Fairness, Lasso, Run, StuckStates, Unexplored};
 
 /// The target of an action that leads out of the model's bounds.
 const OUTSIDE: u32 = u32::MAX;
 
-/// Beside the kind of an action that leads nowhere else.
+/// A flag beside the kind of an action: it is a no-op.
 const STAYS: u16 = 1 << 15;
 
-/// Searches a space and keeps its graph. It neither spills nor writes checkpoints, whatever the
-/// options say: all of a graph is in memory.
+/// Searches a space and records its graph. The graph is held in memory, so the options for spilling
+/// and checkpoints are ignored.
 pub fn explore_graph<S: Space>(space: &S, options: &Options) -> (Outcome, Graph) {
-    explore_graph_watched(space, options, &mut |_| {})
+    explore_graph_with_progress(space, options, &mut |_| {})
 }
 
-/// Searches a space and keeps its graph, and tells how far it is after every round.
+/// Like [`explore_graph`], and reports progress after every round.
 ///
 /// # Panics
 ///
-/// If there are more than 32,768 kinds of action, or 4,294,967,294 states.
-pub fn explore_graph_watched<S: Space>(
+/// If there are more than 32,768 action kinds. A graph holds at most 4,294,967,294 states; beyond
+/// that it is incomplete.
+pub fn explore_graph_with_progress<S: Space>(
     space: &S,
     options: &Options,
     watch: &mut dyn FnMut(&Progress),
@@ -60,7 +59,7 @@ pub fn explore_graph_watched<S: Space>(
     let kinds = space.kinds().len();
     assert!(kinds <= usize::from(STAYS), "a graph has at most 32,768 kinds of action");
     let goals = space.goals().into_iter().enumerate();
-    let counted = goals.filter(|(_, goal)| goal.sort == Sort::Tally);
+    let counted = goals.filter(|(_, goal)| goal.sort == GoalKind::Tally);
     let tallied = options.goals & counted.fold(0, |all, (n, _)| all | 1 << n);
     let mut recorder = Recorder::new(space, tallied);
     let outcome = run(space, options, Some(&mut recorder), watch);
@@ -68,53 +67,53 @@ pub fn explore_graph_watched<S: Space>(
     (outcome, graph)
 }
 
-/// States with their actions, by breadth-first number: the initial states come first.
+/// States and their actions. States are numbered in breadth-first order, initial states first.
 ///
-/// The numbers are the same in every run, for any number of threads. Of a search that was ended
-/// early the graph is incomplete: the first [`Self::expanded`] states have all their actions, the
-/// others have none. Checks of it never say that something holds.
+/// The numbering is deterministic for any number of threads. A bounded search leaves the graph
+/// incomplete: the first [`Self::expanded`] states have all their actions, the others have none,
+/// and no check returns [`Answer::Holds`].
 #[derive(Clone, Debug)]
 pub struct Graph {
     kinds: Vec<String>,
     goals: Vec<Goal>,
-    /// The goals that states are marked with, one bit each.
+    /// Bit mask of the goals that states are marked with.
     tallied: u64,
-    /// Of each initial state, which of those that the space tells it is.
+    /// The ordinal of each initial state among those that the space emits.
     starts: Vec<u16>,
     /// Where the actions of each expanded state end.
     ends: Vec<u64>,
-    /// How many states were known when each state had been expanded.
+    /// How many states had been discovered after each state was expanded.
     known: Vec<u32>,
     /// The kind of each action.
     kinds_of: Vec<u16>,
     /// Where each action leads.
     targets: Vec<u32>,
     /// The states that hit each goal.
-    marks: Vec<Bits>,
+    marks: Vec<BitSet>,
     complete: bool,
     scope: Scope,
 }
 
-/// Which of the actions that a visit tells exist, as far as checks are concerned.
+/// Which actions the checks ignore.
 #[derive(Clone, Copy, Debug, Default)]
 struct Scope {
-    /// Those that lead out of the bounds do not.
+    /// Ignore actions that leave the bounds.
     closed: bool,
-    /// Those that lead nowhere else do not.
-    busy: bool,
+    /// Ignore no-ops.
+    skip_no_ops: bool,
 }
 
 /// An action of a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Edge {
-    /// Its kind, by its place in [`Graph::kinds`].
+    /// An index into [`Graph::kinds`].
     pub kind: usize,
-    /// Which of the state's actions it is, in the order in which a visit tells them.
+    /// Its position among the state's actions, in emission order.
     pub ordinal: u16,
     /// The state it leads to; `None` if it leads out of the model's bounds.
     pub target: Option<u32>,
-    /// Whether the space says that it leads nowhere else. One that happens to lead back to the
-    /// state it was taken in does not say so.
+    /// Whether the space reported it as a no-op ([`Sink::stays`]). A step that merely leads back to
+    /// the same state is not one.
     pub stays: bool,
 }
 
@@ -122,7 +121,7 @@ impl Graph {
     fn new(kinds: Vec<String>, goals: Vec<Goal>, tallied: u64) -> Self {
         Self {
             kinds,
-            marks: vec![Bits::default(); goals.len()],
+            marks: vec![BitSet::default(); goals.len()],
             goals,
             tallied,
             starts: Vec::new(),
@@ -142,7 +141,7 @@ impl Graph {
         }
     }
 
-    /// The next state has been expanded, and so many states are known.
+    /// Ends the action list of the next state; `known` states have been discovered so far.
     fn close(&mut self, known: u32) {
         self.ends.push(self.targets.len() as u64);
         self.known.push(known);
@@ -156,26 +155,24 @@ impl Graph {
         self.targets.shrink_to_fit();
     }
 
-    /// The same graph, with the bounds taken as part of the model: an action that leads out of
-    /// them does not exist. Checks then speak of the bounded model alone; otherwise they leave
-    /// open what depends on what is behind its bounds.
+    /// Treats the bounds as part of the model, so actions that leave them are disabled. Otherwise a
+    /// check whose result depends on states beyond the bounds returns [`Answer::Open`].
     #[must_use]
     pub fn with_closed_bounds(self) -> Self {
         let scope = Scope { closed: true, ..self.scope };
         Self { scope, ..self }
     }
 
-    /// The same graph without actions that lead nowhere else, as stateright has it: an action that
-    /// is ignored is no step. Checks then do not take a state in which something is ignored for
-    /// one in which something goes on forever; a state with nothing else is a deadlock.
+    /// Drops no-op actions, as stateright does. They then form no cycle, and a state that has only
+    /// no-ops is a deadlock.
     #[must_use]
     pub fn without_idle_actions(self) -> Self {
-        let scope = Scope { busy: true, ..self.scope };
+        let scope = Scope { skip_no_ops: true, ..self.scope };
         Self { scope, ..self }
     }
 
-    /// How many states it has. If the model panicked or there was no memory for more, the search
-    /// may know of states that are not here.
+    /// The number of states. After a panic in the model or running out of memory, the search may
+    /// have discovered more.
     pub fn len(&self) -> usize {
         self.known.last().map_or(self.starts.len(), |known| *known as usize)
     }
@@ -190,12 +187,12 @@ impl Graph {
         self.complete
     }
 
-    /// How many states have their actions: those with the lowest numbers.
+    /// The number of expanded states. They have the lowest numbers.
     pub fn expanded(&self) -> usize {
         self.ends.len()
     }
 
-    /// How many states are initial: those with the lowest numbers.
+    /// The number of initial states. They have the lowest numbers.
     pub fn initial(&self) -> usize {
         self.starts.len()
     }
@@ -216,7 +213,7 @@ impl Graph {
         names.iter().map(number).collect()
     }
 
-    /// The kinds of which any state has an action.
+    /// The kinds that label at least one edge.
     fn kinds_that_occur(&self) -> Kinds {
         let mut occurs = vec![false; self.kinds.len()];
         self.kinds_of.iter().for_each(|kind| occurs[usize::from(kind & !STAYS)] = true);
@@ -230,19 +227,22 @@ impl Graph {
         named.next().map(|(n, _)| n)
     }
 
-    /// The tallies that a state hit, one bit each.
+    /// Bit mask of the tallies that a state hits.
     pub fn marks(&self, state: u32) -> u64 {
         let hit = self.marks.iter().map(|marks| u64::from(marks.contains(state as usize)));
         hit.enumerate().fold(0, |all, (n, hit)| all | hit << n)
     }
 
     /// The states that hit a tally.
-    fn marked(&self, goal: usize) -> &Bits {
-        assert!(goal < 64 && self.tallied & 1 << goal != 0, "goal {goal} is no tally of the graph");
+    fn marked(&self, goal: usize) -> &BitSet {
+        assert!(
+            goal < 64 && self.tallied & 1 << goal != 0,
+            "goal {goal} is not a tally of the graph"
+        );
         &self.marks[goal]
     }
 
-    /// Where the actions of a state are; nowhere if it was not expanded.
+    /// The range of a state's actions; empty if it was not expanded.
     #[inline]
     fn span(&self, state: u32) -> Range<usize> {
         let state = state as usize;
@@ -251,7 +251,7 @@ impl Graph {
         start as usize..end as usize
     }
 
-    /// The actions of a state, in the order in which a visit tells them.
+    /// The actions of a state, in emission order.
     pub fn edges(&self, state: u32) -> impl Iterator<Item = Edge> {
         (0..).zip(self.span(state)).map(|(ordinal, at)| Edge {
             kind: (self.kinds_of[at] & !STAYS).into(),
@@ -261,23 +261,24 @@ impl Graph {
         })
     }
 
-    /// The actions that exist.
-    fn existing(&self, state: u32, scope: Scope) -> impl Iterator<Item = Edge> {
-        let gone = move |e: &Edge| scope.closed && e.target.is_none() || scope.busy && e.stays;
-        self.edges(state).filter(move |edge| !gone(edge))
+    /// The actions of a state that `scope` does not ignore.
+    fn enabled_edges(&self, state: u32, scope: Scope) -> impl Iterator<Item = Edge> {
+        let ignored =
+            move |e: &Edge| scope.closed && e.target.is_none() || scope.skip_no_ops && e.stays;
+        self.edges(state).filter(move |edge| !ignored(edge))
     }
 
-    /// Whether nothing can happen in a state.
+    /// Whether a state was expanded and has no enabled action.
     fn is_terminal(&self, state: u32, scope: Scope) -> bool {
-        (state as usize) < self.expanded() && self.existing(state, scope).next().is_none()
+        (state as usize) < self.expanded() && self.enabled_edges(state, scope).next().is_none()
     }
 
-    /// Whether something that can happen in a state leads out of the model's bounds.
+    /// Whether an action of the state leaves the model's bounds.
     fn is_leaving(&self, state: u32) -> bool {
         self.targets[self.span(state)].contains(&OUTSIDE)
     }
 
-    /// The states of each level, by number. The last may be in part only.
+    /// The state numbers of each level. The last level may be partial.
     pub fn levels(&self) -> impl Iterator<Item = Range<u32>> {
         let mut next = 0..self.starts.len() as u32;
         std::iter::from_fn(move || {
@@ -289,18 +290,278 @@ impl Graph {
         })
     }
 
-    /// Where a state stands in the outcome of the same search, as [`Outcome::path`] takes it.
-    pub fn place(&self, state: u32) -> Option<Hit> {
+    /// The level and index of a state, for [`Outcome::path`] of the same search.
+    pub fn position(&self, state: u32) -> Option<Hit> {
         let (level, states) = (0..).zip(self.levels()).find(|(_, all)| all.contains(&state))?;
         Some(Hit { level, index: state - states.start, ordinal: None })
     }
 
-    /// How much memory it takes.
+    /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         let own = self.ends.capacity() * size_of::<u64>()
             + self.known.capacity() * size_of::<u32>()
             + self.kinds_of.capacity() * size_of::<u16>()
             + self.targets.capacity() * size_of::<u32>();
-        own as u64 + self.marks.iter().map(Bits::bytes).sum::<u64>()
+        own as u64 + self.marks.iter().map(BitSet::bytes).sum::<u64>()
+    }
+
+    /// The shortest walk to a state: the one on which the search found it.
+    ///
+    /// # Panics
+    ///
+    /// If there is no such state.
+    pub fn path_to(&self, state: u32) -> Walk {
+        assert!((state as usize) < self.len(), "there is no state {state}");
+        let (mut steps, mut at) = (Vec::new(), state);
+        while at as usize >= self.starts.len() {
+            // The states that were new in a state have consecutive numbers, in its actions' order.
+            let from = self.known.partition_point(|known| *known <= at) as u32;
+            let step = self.steps(from).find(|step| step.to == at);
+            steps.push(step.expect("a state is found from another one"));
+            at = from;
+        }
+        steps.reverse();
+        Walk { start: self.starts[at as usize], first: at, steps }
+    }
+
+    /// The actions of a state that lead to a state.
+    fn steps(&self, from: u32) -> impl Iterator<Item = Step> {
+        self.edges(from).filter_map(move |edge| Step::of(from, edge))
+    }
+
+    /// Calls `each` with the number and row of every state, in order. States are expanded again,
+    /// which takes the time of a single-threaded search and the memory of two levels.
+    ///
+    /// # Errors
+    ///
+    /// If the space behaves differently than when the graph was recorded; `step` is the level.
+    pub fn for_each_state<S: Space>(
+        &self,
+        space: &S,
+        mut each: impl FnMut(u32, &[u32]),
+    ) -> Result<(), ReplayError> {
+        let mut worker = space.worker();
+        let mut level = Rows::default();
+        let starts: Vec<usize> = self.starts.iter().map(|n| usize::from(*n)).collect();
+        let mut collector =
+            RowCollector { wanted: &starts, emitted: 0, collected: 0, rows: &mut level };
+        space.initial(&mut worker, &mut collector);
+        let mut diverged = collector.collected != starts.len();
+        let (mut state, mut wanted) = (0, Vec::new());
+        for depth in 0.. {
+            if diverged {
+                return Err(ReplayError { step: depth });
+            }
+            let mut next = Rows::default();
+            for row in level.iter() {
+                each(state, row);
+                self.discovering_actions(state, &mut wanted);
+                if !wanted.is_empty() {
+                    let rows = &mut next;
+                    let mut collector =
+                        RowCollector { wanted: &wanted, emitted: 0, collected: 0, rows };
+                    space.visit(&mut worker, row, &mut collector);
+                    diverged |= collector.collected != wanted.len();
+                }
+                state += 1;
+            }
+            level = next;
+            if level.ends.is_empty() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// The ordinals of the actions by which a state discovered new states.
+    fn discovering_actions(&self, state: u32, ordinals: &mut Vec<usize>) {
+        ordinals.clear();
+        let before = (state as usize).checked_sub(1).and_then(|n| self.known.get(n).copied());
+        let mut next = if state == 0 { Some(self.starts.len() as u32) } else { before };
+        for (ordinal, at) in self.span(state).enumerate() {
+            if Some(self.targets[at]) == next {
+                ordinals.push(ordinal);
+                next = next.map(|next| next + 1);
+            }
+        }
+    }
+}
+
+/// An edge between two states of the graph.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Step {
+    /// The number of the source state.
+    pub from: u32,
+    /// An index into [`Graph::kinds`].
+    pub kind: usize,
+    /// Its position among the source's actions, in emission order.
+    pub ordinal: u16,
+    /// The number of the target state.
+    pub to: u32,
+}
+
+impl Step {
+    /// An action of a state, unless it leads out of the bounds.
+    fn of(from: u32, edge: Edge) -> Option<Self> {
+        let Edge { kind, ordinal, .. } = edge;
+        edge.target.map(|to| Self { from, kind, ordinal, to })
+    }
+}
+
+/// A path through the graph from an initial state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Walk {
+    /// The ordinal of the initial state among those that the space emits.
+    pub start: u16,
+    /// The number of the initial state.
+    pub first: u32,
+    /// Each step starts where the previous one ends.
+    pub steps: Vec<Step>,
+}
+
+impl Walk {
+    /// The state it ends in.
+    pub fn last(&self) -> u32 {
+        self.steps.last().map_or(self.first, |step| step.to)
+    }
+
+    /// The states it goes through, the first and the last included.
+    pub fn states(&self) -> impl Iterator<Item = u32> {
+        std::iter::once(self.first).chain(self.steps.iter().map(|step| step.to))
+    }
+
+    /// Replays the walk on the space, to get its actions and rows.
+    pub fn replay<S: Space>(&self, space: &S) -> Result<Path<S::Action>, ReplayError> {
+        replay(space, &self.ordinals())
+    }
+
+    fn ordinals(&self) -> Vec<u16> {
+        let steps = self.steps.iter().map(|step| step.ordinal);
+        std::iter::once(self.start).chain(steps).collect()
+    }
+}
+
+/// A set of states.
+#[derive(Clone, Debug, Default)]
+struct BitSet(Vec<u64>);
+
+impl BitSet {
+    /// Returns whether `n` was new.
+    fn insert(&mut self, n: usize) -> bool {
+        if self.0.len() <= n / 64 {
+            self.0.resize(n / 64 + 1, 0);
+        }
+        let (word, bit) = (&mut self.0[n / 64], 1 << (n % 64));
+        let new = *word & bit == 0;
+        *word |= bit;
+        new
+    }
+
+    #[inline]
+    fn contains(&self, n: usize) -> bool {
+        self.0.get(n / 64).is_some_and(|word| word & 1 << (n % 64) != 0)
+    }
+
+    /// Memory in use, in bytes.
+    fn bytes(&self) -> u64 {
+        (self.0.capacity() * size_of::<u64>()) as u64
+    }
+}
+
+/// A set of action kinds, as indices into [`Space::kinds`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Kinds(Vec<bool>);
+
+impl Kinds {
+    /// The empty set.
+    pub fn none() -> Self {
+        Self::default()
+    }
+
+    /// Whether the set contains `kind`.
+    #[inline]
+    pub fn contains(&self, kind: usize) -> bool {
+        self.0.get(kind).copied().unwrap_or(false)
+    }
+
+    /// The kinds in ascending order.
+    pub fn iter(&self) -> impl Iterator<Item = usize> {
+        self.0.iter().enumerate().filter(|(_, present)| **present).map(|(kind, _)| kind)
+    }
+
+    /// The complement within `0..kinds`.
+    #[must_use]
+    pub fn others(&self, kinds: usize) -> Self {
+        (0..kinds).filter(|kind| !self.contains(*kind)).collect()
+    }
+}
+
+impl FromIterator<usize> for Kinds {
+    fn from_iter<I: IntoIterator<Item = usize>>(kinds: I) -> Self {
+        let mut set = Self::default();
+        for kind in kinds {
+            if set.0.len() <= kind {
+                set.0.resize(kind + 1, false);
+            }
+            set.0[kind] = true;
+        }
+        set
+    }
+}
+
+/// Rows of consecutive states.
+#[derive(Debug, Default)]
+struct Rows {
+    words: Vec<u32>,
+    ends: Vec<usize>,
+}
+
+impl Rows {
+    fn push(&mut self, row: &[u32]) {
+        self.words.extend_from_slice(row);
+        self.ends.push(self.words.len());
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &[u32]> {
+        let starts = std::iter::once(0).chain(self.ends.iter().copied());
+        starts.zip(&self.ends).map(|(start, &end)| &self.words[start..end])
+    }
+}
+
+/// A sink that collects the rows with the ordinals in `wanted`.
+struct RowCollector<'a> {
+    wanted: &'a [usize],
+    emitted: usize,
+    collected: usize,
+    rows: &'a mut Rows,
+}
+
+impl RowCollector<'_> {
+    fn emitted(&mut self, row: Option<&[u32]>) {
+        if self.wanted.get(self.collected) == Some(&self.emitted)
+            && let Some(row) = row
+        {
+            self.rows.push(row);
+            self.collected += 1;
+        }
+        self.emitted += 1;
+    }
+}
+
+impl<A> Sink<A> for RowCollector<'_> {
+    fn start(&mut self, _: u64, row: &[u32]) {
+        self.emitted(Some(row));
+    }
+
+    fn step(&mut self, _: usize, _: u64, row: &[u32], _: impl FnOnce() -> A) {
+        self.emitted(Some(row));
+    }
+
+    fn stays(&mut self, _: usize, _: impl FnOnce() -> A) {
+        self.emitted(None);
+    }
+
+    fn leaves(&mut self, _: usize, _: impl FnOnce() -> A) {
+        self.emitted(None);
     }
 }

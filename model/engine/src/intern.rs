@@ -1,8 +1,7 @@
-//! Interning: each distinct value is kept once, and a small number stands for it.
+//! Concurrent interning: each distinct value is stored once and identified by a small number.
 //!
-//! Many threads may intern at once. The number of a value depends on who came first; its *mark*
-//! does not, so that fingerprints, orders and everything else that must be the same in each run
-//! are made of marks.
+//! A value's number depends on thread timing, but its fingerprint ([`Entry::mark`]) does not.
+//! Whatever must be deterministic, such as state fingerprints and orders, is built from the latter.
 
 use std::hash::Hash;
 use std::sync::Mutex;
@@ -12,87 +11,92 @@ use hashbrown::HashTable;
 
 use crate::fingerprint::{mix, of_value};
 
+pub use crate::deprecated::intern::*;
+
 const SHARDS: usize = 32;
 
-/// A value as it is kept.
+/// An interned value.
 #[derive(Debug)]
-pub struct Kept<T> {
-    /// The value.
+pub struct Entry<T> {
+    /// The single stored copy.
     pub value: T,
-    /// Its mark: a fingerprint of the value alone, unless another value's `Hash` writes the same.
+    /// The value's fingerprint. It depends only on the value and the seed, unless an unequal value
+    /// has the same hash.
     pub mark: u64,
-    /// Its number.
+    /// What [`Interner::intern`] returns for the value.
     pub number: u32,
 }
 
-/// Values of one type, each once.
+/// A thread-safe set of values, each with a number and a fingerprint.
 #[derive(Debug)]
 pub struct Interner<T> {
     seed: u64,
     numbers: Vec<Mutex<HashTable<(u64, u32)>>>,
-    kept: boxcar::Vec<Kept<T>>,
+    entries: boxcar::Vec<Entry<T>>,
     ambiguous: AtomicBool,
 }
 
-fn number_of(place: usize) -> u32 {
-    let number = u32::try_from(place).ok().filter(|number| number >> 31 == 0);
+fn number_of(index: usize) -> u32 {
+    let number = u32::try_from(index).ok().filter(|number| number >> 31 == 0);
     number.expect("fewer than 2,147,483,648 distinct values")
 }
 
 impl<T: Hash + PartialEq> Interner<T> {
-    /// An empty interner whose marks are made with this seed.
+    /// An empty interner whose fingerprints use this seed.
     pub fn new(seed: u64) -> Self {
         let numbers = (0..SHARDS).map(|_| Mutex::default()).collect();
-        let (kept, ambiguous) = (boxcar::Vec::new(), AtomicBool::new(false));
-        Self { seed, numbers, kept, ambiguous }
+        let (entries, ambiguous) = (boxcar::Vec::new(), AtomicBool::new(false));
+        Self { seed, numbers, entries, ambiguous }
     }
 
-    /// The number of a value.
+    /// Returns the number of a value, storing the value if it is new.
     ///
-    /// Values that are unequal but hash alike get different marks, in the order in which they come.
-    /// So a `Hash` that leaves something out costs determinism of marks, never a state.
+    /// Unequal values with equal hashes get different fingerprints, in order of arrival. An
+    /// incomplete `Hash` therefore costs determinism, but never loses a state.
     pub fn intern(&self, value: T) -> u32 {
         let hash = of_value(&value, self.seed);
         let shard = &self.numbers[hash as usize % SHARDS];
-        let mut numbers = shard.lock().expect("no holder panics");
-        let is_it = |&(h, n): &(u64, u32)| h == hash && self.get(n).value == value;
-        if let Some(&(_, number)) = numbers.find(mix(hash), is_it) {
+        let mut numbers = shard.lock().expect("not poisoned");
+        let matches = |&(h, n): &(u64, u32)| h == hash && self.get(n).value == value;
+        if let Some(&(_, number)) = numbers.find(mix(hash), matches) {
             return number;
         }
-        let alike = numbers.iter_hash(mix(hash)).filter(|known| known.0 == hash).count() as u64;
-        if alike > 0 {
+        let collisions =
+            numbers.iter_hash(mix(hash)).filter(|known| known.0 == hash).count() as u64;
+        if collisions > 0 {
             self.ambiguous.store(true, Relaxed);
         }
-        let mark = if alike == 0 { hash } else { mix(hash ^ alike.wrapping_mul(0x9e37_79b9)) };
-        let number = self.kept.push_with(|at| Kept { value, mark, number: number_of(at) });
+        let mark =
+            if collisions == 0 { hash } else { mix(hash ^ collisions.wrapping_mul(0x9e37_79b9)) };
+        let number = self.entries.push_with(|at| Entry { value, mark, number: number_of(at) });
         let number = number_of(number);
         numbers.insert_unique(mix(hash), (hash, number), |known| mix(known.0));
         number
     }
 
-    /// The value with this number, which [`Self::intern`] gave.
+    /// Looks up a number that [`Self::intern`] returned.
     #[inline]
-    pub fn get(&self, number: u32) -> &Kept<T> {
-        &self.kept[number as usize]
+    pub fn get(&self, number: u32) -> &Entry<T> {
+        &self.entries[number as usize]
     }
 
-    /// Whether some of its marks depend on which value came first.
+    /// Whether hashes collided, so that some fingerprints depend on the order of arrival.
     pub fn is_ambiguous(&self) -> bool {
         self.ambiguous.load(Relaxed)
     }
 
-    /// How many there are.
+    /// The number of distinct values.
     pub fn len(&self) -> usize {
-        self.kept.count()
+        self.entries.count()
     }
 
-    /// Whether there is none.
+    /// Whether nothing has been interned.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// How much memory they take, without what they own elsewhere.
+    /// Memory in use, in bytes, without heap memory that the values own.
     pub fn bytes(&self) -> u64 {
-        (self.len() * (size_of::<Kept<T>>() + 2 * size_of::<(u64, u32)>())) as u64
+        (self.len() * (size_of::<Entry<T>>() + 2 * size_of::<(u64, u32)>())) as u64
     }
 }

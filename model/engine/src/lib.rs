@@ -1,48 +1,40 @@
-//! A level-wise checker for stateright models, usable by anyone.
+//! A parallel, deterministic, breadth-first model checker for stateright models.
 
 #![doc = include_str!("../README.md")]
 
 mod checker;
 mod checkpoint;
-mod chunk;
+mod deprecated;
 mod disk;
-mod edits;
-mod finer;
 pub mod fingerprint;
 mod frontier;
 pub mod graph;
 pub mod intern;
-mod kept;
-mod levels;
-mod limits;
 mod memory;
+mod model_space;
 mod options;
 mod outcome;
-mod plain;
-mod recent;
+mod predecessors;
+mod relabel;
 mod replay;
 pub mod samples;
 mod search;
 mod space;
 mod spill;
 pub mod stateright_actors;
-mod symmetry;
 pub mod system;
-mod table;
+mod visited;
 
-pub use checker::{Checked, OfModel, check};
-pub use checkpoint::{Checkpoint, Unusable};
+pub use checker::{CheckResult, check};
+pub use checkpoint::{Checkpoint, ResumeError};
+pub use deprecated::root::*;
 pub use disk::DiskError;
-pub use edits::Edits;
-pub use finer::Finer;
 pub use graph::{Answer, Graph, explore_graph};
-pub use kept::Kept;
-pub use limits::{Limits, Until};
-pub use options::{Options, Refused};
+pub use model_space::{Codec, InternedSpace, ModelSpace, PackedSpace, ReducedSpace, Symmetric};
+pub use options::{Limits, Options, OptionsError, Until};
 pub use outcome::{Bound, Counts, Hit, Outcome, Panic, Verdict, panic_message};
-pub use plain::{Codec, Plain};
-pub use replay::{NoPath, Path, Unrepeatable, replay};
-pub use search::{Progress, resume, resume_watched, search, watched};
-pub use space::{Goal, Memo, Sink, Sort, Space};
-pub use spill::{Spill, Tight};
-pub use symmetry::{Reduced, Symmetric};
+pub use relabel::RelabeledActions;
+pub use replay::{Path, PathError, ReplayError, replay};
+pub use search::{Progress, resume, resume_with_progress, search, search_with_progress};
+pub use space::{Edits, Goal, GoalKind, MemoStats, Sink, Space};
+pub use spill::{Spill, SpillThresholds};

@@ -1,23 +1,27 @@
-//! How to search, and what makes no sense.
+//! The options and limits of a search, and their validation.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Instant;
 
 use crate::checkpoint::Checkpoint;
-use crate::limits::{Limits, Until};
+use crate::outcome::Bound;
 use crate::spill::Spill;
 
-/// How to search.
+/// Configures a search. The default is exhaustive, single-threaded and in memory.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Threads, at least 1.
     pub threads: usize,
     /// When to end early.
     pub limits: Limits,
-    /// Which goals are looked for, one bit each.
+    /// Bit mask of the goals to check, by their index in [`crate::Space::goals`].
     pub goals: u64,
-    /// Whether to go on when something was found.
+    /// Whether to continue after the goals are hit.
     pub until: Until,
-    /// Where to go on when memory is used up.
+    /// Where to spill when the memory limit is reached.
     pub spill: Option<Spill>,
-    /// Where to write what it takes to go on with the search another time.
+    /// Where to save progress, so that the search can be resumed.
     pub checkpoint: Option<Checkpoint>,
 }
 
@@ -34,38 +38,10 @@ impl Default for Options {
     }
 }
 
-/// A search that spills needs so much memory.
-pub(crate) const LEAST_TO_SPILL: u64 = 16 << 20;
-
-/// More threads than this are not used.
-pub(crate) const MOST_THREADS: usize = 256;
-
-/// Why options are refused.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
-    /// A number that must not be 0.
-    #[error("{0} is 0, so there is nothing to do; give at least 1, or leave it out")]
-    Zero(&'static str),
-    /// Spilling begins where memory ends, and it has no end.
-    #[error("there is a folder to spill to and no limit on memory; give the limit as well")]
-    SpillWithoutLimit,
-    /// Too little memory for a search that spills.
-    #[error("{got} bytes of memory are too few for a search that spills; give {least} or more")]
-    TooLittleToSpill {
-        /// The least that does.
-        least: u64,
-        /// What was given.
-        got: u64,
-    },
-    /// Nobody could tell whose checkpoint it is.
-    #[error("the identity of a checkpoint is empty; name model and configuration")]
-    NoIdentity,
-}
-
 impl Options {
-    /// Whether a search can do something sensible with them. A search does not ask: it takes 0
-    /// threads for 1 and uses 256 at most, and ends at once where another number is 0.
-    pub fn check(&self) -> Result<(), Refused> {
+    /// Validates the options. [`crate::search()`] does not call this: it clamps the threads to
+    /// `1..=256`, and stops at once if a limit is 0.
+    pub fn check(&self) -> Result<(), OptionsError> {
         let Limits { depth, states, memory, .. } = &self.limits;
         let numbers = [
             ("the number of threads", Some(self.threads as u64)),
@@ -74,46 +50,132 @@ impl Options {
             ("the limit on memory", *memory),
         ];
         if let Some((what, _)) = numbers.iter().find(|(_, number)| *number == Some(0)) {
-            return Err(Refused::Zero(what));
+            return Err(OptionsError::Zero(what));
         }
         if self.spill.as_ref().is_some_and(|spill| spill.tight.is_none()) {
-            let got = memory.ok_or(Refused::SpillWithoutLimit)?;
-            if got < LEAST_TO_SPILL {
-                return Err(Refused::TooLittleToSpill { least: LEAST_TO_SPILL, got });
+            let got = memory.ok_or(OptionsError::SpillWithoutLimit)?;
+            if got < MIN_SPILL_MEMORY {
+                return Err(OptionsError::TooLittleToSpill { least: MIN_SPILL_MEMORY, got });
             }
         }
         let checkpoint = self.checkpoint.as_ref();
         if checkpoint.is_some_and(|checkpoint| checkpoint.levels == Some(0)) {
-            return Err(Refused::Zero("the number of levels between checkpoints"));
+            return Err(OptionsError::Zero("the number of levels between checkpoints"));
         }
         if checkpoint.is_some_and(|checkpoint| checkpoint.identity.trim().is_empty()) {
-            return Err(Refused::NoIdentity);
+            return Err(OptionsError::NoIdentity);
         }
         Ok(())
     }
 }
 
+/// States that are expanded between two checks of the limits.
+const ROUND: u64 = 32 * 1024;
+
+/// When a search must end early. The default is never.
+#[derive(Clone, Debug, Default)]
+pub struct Limits {
+    /// The number of levels, counting that of the initial states. States of the last level are
+    /// checked but not expanded.
+    pub depth: Option<u32>,
+    /// Distinct states. The search ends with the first block of states that reaches it.
+    pub states: Option<u64>,
+    /// Bytes that the search may use, as counted in [`crate::Outcome::bytes`]. With
+    /// [`Options::spill`], it continues on disk at this limit.
+    pub memory: Option<u64>,
+    /// The wall-clock time at which to stop.
+    pub deadline: Option<Instant>,
+    /// Set this from another thread or a signal handler to stop the search.
+    pub interrupted: Arc<AtomicBool>,
+}
+
+impl Limits {
+    /// The limit that is reached, if one is.
+    pub(crate) fn reached(&self, unique: u64, bytes: u64) -> Option<Bound> {
+        if self.interrupted.load(Relaxed) {
+            Some(Bound::Interruption)
+        } else if self.states.is_some_and(|limit| unique >= limit) {
+            Some(Bound::States)
+        } else if self.memory.is_some_and(|limit| bytes > limit) {
+            Some(Bound::Memory)
+        } else if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            Some(Bound::Time)
+        } else {
+            None
+        }
+    }
+
+    /// Whether the limit on states is close enough to shorten the next round.
+    pub(crate) fn is_near(&self, unique: u64) -> bool {
+        self.states.is_some() && (self.round(unique) as u64) < ROUND
+    }
+
+    /// The maximum number of states to expand before the limits are checked again.
+    pub(crate) fn round(&self, unique: u64) -> usize {
+        let room = self.states.map_or(ROUND, |limit| limit.saturating_sub(unique) / 8);
+        room.clamp(1, ROUND) as usize
+    }
+}
+
+/// Whether the search continues after hitting its goals.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Until {
+    /// Explore every state, whatever is hit.
+    #[default]
+    Exhausted,
+    /// Stop once every selected goal other than a tally has been hit.
+    AllHit,
+}
+
+/// The smallest memory limit with which a search can spill.
+pub(crate) const MIN_SPILL_MEMORY: u64 = 16 << 20;
+
+pub(crate) const MAX_THREADS: usize = 256;
+
+/// Why [`Options::check`] rejects options.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OptionsError {
+    /// A number that must not be 0.
+    #[error("{0} is 0, so there is nothing to do; give at least 1, or leave it out")]
+    Zero(&'static str),
+    /// Spilling starts at the memory limit, but none is set.
+    #[error("there is a folder to spill to and no limit on memory; give the limit as well")]
+    SpillWithoutLimit,
+    /// Too little memory for a search that spills.
+    #[error("{got} bytes of memory are too few for a search that spills; give {least} or more")]
+    TooLittleToSpill {
+        /// The minimum, in bytes.
+        least: u64,
+        /// The given limit, in bytes.
+        got: u64,
+    },
+    /// The checkpoint's identity is blank.
+    #[error("the identity of a checkpoint is empty; name model and configuration")]
+    NoIdentity,
+}
+
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]
-    fn absurd_numbers_are_refused_by_name() {
-        let refused = |change: &dyn Fn(&mut Options)| {
+    fn invalid_options_are_rejected_by_name() {
+        let validate = |change: &dyn Fn(&mut Options)| {
             let mut options = Options::default();
             change(&mut options);
-            options.check().map_err(|refused| refused.to_string())
+            options.check().map_err(|error| error.to_string())
         };
         let zero = |what: &str| {
             Err(format!("{what} is 0, so there is nothing to do; give at least 1, or leave it out"))
         };
-        assert_eq!(refused(&|_| {}), Ok(()));
-        assert_eq!(refused(&|it| it.threads = 0), zero("the number of threads"));
-        assert_eq!(refused(&|it| it.limits.depth = Some(0)), zero("the limit on depth"));
-        assert_eq!(refused(&|it| it.limits.states = Some(0)), zero("the limit on states"));
-        assert_eq!(refused(&|it| it.limits.memory = Some(0)), zero("the limit on memory"));
+        assert_eq!(validate(&|_| {}), Ok(()));
+        assert_eq!(validate(&|it| it.threads = 0), zero("the number of threads"));
+        assert_eq!(validate(&|it| it.limits.depth = Some(0)), zero("the limit on depth"));
+        assert_eq!(validate(&|it| it.limits.states = Some(0)), zero("the limit on states"));
+        assert_eq!(validate(&|it| it.limits.memory = Some(0)), zero("the limit on memory"));
         let spilling = |memory| {
-            refused(&move |it| {
+            validate(&move |it| {
                 it.spill = Some(Spill::to("x"));
                 it.limits.memory = memory;
             })
@@ -121,10 +183,10 @@ mod tests {
         assert!(spilling(None).is_err_and(|text| text.contains("no limit on memory")));
         assert!(spilling(Some(1 << 20)).is_err_and(|text| text.contains("give 16777216 or more")));
         assert_eq!(spilling(Some(16 << 20)), Ok(()));
-        let unnamed = refused(&|it| it.checkpoint = Some(Checkpoint::to("x", " ")));
+        let unnamed = validate(&|it| it.checkpoint = Some(Checkpoint::to("x", " ")));
         assert!(unnamed.is_err_and(|text| text.contains("identity")));
         let checkpoint = Checkpoint { levels: Some(0), ..Checkpoint::to("x", "y") };
-        let never = refused(&|it| it.checkpoint = Some(checkpoint.clone()));
+        let never = validate(&|it| it.checkpoint = Some(checkpoint.clone()));
         assert!(never.is_err_and(|text| text.contains("levels between checkpoints")));
     }
 }

@@ -1,35 +1,35 @@
-//! What a search found, and how far it came.
+//! The result of a search: verdict, counts and hits.
 
 use std::any::Any;
 
 use crate::disk::DiskError;
-use crate::levels::Levels;
-use crate::space::{Goal, Memo, Sort, Space};
+use crate::predecessors::Predecessors;
+use crate::space::{Goal, GoalKind, MemoStats, Space};
 
-/// What visits count. The same for any number of threads.
+/// Coverage counters. They do not depend on the number of threads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// States generated, initial ones included.
     pub generated: u64,
     /// Steps that lead out of the model's bounds.
     pub left_bounds: u64,
-    /// How often an action of each kind was taken, also where nothing changed.
+    /// How often each action kind was taken, including no-ops.
     pub kinds: Vec<u64>,
-    /// How often each guard refused.
+    /// How often each guard rejected an action.
     pub refused: Vec<u64>,
-    /// In how many states each goal that is a tally was hit; 0 for all others.
+    /// For each goal that is a tally, the number of states that hit it; 0 for other goals.
     pub tallies: Vec<u64>,
 }
 
 impl Counts {
-    /// All zero, with room for what a space counts.
+    /// Zeroed counters, sized for a space.
     pub(crate) fn zero<S: Space>(space: &S) -> Self {
         let mut zero = Self::default();
         zero.reset(space.kinds().len(), space.guards().len(), space.goals().len());
         zero
     }
 
-    /// All zero, with room for so many of each.
+    /// Zeroes all counters and resizes them.
     pub fn reset(&mut self, kinds: usize, guards: usize, goals: usize) {
         (self.generated, self.left_bounds) = (0, 0);
         for (counter, len) in
@@ -40,7 +40,7 @@ impl Counts {
         }
     }
 
-    /// Adds what another counted.
+    /// Adds `other` element by element.
     pub fn add(&mut self, other: &Self) {
         self.generated += other.generated;
         self.left_bounds += other.left_bounds;
@@ -57,11 +57,11 @@ impl Counts {
 /// Where a goal was hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Hit {
-    /// The level of the state, the initial states' being 0.
+    /// The level of the state; initial states are level 0.
     pub level: u32,
-    /// Its place in the level.
+    /// The index of the state within its level.
     pub index: u32,
-    /// Which of its actions hit, if it is an action that does.
+    /// The ordinal of the action, if a step rather than the state hit the goal.
     pub ordinal: Option<u16>,
 }
 
@@ -75,30 +75,30 @@ impl Hit {
 /// A panic of the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Panic {
-    /// What it said.
+    /// The payload, as [`panic_message`] extracts it.
     pub message: String,
-    /// The state that was visited; `None` if there was none yet.
+    /// The state being visited; `None` while generating the initial states.
     pub at: Option<Hit>,
 }
 
 impl Panic {
-    pub(crate) fn new(what: &(dyn Any + Send), level: u32, index: u32) -> Self {
-        Self { at: Some(Hit { level, index, ordinal: None }), ..Self::at_start(what) }
+    pub(crate) fn new(payload: &(dyn Any + Send), level: u32, index: u32) -> Self {
+        Self { at: Some(Hit { level, index, ordinal: None }), ..Self::at_start(payload) }
     }
 
-    pub(crate) fn at_start(what: &(dyn Any + Send)) -> Self {
-        Self { message: panic_message(what), at: None }
+    pub(crate) fn at_start(payload: &(dyn Any + Send)) -> Self {
+        Self { message: panic_message(payload), at: None }
     }
 }
 
-/// What a panic said, from what was caught.
-pub fn panic_message(what: &(dyn Any + Send)) -> String {
-    let text = what.downcast_ref::<&str>().map(|text| (*text).to_owned());
-    let message = text.or_else(|| what.downcast_ref::<String>().cloned());
+/// Extracts the message from the payload of a caught panic.
+pub fn panic_message(payload: &(dyn Any + Send)) -> String {
+    let text = payload.downcast_ref::<&str>().map(|text| (*text).to_owned());
+    let message = text.or_else(|| payload.downcast_ref::<String>().cloned());
     message.unwrap_or_else(|| "no message".to_owned())
 }
 
-/// What ended a search before its end.
+/// What stopped a search before it was exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bound {
     /// The limit on depth.
@@ -107,17 +107,17 @@ pub enum Bound {
     States,
     /// The limit on time.
     Time,
-    /// The limit on memory, or the memory there is.
+    /// The memory limit, a failed allocation, or a level of 2³² states.
     Memory,
-    /// The user.
+    /// [`crate::Limits::interrupted`] was set.
     Interruption,
-    /// All that was looked for was found, and the search was told to end there.
+    /// All goals were hit, under [`crate::Until::AllHit`].
     Goal,
     /// The model panicked.
     Panic,
-    /// A file could not be written or read.
+    /// An I/O error; see [`Outcome::disk`].
     Disk,
-    /// A worker of a search on several machines was lost, or could not go on.
+    /// A worker of a distributed search was lost or failed.
     Worker,
 }
 
@@ -138,22 +138,22 @@ impl Bound {
     }
 }
 
-/// How far a search came.
+/// Whether a search was complete. Only an exhausted search shows that a goal is unreachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Every reachable state was looked at.
+    /// Every reachable state was explored.
     Exhausted,
-    /// It was ended early, with so many known states that were not expanded.
+    /// The search stopped early.
     Bounded {
-        /// By what.
+        /// The reason for stopping.
         by: Bound,
-        /// States known and not expanded.
+        /// States discovered but not expanded.
         left: u64,
     },
 }
 
 impl Verdict {
-    /// What ended it early.
+    /// The reason for stopping early, if any.
     pub fn bound(self) -> Option<Bound> {
         match self {
             Self::Exhausted => None,
@@ -161,7 +161,7 @@ impl Verdict {
         }
     }
 
-    /// States known and not expanded.
+    /// States discovered but not expanded.
     pub fn left(self) -> u64 {
         match self {
             Self::Exhausted => 0,
@@ -170,37 +170,40 @@ impl Verdict {
     }
 }
 
-/// What a search found. All but `bytes`, `spilled`, `resumed` and `memo` is the same for any number
-/// of threads, whether it spilled, and whether it was gone on with.
+/// The result of a search.
+///
+/// Apart from `bytes`, `spilled`, `resumed` and `memo`, it does not depend on threads, spilling or
+/// resuming, unless time, memory, the disk or the user stopped the search.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// How far it came.
+    /// Whether the search was exhausted or bounded.
     pub verdict: Verdict,
     /// Distinct states.
     pub unique: u64,
     /// How many levels there are, that of the initial states included.
     pub depth: u64,
-    /// What was counted.
+    /// Generated states and coverage.
     pub counts: Counts,
-    /// The goals, each with its first hit: the first in breadth-first order, so a shortest. A tally
-    /// has none; whether it is met in every run says the graph, not the search.
+    /// Each goal with its first hit in breadth-first order, which has a shortest path. A tally has
+    /// no hit: it is counted, and checked on the graph.
     pub goals: Vec<(Goal, Option<Hit>)>,
-    /// A panic of the model, if it ended the search. Counts are those of one thread until then.
+    /// The panic in the model that stopped the search. The counts are those that a single thread
+    /// would have reached by then.
     pub panic: Option<Panic>,
-    /// What went wrong with files. It ended the search if that is the bound; otherwise there is no
-    /// checkpoint to go on with, or an older one.
+    /// An I/O error. With [`Bound::Disk`] it stopped the search; otherwise it only means that the
+    /// checkpoint is missing or older.
     pub disk: Option<DiskError>,
     /// The seed of its fingerprints.
     pub seed: u64,
-    /// Most memory that it took for states at a time, by its own count.
+    /// Peak memory for states, by the search's own accounting.
     pub bytes: u64,
-    /// Bytes that were written where it spilled.
+    /// Bytes written to spill files.
     pub spilled: u64,
-    /// How many levels were taken from a checkpoint: at least one, if the search was gone on with.
+    /// Levels loaded from a checkpoint: at least one if the search was resumed.
     pub resumed: u64,
-    /// How the memos of the workers fared.
-    pub memo: Memo,
-    pub(crate) levels: Levels,
+    /// Memoization statistics, summed over all workers.
+    pub memo: MemoStats,
+    pub(crate) levels: Predecessors,
 }
 
 impl Outcome {
@@ -209,12 +212,12 @@ impl Outcome {
         self.goals.iter().find(|(goal, _)| goal.name == name)?.1
     }
 
-    /// Whether every reachable state was looked at.
+    /// Whether every reachable state was explored.
     pub fn exhausted(&self) -> bool {
         self.verdict == Verdict::Exhausted
     }
 
-    /// What ended it early.
+    /// The reason for stopping early, if any.
     pub fn bound(&self) -> Option<Bound> {
         self.verdict.bound()
     }
@@ -224,8 +227,8 @@ impl Outcome {
         self.levels.sizes()
     }
 
-    /// Whether a goal of this sort was hit.
-    pub fn any_hit(&self, sort: Sort) -> bool {
+    /// Whether a goal of this kind was hit.
+    pub fn any_hit(&self, sort: GoalKind) -> bool {
         self.goals.iter().any(|(goal, hit)| goal.sort == sort && hit.is_some())
     }
 }

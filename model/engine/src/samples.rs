@@ -1,28 +1,28 @@
-//! Sample models, small ones and one large: what tests, benchmarks and the example search.
+//! Sample models for tests, benchmarks and examples.
 //!
-//! | module | a model of | what it exercises |
+//! | module | models | exercises |
 //! |---|---|---|
-//! | [`beacons`] | stations that ask a beacon | several timers: set, renewed, cancelled, run out |
-//! | [`tickets`] | machines that hand out numbers | crashes and recovery, what is stored |
+//! | [`beacons`] | stations that poll a beacon | timers: set, renewed, cancelled, fired |
+//! | [`tickets`] | machines that issue numbers | crashes, recovery, stable storage |
 //! | [`parcels`] | a depot that sends to doors | each network, lossy or not, equal messages |
-//! | [`relay`] | teams that pass a baton | a history of what was sent and received |
+//! | [`relay`] | teams that pass a baton | a history of sent and received messages |
 //! | [`dice`] | players that throw dice | random choices: made, repeated, withdrawn |
 //! | [`tides`] | neighbours that outbid each other | a boundary |
-//! | [`election`] | servers that elect a leader | all of it at once, in any size |
+//! | [`election`] | servers that elect a leader | a larger protocol, in any size |
 //! | [`grid`] | counters | closed formulas for every count |
-//! | [`jugs`] | two jugs and a tap | actions that change nothing |
+//! | [`jugs`] | two jugs and a tap | no-op actions |
 //! | [`slide`] | a sliding puzzle | known counts, up to 181,440 |
-//! | [`mutex`] | two processes and one resource | several initial states |
+//! | [`mutex`] | Peterson's algorithm | several initial states |
 //!
 //! The last four are plain [`Model`](stateright::Model)s, the others actor models.
 //!
-//! # Whose hashes tell states apart
+//! # Fingerprint collisions in stateright
 //!
 //! Stateright identifies a state by its hash alone, and its sets and maps
-//! ([`HashableHashSet`](stateright::util::HashableHashSet)) hash their elements without their
-//! number. So where two sets stand side by side, a hash does not say which one an element is in:
-//! the timers of neighbouring actors are such sets, and so are their random choices. Two different
-//! states can then be taken for one. Each actor model says whether this can happen to it.
+//! ([`HashableHashSet`](stateright::util::HashableHashSet)) do not hash their length. With two
+//! adjacent sets, such as the timers or random choices of neighbouring actors, the hash does not
+//! show which one holds an element, so distinct states can collide. Each actor model documents
+//! whether it is affected.
 
 pub mod beacons;
 pub mod dice;
@@ -40,7 +40,7 @@ use std::hash::Hash;
 
 use stateright::actor::{LossyNetwork, Network};
 
-/// How messages travel in a sample model.
+/// The delivery semantics of a sample model's network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Wire {
     /// In any order, any number of times.
@@ -52,10 +52,10 @@ pub enum Wire {
 }
 
 impl Wire {
-    /// All of them.
+    /// Every variant.
     pub const ALL: [Self; 3] = [Self::Duplicating, Self::NonDuplicating, Self::Ordered];
 
-    /// The network with nothing on it.
+    /// An empty network with these semantics.
     pub fn network<M: Eq + Hash>(self) -> Network<M> {
         match self {
             Self::Duplicating => Network::new_unordered_duplicating([]),

@@ -1,34 +1,32 @@
-//! The search: level by level, each level in rounds of visit, insert, keep.
+//! Level-synchronous breadth-first search.
 //!
-//! All states of a level are visited before any of the next, and what is new is kept in the order
-//! in which a single thread would have found it. So the first hit of a goal is a shortest one, and
-//! counts, hits and paths are the same for any number of threads.
+//! A level is expanded in rounds, between which the limits are checked. In a round the [`workers`]
+//! generate successors and insert them into the visited set, and the [`store`] keeps the new ones
+//! in the order in which a single thread would have found them. So the first hit of a goal has a
+//! shortest path, and counts, hits and paths do not depend on the number of threads.
 
 mod resume;
-mod round;
 mod store;
+pub(crate) mod workers;
 
 use std::time::Instant;
 
-use crate::checkpoint::{Head, Log, Moment};
-use crate::chunk::Setting;
+use crate::checkpoint::{CheckpointWriter, Header, Snapshot};
 use crate::disk::DiskError;
 use crate::frontier::{Frontier, Queue};
 use crate::graph::record::Recorder;
-use crate::levels::Levels;
-use crate::limits::Until;
+use crate::options::{Options, Until};
 use crate::outcome::{Bound, Counts, Hit, Outcome, Panic, Verdict};
-use crate::space::{Goal, Memo, Sort, Space};
-use crate::spill::Spilling;
-use crate::table::Full;
+use crate::predecessors::Predecessors;
+use crate::space::{Goal, GoalKind, MemoStats, Space};
+use crate::spill::Spiller;
+use crate::visited::OutOfMemory;
+use store::{Frontiers, Stop, Store};
+use workers::{VisitConfig, WorkerPool};
 
-pub use crate::options::Options;
-pub use resume::{resume, resume_watched};
+pub use resume::{resume, resume_with_progress};
 
-use round::Crew;
-use store::{Fronts, Stop, Store};
-
-/// How far a search is, for whoever watches it.
+/// A progress report of a running search.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
     /// Levels begun.
@@ -37,7 +35,7 @@ pub struct Progress {
     pub unique: u64,
     /// Generated states.
     pub generated: u64,
-    /// States known and not expanded.
+    /// States discovered but not expanded.
     pub queue: u64,
     /// Memory taken for states.
     pub bytes: u64,
@@ -45,13 +43,13 @@ pub struct Progress {
     pub seconds: f64,
 }
 
-/// Searches a space.
+/// Explores a space breadth first, until it is exhausted or a limit is reached.
 pub fn search<S: Space>(space: &S, options: &Options) -> Outcome {
-    watched(space, options, &mut |_| {})
+    search_with_progress(space, options, &mut |_| {})
 }
 
-/// Searches a space, and tells how far it is after every round.
-pub fn watched<S: Space>(
+/// Like [`search`], and reports progress after every round.
+pub fn search_with_progress<S: Space>(
     space: &S,
     options: &Options,
     watch: &mut dyn FnMut(&Progress),
@@ -59,7 +57,7 @@ pub fn watched<S: Space>(
     run(space, options, None, watch)
 }
 
-/// The same, and the graph is kept if there is a recorder.
+/// Searches, and records the graph if there is a recorder.
 pub(crate) fn run<'a, S: Space>(
     space: &'a S,
     options: &'a Options,
@@ -71,12 +69,12 @@ pub(crate) fn run<'a, S: Space>(
             let verdict = search.run(watch);
             search.outcome(verdict)
         }
-        Err(stop) => nothing(space, stop),
+        Err(stop) => empty_outcome(space, stop),
     }
 }
 
-/// The outcome where there is no memory, or no folder, to begin with.
-fn nothing<S: Space>(space: &S, stop: Stop) -> Outcome {
+/// The outcome of a search that could not start, for lack of memory or a usable folder.
+fn empty_outcome<S: Space>(space: &S, stop: Stop) -> Outcome {
     let (by, disk) = match stop {
         Stop::Bound(by) => (by, None),
         Stop::Disk(error) => (Bound::Disk, Some(error)),
@@ -93,20 +91,19 @@ fn nothing<S: Space>(space: &S, stop: Stop) -> Outcome {
         bytes: 0,
         spilled: 0,
         resumed: 0,
-        memo: Memo::default(),
-        levels: Levels::default(),
+        memo: MemoStats::default(),
+        levels: Predecessors::default(),
     }
 }
 
 struct Search<'a, S: Space> {
     space: &'a S,
     options: &'a Options,
-    crew: Crew<S>,
+    workers: WorkerPool<S>,
     store: Store,
     goals: Vec<Goal>,
     hits: Vec<Option<Hit>>,
     counts: Counts,
-    /// What keeps the graph, if it is wanted.
     graph: Option<&'a mut Recorder>,
     bytes: u64,
     panic: Option<Panic>,
@@ -124,7 +121,7 @@ impl<'a, S: Space> Search<'a, S> {
         Ok(Self {
             space,
             options,
-            crew: Crew::new(space, options, &counts),
+            workers: WorkerPool::new(space, options, &counts),
             store: Store::new(options, may_spill)?,
             hits: vec![None; goals.len()],
             goals,
@@ -138,8 +135,8 @@ impl<'a, S: Space> Search<'a, S> {
         })
     }
 
-    /// A search from the start, with a checkpoint if it is wanted.
-    /// A graph needs all of it in memory, in one go.
+    /// Prepares a search from the initial states. Recording a graph disables spilling and
+    /// checkpoints.
     fn begin(
         space: &'a S,
         options: &'a Options,
@@ -148,8 +145,8 @@ impl<'a, S: Space> Search<'a, S> {
         let mut search = Self::new(space, options, graph.is_none())?;
         search.graph = graph;
         if let (Some(checkpoint), None) = (&options.checkpoint, &search.graph) {
-            let head = Head::new(space, options.goals, checkpoint);
-            search.store.log = Some(Log::begin(checkpoint, head)?);
+            let header = Header::new(space, options.goals, checkpoint);
+            search.store.checkpoint = Some(CheckpointWriter::begin(checkpoint, header)?);
         }
         Ok(search)
     }
@@ -157,16 +154,16 @@ impl<'a, S: Space> Search<'a, S> {
     /// Searches from the start.
     fn run(&mut self, watch: &mut dyn FnMut(&Progress)) -> Verdict {
         let mut frontier = Frontier::default();
-        let full = self.crew.start(self.space, &mut self.store.table);
-        let started = self.take(full, &mut frontier).and_then(|()| self.look_at_goals());
-        let mut end = started.err().map(|stop| self.ended(stop));
+        let inserted = self.workers.start(self.space, &mut self.store.visited);
+        let started = self.collect(inserted, &mut frontier).and_then(|()| self.check_goals());
+        let mut end = started.err().map(|stop| self.record_stop(stop));
         let closed = self.close_level(end.is_none() && frontier.len() > 0);
-        end = end.or(closed.err().map(|stop| self.ended(stop)));
-        self.go_on(frontier, end, watch)
+        end = end.or(closed.err().map(|stop| self.record_stop(stop)));
+        self.run_from(frontier, end, watch)
     }
 
     /// Searches from the last complete level, whose states are in `frontier`.
-    fn go_on(
+    fn run_from(
         &mut self,
         mut frontier: Frontier,
         mut end: Option<Bound>,
@@ -185,16 +182,16 @@ impl<'a, S: Space> Search<'a, S> {
             if let Some(by) = reached.or_else(|| self.at_last_level().then_some(Bound::Depth)) {
                 if self.store.levels.open_len() > 0 {
                     let closed = self.close_level(false);
-                    closed.err().map(|stop| self.ended(stop));
+                    closed.err().map(|stop| self.record_stop(stop));
                 }
                 return Verdict::Bounded { by, left: left + next.len() };
             }
-            end = self.close_level(next.len() > 0).err().map(|stop| self.ended(stop));
+            end = self.close_level(next.len() > 0).err().map(|stop| self.record_stop(stop));
             frontier = next;
         }
     }
 
-    /// Whether the level visited last is the last that may be.
+    /// Whether the depth limit forbids expanding the last complete level.
     fn at_last_level(&self) -> bool {
         let levels = self.store.levels.len() as u64;
         self.options.limits.depth.is_some_and(|limit| levels >= u64::from(limit))
@@ -209,83 +206,83 @@ impl<'a, S: Space> Search<'a, S> {
         watch: &mut dyn FnMut(&Progress),
     ) -> (Option<Bound>, u64) {
         let expands = !self.at_last_level();
-        let (whole, mut queue) = (level.len(), level.into_queue());
+        let (total, mut queue) = (level.len(), level.into_queue());
         let mut end = None;
         while end.is_none() && queue.left() > 0 {
             let round = self.round(&mut queue, next, expands);
-            let round = round.and_then(|()| self.look_at_goals());
+            let round = round.and_then(|()| self.check_goals());
             self.measure(queue.bytes() + next.bytes());
             watch(&self.progress(queue.left() + next.len()));
             let reached = || self.options.limits.reached(self.store.unique, self.bytes);
             end = match round {
                 Ok(()) => reached(),
-                Err(stop) => Some(self.ended(stop)),
+                Err(stop) => Some(self.record_stop(stop)),
             };
         }
-        // Nothing is said about states that may be old ones.
-        let confirmed = self.store.confirm(next, self.crew.pool());
-        end = end.or(confirmed.err().map(|error| self.ended(error.into())));
+        // Unconfirmed states must not be reported, since they may be duplicates.
+        let confirmed = self.store.confirm(next, self.workers.pool());
+        end = end.or(confirmed.err().map(|error| self.record_stop(error.into())));
         self.measure(queue.bytes() + next.bytes());
         match (end, self.panic.as_ref().and_then(|panic| panic.at)) {
-            (None, _) => (None, if expands { 0 } else { whole }),
-            (Some(Bound::Panic), Some(at)) => (end, whole - u64::from(at.index)),
+            (None, _) => (None, if expands { 0 } else { total }),
+            (Some(Bound::Panic), Some(at)) => (end, total - u64::from(at.index)),
             (Some(_), _) => (end, queue.left()),
         }
     }
 
-    /// Visits so many states as are visited before the limits are looked at, whether it spills or
-    /// not.
+    /// Visits one round of states. Its size does not depend on spilling.
     fn round(&mut self, queue: &mut Queue, next: &mut Frontier, expands: bool) -> Result<(), Stop> {
-        let setting = Setting {
+        let config = VisitConfig {
             level: self.store.levels.len() as u32 - 1,
             open: self.open(),
-            tallies: self.goals_of(|sort| sort == Sort::Tally),
+            tallies: self.goals_of(|sort| sort == GoalKind::Tally),
             expands,
-            keeps_graph: self.graph.is_some(),
+            records_graph: self.graph.is_some(),
         };
         let limits = &self.options.limits;
         let round = limits.round(self.store.unique) as u64;
         let left = queue.left().saturating_sub(round);
         while queue.left() > left {
             let room = (queue.left() - left) as usize;
-            if self.store.spilling.is_some() {
-                self.step_and_spill(queue, next, room, setting)?;
+            if self.store.spiller.is_some() {
+                self.step_and_spill(queue, next, room, config)?;
             } else {
-                let mut parts = queue.parts(room);
-                parts.truncate(self.crew.at_once());
-                let full = self.crew.round(self.space, &mut self.store.table, &parts, setting);
-                queue.advance(parts.iter().map(|part| part.range.len()).sum());
-                self.take(full, next)?;
+                let mut slices = queue.slices(room);
+                slices.truncate(self.workers.blocks_per_batch());
+                let inserted =
+                    self.workers.round(self.space, &mut self.store.visited, &slices, config);
+                queue.advance(slices.iter().map(|slice| slice.range.len()).sum());
+                self.collect(inserted, next)?;
             }
         }
-        self.store.confirm_near(limits, next, self.crew.pool())?;
+        self.store.confirm_near(limits, next, self.workers.pool())?;
         Ok(())
     }
 
-    /// Visits some states, spilling what has no room before their successors are added.
+    /// Visits some states, and spills to make room before inserting their successors.
     fn step_and_spill(
         &mut self,
         queue: &mut Queue,
         next: &mut Frontier,
         room: usize,
-        setting: Setting,
+        config: VisitConfig,
     ) -> Result<(), Stop> {
-        let step = self.store.spilling.as_ref().map_or(room, Spilling::step).min(room);
+        let step = self.store.spiller.as_ref().map_or(room, Spiller::step).min(room);
         let loaded = queue.load(step)?;
-        let parts = queue.parts(step);
-        let visited = parts.iter().map(|part| part.range.len()).sum();
-        self.crew.generate(self.space, &parts, setting);
-        let coming = self.crew.emitted(self.space);
+        let slices = queue.slices(step);
+        let count = slices.iter().map(|slice| slice.range.len()).sum();
+        self.workers.generate(self.space, &slices, config);
+        let pending = self.workers.emitted(self.space);
         self.measure(queue.bytes() + next.bytes());
-        let mut fronts = Fronts { queue, used: visited, next };
-        self.store.make_room(&coming, &mut fronts, self.crew.pool())?;
-        let full = self.crew.insert(&mut self.store.table, &queue.parts(visited));
-        queue.advance(visited);
-        let taken = self.take(full, next);
+        let mut frontiers = Frontiers { queue, used: count, next };
+        self.store.make_room(&pending, &mut frontiers, self.workers.pool())?;
+        let inserted = self.workers.insert(&mut self.store.visited, &queue.slices(count));
+        queue.advance(count);
+        let taken = self.collect(inserted, next);
         self.measure(queue.bytes() + next.bytes());
-        let spilling = self.store.spilling.as_mut();
-        if spilling.is_some_and(|spilling| spilling.adapt(coming.crew + loaded)) {
-            self.crew.shrink();
+        let spiller = self.store.spiller.as_mut();
+        if spiller.is_some_and(|spiller| spiller.adapt(pending.buffers + loaded)) {
+            self.workers.shrink();
         }
         taken
     }
@@ -301,7 +298,7 @@ impl<'a, S: Space> Search<'a, S> {
         }
     }
 
-    fn goals_of(&self, wanted: impl Fn(Sort) -> bool) -> u64 {
+    fn goals_of(&self, wanted: impl Fn(GoalKind) -> bool) -> u64 {
         let bits = self.goals.iter().enumerate().filter(|(_, goal)| wanted(goal.sort));
         self.options.goals & bits.fold(0, |all, (n, _)| all | 1 << n)
     }
@@ -309,40 +306,44 @@ impl<'a, S: Space> Search<'a, S> {
     /// The goals that were not hit yet.
     fn open(&self) -> u64 {
         let hit = self.hits.iter().enumerate().filter(|(_, hit)| hit.is_some());
-        self.goals_of(|sort| sort != Sort::Tally) & !hit.fold(0, |all, (n, _)| all | 1 << n)
+        self.goals_of(|sort| sort != GoalKind::Tally) & !hit.fold(0, |all, (n, _)| all | 1 << n)
     }
 
-    /// Takes what the chunks hold, in their order. What comes after a panic is not taken, so that
-    /// it does not matter how many states are visited at a time.
-    fn take(&mut self, full: Result<(), Full>, next: &mut Frontier) -> Result<(), Stop> {
-        for chunk in self.crew.chunks() {
+    /// Collects the results of the chunks, in order. Chunks after a panic are dropped, so that the
+    /// outcome does not depend on how many were visited at once.
+    fn collect(
+        &mut self,
+        inserted: Result<(), OutOfMemory>,
+        next: &mut Frontier,
+    ) -> Result<(), Stop> {
+        for chunk in self.workers.chunks() {
             if let Some(graph) = &mut self.graph {
-                graph.take(chunk, full.is_ok());
+                graph.record(chunk, inserted.is_ok());
             }
             self.counts.add(&chunk.counts);
             for &(goal, hit) in &chunk.hits {
                 self.hits[goal].get_or_insert(hit);
             }
-            self.store.take(chunk, next)?;
+            self.store.add(chunk, next)?;
             if let Some(panic) = chunk.panic.take() {
                 self.panic = Some(panic);
                 return Err(Stop::Bound(Bound::Panic));
             }
         }
-        full?;
-        // Places in a level are numbers of 32 bits.
+        inserted?;
+        // Indices within a level have 32 bits.
         let fits = u32::try_from(next.len());
         if fits.is_ok() { Ok(()) } else { Err(Stop::Bound(Bound::Memory)) }
     }
 
-    /// Whether to go on when so much was found.
-    fn look_at_goals(&self) -> Result<(), Stop> {
+    /// Stops the search if all goals are hit and the options say so.
+    fn check_goals(&self) -> Result<(), Stop> {
         let all_hit = self.options.until == Until::AllHit && self.open() == 0;
         if all_hit { Err(Stop::Bound(Bound::Goal)) } else { Ok(()) }
     }
 
-    /// The bound of what ended the search; an error is kept.
-    fn ended(&mut self, stop: Stop) -> Bound {
+    /// Converts a stop to its bound, and records any disk error.
+    fn record_stop(&mut self, stop: Stop) -> Bound {
         match stop {
             Stop::Bound(by) => by,
             Stop::Disk(error) => {
@@ -352,32 +353,32 @@ impl<'a, S: Space> Search<'a, S> {
         }
     }
 
-    /// A level is complete; `whole` is whether the search may be gone on with from its end.
-    fn close_level(&mut self, whole: bool) -> Result<(), Stop> {
-        if let Some(log) = self.store.log.take_if(|_| !self.space.is_repeatable()) {
-            let error = log.abandon();
-            // What was stored may be of other states than the fingerprints mean now.
+    /// Completes a level. `resumable` is whether a checkpoint may end there.
+    fn close_level(&mut self, resumable: bool) -> Result<(), Stop> {
+        if let Some(writer) = self.store.checkpoint.take_if(|_| !self.space.is_repeatable()) {
+            let error = writer.abandon();
+            // The loaded fingerprints may stand for other states in this run.
             if self.resumed > 0 {
                 return Err(Stop::Disk(error));
             }
             self.disk.get_or_insert(error);
         }
-        let moment = || Moment { counts: self.counts.clone(), hits: self.hits.clone() };
-        let moment = (whole && self.store.log.is_some()).then(moment);
-        Ok(self.store.close_level(moment)?)
+        let snapshot = || Snapshot { counts: self.counts.clone(), hits: self.hits.clone() };
+        let snapshot = (resumable && self.store.checkpoint.is_some()).then(snapshot);
+        Ok(self.store.close_level(snapshot)?)
     }
 
     fn measure(&mut self, frontiers: u64) {
         let graph = self.graph.as_ref().map_or(0, |graph| graph.bytes());
         let others = frontiers + graph + self.space.bytes();
-        let bytes = self.store.bytes() + self.crew.bytes() + others;
+        let bytes = self.store.bytes() + self.workers.bytes() + others;
         self.bytes = self.bytes.max(bytes);
     }
 
     fn outcome(mut self, verdict: Verdict) -> Outcome {
-        let written = self.store.log.as_mut().map_or(Ok(()), Log::write);
+        let written = self.store.checkpoint.as_mut().map_or(Ok(()), CheckpointWriter::write);
         let disk = self.disk.or(written.err());
-        // What can't be written stays in memory.
+        // Links that cannot be written stay in the buffer.
         let _ = self.store.levels.finish();
         Outcome {
             verdict,
@@ -389,9 +390,9 @@ impl<'a, S: Space> Search<'a, S> {
             disk,
             seed: self.space.seed(),
             bytes: self.bytes,
-            spilled: self.store.spilling.as_ref().map_or(0, |it| it.scratch.written()),
+            spilled: self.store.spiller.as_ref().map_or(0, |it| it.dir.written()),
             resumed: self.resumed,
-            memo: self.crew.memo(self.space),
+            memo: self.workers.memo(self.space),
             levels: self.store.levels,
         }
     }

@@ -1,57 +1,57 @@
-//! What the search needs of a model: a [`Space`] of packed states.
+//! The interface between a model and the search: a [`Space`] emits packed states to a [`Sink`].
 
-use crate::edits::{self, Edits};
-
-/// What is looked for, or counted, in states or steps.
+/// A predicate on states or steps that the search looks for or counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Goal {
     /// Its name in reports.
     pub name: String,
     /// What a hit means.
-    pub sort: Sort,
+    pub sort: GoalKind,
 }
 
 /// What a hit of a goal means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sort {
-    /// A state or step that must not be: the first hit is a shortest counterexample.
+pub enum GoalKind {
+    /// A hit violates an invariant; the first hit is a shortest counterexample.
     Always,
-    /// A state or step that must be seen: the first hit is a shortest witness.
+    /// A hit must be reachable; the first hit is a shortest witness.
     Sometimes,
-    /// States are counted, all of them, and remembered where the graph is kept.
+    /// All states that hit it are counted, and marked in the graph for liveness checks.
     Tally,
 }
 
 impl Goal {
     /// A property that must always hold.
     pub fn always(name: impl Into<String>) -> Self {
-        Self { name: name.into(), sort: Sort::Always }
+        Self { name: name.into(), sort: GoalKind::Always }
     }
 
-    /// Something that must be seen.
+    /// A property that must be reachable.
     pub fn sometimes(name: impl Into<String>) -> Self {
-        Self { name: name.into(), sort: Sort::Sometimes }
+        Self { name: name.into(), sort: GoalKind::Sometimes }
     }
 
-    /// States to be counted.
+    /// A predicate whose states are counted.
     pub fn tally(name: impl Into<String>) -> Self {
-        Self { name: name.into(), sort: Sort::Tally }
+        Self { name: name.into(), sort: GoalKind::Tally }
     }
 }
 
-/// A model as the search sees it: rows of words, and who comes after whom.
+/// A state space: states packed into *rows* of words, and their successor relation.
 ///
-/// Two states are one if their fingerprints are equal; a row needs not be canonical as long as its
-/// fingerprint depends on the state alone. What a visit emits, and in which order, depends on the
-/// row alone, never on the worker or on what it did before.
+/// States are identified by fingerprint. A row need not be canonical, as long as the fingerprint
+/// depends only on the state. What a visit emits, and in which order, must depend only on the row,
+/// never on the worker or its history. The position of an action in that order is its *ordinal*.
+///
+/// A row has at most 65,535 words, and a state at most 65,534 actions.
 pub trait Space: Sync {
-    /// What leads from one state to the next.
+    /// The label of a transition.
     type Action;
 
-    /// What a thread keeps to itself: memos and scratch.
+    /// Per-thread state, such as memoization tables and scratch buffers.
     type Worker: Send;
 
-    /// A new worker.
+    /// Creates the state of one thread.
     fn worker(&self) -> Self::Worker;
 
     /// The seed that its fingerprints are made with.
@@ -60,86 +60,86 @@ pub trait Space: Sync {
     /// The names of the kinds of action.
     fn kinds(&self) -> Vec<String>;
 
-    /// The names of guards whose refusals are counted.
+    /// The names of the guards whose rejections are counted.
     fn guards(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// What is looked for; at most 64.
+    /// The goals, at most 64. Hits and bit masks refer to them by index.
     fn goals(&self) -> Vec<Goal>;
 
-    /// Tells every initial state to `sink.start`.
+    /// Emits every initial state to [`Sink::start`].
     fn initial(&self, worker: &mut Self::Worker, sink: &mut impl Sink<Self::Action>);
 
-    /// Judges a state and, if `sink.expands()`, emits its successors.
+    /// Evaluates the open goals on a state and, if `sink.expands()`, emits its successors.
     fn visit(&self, worker: &mut Self::Worker, row: &[u32], sink: &mut impl Sink<Self::Action>);
 
-    /// How much memory the space itself takes.
+    /// Bytes that the space itself uses. They count towards the limit and cannot be spilled.
     fn bytes(&self) -> u64 {
         0
     }
 
-    /// Whether the fingerprint of a state is the same in every run, as far as can be told. Without
-    /// that, a search can't be gone on with in another run.
+    /// Whether fingerprints are the same in every run, as far as is known. Checkpoints require it.
+    /// A space that interns values returns `false` once two unequal values have had the same hash.
     fn is_repeatable(&self) -> bool {
         true
     }
 
-    /// How often a worker's memo was asked, and how often it knew.
-    fn memo(&self, worker: &Self::Worker) -> Memo {
+    /// A worker's memoization statistics.
+    fn memo(&self, worker: &Self::Worker) -> MemoStats {
         let _ = worker;
-        Memo::default()
+        MemoStats::default()
     }
 }
 
-/// How a memo of actors' reactions fared.
+/// Statistics of the memoization of actors' reactions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Memo {
-    /// How often a reaction was asked for.
+pub struct MemoStats {
+    /// The number of lookups.
     pub asked: u64,
-    /// How often it had to be computed.
+    /// The number of misses.
     pub computed: u64,
 }
 
-impl Memo {
-    /// Both together.
+impl MemoStats {
+    /// The sum of both.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         Self { asked: self.asked + other.asked, computed: self.computed + other.computed }
     }
 
-    /// The share of questions that were answered from memory; 1 if there was none.
+    /// The fraction of lookups that hit; 1 if there were none.
     #[expect(clippy::cast_precision_loss, reason = "a rate for people")]
     pub fn hit_rate(self) -> f64 {
         1.0 - self.computed as f64 / self.asked.max(1) as f64
     }
 }
 
-/// Where a visit tells what it finds. As it stands it wants successors and judges nothing.
+/// Receives the hits and successors of a visit. By default it wants successors and no goals.
 pub trait Sink<A> {
-    /// Which goals are still looked for, one bit each.
+    /// Bit mask of the goals that still need to be evaluated.
     fn open(&self) -> u64 {
         0
     }
 
-    /// Whether successors are wanted; otherwise the state is only judged.
+    /// Whether to emit successors; otherwise only the goals are evaluated.
     fn expands(&self) -> bool {
         true
     }
 
-    /// The state that is visited hits a goal.
+    /// Reports that the visited state hits a goal.
     fn hit(&mut self, goal: usize) {
         let _ = goal;
     }
 
-    /// This is an initial state.
+    /// Emits an initial state.
     fn start(&mut self, fingerprint: u64, row: &[u32]);
 
-    /// An action of this kind leads to this state.
+    /// Emits an action and its successor.
     fn step(&mut self, kind: usize, fingerprint: u64, row: &[u32], action: impl FnOnce() -> A);
 
-    /// An action of this kind leads to the state that some edits make of the row of the visited
-    /// one, `before`. They are only asked for if the state may be new.
+    /// Emits an action whose successor is given as edits to `before`, the visited state's row.
+    /// `edit` is called only if the successor may be new.
     fn edited(
         &mut self,
         kind: usize,
@@ -149,23 +149,109 @@ pub trait Sink<A> {
     ) {
         let (mut words, mut row) = (Vec::new(), Vec::new());
         edit(&mut Edits::new(&mut words));
-        edits::apply(&words, before, &mut row);
+        apply_edits(&words, before, &mut row);
         self.step(kind, fingerprint, &row, action);
     }
 
-    /// An action of this kind leads nowhere else.
+    /// Emits a no-op: an action that changes nothing.
     fn stays(&mut self, kind: usize, action: impl FnOnce() -> A);
 
-    /// An action of this kind leads out of the bounds of the model.
+    /// Emits an action that leaves the model's bounds.
     fn leaves(&mut self, kind: usize, action: impl FnOnce() -> A);
 
-    /// The action that was told last hits a goal.
+    /// Reports that the last emitted action hits a goal.
     fn hit_step(&mut self, goal: usize) {
         let _ = goal;
     }
 
-    /// A guard refused an action.
+    /// Reports that a guard rejected an action.
     fn refused(&mut self, guard: usize) {
         let _ = guard;
+    }
+}
+
+/// An edit has its operation in the two highest bits of a word, and the index in the rest.
+const SET: u32 = 0;
+const INSERT: u32 = 1 << 30;
+const REMOVE: u32 = 2 << 30;
+const INDEX: u32 = (1 << 30) - 1;
+
+/// Encodes a successor's row as a sequence of edits to its predecessor's. See [`Sink::edited`].
+#[derive(Debug)]
+pub struct Edits<'w> {
+    words: &'w mut Vec<u32>,
+    /// The change in the length of the row.
+    grows: i32,
+}
+
+impl<'w> Edits<'w> {
+    /// Starts an empty sequence, which is appended to `words`.
+    #[inline]
+    pub fn new(words: &'w mut Vec<u32>) -> Self {
+        Self { words, grows: 0 }
+    }
+
+    /// Overwrites the word at index `at`.
+    #[inline]
+    pub fn set(&mut self, at: usize, word: u32) {
+        self.words.extend_from_slice(&[SET | at as u32, word]);
+    }
+
+    /// Inserts a word before index `at`.
+    #[inline]
+    pub fn insert(&mut self, at: usize, word: u32) {
+        self.words.extend_from_slice(&[INSERT | at as u32, word]);
+        self.grows += 1;
+    }
+
+    /// Removes the word at index `at`.
+    #[inline]
+    pub fn remove(&mut self, at: usize) {
+        self.words.push(REMOVE | at as u32);
+        self.grows -= 1;
+    }
+
+    /// The length, after the edits, of a row of `row` words.
+    #[inline]
+    pub fn len_of(&self, row: usize) -> usize {
+        row.wrapping_add_signed(self.grows as isize)
+    }
+}
+
+/// Applies `edits` to `before` and appends the result to `rows`.
+#[inline]
+pub fn apply_edits(edits: &[u32], before: &[u32], rows: &mut Vec<u32>) {
+    let start = rows.len();
+    rows.extend_from_slice(before);
+    let mut edits = edits.iter().copied();
+    while let Some(edit) = edits.next() {
+        let at = start + (edit & INDEX) as usize;
+        match edit & !INDEX {
+            REMOVE => {
+                rows.remove(at);
+            }
+            INSERT => rows.insert(at, edits.next().unwrap_or_default()),
+            _ => rows[at] = edits.next().unwrap_or_default(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn edits_apply_in_order() {
+        let mut words = vec![5];
+        let mut edits = Edits::new(&mut words);
+        edits.set(0, 7);
+        edits.remove(1);
+        edits.insert(2, 9);
+        edits.insert(0, 4);
+        assert_eq!(edits.len_of(3), 4);
+        let mut rows = vec![1];
+        apply_edits(&words[1..], &[1, 2, 3], &mut rows);
+        assert_eq!((words[0], &rows[..]), (5, &[1, 4, 7, 3, 9][..]));
     }
 }

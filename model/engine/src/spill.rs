@@ -1,35 +1,36 @@
-//! Going on when memory is short: what does not fit is kept in files.
+//! Spilling to disk: the memory policy, and delayed duplicate detection against sorted runs.
 //!
-//! Frontiers and links are written once and read in order. Of the visited states, the fingerprints
-//! in memory are written as a sorted run from time to time. From then on, what the table takes for
-//! new is uncertain until the runs were asked; they are asked, for many states at a time and in the
-//! order of fingerprints, before a level is visited, before another run is written, and before
-//! anything is said about counts. So a search that spills finds what one in memory finds, state by
-//! state and in the same order.
-
-mod batch;
-mod runs;
-mod slot;
+//! When the visited set is full, it is written as a sorted run and cleared. From then on, a state
+//! that is new to it is *unconfirmed* until it has been looked up in the runs. Lookups are batched
+//! and sorted, and happen before a level is expanded, before another run is written, and before
+//! counts are reported. So a search that spills finds the same states in the same order.
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use crate::disk::{DiskError, Quota, Scratch};
+use rayon::ThreadPool;
+use rayon::prelude::*;
+use xxhash_rust::xxh3::xxh3_64;
 
-pub use batch::Batch;
-pub use runs::Runs;
-pub use slot::Slot;
+use crate::disk::{AppendFile, DiskError, Quota, SpillDir};
+use crate::predecessors::{Links, grown_capacity};
+use crate::visited::nonzero;
 
-/// Where a search keeps what does not fit into the limit on memory.
+/// Where a search spills links, frontiers and visited fingerprints at the memory limit.
 ///
-/// Its files have no names and vanish with the search, however it ends; those of links live as
-/// long as the outcome.
+/// The limit must be at least 16 MiB. Memory of the space and its workers cannot be spilled.
+/// Merging sorted runs of fingerprints briefly needs their disk space twice, and an interruption
+/// waits for the current lookup pass or merge.
+///
+/// The files are anonymous and vanish however the search ends; the file of links lives as long as
+/// the outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spill {
-    /// The folder. It is made if it is missing, and then removed at the end.
+    /// If the folder is missing, it is created, and removed at the end.
     pub folder: PathBuf,
     /// Narrower limits, for tests.
     #[doc(hidden)]
-    pub tight: Option<Tight>,
+    pub tight: Option<SpillThresholds>,
 }
 
 impl Spill {
@@ -39,124 +40,582 @@ impl Spill {
     }
 }
 
-/// Limits so narrow that a small space spills many times.
+/// Thresholds so low that a small space spills many times.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tight {
-    /// Fingerprints in the table.
+pub struct SpillThresholds {
+    /// Fingerprints in the visited set.
     pub table: usize,
     /// States of the next level, and links, in memory.
     pub kept: usize,
-    /// States of which it is uncertain whether they are new.
+    /// Unconfirmed states.
     pub uncertain: usize,
-    /// States that are visited before all this is looked at.
+    /// States that are visited between two checks of these thresholds.
     pub step: usize,
-    /// Runs of one size.
+    /// Runs of one tier that trigger a merge.
     pub runs: usize,
     /// Bytes until the disk is full.
     pub quota: Option<u64>,
 }
 
-/// Runs of one size before they are merged into one.
-const FAN: usize = 8;
+/// Runs of one tier that trigger a merge.
+const FAN_IN: usize = 8;
 
-/// States that a thread visits before memory is looked at, at most.
-const STEP: usize = 4096;
+/// The most states that a thread visits between two checks of memory.
+const MAX_STEP: usize = 4096;
 
-/// No fewer states are visited before memory is looked at.
-const SMALLEST_STEP: usize = 16;
+/// The fewest states that are visited between two checks of memory.
+const MIN_STEP: usize = 16;
 
-/// What a search spills to, and when.
+/// Decides when to spill, and owns the folder and the runs.
 #[derive(Debug)]
-pub struct Spilling {
-    /// The sorted runs.
+pub struct Spiller {
     pub runs: Runs,
-    /// The folder.
-    pub scratch: Scratch,
+    pub dir: SpillDir,
     limit: Option<u64>,
-    tight: Option<Tight>,
-    largest_step: usize,
+    tight: Option<SpillThresholds>,
+    max_step: usize,
     step: usize,
 }
 
-/// How much memory and how many states a step would lead to, at most.
+/// An upper bound on states and memory after the next step.
 #[derive(Clone, Copy, Debug)]
-pub struct Need {
-    /// Fingerprints in the table.
+pub struct Forecast {
+    /// Fingerprints in the visited set.
     pub states: usize,
-    /// Memory of the table.
-    pub table: u64,
-    /// Whether the table would grow.
+    /// Memory of the visited set.
+    pub visited: u64,
+    /// Whether the visited set would grow.
     pub grows: bool,
-    /// States of the next level, and links, in memory; only told where tests limit it.
+    /// Frontier states and links in memory. Computed only under test thresholds.
     pub kept: usize,
-    /// States of which it is uncertain whether they are new.
-    pub uncertain: usize,
+    pub unconfirmed: usize,
     /// Memory of the chunks.
-    pub crew: u64,
+    pub buffers: u64,
     /// All other memory.
     pub others: u64,
 }
 
-impl Spilling {
-    /// Opens the folder.
+impl Spiller {
     pub fn new(spill: &Spill, limit: Option<u64>, threads: usize) -> Result<Self, DiskError> {
         let tight = spill.tight;
         let quota = Quota::new(tight.and_then(|tight| tight.quota));
-        let largest_step = tight.map_or(STEP * threads, |tight| tight.step);
+        let max_step = tight.map_or(MAX_STEP * threads, |tight| tight.step);
         Ok(Self {
-            runs: Runs::new(tight.map_or(FAN, |tight| tight.runs)),
-            scratch: Scratch::open(&spill.folder, quota)?,
+            runs: Runs::new(tight.map_or(FAN_IN, |tight| tight.runs)),
+            dir: SpillDir::open(&spill.folder, quota)?,
             limit,
             tight,
-            largest_step,
-            step: tight.map_or(STEP / 16, |tight| tight.step),
+            max_step,
+            step: tight.map_or(MAX_STEP / 16, |tight| tight.step),
         })
     }
 
-    /// Whether tests limit it.
-    pub fn is_tight(&self) -> bool {
+    /// Whether test thresholds are set.
+    pub fn has_thresholds(&self) -> bool {
         self.tight.is_some()
     }
 
-    /// How many states may be visited before memory is looked at.
+    /// How many states to visit before memory is checked again.
     pub fn step(&self) -> usize {
         self.step
     }
 
-    /// Takes smaller or larger steps by how much memory the last one took for itself. Whether it
-    /// took too much.
+    /// Adapts the step size to the buffer memory that the last step took. Returns whether that was
+    /// too much.
     pub fn adapt(&mut self, taken: u64) -> bool {
         let Some(limit) = self.limit else { return false };
         if taken < limit / 64 {
-            self.step = (self.step * 2).min(self.largest_step);
+            self.step = (self.step * 2).min(self.max_step);
         } else if taken > limit / 16 {
-            self.step = (self.step / 2).max(SMALLEST_STEP);
+            self.step = (self.step / 2).max(MIN_STEP);
         }
         taken > limit / 16
     }
 
-    /// Whether the table has all that it may have: half of the memory, since what is uncertain
-    /// takes as much.
-    pub fn table_is_full(&self, need: &Need) -> bool {
-        self.tight.is_some_and(|tight| need.states > tight.table)
-            || self.limit.is_some_and(|limit| need.grows && need.table > limit / 2)
+    /// Whether the visited set has used up its half of the memory. Unconfirmed states may take the
+    /// other half.
+    pub fn visited_is_full(&self, forecast: &Forecast) -> bool {
+        self.tight.is_some_and(|tight| forecast.states > tight.table)
+            || self.limit.is_some_and(|limit| forecast.grows && forecast.visited > limit / 2)
     }
 
-    /// Whether there is room for all of it. What a step takes for itself has an eighth of the
-    /// memory, if it needs it or not: twice as much as steps are fitted to, since the next one may
-    /// take more than the last; and there is a little more for what is not foretold.
-    pub fn fits(&self, need: &Need) -> bool {
-        let kept_free = |limit: u64| need.crew.max(limit / 8) + limit / 32;
-        self.limit.is_none_or(|limit| need.table + need.others + kept_free(limit) <= limit)
-            && self
-                .tight
-                .is_none_or(|tight| need.kept <= tight.kept && need.uncertain <= tight.uncertain)
+    /// Whether the forecast fits the limit. An eighth is always reserved for a step's buffers,
+    /// twice what `adapt` aims for, since the next step may be larger. A little more covers
+    /// forecast errors.
+    pub fn fits(&self, forecast: &Forecast) -> bool {
+        let reserve = |limit: u64| forecast.buffers.max(limit / 8) + limit / 32;
+        self.limit.is_none_or(|limit| forecast.visited + forecast.others + reserve(limit) <= limit)
+            && self.tight.is_none_or(|tight| {
+                forecast.kept <= tight.kept && forecast.unconfirmed <= tight.uncertain
+            })
     }
 
-    /// Whether a table with so many states is worth a run.
+    /// Whether a visited set of this size is worth writing as a run.
     pub fn is_worth_a_run(&self, states: usize) -> bool {
         let least = self.limit.map_or(0, |limit| limit / 1024);
         states > 0 && (self.tight.is_some() || states as u64 >= least)
+    }
+}
+
+/// Lookups are partitioned by the highest bits of the fingerprint. A power of two.
+const GROUPS: usize = 16;
+
+/// Unconfirmed states, in discovery order.
+#[derive(Debug, Default)]
+pub struct Candidates {
+    fingerprints: Vec<u64>,
+    links: Links,
+}
+
+/// One bit per candidate: whether it is in a run.
+#[derive(Debug)]
+pub struct Duplicates(Vec<AtomicU64>);
+
+impl Duplicates {
+    pub fn contains(&self, n: usize) -> bool {
+        self.0[n / 64].load(Relaxed) & 1 << (n % 64) != 0
+    }
+}
+
+impl Candidates {
+    pub fn len(&self) -> usize {
+        self.fingerprints.len()
+    }
+
+    pub fn append(&mut self, fingerprints: impl Iterator<Item = u64>, links: &Links) {
+        self.fingerprints.reserve(links.len());
+        self.fingerprints.extend(fingerprints);
+        self.links.append(links);
+        debug_assert_eq!(self.len(), self.links.len());
+    }
+
+    /// Fingerprint and link of each.
+    pub fn iter(&self) -> impl Iterator<Item = (u64, (u32, u16))> {
+        self.fingerprints.iter().copied().zip(self.links.iter())
+    }
+
+    /// Looks up all candidates in the runs.
+    pub fn find_duplicates(
+        &self,
+        runs: &Runs,
+        pool: Option<&ThreadPool>,
+    ) -> Result<Duplicates, DiskError> {
+        let duplicates = (0..self.len().div_ceil(64)).map(|_| AtomicU64::new(0)).collect();
+        let duplicates = Duplicates(duplicates);
+        let (order, ends) = self.by_group();
+        let find_duplicates = |group: usize| {
+            let from = if group == 0 { 0 } else { ends[group - 1] };
+            self.look_up_group(&order[from..ends[group]], runs, &duplicates)
+        };
+        match pool {
+            None => (0..GROUPS).try_for_each(find_duplicates)?,
+            Some(pool) => {
+                let all = (0..GROUPS).into_par_iter().with_max_len(1);
+                pool.install(|| all.try_for_each(find_duplicates))?;
+            }
+        }
+        Ok(duplicates)
+    }
+
+    /// The indices of the candidates by group, and where each group ends.
+    fn by_group(&self) -> (Vec<u32>, [usize; GROUPS]) {
+        let group = |fingerprint: u64| (fingerprint >> (u64::BITS - GROUPS.ilog2())) as usize;
+        let mut next = [0; GROUPS];
+        for fingerprint in &self.fingerprints {
+            next[group(*fingerprint)] += 1;
+        }
+        let mut before = 0;
+        for start in &mut next {
+            before += std::mem::replace(start, before);
+        }
+        let mut order = vec![0; self.len()];
+        for (n, fingerprint) in (0..).zip(&self.fingerprints) {
+            let index = &mut next[group(*fingerprint)];
+            order[*index] = n;
+            *index += 1;
+        }
+        (order, next)
+    }
+
+    fn look_up_group(
+        &self,
+        group: &[u32],
+        runs: &Runs,
+        duplicates: &Duplicates,
+    ) -> Result<(), DiskError> {
+        let state = |&n: &u32| (nonzero(self.fingerprints[n as usize]), n);
+        let mut wanted: Vec<(u64, u32)> = group.iter().map(state).collect();
+        wanted.sort_unstable();
+        runs.find(&wanted, &mut Vec::new(), |n| {
+            duplicates.0[n as usize / 64].fetch_or(1 << (n % 64), Relaxed);
+        })
+    }
+
+    pub fn clear(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Memory in use after adding `more` states, including that of a lookup: an index and a bit per
+    /// state, and an index and a fingerprint per state of one group per thread.
+    pub fn bytes_with(&self, more: usize, threads: usize) -> u64 {
+        let capacity = grown_capacity(self.fingerprints.capacity(), self.len() + more);
+        let each = size_of::<(u64, u32)>() * threads.min(GROUPS) / GROUPS + size_of::<u32>() + 1;
+        let lookup = (self.len() + more) * each;
+        (capacity * size_of::<u64>() + lookup) as u64 + self.links.bytes_with(more)
+    }
+}
+
+/// The spilled part of the visited set. Runs are merged in tiers, so there are few of them, and
+/// each fingerprint is rewritten only a few times.
+#[derive(Debug)]
+pub struct Runs {
+    /// Those merged most often come first.
+    all: Vec<Run>,
+    fan_in: usize,
+    index_bytes: u64,
+}
+
+impl Runs {
+    /// `fan_in` runs of one tier are merged into one of the next.
+    pub fn new(fan_in: usize) -> Self {
+        Self { all: Vec::new(), fan_in, index_bytes: 0 }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// Writes a run from sorted shards, given in ascending order.
+    pub fn write<'a>(
+        &mut self,
+        shards: impl Iterator<Item = &'a [u64]>,
+        dir: &SpillDir,
+    ) -> Result<(), DiskError> {
+        let mut writer = RunWriter::new(dir, 0)?;
+        for shard in shards {
+            shard.iter().try_for_each(|fingerprint| writer.push(*fingerprint))?;
+        }
+        self.all.push(writer.finish()?);
+        while let Some(last) = self.all.last()
+            && self.all.iter().rev().take_while(|run| run.tier == last.tier).count() >= self.fan_in
+        {
+            self.merge(dir)?;
+        }
+        self.index_bytes =
+            self.all.iter().map(|run| size_of_val::<[BlockIndex]>(&run.index) as u64).sum();
+        Ok(())
+    }
+
+    /// Merges the last `fan_in` runs, which are of one tier.
+    fn merge(&mut self, dir: &SpillDir) -> Result<(), DiskError> {
+        let from = self.all.len() - self.fan_in;
+        let parts = &self.all[from..];
+        let mut writer = RunWriter::new(dir, parts[0].tier + 1)?;
+        let mut readers = parts.iter().map(RunReader::new).collect::<Result<Vec<_>, _>>()?;
+        while let Some(least) = readers.iter().filter_map(RunReader::head).min() {
+            writer.push(least)?;
+            for reader in &mut readers {
+                if reader.head() == Some(least) {
+                    reader.advance()?;
+                }
+            }
+        }
+        let merged = writer.finish()?;
+        self.all.truncate(from);
+        self.all.push(merged);
+        Ok(())
+    }
+
+    /// Calls `found` for each of the sorted `wanted` fingerprints, once per run that has it.
+    pub fn find(
+        &self,
+        wanted: &[(u64, u32)],
+        buffer: &mut Vec<u64>,
+        mut found: impl FnMut(u32),
+    ) -> Result<(), DiskError> {
+        self.all.iter().try_for_each(|run| run.find(wanted, buffer, &mut found))
+    }
+
+    /// Memory of the block indices and of the buffers for a merge or lookup.
+    pub fn bytes(&self, threads: usize) -> u64 {
+        let readers = (self.fan_in + 1).max(threads) as u64;
+        if self.is_empty() { 0 } else { self.index_bytes + readers * READER }
+    }
+}
+
+/// Fingerprints in a block.
+const BLOCK: usize = 2048;
+
+/// Blocks that are read at a time where many are needed.
+const WINDOW: usize = 4;
+
+/// The buffer size for scanning or searching a run.
+const READER: u64 = (BLOCK * WINDOW * size_of::<u64>()) as u64;
+
+#[derive(Clone, Copy, Debug)]
+struct BlockIndex {
+    first: u64,
+    checksum: u64,
+}
+
+/// A file of fingerprints in ascending order. The first fingerprint and the checksum of each block
+/// stay in memory: 1 byte per 1,024 on disk.
+#[derive(Debug)]
+struct Run {
+    file: AppendFile,
+    index: Vec<BlockIndex>,
+    len: u64,
+    /// How often its fingerprints were merged.
+    tier: u32,
+}
+
+impl Run {
+    /// Reads `count` blocks from number `block` on.
+    fn read(&self, block: usize, count: usize, out: &mut Vec<u64>) -> Result<(), DiskError> {
+        let from = (block * BLOCK) as u64;
+        let len = (self.len - from).min((count * BLOCK) as u64);
+        out.resize(len as usize, 0);
+        file_read(&self.file, from, out)?;
+        let mut blocks = out.chunks(BLOCK).zip(&self.index[block..]);
+        let intact = blocks.all(|(block, entry)| checksum(block) == entry.checksum);
+        if intact { Ok(()) } else { Err(self.file.corrupted()) }
+    }
+
+    /// Calls `found` for each of the sorted `wanted` fingerprints that is in the run.
+    fn find(
+        &self,
+        wanted: &[(u64, u32)],
+        buffer: &mut Vec<u64>,
+        found: &mut impl FnMut(u32),
+    ) -> Result<(), DiskError> {
+        let (Some(&(least, _)), Some(&(most, _))) = (wanted.first(), wanted.last()) else {
+            return Ok(());
+        };
+        // The range of blocks that may contain any of them.
+        let until = self.index.partition_point(|entry| entry.first <= most);
+        let mut block = self.index.partition_point(|entry| entry.first <= least).saturating_sub(1);
+        let many = wanted.len() >= until - block;
+        let mut wanted = wanted;
+        while block < until {
+            let count = if many { WINDOW.min(until - block) } else { 1 };
+            self.read(block, count, buffer)?;
+            let next = self.index.get(block + count).map_or(u64::MAX, |entry| entry.first);
+            let here = wanted.partition_point(|(fingerprint, _)| *fingerprint < next);
+            let is_end = block + count == self.index.len();
+            let (mine, rest) = wanted.split_at(if is_end { wanted.len() } else { here });
+            merge_join(mine, buffer, found);
+            let Some(&(least, _)) = rest.first() else { break };
+            block += count;
+            let ahead = &self.index[block..until];
+            block += ahead.partition_point(|entry| entry.first <= least).saturating_sub(1);
+            wanted = rest;
+        }
+        Ok(())
+    }
+}
+
+fn file_read(file: &AppendFile, from: u64, out: &mut [u64]) -> Result<(), DiskError> {
+    file.read(from * size_of::<u64>() as u64, bytemuck::cast_slice_mut(out))
+}
+
+fn checksum(block: &[u64]) -> u64 {
+    xxh3_64(bytemuck::cast_slice(block))
+}
+
+/// Calls `found` for each wanted fingerprint that is present. Both inputs are sorted.
+fn merge_join(wanted: &[(u64, u32)], present: &[u64], found: &mut impl FnMut(u32)) {
+    let mut at = 0;
+    for &(fingerprint, number) in wanted {
+        // Galloping search.
+        let mut stride = 1;
+        while at + stride < present.len() && present[at + stride] < fingerprint {
+            stride *= 2;
+        }
+        let window = &present[at..present.len().min(at + stride + 1)];
+        at += window.partition_point(|it| *it < fingerprint);
+        if present.get(at) == Some(&fingerprint) {
+            found(number);
+        }
+    }
+}
+
+struct RunWriter {
+    run: Run,
+    block: Vec<u64>,
+}
+
+impl RunWriter {
+    fn new(dir: &SpillDir, tier: u32) -> Result<Self, DiskError> {
+        let file = dir.create_file("a run of fingerprints")?;
+        let run = Run { file, index: Vec::new(), len: 0, tier };
+        Ok(Self { run, block: Vec::with_capacity(BLOCK) })
+    }
+
+    /// Appends a fingerprint, which must be greater than the previous one.
+    fn push(&mut self, fingerprint: u64) -> Result<(), DiskError> {
+        if self.block.len() == BLOCK {
+            self.close_block()?;
+        }
+        self.block.push(fingerprint);
+        Ok(())
+    }
+
+    fn close_block(&mut self) -> Result<(), DiskError> {
+        let Some(&first) = self.block.first() else { return Ok(()) };
+        self.run.index.push(BlockIndex { first, checksum: checksum(&self.block) });
+        self.run.len += self.block.len() as u64;
+        self.run.file.append(bytemuck::cast_slice(&self.block))?;
+        self.block.clear();
+        Ok(())
+    }
+
+    fn finish(mut self) -> Result<Run, DiskError> {
+        self.close_block()?;
+        self.run.file.close()?;
+        self.run.index.shrink_to_fit();
+        Ok(self.run)
+    }
+}
+
+/// A run that is read in order.
+struct RunReader<'a> {
+    run: &'a Run,
+    /// The next block to read.
+    block: usize,
+    buffer: Vec<u64>,
+    at: usize,
+}
+
+impl<'a> RunReader<'a> {
+    fn new(run: &'a Run) -> Result<Self, DiskError> {
+        let mut reader = Self { run, block: 0, buffer: Vec::new(), at: 0 };
+        reader.refill()?;
+        Ok(reader)
+    }
+
+    fn refill(&mut self) -> Result<(), DiskError> {
+        self.at = 0;
+        self.buffer.clear();
+        if self.block < self.run.index.len() {
+            self.run.read(self.block, WINDOW, &mut self.buffer)?;
+            self.block += WINDOW;
+        }
+        Ok(())
+    }
+
+    fn head(&self) -> Option<u64> {
+        self.buffer.get(self.at).copied()
+    }
+
+    fn advance(&mut self) -> Result<(), DiskError> {
+        self.at += 1;
+        if self.at == self.buffer.len() { self.refill() } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::fingerprint::mix;
+
+    #[test]
+    fn duplicates_are_the_candidates_in_a_run() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let dir = SpillDir::open(folder.path(), Quota::default()).expect("a scratch folder");
+        let mut runs = Runs::new(8);
+        let mut thirds: Vec<u64> = (0..3000).step_by(3).map(mix).map(nonzero).collect();
+        thirds.sort_unstable();
+        runs.write([&thirds[..]].into_iter(), &dir).expect("disk space");
+        let mut candidates = Candidates::default();
+        let mut links = Links::default();
+        (0..3000).for_each(|n| links.push(n, 7));
+        candidates.append((0..3000).map(mix), &links);
+        for threads in [1, 3] {
+            let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build();
+            let pool = pool.ok().filter(|_| threads > 1);
+            let duplicates = candidates.find_duplicates(&runs, pool.as_ref()).expect("runs");
+            // mix(0) is 0, which is stored as 1.
+            assert!((0..3000).all(|n| duplicates.contains(n) == (n % 3 == 0)));
+        }
+    }
+
+    /// Writes the numbers `mix(n)` in runs of `each`, and some of them twice.
+    fn written(runs: &mut Runs, dir: &SpillDir, count: u64, each: u64) -> BTreeSet<u64> {
+        let mut all = BTreeSet::new();
+        for from in (0..count).step_by(each as usize) {
+            let twice = (from / 2..from).step_by(2).take(100);
+            let some: BTreeSet<u64> = (from..from + each).chain(twice).map(mix).collect();
+            let sorted: Vec<u64> = some.iter().copied().collect();
+            let (low, high) = sorted.split_at(sorted.len() / 3);
+            runs.write([low, high].into_iter(), dir).expect("disk space");
+            all.extend(some);
+        }
+        all
+    }
+
+    fn found(runs: &Runs, wanted: &[u64]) -> BTreeSet<u64> {
+        let mut wanted: Vec<(u64, u32)> = wanted.iter().copied().zip(0..).collect();
+        wanted.sort_unstable();
+        let by_number: std::collections::BTreeMap<u32, u64> =
+            wanted.iter().map(|(f, n)| (*n, *f)).collect();
+        let mut found = BTreeSet::new();
+        runs.find(&wanted, &mut Vec::new(), |n| {
+            found.insert(by_number[&n]);
+        })
+        .expect("runs");
+        found
+    }
+
+    #[test]
+    fn runs_agree_with_a_btree_set() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let dir = SpillDir::open(folder.path(), Quota::default()).expect("a scratch folder");
+        for (fan_in, count, each) in [(2, 900, 100), (3, 60_000, 5_000), (8, 40_000, 20_000)] {
+            let mut runs = Runs::new(fan_in);
+            let all = written(&mut runs, &dir, count, each);
+            for sparse in [1, 7, 1000, 50_000] {
+                let wanted: Vec<u64> = (0..2 * count).step_by(sparse).map(mix).collect();
+                let known = wanted.iter().copied().filter(|wanted| all.contains(wanted));
+                assert_eq!(found(&runs, &wanted), known.collect(), "{fan_in} {sparse}");
+            }
+            let ends = [0, 1, *all.first().expect("some"), *all.last().expect("some"), u64::MAX];
+            assert!(found(&runs, &ends).len() >= 2);
+            assert!(found(&runs, &[]).is_empty());
+        }
+    }
+
+    #[test]
+    fn the_greatest_fingerprint_is_found() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let dir = SpillDir::open(folder.path(), Quota::default()).expect("a scratch folder");
+        let mut runs = Runs::new(8);
+        let all: Vec<u64> = (0..3 * BLOCK as u64).rev().map(|n| u64::MAX - n).collect();
+        runs.write([&all[..]].into_iter(), &dir).expect("disk space");
+        assert_eq!(found(&runs, &all).len(), all.len());
+    }
+
+    #[test]
+    fn merging_keeps_runs_few_and_fingerprints_once() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let dir = SpillDir::open(folder.path(), Quota::default()).expect("a scratch folder");
+        let mut runs = Runs::new(2);
+        let all = written(&mut runs, &dir, 3200, 100);
+        assert_eq!(runs.all.len(), 1);
+        assert_eq!(runs.all[0].len, all.len() as u64);
+    }
+
+    #[test]
+    fn a_corrupt_run_is_detected() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let dir = SpillDir::open(folder.path(), Quota::default()).expect("a scratch folder");
+        let mut runs = Runs::new(8);
+        runs.write([&[1, 2, 3][..]].into_iter(), &dir).expect("disk space");
+        runs.all[0].index[0].checksum ^= 1;
+        let result = runs.find(&[(2, 0)], &mut Vec::new(), |_| {});
+        let error = result.expect_err("checksum mismatch").to_string();
+        assert!(error.contains("can't verify a run of fingerprints"), "{error}");
     }
 }

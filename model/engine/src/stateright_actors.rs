@@ -1,33 +1,33 @@
-//! stateright's [`ActorModel`] as a [`System`]: the same states and steps, counted the same.
+//! Adapts stateright's [`ActorModel`] to a [`System`] with the same states, steps and counts.
 
-mod of_model;
-mod of_parts;
-mod parts;
-mod whole;
+mod mirror;
 
 use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::hash::Hash;
 use std::sync::Arc;
 
 use stateright::Model;
 use stateright::actor::{
-    Actor, ActorModel, ActorModelAction, Envelope, Id, Network, Out, is_no_op, is_no_op_with_timer,
+    Actor, ActorModel, ActorModelAction, ActorModelState, Command, Envelope, Id, LossyNetwork,
+    Network, Out, is_no_op, is_no_op_with_timer,
 };
 
-use crate::plain::{goal, is_hit};
+use crate::model_space::{ModelSpace, goal, is_hit};
 use crate::space::Goal;
-use crate::system::{Apart, Effect, React, Seen, Start, State, Step, Stimulus, System, Taken};
+use crate::system::{
+    Actors, Decomposable, Effect, LocalUpdate, MessageRef, Reaction, RowView, Start, State, Step,
+    StepOutcome, Stimulus, System,
+};
+use mirror::StateMirror;
 
-use parts::{Boundary, CRASH, Judge, RECOVER, nth_random, obey, random, timeout};
-pub use parts::{Choice, Event, Local, Mail};
-use whole::Whole;
+pub use crate::deprecated::stateright_actors::*;
 
-/// An actor model. Make a space of it with [`crate::system::Actors`].
+/// An actor model as a [`System`]. [`Actors`] turns it into a space.
 ///
-/// A state of stateright's is its actors' states, timers, storages, random choices and crash
-/// flags, the network and the history. All of them are compared as values: a `Hash` that leaves
-/// something out merges nothing here.
+/// A state consists of the actors' states, timers, storage, random choices and crash flags, the
+/// network and the history. All are compared by value, so an incomplete `Hash` merges no states.
 pub struct Stateright<A, C, H>
 where
     A: Actor,
@@ -36,7 +36,7 @@ where
     H: Clone + Debug + Hash,
 {
     model: ActorModel<A, C, H>,
-    start: stateright::actor::ActorModelState<A, H>,
+    start: ActorModelState<A, H>,
     boundary: Boundary,
     ordered: bool,
     duplicating: bool,
@@ -55,22 +55,21 @@ where
     C: Clone,
     H: Clone + Debug + Hash,
 {
-    /// The system of `model`. An `eventually` property of it is a tally, which a search counts and
-    /// does not judge; [`crate::Graph::check_eventually`] does.
+    /// Wraps `model`. An `eventually` property becomes a tally, which a search only counts;
+    /// [`crate::Graph::check_eventually`] checks it.
     pub fn new(model: ModelOf<A, C, H>) -> Self {
         let plain = ModelOf::<A, C, H>::new(model.cfg.clone(), model.init_history.clone());
-        // Two copies of one function may have two addresses: then the boundary is asked in vain.
+        // One function may have two addresses; then the boundary is merely checked needlessly.
         let none = std::ptr::fn_addr_eq(model.within_boundary, plain.within_boundary);
-        let boundary = if none { Boundary::None } else { Boundary::Asked };
+        let boundary = if none { Boundary::None } else { Boundary::Checked };
         let start = model.init_states().pop().expect("an actor model has one initial state");
         let ordered = matches!(model.init_network, Network::Ordered(_));
         let duplicating = matches!(model.init_network, Network::UnorderedDuplicating(..));
         Self { model, start, boundary, ordered, duplicating }
     }
 
-    /// The same, for a model whose `within_boundary` always says yes: generated states are not
-    /// asked for it, which takes half the time of some models. The search panics, and says so, if
-    /// it visits a state that is out of bounds after all.
+    /// Promises that `within_boundary` is always true, so it is skipped for generated states, which
+    /// halves the time for some models. Visiting a state that is out of bounds then panics.
     #[must_use]
     pub fn unbounded(self) -> Self {
         let known = self.boundary == Boundary::None;
@@ -78,13 +77,13 @@ where
         Self { boundary, ..self }
     }
 
-    /// The model.
+    /// The wrapped model.
     pub fn model(&self) -> &ModelOf<A, C, H> {
         &self.model
     }
 }
 
-type Envelop<A> = Envelope<<A as Actor>::Msg>;
+type EnvelopeOf<A> = Envelope<<A as Actor>::Msg>;
 
 impl<A, C, H> Stateright<A, C, H>
 where
@@ -97,17 +96,19 @@ where
     C: Sync,
     H: Clone + Debug + Hash + PartialEq + Send + Sync,
 {
-    /// Carries out what an actor sent, and remembers it in the history.
-    fn carry_out(&self, step: &mut Step<'_, '_, Self>, reaction: crate::system::Reaction) {
+    /// Puts the messages of a reaction in flight, and records them in the history.
+    fn apply_effects(&self, step: &mut Step<'_, '_, Self>, reaction: Reaction) {
         for n in reaction.effects() {
             let Effect::Send(number) = step.effect(n) else { continue };
             let sent = step.message(number);
-            let Mail::Sent(envelope) = sent else { unreachable!("an actor sends messages") };
+            let NetworkEntry::Sent(envelope) = sent else {
+                unreachable!("an actor sends messages")
+            };
             self.record(step, number, 1, envelope, self.model.record_msg_out);
             let known =
-                |flight: &crate::system::Flight<'_, Mail<A::Msg>>| flight.number() == number;
-            if !(self.duplicating && step.state.flights().iter().any(known)) {
-                step.put(number);
+                |message_ref: &MessageRef<'_, NetworkEntry<A::Msg>>| message_ref.number() == number;
+            if !(self.duplicating && step.state.in_flight().iter().any(known)) {
+                step.send(number);
             }
         }
     }
@@ -117,7 +118,7 @@ where
         step: &mut Step<'_, '_, Self>,
         number: u32,
         direction: u64,
-        envelope: &Envelop<A>,
+        envelope: &EnvelopeOf<A>,
         record: fn(&C, &H, Envelope<&A::Msg>) -> Option<H>,
     ) {
         if size_of::<H>() > 0 {
@@ -128,58 +129,58 @@ where
         }
     }
 
-    fn deliver(&self, step: &mut Step<'_, '_, Self>, at: usize) -> Taken {
-        let flight = step.state.flights()[at];
-        let Mail::Sent(envelope) = flight.message() else {
+    fn deliver(&self, step: &mut Step<'_, '_, Self>, at: usize) -> StepOutcome {
+        let message_ref = step.state.in_flight()[at];
+        let NetworkEntry::Sent(envelope) = message_ref.message() else {
             unreachable!("what is delivered was sent")
         };
         let actor = usize::from(envelope.dst);
-        let reaction = step.react_to_message(actor, flight);
+        let reaction = step.react_to_message(actor, message_ref);
         let ignored = reaction.flag;
         if ignored && !self.ordered {
-            return Taken::Stays;
+            return StepOutcome::Stays;
         }
-        self.record(step, flight.number(), 0, envelope, self.model.record_msg_in);
+        self.record(step, message_ref.number(), 0, envelope, self.model.record_msg_in);
         if self.duplicating {
-            step.retain(|flight| matches!(flight.message(), Mail::Sent(_)));
-            let last = step.post(Mail::Last(envelope.clone()));
-            step.put(last);
+            step.retain(|message_ref| matches!(message_ref.message(), NetworkEntry::Sent(_)));
+            let last = step.intern_message(NetworkEntry::Last(envelope.clone()));
+            step.send(last);
         } else {
             step.remove(at);
         }
-        self.carry_out(step, reaction);
-        Taken::Leads
+        self.apply_effects(step, reaction);
+        StepOutcome::Leads
     }
 
-    /// Which of the open properties a state violates, or is an example of.
-    fn hits(&self, whole: &mut Whole<A, H>, seen: &Seen<'_, Self>, open: u64) -> u64 {
-        whole.become_state(seen);
-        let within = || (self.model.within_boundary)(&self.model.cfg, &whole.state);
+    /// Bit mask of the open properties that a state hits.
+    fn hits(&self, mirror: &mut StateMirror<A, H>, view: &RowView<'_, Self>, open: u64) -> u64 {
+        mirror.update(view);
+        let within = || (self.model.within_boundary)(&self.model.cfg, &mirror.state);
         assert!(
             self.boundary != Boundary::Promised || within(),
             "the model has a boundary: leave out `unbounded`"
         );
         let properties = self.model.properties.iter().enumerate();
         let hits = properties.filter(|(n, property)| {
-            open & 1 << n != 0 && is_hit(property, &self.model, &whole.state)
+            open & 1 << n != 0 && is_hit(property, &self.model, &mirror.state)
         });
         hits.fold(0, |all, (n, _)| all | 1 << n)
     }
 
-    /// Lets an event reach an actor; `own` tells it from all others in the actor's state.
+    /// Applies an event to an actor. `own` identifies it among the events of the actor's state.
     fn event(
         &self,
         step: &mut Step<'_, '_, Self>,
         actor: u16,
         own: u32,
         event: impl FnOnce(&Local<A>) -> Event<A::Timer, A::Random>,
-    ) -> Taken {
+    ) -> StepOutcome {
         let reaction = step.react_to_own_event(actor.into(), own, event);
         if reaction.flag {
-            return Taken::Stays;
+            return StepOutcome::Stays;
         }
-        self.carry_out(step, reaction);
-        Taken::Leads
+        self.apply_effects(step, reaction);
+        StepOutcome::Leads
     }
 }
 
@@ -196,12 +197,12 @@ where
 {
     type Local = Local<A>;
     type Event = Event<A::Timer, A::Random>;
-    type Message = Mail<A::Msg>;
+    type Message = NetworkEntry<A::Msg>;
     type World = H;
     type Choice = Choice;
     type Action = ActorModelAction<A::Msg, A::Timer, A::Random>;
     type Told = ();
-    type Scratch = Judge<A, H>;
+    type Scratch = Mirrors<A, H>;
 
     fn actors(&self) -> usize {
         self.model.actors.len()
@@ -224,14 +225,14 @@ where
             locals: (0..self.actors()).map(local).collect(),
             world: state.history.clone(),
             words: Vec::new(),
-            messages: whole::mail(&state.network),
+            messages: mirror::entries(&state.network),
         }
     }
 
-    fn queue(&self, mail: &Mail<A::Msg>) -> Option<u64> {
-        match mail {
-            Mail::Last(_) => Some(LAST),
-            Mail::Sent(Envelope { src, dst, .. }) => {
+    fn queue(&self, entry: &NetworkEntry<A::Msg>) -> Option<u64> {
+        match entry {
+            NetworkEntry::Last(_) => Some(LAST),
+            NetworkEntry::Sent(Envelope { src, dst, .. }) => {
                 let ends = (usize::from(*src) as u64) << 32 | usize::from(*dst) as u64;
                 self.ordered.then_some(ends + 1)
             }
@@ -243,21 +244,21 @@ where
         actor: usize,
         local: &Local<A>,
         stimulus: Stimulus<'_, Self>,
-        effects: &mut Vec<Effect<Mail<A::Msg>, Self::Event>>,
-    ) -> React<Local<A>> {
-        let (who, id) = (&self.model.actors[actor], Id::from(actor));
+        effects: &mut Vec<Effect<NetworkEntry<A::Msg>, Self::Event>>,
+    ) -> LocalUpdate<Local<A>> {
+        let (behaviour, id) = (&self.model.actors[actor], Id::from(actor));
         let mut state = Cow::Borrowed(&*local.state);
         let mut out = Out::new();
         let mut next = local.clone();
         let mut flag = false;
         match stimulus {
-            Stimulus::Message(Mail::Last(_)) => unreachable!("it was delivered"),
-            Stimulus::Message(Mail::Sent(envelope)) => {
-                who.on_msg(id, &mut state, envelope.src, envelope.msg.clone(), &mut out);
+            Stimulus::Message(NetworkEntry::Last(_)) => unreachable!("it was delivered"),
+            Stimulus::Message(NetworkEntry::Sent(envelope)) => {
+                behaviour.on_msg(id, &mut state, envelope.src, envelope.msg.clone(), &mut out);
                 flag = is_no_op(&state, &out);
             }
             Stimulus::Event(Event::Timeout(timer)) => {
-                who.on_timeout(id, &mut state, timer, &mut out);
+                behaviour.on_timeout(id, &mut state, timer, &mut out);
                 flag = is_no_op_with_timer(&state, &out, timer);
                 next.timers.remove(timer);
             }
@@ -267,30 +268,30 @@ where
                 next.crashed = true;
             }
             Stimulus::Event(Event::Recover) => {
-                state = Cow::Owned(who.on_start(id, &local.storage, &mut out));
+                state = Cow::Owned(behaviour.on_start(id, &local.storage, &mut out));
                 next.crashed = false;
             }
             Stimulus::Event(Event::Random(key, random)) => {
-                who.on_random(id, &mut state, random, &mut out);
+                behaviour.on_random(id, &mut state, random, &mut out);
                 next.random.remove(key);
             }
         }
         if let Cow::Owned(state) = state {
             next.state = Arc::new(state);
         }
-        obey(&mut next, id, out, effects);
-        React { local: Some(next), flag }
+        apply_commands(&mut next, id, out, effects);
+        LocalUpdate { local: Some(next), flag }
     }
 
     fn choices(&self, state: &State<'_, Self>, each: &mut impl FnMut(Choice)) {
         self.all(state, each);
     }
 
-    fn take(&self, step: &mut Step<'_, '_, Self>, choice: Choice) -> Taken {
+    fn take(&self, step: &mut Step<'_, '_, Self>, choice: Choice) -> StepOutcome {
         match choice {
             Choice::Drop(at) => {
                 step.remove(at.into());
-                Taken::Leads
+                StepOutcome::Leads
             }
             Choice::Deliver(at, _) => self.deliver(step, at.into()),
             Choice::Timeout(actor, n) => self.event(step, actor, timeout(n), |local| {
@@ -306,15 +307,15 @@ where
         }
     }
 
-    /// What is sent over a duplicating network depends on what is in flight, and a boundary may
-    /// look at everything.
-    fn apart(&self) -> Option<&dyn Apart<Self>> {
-        (!self.duplicating && self.boundary != Boundary::Asked).then_some(self)
+    /// Not decomposable if sends depend on what is in flight (a duplicating network), or if a
+    /// boundary may inspect the whole state.
+    fn apart(&self) -> Option<&dyn Decomposable<Self>> {
+        (!self.duplicating && self.boundary != Boundary::Checked).then_some(self)
     }
 
     fn action(&self, state: &State<'_, Self>, choice: Choice) -> Self::Action {
-        let envelope = |at: u16| match state.flights()[usize::from(at)].message() {
-            Mail::Sent(envelope) | Mail::Last(envelope) => envelope.clone(),
+        let envelope = |at: u16| match state.in_flight()[usize::from(at)].message() {
+            NetworkEntry::Sent(envelope) | NetworkEntry::Last(envelope) => envelope.clone(),
         };
         let id = |actor: u16| Id::from(usize::from(actor));
         match choice {
@@ -349,22 +350,282 @@ where
         self.model.properties.iter().map(goal).collect()
     }
 
-    fn scratch(&self) -> Judge<A, H> {
-        let whole = || Whole::new(&self.start);
-        Judge { visited: whole(), generated: whole(), row: Vec::new() }
+    fn scratch(&self) -> Mirrors<A, H> {
+        let mirror = || StateMirror::new(&self.start);
+        Mirrors { visited: mirror(), generated: mirror(), row: Vec::new() }
     }
 
-    fn admits(&self, judge: &mut Judge<A, H>, state: &State<'_, Self>) -> bool {
-        if self.boundary != Boundary::Asked {
+    fn admits(&self, mirrors: &mut Mirrors<A, H>, state: &State<'_, Self>) -> bool {
+        if self.boundary != Boundary::Checked {
             return true;
         }
-        let Judge { generated, row, .. } = judge;
-        generated.become_state(&state.seen(row));
+        let Mirrors { generated, row, .. } = mirrors;
+        generated.update(&state.view(row));
         (self.model.within_boundary)(&self.model.cfg, &generated.state)
     }
 
-    fn judge(&self, judge: &mut Judge<A, H>, state: &State<'_, Self>, open: u64) -> u64 {
-        let Judge { visited, row, .. } = judge;
-        self.hits(visited, &state.seen(row), open)
+    fn judge(&self, mirrors: &mut Mirrors<A, H>, state: &State<'_, Self>, open: u64) -> u64 {
+        let Mirrors { visited, row, .. } = mirrors;
+        self.hits(visited, &state.view(row), open)
     }
+}
+
+/// The weight limit of a choice that is always enabled.
+const ALWAYS: u32 = u32::MAX;
+
+impl<A, C, H> Decomposable<Self> for Stateright<A, C, H>
+where
+    A: Actor + Sync,
+    A::Msg: Ord + Send + Sync,
+    A::Timer: Ord + Send + Sync,
+    A::State: Send + Sync,
+    A::Storage: Send + Sync,
+    A::Random: Send + Sync,
+    C: Sync,
+    H: Clone + Debug + Hash + PartialEq + Send + Sync,
+{
+    fn of_message(
+        &self,
+        at: usize,
+        entry: &NetworkEntry<A::Msg>,
+        each: &mut dyn FnMut(Choice, Option<usize>),
+    ) {
+        let NetworkEntry::Sent(envelope) = entry else { return };
+        if self.model.lossy_network == LossyNetwork::Yes {
+            each(Choice::Drop(at as u16), None);
+        }
+        let to = usize::from(envelope.dst);
+        if to < self.model.actors.len() {
+            each(Choice::Deliver(at as u16, to as u16), Some(to));
+        }
+    }
+
+    /// A crashed actor receives nothing.
+    fn hears(&self, local: &Local<A>) -> bool {
+        !local.crashed
+    }
+
+    /// A crash is enabled while fewer than `max_crashes` actors are down.
+    fn of_actor(&self, actor: usize, local: &Local<A>, each: &mut dyn FnMut(Choice, u32)) {
+        let n = actor as u16;
+        for timer in 0..local.timers.len() as u16 {
+            each(Choice::Timeout(n, timer), ALWAYS);
+        }
+        if local.crashed {
+            each(Choice::Recover(n), ALWAYS);
+        } else {
+            let most = u32::try_from(self.model.max_crashes).unwrap_or(u32::MAX);
+            each(Choice::Crash(n), most);
+        }
+        for (key, choices) in (0..).zip(local.random.values()) {
+            for random in 0..choices.len() as u16 {
+                each(Choice::Random(n, key, random), ALWAYS);
+            }
+        }
+    }
+
+    /// The total weight is the number of crashed actors.
+    fn weight(&self, local: &Local<A>) -> u32 {
+        u32::from(local.crashed)
+    }
+
+    fn judge(&self, mirrors: &mut Mirrors<A, H>, view: &RowView<'_, Self>, open: u64) -> u64 {
+        self.hits(&mut mirrors.visited, view, open)
+    }
+}
+
+impl<A, C, H> ModelSpace for Actors<Stateright<A, C, H>>
+where
+    A: Actor + Sync,
+    A::Msg: Ord + Send + Sync,
+    A::Timer: Ord + Send + Sync,
+    A::State: Send + Sync,
+    A::Storage: Send + Sync,
+    A::Random: Send + Sync,
+    C: Clone + Sync,
+    H: Clone + Debug + Hash + PartialEq + Send + Sync,
+{
+    type Model = ActorModel<A, C, H>;
+
+    fn model(&self) -> &ActorModel<A, C, H> {
+        self.system().model()
+    }
+
+    fn state(&self, row: &[u32]) -> ActorModelState<A, H> {
+        let mut mirror = StateMirror::new(&self.system().start);
+        mirror.update(&Self::state(self, row).view(&mut Vec::new()));
+        mirror.state
+    }
+}
+
+/// One actor's share of a stateright state.
+#[derive(Debug)]
+pub struct Local<A: Actor> {
+    state: Arc<A::State>,
+    timers: BTreeSet<A::Timer>,
+    random: BTreeMap<String, Vec<A::Random>>,
+    crashed: bool,
+    storage: Option<A::Storage>,
+}
+
+impl<A: Actor> Clone for Local<A>
+where
+    A::Timer: Ord,
+{
+    fn clone(&self) -> Self {
+        Self {
+            state: Arc::clone(&self.state),
+            timers: self.timers.clone(),
+            random: self.random.clone(),
+            crashed: self.crashed,
+            storage: self.storage.clone(),
+        }
+    }
+}
+
+impl<A: Actor> PartialEq for Local<A> {
+    fn eq(&self, other: &Self) -> bool {
+        self.state == other.state
+            && self.timers == other.timers
+            && self.random == other.random
+            && self.crashed == other.crashed
+            && self.storage == other.storage
+    }
+}
+
+impl<A: Actor> Hash for Local<A> {
+    fn hash<S: std::hash::Hasher>(&self, hasher: &mut S) {
+        self.state.hash(hasher);
+        self.timers.hash(hasher);
+        self.random.hash(hasher);
+        self.crashed.hash(hasher);
+        self.storage.hash(hasher);
+    }
+}
+
+/// An input to an actor other than a message.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Event<T, R> {
+    /// A timer fires.
+    Timeout(T),
+    /// The actor crashes.
+    Crash,
+    /// The actor restarts.
+    Recover,
+    /// One of its random choices is made.
+    Random(String, R),
+}
+
+/// An entry of the network.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum NetworkEntry<M> {
+    /// A message that can be delivered.
+    Sent(Envelope<M>),
+    /// The message delivered last, which a duplicating network remembers.
+    Last(Envelope<M>),
+}
+
+/// Event ids for [`Step::react_to_own_event`]: these two, then timeouts and random choices.
+const CRASH: u32 = 0;
+
+const RECOVER: u32 = 1;
+
+fn timeout(n: u16) -> u32 {
+    2 + u32::from(n)
+}
+
+fn random(key: u16, n: u16) -> u32 {
+    assert!(key < 1 << 14 && n < 1 << 14, "at most 16,384 random choices");
+    1 << 28 | u32::from(key) << 14 | u32::from(n)
+}
+
+/// An enabled action, as indices into the state in which it is enabled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Choice {
+    /// The in-flight message at this index is lost.
+    Drop(u16),
+    /// The in-flight message at this index is delivered to this actor.
+    Deliver(u16, u16),
+    /// The actor's n-th timer fires.
+    Timeout(u16, u16),
+    /// The actor crashes.
+    Crash(u16),
+    /// The actor restarts.
+    Recover(u16),
+    /// The actor, the index of a pending random choice, and the index of the selected value.
+    Random(u16, u16, u16),
+}
+
+impl Choice {
+    /// An index into [`System::kinds`].
+    #[inline]
+    fn kind(self) -> usize {
+        match self {
+            Self::Drop(_) => 0,
+            Self::Deliver(..) => 1,
+            Self::Timeout(..) => 2,
+            Self::Crash(_) => 3,
+            Self::Recover(_) => 4,
+            Self::Random(..) => 5,
+        }
+    }
+}
+
+type EffectOf<A> =
+    Effect<NetworkEntry<<A as Actor>::Msg>, Event<<A as Actor>::Timer, <A as Actor>::Random>>;
+
+/// Sends become effects; all other commands change the actor's local state.
+fn apply_commands<A: Actor>(
+    local: &mut Local<A>,
+    id: Id,
+    out: Out<A>,
+    effects: &mut Vec<EffectOf<A>>,
+) where
+    A::Timer: Ord,
+{
+    for command in out {
+        match command {
+            Command::Send(dst, msg) => {
+                effects.push(Effect::Send(NetworkEntry::Sent(Envelope { src: id, dst, msg })));
+            }
+            Command::SetTimer(timer, _) => {
+                local.timers.insert(timer);
+            }
+            Command::CancelTimer(timer) => {
+                local.timers.remove(&timer);
+            }
+            Command::ChooseRandom(key, choices) if choices.is_empty() => {
+                local.random.remove(&key);
+            }
+            Command::ChooseRandom(key, choices) => {
+                local.random.insert(key, choices);
+            }
+            Command::Save(storage) => local.storage = Some(storage),
+        }
+    }
+}
+
+/// The n-th value of the pending random choice with index `key`.
+fn nth_random<A: Actor>(local: &Local<A>, key: u16, n: u16) -> (&String, &A::Random) {
+    let (key, choices) = local.random.iter().nth(key.into()).expect("a random choice");
+    (key, &choices[usize::from(n)])
+}
+
+/// Whether `within_boundary` must be evaluated for generated states.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Boundary {
+    /// The model has no boundary.
+    None,
+    /// The user promised that it has none. This is still asserted for visited states.
+    Promised,
+    /// The model may have one.
+    Checked,
+}
+
+/// Per-thread mirrors of the visited state and of a successor.
+pub struct Mirrors<A: Actor, H> {
+    visited: StateMirror<A, H>,
+    generated: StateMirror<A, H>,
+    /// A buffer for the row of either.
+    row: Vec<u32>,
 }

@@ -1,51 +1,42 @@
-//! Systems of actors: each actor has a state of its own and reacts to messages and events; an
-//! environment lets things happen; messages are in flight.
+//! Actor systems with interned states and memoized reactions.
 //!
-//! A state of the whole is a short row of numbers: each actor's interned state, the interned rest
-//! of the world, a few plain words, the interned messages in flight. What an actor does in a state
-//! when something reaches it is computed once and remembered.
+//! A global state is a short row of numbers: each actor's interned local state, the interned
+//! *world* (shared or ghost state), a few plain words, and the interned messages in flight. An
+//! actor's reaction to a message or event in a given local state is computed once per thread.
 
-mod apart;
-mod at_hand;
-mod flat;
-mod guide;
-mod met;
-mod recipes;
 mod state;
 mod step;
-mod store;
+mod transitions;
 
 use std::hash::Hash;
 
-use crate::space::{Goal, Memo, Sink, Space};
+use crate::space::{Goal, MemoStats, Sink, Space};
+use step::MemoTables;
+use transitions::{Expander, Visit};
 
-pub use apart::{Apart, Seen};
-pub use state::{Flight, State};
+pub use crate::deprecated::system::*;
+pub use state::{MessageRef, RowView, State, Store};
 pub use step::{Effect, Reaction, Step, Stimulus};
-pub use store::Store;
 
-use guide::{Guide, Visit};
-use step::Memos;
-
-/// A system of actors, its environment, and what may still happen.
+/// A system of actors and its environment.
 ///
-/// Nothing here may depend on anything but its arguments: what an actor does is remembered.
+/// All methods must be pure functions of their arguments, because results are memoized.
 pub trait System: Sync + Sized {
-    /// An actor's own state.
+    /// An actor's local state.
     type Local: Hash + PartialEq + Send + Sync;
-    /// What reaches an actor and is no message.
+    /// An input to an actor other than a message.
     type Event: Hash + Eq + Clone + Send;
-    /// A message in flight, with its ends.
+    /// A message, including its sender and receiver.
     type Message: Hash + PartialEq + Send + Sync;
-    /// What is neither an actor's nor in flight: a history, a ghost.
+    /// State outside the actors and the network, such as a history or ghost variables.
     type World: Hash + PartialEq + Send + Sync;
-    /// One of the things that can happen in a state.
+    /// A compact handle for an action that is enabled in a state.
     type Choice: Copy + Send;
-    /// The same, as it is shown.
+    /// An action as it appears in paths.
     type Action;
-    /// What a step makes visible beside the state it leads to.
+    /// The observable output of a step, which is not part of the successor state.
     type Told: Default;
-    /// What a thread keeps for judging.
+    /// Per-thread scratch space for evaluating goals and bounds.
     type Scratch: Send;
 
     /// How many actors there are.
@@ -56,75 +47,74 @@ pub trait System: Sync + Sized {
         0
     }
 
-    /// The actors' states, the world, the plain words and the messages in flight at the start.
+    /// The initial state.
     fn start(&self) -> Start<Self>;
 
-    /// Which queue a message waits in: those of one queue are kept in the order in which they were
-    /// sent. `None` if it is in no order with any other.
+    /// The FIFO queue that a message belongs to; `None` if it is unordered.
     fn queue(&self, message: &Self::Message) -> Option<u64>;
 
-    /// What an actor does. `None` if its state stays as it is.
+    /// Computes an actor's reaction: returns its new state, and pushes its effects.
     fn react(
         &self,
         actor: usize,
         local: &Self::Local,
         stimulus: Stimulus<'_, Self>,
         effects: &mut Vec<Effect<Self::Message, Self::Event>>,
-    ) -> React<Self::Local>;
+    ) -> LocalUpdate<Self::Local>;
 
-    /// Tells everything that can happen, in an order that depends on the state alone.
+    /// Enumerates the enabled choices, in an order that depends only on the state.
     fn choices(&self, state: &State<'_, Self>, each: &mut impl FnMut(Self::Choice));
 
-    /// Lets one thing happen.
-    fn take(&self, step: &mut Step<'_, '_, Self>, choice: Self::Choice) -> Taken;
+    /// Applies a choice to `step.state`.
+    fn take(&self, step: &mut Step<'_, '_, Self>, choice: Self::Choice) -> StepOutcome;
 
-    /// The same system where each part of a state alone tells what it makes possible: then
-    /// [`Self::choices`] tells all that [`Apart::all`] does, and in that order.
-    fn apart(&self) -> Option<&dyn Apart<Self>> {
+    /// Opts in to the faster expansion of a [`Decomposable`] system. [`Self::choices`] must then
+    /// match [`Decomposable::all`], including the order.
+    fn apart(&self) -> Option<&dyn Decomposable<Self>> {
         None
     }
 
-    /// How a choice is shown.
+    /// Expands a choice to the action that paths show.
     fn action(&self, state: &State<'_, Self>, choice: Self::Choice) -> Self::Action;
 
     /// The names of the kinds of choice.
     fn kinds(&self) -> Vec<String>;
 
-    /// The kind of a choice.
+    /// The kind of a choice, as an index into [`Self::kinds`].
     fn kind(&self, choice: Self::Choice) -> usize;
 
-    /// The names of the guards that [`Self::refusals`] tells of.
+    /// The names of the guards that [`Self::refusals`] reports.
     fn guards(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// Tells which guards refused something in a step. Not asked of a system that
-    /// [`Self::apart`] is of.
+    /// Reports the guards that rejected something in a step. Not called for a [`Decomposable`]
+    /// system.
     fn refusals(&self, step: &Step<'_, '_, Self>, each: &mut impl FnMut(usize)) {
         let _ = (step, each);
     }
 
-    /// What is looked for.
+    /// The goals, as in [`Space::goals`].
     fn goals(&self) -> Vec<Goal>;
 
-    /// Which goals are judged on steps, one bit each; the others are judged on states.
+    /// Bit mask of the goals that are evaluated on steps rather than on states.
     fn step_goals(&self) -> u64 {
         0
     }
 
-    /// What a thread needs for judging.
+    /// Creates one thread's scratch space.
     fn scratch(&self) -> Self::Scratch;
 
-    /// Whether a state that a step leads to is within the bounds of the model.
+    /// Whether a state is within the model's bounds.
     fn admits(&self, scratch: &mut Self::Scratch, state: &State<'_, Self>) -> bool {
         let _ = (scratch, state);
         true
     }
 
-    /// Which of the open goals a state hits.
+    /// Evaluates the goals in the bit mask `open` on a state, and returns those that it hits.
     fn judge(&self, scratch: &mut Self::Scratch, state: &State<'_, Self>, open: u64) -> u64;
 
-    /// Which of the open goals a step hits.
+    /// Evaluates the goals in the bit mask `open` on a step, and returns those that it hits.
     fn judge_step(
         &self,
         scratch: &mut Self::Scratch,
@@ -137,35 +127,95 @@ pub trait System: Sync + Sized {
     }
 }
 
-/// The one state in which a system starts.
+/// The single initial state of a system.
 #[derive(Debug)]
 pub struct Start<S: System> {
     /// Each actor's state.
     pub locals: Vec<S::Local>,
-    /// The world.
+    /// The shared or ghost state.
     pub world: S::World,
-    /// The plain words.
+    /// As many as [`System::words`] says.
     pub words: Vec<u32>,
     /// The messages in flight, in the order in which they were sent.
     pub messages: Vec<S::Message>,
 }
 
-/// How an actor reacted.
+/// The result of [`System::react`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct React<L> {
+pub struct LocalUpdate<L> {
     /// Its new state; `None` if it stays as it is.
     pub local: Option<L>,
-    /// A mark of the system's own, given back with the reaction.
+    /// A bit for the system's own use, returned as [`Reaction::flag`].
     pub flag: bool,
 }
 
-/// What became of a choice.
+/// The result of [`System::take`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Taken {
-    /// It leads to a state.
+pub enum StepOutcome {
+    /// The step has a successor.
     Leads,
-    /// It changes nothing.
+    /// The step is a no-op.
     Stays,
+}
+
+/// A system in which each choice is enabled by a single message or a single actor's state, so that
+/// whole transitions can be memoized.
+///
+/// A choice may let one actor react, then remove the message, then send the reaction's messages,
+/// and change the world through [`Step::change_world`]. Each of these must depend only on the
+/// actor's state and the message. A choice that does more is detected on first use, and executed
+/// every time.
+///
+/// Every state must be within the bounds, no goal is evaluated on steps, and there are at most 256
+/// kinds of choice.
+pub trait Decomposable<S: System> {
+    /// Enumerates the choices for a message at index `at` that heads its queue, each with its
+    /// receiver, if any: at most one per receiver, and one without. Must depend only on the
+    /// message.
+    fn of_message(
+        &self,
+        at: usize,
+        message: &S::Message,
+        each: &mut dyn FnMut(S::Choice, Option<usize>),
+    );
+
+    /// Whether an actor in this state can receive messages.
+    fn hears(&self, local: &S::Local) -> bool;
+
+    /// Enumerates the choices of an actor in this state, each with a limit. A choice is enabled
+    /// while the total [`Self::weight`] of all actors is below its limit.
+    fn of_actor(&self, actor: usize, local: &S::Local, each: &mut dyn FnMut(S::Choice, u32));
+
+    /// A local state's share of a global budget, such as 1 for a crashed actor.
+    fn weight(&self, local: &S::Local) -> u32;
+
+    /// Evaluates the goals in the bit mask `open` on a state, and returns those that it hits.
+    fn judge(&self, scratch: &mut S::Scratch, view: &RowView<'_, S>, open: u64) -> u64;
+
+    /// Enumerates all enabled choices: those of the messages, then those of each actor.
+    fn all(&self, state: &State<'_, S>, each: &mut dyn FnMut(S::Choice)) {
+        let mut queue = None;
+        for (at, message_ref) in state.in_flight().iter().enumerate() {
+            // Only the head of a queue, or the first of equal messages, has choices.
+            if queue.replace(message_ref.key()) == Some(message_ref.key()) {
+                continue;
+            }
+            self.of_message(at, message_ref.message(), &mut |choice, actor| {
+                if actor.is_none_or(|actor| self.hears(state.local(actor))) {
+                    each(choice);
+                }
+            });
+        }
+        let locals = || (0..state.actors()).map(|actor| state.local(actor));
+        let weight: u32 = locals().map(|local| self.weight(local)).sum();
+        for (actor, local) in locals().enumerate() {
+            self.of_actor(actor, local, &mut |choice, weight_limit| {
+                if weight < weight_limit {
+                    each(choice);
+                }
+            });
+        }
+    }
 }
 
 /// The space of a system.
@@ -175,38 +225,38 @@ pub struct Actors<S: System> {
     store: Store<S>,
 }
 
-/// What a thread needs to search a system.
+/// Per-thread state of [`Actors`]: memoization tables and buffers.
 pub struct Worker<S: System> {
-    memos: Memos<S>,
-    guide: Guide,
+    memos: MemoTables<S>,
+    expander: Expander,
     scratch: S::Scratch,
     choices: Vec<S::Choice>,
     row: Vec<u32>,
 }
 
 impl<S: System> Actors<S> {
-    /// The space of `system`, with fingerprints made with `seed`.
+    /// The space of `system`, fingerprinted with `seed`.
     pub fn new(system: S, seed: u64) -> Self {
         let store = Store::new(system.actors(), seed);
         Self { system, store }
     }
 
-    /// The system.
+    /// The system that this space was built from.
     pub fn system(&self) -> &S {
         &self.system
     }
 
-    /// The state in which it starts.
+    /// The initial state.
     pub fn start(&self) -> State<'_, S> {
         State::start(&self.system, &self.store)
     }
 
-    /// The state of a row.
+    /// Decodes a row.
     pub fn state(&self, row: &[u32]) -> State<'_, S> {
-        State::of_row(&self.system, &self.store, row)
+        State::from_row(&self.system, &self.store, row)
     }
 
-    /// The same state as one of another space of the same system.
+    /// Imports a state from another space of the same system.
     pub fn copy_of(&self, state: &State<'_, S>) -> State<'_, S>
     where
         S::Local: Clone,
@@ -221,23 +271,23 @@ impl<S: System> Actors<S> {
         self.state(row).fingerprint()
     }
 
-    /// The number of an actor's state in rows, for a state that comes from elsewhere.
-    pub fn keep_local(&self, actor: usize, local: S::Local) -> u32 {
+    /// Interns an actor's local state, and returns its number in rows.
+    pub fn intern_local(&self, actor: usize, local: S::Local) -> u32 {
         self.store.locals[actor].intern(Box::new(local))
     }
 
-    /// The number of a world in rows.
-    pub fn keep_world(&self, world: S::World) -> u32 {
+    /// Interns a world, and returns its number in rows.
+    pub fn intern_world(&self, world: S::World) -> u32 {
         self.store.worlds.intern(world)
     }
 
-    /// The number of a message in rows.
-    pub fn keep_message(&self, message: S::Message) -> u32 {
-        self.store.post(&self.system, message)
+    /// Interns a message, and returns its number in rows.
+    pub fn intern_message(&self, message: S::Message) -> u32 {
+        self.store.intern_message(&self.system, message)
     }
 
-    /// A step from a state, outside of a search. `after` is a copy of that state, which becomes
-    /// the one that the step leads to.
+    /// Starts a step outside a search. `after` must be a copy of `before`, and becomes the
+    /// successor.
     pub fn step<'b, 'a>(
         &'a self,
         worker: &'b mut Worker<S>,
@@ -254,8 +304,8 @@ impl<S: System> Space for Actors<S> {
 
     fn worker(&self) -> Worker<S> {
         Worker {
-            memos: Memos::new(self.system.actors()),
-            guide: Guide::new(self.system.actors()),
+            memos: MemoTables::new(self.system.actors()),
+            expander: Expander::new(self.system.actors()),
             scratch: self.system.scratch(),
             choices: Vec::new(),
             row: Vec::new(),
@@ -287,10 +337,14 @@ impl<S: System> Space for Actors<S> {
     }
 
     fn visit(&self, worker: &mut Worker<S>, row: &[u32], sink: &mut impl Sink<S::Action>) {
-        let Worker { memos, guide, scratch, choices, row: out } = worker;
+        let Worker { memos, expander, scratch, choices, row: out } = worker;
         let (system, store) = (&self.system, &self.store);
-        if let Some(apart) = system.apart() {
-            return guide.visit(&mut Visit { system, apart, store, row, memos }, scratch, sink);
+        if let Some(decomposable) = system.apart() {
+            return expander.visit(
+                &mut Visit { system, decomposable, store, row, memos },
+                scratch,
+                sink,
+            );
         }
         let before = self.state(row);
         let step_goals = system.step_goals();
@@ -309,12 +363,14 @@ impl<S: System> Space for Actors<S> {
             let action = || system.action(&before, choice);
             let mut step = Step::new(system, memos, &before, &mut after);
             match system.take(&mut step, choice) {
-                Taken::Leads if !system.admits(scratch, step.state) => sink.leaves(kind, action),
-                Taken::Leads => {
+                StepOutcome::Leads if !system.admits(scratch, step.state) => {
+                    sink.leaves(kind, action);
+                }
+                StepOutcome::Leads => {
                     step.state.write(out);
                     sink.step(kind, step.state.fingerprint(), out, action);
                 }
-                Taken::Stays => sink.stays(kind, action),
+                StepOutcome::Stays => sink.stays(kind, action),
             }
             system.refusals(&step, &mut |guard| sink.refused(guard));
             let open = sink.open() & step_goals;
@@ -333,8 +389,8 @@ impl<S: System> Space for Actors<S> {
         !self.store.is_ambiguous()
     }
 
-    fn memo(&self, worker: &Worker<S>) -> Memo {
-        worker.memos.fared().plus(worker.guide.fared())
+    fn memo(&self, worker: &Worker<S>) -> MemoStats {
+        worker.memos.stats().plus(worker.expander.stats())
     }
 }
 

@@ -1,84 +1,74 @@
-//! Keeping the graph while the search goes on.
+//! Records the state graph during a search.
 //!
-//! A round's states get their numbers in the order in which they were found, so when its chunks
-//! are taken in order, every fingerprint that a chunk emitted stands for a state with a number.
-//! Nothing but the numbers is kept of a chunk.
+//! States are numbered in discovery order. Chunks are recorded in order too, so every emitted
+//! fingerprint either has a number already or gets the next one.
 
-use super::numbers::Numbers;
 use super::{Graph, OUTSIDE, STAYS};
-use crate::chunk::Chunk;
+use crate::memory::{Words, prefetch};
+use crate::search::workers::Chunk;
 use crate::space::Space;
 
-/// Where an action leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
-    /// To a state that was emitted.
-    Leads,
-    /// Nowhere else.
-    Stays,
-    /// Out of the model's bounds.
-    Leaves,
+pub enum EdgeTarget {
+    Successor,
+    NoOp,
+    OutOfBounds,
 }
 
-/// What the visits of a chunk told beside states; nothing unless the graph is wanted.
+/// The edges and tally hits of a chunk's visits. Stays empty unless the graph is recorded.
 #[derive(Debug, Default)]
-pub struct Told {
-    on: bool,
-    /// Whether the visits were asked for successors.
+pub struct EdgeLog {
+    enabled: bool,
+    /// Whether the visits emitted successors.
     expands: bool,
-    /// The actions in the order in which they were told.
-    actions: Vec<(u16, Way)>,
-    /// Of each visit that came to its end: where its actions end, and which tallies it hit.
+    /// The kind and target of each action, in emission order.
+    actions: Vec<(u16, EdgeTarget)>,
+    /// For each completed visit: where its actions end, and which tallies it hit.
     visits: Vec<(u32, u64)>,
     marks: u64,
 }
 
-impl Told {
-    /// Empties it; `on` is whether the graph is wanted.
-    pub fn reset(&mut self, on: bool, expands: bool) {
-        (self.on, self.expands, self.marks) = (on, expands, 0);
+impl EdgeLog {
+    pub fn reset(&mut self, enabled: bool, expands: bool) {
+        (self.enabled, self.expands, self.marks) = (enabled, expands, 0);
         self.actions.clear();
         self.visits.clear();
     }
 
-    /// The state that is visited has this action.
     #[inline]
-    pub fn action(&mut self, kind: usize, way: Way) {
-        if self.on {
-            self.actions.push((kind as u16, way));
+    pub fn action(&mut self, kind: usize, edge: EdgeTarget) {
+        if self.enabled {
+            self.actions.push((kind as u16, edge));
         }
     }
 
-    /// The state that is visited hits this tally.
     #[inline]
     pub fn hit(&mut self, goal: usize) {
         self.marks |= 1 << goal;
     }
 
-    /// The visit came to its end.
     #[inline]
     pub fn close(&mut self) {
-        if self.on {
+        if self.enabled {
             self.visits.push((self.actions.len() as u32, self.marks));
             self.marks = 0;
         }
     }
 
-    /// How much memory it takes.
+    /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
-        (self.actions.capacity() * size_of::<(u16, Way)>()
+        (self.actions.capacity() * size_of::<(u16, EdgeTarget)>()
             + self.visits.capacity() * size_of::<(u32, u64)>()) as u64
     }
 }
 
-/// How many states ahead of its use a cache line is asked for.
-const AHEAD: usize = 12;
+/// How many fingerprints ahead the index is prefetched.
+const PREFETCH_DISTANCE: usize = 12;
 
-/// A graph in the making.
 pub struct Recorder {
     graph: Graph,
-    /// The states by their fingerprints; `None` where there is no memory for them.
-    numbers: Option<Numbers>,
+    /// `None` once recording has stopped, for lack of memory or after a panic.
+    numbers: Option<StateIndex>,
     /// How many states were visited; those of the last level are not expanded if depth is limited.
     visited: usize,
     started: bool,
@@ -88,15 +78,15 @@ impl Recorder {
     /// An empty graph of `space`; `tallied` are the goals that states are marked with.
     pub fn new<S: Space>(space: &S, tallied: u64) -> Self {
         let graph = Graph::new(space.kinds(), space.goals(), tallied);
-        Self { graph, numbers: Numbers::new().ok(), visited: 0, started: false }
+        Self { graph, numbers: StateIndex::new().ok(), visited: 0, started: false }
     }
 
-    /// Takes a chunk: first that of the initial states, then what all states told, in their order.
-    /// `whole` is whether the table had room for all.
+    /// Records the next chunk; the first has the initial states. `complete` is whether the visited
+    /// set had room for all its successors.
     ///
-    /// Where something is missing, it ends there for good: nothing after it has its number.
-    pub fn take(&mut self, chunk: &Chunk, whole: bool) {
-        let Some(mut numbers) = self.numbers.take().filter(|_| whole) else { return };
+    /// Recording stops at the first gap, since later states could not be numbered.
+    pub fn record(&mut self, chunk: &Chunk, complete: bool) {
+        let Some(mut numbers) = self.numbers.take().filter(|_| complete) else { return };
         let fresh = (0..chunk.fingerprints().len()).filter(|n| chunk.is_fresh(*n)).count();
         let room = numbers.len() + fresh < OUTSIDE as usize && numbers.reserve(fresh).is_ok();
         if !room {
@@ -107,11 +97,11 @@ impl Recorder {
         } else {
             self.start(chunk, &mut numbers);
         }
-        // What a visit told before it panicked stays out.
+        // The edges of a visit that panicked are left out.
         self.numbers = Some(numbers).filter(|_| chunk.panic.is_none());
     }
 
-    fn start(&mut self, chunk: &Chunk, numbers: &mut Numbers) {
+    fn start(&mut self, chunk: &Chunk, numbers: &mut StateIndex) {
         for (ordinal, (n, fingerprint)) in (0..).zip(chunk.fingerprints().iter().enumerate()) {
             if chunk.is_fresh(n) {
                 numbers.add(*fingerprint);
@@ -120,20 +110,20 @@ impl Recorder {
         }
     }
 
-    fn visits(&mut self, chunk: &Chunk, numbers: &mut Numbers) {
+    fn visits(&mut self, chunk: &Chunk, numbers: &mut StateIndex) {
         let fingerprints = chunk.fingerprints();
         let (mut emitted, mut from) = (0, 0);
-        for &(to, marks) in &chunk.told.visits {
+        for &(to, marks) in &chunk.edges.visits {
             self.graph.mark(self.visited, marks);
             let state = self.visited as u32;
             self.visited += 1;
-            if !chunk.told.expands {
+            if !chunk.edges.expands {
                 continue;
             }
-            for &(kind, way) in &chunk.told.actions[from..to as usize] {
-                let target = match way {
-                    Way::Leads => {
-                        if let Some(next) = fingerprints.get(emitted + AHEAD) {
+            for &(kind, edge) in &chunk.edges.actions[from..to as usize] {
+                let target = match edge {
+                    EdgeTarget::Successor => {
+                        if let Some(next) = fingerprints.get(emitted + PREFETCH_DISTANCE) {
                             numbers.prefetch(*next);
                         }
                         let (n, fingerprint) = (emitted, fingerprints[emitted]);
@@ -144,10 +134,10 @@ impl Recorder {
                             numbers.get(fingerprint)
                         }
                     }
-                    Way::Stays => state,
-                    Way::Leaves => OUTSIDE,
+                    EdgeTarget::NoOp => state,
+                    EdgeTarget::OutOfBounds => OUTSIDE,
                 };
-                let stays = if way == Way::Stays { STAYS } else { 0 };
+                let stays = if edge == EdgeTarget::NoOp { STAYS } else { 0 };
                 self.graph.kinds_of.push(kind | stays);
                 self.graph.targets.push(target);
             }
@@ -156,15 +146,142 @@ impl Recorder {
         }
     }
 
-    /// How much memory it takes.
+    /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
-        self.graph.bytes() + self.numbers.as_ref().map_or(0, Numbers::bytes)
+        self.graph.bytes() + self.numbers.as_ref().map_or(0, StateIndex::bytes)
     }
 
-    /// The graph. `exhausted` is whether every reachable state was looked at.
+    /// `exhausted` is whether every reachable state was explored.
     pub fn finish(self, exhausted: bool) -> Graph {
         let mut graph = self.graph;
         graph.finish(exhausted && self.numbers.is_some());
         graph
+    }
+}
+
+/// A fingerprint in two halves, and the number. All zero if it is empty.
+type Slot = [u32; 3];
+
+/// Even, like every capacity, so that the slots fill whole words.
+const INITIAL_SLOTS: usize = 1024;
+
+/// Maps fingerprints to state numbers: an open-addressing table with 12 bytes per slot.
+struct StateIndex {
+    words: Words,
+    len: usize,
+}
+
+fn slots(words: usize) -> usize {
+    words / 3 * 2
+}
+
+/// Monotonic in the fingerprint, so that rehashing scans memory sequentially.
+#[inline]
+fn ideal_slot(fingerprint: u64, slots: usize) -> usize {
+    ((u128::from(fingerprint) * slots as u128) >> u64::BITS) as usize
+}
+
+/// As in the visited set, fingerprint 0 is stored as 1.
+#[inline]
+fn halves(fingerprint: u64) -> [u32; 2] {
+    let nonzero = fingerprint.max(1);
+    [nonzero as u32, (nonzero >> 32) as u32]
+}
+
+/// The slot of a fingerprint, or the empty one that it belongs to.
+#[inline]
+fn find(slots: &[Slot], fingerprint: u64) -> usize {
+    let [low, high] = halves(fingerprint);
+    let mut at = ideal_slot(fingerprint, slots.len());
+    while !matches!(slots[at], [0, 0, _]) && slots[at][..2] != [low, high] {
+        at = if at + 1 == slots.len() { 0 } else { at + 1 };
+    }
+    at
+}
+
+impl StateIndex {
+    fn new() -> std::io::Result<Self> {
+        Ok(Self { words: Words::zeroed(INITIAL_SLOTS / 2 * 3)?, len: 0 })
+    }
+
+    fn slots(&self) -> &[Slot] {
+        bytemuck::cast_slice(self.words.as_slice())
+    }
+
+    fn len(&self) -> usize {
+        self.len
+    }
+
+    fn reserve(&mut self, more: usize) -> std::io::Result<()> {
+        let mut capacity = slots(self.words.as_slice().len());
+        if self.len + more <= capacity / 4 * 3 {
+            return Ok(());
+        }
+        while self.len + more > capacity / 4 * 3 {
+            capacity = (capacity + capacity / 2).next_multiple_of(2);
+        }
+        let mut words = Words::zeroed(capacity / 2 * 3)?;
+        let larger: &mut [Slot] = bytemuck::cast_slice_mut(words.as_mut_slice());
+        for &[low, high, number] in self.slots().iter().filter(|slot| slot[..2] != [0, 0]) {
+            let at = find(larger, u64::from(low) | u64::from(high) << 32);
+            larger[at] = [low, high, number];
+        }
+        self.words = words;
+        Ok(())
+    }
+
+    /// Assigns the next number to a new fingerprint. Capacity must have been reserved.
+    #[inline]
+    fn add(&mut self, fingerprint: u64) -> u32 {
+        let number = self.len as u32;
+        let slots: &mut [Slot] = bytemuck::cast_slice_mut(self.words.as_mut_slice());
+        let at = find(slots, fingerprint);
+        let [low, high] = halves(fingerprint);
+        slots[at] = [low, high, number];
+        self.len += 1;
+        number
+    }
+
+    /// The number of a fingerprint that has been added.
+    #[inline]
+    fn get(&self, fingerprint: u64) -> u32 {
+        let slots = self.slots();
+        let [low, high, number] = slots[find(slots, fingerprint)];
+        assert_eq!([low, high], halves(fingerprint), "a state that was found before");
+        number
+    }
+
+    #[inline]
+    fn prefetch(&self, fingerprint: u64) {
+        let slots = self.slots();
+        prefetch(&slots[ideal_slot(fingerprint, slots.len())]);
+    }
+
+    /// Memory in use, in bytes.
+    fn bytes(&self) -> u64 {
+        size_of_val(self.words.as_slice()) as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::fingerprint::mix;
+
+    #[test]
+    fn each_fingerprint_keeps_its_number() {
+        let mut numbers = StateIndex::new().expect("memory");
+        // mix(0) is 0, which stands for 1.
+        let fingerprints = || (0..10_000).map(mix).chain((2..100).map(|n| u64::MAX - n));
+        for (n, fingerprint) in (0..).zip(fingerprints()) {
+            numbers.reserve(1).expect("memory");
+            assert_eq!(numbers.add(fingerprint), n);
+        }
+        for (n, fingerprint) in (0..).zip(fingerprints()) {
+            numbers.prefetch(fingerprint);
+            assert_eq!(numbers.get(fingerprint), n);
+        }
+        assert_eq!((numbers.get(1), numbers.len()), (0, 10_098));
     }
 }

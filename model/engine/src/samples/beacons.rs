@@ -1,4 +1,4 @@
-//! Stations that ask a beacon and wait for its answer, with three timers each.
+//! Stations that send requests to a beacon and await its responses, with three timers each.
 
 use std::borrow::Cow;
 
@@ -10,15 +10,15 @@ use super::{Wire, lossy};
 /// The parameters of the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setup {
-    /// How many stations ask; the beacon comes after them.
+    /// The number of stations; the beacon is the last actor.
     pub stations: usize,
-    /// How many answers each wants.
+    /// Requests per station.
     pub rounds: u8,
-    /// How often each asks again when an answer is late, over all rounds.
+    /// Retries per station, over all rounds.
     pub patience: u8,
     /// Whether a timer names the station it belongs to.
     pub tagged: bool,
-    /// How messages travel.
+    /// The delivery semantics of the network.
     pub wire: Wire,
     /// Whether messages get lost.
     pub lossy: bool,
@@ -27,36 +27,36 @@ pub struct Setup {
 /// A station or the beacon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Node {
-    /// Asks.
+    /// Sends requests.
     Station(Setup),
-    /// Answers.
+    /// Responds to them.
     Beacon,
 }
 
-/// What a node knows.
+/// A node's local state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum State {
     /// A station.
     Station {
-        /// Questions asked, without repetitions.
+        /// Requests sent, without retries.
         asked: u8,
-        /// Answers received.
+        /// Responses received.
         answered: u8,
-        /// Questions asked again.
+        /// Retries sent.
         again: u8,
-        /// Whether an answer is outstanding.
+        /// Whether a response is outstanding.
         waiting: bool,
     },
-    /// The beacon remembers nothing.
+    /// The beacon is stateless.
     Beacon,
 }
 
-/// What is sent.
+/// The messages of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Msg {
-    /// A question with its number.
+    /// A request with its sequence number.
     Ask(u8),
-    /// The answer to the question of that number.
+    /// The response to the request with that number.
     Answer(u8),
 }
 
@@ -66,13 +66,13 @@ pub type Timer = (Option<Id>, Alarm);
 /// What a timer is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Alarm {
-    /// It is time for the next question.
+    /// Send the next request.
     Call,
-    /// The answer is late.
+    /// The request timed out.
     Late,
     /// A lamp goes out: nothing else happens, so only the set of timers shows that it did.
     Lamp,
-    /// The beacon turns: it only renews its timer, which is no step.
+    /// The beacon turns: it only renews its timer, which is a no-op.
     Turn,
 }
 
@@ -143,7 +143,7 @@ impl Setup {
         (self.tagged.then_some(id), alarm)
     }
 
-    /// Sets the timer of the next question, if there is one.
+    /// Schedules the next request, if there is one.
     fn call(&self, id: Id, asked: u8, o: &mut Out<Node>) {
         if asked < self.rounds {
             o.set_timer(self.timer(id, Alarm::Call), model_timeout());
@@ -151,11 +151,10 @@ impl Setup {
     }
 }
 
-/// The model.
+/// Builds the actor model.
 ///
-/// Stateright's hashes tell its states apart if the timers are tagged. If they are not, two
-/// stations that have nothing more to ask are taken for each other: whose lamp still burns is seen
-/// in no other place than the timers.
+/// Its states collide in stateright unless timers are tagged: when two stations are finished, only
+/// the timers show whose lamp is still on.
 pub fn model(setup: &Setup) -> ActorModel<Node, Setup> {
     ActorModel::new(setup.clone(), ())
         .actors((0..setup.stations).map(|_| Node::Station(setup.clone())))
@@ -173,7 +172,7 @@ pub fn model(setup: &Setup) -> ActorModel<Node, Setup> {
         })
 }
 
-/// Asked, answered and waiting, of each station.
+/// `(asked, answered, waiting)` of each station.
 fn stations(state: &ActorModelState<Node>) -> impl Iterator<Item = (u8, u8, bool)> {
     state.actor_states.iter().filter_map(|node| match **node {
         State::Station { asked, answered, waiting, .. } => Some((asked, answered, waiting)),

@@ -16,39 +16,39 @@ pub struct Setup {
     pub throws: u8,
     /// The highest face of the die. The lowest one, 1, is on it twice.
     pub sides: u8,
-    /// Whether the name of a choice tells whose it is.
+    /// Whether the key of a random choice includes the player's id.
     pub tagged: bool,
-    /// How many players can be asleep at a time: they wake up with nothing.
+    /// How many players can be crashed at a time. They recover with no score.
     pub asleep: usize,
 }
 
-/// One who throws.
+/// The actor that throws a die.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Player(Setup);
 
-/// What a player has.
+/// A player's local state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Hand {
     /// Times thrown.
     pub throws: u8,
     /// The sum of the faces.
     pub sum: u8,
-    /// Whether somebody else said that it is enough.
+    /// Whether it has received [`Enough`].
     pub told: bool,
 }
 
-/// Somebody stops.
+/// The message that a player broadcasts on stopping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Enough;
 
-/// What chance, or a player, decides.
+/// A player's random choices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Chance {
     /// The die shows this.
     Face(u8),
-    /// The player does not go on.
+    /// The player stops.
     Stop,
-    /// The dog barks. Nothing comes of it, so only the choices left show that it did.
+    /// The dog barks. This changes only the remaining choices.
     Bark,
 }
 
@@ -106,11 +106,10 @@ impl Actor for Player {
     }
 }
 
-/// The model.
+/// Builds the actor model.
 ///
-/// Stateright's hashes tell its states apart if choices are tagged. If they are not, two players
-/// who have thrown all they may are taken for each other: whose dog has barked is seen in no other
-/// place than the choices.
+/// Its states collide in stateright unless choices are tagged: when two players are finished, only
+/// the remaining choices show whose dog has barked.
 pub fn model(setup: &Setup) -> ActorModel<Player, Setup> {
     ActorModel::new(setup.clone(), ())
         .actors((0..setup.players).map(|_| Player(setup.clone())))

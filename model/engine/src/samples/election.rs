@@ -1,4 +1,4 @@
-//! Servers that elect a leader for a term: the large sample, and the one that is measured.
+//! Raft-style leader election: the large sample, used in benchmarks.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,7 @@ pub struct Setup {
     pub crashes: usize,
     /// Whether servers forget in a crash whom they have voted for.
     pub forgetful: bool,
-    /// How messages travel.
+    /// The delivery semantics of the network.
     pub wire: Wire,
     /// Whether messages get lost.
     pub lossy: bool,
@@ -36,9 +36,9 @@ impl Setup {
         Self { servers: 3, terms, beats, crashes: 1, forgetful: false, wire, lossy: false }
     }
 
-    /// What is measured: two terms, two of the three servers down at a time, searched to its end.
+    /// The benchmark: two terms, with up to two of the three servers down at a time.
     ///
-    /// It has 1,317,869 states, generates 4,983,115 and is 27 deep.
+    /// It has 1,317,869 distinct states, 4,983,115 generated states and depth 27.
     pub fn large() -> Self {
         Self { crashes: 2, ..Self::three(2, 0) }
     }
@@ -51,20 +51,20 @@ pub struct Server {
     setup: Setup,
 }
 
-/// What a server knows while it is up.
+/// A server's volatile state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct State {
     /// The newest term it has heard of.
     pub term: u8,
     /// Whom it has voted for in this term.
     pub vote: Option<Id>,
-    /// What it is in this term.
+    /// Its role in this term.
     pub role: Role,
     /// Whom it believes to lead this term.
     pub leader: Option<Id>,
 }
 
-/// What a server is in its term.
+/// A server's role in its term.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
     /// Waits for a leader, with the number of the last heartbeat.
@@ -80,7 +80,7 @@ pub enum Role {
     },
 }
 
-/// What survives a crash.
+/// Stable storage, which survives a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Stored {
     term: u8,
@@ -92,31 +92,31 @@ pub struct Stored {
 pub struct Msg {
     /// The term of the sender.
     pub term: u8,
-    /// What it says.
+    /// The payload.
     pub body: Body,
 }
 
-/// What a message says.
+/// The payload of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Body {
-    /// Vote for me.
+    /// Requests a vote.
     Canvass,
-    /// You have my vote.
+    /// Grants a vote.
     Vote,
-    /// I lead, and this is my heartbeat of that number.
+    /// The leader's heartbeat, with its sequence number.
     Beat(u8),
-    /// I have heard the heartbeat of that number.
+    /// Acknowledges the heartbeat with that number.
     Heard(u8),
 }
 
 /// The timers of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
-    /// Nobody leads any more: set unless the server leads.
+    /// The election timeout: set unless the server leads.
     Election,
     /// Time for a heartbeat: set while it leads.
     Beat,
-    /// Nobody may have confirmed a heartbeat for long: set while it leads.
+    /// Checks that a quorum acknowledges heartbeats: set while it leads.
     Silence,
 }
 
@@ -145,7 +145,7 @@ impl Actor for Server {
             self.save(state, o);
         }
         match msg.body {
-            Body::Canvass => self.on_canvass(state, src, o),
+            Body::Canvass => self.on_vote_request(state, src, o),
             Body::Vote => self.on_vote(id, state, src, o),
             Body::Beat(beat) => Self::on_beat(state, src, beat, o),
             Body::Heard(beat) => Self::on_heard(state, src, beat),
@@ -154,14 +154,14 @@ impl Actor for Server {
 
     fn on_timeout(&self, id: Id, state: &mut Cow<State>, timer: &Timer, o: &mut Out<Self>) {
         match timer {
-            Timer::Election => self.stand(id, state, o),
+            Timer::Election => self.start_election(id, state, o),
             Timer::Beat => {
                 let last = matches!(state.role, Role::Leader { beat, .. }
                     if beat == self.setup.beats);
                 if let (false, Role::Leader { beat, .. }) = (last, &mut state.to_mut().role) {
                     *beat += 1;
                     let beat = *beat;
-                    self.tell(state, Body::Beat(beat), o);
+                    self.broadcast(state, Body::Beat(beat), o);
                 }
                 o.set_timer(Timer::Beat, model_timeout());
             }
@@ -179,7 +179,7 @@ impl Actor for Server {
 }
 
 impl Server {
-    /// Becomes a follower, of nobody in particular.
+    /// Becomes a follower without a known leader.
     fn follow(state: &mut State, o: &mut Out<Self>) {
         if matches!(state.role, Role::Leader { .. }) {
             o.cancel_timer(Timer::Beat);
@@ -190,7 +190,7 @@ impl Server {
         state.leader = None;
     }
 
-    fn stand(&self, id: Id, state: &mut Cow<State>, o: &mut Out<Self>) {
+    fn start_election(&self, id: Id, state: &mut Cow<State>, o: &mut Out<Self>) {
         if state.term < self.setup.terms {
             let state = state.to_mut();
             state.term += 1;
@@ -198,12 +198,12 @@ impl Server {
             state.leader = None;
             state.role = Role::Candidate(BTreeSet::from([id]));
             self.save(state, o);
-            self.tell(state, Body::Canvass, o);
+            self.broadcast(state, Body::Canvass, o);
         }
         o.set_timer(Timer::Election, model_timeout());
     }
 
-    fn on_canvass(&self, state: &mut Cow<State>, src: Id, o: &mut Out<Self>) {
+    fn on_vote_request(&self, state: &mut Cow<State>, src: Id, o: &mut Out<Self>) {
         if state.vote.is_none_or(|vote| vote == src) {
             if state.vote.is_none() {
                 state.to_mut().vote = Some(src);
@@ -228,7 +228,7 @@ impl Server {
             o.cancel_timer(Timer::Election);
             o.set_timer(Timer::Beat, model_timeout());
             o.set_timer(Timer::Silence, model_timeout());
-            self.tell(state, Body::Beat(0), o);
+            self.broadcast(state, Body::Beat(0), o);
         }
     }
 
@@ -260,15 +260,14 @@ impl Server {
         o.save(Stored { term: state.term, vote });
     }
 
-    fn tell(&self, state: &State, body: Body, o: &mut Out<Self>) {
+    fn broadcast(&self, state: &State, body: Body, o: &mut Out<Self>) {
         o.broadcast(&self.peers, &Msg { term: state.term, body });
     }
 }
 
-/// The model.
+/// Builds the actor model.
 ///
-/// Stateright's hashes tell its states apart: which timers a server has set can be read off its
-/// role and whether it is down.
+/// No states collide in stateright: a server's timers follow from its role and whether it is down.
 pub fn model(setup: &Setup) -> ActorModel<Server, Setup> {
     let count = setup.servers;
     let server = |id| Server { peers: model_peers(id, count), setup: setup.clone() };
@@ -293,7 +292,7 @@ pub fn model(setup: &Setup) -> ActorModel<Server, Setup> {
         })
 }
 
-/// Those who believe that they lead; the last thought of a server that is down counts.
+/// The servers in the leader role, including those that crashed in it.
 fn leaders(state: &ActorModelState<Server>) -> impl Iterator<Item = &State> {
     let states = state.actor_states.iter().map(|state| &**state);
     states.filter(|state| matches!(state.role, Role::Leader { .. }))

@@ -10,13 +10,13 @@ use stateright::{Model, Property};
 pub struct Grid {
     /// How many counters there are.
     pub counters: usize,
-    /// Where each of them ends.
+    /// The maximum of each counter.
     pub top: u8,
     /// Sums above this one are outside the boundary.
     pub sum: u32,
 }
 
-/// Counts one up. Also asked for at the end of a counter, where it does nothing.
+/// Increments a counter; a no-op at its maximum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Up(pub usize);
 

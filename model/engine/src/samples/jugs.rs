@@ -1,11 +1,11 @@
-//! Two jugs, a tap and a drain: can exactly so much be measured?
+//! The water jug puzzle: measure an exact amount with two jugs, a tap and a drain.
 
 use stateright::{Model, Property};
 
-/// The model.
+/// The parameters of the puzzle.
 ///
-/// If no number above 1 divides both sizes, it has `2 * (sizes[0] + sizes[1])` states: those in
-/// which a jug is empty or full. If useless actions are steps, each state has six of them.
+/// If the sizes are coprime, it has `2 * (sizes[0] + sizes[1])` states: those in which a jug is
+/// empty or full. With `useless`, each state has six steps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Jugs {
     /// What each jug holds.
@@ -16,7 +16,7 @@ pub struct Jugs {
     pub useless: bool,
 }
 
-/// What can be done with jug 0 or 1. All of it is always offered, useful or not.
+/// An action on jug 0 or 1. All are always enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Do {
     /// Fill it.

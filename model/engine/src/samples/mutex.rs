@@ -1,18 +1,17 @@
-//! Two processes that share one resource, with Peterson's rule: a flag each, and whose turn it is.
+//! Peterson's mutual exclusion algorithm for two processes.
 
 use stateright::{Model, Property};
 
 /// The model. Whose turn it is at the start is left open, so there are two initial states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mutex {
-    /// Whether a process lets the other one go first before it waits. Without that both can wait
-    /// for ever.
+    /// Whether a process yields the turn before it waits. Without that, both can deadlock.
     pub polite: bool,
-    /// Whether a process looks at the other one's flag at all.
+    /// Whether a process checks the other one's flag.
     pub careful: bool,
 }
 
-/// Where a process is.
+/// The program counter of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum At {
     /// Busy with something else, its flag down.
@@ -21,7 +20,7 @@ pub enum At {
     Flagged,
     /// It waits.
     Waiting,
-    /// It has the resource.
+    /// It is in the critical section.
     Inside,
 }
 

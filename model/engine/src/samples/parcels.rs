@@ -16,7 +16,7 @@ pub struct Setup {
     pub parcels: u8,
     /// Whether one more parcel goes to a door that does not exist.
     pub astray: bool,
-    /// How messages travel.
+    /// The delivery semantics of the network.
     pub wire: Wire,
     /// Whether messages get lost.
     pub lossy: bool,
@@ -31,7 +31,7 @@ pub enum Node {
     Door(Setup),
 }
 
-/// What a node knows.
+/// A node's local state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum State {
     /// How many receipts are back.
@@ -47,7 +47,7 @@ pub enum State {
     },
 }
 
-/// What is sent.
+/// The messages of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Msg {
     /// A parcel, with a number that two of them share.
@@ -83,7 +83,7 @@ impl Actor for Node {
     }
 
     fn on_msg(&self, _: Id, state: &mut Cow<State>, src: Id, msg: Msg, o: &mut Out<Self>) {
-        // Where messages come again and again, the counts stop one above what is right.
+        // On a duplicating network, the counters saturate one above the correct value.
         match (self, msg, **state) {
             (Self::Depot(setup), Msg::Receipt, State::Depot(back)) if back <= setup.all() => {
                 *state.to_mut() = State::Depot(back + 1);
@@ -100,10 +100,10 @@ impl Actor for Node {
     }
 }
 
-/// The model.
+/// Builds the actor model.
 ///
-/// Stateright's hashes tell its states apart: there are no timers and no random choices, and the
-/// one set of messages has something of another kind behind it.
+/// No states collide in stateright: there are no timers or random choices, and no other set is
+/// adjacent to the set of messages.
 pub fn model(setup: &Setup) -> ActorModel<Node, Setup> {
     ActorModel::new(setup.clone(), ())
         .actor(Node::Depot(setup.clone()))

@@ -1,4 +1,4 @@
-//! Runners in a ring that pass batons, one for each team, and a judge's book beside them.
+//! Runners in a ring that pass one baton per team, with a history of the race.
 
 use std::borrow::Cow;
 
@@ -16,18 +16,18 @@ pub struct Setup {
     pub teams: u8,
     /// How often a baton is passed.
     pub legs: u8,
-    /// How many runners can lie on the ground at a time. One who gets up for the first time throws
-    /// a spare baton, of a team that does not exist, for one leg.
+    /// How many runners can be crashed at a time. On its first recovery a runner sends a spare
+    /// baton, of a team that does not exist, for one leg.
     pub falls: usize,
     /// Whether batons and cheers get lost.
     pub lossy: bool,
 }
 
-/// One who takes a baton and passes it on.
+/// The actor that receives a baton and passes it on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Runner(Setup);
 
-/// What is sent.
+/// The messages of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Msg {
     /// The baton of a team, and how often it has been passed.
@@ -37,11 +37,11 @@ pub enum Msg {
         /// Which leg this is, from 0.
         leg: u8,
     },
-    /// Thanks to the one before. All cheers are equal.
+    /// Acknowledges a baton. All cheers are equal.
     Cheer,
 }
 
-/// The history of a race. It is no part of what the runners know.
+/// The history of a race: ghost state that the runners cannot read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Book {
     /// How many batons were sent, the one that lay in the network at the start not counted.
@@ -55,7 +55,7 @@ impl Actor for Runner {
     type Timer = ();
     /// How many cheers were heard.
     type State = u8;
-    /// How often it got up, as far as it cares.
+    /// The number of recoveries, capped at 2.
     type Storage = u8;
     type Random = ();
 
@@ -65,7 +65,7 @@ impl Actor for Runner {
         o.save(ups);
         let mut throw = |team, leg| o.send(self.next(id), Msg::Baton { team, leg });
         match ups {
-            // The baton of team 0 is in the air before the race begins.
+            // The baton of team 0 is in flight in the initial state.
             0 if usize::from(id) == 0 => (1..teams).for_each(|team| throw(team, 0)),
             1 => throw(teams, legs - 1),
             _ => {}
@@ -92,9 +92,9 @@ impl Runner {
     }
 }
 
-/// The model.
+/// Builds the actor model.
 ///
-/// Stateright's hashes tell its states apart: the only set is that of the messages.
+/// No states collide in stateright: the only set is that of the messages.
 pub fn model(setup: &Setup) -> ActorModel<Runner, Setup, Book> {
     let first = Envelope {
         src: 0.into(),

@@ -29,27 +29,27 @@ pub enum Node {
         /// See [`Setup::careful`].
         careful: bool,
     },
-    /// Asks for tickets, once in its life.
+    /// Requests tickets on its first start only.
     Customer(Setup),
 }
 
-/// What a node knows while it is up.
+/// A node's volatile state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum State {
     /// A machine.
     Machine {
         /// The number of the next ticket.
         next: u8,
-        /// Tickets handed out since it was switched on: nobody stores this.
+        /// Tickets issued since the last start. Not persisted.
         today: u8,
         /// Whether it has warmed up; before that it hands out nothing.
         warm: bool,
     },
-    /// The customer: how often each ticket came, by machine and number. Nobody stores this.
+    /// The customer: how often each ticket arrived, by machine and number. Not persisted.
     Customer(BTreeMap<(Id, u8), u8>),
 }
 
-/// What survives a crash.
+/// Stable storage, which survives a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Stored {
     /// The next number of a machine.
@@ -58,12 +58,12 @@ pub enum Stored {
     Asked,
 }
 
-/// What is sent.
+/// The messages of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Msg {
-    /// A ticket is wanted.
+    /// Requests a ticket.
     Take,
-    /// Here it is.
+    /// The response, with the ticket's number.
     Ticket(u8),
 }
 
@@ -133,10 +133,10 @@ impl Actor for Node {
     }
 }
 
-/// The model.
+/// Builds the actor model.
 ///
-/// Stateright's hashes tell its states apart: two machines have equal timers side by side, but
-/// whether one is set can be read off the machine's state and whether it is down.
+/// No states collide in stateright: two machines have adjacent equal timers, but whether one is set
+/// follows from the machine's state and whether it is down.
 pub fn model(setup: &Setup) -> ActorModel<Node, Setup> {
     let machine = Node::Machine { careful: setup.careful };
     ActorModel::new(setup.clone(), ())

@@ -12,28 +12,28 @@ use super::Wire;
 pub struct Setup {
     /// How many neighbours there are.
     pub neighbours: usize,
-    /// No state in which one stands higher is looked at.
+    /// The bound on any neighbour's level.
     pub highest: u8,
-    /// No state in which more messages are under way is looked at.
+    /// The bound on the number of messages in flight.
     pub crowd: usize,
-    /// How messages travel.
+    /// The delivery semantics of the network.
     pub wire: Wire,
 }
 
-/// One who answers each rise with a higher one.
+/// The actor that responds to each bid with a higher one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Neighbour {
     others: Vec<Id>,
 }
 
-/// Somebody stands this high.
+/// A bid: the sender's level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Level(pub u8);
 
 impl Actor for Neighbour {
     type Msg = Level;
     type Timer = ();
-    /// How high it stands.
+    /// Its current level.
     type State = u8;
     type Storage = ();
     type Random = ();
@@ -51,15 +51,15 @@ impl Actor for Neighbour {
             *state.to_mut() = level + 1;
             o.broadcast(&self.others, &Level(level + 1));
         } else if level == **state {
-            // Standing equally high it says so, and its own state stays as it is.
+            // On a tie it repeats the bid without changing its state.
             o.broadcast(&self.others, &Level(level));
         }
     }
 }
 
-/// The model.
+/// Builds the actor model.
 ///
-/// Stateright's hashes tell its states apart: the only set is that of the messages.
+/// No states collide in stateright: the only set is that of the messages.
 pub fn model(setup: &Setup) -> ActorModel<Neighbour, Setup> {
     let count = setup.neighbours;
     ActorModel::new(setup.clone(), ())

@@ -1,53 +1,54 @@
-//! Going on with a checkpoint: what was known is read, and the rows of the last level are had again
-//! from the space, along the links of their ancestors.
+//! Resumes a search from a checkpoint: loads the visited set and the links, then regenerates the
+//! frontier by expanding its ancestors again.
 
-mod rebuild;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::store::{Coming, Fronts, Stop};
+use super::store::{Frontiers, PendingStates, Stop};
 use super::{Progress, Search};
-use crate::checkpoint::{Checkpoint, Head, Log, Saved, Unusable};
-use crate::frontier::{Frontier, Queue};
-use crate::options::Options;
-use crate::outcome::Outcome;
-use crate::space::Space;
-use crate::table::shard_of;
+use crate::checkpoint::{Checkpoint, CheckpointReader, CheckpointWriter, Header, ResumeError};
+use crate::frontier::{Block, BlockSlice, Frontier, Queue};
+use crate::options::{MAX_THREADS, Options};
+use crate::outcome::{Outcome, Panic};
+use crate::space::{Sink, Space};
+use crate::visited::shard_of;
 
-use rebuild::Marks;
-
-/// Fingerprints that are read before memory is looked at.
+/// Fingerprints that are loaded between two checks of memory.
 const PIECE: usize = 16 * 1024;
 
-/// Goes on with the search whose checkpoint the options name. Its outcome is that of a search that
-/// was never ended, but for memory, memos and what `watch` is told. If it is to end when everything
-/// was found, and everything was found before, it ends after a round.
+/// Resumes the search whose checkpoint the options name.
 ///
-/// The checkpoint is changed only when all of it was found sound, and grows from there on.
-pub fn resume<S: Space>(space: &S, options: &Options) -> Result<Outcome, Unusable> {
-    resume_watched(space, options, &mut |_| {})
+/// The outcome equals that of an uninterrupted search, apart from memory, memoization and progress
+/// reports. Under [`crate::Until::AllHit`], if all goals were already hit, it stops after one
+/// round. The checkpoint is extended only after all of it has been verified.
+///
+/// A changed model is detected only where it affects the ancestors of the last level, which are
+/// expanded again. Beyond that, [`Checkpoint::identity`] is trusted.
+pub fn resume<S: Space>(space: &S, options: &Options) -> Result<Outcome, ResumeError> {
+    resume_with_progress(space, options, &mut |_| {})
 }
 
-/// The same, and tells how far it is after every round.
-pub fn resume_watched<S: Space>(
+/// Like [`resume`], and reports progress after every round.
+pub fn resume_with_progress<S: Space>(
     space: &S,
     options: &Options,
     watch: &mut dyn FnMut(&Progress),
-) -> Result<Outcome, Unusable> {
+) -> Result<Outcome, ResumeError> {
     options.check()?;
-    let checkpoint = options.checkpoint.as_ref().ok_or(Unusable::Unnamed)?;
-    let head = Head::new(space, options.goals, checkpoint);
-    let saved = Saved::open(checkpoint, &head)?;
-    is_within(&saved, options)?;
-    let failed = |stop| unusable(stop, checkpoint);
+    let checkpoint = options.checkpoint.as_ref().ok_or(ResumeError::Unnamed)?;
+    let header = Header::new(space, options.goals, checkpoint);
+    let saved = CheckpointReader::open(checkpoint, &header)?;
+    check_limits(&saved, options)?;
+    let failed = |stop| resume_error(stop, checkpoint);
     let mut search = Search::new(space, options, true).map_err(failed)?;
     let frontier = search.restore(&saved, checkpoint)?;
     search.resumed = saved.levels.len() as u64;
-    search.store.log = Some(Log::go_on(checkpoint, head, saved)?);
-    let verdict = search.go_on(frontier, None, watch);
+    search.store.checkpoint = Some(CheckpointWriter::resume(checkpoint, header, saved)?);
+    let verdict = search.run_from(frontier, None, watch);
     Ok(search.outcome(verdict))
 }
 
-/// A search with these limits would have come so far.
-fn is_within(saved: &Saved, options: &Options) -> Result<(), Unusable> {
+/// Checks that a search with these limits would have reached the checkpoint.
+fn check_limits(saved: &CheckpointReader, options: &Options) -> Result<(), ResumeError> {
     let states: u64 = saved.levels.iter().map(|level| level.states).sum();
     let depth = options.limits.depth.map(u64::from);
     // A level is only begun where there is room for one more state.
@@ -59,53 +60,57 @@ fn is_within(saved: &Saved, options: &Options) -> Result<(), Unusable> {
         if let Some(limit) = limit.filter(|limit| got > *limit) {
             let file = saved.manifest_path();
             let got = if what == "states" { states } else { got };
-            return Err(Unusable::Beyond { file, what, limit, got });
+            return Err(ResumeError::Beyond { file, what, limit, got });
         }
     }
     Ok(())
 }
 
-fn unusable(stop: Stop, checkpoint: &Checkpoint) -> Unusable {
+fn resume_error(stop: Stop, checkpoint: &Checkpoint) -> ResumeError {
     match stop {
         Stop::Disk(error) => error.into(),
-        Stop::Bound(_) => Unusable::Memory { file: checkpoint.folder.clone() },
+        Stop::Bound(_) => ResumeError::Memory { file: checkpoint.folder.clone() },
     }
 }
 
 impl<S: Space> Search<'_, S> {
-    /// Takes up what is in a checkpoint. Returns the states of its last level.
-    fn restore(&mut self, saved: &Saved, checkpoint: &Checkpoint) -> Result<Frontier, Unusable> {
-        let failed = |stop| unusable(stop, checkpoint);
+    /// Loads a checkpoint and returns its frontier.
+    fn restore(
+        &mut self,
+        saved: &CheckpointReader,
+        checkpoint: &Checkpoint,
+    ) -> Result<Frontier, ResumeError> {
+        let failed = |stop| resume_error(stop, checkpoint);
         for level in 0..saved.levels.len() {
-            self.is_interrupted(saved)?;
+            self.check_interrupt(saved)?;
             self.read_fingerprints(saved, level, checkpoint)?;
             self.read_links(saved, level)?;
             self.store.close_level(None)?;
-            self.make_room(&Coming::nothing(self.space.bytes())).map_err(failed)?;
+            self.make_room(&PendingStates::none(self.space.bytes())).map_err(failed)?;
         }
         let states: u64 = saved.levels.iter().map(|level| level.states).sum();
         assert_eq!(self.store.unique, states, "every state was read");
-        self.counts = saved.moment.counts.clone();
-        self.hits.clone_from(&saved.moment.hits);
-        let marks = Marks::of_ancestors(saved)?;
-        self.bytes = self.bytes.max(self.store.bytes() + marks.bytes());
-        self.rebuild(saved, &marks, checkpoint)
+        self.counts = saved.snapshot.counts.clone();
+        self.hits.clone_from(&saved.snapshot.hits);
+        let ancestors = Ancestors::read(saved)?;
+        self.bytes = self.bytes.max(self.store.bytes() + ancestors.bytes());
+        self.rebuild(saved, &ancestors, checkpoint)
     }
 
-    fn is_interrupted(&self, saved: &Saved) -> Result<(), Unusable> {
+    fn check_interrupt(&self, saved: &CheckpointReader) -> Result<(), ResumeError> {
         if self.options.limits.interrupted.load(std::sync::atomic::Ordering::Relaxed) {
-            return Err(Unusable::Interrupted { file: saved.folder().to_owned() });
+            return Err(ResumeError::Interrupted { file: saved.folder().to_owned() });
         }
         Ok(())
     }
 
     fn read_fingerprints(
         &mut self,
-        saved: &Saved,
+        saved: &CheckpointReader,
         level: usize,
         checkpoint: &Checkpoint,
-    ) -> Result<(), Unusable> {
-        let failed = |stop| unusable(stop, checkpoint);
+    ) -> Result<(), ResumeError> {
+        let failed = |stop| resume_error(stop, checkpoint);
         let mut records = saved.fingerprints(level)?;
         let mut piece = Vec::with_capacity(PIECE);
         loop {
@@ -117,22 +122,23 @@ impl<S: Space> Search<'_, S> {
             if piece.is_empty() {
                 return Ok(());
             }
-            let mut coming = Coming { states: piece.len(), ..Coming::nothing(self.space.bytes()) };
+            let mut pending =
+                PendingStates { states: piece.len(), ..PendingStates::none(self.space.bytes()) };
             for fingerprint in &piece {
-                coming.shards[shard_of(*fingerprint)] += 1;
+                pending.shards[shard_of(*fingerprint)] += 1;
             }
-            self.make_room(&coming).map_err(failed)?;
+            self.make_room(&pending).map_err(failed)?;
             for fingerprint in piece.drain(..) {
-                let new = self.store.table.insert(fingerprint).map_err(|f| failed(f.into()))?;
+                let new = self.store.visited.insert(fingerprint).map_err(|f| failed(f.into()))?;
                 if !new {
-                    return Err(records.damaged("states, each once", "one of them twice"));
+                    return Err(records.damaged("distinct states", "a duplicate"));
                 }
                 self.store.unique += 1;
             }
         }
     }
 
-    fn read_links(&mut self, saved: &Saved, level: usize) -> Result<(), Unusable> {
+    fn read_links(&mut self, saved: &CheckpointReader, level: usize) -> Result<(), ResumeError> {
         let parents = level.checked_sub(1).map_or(1, |before| saved.levels[before].states);
         let mut records = saved.links(level)?;
         let mut last = None;
@@ -146,12 +152,282 @@ impl<S: Space> Search<'_, S> {
         Ok(())
     }
 
-    /// The same as in a search, where there are no levels yet.
-    fn make_room(&mut self, coming: &Coming) -> Result<(), Stop> {
+    /// Spills if necessary while loading, when there is no frontier yet.
+    fn make_room(&mut self, pending: &PendingStates) -> Result<(), Stop> {
         let (mut queue, mut next) = (Queue::default(), Frontier::default());
-        let mut fronts = Fronts { queue: &mut queue, used: 0, next: &mut next };
-        let made = self.store.make_room(coming, &mut fronts, self.crew.pool());
+        let mut frontiers = Frontiers { queue: &mut queue, used: 0, next: &mut next };
+        let made = self.store.make_room(pending, &mut frontiers, self.workers.pool());
         self.measure(0);
         made
+    }
+
+    /// Regenerates the rows of the last level.
+    fn rebuild(
+        &mut self,
+        saved: &CheckpointReader,
+        ancestors: &Ancestors,
+        checkpoint: &Checkpoint,
+    ) -> Result<Frontier, ResumeError> {
+        let mut frontier = self.rebuild_first(saved, ancestors)?;
+        for level in 1..saved.levels.len() {
+            let mut queue = std::mem::take(&mut frontier).into_queue();
+            let (mut parents, mut next) =
+                (ancestors.indices(level - 1), wanted(saved, ancestors, level)?);
+            let mut ahead = next()?;
+            while queue.left() > 0 {
+                self.check_interrupt(saved)?;
+                let step = STEP * self.options.threads.clamp(1, MAX_THREADS);
+                queue.load(step)?;
+                let slices = queue.slices(step);
+                let mut jobs = Vec::with_capacity(slices.len());
+                for slice in &slices {
+                    let indices: Vec<u32> = parents.by_ref().take(slice.range.len()).collect();
+                    let last = indices.last().copied().unwrap_or_default();
+                    let mut mine = Vec::new();
+                    while let Some(it) = ahead.filter(|it| it.parent <= last) {
+                        mine.push(it);
+                        ahead = next()?;
+                    }
+                    jobs.push((slice, indices, mine));
+                }
+                let visited = slices.iter().map(|slice| slice.range.len()).sum();
+                for block in self.pick_all(jobs) {
+                    frontier.push(block.map_err(|mismatch| foreign(saved, level, &mismatch))?);
+                }
+                queue.advance(visited);
+                self.make_room_for(&mut queue, &mut frontier, ancestors)
+                    .map_err(|stop| resume_error(stop, checkpoint))?;
+            }
+        }
+        Ok(frontier)
+    }
+
+    fn pick_all(
+        &mut self,
+        jobs: Vec<(&BlockSlice<'_>, Vec<u32>, Vec<SavedState>)>,
+    ) -> Vec<Result<Block, Mismatch>> {
+        let space = self.space;
+        self.workers.each(jobs, |worker, (slice, indices, wanted)| {
+            pick(&wanted, |picker| {
+                for (n, index) in slice.range.clone().zip(indices) {
+                    (picker.parent, picker.ordinal) = (index, 0);
+                    space.visit(worker, slice.block.row(n), picker);
+                    picker.close();
+                }
+            })
+        })
+    }
+
+    /// The states of the first level that are ancestors.
+    fn rebuild_first(
+        &mut self,
+        saved: &CheckpointReader,
+        ancestors: &Ancestors,
+    ) -> Result<Frontier, ResumeError> {
+        let (mut next, mut all) = (wanted(saved, ancestors, 0)?, Vec::new());
+        while let Some(wanted) = next()? {
+            all.push(wanted);
+        }
+        let space = self.space;
+        let picked = self.workers.each(vec![all], |worker, all| {
+            pick(&all, |picker| {
+                space.initial(worker, picker);
+                picker.close();
+            })
+        });
+        let mut frontier = Frontier::default();
+        for block in picked {
+            frontier.push(block.map_err(|mismatch| foreign(saved, 0, &mismatch))?);
+        }
+        Ok(frontier)
+    }
+
+    fn make_room_for(
+        &mut self,
+        queue: &mut Queue,
+        next: &mut Frontier,
+        ancestors: &Ancestors,
+    ) -> Result<(), Stop> {
+        let pending = PendingStates::none(self.space.bytes() + ancestors.bytes());
+        let mut frontiers = Frontiers { queue, used: 0, next };
+        let made = self.store.make_room(&pending, &mut frontiers, self.workers.pool());
+        self.measure(queue.bytes() + next.bytes() + ancestors.bytes());
+        made
+    }
+}
+
+/// States that a thread visits between two checks of memory.
+const STEP: usize = 4096;
+
+/// One bit per state of each level: whether it is in the last level or an ancestor of it.
+struct Ancestors(Vec<Vec<u64>>);
+
+impl Ancestors {
+    /// Follows the links backwards from the last level.
+    fn read(saved: &CheckpointReader) -> Result<Self, ResumeError> {
+        let words = saved.levels.iter().map(|level| (level.states as usize).div_ceil(64));
+        let mut ancestors = Self(words.map(|words| vec![0; words]).collect());
+        let last = saved.levels.len() - 1;
+        for (n, states) in
+            ancestors.0[last].iter_mut().zip((0..saved.levels[last].states).step_by(64))
+        {
+            *n = u64::MAX >> (64 - (saved.levels[last].states - states).min(64));
+        }
+        for level in (1..=last).rev() {
+            let mut links = saved.links(level)?;
+            let mut index = 0;
+            while let Some((parent, _)) = links.link()? {
+                if ancestors.contains(level, index) {
+                    ancestors.0[level - 1][parent as usize / 64] |= 1 << (parent % 64);
+                }
+                index += 1;
+            }
+        }
+        Ok(ancestors)
+    }
+
+    fn contains(&self, level: usize, index: u32) -> bool {
+        self.0[level][index as usize / 64] & 1 << (index % 64) != 0
+    }
+
+    /// The indices of a level's ancestors, in ascending order.
+    fn indices(&self, level: usize) -> impl Iterator<Item = u32> {
+        let words = self.0[level].iter().zip((0_u32..).step_by(64));
+        words.flat_map(|(&word, first)| {
+            let mut left = word;
+            std::iter::from_fn(move || {
+                let bit = (left != 0).then(|| left.trailing_zeros())?;
+                left &= left - 1;
+                Some(first + bit)
+            })
+        })
+    }
+
+    fn bytes(&self) -> u64 {
+        self.0.iter().map(|level| size_of_val::<[u64]>(level) as u64).sum()
+    }
+}
+
+/// A state of the checkpoint whose row is to be regenerated.
+#[derive(Clone, Copy, Debug)]
+struct SavedState {
+    index: u32,
+    parent: u32,
+    ordinal: u16,
+    fingerprint: u64,
+}
+
+/// Reads the ancestors in a level, in order.
+fn wanted<'a>(
+    saved: &'a CheckpointReader,
+    ancestors: &'a Ancestors,
+    level: usize,
+) -> Result<impl FnMut() -> Result<Option<SavedState>, ResumeError> + use<'a>, ResumeError> {
+    let (mut links, mut fingerprints) = (saved.links(level)?, saved.fingerprints(level)?);
+    let mut indices = 0..;
+    Ok(move || {
+        while let (Some(link), Some(fingerprint)) = (links.link()?, fingerprints.fingerprint()?) {
+            let index = indices.next().expect("a level has fewer than 2³² states");
+            if ancestors.contains(level, index) {
+                return Ok(Some(SavedState {
+                    index,
+                    parent: link.0,
+                    ordinal: link.1,
+                    fingerprint,
+                }));
+            }
+        }
+        Ok(None)
+    })
+}
+
+/// A state for which the model generated something other than the checkpoint recorded.
+struct Mismatch {
+    index: u32,
+    expected: u64,
+    got: String,
+}
+
+/// A sink that collects the rows of the wanted states and verifies their fingerprints.
+struct Picker<'a> {
+    wanted: std::slice::Iter<'a, SavedState>,
+    ordinal: u16,
+    parent: u32,
+    block: Block,
+    mismatch: Option<Mismatch>,
+}
+
+impl<'a> Picker<'a> {
+    fn new(wanted: &'a [SavedState]) -> Self {
+        let wanted = wanted.iter();
+        Self { wanted, ordinal: 0, parent: 0, block: Block::default(), mismatch: None }
+    }
+
+    fn offer(&mut self, state: Option<(u64, &[u32])>) {
+        let ordinal = self.ordinal;
+        self.ordinal = ordinal.saturating_add(1);
+        let next = self.wanted.as_slice().first().filter(|it| it.parent == self.parent);
+        let Some(next) = next.filter(|it| it.ordinal == ordinal) else { return };
+        match state {
+            Some((fingerprint, row)) if fingerprint == next.fingerprint => self.block.push(row),
+            Some((fingerprint, _)) => self.fail(next, format!("{fingerprint:016x}")),
+            None => self.fail(next, "no state".to_owned()),
+        }
+        self.wanted.next();
+    }
+
+    fn fail(&mut self, wanted: &SavedState, got: String) {
+        let (index, expected) = (wanted.index, wanted.fingerprint);
+        self.mismatch.get_or_insert(Mismatch { index, expected, got });
+    }
+
+    /// Ends the visit of a parent, which must have emitted all its wanted successors.
+    fn close(&mut self) {
+        if let Some(next) = self.wanted.as_slice().first().filter(|it| it.parent <= self.parent) {
+            self.fail(next, "nothing".to_owned());
+        }
+    }
+
+    fn result(self, panic: Option<Panic>) -> Result<Block, Mismatch> {
+        let (mismatch, next) = (self.mismatch, self.wanted.as_slice().first());
+        let panicked = panic.zip(next).map(|(panic, next)| {
+            let got = format!("a panic: {}", panic.message.escape_default());
+            Mismatch { index: next.index, expected: next.fingerprint, got }
+        });
+        mismatch.or(panicked).map_or(Ok(self.block), Err)
+    }
+}
+
+/// Runs `visit` and returns the rows of the wanted states.
+fn pick(wanted: &[SavedState], visit: impl FnOnce(&mut Picker<'_>)) -> Result<Block, Mismatch> {
+    let mut picker = Picker::new(wanted);
+    let visited = catch_unwind(AssertUnwindSafe(|| visit(&mut picker)));
+    picker.result(visited.err().map(|what| Panic::at_start(&*what)))
+}
+
+fn foreign(saved: &CheckpointReader, level: usize, mismatch: &Mismatch) -> ResumeError {
+    ResumeError::Foreign {
+        file: saved.fingerprints_path(),
+        what: format!("state {} of level {level}", mismatch.index),
+        expected: mismatch.got.clone(),
+        got: format!("{:016x}", mismatch.expected),
+    }
+}
+
+impl<A> Sink<A> for Picker<'_> {
+    fn start(&mut self, fingerprint: u64, row: &[u32]) {
+        self.offer(Some((fingerprint, row)));
+    }
+
+    fn step(&mut self, _: usize, fingerprint: u64, row: &[u32], _: impl FnOnce() -> A) {
+        self.offer(Some((fingerprint, row)));
+    }
+
+    fn stays(&mut self, _: usize, _: impl FnOnce() -> A) {
+        self.offer(None);
+    }
+
+    fn leaves(&mut self, _: usize, _: impl FnOnce() -> A) {
+        self.offer(None);
     }
 }

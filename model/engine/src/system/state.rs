@@ -1,38 +1,40 @@
-//! A state of the whole, read from its row.
+//! The global state of a system, its incremental fingerprint, and the store of its interned
+//! components.
+
+use std::hash::{Hash, Hasher};
 
 use smallvec::SmallVec;
 
-use super::apart::Seen;
-use super::store::Posted;
-use super::{Start, Store, System};
+use super::transitions::ComponentCache;
+use super::{Start, System};
 use crate::fingerprint::mix;
-use crate::intern::Kept;
+use crate::intern::{Entry, Interner};
 
-/// A message in flight.
+/// A reference to an interned message.
 #[derive(Debug)]
-pub struct Flight<'a, M>(&'a Kept<Posted<M>>);
+pub struct MessageRef<'a, M>(&'a Entry<QueuedMessage<M>>);
 
-impl<M> Clone for Flight<'_, M> {
+impl<M> Clone for MessageRef<'_, M> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<M> Copy for Flight<'_, M> {}
+impl<M> Copy for MessageRef<'_, M> {}
 
 /// Two are equal if their messages are.
-impl<M> PartialEq for Flight<'_, M> {
+impl<M> PartialEq for MessageRef<'_, M> {
     fn eq(&self, other: &Self) -> bool {
         self.0.number == other.0.number
     }
 }
 
-impl<'a, M> Flight<'a, M> {
-    pub(super) fn of(kept: &'a Kept<Posted<M>>) -> Self {
-        Self(kept)
+impl<'a, M> MessageRef<'a, M> {
+    pub(super) fn of(entry: &'a Entry<QueuedMessage<M>>) -> Self {
+        Self(entry)
     }
 
-    /// The message.
+    /// The interned value.
     #[inline]
     pub fn message(self) -> &'a M {
         &self.0.value.message
@@ -45,26 +47,25 @@ impl<'a, M> Flight<'a, M> {
     }
 
     #[inline]
-    pub(super) fn mark(self) -> u64 {
+    pub(super) fn fingerprint(self) -> u64 {
         self.0.mark
     }
 
-    /// What messages in flight are sorted by: the queue, or a number of its own for a message that
-    /// is in no queue and all that equal it.
+    /// The sort key of messages in flight: the queue, or the fingerprint of an unordered message.
     #[inline]
     pub fn key(self) -> u64 {
         self.0.value.queue().unwrap_or(self.0.mark)
     }
 }
 
-/// A state of a system: what each actor is in, the world, the plain words, what is in flight.
+/// A global state: the actors' local states, the world, the plain words and the messages in flight.
 pub struct State<'a, S: System> {
     store: &'a Store<S>,
-    locals: SmallVec<[&'a Kept<Box<S::Local>>; 6]>,
-    world: &'a Kept<S::World>,
+    locals: SmallVec<[&'a Entry<Box<S::Local>>; 6]>,
+    world: &'a Entry<S::World>,
     words: SmallVec<[u32; 4]>,
-    flights: SmallVec<[Flight<'a, S::Message>; 12]>,
-    /// The sum of what each part adds to the fingerprint.
+    in_flight: SmallVec<[MessageRef<'a, S::Message>; 12]>,
+    /// The sum of the components' fingerprint terms.
     pub(super) sum: u64,
     /// Whether anything was set since it was copied.
     pub(super) changed: bool,
@@ -77,37 +78,37 @@ impl<S: System> Clone for State<'_, S> {
             locals: SmallVec::from_slice(&self.locals),
             world: self.world,
             words: SmallVec::from_slice(&self.words),
-            flights: SmallVec::from_slice(&self.flights),
+            in_flight: SmallVec::from_slice(&self.in_flight),
             sum: self.sum,
             changed: false,
         }
     }
 
-    /// Without allocating, where there is room.
+    /// Reuses the existing allocations.
     #[inline]
     fn clone_from(&mut self, other: &Self) {
         self.locals.copy_from_slice(&other.locals);
         self.words.copy_from_slice(&other.words);
-        self.flights.clear();
-        self.flights.extend_from_slice(&other.flights);
+        self.in_flight.clear();
+        self.in_flight.extend_from_slice(&other.in_flight);
         (self.world, self.sum, self.changed) = (other.world, other.sum, false);
     }
 }
 
-/// Two states are equal if their parts are.
+/// Compares components by their interned numbers.
 impl<S: System> PartialEq for State<'_, S> {
     fn eq(&self, other: &Self) -> bool {
         let locals = || self.locals.iter().zip(&other.locals);
         locals().all(|(one, other)| one.number == other.number)
             && self.world.number == other.world.number
             && self.words == other.words
-            && self.flights == other.flights
+            && self.in_flight == other.in_flight
     }
 }
 
 impl<'a, S: System> State<'a, S> {
     pub(super) fn start(system: &S, store: &'a Store<S>) -> Self {
-        Self::made_of(system, store, system.start())
+        Self::from_components(system, store, system.start())
     }
 
     pub(super) fn copied(system: &S, store: &'a Store<S>, other: &State<'_, S>) -> Self
@@ -120,12 +121,16 @@ impl<'a, S: System> State<'a, S> {
             locals: other.locals.iter().map(|local| S::Local::clone(&local.value)).collect(),
             world: other.world().clone(),
             words: other.words.to_vec(),
-            messages: other.flights.iter().map(|flight| flight.message().clone()).collect(),
+            messages: other
+                .in_flight
+                .iter()
+                .map(|message_ref| message_ref.message().clone())
+                .collect(),
         };
-        Self::made_of(system, store, parts)
+        Self::from_components(system, store, parts)
     }
 
-    fn made_of(system: &S, store: &'a Store<S>, parts: Start<S>) -> Self {
+    fn from_components(system: &S, store: &'a Store<S>, parts: Start<S>) -> Self {
         let Start { locals, world, words, messages } = parts;
         let locals = store.locals.iter().zip(locals);
         let mut state = Self {
@@ -133,57 +138,60 @@ impl<'a, S: System> State<'a, S> {
             locals: locals.map(|(store, local)| store.get(store.intern(Box::new(local)))).collect(),
             world: store.worlds.get(store.worlds.intern(world)),
             words: words.into(),
-            flights: SmallVec::new(),
+            in_flight: SmallVec::new(),
             sum: 0,
             changed: false,
         };
-        state.sum = state.sum_of_parts();
+        state.sum = state.sum_of_terms();
         for message in messages {
-            state.put(store.post(system, message));
+            state.send(store.intern_message(system, message));
         }
         state
     }
 
-    pub(super) fn of_row(system: &S, store: &'a Store<S>, row: &[u32]) -> Self {
+    pub(super) fn from_row(system: &S, store: &'a Store<S>, row: &[u32]) -> Self {
         let (locals, rest) = row.split_at(system.actors());
         let (world, rest) = rest.split_first().expect("a row has a world");
-        let (words, flights) = rest.split_at(system.words());
+        let (words, in_flight) = rest.split_at(system.words());
         let locals = store.locals.iter().zip(locals);
         let mut state = Self {
             store,
             locals: locals.map(|(store, number)| store.get(*number)).collect(),
             world: store.worlds.get(*world),
             words: SmallVec::from_slice(words),
-            flights: flights.iter().map(|number| Flight(store.messages.get(*number))).collect(),
+            in_flight: in_flight
+                .iter()
+                .map(|number| MessageRef(store.messages.get(*number)))
+                .collect(),
             sum: 0,
             changed: false,
         };
-        state.sum = state.sum_of_parts();
+        state.sum = state.sum_of_terms();
         state
     }
 
     pub(super) fn write(&self, row: &mut Vec<u32>) {
         let (locals, words) = (self.locals.len(), self.words.len());
-        row.resize(locals + 1 + words + self.flights.len(), 0);
+        row.resize(locals + 1 + words + self.in_flight.len(), 0);
         let (of_locals, rest) = row.split_at_mut(locals);
         for (word, local) in of_locals.iter_mut().zip(&self.locals) {
             *word = local.number;
         }
         rest[0] = self.world.number;
         rest[1..=words].copy_from_slice(&self.words);
-        for (word, flight) in rest[1 + words..].iter_mut().zip(&self.flights) {
-            *word = flight.number();
+        for (word, message_ref) in rest[1 + words..].iter_mut().zip(&self.in_flight) {
+            *word = message_ref.number();
         }
     }
 
-    /// The same state by the numbers of its parts, which are written to `row`.
-    pub fn seen<'w>(&self, row: &'w mut Vec<u32>) -> Seen<'w, S>
+    /// Writes this state to `row`, and returns a view of it.
+    pub fn view<'w>(&self, row: &'w mut Vec<u32>) -> RowView<'w, S>
     where
         'a: 'w,
     {
         self.write(row);
         let first = self.locals.len() + 1 + self.words.len();
-        Seen { store: self.store, row, first, met: None }
+        RowView { store: self.store, row, first, components: None }
     }
 
     /// The row of this state.
@@ -193,28 +201,29 @@ impl<'a, S: System> State<'a, S> {
         row
     }
 
-    /// Made of marks only, so it is the same in every run with the same seed.
+    /// Independent of interned numbers, so it is the same in every run with the same seed.
     #[inline]
     pub(super) fn fingerprint(&self) -> u64 {
         fingerprint_of(self.sum)
     }
 
-    /// A sum, since what is in flight has no order beyond that of its queues.
-    fn sum_of_parts(&self) -> u64 {
+    /// A sum, because messages in flight are unordered across queues. Local states and the world
+    /// contribute their own fingerprints.
+    fn sum_of_terms(&self) -> u64 {
         let seed = self.store.seed();
         let mut sum = self.world.mark;
         for local in &self.locals {
             sum = sum.wrapping_add(local.mark);
         }
         for (n, word) in self.words.iter().enumerate() {
-            sum = sum.wrapping_add(adds::word(n, *word, seed));
+            sum = sum.wrapping_add(word_term(n, *word, seed));
         }
         let (mut queue, mut ahead) = (None, 0);
-        for flight in &self.flights {
-            let key = Some(flight.key());
+        for message_ref in &self.in_flight {
+            let key = Some(message_ref.key());
             ahead = if queue == key { ahead + 1 } else { 0 };
             queue = key;
-            sum = sum.wrapping_add(adds::flight(flight.0.mark, ahead));
+            sum = sum.wrapping_add(message_term(message_ref.0.mark, ahead));
         }
         sum
     }
@@ -226,16 +235,17 @@ impl<'a, S: System> State<'a, S> {
     }
 
     /// A message by its number.
-    pub(super) fn flight(&self, number: u32) -> Flight<'a, S::Message> {
-        self.store.flight(number)
+    pub(super) fn message_ref(&self, number: u32) -> MessageRef<'a, S::Message> {
+        self.store.message_ref(number)
     }
 
-    /// What the message at this place adds to the sum.
+    /// The fingerprint term of the message at this index.
     #[inline]
-    fn adds_flight(&self, at: usize) -> u64 {
-        let flight = self.flights[at];
-        let ahead = self.flights[..at].iter().rev().take_while(|other| other.key() == flight.key());
-        adds::flight(flight.0.mark, ahead.count())
+    fn term_at(&self, at: usize) -> u64 {
+        let message_ref = self.in_flight[at];
+        let ahead =
+            self.in_flight[..at].iter().rev().take_while(|other| other.key() == message_ref.key());
+        message_term(message_ref.0.mark, ahead.count())
     }
 
     #[inline]
@@ -255,13 +265,13 @@ impl<'a, S: System> State<'a, S> {
         &self.locals[actor].value
     }
 
-    /// The number of an actor's state; of one actor, equal states have equal numbers.
+    /// The interned number of an actor's state; equal states of one actor have equal numbers.
     #[inline]
     pub fn local_number(&self, actor: usize) -> u32 {
         self.locals[actor].number
     }
 
-    /// The world.
+    /// The shared or ghost state.
     #[inline]
     pub fn world(&self) -> &'a S::World {
         &self.world.value
@@ -273,16 +283,16 @@ impl<'a, S: System> State<'a, S> {
         self.world.number
     }
 
-    /// A plain word.
+    /// The n-th plain word; see [`System::words`].
     #[inline]
     pub fn word(&self, n: usize) -> u32 {
         self.words[n]
     }
 
-    /// What is in flight, queue by queue, each with its oldest message first.
+    /// The messages in flight, queue by queue, oldest first.
     #[inline]
-    pub fn flights(&self) -> &[Flight<'a, S::Message>] {
-        &self.flights
+    pub fn in_flight(&self) -> &[MessageRef<'a, S::Message>] {
+        &self.in_flight
     }
 
     /// A message by its number, whether it is in flight or not.
@@ -312,65 +322,207 @@ impl<'a, S: System> State<'a, S> {
     pub(super) fn set_word(&mut self, n: usize, word: u32) {
         let seed = self.store.seed();
         let old = std::mem::replace(&mut self.words[n], word);
-        self.replace(adds::word(n, old, seed), adds::word(n, word, seed));
+        self.replace(word_term(n, old, seed), word_term(n, word, seed));
     }
 
     /// Puts a message at the end of its queue.
     #[inline]
-    pub(super) fn put(&mut self, number: u32) {
-        let flight = Flight(self.store.messages.get(number));
-        let before = self.flights.iter().rposition(|other| other.key() <= flight.key());
+    pub(super) fn send(&mut self, number: u32) {
+        let message_ref = MessageRef(self.store.messages.get(number));
+        let before = self.in_flight.iter().rposition(|other| other.key() <= message_ref.key());
         let at = before.map_or(0, |at| at + 1);
-        self.flights.insert(at, flight);
-        self.replace(0, self.adds_flight(at));
+        self.in_flight.insert(at, message_ref);
+        self.replace(0, self.term_at(at));
     }
 
     /// Takes a message out; those behind it in its queue move up.
     #[inline]
-    pub(super) fn remove(&mut self, at: usize) -> Flight<'a, S::Message> {
-        let key = self.flights[at].key();
-        let behind = self.flights[at + 1..].iter().take_while(|other| other.key() == key).count();
+    pub(super) fn remove(&mut self, at: usize) -> MessageRef<'a, S::Message> {
+        let key = self.in_flight[at].key();
+        let behind = self.in_flight[at + 1..].iter().take_while(|other| other.key() == key).count();
         for moved in at..=at + behind {
-            self.replace(self.adds_flight(moved), 0);
+            self.replace(self.term_at(moved), 0);
         }
-        let removed = self.flights.remove(at);
+        let removed = self.in_flight.remove(at);
         for moved in at..at + behind {
-            self.replace(0, self.adds_flight(moved));
+            self.replace(0, self.term_at(moved));
         }
         removed
     }
 
-    pub(super) fn retain(&mut self, mut keep: impl FnMut(Flight<'a, S::Message>) -> bool) {
-        let before = self.flights.len();
-        self.flights.retain(|flight| keep(*flight));
-        if self.flights.len() < before {
-            self.sum = self.sum_of_parts();
+    pub(super) fn retain(&mut self, mut keep: impl FnMut(MessageRef<'a, S::Message>) -> bool) {
+        let before = self.in_flight.len();
+        self.in_flight.retain(|message_ref| keep(*message_ref));
+        if self.in_flight.len() < before {
+            self.sum = self.sum_of_terms();
             self.changed = true;
         }
     }
 }
 
-/// The fingerprint of a state whose parts add so much.
+/// Turns the sum of a state's terms into its fingerprint.
 #[inline]
 pub(super) fn fingerprint_of(sum: u64) -> u64 {
     mix(sum)
 }
 
-/// What each part of a state adds to the sum that its fingerprint is made of: an actor's state, the
-/// world and a message with none ahead of it in its queue each their mark.
-pub(super) mod adds {
-    use crate::fingerprint::mix;
+const WORD: u64 = 0xc2b2_ae3d_27d4_eb4f;
+const POSITION: u64 = 0x1656_67b1_9e37_79f9;
 
-    const WORD: u64 = 0xc2b2_ae3d_27d4_eb4f;
-    const PLACE: u64 = 0x1656_67b1_9e37_79f9;
+/// The fingerprint term of the n-th plain word.
+#[inline]
+pub(super) fn word_term(n: usize, word: u32, seed: u64) -> u64 {
+    mix((u64::from(word) ^ seed).wrapping_add(WORD.wrapping_mul(n as u64 + 1)))
+}
 
+/// The fingerprint term of a message with `ahead` others before it in its queue.
+#[inline]
+pub(super) fn message_term(fingerprint: u64, ahead: usize) -> u64 {
+    if ahead == 0 {
+        fingerprint
+    } else {
+        mix(fingerprint.wrapping_add(POSITION.wrapping_mul(ahead as u64)))
+    }
+}
+
+/// A view of a state's row that looks components up only on demand.
+pub struct RowView<'w, S: System> {
+    pub(super) store: &'w Store<S>,
+    pub(super) row: &'w [u32],
+    /// Where the messages begin in the row.
+    pub(super) first: usize,
+    /// The thread's cache, if it has all components of this state.
+    pub(super) components: Option<&'w ComponentCache>,
+}
+
+impl<'w, S: System> RowView<'w, S> {
+    /// The interned number of an actor's state; equal states of one actor have equal numbers.
     #[inline]
-    pub fn word(n: usize, word: u32, seed: u64) -> u64 {
-        mix((u64::from(word) ^ seed).wrapping_add(WORD.wrapping_mul(n as u64 + 1)))
+    pub fn local_number(&self, actor: usize) -> u32 {
+        self.row[actor]
     }
 
+    /// Looks up an actor's local state.
+    pub fn local(&self, actor: usize) -> &'w S::Local {
+        &self.store.locals[actor].get(self.row[actor]).value
+    }
+
+    /// The interned number of the world.
     #[inline]
-    pub fn flight(mark: u64, ahead: usize) -> u64 {
-        if ahead == 0 { mark } else { mix(mark.wrapping_add(PLACE.wrapping_mul(ahead as u64))) }
+    pub fn world_number(&self) -> u32 {
+        self.row[self.store.locals.len()]
+    }
+
+    /// Looks up the world.
+    pub fn world(&self) -> &'w S::World {
+        &self.store.worlds.get(self.world_number()).value
+    }
+
+    /// The numbers of the messages in flight, queue by queue, oldest first.
+    #[inline]
+    pub fn in_flight(&self) -> &'w [u32] {
+        &self.row[self.first..]
+    }
+
+    /// A message by its number, whether it is in flight or not.
+    #[inline]
+    pub fn message_ref(&self, number: u32) -> MessageRef<'w, S::Message> {
+        self.store.message_ref(number)
+    }
+
+    /// The [`MessageRef::key`] of a message that is in flight, or was in an earlier visited state.
+    #[inline]
+    pub fn key(&self, number: u32) -> u64 {
+        match self.components {
+            Some(components) => components.key(number),
+            None => self.message_ref(number).key(),
+        }
+    }
+}
+
+/// The interned components of a system's states.
+pub struct Store<S: System> {
+    seed: u64,
+    /// Per actor. Values are boxed so that the fingerprints, which are read far more often, stay
+    /// dense in the cache.
+    pub(super) locals: Vec<Interner<Box<S::Local>>>,
+    pub(super) worlds: Interner<S::World>,
+    pub(super) messages: Interner<QueuedMessage<S::Message>>,
+}
+
+/// A message with its queue, which is looked up often.
+#[derive(Debug)]
+pub(super) struct QueuedMessage<M> {
+    pub message: Box<M>,
+    /// [`NO_QUEUE`] if it is in none.
+    queue: u64,
+}
+
+const NO_QUEUE: u64 = u64::MAX;
+
+impl<M> QueuedMessage<M> {
+    #[inline]
+    pub fn queue(&self) -> Option<u64> {
+        (self.queue != NO_QUEUE).then_some(self.queue)
+    }
+}
+
+impl<M: PartialEq> PartialEq for QueuedMessage<M> {
+    fn eq(&self, other: &Self) -> bool {
+        self.message == other.message
+    }
+}
+
+impl<M: Hash> Hash for QueuedMessage<M> {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.message.hash(hasher);
+    }
+}
+
+impl<S: System> Store<S> {
+    pub(super) fn new(actors: usize, seed: u64) -> Self {
+        // Separate seeds, so that equal values in different interners get different fingerprints.
+        let seeds = |n: usize| mix(seed.wrapping_add(mix(n as u64 + 1)));
+        Self {
+            seed,
+            locals: (0..actors).map(|n| Interner::new(seeds(n + 2))).collect(),
+            worlds: Interner::new(seeds(0)),
+            messages: Interner::new(seeds(1)),
+        }
+    }
+
+    pub(super) fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    pub(super) fn intern_message(&self, system: &S, message: S::Message) -> u32 {
+        let queue = system.queue(&message).unwrap_or(NO_QUEUE);
+        self.messages.intern(QueuedMessage { message: Box::new(message), queue })
+    }
+
+    /// A message by its number.
+    pub(super) fn message_ref(&self, number: u32) -> MessageRef<'_, S::Message> {
+        MessageRef::of(self.messages.get(number))
+    }
+
+    pub(super) fn is_ambiguous(&self) -> bool {
+        let locals = self.locals.iter().any(Interner::is_ambiguous);
+        locals || self.worlds.is_ambiguous() || self.messages.is_ambiguous()
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        let locals: u64 = self.locals.iter().map(Interner::bytes).sum();
+        locals + self.worlds.bytes() + self.messages.bytes()
+    }
+}
+
+impl<S: System> std::fmt::Debug for Store<S> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let locals: Vec<usize> = self.locals.iter().map(Interner::len).collect();
+        f.debug_struct("Store")
+            .field("locals", &locals)
+            .field("worlds", &self.worlds.len())
+            .field("messages", &self.messages.len())
+            .finish_non_exhaustive()
     }
 }

@@ -1,39 +1,39 @@
-//! One step: the state it leads to in the making, and the memory of what actors did before.
+//! Builds the successor of a state, memoizing actors' reactions and changes of the world.
 
 use std::hash::{BuildHasherDefault, Hasher};
 
 use hashbrown::HashMap;
 
-use super::recipes::Record;
-use super::{Flight, React, State, System};
+use super::transitions::StepRecord;
+use super::{LocalUpdate, MessageRef, State, System};
 use crate::fingerprint::mix;
-use crate::space::Memo;
+use crate::space::MemoStats;
 
-/// What reaches an actor.
+/// The input that an actor reacts to.
 #[derive(Clone, Copy, Debug)]
 pub enum Stimulus<'a, S: System> {
-    /// A message.
+    /// A delivered message.
     Message(&'a S::Message),
-    /// Anything else.
+    /// Any other input, such as a timeout.
     Event(&'a S::Event),
 }
 
-/// What an actor does beyond changing its state, in order.
+/// A side effect of a reaction. Effects are applied in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<M, E> {
     /// It sends a message.
     Send(M),
-    /// It lets something else happen, which the system knows how to deal with.
+    /// It raises an event for the system to handle.
     Event(E),
 }
 
-/// What an actor did, remembered.
+/// A memoized reaction of an actor.
 #[derive(Clone, Copy, Debug)]
 pub struct Reaction {
     /// Its new state; `None` if it stays as it is.
     local: Option<u32>,
     effects: (u32, u32),
-    /// The system's own mark of it.
+    /// The [`LocalUpdate::flag`] that the system returned.
     pub flag: bool,
 }
 
@@ -51,9 +51,9 @@ impl Reaction {
 
 /// A hasher for keys that are numbers already.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Mixed(u64);
+struct IntegerHasher(u64);
 
-impl Hasher for Mixed {
+impl Hasher for IntegerHasher {
     fn finish(&self) -> u64 {
         self.0
     }
@@ -97,24 +97,25 @@ impl Hasher for Mixed {
     }
 }
 
-type Map<K, V> = HashMap<K, V, BuildHasherDefault<Mixed>>;
+type Map<K, V> = HashMap<K, V, BuildHasherDefault<IntegerHasher>>;
+type Effects<S> = Vec<Effect<<S as System>::Message, <S as System>::Event>>;
 
-/// What a thread remembers of actors and worlds.
-pub(super) struct Memos<S: System> {
+/// A thread's memoization tables.
+pub(super) struct MemoTables<S: System> {
     /// By actor: by state and stimulus.
     reactions: Vec<Map<u64, Reaction>>,
     effects: Vec<Effect<u32, S::Event>>,
     /// The numbers of events.
     events: Map<S::Event, u32>,
-    /// By world and what changed it.
+    /// The results of `change_world`, by world and key.
     worlds: Map<(u32, u64), u32>,
-    /// By message and what became of it.
+    /// The results of `map_message`, by message and key.
     messages: Map<(u32, u64), u32>,
-    scratch: Vec<Effect<S::Message, S::Event>>,
-    fared: Memo,
+    scratch: Effects<S>,
+    stats: MemoStats,
 }
 
-impl<S: System> Memos<S> {
+impl<S: System> MemoTables<S> {
     pub fn new(actors: usize) -> Self {
         Self {
             reactions: (0..actors).map(|_| Map::default()).collect(),
@@ -123,40 +124,40 @@ impl<S: System> Memos<S> {
             worlds: Map::default(),
             messages: Map::default(),
             scratch: Vec::new(),
-            fared: Memo::default(),
+            stats: MemoStats::default(),
         }
     }
 
-    pub fn fared(&self) -> Memo {
-        self.fared
+    pub fn stats(&self) -> MemoStats {
+        self.stats
     }
 
-    /// The world that these changes lead to; `None` if one of them was not made before.
-    pub fn world_after(&self, world: u32, whats: &[u64]) -> Option<u32> {
-        whats.iter().try_fold(world, |world, what| self.worlds.get(&(world, *what)).copied())
+    /// The world after these changes; `None` if one of them is not memoized.
+    pub fn world_after(&self, world: u32, keys: &[u64]) -> Option<u32> {
+        keys.iter().try_fold(world, |world, key| self.worlds.get(&(world, *key)).copied())
     }
 }
 
-/// A step in the making.
+/// A step under construction, on which [`System::take`] operates.
 pub struct Step<'b, 'a, S: System> {
     system: &'a S,
-    memos: &'b mut Memos<S>,
-    /// The state it leads from.
+    memos: &'b mut MemoTables<S>,
+    /// The predecessor.
     pub before: &'b State<'a, S>,
-    /// The state it leads to.
+    /// The successor so far.
     pub state: &'b mut State<'a, S>,
-    /// What it makes visible.
+    /// The observable output of the step.
     pub told: S::Told,
-    /// What it did, if that is wanted.
-    pub(super) record: Option<Box<Record>>,
+    /// Present while the step is recorded for a delta.
+    pub(super) record: Option<Box<StepRecord>>,
 }
 
 impl<'b, 'a, S: System> Step<'b, 'a, S> {
-    /// A step from `before`, of which `state` is a copy, or became another one by a step from it.
+    /// `state` must be a copy of `before`, or the result of an earlier step from it.
     #[inline]
     pub(super) fn new(
         system: &'a S,
-        memos: &'b mut Memos<S>,
+        memos: &'b mut MemoTables<S>,
         before: &'b State<'a, S>,
         state: &'b mut State<'a, S>,
     ) -> Self {
@@ -167,58 +168,61 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
     }
 
     #[inline]
-    fn note(&mut self, note: impl FnOnce(&mut Record)) {
+    fn note(&mut self, note: impl FnOnce(&mut StepRecord)) {
         if let Some(record) = &mut self.record {
             note(record);
         }
     }
 
-    /// Lets a message reach an actor. Its state changes at once; what it does beyond that is for
-    /// the caller to carry out.
-    pub fn react_to_message(&mut self, actor: usize, message: Flight<'_, S::Message>) -> Reaction {
-        let reaction = self.foresee(actor, message);
-        self.adopt(actor, reaction)
+    /// Delivers a message to an actor and updates its state. The caller applies the effects.
+    pub fn react_to_message(
+        &mut self,
+        actor: usize,
+        message: MessageRef<'_, S::Message>,
+    ) -> Reaction {
+        let reaction = self.peek_reaction(actor, message);
+        self.apply(actor, reaction)
     }
 
-    /// What an actor would do if a message reached it.
-    pub fn foresee(&mut self, actor: usize, message: Flight<'_, S::Message>) -> Reaction {
-        self.remembered(actor, u64::from(message.number()) << 2, |step, effects| {
+    /// How an actor would react to a message, without changing the state.
+    pub fn peek_reaction(&mut self, actor: usize, message: MessageRef<'_, S::Message>) -> Reaction {
+        self.memoized(actor, u64::from(message.number()) << 2, |step, effects| {
             let stimulus = Stimulus::Message(message.message());
             step.system.react(actor, step.state.local(actor), stimulus, effects)
         })
     }
 
-    /// Lets an event reach an actor.
+    /// Delivers an event to an actor and updates its state. The caller applies the effects.
     pub fn react_to_event(&mut self, actor: usize, event: &S::Event) -> Reaction {
         let next = self.memos.events.len() as u32;
         let number = match self.memos.events.get(event) {
             Some(number) => *number,
             None => *self.memos.events.entry(event.clone()).or_insert(next),
         };
-        let reaction = self.remembered(actor, u64::from(number) << 2 | 1, |step, effects| {
+        let reaction = self.memoized(actor, u64::from(number) << 2 | 1, |step, effects| {
             let stimulus = Stimulus::Event(event);
             step.system.react(actor, step.state.local(actor), stimulus, effects)
         });
-        self.adopt(actor, reaction)
+        self.apply(actor, reaction)
     }
 
-    /// Lets an event reach an actor that its own state and a small number tell, so that there is no
-    /// need to make the event where the reaction is known.
+    /// Like [`Self::react_to_event`], for an event that is determined by the actor's state and the
+    /// id `own`. The event is only constructed if the reaction is not memoized.
     pub fn react_to_own_event(
         &mut self,
         actor: usize,
         own: u32,
         event: impl FnOnce(&S::Local) -> S::Event,
     ) -> Reaction {
-        let reaction = self.remembered(actor, u64::from(own) << 2 | 2, |step, effects| {
+        let reaction = self.memoized(actor, u64::from(own) << 2 | 2, |step, effects| {
             let event = event(step.state.local(actor));
             let stimulus = Stimulus::Event(&event);
             step.system.react(actor, step.state.local(actor), stimulus, effects)
         });
-        self.adopt(actor, reaction)
+        self.apply(actor, reaction)
     }
 
-    fn adopt(&mut self, actor: usize, reaction: Reaction) -> Reaction {
+    fn apply(&mut self, actor: usize, reaction: Reaction) -> Reaction {
         if let Some(local) = reaction.local {
             self.note(|record| record.set_local(actor, local));
             self.state.set_local(actor, local);
@@ -226,14 +230,14 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         reaction
     }
 
-    fn remembered(
+    fn memoized(
         &mut self,
         actor: usize,
         stimulus: u64,
-        compute: impl FnOnce(&Self, &mut Vec<Effect<S::Message, S::Event>>) -> React<S::Local>,
+        compute: impl FnOnce(&Self, &mut Effects<S>) -> LocalUpdate<S::Local>,
     ) -> Reaction {
         let key = u64::from(self.state.local_number(actor)) << 33 | stimulus;
-        self.memos.fared.asked += 1;
+        self.memos.stats.asked += 1;
         match self.memos.reactions[actor].get(&key) {
             Some(known) => *known,
             None => self.compute(actor, key, compute),
@@ -245,26 +249,26 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         &mut self,
         actor: usize,
         key: u64,
-        compute: impl FnOnce(&Self, &mut Vec<Effect<S::Message, S::Event>>) -> React<S::Local>,
+        compute: impl FnOnce(&Self, &mut Effects<S>) -> LocalUpdate<S::Local>,
     ) -> Reaction {
         let mut effects = std::mem::take(&mut self.memos.scratch);
-        let React { local, flag } = compute(self, &mut effects);
+        let LocalUpdate { local, flag } = compute(self, &mut effects);
         let store = self.state.store();
         let local = local.map(|local| store.locals[actor].intern(Box::new(local)));
         let local = local.filter(|local| *local != self.state.local_number(actor));
         let from = self.memos.effects.len() as u32;
         self.memos.effects.extend(effects.drain(..).map(|effect| match effect {
-            Effect::Send(message) => Effect::Send(store.post(self.system, message)),
+            Effect::Send(message) => Effect::Send(store.intern_message(self.system, message)),
             Effect::Event(event) => Effect::Event(event),
         }));
         let reaction = Reaction { local, effects: (from, self.memos.effects.len() as u32), flag };
         self.memos.scratch = effects;
         self.memos.reactions[actor].insert(key, reaction);
-        self.memos.fared.computed += 1;
+        self.memos.stats.computed += 1;
         reaction
     }
 
-    /// One of a reaction's effects. A message is told as its number.
+    /// One of a reaction's effects, with a message given as its interned number.
     pub fn effect(&self, n: u32) -> Effect<u32, S::Event> {
         self.memos.effects[n as usize].clone()
     }
@@ -275,61 +279,62 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
     }
 
     /// Puts a message at the end of its queue.
-    pub fn put(&mut self, number: u32) {
-        self.note(|record| record.puts.push(number));
-        self.state.put(number);
+    pub fn send(&mut self, number: u32) {
+        self.note(|record| record.sends.push(number));
+        self.state.send(number);
     }
 
-    /// The number of a message that is made by the environment.
-    pub fn post(&mut self, message: S::Message) -> u32 {
-        self.state.store().post(self.system, message)
+    /// Interns a message that the environment creates, and returns its number.
+    pub fn intern_message(&mut self, message: S::Message) -> u32 {
+        self.state.store().intern_message(self.system, message)
     }
 
-    /// The number of a message made of another one and of what `what` stands for, which is
-    /// remembered.
-    pub fn remake(
+    /// Derives a message from another one and returns its number. Memoized by `message` and `key`,
+    /// so `key` must identify `make`.
+    pub fn map_message(
         &mut self,
         message: u32,
-        what: u64,
+        key: u64,
         make: impl FnOnce(&S::Message) -> S::Message,
     ) -> u32 {
         let (system, store) = (self.system, self.state.store());
-        let memo = self.memos.messages.entry((message, what));
-        *memo
-            .or_insert_with(|| store.post(system, make(&store.messages.get(message).value.message)))
+        let memo = self.memos.messages.entry((message, key));
+        *memo.or_insert_with(|| {
+            store.intern_message(system, make(&store.messages.get(message).value.message))
+        })
     }
 
-    /// Takes the message at this place among those in flight.
-    pub fn remove(&mut self, at: usize) -> Flight<'a, S::Message> {
+    /// Removes the in-flight message at this index.
+    pub fn remove(&mut self, at: usize) -> MessageRef<'a, S::Message> {
         self.note(|record| record.remove(at));
         self.state.remove(at)
     }
 
-    /// Keeps only some of what is in flight.
-    pub fn retain(&mut self, keep: impl FnMut(Flight<'a, S::Message>) -> bool) {
-        self.note(|record| record.more = true);
+    /// Drops the in-flight messages that do not satisfy `keep`.
+    pub fn retain(&mut self, keep: impl FnMut(MessageRef<'a, S::Message>) -> bool) {
+        self.note(|record| record.uncacheable = true);
         self.state.retain(keep);
     }
 
     /// Sets a plain word.
     pub fn set_word(&mut self, n: usize, word: u32) {
-        self.note(|record| record.more = true);
+        self.note(|record| record.uncacheable = true);
         self.state.set_word(n, word);
     }
 
-    /// Sets the world.
+    /// Replaces the world, without memoization.
     pub fn set_world(&mut self, world: S::World) {
-        self.note(|record| record.more = true);
+        self.note(|record| record.uncacheable = true);
         let number = self.state.store().worlds.intern(world);
         self.state.set_world(number);
     }
 
-    /// Changes the world by a function of it and of what `what` stands for, which is remembered;
-    /// `None` leaves it as it is.
-    pub fn change_world(&mut self, what: u64, change: impl FnOnce(&S::World) -> Option<S::World>) {
-        self.note(|record| record.worlds.push(what));
+    /// Applies `change` to the world; `None` leaves it unchanged. Memoized by the world and `key`,
+    /// so `key` must identify `change`.
+    pub fn change_world(&mut self, key: u64, change: impl FnOnce(&S::World) -> Option<S::World>) {
+        self.note(|record| record.worlds.push(key));
         let (store, before) = (self.state.store(), self.state.world_number());
-        let memo = self.memos.worlds.entry((before, what));
+        let memo = self.memos.worlds.entry((before, key));
         let number = *memo.or_insert_with(|| {
             let changed = change(&store.worlds.get(before).value);
             changed.map_or(before, |world| store.worlds.intern(world))

@@ -1,25 +1,25 @@
-//! The same space with kinds of action that are its user's own: one for each channel, say, since
-//! fairness goes by kind.
+//! Assigns other action kinds to the actions of a space.
 
-use crate::edits::Edits;
-use crate::space::{Goal, Memo, Sink, Space};
+use crate::space::{Edits, Goal, MemoStats, Sink, Space};
 
-/// A space whose actions are told apart in another way than it does itself.
-pub struct Finer<'a, S, F> {
+/// A space with the same states and actions as another, but other action kinds.
+///
+/// Fairness is per kind, so fairness per actor or per channel needs a kind for each.
+pub struct RelabeledActions<'a, S, F> {
     space: &'a S,
     kinds: Vec<String>,
     kind: F,
 }
 
-impl<'a, S: Space, F: Fn(&S::Action) -> usize + Sync> Finer<'a, S, F> {
-    /// The same states and actions as `space` has. `kinds` are the names of the new kinds, and
-    /// `kind` tells which of them an action is of. Counts of kinds are of these.
+impl<'a, S: Space, F: Fn(&S::Action) -> usize + Sync> RelabeledActions<'a, S, F> {
+    /// `kinds` names the new kinds, and `kind` maps an action to an index into them. Coverage is
+    /// counted by the new kinds.
     pub fn new(space: &'a S, kinds: Vec<String>, kind: F) -> Self {
         Self { space, kinds, kind }
     }
 }
 
-impl<S: Space, F: Fn(&S::Action) -> usize + Sync> Space for Finer<'_, S, F> {
+impl<S: Space, F: Fn(&S::Action) -> usize + Sync> Space for RelabeledActions<'_, S, F> {
     type Action = S::Action;
     type Worker = S::Worker;
 
@@ -48,7 +48,7 @@ impl<S: Space, F: Fn(&S::Action) -> usize + Sync> Space for Finer<'_, S, F> {
     }
 
     fn visit(&self, worker: &mut S::Worker, row: &[u32], sink: &mut impl Sink<S::Action>) {
-        self.space.visit(worker, row, &mut Retold { sink, kind: &self.kind });
+        self.space.visit(worker, row, &mut RelabelingSink { sink, kind: &self.kind });
     }
 
     fn bytes(&self) -> u64 {
@@ -59,18 +59,18 @@ impl<S: Space, F: Fn(&S::Action) -> usize + Sync> Space for Finer<'_, S, F> {
         self.space.is_repeatable()
     }
 
-    fn memo(&self, worker: &S::Worker) -> Memo {
+    fn memo(&self, worker: &S::Worker) -> MemoStats {
         self.space.memo(worker)
     }
 }
 
-/// Hands on what a visit tells, with the other kind.
-struct Retold<'a, K, F> {
+/// Forwards to another sink, replacing the kind of each action.
+struct RelabelingSink<'a, K, F> {
     sink: &'a mut K,
     kind: &'a F,
 }
 
-impl<A, K: Sink<A>, F: Fn(&A) -> usize> Sink<A> for Retold<'_, K, F> {
+impl<A, K: Sink<A>, F: Fn(&A) -> usize> Sink<A> for RelabelingSink<'_, K, F> {
     fn open(&self) -> u64 {
         self.sink.open()
     }

@@ -1,0 +1,713 @@
+//! Checks of the state graph: deadlock, reachability, and liveness under weak fairness.
+//!
+//! A liveness property has a fair violation if and only if it has one that is a [`Lasso`]. The
+//! check computes the [`Region`] in which a violating run can stay, finds its strongly connected
+//! components (SCCs), and picks the nearest one that meets the [`Acceptance`] condition.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{BitSet, Edge, Graph, Kinds, OUTSIDE, Scope, Step, Walk};
+use crate::replay::{Path, ReplayError, replay_with_fingerprints};
+use crate::space::{GoalKind, Sink, Space};
+
+/// The result of a check of the graph.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer<T> {
+    /// The property holds. Requires a complete graph.
+    Holds,
+    /// The property is violated, with a counterexample. It uses only expanded states, so it is
+    /// valid even if the graph is incomplete.
+    Violated(T),
+    /// Inconclusive: no violation was found, but part of the state space is unexplored.
+    Open(Unexplored),
+}
+
+/// Why a check is inconclusive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unexplored {
+    /// Known states that were not expanded.
+    pub unexpanded: u64,
+    /// States with an action that leaves the model's bounds; 0 after [`Graph::with_closed_bounds`].
+    pub leaving: u64,
+}
+
+impl<T> Answer<T> {
+    /// Whether this is [`Self::Holds`].
+    pub fn holds(&self) -> bool {
+        matches!(self, Self::Holds)
+    }
+
+    /// Converts the counterexample.
+    pub fn map<U>(self, f: impl FnOnce(T) -> U) -> Answer<U> {
+        match self {
+            Self::Holds => Answer::Holds,
+            Self::Violated(example) => Answer::Violated(f(example)),
+            Self::Open(open) => Answer::Open(open),
+        }
+    }
+
+    /// The counterexample, if the property is violated.
+    pub fn violation(&self) -> Option<&T> {
+        match self {
+            Self::Violated(counterexample) => Some(counterexample),
+            Self::Holds | Self::Open(_) => None,
+        }
+    }
+}
+
+/// States that are deadlocked, or that cannot reach a goal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StuckStates {
+    /// The first in breadth-first order, so one with a shortest path.
+    pub first: u32,
+    /// Their number; a lower bound if the graph is incomplete.
+    pub count: u64,
+}
+
+/// An infinite run: a shortest stem to a cycle, and the cycle, which need not be a shortest one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lasso {
+    /// The stem, and one pass around the cycle.
+    pub walk: Walk,
+    /// The number of steps before the cycle. If that is all of them, the walk ends in a terminal
+    /// state.
+    pub stem: usize,
+}
+
+impl Lasso {
+    /// The steps before the cycle.
+    pub fn stem(&self) -> &[Step] {
+        &self.walk.steps[..self.stem]
+    }
+
+    /// The repeated steps; empty if the run ends in a terminal state.
+    pub fn cycle(&self) -> &[Step] {
+        &self.walk.steps[self.stem..]
+    }
+
+    /// The state in which the cycle begins and ends.
+    pub fn entry(&self) -> u32 {
+        self.walk.last()
+    }
+
+    /// Replays the lasso on the space.
+    ///
+    /// # Errors
+    ///
+    /// If a step cannot be repeated, the cycle does not close, or the terminal state has a
+    /// successor.
+    pub fn replay<S: Space>(&self, space: &S) -> Result<Run<S::Action>, ReplayError> {
+        let (path, fingerprints) = replay_with_fingerprints(space, &self.walk.ordinals())?;
+        let mut end = SuccessorProbe::default();
+        if self.cycle().is_empty() {
+            space.visit(&mut space.worker(), path.last(), &mut end);
+        }
+        let valid = fingerprints[self.stem] == fingerprints[path.steps.len()] && !end.has_successor;
+        let run = Run { path, stem: self.stem };
+        if valid { Ok(run) } else { Err(ReplayError { step: self.walk.steps.len() }) }
+    }
+}
+
+/// A replayed [`Lasso`], with actions and rows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Run<A> {
+    /// The stem, and one pass around the cycle.
+    pub path: Path<A>,
+    /// The number of steps before the cycle.
+    pub stem: usize,
+}
+
+/// A sink that detects whether a state has a successor within the bounds.
+#[derive(Default)]
+struct SuccessorProbe {
+    has_successor: bool,
+}
+
+impl<A> Sink<A> for SuccessorProbe {
+    fn start(&mut self, _: u64, _: &[u32]) {}
+
+    fn step(&mut self, _: usize, _: u64, _: &[u32], _: impl FnOnce() -> A) {
+        self.has_successor = true;
+    }
+
+    fn stays(&mut self, _: usize, _: impl FnOnce() -> A) {}
+
+    fn leaves(&mut self, _: usize, _: impl FnOnce() -> A) {}
+}
+
+/// The action kinds to which runs are weakly fair.
+///
+/// A *run* starts in an initial state and either goes on forever or stutters in a terminal state.
+/// Repeating a no-op forever is a run like any other.
+///
+/// A run is *weakly fair* to a kind if ◇□enabled → □◇taken. Actions of one kind count as one;
+/// [`crate::RelabeledActions`] can give each its own. An action that leaves the bounds is enabled
+/// but never taken, so no run is reported that would be unfair in the unbounded model.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Fairness {
+    kinds: Kinds,
+    changing: bool,
+}
+
+impl Fairness {
+    /// No fairness: every run counts.
+    pub fn none() -> Self {
+        Self::default()
+    }
+
+    /// Weak fairness to these kinds. A no-op counts as enabled and as taken, so a run that takes
+    /// only no-ops of a kind is fair to it, even if another action of that kind is always enabled.
+    ///
+    /// A check panics if more than 127 of the kinds occur.
+    pub fn of(kinds: Kinds) -> Self {
+        Self { kinds, changing: false }
+    }
+
+    /// Weak fairness to the state-changing actions of these kinds (TLA+'s `WF_vars`). An action
+    /// that changes nothing counts as neither enabled nor taken.
+    ///
+    /// A check panics if more than 127 of the kinds occur.
+    pub fn changing(kinds: Kinds) -> Self {
+        Self { kinds, changing: true }
+    }
+}
+
+impl Graph {
+    /// The states without enabled actions. A no-op counts as enabled, except after
+    /// [`Self::without_idle_actions`].
+    pub fn deadlocks(&self) -> impl Iterator<Item = u32> {
+        (0..self.expanded() as u32).filter(|state| self.is_terminal(*state, self.scope))
+    }
+
+    /// Whether every state has an enabled action. One that leaves the bounds counts, except after
+    /// [`Self::with_closed_bounds`].
+    pub fn deadlock_free(&self) -> Answer<StuckStates> {
+        let mut all = self.deadlocks();
+        match all.next() {
+            Some(first) => Answer::Violated(StuckStates { first, count: 1 + all.count() as u64 }),
+            None if self.complete => Answer::Holds,
+            None => Answer::Open(Unexplored { unexpanded: self.unexpanded(), leaving: 0 }),
+        }
+    }
+
+    /// AG EF goal: whether every reachable state can reach one that hits the tally `goal`.
+    ///
+    /// `by` restricts the path to the goal to these kinds; it must still exist from all reachable
+    /// states. With the kinds that are repairs, this checks that repairs alone can recover from any
+    /// failure.
+    ///
+    /// # Panics
+    ///
+    /// If `goal` is not a tally of this graph.
+    pub fn can_reach(&self, goal: usize, by: Option<&Kinds>) -> Answer<StuckStates> {
+        let allowed = |kind: usize| by.is_none_or(|by| by.contains(kind));
+        let reverse = ReverseGraph::new(self, allowed);
+        let marked = self.marked(goal);
+        let mut seen = BitSet::default();
+        let states = 0..self.len() as u32;
+        let mut reaching = reverse
+            .mark_ancestors(&mut seen, states.clone().filter(|n| marked.contains(*n as usize)));
+        if self.complete && reaching == self.len() {
+            return Answer::Holds;
+        }
+        // States that are unexpanded or can leave the bounds might reach the goal.
+        let leaves = |state| {
+            let mut all = self.edges(state);
+            !self.scope.closed && all.any(|edge| edge.target.is_none() && allowed(edge.kind))
+        };
+        let unknown = |state: &u32| *state as usize >= self.expanded() || leaves(*state);
+        reaching += reverse.mark_ancestors(&mut seen, states.clone().filter(unknown));
+        if let Some(first) = states.clone().find(|state| !seen.contains(*state as usize)) {
+            return Answer::Violated(StuckStates { first, count: (self.len() - reaching) as u64 });
+        }
+        let leaving = states.filter(|state| leaves(*state)).count() as u64;
+        Answer::Open(Unexplored { unexpanded: self.unexpanded(), leaving })
+    }
+
+    /// Known states that were not expanded.
+    fn unexpanded(&self) -> u64 {
+        (self.len() - self.expanded()) as u64
+    }
+
+    /// ◇goal: whether every fair run reaches a state that hits the tally `goal`.
+    ///
+    /// # Panics
+    ///
+    /// Like all checks, if `goal` is not a tally of this graph.
+    pub fn eventually(&self, goal: usize, fair: &Fairness) -> Answer<Lasso> {
+        let avoids = Some(self.marked(goal));
+        self.find_lasso(&Query {
+            from: SuffixStart::Initial,
+            avoids,
+            lacks: None,
+            fair,
+            scope: self.scope,
+        })
+    }
+
+    /// □◇goal: whether every fair run hits the tally `goal` infinitely often.
+    ///
+    /// A counterexample may hit it in its stem, but not in its cycle.
+    pub fn always_eventually(&self, goal: usize, fair: &Fairness) -> Answer<Lasso> {
+        let avoids = Some(self.marked(goal));
+        self.find_lasso(&Query {
+            from: SuffixStart::Anywhere,
+            avoids,
+            lacks: None,
+            fair,
+            scope: self.scope,
+        })
+    }
+
+    /// ◇□goal: whether every fair run has a suffix in which all states hit the tally `goal`.
+    ///
+    /// A counterexample has a state in its cycle that does not.
+    pub fn eventually_always(&self, goal: usize, fair: &Fairness) -> Answer<Lasso> {
+        let lacks = Some(self.marked(goal));
+        self.find_lasso(&Query {
+            from: SuffixStart::Initial,
+            avoids: None,
+            lacks,
+            fair,
+            scope: self.scope,
+        })
+    }
+
+    /// Whether in every fair run each state that hits `cause` hits `effect` as well or is followed
+    /// by one that does: □(cause → ◇effect).
+    pub fn leads_to(&self, cause: usize, effect: usize, fair: &Fairness) -> Answer<Lasso> {
+        let avoids = Some(self.marked(effect));
+        self.find_lasso(&Query {
+            from: SuffixStart::Marked(cause),
+            avoids,
+            lacks: None,
+            fair,
+            scope: self.scope,
+        })
+    }
+
+    /// Checks stateright's `eventually` for every tally, by name. As in stateright, there is no
+    /// fairness, the bounds are part of the model, and no-ops are not steps.
+    ///
+    /// stateright's own checkers examine only terminal states, and not all paths to them. What
+    /// holds here holds there, but not conversely.
+    pub fn check_eventually(&self) -> Vec<(String, Answer<Lasso>)> {
+        let tallies =
+            self.goals.iter().enumerate().filter(|(_, goal)| goal.sort == GoalKind::Tally);
+        let selected = tallies.filter(|(n, _)| self.tallied & 1 << n != 0);
+        let (fair, scope) = (Fairness::none(), Scope { closed: true, skip_no_ops: true });
+        let answer = |n| {
+            let avoids = Some(self.marked(n));
+            let from = SuffixStart::Initial;
+            self.find_lasso(&Query { from, avoids, lacks: None, fair: &fair, scope })
+        };
+        selected.map(|(n, goal)| (goal.name.clone(), answer(n))).collect()
+    }
+
+    fn find_lasso(&self, query: &Query<'_>) -> Answer<Lasso> {
+        let region = self.region(query);
+        let acceptance = Acceptance::new(self, query);
+        let ends = |state: &u32| {
+            let met = acceptance.met_in(*state) == acceptance.all;
+            met && self.is_terminal(*state, query.scope)
+        };
+        let end = region.states.iter().copied().find(ends).map(|state| region.rank(state));
+        let mut cycle = None;
+        let components = Components::new(self, &region, |components, states| {
+            if acceptance.accepts(components, states) {
+                let first = states.iter().map(|state| region.rank(*state)).min();
+                cycle = [cycle, first].into_iter().flatten().min();
+            }
+        });
+        let nearest = [end, cycle].into_iter().flatten().min();
+        let Some(rank) = nearest else { return self.not_violated(query, &region) };
+        let entry = region.states[rank as usize];
+        let mut walk = region.path_to(entry);
+        let stem = walk.steps.len();
+        if nearest != end {
+            walk.steps.extend(acceptance.cycle(&components, entry));
+        }
+        Answer::Violated(Lasso { walk, stem })
+    }
+
+    fn region(&self, query: &Query<'_>) -> Region<'_> {
+        let begins = |state: u32| match query.from {
+            SuffixStart::Initial => (state as usize) < self.starts.len(),
+            SuffixStart::Anywhere => true,
+            SuffixStart::Marked(goal) => self.marked(goal).contains(state as usize),
+        };
+        Region::new(self, query.avoids, begins)
+    }
+
+    fn not_violated(&self, query: &Query<'_>, region: &Region<'_>) -> Answer<Lasso> {
+        // Once a run has satisfied ◇goal, it does not matter whether it leaves the bounds.
+        let concerns = |state: &u32| match query.from {
+            SuffixStart::Initial => region.contains(*state),
+            SuffixStart::Anywhere | SuffixStart::Marked(_) => true,
+        };
+        let leaves = |state: &u32| !query.scope.closed && self.is_leaving(*state);
+        let states = 0..self.expanded() as u32;
+        let leaving = states.filter(|state| concerns(state) && leaves(state)).count() as u64;
+        if self.complete && leaving == 0 {
+            Answer::Holds
+        } else {
+            Answer::Open(Unexplored { unexpanded: self.unexpanded(), leaving })
+        }
+    }
+}
+
+/// The predecessors of every state, in compressed sparse row form.
+struct ReverseGraph {
+    /// Where the sources of each state start, and where those of the last one end.
+    starts: Vec<u64>,
+    sources: Vec<u32>,
+}
+
+impl ReverseGraph {
+    fn new(graph: &Graph, allowed: impl Fn(usize) -> bool) -> Self {
+        let states = || 0..graph.expanded() as u32;
+        let steps = |from| graph.steps(from).filter(|step| allowed(step.kind));
+        let mut starts = vec![0; graph.len() + 1];
+        states().flat_map(steps).for_each(|step| starts[step.to as usize] += 1);
+        let mut sum = 0;
+        for start in &mut starts {
+            sum += *start;
+            *start = sum;
+        }
+        // `starts` holds end offsets so far; filling each list backwards turns them into starts.
+        let mut sources = vec![0; sum as usize];
+        for step in states().flat_map(steps) {
+            let at = &mut starts[step.to as usize];
+            *at -= 1;
+            sources[*at as usize] = step.from;
+        }
+        Self { starts, sources }
+    }
+
+    fn of(&self, state: u32) -> &[u32] {
+        let state = state as usize;
+        &self.sources[self.starts[state] as usize..self.starts[state + 1] as usize]
+    }
+
+    /// Adds these states and all that can reach them to `seen`. Returns how many were new.
+    fn mark_ancestors(&self, seen: &mut BitSet, states: impl Iterator<Item = u32>) -> usize {
+        let (mut stack, mut new) = (Vec::new(), 0);
+        for state in states {
+            stack.push(state);
+            while let Some(state) = stack.pop() {
+                if seen.insert(state as usize) {
+                    new += 1;
+                    stack.extend_from_slice(self.of(state));
+                }
+            }
+        }
+        new
+    }
+}
+
+/// Where the violating suffix of a run may start.
+#[derive(Clone, Copy, Debug)]
+enum SuffixStart {
+    Initial,
+    Anywhere,
+    Marked(usize),
+}
+
+/// A negated liveness property: a fair run with a suffix that never enters `avoids`, or that is
+/// infinitely often outside `lacks`.
+struct Query<'a> {
+    from: SuffixStart,
+    avoids: Option<&'a BitSet>,
+    lacks: Option<&'a BitSet>,
+    fair: &'a Fairness,
+    scope: Scope,
+}
+
+/// No state.
+const NONE: u32 = u32::MAX;
+
+/// The subgraph in which the violating suffix of a run can stay.
+struct Region<'a> {
+    graph: &'a Graph,
+    /// Ordered by the length of the shortest path.
+    states: Vec<u32>,
+    /// The index of each state in `states`.
+    ranks: Vec<u32>,
+    /// The predecessor of each state, or `NONE` for an entry state.
+    parents: Vec<u32>,
+}
+
+impl<'a> Region<'a> {
+    /// The states reachable from entry states (`begins`) without touching `avoided`. The path to an
+    /// entry state is unrestricted.
+    fn new(graph: &'a Graph, avoided: Option<&BitSet>, begins: impl Fn(u32) -> bool) -> Self {
+        let none = vec![NONE; graph.len()];
+        let mut region = Self { graph, states: Vec::new(), ranks: none.clone(), parents: none };
+        let allowed = |state: u32| avoided.is_none_or(|avoided| !avoided.contains(state as usize));
+        let mut levels = graph.levels();
+        let mut from = 0;
+        loop {
+            // Entry states of level n are at distance n, so they join in round n.
+            let level = levels.next();
+            let ends = level.is_none() && from == region.states.len();
+            for state in level.into_iter().flatten().filter(|s| allowed(*s) && begins(*s)) {
+                region.add(state, NONE);
+            }
+            if ends {
+                return region;
+            }
+            let to = region.states.len();
+            for n in from..to {
+                let state = region.states[n];
+                for step in graph.steps(state).filter(|step| allowed(step.to)) {
+                    region.add(step.to, state);
+                }
+            }
+            from = to;
+        }
+    }
+
+    fn add(&mut self, state: u32, parent: u32) {
+        let rank = &mut self.ranks[state as usize];
+        if *rank == NONE {
+            *rank = self.states.len() as u32;
+            self.states.push(state);
+            self.parents[state as usize] = parent;
+        }
+    }
+
+    #[inline]
+    fn contains(&self, state: u32) -> bool {
+        self.ranks[state as usize] != NONE
+    }
+
+    #[inline]
+    fn rank(&self, state: u32) -> u32 {
+        self.ranks[state as usize]
+    }
+
+    /// The shortest walk to a state of it that, once in the region, stays there.
+    fn path_to(&self, state: u32) -> Walk {
+        let (mut steps, mut at): (Vec<Step>, _) = (Vec::new(), state);
+        while self.parents[at as usize] != NONE {
+            let parent = self.parents[at as usize];
+            let step = self.graph.steps(parent).find(|step| step.to == at);
+            steps.push(step.expect("a state was reached by an action"));
+            at = parent;
+        }
+        let mut walk = self.graph.path_to(at);
+        walk.steps.extend(steps.into_iter().rev());
+        walk
+    }
+}
+
+/// A state whose component is complete.
+const DONE: u32 = u32::MAX;
+
+/// The SCCs of a region, by an iterative version of Tarjan's algorithm.
+struct Components<'a> {
+    graph: &'a Graph,
+    region: &'a Region<'a>,
+    /// The depth-first index of each state, from 1; 0 if unvisited, [`DONE`] once in an SCC.
+    index: Vec<u32>,
+    /// Tarjan's lowlink; the number of the SCC once it is complete.
+    low: Vec<u32>,
+    /// Visited states that are not yet in a complete SCC.
+    stack: Vec<u32>,
+    /// The depth-first path: each state with its next edge.
+    path: Vec<(u32, usize)>,
+    /// The numbers of visited states and of complete SCCs.
+    count: (u32, u32),
+}
+
+impl<'a> Components<'a> {
+    /// Calls `each` with the states of every SCC as soon as it is complete.
+    fn new(graph: &'a Graph, region: &'a Region<'a>, mut each: impl FnMut(&Self, &[u32])) -> Self {
+        let zero = vec![0; graph.len()];
+        let (stack, path) = (Vec::new(), Vec::new());
+        let (index, low) = (zero.clone(), zero);
+        let mut all = Self { graph, region, index, low, stack, path, count: (0, 0) };
+        for &root in &region.states {
+            if all.index[root as usize] == 0 {
+                all.discover(root);
+                all.walk(&mut each);
+            }
+        }
+        all
+    }
+
+    /// Whether two states, both of complete components, are in the same one.
+    fn same(&self, one: u32, other: u32) -> bool {
+        let number = |n: u32| (self.index[n as usize] == DONE).then_some(self.low[n as usize]);
+        number(one).is_some() && number(one) == number(other)
+    }
+
+    fn discover(&mut self, state: u32) {
+        self.count.0 += 1;
+        self.index[state as usize] = self.count.0;
+        self.low[state as usize] = self.count.0;
+        self.stack.push(state);
+        self.path.push((state, self.graph.span(state).start));
+    }
+
+    fn walk(&mut self, each: &mut impl FnMut(&Self, &[u32])) {
+        while let Some((state, at)) = self.path.last_mut() {
+            let (state, now) = (*state, *at);
+            if now < self.graph.span(state).end {
+                *at += 1;
+                let target = self.graph.targets[now];
+                if target != OUTSIDE && self.region.contains(target) {
+                    match self.index[target as usize] {
+                        0 => self.discover(target),
+                        DONE => {}
+                        index => self.lower(state, index),
+                    }
+                }
+            } else {
+                self.path.pop();
+                if let Some(&(parent, _)) = self.path.last() {
+                    self.lower(parent, self.low[state as usize]);
+                }
+                if self.low[state as usize] == self.index[state as usize] {
+                    self.complete(state, each);
+                }
+            }
+        }
+    }
+
+    fn lower(&mut self, state: u32, index: u32) {
+        let low = &mut self.low[state as usize];
+        *low = index.min(*low);
+    }
+
+    fn complete(&mut self, root: u32, each: &mut impl FnMut(&Self, &[u32])) {
+        let from =
+            self.stack.iter().rposition(|state| *state == root).expect("the root is on the stack");
+        self.count.1 += 1;
+        for n in from..self.stack.len() {
+            let state = self.stack[n] as usize;
+            (self.index[state], self.low[state]) = (DONE, self.count.1);
+        }
+        let states = self.stack.split_off(from);
+        each(self, &states);
+    }
+}
+
+/// The conditions, one bit each, that a cycle must meet to be a fair violation: a generalized Büchi
+/// acceptance condition.
+struct Acceptance<'a> {
+    graph: &'a Graph,
+    /// The bit of each kind; 0 if it is not subject to fairness.
+    bits: Vec<u128>,
+    /// The bits of all kinds.
+    kinds: u128,
+    /// The bit that is met by a state outside this set.
+    lacks: Option<(u128, &'a BitSet)>,
+    changing: bool,
+    scope: Scope,
+    all: u128,
+}
+
+impl<'a> Acceptance<'a> {
+    fn new(graph: &'a Graph, query: &Query<'a>) -> Self {
+        let mut bits = vec![0; graph.kinds.len()];
+        let mut next = 1_u128;
+        // Every run is fair to a kind that never occurs.
+        let occurs = graph.kinds_that_occur();
+        for kind in query.fair.kinds.iter().filter(|kind| occurs.contains(*kind)) {
+            bits[kind] = next;
+            next = next.checked_shl(1).filter(|next| *next != 0).expect("at most 127 fair kinds");
+        }
+        let kinds = next - 1;
+        let lacks = query.lacks.map(|marks| (next, marks));
+        let all = kinds | lacks.map_or(0, |(bit, _)| bit);
+        let (changing, scope) = (query.fair.changing, query.scope);
+        Self { graph, bits, kinds, lacks, changing, scope, all }
+    }
+
+    /// The conditions that a state meets: the kinds disabled in it, and lacking the tally.
+    ///
+    /// Unless the bounds are closed, an action that leaves them is enabled, so a run that puts it
+    /// off forever is unfair.
+    fn met_in(&self, state: u32) -> u128 {
+        let counts = |edge: &Edge| !self.changing || edge.target != Some(state);
+        let edges = self.graph.enabled_edges(state, self.scope).filter(counts);
+        let enabled = edges.fold(0, |all, edge| all | self.bits[edge.kind]);
+        let lacks = self.lacks.filter(|(_, marks)| !marks.contains(state as usize));
+        self.kinds & !enabled | lacks.map_or(0, |(bit, _)| bit)
+    }
+
+    /// The conditions that a step and its target meet.
+    fn met_by(&self, step: &Step) -> u128 {
+        let counts = !self.changing || step.from != step.to;
+        let taken = if counts { self.bits[step.kind] } else { 0 };
+        taken | self.met_in(step.to)
+    }
+
+    /// The steps from a state that stay within its SCC.
+    fn inside(&self, components: &Components<'_>, from: u32) -> impl Iterator<Item = Step> {
+        let steps =
+            self.graph.enabled_edges(from, self.scope).filter_map(move |e| Step::of(from, e));
+        steps.filter(move |step| components.same(from, step.to))
+    }
+
+    /// Whether an SCC has an accepting cycle. If so, a cycle through all its edges is one.
+    fn accepts(&self, components: &Components<'_>, states: &[u32]) -> bool {
+        let (mut met, mut has_successor) = (0, false);
+        for &state in states {
+            for step in self.inside(components, state) {
+                (met, has_successor) = (met | self.met_by(&step), true);
+            }
+            if has_successor && met == self.all {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// An accepting cycle through `entry`, not necessarily a shortest one: it greedily goes to the
+    /// nearest unmet condition, and finally back.
+    fn cycle(&self, components: &Components<'_>, entry: u32) -> Vec<Step> {
+        let inside = |from| self.inside(components, from);
+        let mut missing = self.all & !self.met_in(entry);
+        let (mut steps, mut at) = (Vec::new(), entry);
+        while missing != 0 || at != entry || steps.is_empty() {
+            let path = shortest_path(at, inside, |step| {
+                if missing == 0 { step.to == entry } else { self.met_by(step) & missing != 0 }
+            });
+            for step in path {
+                missing &= !self.met_by(&step);
+                at = step.to;
+                steps.push(step);
+            }
+        }
+        steps
+    }
+}
+
+/// A shortest path from a state whose last step satisfies `wanted`. One must exist.
+fn shortest_path<I: Iterator<Item = Step>>(
+    from: u32,
+    next: impl Fn(u32) -> I,
+    wanted: impl Fn(&Step) -> bool,
+) -> Vec<Step> {
+    let mut found_by = BTreeMap::new();
+    let mut queue = VecDeque::from([from]);
+    while let Some(state) = queue.pop_front() {
+        for step in next(state) {
+            if wanted(&step) {
+                let mut path = vec![step];
+                while path[path.len() - 1].from != from {
+                    path.push(found_by[&path[path.len() - 1].from]);
+                }
+                path.reverse();
+                return path;
+            }
+            if step.to != from && !found_by.contains_key(&step.to) {
+                found_by.insert(step.to, step);
+                queue.push_back(step.to);
+            }
+        }
+    }
+    unreachable!("a component is strongly connected");
+}

@@ -1,0 +1,257 @@
+//! The predecessor links of all states, in memory or spilled, from which paths are reconstructed.
+
+use std::sync::Arc;
+
+use crate::disk::{AppendFile, DiskError, SpillDir};
+
+/// The predecessor link of each state of a level: 6 bytes per state.
+#[derive(Clone, Debug, Default)]
+pub struct Links {
+    /// The predecessor's index within the previous level.
+    parents: Vec<u32>,
+    /// Which of the predecessor's actions leads to the state, in emission order.
+    ordinals: Vec<u16>,
+}
+
+impl Links {
+    /// Bytes that a link takes, in memory and in files.
+    pub const BYTES: usize = size_of::<u32>() + size_of::<u16>();
+
+    pub fn len(&self) -> usize {
+        self.parents.len()
+    }
+
+    pub fn reserve(&mut self, more: usize) {
+        self.parents.reserve_exact(more);
+        self.ordinals.reserve_exact(more);
+    }
+
+    #[inline]
+    pub fn push(&mut self, parent: u32, ordinal: u16) {
+        self.parents.push(parent);
+        self.ordinals.push(ordinal);
+    }
+
+    pub fn append(&mut self, other: &Self) {
+        self.parents.extend_from_slice(&other.parents);
+        self.ordinals.extend_from_slice(&other.ordinals);
+    }
+
+    /// Parent and ordinal of the n-th state.
+    pub fn get(&self, n: usize) -> (u32, u16) {
+        (self.parents[n], self.ordinals[n])
+    }
+
+    /// Parent and ordinal of each state.
+    pub fn iter(&self) -> impl Iterator<Item = (u32, u16)> {
+        self.parents.iter().copied().zip(self.ordinals.iter().copied())
+    }
+
+    /// Memory in use after adding `more` links.
+    pub fn bytes_with(&self, more: usize) -> u64 {
+        let capacity = grown_capacity(self.parents.capacity(), self.len() + more);
+        (capacity * Self::BYTES) as u64
+    }
+
+    /// Frees spare capacity once the level is complete.
+    pub fn close(&mut self) {
+        self.parents.shrink_to_fit();
+        self.ordinals.shrink_to_fit();
+    }
+
+    /// Memory in use, in bytes.
+    pub fn bytes(&self) -> u64 {
+        (size_of::<u32>() * self.parents.capacity() + size_of::<u16>() * self.ordinals.capacity())
+            as u64
+    }
+}
+
+/// The capacity of a vector after it grew to this length.
+pub fn grown_capacity(capacity: usize, len: usize) -> usize {
+    if len <= capacity { capacity } else { len.max(2 * capacity) }
+}
+
+/// Links that are encoded at a time.
+const PIECE: usize = 4096;
+
+/// The links of all levels. The *open* level is the one being discovered.
+#[derive(Clone, Debug, Default)]
+pub struct Predecessors {
+    complete: Vec<Level>,
+    /// The in-memory tail of the open level.
+    open: Links,
+    /// How many links of the open level are in the file, which ends with them.
+    open_on_disk: usize,
+    /// Bytes of the complete levels in memory. They follow all levels that are on disk.
+    complete_bytes: u64,
+    file: Option<Arc<AppendFile>>,
+}
+
+#[derive(Clone, Debug)]
+enum Level {
+    InMemory(Links),
+    OnDisk { offset: u64, len: usize },
+}
+
+impl Predecessors {
+    /// Appends links to the open level.
+    pub fn append(&mut self, links: &Links) {
+        self.open.append(links);
+    }
+
+    pub fn reserve(&mut self, more: usize) {
+        self.open.reserve(more);
+    }
+
+    pub fn push(&mut self, parent: u32, ordinal: u16) {
+        self.open.push(parent, ordinal);
+    }
+
+    /// Completes the open level and starts a new one.
+    pub fn close(&mut self, dir: Option<&SpillDir>) -> Result<(), DiskError> {
+        if self.open_on_disk > 0 {
+            self.spill_open(dir.expect("a spilled level has a folder"))?;
+            let len = std::mem::take(&mut self.open_on_disk);
+            let end = self.file.as_ref().map_or(0, |file| file.len());
+            let offset = end - (len * Links::BYTES) as u64;
+            self.complete.push(Level::OnDisk { offset, len });
+            return Ok(());
+        }
+        self.open.close();
+        self.complete_bytes += self.open.bytes();
+        self.complete.push(Level::InMemory(std::mem::take(&mut self.open)));
+        Ok(())
+    }
+
+    /// Forgets the last complete level, which is empty.
+    pub fn drop_last(&mut self) {
+        let last = self.complete.pop();
+        debug_assert!(last.is_some_and(|last| last.len() == 0));
+    }
+
+    /// How many levels are complete.
+    pub fn len(&self) -> usize {
+        self.complete.len()
+    }
+
+    /// How many states each complete level has.
+    pub fn sizes(&self) -> impl Iterator<Item = usize> {
+        self.complete.iter().map(Level::len)
+    }
+
+    pub fn open_len(&self) -> usize {
+        self.open_on_disk + self.open.len()
+    }
+
+    /// How many links could be spilled.
+    pub fn links_in_memory(&self) -> usize {
+        self.complete_bytes as usize / Links::BYTES + self.open.len()
+    }
+
+    /// Parent and ordinal of a state.
+    pub fn get(&self, level: usize, index: u32) -> Result<(u32, u16), DiskError> {
+        match &self.complete[level] {
+            Level::InMemory(links) => Ok(links.get(index as usize)),
+            Level::OnDisk { offset, .. } => {
+                let file = self.file.as_ref().expect("a level on disk has a file");
+                let mut bytes = [0; Links::BYTES];
+                file.read(offset + u64::from(index) * Links::BYTES as u64, &mut bytes)?;
+                Ok(decode_link(bytes))
+            }
+        }
+    }
+
+    /// Writes everything to the file.
+    pub fn spill(&mut self, dir: &SpillDir) -> Result<(), DiskError> {
+        if self.complete_bytes > 0 {
+            for level in &mut self.complete {
+                if let Level::InMemory(links) = level {
+                    let len = links.len();
+                    let offset = append(&mut self.file, dir, links)?;
+                    *level = Level::OnDisk { offset, len };
+                }
+            }
+            self.complete_bytes = 0;
+        }
+        self.spill_open(dir)
+    }
+
+    fn spill_open(&mut self, dir: &SpillDir) -> Result<(), DiskError> {
+        if self.open.len() > 0 {
+            append(&mut self.file, dir, &self.open)?;
+            self.open_on_disk += self.open.len();
+            self.open = Links::default();
+        }
+        Ok(())
+    }
+
+    /// Flushes the file at the end of the search.
+    pub fn finish(&mut self) -> Result<(), DiskError> {
+        self.file.as_mut().map_or(Ok(()), |file| unshared(file).close())
+    }
+
+    /// Memory in use after adding `more` links.
+    pub fn bytes_with(&self, more: usize) -> u64 {
+        let levels = (self.complete.capacity() * size_of::<Level>()) as u64;
+        let buffer = self.file.as_ref().map_or(0, |file| file.bytes());
+        self.complete_bytes + levels + buffer + self.open.bytes_with(more)
+    }
+}
+
+impl Level {
+    fn len(&self) -> usize {
+        match self {
+            Self::InMemory(links) => links.len(),
+            Self::OnDisk { len, .. } => *len,
+        }
+    }
+}
+
+fn unshared(file: &mut Arc<AppendFile>) -> &mut AppendFile {
+    Arc::get_mut(file).expect("the file is not shared during the search")
+}
+
+/// Appends links to the file, creating it if necessary. Returns their offset.
+fn append(
+    file: &mut Option<Arc<AppendFile>>,
+    dir: &SpillDir,
+    links: &Links,
+) -> Result<u64, DiskError> {
+    if file.is_none() {
+        *file = Some(Arc::new(dir.create_file("the links of states")?));
+    }
+    let file = unshared(file.as_mut().expect("it was just made"));
+    let offset = file.len();
+    encode(links, |bytes| file.append(bytes)).map(|()| offset)
+}
+
+/// Passes the encoded links to `to`, piece by piece.
+fn encode(
+    links: &Links,
+    mut to: impl FnMut(&[u8]) -> Result<(), DiskError>,
+) -> Result<(), DiskError> {
+    let mut bytes = Vec::with_capacity(PIECE.min(links.len()) * Links::BYTES);
+    let mut links = links.iter().peekable();
+    while links.peek().is_some() {
+        bytes.clear();
+        for (parent, ordinal) in links.by_ref().take(PIECE) {
+            bytes.extend_from_slice(&encode_link(parent, ordinal));
+        }
+        to(&bytes)?;
+    }
+    Ok(())
+}
+
+/// Parent and ordinal, little-endian.
+pub fn encode_link(parent: u32, ordinal: u16) -> [u8; Links::BYTES] {
+    let mut bytes = [0; Links::BYTES];
+    let (left, right) = bytes.split_at_mut(size_of::<u32>());
+    left.copy_from_slice(&parent.to_le_bytes());
+    right.copy_from_slice(&ordinal.to_le_bytes());
+    bytes
+}
+
+pub fn decode_link(bytes: [u8; Links::BYTES]) -> (u32, u16) {
+    let [parent @ .., low, high] = bytes;
+    (u32::from_le_bytes(parent), u16::from_le_bytes([low, high]))
+}

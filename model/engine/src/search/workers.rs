@@ -1,0 +1,659 @@
+//! The worker threads, and the three phases of a round.
+//!
+//! First, threads visit blocks of the frontier and buffer the successors in one [`Chunk`] per
+//! block. Then each thread inserts the successors that belong to its shards of the visited set,
+//! chunk by chunk in order. Finally each chunk is compacted to its new states, in emission order.
+//! No phase depends on thread timing.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Mutex;
+
+use rayon::prelude::*;
+use rayon::{ThreadPool, ThreadPoolBuilder};
+
+use super::store::PendingStates;
+use crate::frontier::{Block, BlockSlice};
+use crate::graph::record::{EdgeLog, EdgeTarget};
+use crate::options::{MAX_THREADS, Options};
+use crate::outcome::{Counts, Hit, Panic};
+use crate::predecessors::Links;
+use crate::space::{Edits, MemoStats, Sink, Space};
+use crate::visited::{OutOfMemory, ReservedShard, SHARDS, Shard, VisitedSet, nonzero, shard_of};
+
+/// The threads with their per-thread state and buffers.
+pub struct WorkerPool<S: Space> {
+    /// `None` for one thread, which is the caller's.
+    pool: Option<ThreadPool>,
+    /// Each is allocated by its own thread, to avoid false sharing.
+    workers: Vec<Mutex<Box<S::Worker>>>,
+    /// One for each block of a round; those at the end may be unused.
+    chunks: Vec<Chunk>,
+    used: usize,
+    /// Counters of the right lengths, all zero.
+    zero: Counts,
+}
+
+impl<S: Space> WorkerPool<S> {
+    /// Falls back to the calling thread if the pool cannot be created.
+    pub fn new(space: &S, options: &Options, zero: &Counts) -> Self {
+        let threads = options.threads.clamp(1, MAX_THREADS);
+        let pool = ThreadPoolBuilder::new().num_threads(threads).build();
+        let pool = pool.ok().filter(|_| threads > 1);
+        let worker = || Mutex::new(Box::new(space.worker()));
+        let workers = match &pool {
+            Some(pool) => pool.broadcast(|_| worker()),
+            None => vec![worker()],
+        };
+        Self { pool, workers, chunks: Vec::new(), used: 0, zero: zero.clone() }
+    }
+
+    /// Generates and inserts the initial states.
+    pub fn start(&mut self, space: &S, visited: &mut VisitedSet) -> Result<(), OutOfMemory> {
+        self.use_chunks(1);
+        let worker = self.workers[0].get_mut().expect("not poisoned");
+        self.chunks[0].start(space, worker);
+        let mut shards: Vec<&mut Shard> = visited.shards_mut().collect();
+        let inserted = self.chunks[0].insert_all(&mut shards);
+        self.chunks[0].compact(None);
+        inserted
+    }
+
+    /// How many blocks to visit before collecting results. A single thread takes one at a time, so
+    /// that the block stays in its cache.
+    pub fn blocks_per_batch(&self) -> usize {
+        if self.pool.is_some() { usize::MAX } else { 1 }
+    }
+
+    /// Visits these states and inserts their successors.
+    pub fn round(
+        &mut self,
+        space: &S,
+        visited: &mut VisitedSet,
+        slices: &[BlockSlice<'_>],
+        config: VisitConfig,
+    ) -> Result<(), OutOfMemory> {
+        if self.pool.is_some() {
+            self.generate(space, slices, config);
+            return self.insert(visited, slices);
+        }
+        // Block by block, so that successors are still in the cache when they are inserted.
+        self.use_chunks(slices.len());
+        let worker = self.workers[0].get_mut().expect("not poisoned");
+        let mut shards: Vec<&mut Shard> = visited.shards_mut().collect();
+        let mut inserted = Ok(());
+        for (chunk, slice) in self.chunks.iter_mut().zip(slices) {
+            chunk.generate(space, worker, slice, config);
+            inserted = inserted.and(chunk.insert_all(&mut shards));
+            chunk.compact(Some(slice));
+        }
+        inserted
+    }
+
+    /// Visits these states and buffers their successors.
+    pub fn generate(&mut self, space: &S, slices: &[BlockSlice<'_>], config: VisitConfig) {
+        self.use_chunks(slices.len());
+        let chunks = &mut self.chunks[..self.used];
+        let Some(pool) = &self.pool else {
+            let worker = self.workers[0].get_mut().expect("not poisoned");
+            let each = chunks.iter_mut().zip(slices);
+            return each.for_each(|(chunk, slice)| chunk.generate(space, worker, slice, config));
+        };
+        let workers = &self.workers;
+        pool.install(|| {
+            chunks.par_iter_mut().with_max_len(1).zip(slices).for_each(|(chunk, slice)| {
+                let me = rayon::current_thread_index().expect("a thread of the pool");
+                let mut worker = workers[me].lock().expect("not poisoned");
+                chunk.generate(space, &mut worker, slice, config);
+            });
+        });
+    }
+
+    /// Inserts the buffered successors into the visited set, and compacts the chunks.
+    pub fn insert(
+        &mut self,
+        visited: &mut VisitedSet,
+        slices: &[BlockSlice<'_>],
+    ) -> Result<(), OutOfMemory> {
+        let chunks = &mut self.chunks[..self.used];
+        let Some(pool) = &self.pool else {
+            let mut shards: Vec<&mut Shard> = visited.shards_mut().collect();
+            let inserted = chunks.iter_mut().try_for_each(|chunk| chunk.insert_all(&mut shards));
+            let each = chunks.iter_mut().zip(slices);
+            each.for_each(|(chunk, slice)| chunk.compact(Some(slice)));
+            return inserted;
+        };
+        let each = SHARDS.div_ceil(self.workers.len());
+        pool.install(|| {
+            let groups = visited.shards().par_chunks(each).enumerate().with_max_len(1);
+            let found = groups.map(|(group, shards)| {
+                let locked = shards.iter().map(|shard| shard.lock().expect("not poisoned"));
+                let mut locked: Vec<_> = locked.collect();
+                let (mut owned, mut fresh) = (Vec::new(), Vec::new());
+                let inserted = chunks.iter().try_for_each(|chunk| {
+                    chunk.insert_some(&mut locked, group * each, (&mut owned, &mut fresh))
+                });
+                (fresh, inserted)
+            });
+            let found: Vec<(Vec<u64>, Result<(), OutOfMemory>)> = found.collect();
+            for (fresh, _) in &found {
+                let mut fresh = &fresh[..];
+                for chunk in &mut *chunks {
+                    chunk.mark_fresh(&mut fresh);
+                }
+            }
+            let each = chunks.par_iter_mut().with_max_len(1).zip(slices);
+            each.for_each(|(chunk, slice)| chunk.compact(Some(slice)));
+            found.into_iter().try_for_each(|(_, inserted)| inserted)
+        })
+    }
+
+    /// Runs jobs in parallel, and returns their results in order.
+    pub fn each<J: Send, R: Send>(
+        &mut self,
+        jobs: Vec<J>,
+        job: impl Fn(&mut S::Worker, J) -> R + Sync,
+    ) -> Vec<R> {
+        let Some(pool) = &self.pool else {
+            let worker = self.workers[0].get_mut().expect("not poisoned");
+            return jobs.into_iter().map(|it| job(worker, it)).collect();
+        };
+        let workers = &self.workers;
+        pool.install(|| {
+            let jobs = jobs.into_par_iter().with_max_len(1);
+            let done = jobs.map(|it| {
+                let me = rayon::current_thread_index().expect("a thread of the pool");
+                job(&mut workers[me].lock().expect("not poisoned"), it)
+            });
+            done.collect()
+        })
+    }
+
+    /// The size of the buffered successors.
+    pub fn emitted(&self, space: &S) -> PendingStates {
+        let mut pending =
+            PendingStates { buffers: self.bytes(), ..PendingStates::none(space.bytes()) };
+        for chunk in &self.chunks[..self.used] {
+            pending.words += chunk.count_by_shard(&mut pending.shards);
+        }
+        pending.states = pending.shards.iter().sum();
+        pending
+    }
+
+    /// The threads, if there is more than one.
+    pub fn pool(&self) -> Option<&ThreadPool> {
+        self.pool.as_ref()
+    }
+
+    /// Frees the chunks.
+    pub fn shrink(&mut self) {
+        (self.chunks, self.used) = (Vec::new(), 0);
+    }
+
+    fn use_chunks(&mut self, used: usize) {
+        self.used = used;
+        if self.chunks.len() < used {
+            self.chunks.resize_with(used, Chunk::default);
+        }
+        for chunk in &mut self.chunks[..used] {
+            chunk.reset(&self.zero);
+        }
+    }
+
+    /// The chunks of the last round, in order.
+    pub fn chunks(&mut self) -> &mut [Chunk] {
+        &mut self.chunks[..self.used]
+    }
+
+    /// Memory in use, in bytes.
+    pub fn bytes(&self) -> u64 {
+        self.chunks.iter().map(Chunk::bytes).sum()
+    }
+
+    pub fn memo(&self, space: &S) -> MemoStats {
+        let of = |worker: &Mutex<Box<S::Worker>>| space.memo(&worker.lock().expect("not poisoned"));
+        self.workers.iter().map(of).fold(MemoStats::default(), MemoStats::plus)
+    }
+}
+
+/// The maximum number of states in a block of the next frontier.
+const BLOCK: usize = 1024;
+
+/// The maximum number of words in a row.
+const MAX_ROW_WORDS: usize = u16::MAX as usize;
+
+/// How many fingerprints ahead the visited set is prefetched.
+const PREFETCH_DISTANCE: usize = 12;
+
+/// A buffered successor: its predecessor link and the location of its words.
+#[derive(Clone, Copy, Debug)]
+struct Successor {
+    parent: u32,
+    /// Where its words end.
+    end: u32,
+    ordinal: u16,
+    /// Whether the words are edits of the parent's row.
+    edited: bool,
+}
+
+/// The successors of one block of states, in emission order and without recent duplicates. They
+/// wait here until the visited set has determined which are new.
+///
+/// Aligned to a pair of cache lines, so that threads do not suffer false sharing.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+pub struct Chunk {
+    fingerprints: Vec<u64>,
+    successors: Vec<Successor>,
+    words: Vec<u32>,
+    /// The total length of the successors' rows, once edits are applied.
+    rows: usize,
+    /// One bit per successor: set if it was not in the visited set.
+    fresh: Vec<u64>,
+    pub counts: Counts,
+    /// First hits of goals.
+    pub hits: Vec<(usize, Hit)>,
+    pub panic: Option<Panic>,
+    /// The rows of the new states.
+    pub blocks: Vec<Block>,
+    pub links: Links,
+    /// Empty unless the graph is recorded.
+    pub edges: EdgeLog,
+    /// Disabled while the graph is recorded, which needs every edge.
+    recent: RecentFilter,
+    open: u64,
+    tallies: u64,
+    expands: bool,
+    level: u32,
+    parent: u32,
+    ordinal: u16,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct VisitConfig {
+    /// The initial states are level 0.
+    pub level: u32,
+    /// Bit mask of the goals that have not been hit yet.
+    pub open: u64,
+    /// Bit mask of the goals that are counted.
+    pub tallies: u64,
+    pub expands: bool,
+    pub records_graph: bool,
+}
+
+impl Chunk {
+    /// Clears the chunk. `zero` has zeroed counters of the right lengths.
+    pub fn reset(&mut self, zero: &Counts) {
+        self.fingerprints.clear();
+        self.successors.clear();
+        self.words.clear();
+        self.rows = 0;
+        self.hits.clear();
+        self.blocks.clear();
+        self.links = Links::default();
+        self.counts.clone_from(zero);
+    }
+
+    /// Visits the states of a block. A panic in the model stops it and is recorded.
+    pub fn generate<S: Space>(
+        &mut self,
+        space: &S,
+        worker: &mut S::Worker,
+        slice: &BlockSlice<'_>,
+        config: VisitConfig,
+    ) {
+        (self.open, self.tallies) = (config.open, config.tallies);
+        (self.expands, self.level) = (config.expands, config.level);
+        self.edges.reset(config.records_graph, config.expands);
+        if config.records_graph {
+            self.recent.stop();
+        } else {
+            self.recent.start(slice.range.len());
+        }
+        let visits = catch_unwind(AssertUnwindSafe(|| {
+            for (n, index) in slice.range.clone().zip(slice.first..) {
+                (self.parent, self.ordinal) = (index, 0);
+                space.visit(worker, slice.block.row(n), self);
+                self.edges.close();
+            }
+        }));
+        if let Err(payload) = visits {
+            self.panic = Some(Panic::new(&*payload, self.level, self.parent));
+        }
+        self.mark_nothing_fresh();
+    }
+
+    pub fn start<S: Space>(&mut self, space: &S, worker: &mut S::Worker) {
+        (self.parent, self.ordinal, self.expands) = (0, 0, true);
+        let start = catch_unwind(AssertUnwindSafe(|| space.initial(worker, self)));
+        if let Err(payload) = start {
+            self.panic = Some(Panic::at_start(&*payload));
+        }
+        self.mark_nothing_fresh();
+    }
+
+    fn mark_nothing_fresh(&mut self) {
+        self.fresh.clear();
+        self.fresh.resize(self.fingerprints.len().div_ceil(64), 0);
+    }
+
+    /// Inserts all successors into the visited set, to which the caller has exclusive access.
+    pub fn insert_all(&mut self, shards: &mut [&mut Shard]) -> Result<(), OutOfMemory> {
+        let all = &self.fingerprints;
+        let mut more = [0; SHARDS];
+        self.count_by_shard(&mut more);
+        shards.iter_mut().zip(more).try_for_each(|(shard, more)| shard.reserve(more))?;
+        let mut shards: Vec<ReservedShard<'_>> =
+            shards.iter_mut().map(|shard| shard.open()).collect();
+        for &next in all.iter().take(PREFETCH_DISTANCE) {
+            shards[shard_of(next)].prefetch(next);
+        }
+        let mut ahead = all.iter().skip(PREFETCH_DISTANCE);
+        for (fresh, group) in self.fresh.iter_mut().zip(all.chunks(64)) {
+            let mut bits = 0;
+            for (n, &fingerprint) in group.iter().enumerate() {
+                if let Some(&next) = ahead.next() {
+                    shards[shard_of(next)].prefetch(next);
+                }
+                bits |= u64::from(shards[shard_of(fingerprint)].insert(fingerprint)) << n;
+            }
+            *fresh = bits;
+        }
+        Ok(())
+    }
+
+    /// Inserts the successors that belong to `shards`, the first of which is shard `from`. Appends
+    /// one bit per successor to `fresh`, set for those that are new. `owned` is scratch space.
+    pub fn insert_some(
+        &self,
+        shards: &mut [impl std::ops::DerefMut<Target = Shard>],
+        from: usize,
+        (owned, fresh): (&mut Vec<u32>, &mut Vec<u64>),
+    ) -> Result<(), OutOfMemory> {
+        debug_assert!(from + shards.len() <= SHARDS);
+        owned.clear();
+        let mut more = [0; SHARDS];
+        for (n, fingerprint) in (0..).zip(&self.fingerprints) {
+            let shard = shard_of(*fingerprint).wrapping_sub(from);
+            if shard < shards.len() {
+                more[shard] += 1;
+                owned.push(n);
+            }
+        }
+        shards.iter_mut().zip(more).try_for_each(|(shard, more)| shard.reserve(more))?;
+        let mut shards: Vec<ReservedShard<'_>> =
+            shards.iter_mut().map(|shard| shard.open()).collect();
+        let first = fresh.len();
+        fresh.resize(first + self.fresh.len(), 0);
+        let fresh = &mut fresh[first..];
+        for (at, &n) in owned.iter().enumerate() {
+            if let Some(&next) = owned.get(at + PREFETCH_DISTANCE) {
+                let next = self.fingerprints[next as usize];
+                shards[shard_of(next) - from].prefetch(next);
+            }
+            let fingerprint = self.fingerprints[n as usize];
+            let is_new = shards[shard_of(fingerprint) - from].insert(fingerprint);
+            fresh[n as usize / 64] |= u64::from(is_new) << (n % 64);
+        }
+        Ok(())
+    }
+
+    /// Consumes this chunk's prefix of the bits that [`Self::insert_some`] produced.
+    pub fn mark_fresh(&mut self, fresh: &mut &[u64]) {
+        let (owned, others) = fresh.split_at(self.fresh.len().min(fresh.len()));
+        self.fresh.iter_mut().zip(owned).for_each(|(all, owned)| *all |= owned);
+        *fresh = others;
+    }
+
+    /// Moves the new states into `blocks` and `links`, in emission order. `parents` are the visited
+    /// states, or `None` for the initial states.
+    pub fn compact(&mut self, parents: Option<&BlockSlice<'_>>) {
+        let fresh: u32 = self.fresh.iter().map(|bits| bits.count_ones()).sum();
+        let mut left = fresh as usize;
+        self.links.reserve(left);
+        // Estimate the row length from the average of all successors.
+        let each = self.rows / self.successors.len().max(1) + 1;
+        let new_block = |left: usize| Block::with_capacity(left.min(BLOCK), each);
+        let mut block = new_block(left);
+        for (&(mut fresh), first) in self.fresh.iter().zip((0..).step_by(64)) {
+            while fresh != 0 {
+                let n = first + fresh.trailing_zeros() as usize;
+                fresh &= fresh - 1;
+                let (from, successor) = (self.start_of(n), self.successors[n]);
+                let words = &self.words[from..successor.end as usize];
+                match parents.filter(|_| successor.edited) {
+                    None => block.push(words),
+                    Some(parents) => block.push_edited(parents.row_of(successor.parent), words),
+                }
+                self.links.push(successor.parent, successor.ordinal);
+                if block.len() == BLOCK {
+                    left -= BLOCK;
+                    self.blocks.push(std::mem::replace(&mut block, new_block(left)));
+                }
+            }
+        }
+        self.blocks.push(block);
+    }
+
+    /// Where the words of the n-th emitted state begin.
+    #[inline]
+    fn start_of(&self, n: usize) -> usize {
+        n.checked_sub(1).map_or(0, |before| self.successors[before].end as usize)
+    }
+
+    /// The fingerprints of the emitted states.
+    pub fn fingerprints(&self) -> &[u64] {
+        &self.fingerprints
+    }
+
+    /// Whether the n-th successor was new to the visited set.
+    #[inline]
+    pub fn is_fresh(&self, n: usize) -> bool {
+        self.fresh[n / 64] & 1 << (n % 64) != 0
+    }
+
+    /// The fingerprints of the states that are new, in the order of [`Self::blocks`].
+    pub fn new_fingerprints(&self) -> impl Iterator<Item = u64> {
+        let all = self.fingerprints.iter().enumerate();
+        all.filter(|(n, _)| self.is_fresh(*n)).map(|(_, fingerprint)| *fingerprint)
+    }
+
+    /// Adds the number of successors per shard to `shards`. Returns the total length of their rows.
+    pub fn count_by_shard(&self, shards: &mut [usize; SHARDS]) -> usize {
+        for fingerprint in &self.fingerprints {
+            shards[shard_of(*fingerprint)] += 1;
+        }
+        self.rows
+    }
+
+    /// Memory in use, in bytes.
+    pub fn bytes(&self) -> u64 {
+        let each = |capacity: usize, size: usize| (capacity * size) as u64;
+        each(self.fingerprints.capacity(), size_of::<u64>())
+            + each(self.successors.capacity(), size_of::<Successor>())
+            + each(self.words.capacity(), size_of::<u32>())
+            + self.recent.bytes()
+            + self.edges.bytes()
+    }
+
+    fn record_hit(&mut self, goal: usize, ordinal: Option<u16>) {
+        if self.open & 1 << goal != 0 {
+            self.open &= !(1 << goal);
+            self.hits.push((goal, Hit { level: self.level, index: self.parent, ordinal }));
+        }
+    }
+
+    /// A recent duplicate is only counted.
+    #[inline]
+    fn count_duplicate(&mut self) {
+        self.next_ordinal();
+        self.counts.generated += 1;
+    }
+
+    /// Records a successor whose words have been pushed. `row` is the length of its full row.
+    #[inline]
+    fn emit(&mut self, fingerprint: u64, row: usize, edited: bool) {
+        let ordinal = self.next_ordinal();
+        self.counts.generated += 1;
+        self.fingerprints.push(fingerprint);
+        assert!(row <= MAX_ROW_WORDS, "a row has at most 65,535 words");
+        let end = self.words.len() as u32;
+        self.successors.push(Successor { parent: self.parent, end, ordinal, edited });
+        self.rows += row;
+    }
+
+    #[inline]
+    fn next_ordinal(&mut self) -> u16 {
+        let ordinal = self.ordinal;
+        self.ordinal = ordinal.checked_add(1).expect("a state has fewer than 65,535 actions");
+        ordinal
+    }
+}
+
+impl<A> Sink<A> for Chunk {
+    #[inline]
+    fn open(&self) -> u64 {
+        self.open | self.tallies
+    }
+
+    #[inline]
+    fn expands(&self) -> bool {
+        self.expands
+    }
+
+    fn hit(&mut self, goal: usize) {
+        if self.tallies & 1 << goal != 0 {
+            self.counts.tallies[goal] += 1;
+            self.edges.hit(goal);
+        } else {
+            self.record_hit(goal, None);
+        }
+    }
+
+    fn start(&mut self, fingerprint: u64, row: &[u32]) {
+        self.words.extend_from_slice(row);
+        self.emit(fingerprint, row.len(), false);
+    }
+
+    #[inline]
+    fn step(&mut self, kind: usize, fingerprint: u64, row: &[u32], _: impl FnOnce() -> A) {
+        self.counts.kinds[kind] += 1;
+        self.edges.action(kind, EdgeTarget::Successor);
+        if self.recent.is_duplicate(fingerprint) {
+            return self.count_duplicate();
+        }
+        self.words.extend_from_slice(row);
+        self.emit(fingerprint, row.len(), false);
+    }
+
+    #[expect(clippy::inline_always, reason = "it is done for every generated state")]
+    #[inline(always)]
+    fn edited(
+        &mut self,
+        kind: usize,
+        fingerprint: u64,
+        (before, edit): (&[u32], impl FnOnce(&mut Edits<'_>)),
+        _: impl FnOnce() -> A,
+    ) {
+        self.counts.kinds[kind] += 1;
+        self.edges.action(kind, EdgeTarget::Successor);
+        if self.recent.is_duplicate(fingerprint) {
+            return self.count_duplicate();
+        }
+        let mut edits = Edits::new(&mut self.words);
+        edit(&mut edits);
+        let row = edits.len_of(before.len());
+        self.emit(fingerprint, row, true);
+    }
+
+    #[inline]
+    fn stays(&mut self, kind: usize, _: impl FnOnce() -> A) {
+        self.next_ordinal();
+        self.counts.kinds[kind] += 1;
+        self.edges.action(kind, EdgeTarget::NoOp);
+    }
+
+    #[inline]
+    fn leaves(&mut self, kind: usize, _: impl FnOnce() -> A) {
+        self.next_ordinal();
+        self.counts.kinds[kind] += 1;
+        self.edges.action(kind, EdgeTarget::OutOfBounds);
+        self.counts.left_bounds += 1;
+    }
+
+    fn hit_step(&mut self, goal: usize) {
+        let last = self.ordinal.checked_sub(1).expect("an action was emitted");
+        self.record_hit(goal, Some(last));
+    }
+
+    #[inline]
+    fn refused(&mut self, guard: usize) {
+        self.counts.refused[guard] += 1;
+    }
+}
+
+/// As many fingerprints as fit in the L1 cache.
+const MAX_RECENT: usize = 4096;
+
+/// A direct-mapped cache of the fingerprints that a block emitted. It filters out about half of all
+/// successors before they reach the visited set. The length is a power of two, or 0 if disabled.
+#[derive(Debug, Default)]
+struct RecentFilter(Vec<u64>);
+
+impl RecentFilter {
+    fn stop(&mut self) {
+        self.0.clear();
+    }
+
+    /// Clears the filter and sizes it for the successors of this many states.
+    fn start(&mut self, states: usize) {
+        self.0.clear();
+        self.0.resize((4 * states.next_power_of_two()).min(MAX_RECENT), 0);
+    }
+
+    /// Records a fingerprint, and returns whether it is a known duplicate. Has false negatives.
+    #[inline]
+    fn is_duplicate(&mut self, fingerprint: u64) -> bool {
+        // 0 marks an empty slot.
+        let fingerprint = nonzero(fingerprint);
+        let at = fingerprint as usize & self.0.len().wrapping_sub(1);
+        match self.0.get_mut(at) {
+            Some(slot) => std::mem::replace(slot, fingerprint) == fingerprint,
+            None => false,
+        }
+    }
+
+    /// Memory in use, in bytes.
+    fn bytes(&self) -> u64 {
+        (self.0.capacity() * size_of::<u64>()) as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::fingerprint::mix;
+
+    #[test]
+    fn the_recent_filter_has_no_false_positives() {
+        let mut recent = RecentFilter::default();
+        assert!(!recent.is_duplicate(7) && !recent.is_duplicate(7));
+        for states in [1, 3, 100, 5000] {
+            recent.start(states);
+            let (mut came, mut met) = (BTreeSet::new(), 0);
+            // 0 and 1 are stored alike, as they are in the table.
+            for fingerprint in (0..20_000).map(|n| mix(n % 700)).chain([0, 0]) {
+                let is_duplicate = recent.is_duplicate(fingerprint);
+                assert!(!is_duplicate || came.contains(&fingerprint));
+                came.insert(fingerprint);
+                met += u64::from(is_duplicate);
+            }
+            assert!(met > 0);
+            recent.start(states);
+            assert!(!recent.is_duplicate(mix(5)));
+        }
+        recent.stop();
+        assert!(!recent.is_duplicate(7) && !recent.is_duplicate(7));
+    }
+}

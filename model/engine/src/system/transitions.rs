@@ -1,0 +1,829 @@
+//! Fast expansion of a [`Decomposable`] system by memoizing whole transitions.
+//!
+//! Each thread caches the choices of every local state and message ([`ComponentCache`]), and the
+//! effect of each choice as a [`Delta`]. A state's fingerprint is derived from a sum over its
+//! components, so a delta yields the successor's fingerprint without building the successor. Its
+//! row is only built if it is new.
+
+use smallvec::SmallVec;
+
+use super::state::{fingerprint_of, message_term, word_term};
+use super::step::MemoTables;
+use super::{Decomposable, RowView, State, Step, StepOutcome, Store, System, each_bit};
+use crate::space::{Edits, MemoStats, Sink};
+
+/// Per-thread state of the fast expansion.
+#[derive(Debug)]
+pub(super) struct Expander {
+    current: CurrentState,
+    cache: TransitionCache,
+}
+
+/// Everything that is memoized across states.
+#[derive(Debug)]
+struct TransitionCache {
+    components: ComponentCache,
+    deltas: Deltas,
+    row: Vec<u32>,
+    stats: MemoStats,
+}
+
+/// The inputs of one visit.
+pub(super) struct Visit<'v, S: System> {
+    pub system: &'v S,
+    pub decomposable: &'v dyn Decomposable<S>,
+    pub store: &'v Store<S>,
+    pub row: &'v [u32],
+    pub memos: &'v mut MemoTables<S>,
+}
+
+impl Expander {
+    pub fn new(actors: usize) -> Self {
+        let (components, deltas) = (ComponentCache::new(actors), Deltas::default());
+        let cache =
+            TransitionCache { components, deltas, row: Vec::new(), stats: MemoStats::default() };
+        Self { current: CurrentState::default(), cache }
+    }
+
+    pub fn stats(&self) -> MemoStats {
+        self.cache.stats
+    }
+
+    /// Evaluates the open goals on a state and emits its successors.
+    pub fn visit<S: System>(
+        &mut self,
+        visit: &mut Visit<'_, S>,
+        scratch: &mut S::Scratch,
+        sink: &mut impl Sink<S::Action>,
+    ) {
+        let Self { current, cache } = self;
+        while let Err(missing) = current.load(visit, &cache.components) {
+            cache.components.fill(&mut cache.deltas, visit, missing);
+        }
+        let open = sink.open();
+        if open != 0 {
+            let (store, row, first) = (visit.store, visit.row, current.first);
+            let view = RowView { store, row, first, components: Some(&cache.components) };
+            let hits = visit.decomposable.judge(scratch, &view, open);
+            each_bit(hits, |goal| sink.hit(goal));
+        }
+        if !sink.expands() {
+            return;
+        }
+        for &candidate in &current.candidates {
+            cache.emit(visit, current, candidate, sink);
+        }
+        for (actor, local) in current.locals.iter().enumerate() {
+            for delta in local.own_deltas.0..local.own_deltas.1 {
+                cache.emit(visit, current, Candidate::own(actor, delta), sink);
+            }
+        }
+    }
+}
+
+impl TransitionCache {
+    /// Emits the successor of a candidate, if it is enabled.
+    #[expect(clippy::inline_always, reason = "it is done for every generated state")]
+    #[inline(always)]
+    fn emit<S: System>(
+        &mut self,
+        visit: &mut Visit<'_, S>,
+        current: &CurrentState,
+        candidate: Candidate,
+        sink: &mut impl Sink<S::Action>,
+    ) {
+        let Some(delta) = self.deltas.all.get(candidate.delta as usize) else {
+            return self.add_delta(visit, current, candidate, sink);
+        };
+        if current.weight >= delta.weight_limit {
+            return;
+        }
+        self.stats.asked += 1;
+        let action = || visit.action(current, candidate);
+        match delta.status {
+            DeltaStatus::Stays => return sink.stays(delta.kind.into(), action),
+            DeltaStatus::Leads => {
+                let cache = (visit.store, &*visit.memos);
+                let context = (current, visit.row, &self.components, candidate);
+                if let Some((sum, world)) = self.deltas.successor_sum(cache, context, delta) {
+                    let edit =
+                        |edits: &mut Edits<'_>| self.deltas.edit(edits, context, delta, world);
+                    let (kind, fingerprint) = (delta.kind.into(), fingerprint_of(sum));
+                    return sink.edited(kind, fingerprint, (visit.row, edit), action);
+                }
+            }
+            DeltaStatus::Unknown | DeltaStatus::Uncacheable => {}
+        }
+        self.execute(visit, current, candidate, sink);
+    }
+
+    /// Handles a pair of message and local state that has no delta yet.
+    #[cold]
+    fn add_delta<S: System>(
+        &mut self,
+        visit: &mut Visit<'_, S>,
+        current: &CurrentState,
+        candidate: Candidate,
+        sink: &mut impl Sink<S::Action>,
+    ) {
+        self.stats.asked += 1;
+        let at = candidate.at().expect("an actor's own deltas are cached with its state");
+        let message = visit.row[current.first + at];
+        let delta = self.components.add(&mut self.deltas, visit.row, candidate.actor(), message);
+        self.execute(visit, current, Candidate { delta, ..candidate }, sink);
+    }
+
+    /// The slow path: executes the choice, and records its delta the first time.
+    #[cold]
+    fn execute<S: System>(
+        &mut self,
+        visit: &mut Visit<'_, S>,
+        current: &CurrentState,
+        candidate: Candidate,
+        sink: &mut impl Sink<S::Action>,
+    ) {
+        self.stats.computed += 1;
+        let Delta { status, kind, .. } = self.deltas.all[candidate.delta as usize];
+        let before = visit.state();
+        let choice = visit.choice(current, candidate);
+        let mut after = before.clone();
+        let mut step = Step::new(visit.system, visit.memos, &before, &mut after);
+        step.record = (status == DeltaStatus::Unknown).then(Box::<StepRecord>::default);
+        let outcome = visit.system.take(&mut step, choice);
+        let record = step.record.take();
+        let action = || visit.system.action(&before, choice);
+        match outcome {
+            StepOutcome::Stays => sink.stays(kind.into(), action),
+            StepOutcome::Leads => {
+                after.write(&mut self.row);
+                sink.step(kind.into(), after.fingerprint(), &self.row, action);
+            }
+        }
+        if let Some(record) = record {
+            let context = (candidate.actor(), candidate.at());
+            self.deltas.fill(candidate.delta, &before, context, (outcome, &record));
+        }
+    }
+}
+
+impl<'v, S: System> Visit<'v, S> {
+    fn state(&self) -> State<'v, S> {
+        State::from_row(self.system, self.store, self.row)
+    }
+
+    fn action(&self, current: &CurrentState, candidate: Candidate) -> S::Action {
+        self.system.action(&self.state(), self.choice(current, candidate))
+    }
+
+    /// Recovers the system's choice from a candidate.
+    fn choice(&self, current: &CurrentState, candidate: Candidate) -> S::Choice {
+        let (state, mut chosen, mut nth) = (self.state(), None, 0);
+        match (candidate.at(), candidate.actor()) {
+            (Some(at), actor) => {
+                let message = state.in_flight()[at].message();
+                self.decomposable.of_message(at, message, &mut |choice, to| {
+                    chosen = chosen.or((to == actor).then_some(choice));
+                });
+            }
+            (None, actor) => {
+                let actor = actor.expect("a choice has a message or an actor");
+                let first = current.locals[actor].own_deltas.0;
+                self.decomposable.of_actor(actor, state.local(actor), &mut |choice, _| {
+                    chosen = chosen.or((first + nth == candidate.delta).then_some(choice));
+                    nth += 1;
+                });
+            }
+        }
+        chosen.expect("the system enumerates choices deterministically")
+    }
+}
+
+/// The state being expanded, with the cached facts about its components.
+#[derive(Debug, Default)]
+struct CurrentState {
+    /// The sum of the components' fingerprint terms.
+    sum: u64,
+    /// The non-empty queues, as a mask of [`queue_bit`]s.
+    queues: u64,
+    /// Where in its row the messages begin.
+    first: usize,
+    /// The total weight of the local states.
+    weight: u32,
+    locals: Vec<LocalInfo>,
+    /// The choices of the messages in flight.
+    candidates: Vec<Candidate>,
+}
+
+/// A choice of the current state, enabled unless its weight limit is reached.
+#[derive(Clone, Copy, Debug)]
+struct Candidate {
+    /// The index of its delta, or [`NO_DELTA`].
+    delta: u32,
+    /// The actor that reacts, or [`NO_ACTOR`].
+    actor: u16,
+    /// The index of the message, or [`NO_MESSAGE`].
+    at: u16,
+    /// What removing the message subtracts from the fingerprint sum.
+    removed_sum: u64,
+}
+
+const NO_DELTA: u32 = u32::MAX;
+const NO_ACTOR: u16 = u16::MAX;
+const NO_MESSAGE: u16 = u16::MAX;
+
+impl Candidate {
+    /// A choice of an actor that involves no message.
+    #[inline]
+    fn own(actor: usize, delta: u32) -> Self {
+        Self { delta, actor: actor as u16, at: NO_MESSAGE, removed_sum: 0 }
+    }
+
+    #[inline]
+    fn actor(self) -> Option<usize> {
+        (self.actor != NO_ACTOR).then_some(self.actor.into())
+    }
+
+    #[inline]
+    fn at(self) -> Option<usize> {
+        (self.at != NO_MESSAGE).then_some(self.at.into())
+    }
+}
+
+impl CurrentState {
+    /// The index of the world in the row.
+    #[inline]
+    fn world_at(&self) -> usize {
+        self.locals.len()
+    }
+
+    /// Loads the visited state, or fails on its first uncached component.
+    #[inline]
+    fn load<S: System>(
+        &mut self,
+        visit: &Visit<'_, S>,
+        components: &ComponentCache,
+    ) -> Result<(), CacheMiss> {
+        let (row, store, actors) = (visit.row, visit.store, components.locals.len());
+        let (mut sum, mut weight) = (store.worlds.get(row[actors]).mark, 0);
+        self.locals.clear();
+        for (actor, &number) in row[..actors].iter().enumerate() {
+            let local = components.local(actor, number)?;
+            sum = sum.wrapping_add(local.fingerprint);
+            weight += local.weight;
+            self.locals.push(*local);
+        }
+        let (words, in_flight) = row[actors + 1..].split_at(visit.system.words());
+        for (n, word) in words.iter().enumerate() {
+            sum = sum.wrapping_add(word_term(n, *word, store.seed()));
+        }
+        (self.first, self.weight) = (actors + 1 + words.len(), weight);
+        self.load_messages(row, in_flight, sum, components)
+    }
+
+    /// Collects the choices of the messages in flight. `sum` covers all other components.
+    #[inline]
+    fn load_messages(
+        &mut self,
+        row: &[u32],
+        in_flight: &[u32],
+        mut sum: u64,
+        components: &ComponentCache,
+    ) -> Result<(), CacheMiss> {
+        let Self { candidates, locals, .. } = self;
+        candidates.clear();
+        let (mut queues, mut queue, mut ahead, mut of_queue) = (0, None, 0, 0);
+        for (at, &number) in (0..).zip(in_flight) {
+            let info = components.message(number)?;
+            if queue == Some(info.key) {
+                // This message moves up when the head of its queue is removed.
+                let (now, then) = (
+                    message_term(info.fingerprint, ahead + 1),
+                    message_term(info.fingerprint, ahead),
+                );
+                for candidate in &mut candidates[of_queue..] {
+                    candidate.removed_sum =
+                        candidate.removed_sum.wrapping_add(now).wrapping_sub(then);
+                }
+                sum = sum.wrapping_add(now);
+                ahead += 1;
+                continue;
+            }
+            // Only the head of a queue, or the first of equal messages, has choices.
+            (queue, ahead, of_queue) = (Some(info.key), 0, candidates.len());
+            sum = sum.wrapping_add(info.fingerprint);
+            queues |= queue_bit(info.key);
+            let reached = |map: u32| {
+                let actor = match locals.get(map as usize) {
+                    Some(local) if local.hears => Some(map as usize),
+                    Some(_) => return None,
+                    None => None,
+                };
+                let (map, key) = components.delta_key(row, actor, number);
+                let delta = components.deltas[map].get(key).map_or(NO_DELTA, |delta| *delta);
+                let actor = actor.map_or(NO_ACTOR, |actor| actor as u16);
+                Some(Candidate { delta, actor, at, removed_sum: info.fingerprint })
+            };
+            if info.receiver == NOT_SINGLE {
+                candidates.extend(
+                    components.destinations(number).iter().filter_map(|to| reached(to.map)),
+                );
+            } else if let Some(candidate) = reached(info.receiver) {
+                candidates.push(candidate);
+            }
+        }
+        (self.sum, self.queues) = (sum, queues);
+        Ok(())
+    }
+}
+
+/// The choices and fingerprints of the local states and messages that a thread has encountered.
+#[derive(Debug)]
+pub(super) struct ComponentCache {
+    /// By number.
+    messages: Vec<MessageInfo>,
+    /// The destinations of all messages, concatenated.
+    destinations: Vec<Destination>,
+    /// By actor, by number.
+    locals: Vec<Vec<LocalInfo>>,
+    /// Per actor: maps local state and message to the index of a delta. The last map is for choices
+    /// without a receiver.
+    deltas: Vec<FlatMap<u32>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct MessageInfo {
+    /// See [`super::MessageRef::key`].
+    key: u64,
+    /// Its term in the fingerprint sum when it heads its queue.
+    fingerprint: u64,
+    /// The [`Destination::map`] of its only choice, or [`UNCACHED`], or [`NOT_SINGLE`].
+    receiver: u32,
+    /// Its range of [`ComponentCache::destinations`].
+    destinations: (u32, u32),
+}
+
+/// Marks a message that is not cached yet.
+const UNCACHED: u32 = u32::MAX;
+
+/// Marks a message with no choice or with several.
+const NOT_SINGLE: u32 = u32::MAX - 1;
+
+/// Hashes a queue key to one of 64 bits. Queues may share a bit.
+#[inline]
+fn queue_bit(key: u64) -> u64 {
+    1 << (key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58)
+}
+
+#[derive(Clone, Copy, Debug)]
+struct LocalInfo {
+    fingerprint: u64,
+    weight: u32,
+    hears: bool,
+    /// The range of the deltas of its own choices.
+    own_deltas: (u32, u32),
+}
+
+/// Marks a local state that is not cached yet.
+const UNCACHED_RANGE: (u32, u32) = (u32::MAX, 0);
+
+/// One choice of a message.
+#[derive(Clone, Copy, Debug)]
+struct Destination {
+    kind: u32,
+    /// An index into [`ComponentCache::deltas`].
+    map: u32,
+}
+
+/// An uncached component, by its interned number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum CacheMiss {
+    /// A state of this actor.
+    Local(usize, u32),
+    Message(u32),
+}
+
+impl ComponentCache {
+    fn new(actors: usize) -> Self {
+        Self {
+            messages: Vec::new(),
+            destinations: Vec::new(),
+            locals: vec![Vec::new(); actors],
+            deltas: (0..=actors).map(|_| FlatMap::default()).collect(),
+        }
+    }
+
+    #[inline]
+    fn local(&self, actor: usize, number: u32) -> Result<&LocalInfo, CacheMiss> {
+        let cached = self.locals[actor].get(number as usize);
+        cached
+            .filter(|local| local.own_deltas != UNCACHED_RANGE)
+            .ok_or(CacheMiss::Local(actor, number))
+    }
+
+    #[inline]
+    fn message(&self, number: u32) -> Result<&MessageInfo, CacheMiss> {
+        let cached = self.messages.get(number as usize);
+        cached.filter(|message| message.receiver != UNCACHED).ok_or(CacheMiss::Message(number))
+    }
+
+    /// The sort key of a cached message.
+    #[inline]
+    pub fn key(&self, message: u32) -> u64 {
+        self.messages[message as usize].key
+    }
+
+    /// The choices of a cached message.
+    fn destinations(&self, message: u32) -> &[Destination] {
+        let (from, to) = self.messages[message as usize].destinations;
+        &self.destinations[from as usize..to as usize]
+    }
+
+    /// The map and key of the delta for a message and its receiver, if any.
+    #[inline]
+    fn delta_key(&self, row: &[u32], actor: Option<usize>, message: u32) -> (usize, u64) {
+        let message = u64::from(message);
+        match actor {
+            Some(actor) => (actor, u64::from(row[actor]) << 32 | message),
+            None => (self.locals.len(), message),
+        }
+    }
+
+    /// Allocates the delta for a message and its receiver, if any.
+    fn add(&mut self, deltas: &mut Deltas, row: &[u32], actor: Option<usize>, message: u32) -> u32 {
+        let (map, key) = self.delta_key(row, actor, message);
+        let mut destinations = self.destinations(message).iter();
+        let destination =
+            destinations.find(|to| to.map as usize == map).expect("a choice of the message");
+        let delta = deltas.add(destination.kind, u32::MAX);
+        self.deltas[map].insert(key, delta);
+        delta
+    }
+
+    /// Queries the system for the choices of a component, and caches them.
+    #[cold]
+    fn fill<S: System>(&mut self, deltas: &mut Deltas, visit: &Visit<'_, S>, miss: CacheMiss) {
+        match miss {
+            CacheMiss::Local(actor, number) => self.fill_local(deltas, visit, (actor, number)),
+            CacheMiss::Message(number) => self.fill_message(visit, number),
+        }
+    }
+
+    fn fill_local<S: System>(
+        &mut self,
+        deltas: &mut Deltas,
+        Visit { system, decomposable, store, .. }: &Visit<'_, S>,
+        (actor, number): (usize, u32),
+    ) {
+        let (entry, from) = (store.locals[actor].get(number), deltas.all.len() as u32);
+        decomposable.of_actor(actor, &entry.value, &mut |choice, weight_limit| {
+            deltas.add(system.kind(choice) as u32, weight_limit);
+        });
+        let own_deltas = (from, deltas.all.len() as u32);
+        let (weight, hears) = (decomposable.weight(&entry.value), decomposable.hears(&entry.value));
+        let info = LocalInfo { fingerprint: entry.mark, weight, hears, own_deltas };
+        set_padded(
+            &mut self.locals[actor],
+            number,
+            LocalInfo { own_deltas: UNCACHED_RANGE, ..info },
+            info,
+        );
+    }
+
+    fn fill_message<S: System>(&mut self, visit: &Visit<'_, S>, number: u32) {
+        let message_ref = visit.store.message_ref(number);
+        let (from, no_receiver) = (self.destinations.len(), self.locals.len());
+        visit.decomposable.of_message(0, message_ref.message(), &mut |choice, actor| {
+            let kind = visit.system.kind(choice) as u32;
+            self.destinations.push(Destination { kind, map: actor.unwrap_or(no_receiver) as u32 });
+        });
+        let receiver = match &self.destinations[from..] {
+            [destination] => destination.map,
+            _ => NOT_SINGLE,
+        };
+        let destinations = (from as u32, self.destinations.len() as u32);
+        let info = MessageInfo {
+            key: message_ref.key(),
+            fingerprint: message_ref.fingerprint(),
+            receiver,
+            destinations,
+        };
+        set_padded(&mut self.messages, number, MessageInfo { receiver: UNCACHED, ..info }, info);
+    }
+}
+
+/// Sets the entry at `number`, padding the vector with `missing`.
+fn set_padded<T: Clone>(cached: &mut Vec<T>, number: u32, missing: T, info: T) {
+    let number = number as usize;
+    if cached.len() <= number {
+        cached.resize(number + 1, missing);
+    }
+    cached[number] = info;
+}
+
+/// The operations of a step, recorded during its first execution.
+#[derive(Debug, Default)]
+pub(super) struct StepRecord {
+    /// The actor whose state changed, and the number of its new state.
+    pub local: Option<(usize, u32)>,
+    /// The index of the removed message.
+    pub removed: Option<usize>,
+    /// The numbers of messages that were put in flight.
+    pub sends: SmallVec<[u32; 4]>,
+    /// The keys passed to [`Step::change_world`].
+    pub worlds: SmallVec<[u64; 4]>,
+    /// Whether the step did something that a delta cannot express.
+    pub uncacheable: bool,
+}
+
+impl StepRecord {
+    pub fn set_local(&mut self, actor: usize, number: u32) {
+        self.uncacheable |= self.local.replace((actor, number)).is_some();
+    }
+
+    pub fn remove(&mut self, at: usize) {
+        self.uncacheable |= self.removed.replace(at).is_some() || !self.sends.is_empty();
+    }
+
+    /// Whether the step touched only this actor and removed only the message at this index.
+    fn is_confined_to(&self, actor: Option<usize>, at: Option<usize>) -> bool {
+        let short = |len: usize| u8::try_from(len).is_ok();
+        !self.uncacheable
+            && self.local.is_none_or(|(changed, _)| Some(changed) == actor)
+            && self.removed == at
+            && short(self.sends.len())
+            && short(self.worlds.len())
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum DeltaStatus {
+    /// Not executed yet.
+    Unknown,
+    /// A no-op.
+    Stays,
+    /// The delta describes the successor.
+    Leads,
+    /// The choice must be executed every time.
+    Uncacheable,
+}
+
+/// The memoized effect of a choice.
+#[derive(Clone, Copy, Debug)]
+struct Delta {
+    /// What the new local state and the sent messages add to the fingerprint sum, assuming that
+    /// their queues are empty.
+    sum: u64,
+    /// The queues of the sent messages, as a mask of [`queue_bit`]s.
+    queues: u64,
+    /// The number of the actor's new state, or [`SAME`].
+    local: u32,
+    /// The offset of its messages in [`Deltas::sends`].
+    sends: u32,
+    /// The offset of its world changes in [`Deltas::worlds`].
+    worlds: u32,
+    /// The choice is enabled while the total weight is below this.
+    weight_limit: u32,
+    send_count: u8,
+    world_count: u8,
+    status: DeltaStatus,
+    kind: u8,
+}
+
+const SAME: u32 = u32::MAX;
+
+/// A candidate with the state, the row and the cache that it refers to.
+type Context<'p> = (&'p CurrentState, &'p [u32], &'p ComponentCache, Candidate);
+
+/// A message that a step puts in flight.
+#[derive(Clone, Copy, Debug)]
+struct SentMessage {
+    number: u32,
+    key: u64,
+    fingerprint: u64,
+}
+
+/// A thread's deltas, with their variable-length data.
+#[derive(Debug, Default)]
+struct Deltas {
+    all: Vec<Delta>,
+    sends: Vec<SentMessage>,
+    worlds: Vec<u64>,
+}
+
+impl Deltas {
+    /// Allocates a delta whose effect is still unknown, and returns its index.
+    fn add(&mut self, kind: u32, weight_limit: u32) -> u32 {
+        let kind = u8::try_from(kind).expect("a system has at most 256 kinds of choice");
+        let (sum, queues, sends, worlds, send_count, world_count) = (0, 0, 0, 0, 0, 0);
+        let (local, status) = (SAME, DeltaStatus::Unknown);
+        self.all.push(Delta {
+            sum,
+            queues,
+            local,
+            sends,
+            worlds,
+            weight_limit,
+            send_count,
+            world_count,
+            status,
+            kind,
+        });
+        self.all.len() as u32 - 1
+    }
+
+    /// The fingerprint sum and the world number of the successor; `None` if a world change is not
+    /// memoized for this world.
+    #[expect(clippy::inline_always, reason = "it is done for every generated state")]
+    #[inline(always)]
+    fn successor_sum<S: System>(
+        &self,
+        (store, memos): (&Store<S>, &MemoTables<S>),
+        context @ (current, row, _, candidate): Context<'_>,
+        delta: &Delta,
+    ) -> Option<(u64, u32)> {
+        let mut sum = current.sum.wrapping_add(delta.sum).wrapping_sub(candidate.removed_sum);
+        let before = row[current.world_at()];
+        let mut world = before;
+        if delta.world_count > 0 {
+            let keys = &self.worlds[delta.worlds as usize..][..delta.world_count.into()];
+            world = memos.world_after(before, keys)?;
+            let fingerprint = |number: u32| store.worlds.get(number).mark;
+            sum = sum.wrapping_add(fingerprint(world)).wrapping_sub(fingerprint(before));
+        }
+        if delta.queues & current.queues != 0 {
+            sum = sum.wrapping_add(self.queue_correction(context, delta));
+        }
+        Some((sum, world))
+    }
+
+    /// Corrects the delta's sum for messages that are sent to non-empty queues.
+    fn queue_correction(
+        &self,
+        (current, row, components, candidate): Context<'_>,
+        delta: &Delta,
+    ) -> u64 {
+        let (in_flight, sends, mut extra) = (&row[current.first..], self.sends(delta), 0_u64);
+        for (n, send) in sends.iter().enumerate() {
+            let of_queue = |number: &&u32| components.key(**number) == send.key;
+            let taken = candidate.at().and_then(|at| in_flight.get(at)).filter(of_queue);
+            let waiting = in_flight.iter().filter(of_queue).count() - usize::from(taken.is_some());
+            if waiting > 0 {
+                let before = sends[..n].iter().filter(|other| other.key == send.key).count();
+                extra = extra.wrapping_add(message_term(send.fingerprint, waiting + before));
+                extra = extra.wrapping_sub(message_term(send.fingerprint, before));
+            }
+        }
+        extra
+    }
+
+    fn sends(&self, delta: &Delta) -> &[SentMessage] {
+        &self.sends[delta.sends as usize..][..delta.send_count.into()]
+    }
+
+    /// Writes the edits that turn the row into the successor's.
+    #[inline]
+    fn edit(
+        &self,
+        edits: &mut Edits<'_>,
+        (current, row, components, candidate): Context<'_>,
+        delta: &Delta,
+        world: u32,
+    ) {
+        let in_flight = &row[current.first..];
+        if let (Some(actor), true) = (candidate.actor(), delta.local != SAME) {
+            edits.set(actor, delta.local);
+        }
+        if world != row[current.world_at()] {
+            edits.set(current.world_at(), world);
+        }
+        let taken = candidate.at().map(|at| {
+            edits.remove(current.first + at);
+            components.key(in_flight[at])
+        });
+        let sends = self.sends(delta);
+        for (n, send) in sends.iter().enumerate() {
+            // Messages are sorted by key, and a new one goes to the end of its queue.
+            let ahead = |number: &&u32| components.key(**number) <= send.key;
+            let mut index = in_flight.iter().take_while(ahead).count();
+            index += sends[..n].iter().filter(|other| other.key <= send.key).count();
+            index -= usize::from(taken.is_some_and(|taken| taken <= send.key));
+            edits.insert(current.first + index, send.number);
+        }
+    }
+
+    /// Fills in a delta from the record of its first execution.
+    fn fill<S: System>(
+        &mut self,
+        delta: u32,
+        before: &State<'_, S>,
+        (actor, at): (Option<usize>, Option<usize>),
+        (outcome, record): (StepOutcome, &StepRecord),
+    ) {
+        let delta = &mut self.all[delta as usize];
+        delta.status = match outcome {
+            StepOutcome::Stays => DeltaStatus::Stays,
+            StepOutcome::Leads if !record.is_confined_to(actor, at) => DeltaStatus::Uncacheable,
+            StepOutcome::Leads => DeltaStatus::Leads,
+        };
+        if delta.status == DeltaStatus::Leads {
+            (delta.sends, delta.send_count) = (self.sends.len() as u32, record.sends.len() as u8);
+            (delta.worlds, delta.world_count) =
+                (self.worlds.len() as u32, record.worlds.len() as u8);
+            self.worlds.extend(&record.worlds);
+            if let Some((actor, local)) = record.local {
+                (delta.sum, delta.local) = (before.sum_with_local(actor, local), local);
+            }
+            for &number in &record.sends {
+                let message_ref = before.message_ref(number);
+                let send = SentMessage {
+                    number,
+                    key: message_ref.key(),
+                    fingerprint: message_ref.fingerprint(),
+                };
+                let mine = self.sends[delta.sends as usize..].iter();
+                let ahead = mine.filter(|other| other.key == send.key).count();
+                delta.sum = delta.sum.wrapping_add(message_term(send.fingerprint, ahead));
+                delta.queues |= queue_bit(send.key);
+                self.sends.push(send);
+            }
+        }
+    }
+}
+
+/// An integer-keyed map for the hot path: open addressing, a power-of-two capacity, at most half
+/// full.
+#[derive(Debug)]
+struct FlatMap<V> {
+    /// Each key plus one, so that 0 marks an empty slot.
+    slots: Vec<(u64, V)>,
+    len: usize,
+    shift: u32,
+}
+
+const INITIAL_SLOTS: u32 = 64;
+
+impl<V: Copy + Default> Default for FlatMap<V> {
+    fn default() -> Self {
+        Self::with_slots(INITIAL_SLOTS)
+    }
+}
+
+impl<V: Copy + Default> FlatMap<V> {
+    fn with_slots(slots: u32) -> Self {
+        let shift = u64::BITS - slots.trailing_zeros();
+        Self { slots: vec![(0, V::default()); slots as usize], len: 0, shift }
+    }
+
+    /// Where the slot of this key is, or the empty one where it belongs.
+    #[inline]
+    fn find(&self, key: u64) -> usize {
+        // Fibonacci hashing: the high bits of the product depend on all bits of the key.
+        let mut at = (key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> self.shift) as usize;
+        while self.slots[at].0 != key + 1 && self.slots[at].0 != 0 {
+            at = (at + 1) & (self.slots.len() - 1);
+        }
+        at
+    }
+
+    /// `key` must be less than `u64::MAX`.
+    #[inline]
+    fn get(&self, key: u64) -> Option<&V> {
+        let (stored, value) = &self.slots[self.find(key)];
+        (*stored != 0).then_some(value)
+    }
+
+    fn insert(&mut self, key: u64, value: V) {
+        if 2 * (self.len + 1) > self.slots.len() {
+            let mut larger = Self::with_slots(2 * self.slots.len() as u32);
+            for &(stored, value) in self.slots.iter().filter(|slot| slot.0 != 0) {
+                larger.insert(stored - 1, value);
+            }
+            *self = larger;
+        }
+        let at = self.find(key);
+        self.len += usize::from(self.slots[at].0 == 0);
+        self.slots[at] = (key + 1, value);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::fingerprint::mix;
+
+    #[test]
+    fn flat_map_agrees_with_a_btree_map() {
+        let (mut flat, mut plain) = (FlatMap::default(), BTreeMap::new());
+        for n in 0..2_000 {
+            // Keys that are near each other, and keys that are not.
+            let key = if n % 2 == 0 { n << 33 } else { mix(n % 500) };
+            assert_eq!(flat.get(key), plain.get(&key));
+            flat.insert(key, n);
+            plain.insert(key, n);
+        }
+        assert_eq!(flat.len, plain.len());
+        assert!(plain.iter().all(|(key, value)| flat.get(*key) == Some(value)));
+    }
+}

@@ -1,0 +1,310 @@
+//! The visited set: an open-addressing table of fingerprints.
+//!
+//! It is split into [`SHARDS`] shards by the highest bits. Each grows independently by half, in
+//! place while it has address space, so memory never doubles during growth. A slot is one word and
+//! the load is between a half and three quarters: 11 to 16 bytes per state.
+
+use std::sync::Mutex;
+
+use crate::memory::{Words, prefetch};
+
+const SHARD_BITS: u32 = 4;
+
+pub const SHARDS: usize = 1 << SHARD_BITS;
+
+const INITIAL_SLOTS: usize = 512;
+
+/// Slots of address space that a new shard reserves. They take no memory until used.
+const RESERVED: usize = 1 << 17;
+
+/// A shard that outgrows its address space reserves this multiple of its capacity.
+const RESERVE_FACTOR: usize = 8;
+
+/// Allocating memory for the visited set failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OutOfMemory;
+
+#[derive(Debug)]
+pub struct VisitedSet {
+    shards: Vec<Mutex<Shard>>,
+}
+
+impl VisitedSet {
+    pub fn new() -> Result<Self, OutOfMemory> {
+        let shards = (0..SHARDS).map(|_| Shard::new(INITIAL_SLOTS).map(Mutex::new));
+        Ok(Self { shards: shards.collect::<Result<_, _>>()? })
+    }
+
+    /// The shards, indexed by [`shard_of`].
+    pub fn shards(&self) -> &[Mutex<Shard>] {
+        &self.shards
+    }
+
+    /// The shards, without locking.
+    pub fn shards_mut(&mut self) -> impl Iterator<Item = &mut Shard> {
+        self.shards.iter_mut().map(|shard| shard.get_mut().expect("not poisoned"))
+    }
+
+    /// Returns whether the fingerprint was new.
+    pub fn insert(&mut self, fingerprint: u64) -> Result<bool, OutOfMemory> {
+        let shard = self.shards[shard_of(fingerprint)].get_mut().expect("not poisoned");
+        shard.insert(fingerprint)
+    }
+
+    pub fn len(&self) -> usize {
+        self.each(|shard| shard.len).sum()
+    }
+
+    /// Memory in use, in bytes.
+    pub fn bytes(&self) -> u64 {
+        self.each(Shard::bytes).sum()
+    }
+
+    /// Peak memory for inserting `more` into each shard, while up to `threads` shards reallocate.
+    pub fn bytes_with(&self, more: &[usize; SHARDS], threads: usize) -> u64 {
+        let (mut sum, mut most) = (0, 0);
+        for (shard, more) in self.shards.iter().zip(more) {
+            let shard = shard.lock().expect("not poisoned");
+            let capacity = shard.capacity_with(*more);
+            sum += capacity;
+            let moves = capacity > shard.words.as_slice().len();
+            most = most.max(if moves { capacity / 3 * 2 } else { 0 });
+        }
+        ((sum + most * threads.min(SHARDS)) * size_of::<u64>()) as u64
+    }
+
+    fn each<T>(&self, of: impl Fn(&Shard) -> T) -> impl Iterator<Item = T> {
+        self.shards.iter().map(move |shard| of(&shard.lock().expect("not poisoned")))
+    }
+}
+
+#[derive(Debug)]
+pub struct Shard {
+    /// Those from `capacity` on are not in use, and zero.
+    words: Words,
+    capacity: usize,
+    len: usize,
+}
+
+#[inline]
+pub const fn shard_of(fingerprint: u64) -> usize {
+    (fingerprint >> (u64::BITS - SHARD_BITS)) as usize
+}
+
+/// The first slot to probe. Monotonic in the fingerprint, so that rehashing is sequential.
+#[inline]
+const fn ideal_slot(fingerprint: u64, capacity: usize) -> usize {
+    (((fingerprint << SHARD_BITS) as u128 * capacity as u128) >> u64::BITS) as usize
+}
+
+/// Maps fingerprint 0 to 1, because 0 marks an empty slot.
+#[inline]
+pub const fn nonzero(fingerprint: u64) -> u64 {
+    if fingerprint == 0 { 1 } else { fingerprint }
+}
+
+impl Shard {
+    fn new(capacity: usize) -> Result<Self, OutOfMemory> {
+        let words = Words::zeroed(capacity.max(RESERVED)).map_err(|_| OutOfMemory)?;
+        Ok(Self { words, capacity, len: 0 })
+    }
+
+    #[inline]
+    fn slots(&self) -> &[u64] {
+        &self.words.as_slice()[..self.capacity]
+    }
+
+    #[inline]
+    fn slots_mut(&mut self) -> &mut [u64] {
+        &mut self.words.as_mut_slice()[..self.capacity]
+    }
+
+    /// Returns whether the fingerprint was new.
+    #[inline]
+    pub fn insert(&mut self, fingerprint: u64) -> Result<bool, OutOfMemory> {
+        self.reserve(1)?;
+        let fresh = insert_into(self.slots_mut(), nonzero(fingerprint));
+        self.len += usize::from(fresh);
+        Ok(fresh)
+    }
+
+    /// Grows the shard so that `more` inserts fit.
+    #[inline]
+    pub fn reserve(&mut self, more: usize) -> Result<(), OutOfMemory> {
+        while self.len + more > self.capacity / 4 * 3 {
+            self.grow()?;
+        }
+        Ok(())
+    }
+
+    /// A handle for fast inserts, after [`Self::reserve`].
+    pub fn open(&mut self) -> ReservedShard<'_> {
+        ReservedShard { slots: &mut self.words.as_mut_slice()[..self.capacity], len: &mut self.len }
+    }
+
+    #[cold]
+    fn grow(&mut self) -> Result<(), OutOfMemory> {
+        let (before, capacity) = (self.capacity, self.capacity + self.capacity / 2);
+        if capacity > self.words.as_slice().len() {
+            let words = Words::zeroed(capacity.saturating_mul(RESERVE_FACTOR));
+            let mut words = words.or_else(|_| Words::zeroed(capacity)).map_err(|_| OutOfMemory)?;
+            words.advise_huge_pages(capacity);
+            words.as_mut_slice()[..before].copy_from_slice(self.slots());
+            self.words = words;
+        }
+        self.words.advise_huge_pages(capacity);
+        self.capacity = capacity;
+        let (slots, mut rest) = (self.slots_mut(), Vec::new());
+        // Rehash in place from the end, so that entries move into the part that is already done.
+        // Those that would move backwards or wrap around are reinserted afterwards.
+        for at in (0..before).rev() {
+            let fingerprint = std::mem::take(&mut slots[at]);
+            if fingerprint != 0 {
+                let mut to = ideal_slot(fingerprint, capacity);
+                if to >= at {
+                    while to < capacity && slots[to] != 0 {
+                        to += 1;
+                    }
+                }
+                match slots.get_mut(to).filter(|_| to >= at) {
+                    Some(slot) => *slot = fingerprint,
+                    None => rest.push(fingerprint),
+                }
+            }
+        }
+        for fingerprint in rest {
+            insert_into(slots, fingerprint);
+        }
+        Ok(())
+    }
+
+    /// The capacity after `more` inserts.
+    fn capacity_with(&self, more: usize) -> usize {
+        let mut capacity = self.capacity;
+        while self.len + more > capacity / 4 * 3 {
+            capacity += capacity / 2;
+        }
+        capacity
+    }
+
+    /// Sorts the fingerprints in place. Afterwards the shard must be cleared.
+    pub fn sort(&mut self) -> &[u64] {
+        let slots = self.slots_mut();
+        let mut len = 0;
+        for at in 0..slots.len() {
+            slots[len] = slots[at];
+            len += usize::from(slots[at] != 0);
+        }
+        slots[..len].sort_unstable();
+        &slots[..len]
+    }
+
+    /// Keeps the capacity.
+    pub fn clear(&mut self) {
+        self.slots_mut().fill(0);
+        self.len = 0;
+    }
+
+    fn bytes(&self) -> u64 {
+        size_of_val(self.slots()) as u64
+    }
+}
+
+/// A shard with reserved capacity, whose inserts need no growth check.
+#[derive(Debug)]
+pub struct ReservedShard<'a> {
+    slots: &'a mut [u64],
+    len: &'a mut usize,
+}
+
+impl ReservedShard<'_> {
+    #[inline]
+    pub fn prefetch(&self, fingerprint: u64) {
+        prefetch(&self.slots[ideal_slot(nonzero(fingerprint), self.slots.len())]);
+    }
+
+    /// Returns whether the fingerprint was new.
+    #[inline]
+    pub fn insert(&mut self, fingerprint: u64) -> bool {
+        let fresh = insert_into(self.slots, nonzero(fingerprint));
+        *self.len += usize::from(fresh);
+        fresh
+    }
+}
+
+#[inline]
+fn insert_into(slots: &mut [u64], fingerprint: u64) -> bool {
+    let mut at = ideal_slot(fingerprint, slots.len());
+    loop {
+        match slots[at] {
+            0 => {
+                slots[at] = fingerprint;
+                return true;
+            }
+            present if present == fingerprint => return false,
+            _ => at = if at + 1 == slots.len() { 0 } else { at + 1 },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::fingerprint::mix;
+
+    #[test]
+    fn inserts_agree_with_a_btree_set() {
+        let table = VisitedSet::new().expect("memory");
+        let mut plain = BTreeSet::new();
+        for n in 0..if cfg!(miri) { 2_000 } else { 300_000 } {
+            let fingerprint = mix(n % 200_000);
+            let mut shard = table.shards()[shard_of(fingerprint)].lock().expect("a shard");
+            let fresh = plain.insert(fingerprint);
+            if n % 2 == 0 {
+                assert_eq!(shard.insert(fingerprint), Ok(fresh));
+            } else {
+                shard.reserve(1).expect("memory");
+                shard.open().prefetch(fingerprint);
+                assert_eq!(shard.open().insert(fingerprint), fresh);
+            }
+        }
+        let of = |shard: &Mutex<Shard>| shard.lock().expect("a shard").slots().to_vec();
+        let all = table.shards().iter().flat_map(of).filter(|slot| *slot != 0);
+        // mix(0) is 0, which is stored as 1.
+        let plain: BTreeSet<u64> = plain.into_iter().map(nonzero).collect();
+        assert_eq!(all.collect::<BTreeSet<_>>(), plain);
+    }
+
+    #[test]
+    fn it_predicts_its_size_and_sorts() {
+        let mut table = VisitedSet::new().expect("memory");
+        let all: Vec<u64> = (0..if cfg!(miri) { 2_000 } else { 50_000 }).map(mix).collect();
+        let mut more = [0; SHARDS];
+        for fingerprint in &all {
+            more[shard_of(*fingerprint)] += 1;
+        }
+        let predicted = table.bytes_with(&more, 0);
+        for fingerprint in &all {
+            assert_eq!(table.insert(*fingerprint), Ok(true));
+        }
+        assert_eq!((predicted, table.len()), (table.bytes(), all.len()));
+        assert_eq!(table.bytes_with(&[0; SHARDS], 64), table.bytes());
+        let sorted: BTreeSet<u64> = all.iter().copied().map(nonzero).collect();
+        let shards = table.shards_mut().flat_map(|shard| shard.sort().to_vec());
+        assert_eq!(shards.collect::<Vec<_>>(), sorted.into_iter().collect::<Vec<_>>());
+        table.shards_mut().for_each(Shard::clear);
+        assert_eq!((table.len(), table.bytes()), (0, predicted));
+        assert_eq!(table.insert(all[3]), Ok(true));
+    }
+
+    #[test]
+    fn probing_wraps_around() {
+        let mut shard = Shard::new(INITIAL_SLOTS).expect("memory");
+        for n in 0..300 {
+            assert_eq!(shard.insert(u64::MAX - n), Ok(true));
+            assert_eq!(shard.insert(u64::MAX - n), Ok(false));
+        }
+    }
+}

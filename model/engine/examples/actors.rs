@@ -1,18 +1,18 @@
-//! Somebody else's actors, checked as they are: `cargo run -p levelwise --example actors`.
+//! Checks an unmodified stateright actor model: `cargo run -p levelwise --example actors`.
 
-use levelwise::graph::Fair;
+use levelwise::graph::Fairness;
 use levelwise::stateright_actors::Stateright;
 use levelwise::system::Actors;
 use levelwise::{Options, explore_graph};
 
-/// What somebody else wrote.
-mod theirs {
+/// An ordinary stateright model, which knows nothing of levelwise.
+mod protocol {
     use std::borrow::Cow;
 
     use stateright::Expectation::{Always, Eventually};
     use stateright::actor::{Actor, ActorModel, Id, LossyNetwork, Out, model_timeout};
 
-    /// One sends until the other has answered; messages may be lost.
+    /// The sender retries until the receiver responds; messages may be lost.
     #[derive(Clone)]
     pub enum Node {
         Sender,
@@ -22,7 +22,7 @@ mod theirs {
     impl Actor for Node {
         type Msg = ();
         type Timer = ();
-        /// Whether something came.
+        /// Whether a message has arrived.
         type State = bool;
         type Random = ();
         type Storage = ();
@@ -61,19 +61,19 @@ mod theirs {
 }
 
 fn main() {
-    let space = Actors::new(Stateright::new(theirs::model()), 0);
+    let space = Actors::new(Stateright::new(protocol::model()), 0);
     let (outcome, graph) = explore_graph(&space, &Options::default());
     assert!(outcome.exhausted() && outcome.hit("in order").is_none());
     println!("{} states, {} levels", outcome.unique, outcome.depth);
 
-    // Whatever was lost: it can still be answered. But it need not be, even if the timer runs out
-    // again and again, and here is why.
+    // A response is always still possible. But it is not guaranteed, even with a fair timer, as the
+    // lasso shows.
     let answered = graph.tally("answered").expect("a property");
     assert!(graph.can_reach(answered, None).holds());
-    let timer = Fair::changing(graph.kinds_named(&["timeout"]));
+    let timer = Fairness::changing(graph.kinds_named(&["timeout"]));
     let answer = graph.eventually(answered, &timer);
     let lasso = answer.violation().expect("all may be lost");
-    let run = lasso.replay(&space).expect("the model answers the same twice");
+    let run = lasso.replay(&space).expect("the model is deterministic");
     for (n, (action, _)) in run.path.steps.iter().enumerate() {
         println!("{} {action:?}", if n < run.stem { "once   " } else { "forever" });
     }

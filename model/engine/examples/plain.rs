@@ -1,11 +1,11 @@
-//! Somebody else's plain model, checked as it is: `cargo run -p levelwise --example plain`.
+//! Checks an unmodified stateright model: `cargo run -p levelwise --example plain`.
 
-use levelwise::{Kept, Options, check};
+use levelwise::{InternedSpace, Options, check};
 use stateright::Checker;
 use stateright::report::WriteReporter;
 
-/// What somebody else wrote.
-mod theirs {
+/// An ordinary stateright model, which knows nothing of levelwise.
+mod protocol {
     use stateright::{Model, Property};
 
     /// Two clerks each read a number, and then write back one more.
@@ -14,7 +14,7 @@ mod theirs {
     impl Model for Clerks {
         /// The number, what each clerk has read, and who is done.
         type State = (u8, [Option<u8>; 2], [bool; 2]);
-        /// Which clerk goes on.
+        /// Which clerk takes a step.
         type Action = usize;
 
         fn init_states(&self) -> Vec<Self::State> {
@@ -46,7 +46,7 @@ mod theirs {
 }
 
 fn main() {
-    let space = Kept::new(theirs::Clerks, 0);
+    let space = InternedSpace::new(protocol::Clerks, 0);
     let checked = check(&space, &Options { threads: 2, ..Options::default() });
     let checked = checked.report(&mut WriteReporter::new(&mut std::io::stdout()));
     for (name, answer) in checked.eventually() {

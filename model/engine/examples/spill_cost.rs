@@ -1,5 +1,4 @@
-//! What spilling and checkpoints cost: one space of ten million states, searched in memory, with
-//! less memory than it takes, with checkpoints, and gone on with from one.
+//! Measures the cost of spilling, checkpointing and resuming on a space of ten million states.
 //!
 //! `cargo run --release -p levelwise --example spill_cost -- THREADS [grid|random] [FOLDER]`
 
@@ -58,8 +57,7 @@ impl Space for Synthetic {
     }
 }
 
-/// Seconds of all processors that this process has used, where the system tells; machines that
-/// others use as well make wall time a poor measure.
+/// CPU seconds of this process, where available. Wall time is unreliable on shared machines.
 fn cpu() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
@@ -75,7 +73,7 @@ fn main() {
     let threads = args.next().map_or(1, |n| n.parse().expect("a number of threads"));
     let space = Synthetic { random: args.next().as_deref() == Some("random") };
     let folder = args.next().map_or_else(std::env::temp_dir, PathBuf::from).join("spill_cost");
-    let told = |what: &str, run: &dyn Fn() -> Outcome| {
+    let measure = |what: &str, run: &dyn Fn() -> Outcome| {
         let (start, before) = (Instant::now(), cpu());
         let outcome = run();
         let (seconds, used) = (start.elapsed().as_secs_f64(), cpu() - before);
@@ -92,28 +90,30 @@ fn main() {
         outcome.bytes
     };
     let base = Options { threads, ..Options::default() };
-    let most = told("in memory", &|| levelwise::search(&space, &base));
+    let most = measure("in memory", &|| levelwise::search(&space, &base));
     let spilling = |memory| Options {
         limits: Limits { memory: Some(memory), ..Limits::default() },
         spill: Some(Spill::to(&folder)),
         ..base.clone()
     };
-    told("spilling, memory that does", &|| levelwise::search(&space, &spilling(2 * most)));
+    measure("spilling, enough memory", &|| levelwise::search(&space, &spilling(2 * most)));
     for part in [2, 4, 8] {
         let memory = (most / part).max(16 << 20);
         let what = format!("spilling, {} MiB", mib(memory));
-        told(&what, &|| levelwise::search(&space, &spilling(memory)));
+        measure(&what, &|| levelwise::search(&space, &spilling(memory)));
     }
     let checkpoint = Checkpoint {
         time: Some(Duration::from_secs(1)),
         ..Checkpoint::to(folder.join("kept"), "the example")
     };
-    let keeping = Options { checkpoint: Some(checkpoint), ..base.clone() };
+    let checkpointing = Options { checkpoint: Some(checkpoint), ..base.clone() };
     let half = Limits { states: Some(STATES / 2), ..Limits::default() };
-    let half = Options { limits: half, ..keeping.clone() };
-    told("half of it, with checkpoints", &|| levelwise::search(&space, &half));
-    told("gone on with", &|| levelwise::resume(&space, &keeping).expect("a sound checkpoint"));
+    let half = Options { limits: half, ..checkpointing.clone() };
+    measure("half of it, with checkpoints", &|| levelwise::search(&space, &half));
+    measure("resumed", &|| {
+        levelwise::resume(&space, &checkpointing).expect("an intact checkpoint")
+    });
     std::fs::remove_dir_all(&folder).expect("it was made");
-    told("all of it, with checkpoints", &|| levelwise::search(&space, &keeping));
+    measure("all of it, with checkpoints", &|| levelwise::search(&space, &checkpointing));
     std::fs::remove_dir_all(&folder).expect("it was made");
 }

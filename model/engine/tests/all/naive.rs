@@ -1,5 +1,4 @@
-//! A search that tests believe: breadth first, whole states compared whole; and stateright's own,
-//! counted to its end.
+//! The oracle for the sample models: a naive breadth-first search that compares whole states.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
@@ -9,7 +8,6 @@ use levelwise::samples::slide::Slide;
 use siphasher::sip::SipHasher13;
 use stateright::{Checker, Expectation, Model, Property};
 
-/// What was counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Counts {
     /// Distinct states.
@@ -20,47 +18,45 @@ pub struct Counts {
     pub depth: usize,
 }
 
-/// What a search has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
-    /// What was counted.
+pub struct Summary {
     pub counts: Counts,
-    /// For each property that is violated (`always`) or witnessed (`sometimes`), the states on a
-    /// shortest path to where it is. `eventually` is not looked at.
+    /// For each violated `always` and witnessed `sometimes` property, the number of states on a
+    /// shortest path. `eventually` is ignored.
     pub firsts: BTreeMap<&'static str, usize>,
 }
 
 /// The distinct states, in the order in which they were found.
-struct Seen<S> {
+struct VisitedSet<S> {
     states: Vec<S>,
     /// Where in `states` those with a hash are. States whose hashes are equal need not be equal.
     by_hash: BTreeMap<u64, Vec<usize>>,
 }
 
-impl<S: PartialEq + Hash> Seen<S> {
+impl<S: PartialEq + Hash> VisitedSet<S> {
     fn insert(&mut self, state: S) {
         // Equal states have equal hashes, in any hasher; what stateright's sets leave out when
         // they are hashed only makes these lists longer.
         let mut hasher = SipHasher13::new();
         state.hash(&mut hasher);
-        let alike = self.by_hash.entry(hasher.finish()).or_default();
-        if alike.iter().all(|i| self.states[*i] != state) {
-            alike.push(self.states.len());
+        let bucket = self.by_hash.entry(hasher.finish()).or_default();
+        if bucket.iter().all(|i| self.states[*i] != state) {
+            bucket.push(self.states.len());
             self.states.push(state);
         }
     }
 }
 
-/// Looks at every state within `max_depth`, of which the initial states have 1. States at that
-/// depth are counted and looked at, but not left again.
+/// Explores every state up to `max_depth`, where initial states have depth 1. States at that depth
+/// are counted and checked, but not expanded.
 ///
-/// An initial state that is listed twice is left once; stateright leaves it twice.
-pub fn search<M: Model>(model: &M, max_depth: Option<usize>) -> Found
+/// A duplicate initial state is expanded once; stateright expands it twice.
+pub fn search<M: Model>(model: &M, max_depth: Option<usize>) -> Summary
 where
     M::State: PartialEq + Hash,
 {
     let inside = |state: &M::State| model.within_boundary(state);
-    let mut seen = Seen { states: Vec::new(), by_hash: BTreeMap::new() };
+    let mut seen = VisitedSet { states: Vec::new(), by_hash: BTreeMap::new() };
     let mut counts = Counts { unique: 0, generated: 0, depth: 0 };
     for state in model.init_states().into_iter().filter(inside) {
         counts.generated += 1;
@@ -73,7 +69,7 @@ where
         counts.depth += 1;
         counts.unique = level.end;
         for at in level {
-            judge(model, &seen.states[at], counts.depth, &mut firsts);
+            check(model, &seen.states[at], counts.depth, &mut firsts);
             if max_depth == Some(counts.depth) {
                 continue;
             }
@@ -87,10 +83,10 @@ where
             }
         }
     }
-    Found { counts, firsts }
+    Summary { counts, firsts }
 }
 
-fn judge<M: Model>(
+fn check<M: Model>(
     model: &M,
     state: &M::State,
     depth: usize,
@@ -175,18 +171,18 @@ fn the_naive_search_counts_what_formulas_say() {
 }
 
 #[test]
-fn a_bound_cuts_both_searches_alike() {
+fn a_depth_bound_stops_both_searches_alike() {
     // Two counters: a level has one state more than the one before, reached by twice as many
     // steps as there were states.
     let grid = Grid { counters: 2, top: 9, sum: u32::MAX };
     for depth in 1..=10 {
         let unique = depth * (depth + 1) / 2;
         let generated = 1 + (depth - 1) * depth;
-        let found = search(&grid, Some(depth));
-        assert_eq!(found.counts, Counts { unique, generated, depth });
-        assert_eq!(stateright_counts(grid.clone(), Some(depth)), found.counts);
-        // The state at the bound is looked at.
-        let at_end = found.firsts.get("the first counter is not at its end");
+        let summary = search(&grid, Some(depth));
+        assert_eq!(summary.counts, Counts { unique, generated, depth });
+        assert_eq!(stateright_counts(grid.clone(), Some(depth)), summary.counts);
+        // States at the bound are checked.
+        let at_end = summary.firsts.get("the first counter is not at its end");
         assert_eq!(at_end, Some(&10).filter(|_| depth == 10));
     }
 }
@@ -216,10 +212,10 @@ impl Model for Doubled {
 }
 
 #[test]
-fn what_is_listed_twice_or_outside_is_counted_as_stateright_does_or_once() {
+fn a_duplicate_initial_state_is_expanded_once() {
     let counts = search(&Doubled, None).counts;
     // Two initial states; 0, 0 to 1, 1, 1 to 2, and 2.
     assert_eq!(counts, Counts { unique: 3, generated: 7, depth: 3 });
-    // Stateright leaves the initial state twice: two steps more.
+    // Stateright expands the initial state twice: two more steps.
     assert_eq!(stateright_counts(Doubled, None), Counts { generated: 9, ..counts });
 }

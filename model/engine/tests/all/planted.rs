@@ -1,23 +1,23 @@
-//! Faults of which it is known beforehand where they are.
+//! Planted violations and panics are reported where they were planted.
 
 use std::sync::Once;
 
-use levelwise::graph::{Answer, Fair};
+use levelwise::graph::{Answer, Fairness};
 use levelwise::{
-    Bound, Codec, Kept, Limits, Options, Plain, Space, Verdict, explore_graph, replay, search,
+    Bound, Codec, InternedSpace, Limits, Options, PackedSpace, Space, Verdict, explore_graph,
+    replay, search,
 };
 use stateright::{Model, Property};
 
-use super::naive::breadth_first;
-use super::small::{BAD, RED, Small};
+use crate::graph::oracle::{BAD, ExplicitSpace, RED, breadth_first};
 
 /// Every list of bits up to a length, one bit more with each step.
 #[derive(Clone, Copy)]
 struct Bits {
     longest: u32,
-    /// This list must not be.
+    /// The list that violates the property.
     bad: (u32, u32),
-    /// The model has no initial state but a panic.
+    /// Whether `init_states` panics.
     panics: bool,
 }
 
@@ -79,13 +79,13 @@ fn a_fault_is_found_at_the_depth_it_was_planted_in() {
     let longest = 13;
     for bad in [(0, 0), (1, 1), (2, 1), (5, 19), (9, 500), (12, 0), (13, 8191)] {
         let model = Bits { longest, bad, panics: false };
-        assert_found(&Plain::new(model), bad, longest);
-        assert_found(&Kept::new(model, 3), bad, longest);
+        assert_found(&PackedSpace::new(model), bad, longest);
+        assert_found(&InternedSpace::new(model, 3), bad, longest);
     }
 }
 
-/// Says nothing of panics that are planted.
-pub fn hush() {
+/// Suppresses the output of planted panics.
+pub fn silence_planted_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         let before = std::panic::take_hook();
@@ -98,11 +98,11 @@ pub fn hush() {
 }
 
 #[test]
-fn a_panic_of_the_model_is_told_with_its_path_and_nothing_is_claimed() {
-    hush();
+fn a_panic_is_reported_with_its_path_and_no_property_holds() {
+    silence_planted_panics();
     let mut violations = 0;
     for seed in 0..300 {
-        let mut space = Small::random(seed, 30);
+        let mut space = ExplicitSpace::random(seed, 30);
         let whole = explore_graph(&space, &Options::default()).1;
         let found = breadth_first(&space);
         let number = (seed as usize * 7) % found.len();
@@ -123,8 +123,14 @@ fn a_panic_of_the_model_is_told_with_its_path_and_nothing_is_claimed() {
             let expanded = 0..number as u32;
             assert!(expanded.clone().all(|n| graph.edges(n).eq(whole.edges(n))));
             for (part, of_whole) in [
-                (graph.eventually(RED, &Fair::none()), whole.eventually(RED, &Fair::none())),
-                (graph.for_good(RED, &Fair::none()), whole.for_good(RED, &Fair::none())),
+                (
+                    graph.eventually(RED, &Fairness::none()),
+                    whole.eventually(RED, &Fairness::none()),
+                ),
+                (
+                    graph.eventually_always(RED, &Fairness::none()),
+                    whole.eventually_always(RED, &Fairness::none()),
+                ),
             ] {
                 assert!(!part.holds());
                 assert!(part.violation().is_none() || of_whole.violation().is_some());
@@ -168,18 +174,19 @@ impl Model for OnlyTheFirst {
 
 #[test]
 fn a_step_is_replayed_though_a_later_one_of_its_state_panics() {
-    hush();
-    let space = Kept::new(OnlyTheFirst, 0);
+    silence_planted_panics();
+    let space = InternedSpace::new(OnlyTheFirst, 0);
     let path = replay(&space, &[0, 0, 0]).expect("both steps are known before the panic");
     assert_eq!(path.into_actions(), [true, true]);
-    let panics = std::panic::catch_unwind(|| replay(&Kept::new(OnlyTheFirst, 0), &[0, 0, 1]));
+    let panics =
+        std::panic::catch_unwind(|| replay(&InternedSpace::new(OnlyTheFirst, 0), &[0, 0, 1]));
     assert!(panics.is_err(), "the step that panics is no step");
 }
 
 #[test]
 fn a_panic_before_the_first_state_leaves_all_open() {
-    hush();
-    let space = Kept::new(Bits { longest: 3, bad: (9, 9), panics: true }, 0);
+    silence_planted_panics();
+    let space = InternedSpace::new(Bits { longest: 3, bad: (9, 9), panics: true }, 0);
     let (outcome, graph) = explore_graph(&space, &Options::default());
     assert_eq!(outcome.verdict, Verdict::Bounded { by: Bound::Panic, left: 0 });
     assert_eq!(outcome.panic.expect("a panic").at, None);

@@ -1,17 +1,17 @@
-//! stateright's models through stateright's `Checker`.
+//! `check` behaves like stateright's own `Checker`.
 
 use std::borrow::Cow;
 
 use levelwise::graph::Answer;
 use levelwise::stateright_actors::Stateright;
 use levelwise::system::Actors;
-use levelwise::{Codec, Kept, Limits, Options, Plain, Sort, check, search};
+use levelwise::{Codec, GoalKind, InternedSpace, Limits, Options, PackedSpace, check, search};
 use stateright::actor::{Actor, ActorModel, Id, LossyNetwork, Network, Out, model_timeout};
 use stateright::report::WriteReporter;
 use stateright::{Checker, Expectation, Model, Property};
 
 /// Whether something panics.
-fn panics(what: impl FnOnce()) -> bool {
+pub fn panics(what: impl FnOnce()) -> bool {
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(what)).is_err()
 }
 
@@ -28,7 +28,7 @@ struct Sum {
 enum More {
     X,
     Y,
-    /// Nothing comes of it.
+    /// A no-op.
     Neither,
 }
 
@@ -94,15 +94,15 @@ fn sum(properties: Vec<Property<Sum>>) -> Sum {
 }
 
 #[test]
-fn figures_are_stateright_s_own_and_paths_as_short() {
+fn counts_and_shortest_paths_match_stateright() {
     let model = sum(vec![solvable(), never(), small()]);
     let theirs = model.clone().checker().spawn_bfs().join();
     let theirs = (theirs.state_count(), theirs.unique_state_count(), theirs.max_depth());
-    // stateright's first discovery is a shortest one, and the last one stays: so one at a time.
+    // stateright overwrites its first, shortest discovery, so check one property at a time.
     let path = |property| sum(vec![property]).checker().spawn_bfs().join().discoveries();
     let mut paths = path(solvable());
     paths.extend(path(small()));
-    let (kept, plain) = (Kept::new(model.clone(), 0), Plain::new(model));
+    let (kept, plain) = (InternedSpace::new(model.clone(), 0), PackedSpace::new(model));
     for threads in [1, 2, 4] {
         let options = Options { threads, ..Options::default() };
         let (kept, plain) = (check(&kept, &options), check(&plain, &options));
@@ -114,8 +114,8 @@ fn figures_are_stateright_s_own_and_paths_as_short() {
 }
 
 #[test]
-fn assertions_say_what_stateright_s_say() {
-    let space = Kept::new(sum(vec![solvable(), never(), small()]), 0);
+fn assertions_match_stateright() {
+    let space = InternedSpace::new(sum(vec![solvable(), never(), small()]), 0);
     let checked = check(&space, &Options::default());
     assert!(checked.is_done());
     checked.assert_discovery("solvable", vec![More::X, More::X, More::Y]);
@@ -125,14 +125,14 @@ fn assertions_say_what_stateright_s_say() {
     assert!(panics(|| checked.assert_no_discovery("small")));
     assert!(panics(|| drop(checked.assert_any_discovery("never"))));
     assert!(panics(|| checked.assert_properties()));
-    let good = Kept::new(sum(vec![solvable()]), 0);
+    let good = InternedSpace::new(sum(vec![solvable()]), 0);
     check(&good, &Options::default()).join().assert_properties();
 }
 
 #[test]
-fn what_was_cut_off_passes_no_assertion() {
+fn a_bounded_search_passes_no_assertion() {
     let all = || vec![Property::<Sum>::always("in range", |_, &(x, y)| x < 16 && y < 16)];
-    let space = Plain::new(sum(all()));
+    let space = PackedSpace::new(sum(all()));
     check(&space, &Options::default()).assert_properties();
     for limits in [
         Limits { depth: Some(20), ..Limits::default() },
@@ -148,18 +148,18 @@ fn what_was_cut_off_passes_no_assertion() {
         assert!(String::from_utf8(text).expect("text").starts_with("Checking. states="));
         assert!(checked.outcome().bound().is_some());
     }
-    // Nor does what was not asked.
+    // Nor does a property that was not selected.
     let checked = check(&space, &Options { goals: 0, ..Options::default() });
     assert!(checked.outcome().exhausted() && !checked.is_done());
     assert!(panics(|| checked.assert_properties()));
     // Nor a model without any property.
-    let space = Plain::new(sum(Vec::new()));
+    let space = PackedSpace::new(sum(Vec::new()));
     let limits = Limits { states: Some(50), ..Limits::default() };
     assert!(!check(&space, &Options { limits, ..Options::default() }).is_done());
 }
 
 #[test]
-fn a_report_reads_as_stateright_s() {
+fn the_report_matches_stateright() {
     let model = sum(vec![solvable(), never()]);
     let mut theirs = Vec::new();
     let own = model.clone().checker().spawn_bfs();
@@ -170,7 +170,7 @@ fn a_report_reads_as_stateright_s() {
         "{done}\nDiscovered \"solvable\" example Path[3]:\n- X\n- X\n- Y\n\
          Action index path: 0/0/0/1\n"
     );
-    let space = Kept::new(model, 0);
+    let space = InternedSpace::new(model, 0);
     for join in [false, true] {
         let mut ours = Vec::new();
         let checked = check(&space, &Options::default());
@@ -202,7 +202,7 @@ impl Model for Paths {
         actions.extend(pairs.filter(|pair| pair[0] == *state).map(|pair| pair[1]));
     }
 
-    /// To where it is already is nowhere.
+    /// A self-loop is a no-op.
     fn next_state(&self, state: &u8, action: u8) -> Option<u8> {
         Some(action).filter(|next| next != state)
     }
@@ -213,10 +213,10 @@ impl Model for Paths {
 }
 
 fn odd(paths: &[&[u8]]) -> Option<Vec<u8>> {
-    let space = Kept::new(Paths(paths.iter().map(|path| path.to_vec()).collect()), 0);
+    let space = InternedSpace::new(Paths(paths.iter().map(|path| path.to_vec()).collect()), 0);
     let checked = check(&space, &Options::default());
     assert!(checked.is_done());
-    assert_eq!(checked.outcome().goals[0].0.sort, Sort::Tally);
+    assert_eq!(checked.outcome().goals[0].0.sort, GoalKind::Tally);
     let found = checked.discovery("odd").map(stateright::Path::into_states);
     match &checked.eventually()[0].1 {
         Answer::Holds => assert_eq!(found, None),
@@ -256,18 +256,18 @@ fn eventually_is_violated_also_where_stateright_misses_it() {
 
 #[test]
 fn an_action_that_is_ignored_is_no_step() {
-    // From 0 to 0 is ignored: it neither goes on forever nor keeps 2 from being the end.
+    // A no-op neither forms a cycle nor keeps 2 from being terminal.
     assert_eq!(odd(&[&[0, 0, 1]]), None);
     assert_eq!(odd(&[&[0, 1], &[0, 2, 2]]), Some(vec![0, 2]));
 }
 
 #[test]
-fn a_search_alone_does_not_judge_eventually() {
-    let space = Kept::new(Paths(vec![vec![0, 2, 3]]), 0);
+fn a_search_alone_does_not_check_eventually() {
+    let space = InternedSpace::new(Paths(vec![vec![0, 2, 3]]), 0);
     let outcome = search(&space, &Options::default());
     assert_eq!((outcome.hit("odd"), outcome.counts.tallies[0]), (None, 1));
-    assert!(!outcome.any_hit(Sort::Always));
-    // Cut off, it is open whether the property holds, though nothing speaks against it.
+    assert!(!outcome.any_hit(GoalKind::Always));
+    // A bounded search is inconclusive.
     let limits = Limits { depth: Some(2), ..Limits::default() };
     let checked = check(&space, &Options { limits, ..Options::default() });
     assert!(matches!(checked.eventually()[0].1, Answer::Open(_)));
@@ -313,7 +313,7 @@ impl Actor for Pinger {
     }
 }
 
-/// With how many messages there may be in the network.
+/// The configuration is the bound on messages in flight.
 type Pingers = ActorModel<Pinger, usize, ()>;
 
 fn pingers(network: Network<u8>, lossy: LossyNetwork, again: bool) -> Pingers {
@@ -380,9 +380,9 @@ fn actor_models_have_eventually_too() {
         assert!(checked.is_done());
         checked.discovery("will be done").map(stateright::Path::into_actions)
     };
-    // What is ignored, and delivered again and again, keeps nobody from going on.
+    // Redelivering an ignored message does not block progress.
     assert_eq!(checked(Network::new_unordered_nonduplicating([]), LossyNetwork::No, false), None);
-    // What can be lost is lost.
+    // The only message can be lost.
     let lost = checked(Network::new_unordered_nonduplicating([]), LossyNetwork::Yes, false);
     assert_eq!(lost.expect("it may be lost").len(), 1);
     // Sent again, and lost again, forever; without fairness nothing forbids it.

@@ -1,4 +1,4 @@
-//! Interning: a number for each value, whoever comes first.
+//! The interner gives each value one number and one fingerprint, in any order of arrival.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
@@ -8,25 +8,25 @@ use levelwise::intern::Interner;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-/// A value whose hash tells only some of its values apart.
+/// A value whose `Hash` ignores a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Poor {
-    told: u8,
-    untold: u8,
+struct PartlyHashed {
+    hashed: u8,
+    ignored: u8,
 }
 
-impl Hash for Poor {
+impl Hash for PartlyHashed {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        self.told.hash(hasher);
+        self.hashed.hash(hasher);
     }
 }
 
-fn poor() -> impl Strategy<Value = Poor> {
-    (0..3_u8, 0..6_u8).prop_map(|(told, untold)| Poor { told, untold })
+fn partly_hashed() -> impl Strategy<Value = PartlyHashed> {
+    (0..3_u8, 0..6_u8).prop_map(|(hashed, ignored)| PartlyHashed { hashed, ignored })
 }
 
-/// Each value's number and mark, after all were interned in this order. Panics if they are not as
-/// they must be.
+/// Interns the values in order, and returns each one's number and fingerprint, which must be
+/// stable.
 fn interned<T: Hash + Ord + Clone + std::fmt::Debug>(
     interner: &Interner<T>,
     values: &[T],
@@ -34,10 +34,10 @@ fn interned<T: Hash + Ord + Clone + std::fmt::Debug>(
     let mut known = BTreeMap::new();
     for value in values {
         let number = interner.intern(value.clone());
-        let kept = interner.get(number);
-        assert_eq!((&kept.value, kept.number), (value, number));
-        let before = known.insert(value.clone(), (number, kept.mark));
-        assert!(before.is_none_or(|before| before == (number, kept.mark)), "it changed");
+        let entry = interner.get(number);
+        assert_eq!((&entry.value, entry.number), (value, number));
+        let before = known.insert(value.clone(), (number, entry.mark));
+        assert!(before.is_none_or(|before| before == (number, entry.mark)), "it changed");
     }
     known
 }
@@ -50,7 +50,7 @@ fn all_differ<T: Ord>(values: impl Iterator<Item = T>) -> bool {
 
 proptest! {
     #[test]
-    fn one_number_and_one_mark_for_each_value(values in vec("[a-c]{0,3}", 0..200)) {
+    fn one_number_and_one_fingerprint_for_each_value(values in vec("[a-c]{0,3}", 0..200)) {
         let interner = Interner::new(7);
         let known = interned(&interner, &values);
         prop_assert!(all_differ(known.values().map(|(number, _)| number)));
@@ -60,7 +60,7 @@ proptest! {
     }
 
     #[test]
-    fn values_that_hash_alike_stay_apart(values in vec(poor(), 0..100)) {
+    fn values_with_equal_hashes_stay_distinct(values in vec(partly_hashed(), 0..100)) {
         let interner = Interner::new(7);
         let known = interned(&interner, &values);
         prop_assert!(all_differ(known.values().map(|(number, _)| number)));
@@ -69,7 +69,7 @@ proptest! {
     }
 
     #[test]
-    fn marks_depend_on_the_value_and_the_seed_alone(
+    fn fingerprints_depend_only_on_value_and_seed(
         values in vec(any::<(u16, bool)>(), 1..100).prop_shuffle(),
         seed in any::<u64>(),
     ) {
@@ -87,32 +87,32 @@ proptest! {
     #[test]
     fn threads_that_intern_at_once_agree(
         lists in vec(vec(any::<u8>(), 0..200), 4),
-        poor_lists in vec(vec(poor(), 0..50), 4),
+        colliding_lists in vec(vec(partly_hashed(), 0..50), 4),
     ) {
         let alone = interned(&Interner::new(7), &lists.concat());
-        let together = at_once(&lists);
+        let together = concurrently(&lists);
         prop_assert!(all_differ(together.values().map(|(number, _)| number)));
         for (value, (_, mark)) in &together {
             prop_assert_eq!(alone[value].1, *mark);
         }
-        let together = at_once(&poor_lists);
+        let together = concurrently(&colliding_lists);
         prop_assert!(all_differ(together.values().map(|(number, _)| number)));
         prop_assert!(all_differ(together.values().map(|(_, mark)| mark)));
     }
 }
 
 /// Interns lists on one thread each. Panics if two do not agree.
-fn at_once<T>(lists: &[Vec<T>]) -> BTreeMap<T, (u32, u64)>
+fn concurrently<T>(lists: &[Vec<T>]) -> BTreeMap<T, (u32, u64)>
 where
     T: Hash + Ord + Clone + std::fmt::Debug + Send + Sync,
 {
     let interner = Interner::new(7);
-    let all_there = Barrier::new(lists.len());
+    let barrier = Barrier::new(lists.len());
     let known: Vec<_> = std::thread::scope(|scope| {
         let intern = |list| {
-            let (interner, all_there) = (&interner, &all_there);
+            let (interner, barrier) = (&interner, &barrier);
             scope.spawn(move || {
-                all_there.wait();
+                barrier.wait();
                 interned(interner, list)
             })
         };

@@ -1,28 +1,24 @@
-//! A disk that is full, and folders that are of no use: a bounded search, and one line that says
-//! why.
+//! A full disk or an unusable folder bounds the search, with a one-line error.
 
 use std::path::{Path, PathBuf};
 
-use levelwise::{Bound, Checkpoint, Options, Outcome, Space, Spill, Tight, Verdict};
+use levelwise::{Bound, Checkpoint, Options, Outcome, Space, Spill, SpillThresholds, Verdict};
 
-use crate::resumed::{checkpoint, every_level};
-use crate::spaces::Tangle;
-use crate::spilled::{spilling, tight};
-use crate::{THREADS, found, in_memory};
+use super::{RandomGraph, THREADS, checkpoint, every_level, in_memory, spilling, summary, tight};
 
-fn space() -> Tangle {
-    Tangle::new(51, 3000, 4)
+fn space() -> RandomGraph {
+    RandomGraph::new(51, 3000, 4)
 }
 
-fn is_told_well(outcome: &Outcome) -> String {
+fn assert_helpful(outcome: &Outcome) -> String {
     assert_eq!(outcome.bound(), Some(Bound::Disk));
     let text = outcome.disk.as_ref().expect("an error").to_string();
     assert!(!text.contains('\n') && text.contains(": can't ") && text.contains("; "), "{text}");
     text
 }
 
-/// What is told of a search that was cut off is true of the whole.
-fn tells_no_lies<S: Space>(space: &S, outcome: &Outcome)
+/// Everything that the bounded search reports also holds for the exhaustive one.
+fn assert_consistent<S: Space>(space: &S, outcome: &Outcome)
 where
     S::Action: std::fmt::Debug + PartialEq,
 {
@@ -49,7 +45,7 @@ fn a_disk_that_is_full_at_any_time() {
     let free = levelwise::search(&space(), &spilling(folder.path(), tight(0), &Options::default()));
     let step = (free.spilled / 40) as usize;
     for (n, quota) in (0..free.spilled).step_by(step).enumerate() {
-        let tight = Tight { quota: Some(quota), ..tight(0) };
+        let tight = SpillThresholds { quota: Some(quota), ..tight(0) };
         let options = Options { threads: THREADS[n % 3], ..Options::default() };
         let options = spilling(folder.path(), tight, &options);
         let outcome = levelwise::search(&space(), &options);
@@ -57,9 +53,9 @@ fn a_disk_that_is_full_at_any_time() {
         if quota + 100_000 > free.spilled && outcome.exhausted() {
             continue;
         }
-        let text = is_told_well(&outcome);
+        let text = assert_helpful(&outcome);
         assert!(text.ends_with("free space there, or name a folder on another disk"), "{text}");
-        tells_no_lies(&space(), &outcome);
+        assert_consistent(&space(), &outcome);
         drop(outcome);
         assert_eq!(folder.path().read_dir().expect("it is there").count(), 0, "files are left");
     }
@@ -78,14 +74,14 @@ fn a_checkpoint_on_a_full_disk_ends_the_search_and_an_older_one_stays() {
             assert!(quota > 40_000, "{quota} bytes are too few for all states");
             continue;
         }
-        is_told_well(&outcome);
-        tells_no_lies(&space(), &outcome);
+        assert_helpful(&outcome);
+        assert_consistent(&space(), &outcome);
         let checkpoint = options.checkpoint.map(|it| Checkpoint { quota: None, ..it });
         let options = Options { checkpoint, ..Options::default() };
         match levelwise::resume(&space(), &options) {
-            Ok(outcome) => assert_eq!(found(&space(), &outcome), expected),
+            Ok(outcome) => assert_eq!(summary(&space(), &outcome), expected),
             Err(error) => {
-                assert!(matches!(error, levelwise::Unusable::Missing { .. }), "{error:?}");
+                assert!(matches!(error, levelwise::ResumeError::Missing { .. }), "{error:?}");
                 assert!(quota < 10_000, "{quota} bytes are enough for a level");
             }
         }
@@ -99,29 +95,29 @@ fn a_search_that_fails_to_spill_keeps_its_checkpoint() {
     let expected = in_memory(&space(), &Options::default());
     let checkpoint = Some(checkpoint(&kept));
     let options = Options { checkpoint, ..Options::default() };
-    let narrow = Tight { quota: Some(60_000), ..tight(0) };
+    let narrow = SpillThresholds { quota: Some(60_000), ..tight(0) };
     let outcome = levelwise::search(&space(), &spilling(folder.path(), narrow, &options));
-    is_told_well(&outcome);
+    assert_helpful(&outcome);
     let outcome = levelwise::resume(&space(), &spilling(folder.path(), tight(0), &options));
-    assert_eq!(found(&space(), &outcome.expect("a sound checkpoint")), expected);
+    assert_eq!(summary(&space(), &outcome.expect("an intact checkpoint")), expected);
 }
 
 #[test]
-fn folders_of_no_use() {
+fn unusable_folders_are_reported() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("file");
-    std::fs::write(&file, "x").expect("room");
-    let mut of_no_use: Vec<PathBuf> = vec![file.join("under a file"), file];
-    of_no_use.extend(cfg!(target_os = "linux").then(|| "/proc/no such folder".into()));
-    for path in &of_no_use {
+    std::fs::write(&file, "x").expect("disk space");
+    let mut unusable: Vec<PathBuf> = vec![file.join("under a file"), file];
+    unusable.extend(cfg!(target_os = "linux").then(|| "/proc/no such folder".into()));
+    for path in &unusable {
         let spill = Some(Spill { tight: Some(tight(0)), ..Spill::to(path) });
         let outcome = levelwise::search(&space(), &Options { spill, ..Options::default() });
-        let text = is_told_well(&outcome);
+        let text = assert_helpful(&outcome);
         assert!(text.starts_with(&path.display().to_string()), "{text}");
         assert_eq!((outcome.unique, outcome.depth), (0, 0));
         let checkpoint = Some(checkpoint(path));
         let outcome = levelwise::search(&space(), &Options { checkpoint, ..Options::default() });
-        let text = is_told_well(&outcome);
+        let text = assert_helpful(&outcome);
         assert!(text.starts_with(&path.display().to_string()), "{text}");
     }
 }
@@ -136,20 +132,20 @@ fn a_full_device_ends_the_search() {
     let outcome = levelwise::search(&space(), &options(checkpoint(folder.path())));
     assert!(outcome.exhausted(), "what is only written at the end can't change a verdict");
     assert!(outcome.disk.is_some());
-    // What was never complete is in the way until somebody takes it away.
+    // An incomplete checkpoint blocks the folder until it is removed.
     let outcome = levelwise::search(&space(), &options(every_level(folder.path())));
-    assert!(is_told_well(&outcome).contains("fingerprints: can't begin a checkpoint"));
+    assert!(assert_helpful(&outcome).contains("fingerprints: can't begin a checkpoint"));
     std::fs::remove_file(folder.path().join("fingerprints")).expect("it is there");
     let outcome = levelwise::search(&space(), &options(every_level(folder.path())));
-    let text = is_told_well(&outcome);
+    let text = assert_helpful(&outcome);
     let expected = format!("{}: can't write links: No space left on device", full.display());
     assert!(text.starts_with(&expected), "{text}");
-    tells_no_lies(&space(), &outcome);
+    assert_consistent(&space(), &outcome);
     assert!(!folder.path().join("manifest").exists());
 }
 
 #[test]
-fn folders_that_were_there_stay_and_those_that_were_made_go() {
+fn only_created_folders_are_removed() {
     let folder = tempfile::tempdir().expect("a folder");
     let deep = folder.path().join("a").join("b");
     let spill = |path: &Path| Some(Spill { tight: Some(tight(0)), ..Spill::to(path) });
@@ -159,7 +155,7 @@ fn folders_that_were_there_stay_and_those_that_were_made_go() {
     let outcome = search(&deep);
     assert!(outcome.exhausted() && outcome.spilled > 0);
     assert!(!folder.path().join("a").exists());
-    // Paths are told from links that have no name any more.
+    // Paths can still be read from the anonymous file of links.
     let hit = outcome.goals.iter().find_map(|(_, hit)| *hit).expect("a hit");
     outcome.clone().path(&space(), hit).expect("a path");
     std::fs::create_dir_all(&deep).expect("a folder");

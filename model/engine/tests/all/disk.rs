@@ -1,32 +1,118 @@
-//! Small spaces with everything in them that a search has to get right.
+//! Spaces and helpers for comparing spilled and resumed searches with searches in memory.
 
+mod failures;
+mod resume;
+mod spill;
+
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use levelwise::fingerprint::{mix, of_words};
-use levelwise::{Goal, Memo, Sink, Space};
+use levelwise::{
+    Checkpoint, Goal, MemoStats, Options, Outcome, Sink, Space, Spill, SpillThresholds,
+};
 
-/// A graph made of a seed: every state leads to a few others, stays as it is, and leaves.
-#[derive(Clone, Debug, Default)]
-pub struct Tangle {
-    pub seed: u64,
-    pub states: u64,
-    pub starts: u64,
-    pub degree: u64,
-    /// Visiting this state is a panic.
-    pub panics_at: Option<u64>,
-    /// States whose visits set a flag.
-    pub interrupts: Option<(u64, Arc<AtomicBool>)>,
-    /// How many visits there were.
-    pub visits: Arc<AtomicU64>,
-    /// A model that was changed leads elsewhere from this state.
-    pub changed_at: Option<u64>,
-    /// What the space says of its fingerprints.
-    pub ambiguous: Arc<AtomicBool>,
+/// Threads with which everything is tried.
+const THREADS: [usize; 3] = [1, 2, 4];
+
+/// All that must be the same, however a search is carried out.
+#[derive(Debug, PartialEq)]
+struct Summary<A> {
+    verdict: levelwise::Verdict,
+    unique: u64,
+    depth: u64,
+    counts: levelwise::Counts,
+    goals: Vec<(Goal, Option<levelwise::Hit>)>,
+    panic: Option<levelwise::Panic>,
+    levels: Vec<usize>,
+    paths: Vec<levelwise::Path<A>>,
 }
 
-impl Tangle {
-    pub fn new(seed: u64, states: u64, degree: u64) -> Self {
+fn summary<S: Space>(space: &S, outcome: &Outcome) -> Summary<S::Action> {
+    let hits = outcome.goals.iter().filter_map(|(_, hit)| *hit);
+    let ends = hits.chain(outcome.panic.as_ref().and_then(|panic| panic.at));
+    Summary {
+        verdict: outcome.verdict,
+        unique: outcome.unique,
+        depth: outcome.depth,
+        counts: outcome.counts.clone(),
+        goals: outcome.goals.clone(),
+        panic: outcome.panic.clone(),
+        levels: outcome.levels().collect(),
+        paths: ends.map(|hit| outcome.path(space, hit).expect("a path")).collect(),
+    }
+}
+
+/// What a search in memory finds, by one thread.
+fn in_memory<S: Space>(space: &S, options: &Options) -> Summary<S::Action> {
+    let options = Options { threads: 1, spill: None, checkpoint: None, ..options.clone() };
+    summary(space, &levelwise::search(space, &options))
+}
+
+fn tight(n: usize) -> SpillThresholds {
+    let all = [
+        SpillThresholds { table: 500, kept: 100, uncertain: 200, step: 64, runs: 2, quota: None },
+        SpillThresholds { table: 64, kept: 0, uncertain: 0, step: 7, runs: 2, quota: None },
+        SpillThresholds {
+            table: 900,
+            kept: 100_000,
+            uncertain: 100_000,
+            step: 300,
+            runs: 3,
+            quota: None,
+        },
+        SpillThresholds {
+            table: 100_000,
+            kept: 30,
+            uncertain: 30,
+            step: 4096,
+            runs: 8,
+            quota: None,
+        },
+        SpillThresholds { table: 200, kept: 50, uncertain: 100_000, step: 1, runs: 8, quota: None },
+    ];
+    all[n % all.len()]
+}
+
+const THRESHOLD_SETS: usize = 5;
+
+fn spilling(folder: &Path, tight: SpillThresholds, options: &Options) -> Options {
+    let spill = Some(Spill { folder: folder.join("spill"), tight: Some(tight) });
+    Options { spill, ..options.clone() }
+}
+
+/// Writes when the search ends.
+fn checkpoint(folder: &Path) -> Checkpoint {
+    Checkpoint { time: None, ..Checkpoint::to(folder, "a space of the tests") }
+}
+
+/// Writes at the end of each level as well.
+fn every_level(folder: &Path) -> Checkpoint {
+    Checkpoint { levels: Some(1), ..checkpoint(folder) }
+}
+
+/// A pseudo-random graph with ordinary steps, no-ops and actions that leave the bounds.
+#[derive(Clone, Debug, Default)]
+struct RandomGraph {
+    seed: u64,
+    states: u64,
+    starts: u64,
+    degree: u64,
+    /// Visiting this state panics.
+    panics_at: Option<u64>,
+    /// Visiting this state sets the flag.
+    interrupts: Option<(u64, Arc<AtomicBool>)>,
+    /// How many visits there were.
+    visits: Arc<AtomicU64>,
+    /// Simulates a changed model: this state has other successors.
+    changed_at: Option<u64>,
+    /// Makes the space report that it is not repeatable.
+    ambiguous: Arc<AtomicBool>,
+}
+
+impl RandomGraph {
+    fn new(seed: u64, states: u64, degree: u64) -> Self {
         Self { seed, states, starts: 3, degree, ..Self::default() }
     }
 
@@ -49,7 +135,7 @@ impl Tangle {
     }
 }
 
-impl Space for Tangle {
+impl Space for RandomGraph {
     type Action = (u64, u64);
     type Worker = ();
 
@@ -76,7 +162,7 @@ impl Space for Tangle {
 
     fn initial(&self, (): &mut (), sink: &mut impl Sink<(u64, u64)>) {
         for n in 0..self.starts {
-            // Every second initial state is told twice.
+            // Every second initial state is emitted twice.
             for _ in 0..=n % 2 {
                 let (fingerprint, row) = self.row(self.random(0, n) % self.states);
                 sink.start(fingerprint, &row);
@@ -127,17 +213,17 @@ impl Space for Tangle {
         !self.ambiguous.load(Relaxed)
     }
 
-    fn memo(&self, (): &()) -> Memo {
-        Memo::default()
+    fn memo(&self, (): &()) -> MemoStats {
+        MemoStats::default()
     }
 }
 
 /// Counters that go up to a limit: a wide space of many levels.
 #[derive(Clone, Debug)]
-pub struct Grid {
-    pub axes: usize,
-    pub top: u32,
-    pub seed: u64,
+struct Grid {
+    axes: usize,
+    top: u32,
+    seed: u64,
 }
 
 impl Space for Grid {

@@ -1,41 +1,41 @@
-//! Spaces with many blocks and rounds, and one that is as deep as it has states.
+//! Graphs that span many blocks and rounds, very deep graphs, and graphs with many action kinds.
 
 use std::collections::VecDeque;
 
-use levelwise::graph::{Answer, Edge, Fair, Graph};
-use levelwise::{Finer, Options, explore_graph};
+use levelwise::graph::{Answer, Edge, Fairness, Graph};
+use levelwise::{Options, RelabeledActions, explore_graph};
 
-use super::planted::hush;
-use super::small::{Action, Dice, RED, Small, State, To};
+use super::oracle::{Action, ExplicitSpace, RED, Rng, State, Target};
+use crate::planted::silence_planted_panics;
 
 /// Two or three actions a state, and only few states that are not red.
-fn random(len: usize) -> Small {
-    let mut dice = Dice(5);
-    let action = |dice: &mut Dice| Action {
-        kind: dice.below(3),
-        to: To::State(dice.below(len)),
+fn random(len: usize) -> ExplicitSpace {
+    let mut rng = Rng(5);
+    let action = |rng: &mut Rng| Action {
+        kind: rng.below(3),
+        to: Target::State(rng.below(len)),
         is_bad: false,
         refused: false,
     };
     let state = |_| {
-        let red = !dice.one_in(4);
-        let actions = (0..2 + dice.below(2)).map(|_| action(&mut dice)).collect();
+        let red = !rng.one_in(4);
+        let actions = (0..2 + rng.below(2)).map(|_| action(&mut rng)).collect();
         State { hits: u64::from(red) << RED, actions }
     };
     let states = (0..len).map(state).collect();
-    Small { seed: 5, initial: vec![1, 0], states, kinds: 3, panics: None }
+    ExplicitSpace { seed: 5, initial: vec![1, 0], states, kinds: 3, panics: None }
 }
 
-fn targets(space: &Small, state: usize) -> impl Iterator<Item = usize> {
+fn targets(space: &ExplicitSpace, state: usize) -> impl Iterator<Item = usize> {
     let to = |action: &Action| match action.to {
-        To::State(to) => Some(to),
-        To::Same | To::Outside => None,
+        Target::State(to) => Some(to),
+        Target::Same | Target::Outside => None,
     };
     space.states[state].actions.iter().filter_map(to)
 }
 
 /// The number of each state.
-fn numbers(space: &Small) -> (Vec<Option<u32>>, Vec<usize>) {
+fn numbers(space: &ExplicitSpace) -> (Vec<Option<u32>>, Vec<usize>) {
     let (mut numbers, mut order) = (vec![None; space.states.len()], Vec::new());
     let mut queue = VecDeque::new();
     let mut add = |queue: &mut VecDeque<usize>, order: &mut Vec<usize>, state: usize| {
@@ -52,14 +52,14 @@ fn numbers(space: &Small) -> (Vec<Option<u32>>, Vec<usize>) {
     (numbers, order)
 }
 
-fn explore(space: &Small, threads: usize) -> Graph {
+fn explore(space: &ExplicitSpace, threads: usize) -> Graph {
     let (outcome, graph) = explore_graph(space, &Options { threads, ..Options::default() });
     assert!(outcome.exhausted());
     graph
 }
 
 #[test]
-fn numbers_are_those_of_a_queue_for_any_number_of_threads() {
+fn numbering_is_breadth_first_for_any_number_of_threads() {
     let space = random(60_000);
     let (numbers, order) = numbers(&space);
     for threads in [1, 2, 4] {
@@ -79,8 +79,8 @@ fn numbers_are_those_of_a_queue_for_any_number_of_threads() {
 }
 
 #[test]
-fn what_is_visited_beside_a_panic_stays_out_of_the_graph() {
-    hush();
+fn states_after_a_panic_stay_out_of_the_graph() {
+    silence_planted_panics();
     let whole = random(60_000);
     let (_, order) = numbers(&whole);
     let whole_graph = explore(&whole, 1);
@@ -92,7 +92,7 @@ fn what_is_visited_beside_a_panic_stays_out_of_the_graph() {
         for threads in [1, 2, 4] {
             let options = Options { threads, ..Options::default() };
             let (outcome, graph) = explore_graph(&space, &options);
-            assert_eq!(outcome.panic.and_then(|panic| panic.at), graph.place(number));
+            assert_eq!(outcome.panic.and_then(|panic| panic.at), graph.position(number));
             assert_eq!((graph.expanded(), graph.is_complete()), (number as usize, false));
             assert!((0..number).all(|n| graph.edges(n).eq(whole_graph.edges(n))));
             assert!(graph.len() as u64 <= outcome.unique);
@@ -100,9 +100,8 @@ fn what_is_visited_beside_a_panic_stays_out_of_the_graph() {
     }
 }
 
-/// Whether, among states that are not red, one is on a cycle: what is left when, again and again,
-/// all states without a successor among what is left are taken away.
-fn has_cycle(space: &Small, order: &[usize]) -> bool {
+/// Whether the non-red states contain a cycle, by repeatedly removing states without successors.
+fn has_cycle(space: &ExplicitSpace, order: &[usize]) -> bool {
     let mut left = vec![false; space.states.len()];
     for &state in order {
         left[state] = space.states[state].hits & 1 << RED == 0;
@@ -126,13 +125,13 @@ fn cycles_are_found_where_peeling_leaves_some() {
         for part in 0..4 {
             let mut space = random(len);
             // The more states are red, the fewer cycles there are without one.
-            let mut dice = Dice(part);
+            let mut rng = Rng(part);
             for state in &mut space.states {
-                state.hits = u64::from(!dice.one_in(3 + part as usize)) << RED;
+                state.hits = u64::from(!rng.one_in(3 + part as usize)) << RED;
             }
             let graph = explore(&space, 1);
             let cycle = has_cycle(&space, &numbers(&space).1);
-            let answer = graph.again_and_again(RED, &Fair::none());
+            let answer = graph.always_eventually(RED, &Fairness::none());
             assert_eq!(answer.violation().is_some(), cycle);
             assert_eq!(answer.holds(), !cycle);
             seen[usize::from(cycle)] += 1;
@@ -141,15 +140,16 @@ fn cycles_are_found_where_peeling_leaves_some() {
     assert!(seen.iter().all(|count| *count > 2), "{seen:?}");
 }
 
-/// States in a row, each with a way back to the start and one on; the last one only goes back.
-fn row(len: usize) -> Small {
-    let action = |kind, to| Action { kind, to: To::State(to), is_bad: false, refused: false };
+/// A chain in which every state has an edge back to the start, and all but the last an edge
+/// forward.
+fn chain(len: usize) -> ExplicitSpace {
+    let action = |kind, to| Action { kind, to: Target::State(to), is_bad: false, refused: false };
     let state = |n| {
         let on = (n + 1 < len).then(|| action(1, n + 1));
         let actions = std::iter::once(action(0, 0)).chain(on).collect();
         State { hits: u64::from(n + 1 == len) << RED, actions }
     };
-    Small {
+    ExplicitSpace {
         seed: 0,
         initial: vec![0],
         states: (0..len).map(state).collect(),
@@ -161,51 +161,51 @@ fn row(len: usize) -> Small {
 #[test]
 fn a_graph_as_deep_as_it_has_states_needs_no_deep_stack() {
     let len = 200_000;
-    let graph = explore(&row(len), 1);
+    let graph = explore(&chain(len), 1);
     assert_eq!(graph.path_to(len as u32 - 1).steps.len(), len - 1);
     assert_eq!(graph.can_reach(RED, None), Answer::Holds);
-    // It can go back to the start all the time, but not if it must go on again and again.
-    let answer = graph.eventually(RED, &Fair::none());
+    // Without fairness it loops at the start; a fair cycle must include a step forward.
+    let answer = graph.eventually(RED, &Fairness::none());
     assert_eq!(answer.violation().expect("a violation").walk.states().collect::<Vec<_>>(), [0, 0]);
     let kinds = graph.kinds_named(&["kind 1"]);
-    let answer = graph.eventually(RED, &Fair::of(kinds));
+    let answer = graph.eventually(RED, &Fairness::of(kinds));
     assert_eq!(answer.violation().expect("a violation").walk.steps.len(), 2);
-    // Every state but the last has a way back; it alone is not left any more.
-    let mut space = row(len);
+    // Without the back edges, every run ends in the last state.
+    let mut space = chain(len);
     for state in &mut space.states {
         state.actions.retain(|action| action.kind == 1);
     }
     let graph = explore(&space, 1);
-    assert_eq!(graph.for_good(RED, &Fair::none()), Answer::Holds);
+    assert_eq!(graph.eventually_always(RED, &Fairness::none()), Answer::Holds);
     assert_eq!(graph.deadlocks().collect::<Vec<_>>(), [len as u32 - 1]);
 }
 
-/// States in a ring with a side way at each: the kind of a way is its state's, or 500 more.
-fn ring(len: usize) -> Small {
-    let action = |kind, to| Action { kind, to: To::State(to), is_bad: false, refused: false };
+/// A ring with an exit at each state. State n's edge has kind n, and its exit has kind 500 + n.
+fn ring(len: usize) -> ExplicitSpace {
+    let action = |kind, to| Action { kind, to: Target::State(to), is_bad: false, refused: false };
     let state =
         |n| State { hits: 0, actions: vec![action(n, (n + 1) % len), action(500 + n, len)] };
     let side = State { hits: 1 << RED, actions: Vec::new() };
     let states = (0..len).map(state).chain([side]).collect();
-    Small { seed: 0, initial: vec![0], states, kinds: 1000, panics: None }
+    ExplicitSpace { seed: 0, initial: vec![0], states, kinds: 1000, panics: None }
 }
 
 #[test]
 fn a_run_can_be_fair_to_127_kinds_that_occur() {
     let graph = explore(&ring(127), 1);
-    // The other 873 kinds are nowhere, or of the side ways, which a run need not take.
-    let answer = graph.eventually(RED, &Fair::of((0..500).collect()));
+    // The other 873 kinds do not occur, or are exits, which are not subject to fairness.
+    let answer = graph.eventually(RED, &Fairness::of((0..500).collect()));
     let lasso = answer.violation().expect("it goes round for ever");
     assert_eq!((lasso.stem, lasso.cycle().len()), (0, 127));
 }
 
 #[test]
-fn actions_can_be_told_apart_by_kinds_of_one_s_own() {
+fn relabeling_changes_only_the_kinds() {
     for seed in 0..50 {
-        let space = Small::random(seed, 30);
+        let space = ExplicitSpace::random(seed, 30);
         let of = |&(at, n): &(usize, usize)| (at + n) % 7;
         let names = (0..7).map(|n| format!("own {n}")).collect();
-        let own = Finer::new(&space, names, of);
+        let own = RelabeledActions::new(&space, names, of);
         let (outcome, graph) = explore_graph(&own, &Options::default());
         let plain = explore(&space, 1);
         let mut counts = vec![0; 7];

@@ -1,0 +1,342 @@
+//! Explicitly listed spaces, and brute-force oracles for them that share no code with the engine.
+
+use levelwise::fingerprint::mix;
+use levelwise::{Goal, Sink, Space};
+
+/// Where an action leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    State(usize),
+    Same,
+    Outside,
+}
+
+/// An action of a state.
+#[derive(Clone, Copy, Debug)]
+pub struct Action {
+    pub kind: usize,
+    pub to: Target,
+    /// It hits the goal on steps.
+    pub is_bad: bool,
+    /// Whether a guard rejection is reported with it.
+    pub refused: bool,
+}
+
+/// A state: what it hits, one bit for each goal, and its actions.
+#[derive(Clone, Debug, Default)]
+pub struct State {
+    pub hits: u64,
+    pub actions: Vec<Action>,
+}
+
+/// A space whose states and actions are listed explicitly.
+#[derive(Clone, Debug)]
+pub struct ExplicitSpace {
+    pub seed: u64,
+    pub initial: Vec<usize>,
+    pub states: Vec<State>,
+    pub kinds: usize,
+    /// In this state the model panics, after so many actions.
+    pub panics: Option<(usize, usize)>,
+}
+
+pub const BAD: usize = 0;
+pub const WITNESS: usize = 1;
+pub const BAD_STEP: usize = 2;
+pub const RED: usize = 3;
+pub const BLUE: usize = 4;
+
+/// A deterministic RNG (splitmix64).
+pub struct Rng(pub u64);
+
+impl Rng {
+    pub fn below(&mut self, end: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        (mix(self.0) % end as u64) as usize
+    }
+
+    pub fn one_in(&mut self, n: usize) -> bool {
+        self.below(n) == 0
+    }
+}
+
+impl ExplicitSpace {
+    /// A random one. `size` is how many states it has at most, reachable or not.
+    pub fn random(seed: u64, size: usize) -> Self {
+        let mut rng = Rng(seed << 20);
+        let (len, kinds) = (1 + rng.below(size), 1 + rng.below(3));
+        let (marked, most) = (2 + rng.below(4), 1 + rng.below(4));
+        let (leaving, idle) = (4 + rng.below(40), 4 + rng.below(40));
+        let state = |rng: &mut Rng| {
+            let bit = |hit: bool, goal: usize| u64::from(hit) << goal;
+            let hits = bit(rng.one_in(9), BAD)
+                | bit(rng.one_in(9), WITNESS)
+                | bit(rng.one_in(marked), RED)
+                | bit(rng.one_in(3), BLUE);
+            let action = |rng: &mut Rng| Action {
+                kind: rng.below(kinds),
+                to: match () {
+                    () if rng.one_in(leaving) => Target::Outside,
+                    () if rng.one_in(idle) => Target::Same,
+                    () => Target::State(rng.below(len)),
+                },
+                is_bad: rng.one_in(20),
+                refused: rng.one_in(5),
+            };
+            let actions = (0..rng.below(most + 1)).map(|_| action(rng)).collect();
+            State { hits, actions }
+        };
+        let states = (0..len).map(|_| state(&mut rng)).collect();
+        let initial = (0..=rng.below(3)).map(|_| rng.below(len)).collect();
+        Self { seed, initial, states, kinds, panics: None }
+    }
+
+    /// Rows are deliberately not canonical: they include the predecessor.
+    fn row(state: usize, from: usize) -> [u32; 2] {
+        [state as u32, from as u32]
+    }
+
+    fn fingerprint(&self, state: usize) -> u64 {
+        mix(self.seed ^ mix(state as u64))
+    }
+}
+
+impl Space for ExplicitSpace {
+    /// Where it is taken, and which one.
+    type Action = (usize, usize);
+    type Worker = ();
+
+    fn worker(&self) {}
+
+    fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    fn kinds(&self) -> Vec<String> {
+        (0..self.kinds).map(|kind| format!("kind {kind}")).collect()
+    }
+
+    fn guards(&self) -> Vec<String> {
+        vec!["guard".to_owned()]
+    }
+
+    fn goals(&self) -> Vec<Goal> {
+        vec![
+            Goal::always("bad"),
+            Goal::sometimes("witness"),
+            Goal::always("bad step"),
+            Goal::tally("red"),
+            Goal::tally("blue"),
+        ]
+    }
+
+    fn initial(&self, (): &mut (), sink: &mut impl Sink<Self::Action>) {
+        for &state in &self.initial {
+            sink.start(self.fingerprint(state), &Self::row(state, usize::MAX));
+        }
+    }
+
+    fn visit(&self, (): &mut (), row: &[u32], sink: &mut impl Sink<Self::Action>) {
+        let at = row[0] as usize;
+        let state = &self.states[at];
+        for goal in [BAD, WITNESS, RED, BLUE] {
+            if sink.open() & state.hits & 1 << goal != 0 {
+                sink.hit(goal);
+            }
+        }
+        if !sink.expands() {
+            return;
+        }
+        for (n, action) in state.actions.iter().enumerate() {
+            assert_ne!(self.panics, Some((at, n)), "planted");
+            match action.to {
+                Target::State(to) => {
+                    sink.step(action.kind, self.fingerprint(to), &Self::row(to, at), || (at, n));
+                }
+                Target::Same => sink.stays(action.kind, || (at, n)),
+                Target::Outside => sink.leaves(action.kind, || (at, n)),
+            }
+            if action.is_bad && sink.open() & 1 << BAD_STEP != 0 {
+                sink.hit_step(BAD_STEP);
+            }
+            if action.refused {
+                sink.refused(0);
+            }
+        }
+        assert_ne!(self.panics, Some((at, state.actions.len())), "planted");
+    }
+}
+
+/// Which actions are ignored: those that leave the bounds, and no-ops.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Scope {
+    pub closed: bool,
+    pub skip_no_ops: bool,
+}
+
+/// All states in the order in which a queue finds them, each with its depth.
+pub fn breadth_first(space: &ExplicitSpace) -> Vec<(usize, usize)> {
+    let mut found: Vec<(usize, usize)> = Vec::new();
+    let add = |found: &mut Vec<(usize, usize)>, state, depth| {
+        if !found.iter().any(|(known, _)| *known == state) {
+            found.push((state, depth));
+        }
+    };
+    space.initial.iter().for_each(|state| add(&mut found, *state, 0));
+    let mut next = 0;
+    while next < found.len() {
+        let (state, depth) = found[next];
+        for action in &space.states[state].actions {
+            if let Target::State(to) = action.to {
+                add(&mut found, to, depth + 1);
+            }
+        }
+        next += 1;
+    }
+    found
+}
+
+/// The reflexive transitive closure, by Floyd-Warshall.
+pub fn closure(space: &ExplicitSpace, allowed: impl Fn(&Action) -> bool) -> Vec<Vec<bool>> {
+    let len = space.states.len();
+    let mut reaches = vec![vec![false; len]; len];
+    for (n, state) in space.states.iter().enumerate() {
+        reaches[n][n] = true;
+        for action in state.actions.iter().filter(|action| allowed(action)) {
+            if let Target::State(to) = action.to {
+                reaches[n][to] = true;
+            }
+        }
+    }
+    for by in 0..len {
+        for from in 0..len {
+            for to in 0..len {
+                reaches[from][to] |= reaches[from][by] && reaches[by][to];
+            }
+        }
+    }
+    reaches
+}
+
+pub fn exists(action: &Action, scope: Scope) -> bool {
+    match action.to {
+        Target::State(_) => true,
+        Target::Same => !scope.skip_no_ops,
+        Target::Outside => !scope.closed,
+    }
+}
+
+/// Where an action leads, if it leads to a state.
+pub fn target(from: usize, action: &Action) -> Option<usize> {
+    match action.to {
+        Target::State(to) => Some(to),
+        Target::Same => Some(from),
+        Target::Outside => None,
+    }
+}
+
+/// A negated liveness property.
+pub struct Query<'a> {
+    pub scope: Scope,
+    pub fair: &'a [usize],
+    pub changing: bool,
+    /// Where the violating suffix may start.
+    pub begins: &'a dyn Fn(usize) -> bool,
+    pub avoids_red: bool,
+    /// Whether a state without RED must recur.
+    pub lacks_red: bool,
+}
+
+impl Query<'_> {
+    pub fn is_red(space: &ExplicitSpace, state: usize) -> bool {
+        space.states[state].hits & 1 << RED != 0
+    }
+
+    fn allows(&self, space: &ExplicitSpace, state: usize) -> bool {
+        !(self.avoids_red && Self::is_red(space, state))
+    }
+
+    /// The distance to each state that a violating suffix can reach, by relaxation to a fixpoint.
+    pub fn distances(&self, space: &ExplicitSpace) -> Vec<Option<usize>> {
+        let mut distances = vec![None; space.states.len()];
+        for (state, depth) in breadth_first(space) {
+            if (self.begins)(state) && self.allows(space, state) {
+                distances[state] = Some(depth);
+            }
+        }
+        loop {
+            let before = distances.clone();
+            for (n, state) in space.states.iter().enumerate() {
+                for to in state.actions.iter().filter_map(|action| target(n, action)) {
+                    if let Some(next) = distances[n].map(|depth| depth + 1)
+                        && self.allows(space, to)
+                        && distances[to].is_none_or(|known| next < known)
+                    {
+                        distances[to] = Some(next);
+                    }
+                }
+            }
+            if before == distances {
+                return distances;
+            }
+        }
+    }
+
+    /// Whether a run that repeats just these states, with all actions among them, is a violation.
+    pub fn is_violation(&self, space: &ExplicitSpace, states: &[usize]) -> bool {
+        let inside = |n: usize| {
+            let all = space.states[n].actions.iter().filter(|action| exists(action, self.scope));
+            all.filter_map(move |action| target(n, action).map(|to| (action, to)))
+                .filter(|(_, to)| states.contains(to))
+        };
+        let has_edge = states.iter().any(|n| inside(*n).next().is_some());
+        // Strongly connected: the first state reaches all, and all reach the first.
+        let mut reached = vec![states[0]];
+        let mut reaching = vec![states[0]];
+        for _ in states {
+            for &n in states {
+                for (_, to) in inside(n) {
+                    if reached.contains(&n) && !reached.contains(&to) {
+                        reached.push(to);
+                    }
+                    if reaching.contains(&to) && !reaching.contains(&n) {
+                        reaching.push(n);
+                    }
+                }
+            }
+        }
+        let connected = reached.len() == states.len() && reaching.len() == states.len();
+        let counts = |n: usize, action: &Action| {
+            exists(action, self.scope) && !(self.changing && target(n, action) == Some(n))
+        };
+        let fair = self.fair.iter().all(|kind| {
+            let taken = |n: &usize| inside(*n).any(|(a, _)| a.kind == *kind && counts(*n, a));
+            let without = |n: &usize| {
+                !space.states[*n].actions.iter().any(|a| a.kind == *kind && counts(*n, a))
+            };
+            states.iter().any(taken) || states.iter().any(without)
+        });
+        let lacks = !self.lacks_red || states.iter().any(|n| !Self::is_red(space, *n));
+        has_edge && connected && fair && lacks
+    }
+
+    /// The length of the shortest stem of a violation, by trying every set of states.
+    pub fn nearest_violation(&self, space: &ExplicitSpace) -> Option<usize> {
+        let distances = self.distances(space);
+        let able: Vec<usize> = (0..distances.len()).filter(|n| distances[*n].is_some()).collect();
+        let ends = able.iter().filter(|n| {
+            let ended = !space.states[**n].actions.iter().any(|a| exists(a, self.scope));
+            ended && (!self.lacks_red || !Self::is_red(space, **n))
+        });
+        let mut nearest = ends.filter_map(|n| distances[*n]).min();
+        for set in 1_usize..1 << able.len() {
+            let states: Vec<usize> =
+                (0..able.len()).filter(|n| set & 1 << n != 0).map(|n| able[n]).collect();
+            let distance = states.iter().filter_map(|n| distances[*n]).min();
+            if distance < nearest.or(Some(usize::MAX)) && self.is_violation(space, &states) {
+                nearest = distance;
+            }
+        }
+        nearest
+    }
+}

@@ -1,16 +1,16 @@
-//! A rule of one's own in the place of one of klog's, and the shortest way to what it loses.
+//! Replaces one of klog's rules with a custom one, and prints the shortest path to data loss.
 //!
-//! `cargo run --example own_rule`; docs/your-own-rule.md says what it prints, and why.
+//! Run it with `cargo run --example own_rule`; docs/extending.md explains the output.
 
 use klog_model::protocol::Protocol;
 use klog_model::report::{Job, Report, run};
 use klog_model::rules::isr::{Join, joins};
-use klog_model::search::{Asked, Files, Limits};
+use klog_model::search::{Checks, Files, Limits};
 use klog_model::text;
 use klog_trace::Acks;
 use klog_trace::trace::Bounds;
 
-/// The rule: who lacks one committed record is near enough to be in sync.
+/// The rule: a follower that lacks one committed record is close enough to join the ISR.
 fn joins_within_one(join: Join) -> bool {
     joins(Join { hw: join.hw.saturating_sub(1), ..join })
 }
@@ -20,18 +20,19 @@ fn bounds() -> Bounds {
     Bounds { records: 1, acks: vec![Acks::All], lag_checks: 1, moves: 1, ..Bounds::NOTHING }
 }
 
-/// Searches the scenario under a protocol, and says what was found and how far it came.
+/// Checks the scenario under a protocol, and prints the result.
 fn search(protocol: Protocol, limits: &Limits) -> Report {
     let job = Job {
         scenario: "one-laggard".into(),
         protocol,
         bounds: bounds(),
         only: None,
-        asked: Asked::Safety,
+        asked: Checks::Safety,
         symmetry: false,
         expected: None,
     };
-    let report = run(&job, limits, &Files::default()).expect("a search without files begins");
+    let report =
+        run(&job, limits, &Files::default()).expect("a search without files always starts");
     println!("{} under {}", report.scenario, text::protocol(&report));
     println!("  {}", text::findings(&report));
     println!("  {}: {} states", text::verdict(&report), text::thousands(report.unique));
@@ -46,6 +47,6 @@ fn main() {
     let report = search(own(), &everything);
 
     let lost = report.violated().find(|row| row.id == "committed-survives");
-    let way = lost.and_then(|row| row.told.as_ref()).expect("the rule loses a record");
-    print!("\nThe shortest way to lose a committed record:\n\n{}", text::path(way));
+    let path = lost.and_then(|row| row.told.as_ref()).expect("the rule loses a record");
+    print!("\nThe shortest path that loses a committed record:\n\n{}", text::path(path));
 }

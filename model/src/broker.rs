@@ -4,8 +4,8 @@ use klog_trace::action::Node;
 use klog_trace::view::{Flushing, Life, Role};
 use klog_trace::{BrokerView, EpochStart, Image, Message, Record};
 
-use crate::node::{Applied, Event, NodeActor, Sends, id};
-use crate::rules::{AnswerTaken, Rules, Trigger};
+use crate::node::{Event, LastImage, NodeActor, Outbox, id};
+use crate::rules::{LastResponse, Rules, Trigger};
 
 pub mod follower;
 pub mod isr;
@@ -13,7 +13,7 @@ pub mod leader;
 
 /// A broker that has applied the first metadata record: broker 1 leads in epoch 0, every other
 /// one follows it and has sent its first fetch. The same under every protocol.
-pub fn initial(actor: &NodeActor, me: Node, out: &mut Sends) -> BrokerView {
+pub fn initial(actor: &NodeActor, me: Node, out: &mut Outbox) -> BrokerView {
     let mut broker = BrokerView {
         life: Life::Up,
         broker_epoch: me,
@@ -35,14 +35,14 @@ pub fn initial(actor: &NodeActor, me: Node, out: &mut Sends) -> BrokerView {
     broker
 }
 
-/// One reaction.
+/// Handles one event.
 pub fn on_event(
     actor: &NodeActor,
     me: Node,
     broker: &mut BrokerView,
     src: Node,
     event: Event,
-    out: &mut Sends,
+    out: &mut Outbox,
 ) {
     match event {
         Event::Peer(message) => on_message(actor, me, broker, src, &message, out),
@@ -51,19 +51,19 @@ pub fn on_event(
         Event::Produce { acks, value, .. } => {
             leader::produce(actor, me, broker, acks, value, out);
         }
-        Event::Verdict => leader::verdict(actor, broker, out),
+        Event::Verdict => leader::complete_delayed_produces(actor, broker, out),
         Event::TimeOut => leader::time_out(actor, broker, out),
         Event::LagCheck => isr::shrink(actor, me, broker, out),
         Event::Tick => {
             isr::shrink(actor, me, broker, out);
-            isr::try_hw(actor, me, broker, Trigger::Tick);
+            isr::maybe_advance_hw(actor, me, broker, Trigger::Tick);
         }
         Event::ClockJump => isr::age(broker, |_| false),
         Event::ClockSetback => isr::age(broker, actor.rules.recent_after_setback),
         Event::Resend => isr::resend(actor, me, broker, out),
         Event::Crash => die(actor, broker, Life::Crashed, leo(broker)),
         Event::PowerLoss { keep } => {
-            // The marker of a clean stop is on the disk, whatever else is not.
+            // The clean shutdown marker is durable, even if part of the log is not.
             let stopped = broker.life == Life::Stopped;
             let life = if stopped { Life::Stopped } else { Life::PowerLost };
             die(actor, broker, life, keep);
@@ -80,7 +80,7 @@ pub fn on_event(
         }
         Event::Restart => {
             broker.flushing = None;
-            // D3: the marker is read, and gone before anything else is.
+            // D3: the marker is read and removed first.
             let marker = (broker.life == Life::Stopped).then_some(broker.broker_epoch);
             broker.life = Life::Up;
             let hw = (actor.rules.hw_at_restart)(broker.hw_checkpoint, leo(broker));
@@ -97,13 +97,13 @@ pub fn on_event(
     }
 }
 
-/// The connections to and from a node broke: what was asked there is asked again, at once by a
-/// follower, later by a leader (R4).
-fn disconnected(actor: &NodeActor, broker: &mut BrokerView, from: Node, out: &mut Sends) {
+/// The connections to a node broke. A follower retries its fetch immediately, a leader its proposal
+/// in a later step (R4).
+fn disconnected(actor: &NodeActor, broker: &mut BrokerView, from: Node, out: &mut Outbox) {
     if from == 0 {
         isr::lose_proposal(actor, broker);
     } else if matches!(broker.role, Role::Follower { leader: Some(leader), .. } if leader == from) {
-        follower::ask(actor, broker, AnswerTaken::None, out);
+        follower::send_request(actor, broker, LastResponse::None, out);
     }
 }
 
@@ -113,13 +113,13 @@ fn on_message(
     broker: &mut BrokerView,
     src: Node,
     message: &Message,
-    out: &mut Sends,
+    out: &mut Outbox,
 ) {
     match *message {
         Message::Fetch { epoch, offset, last_epoch, broker_epoch, log_start } => {
             let fetch = leader::Fetch { epoch, offset, last_epoch, broker_epoch, log_start };
-            let answer = leader::fetch(actor, me, broker, src, fetch, out);
-            out.send(id(src), Event::Peer(answer.into()));
+            let response = leader::fetch(actor, me, broker, src, fetch, out);
+            out.send(id(src), Event::Peer(response.into()));
         }
         Message::FetchAnswer {
             of_epoch,
@@ -131,15 +131,15 @@ fn on_message(
             diverging,
         } => {
             let of = EpochStart { epoch: of_epoch, offset: of_offset };
-            let answer = follower::Answer { of, error, hw, log_start, records, diverging };
-            follower::fetch_answer(actor, broker, src, &answer, out);
+            let response = follower::FetchResponse { of, error, hw, log_start, records, diverging };
+            follower::on_fetch_response(actor, broker, src, &response, out);
         }
         Message::EpochEnd { epoch, asked } => {
-            let answer = leader::epoch_end(actor, broker, epoch, asked);
-            out.send(id(src), Event::Peer(answer.into()));
+            let response = leader::epoch_end(actor, broker, epoch, asked);
+            out.send(id(src), Event::Peer(response.into()));
         }
         Message::EpochEndAnswer { of_epoch, error, end } => {
-            follower::epoch_end_answer(actor, broker, src, (of_epoch, error, end), out);
+            follower::on_epoch_end_response(actor, broker, src, (of_epoch, error, end), out);
         }
         Message::AlterPartitionAnswer {
             of_leader_epoch,
@@ -150,71 +150,71 @@ fn on_message(
             ..
         } => {
             let of = (of_leader_epoch, of_partition_epoch);
-            isr::alter_partition_answer(actor, me, broker, of, error, partition_epoch, isr);
+            isr::on_alter_partition_response(actor, me, broker, of, error, partition_epoch, isr);
         }
-        Message::AlterPartition { .. } => unreachable!("only the controller is asked"),
+        Message::AlterPartition { .. } => unreachable!("only the controller receives it"),
     }
 }
 
-/// Applies an image as a change of the one before: the partition first, then the minimum.
+/// Applies an image as a delta to the previous one: the partition first, then the min ISR.
 fn apply_delta(
     actor: &NodeActor,
     me: Node,
     broker: &mut BrokerView,
-    before: Applied,
+    before: LastImage,
     image: &Image,
-    out: &mut Sends,
+    out: &mut Outbox,
 ) {
     let rules = &actor.rules;
     let falls = image.min_isr < before.min_isr;
-    let heeds = if falls { rules.heeds_lower_min_isr } else { rules.heeds_higher_min_isr };
-    // A new life loads its log with the configuration of its first image.
-    let min_isr = if heeds() || broker.role == Role::None { image.min_isr } else { before.min_isr };
+    let applies_now = if falls { rules.heeds_lower_min_isr } else { rules.heeds_higher_min_isr };
+    // A restarted broker loads its log with the configuration of its first image.
+    let min_isr =
+        if applies_now() || broker.role == Role::None { image.min_isr } else { before.min_isr };
     let changed = image.partition_epoch != before.partition_epoch;
     let changed = (!(rules.reads_whole_image)()).then_some(changed);
     apply_metadata(actor, me, broker, &Image { min_isr, ..image.clone() }, changed, out);
-    // Who applies the parts of a delta in turn is done with the partition, produces included.
+    // The partition change, delayed produces included, completes before the new min ISR applies.
     if changed.is_some() && min_isr != image.min_isr {
-        leader::verdict(actor, broker, out);
+        leader::complete_delayed_produces(actor, broker, out);
     }
-    leader::learn_brokers(broker, image);
+    leader::apply_broker_states(broker, image);
 }
 
-/// Applies the newest of a run of metadata records (M6): sections 11 and 12. `changed` says whether
-/// they change the partition, where a broker goes by that.
+/// M6: applies the last image of a batch of metadata records. `changed` is whether the batch
+/// changes the partition; `None` if the rules do not depend on that.
 fn apply_metadata(
     actor: &NodeActor,
     me: Node,
     broker: &mut BrokerView,
     image: &Image,
     changed: Option<bool>,
-    out: &mut Sends,
+    out: &mut Outbox,
 ) {
     let newer = broker.role.epoch().is_none_or(|mine| image.leader_epoch > mine);
-    if newer && !(image.leader == Some(me) && leader::goes_on(actor, broker)) {
+    if newer && !(image.leader == Some(me) && leader::continues(actor, broker)) {
         leader::resign(actor, broker, out);
     }
     let settles = (actor.rules.settles)(image.partition_epoch, broker.partition_epoch);
     let settles = settles && changed != Some(false);
-    let mut news_of_brokers = false;
+    let mut brokers_changed = false;
     if image.leader == Some(me) {
         if newer {
-            leader::take_over(actor, me, broker, image);
+            leader::become_leader(actor, me, broker, image);
         } else if settles {
-            leader::learn_isr(broker, image);
+            leader::apply_isr(broker, image);
         }
-        news_of_brokers = leader::learn_brokers(broker, image);
+        brokers_changed = leader::apply_broker_states(broker, image);
     } else if newer {
         follower::follow(actor, broker, image, out);
     }
     let registered = newer || image.partition_epoch > broker.partition_epoch;
-    // L1: an answer to a proposal may have told more than this record does. What it says of the
-    // brokers is news all the same.
+    // L1: an AlterPartition response may be ahead of this record, whose broker states still apply.
     broker.partition_epoch = broker.partition_epoch.max(image.partition_epoch);
     if registered || settles && changed == Some(true) {
-        isr::try_hw(actor, me, broker, Trigger::Registration);
-    } else if news_of_brokers {
-        isr::try_hw(actor, me, broker, Trigger::Brokers);
+        isr::maybe_advance_hw(actor, me, broker, Trigger::Registration);
+    } else if brokers_changed {
+        isr::maybe_advance_hw(actor, me, broker, Trigger::Brokers);
     }
 }
 
@@ -223,8 +223,7 @@ pub fn leo(broker: &BrokerView) -> u8 {
     broker.log.len() as u8
 }
 
-/// Cache rule `assign` (G2): a new epoch begins at `offset`; entries that contradict it
-/// are dropped.
+/// G2: caches that `epoch` starts at `offset`, and drops conflicting entries.
 pub(crate) fn assign(cache: &mut Vec<EpochStart>, epoch: u8, offset: u8) {
     if cache.last().is_some_and(|last| last.epoch == epoch && last.offset <= offset) {
         return;
@@ -235,8 +234,8 @@ pub(crate) fn assign(cache: &mut Vec<EpochStart>, epoch: u8, offset: u8) {
     cache.push(EpochStart { epoch, offset });
 }
 
-/// Appends records as they are; each new epoch gets its entry (G2). They are written over what
-/// was cut off there and may still be on the disk.
+/// Appends records, caching each new epoch (G2). They overwrite any truncated records that are
+/// still on disk.
 fn append(broker: &mut BrokerView, records: &[Record]) {
     let over = records.len().min(broker.cut_off.len());
     broker.cut_off.drain(..over);
@@ -247,35 +246,34 @@ fn append(broker: &mut BrokerView, records: &[Record]) {
     }
 }
 
-/// T6: cuts the log, for good.
-fn cut(actor: &NodeActor, broker: &mut BrokerView, to: u8) {
-    let off = broker.log.get(usize::from(to)..).unwrap_or_default();
-    if !off.is_empty() && !(actor.rules.cut_is_durable)() {
-        broker.cut_off = [off, &broker.cut_off].concat();
+/// T6: a follower's truncation. If it is not durable, the removed records stay on disk.
+fn truncate(actor: &NodeActor, broker: &mut BrokerView, to: u8) {
+    let removed = broker.log.get(usize::from(to)..).unwrap_or_default();
+    if !removed.is_empty() && !(actor.rules.cut_is_durable)() {
+        broker.cut_off = [removed, &broker.cut_off].concat();
     }
-    truncate(actor, broker, to);
+    shorten_log(actor, broker, to);
 }
 
-/// T6: cuts the log to `to` records, and its cache with it. The high watermark follows the log end
-/// down, and so does the log start.
-fn truncate(actor: &NodeActor, broker: &mut BrokerView, to: u8) {
+/// T6: shortens the log and the epoch cache to `to`, and caps the high watermark and the log start.
+fn shorten_log(actor: &NodeActor, broker: &mut BrokerView, to: u8) {
     let end = leo(broker);
     let to = to.min(end);
     broker.log.truncate(usize::from(to));
-    cut_flush(broker, to);
+    cap_flush(broker, to);
     broker.epochs = (actor.rules.cut_cache)(std::mem::take(&mut broker.epochs), to, end);
     broker.hw = broker.hw.min(to);
     broker.log_start = broker.log_start.min(to);
 }
 
-/// T6: what a flush that runs has flushed from `to` on is gone.
-fn cut_flush(broker: &mut BrokerView, to: u8) {
+/// T6: a flush in progress no longer covers the offsets from `to` on.
+fn cap_flush(broker: &mut BrokerView, to: u8) {
     if let Some(flush) = &mut broker.flushing {
         flush.uncut = flush.uncut.min(to);
     }
 }
 
-/// Forgets the records below `start`; the epoch that covers it begins there.
+/// Deletes the records below `start`; the epoch that covers it now starts there.
 fn delete(broker: &mut BrokerView, start: u8) {
     broker.log_start = start;
     broker.log[..usize::from(start)].fill(Record::DELETED);
@@ -287,31 +285,32 @@ fn delete(broker: &mut BrokerView, start: u8) {
 }
 
 /// T7: drops everything; the log begins and ends at `start`, and all below it was committed.
-fn begin_anew(broker: &mut BrokerView, start: u8) {
+fn truncate_fully(broker: &mut BrokerView, start: u8) {
     broker.log = vec![Record::DELETED; start.into()];
     broker.epochs.clear();
     broker.cut_off.clear();
-    cut_flush(broker, start);
+    cap_flush(broker, start);
     (broker.log_start, broker.hw) = (start, start);
 }
 
-/// D3: a broker that stops flushes its log, if the flush that ran does not say that all of it is on
-/// the disk. Gives that flush if it said so and some was cut and written anew since.
+/// D3: a clean shutdown skips its final flush if the last one claims to cover the whole log.
+/// Returns that flush if the claim is wrong, because offsets were truncated and rewritten since.
 fn not_flushed(actor: &NodeActor, broker: &BrokerView) -> Option<Flushing> {
-    let says_all = |flush: &Flushing| (actor.rules.flushed)(flush.upto, flush.uncut) >= leo(broker);
-    broker.flushing.filter(says_all).filter(|flush| flush.uncut < leo(broker))
+    let claims_all =
+        |flush: &Flushing| (actor.rules.flushed)(flush.upto, flush.uncut) >= leo(broker);
+    broker.flushing.filter(claims_all).filter(|flush| flush.uncut < leo(broker))
 }
 
-/// The process ends: all that is not on disk is gone, and of the log `keep` records are left. The
-/// state is what the next start finds, which drops epoch entries at or past the log end (D5), and
-/// takes whatever is valid behind the log's end, if anything was left there (B77): also after a
-/// clean stop, since nothing on the disk says that it was cut off. A log
-/// that is left shorter than its start is empty there.
+/// The process ends: volatile state is lost, and `keep` records survive (at least the log start).
+///
+/// The result is the state after recovery, which drops epoch entries at or past the log end (D5).
+/// It also restores truncated records that are still on disk (B77), even after a clean shutdown,
+/// since nothing on disk marks them as truncated.
 fn die(actor: &NodeActor, broker: &mut BrokerView, life: Life, keep: u8) {
     let keep = keep.max(broker.log_start);
     let left = std::mem::take(&mut broker.cut_off);
     let is_whole = keep == leo(broker);
-    truncate(actor, broker, keep);
+    shorten_log(actor, broker, keep);
     broker.epochs.retain(|e| e.offset < keep);
     if is_whole {
         append(broker, &left);
@@ -327,4 +326,134 @@ fn die(actor: &NodeActor, broker: &mut BrokerView, life: Life, keep: u8) {
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use std::borrow::Cow;
+    use std::sync::Arc;
+
+    use klog_trace::trace::{Bounds, Clock};
+    use klog_trace::view::{Outcome, Proposal, Role};
+    use klog_trace::{Acks, BrokerView, Message, Record};
+    use stateright::actor::{Actor, Out};
+
+    use crate::fault::Fault;
+    use crate::node::{Event, NodeActor, NodeState, id};
+    use crate::protocol::Protocol;
+    use crate::rules::Rules;
+
+    fn leader_of_three() -> (NodeActor, NodeState) {
+        let policy = Bounds::NOTHING.policy();
+        let actor = NodeActor {
+            rules: Rules::correct(),
+            min_isr: 2,
+            policy,
+            clock: Clock::Slow,
+            brokers: 3,
+        };
+        let state = actor.on_start(id(1), &None, &mut Out::new());
+        (actor, state)
+    }
+
+    fn react(actor: &NodeActor, state: &mut NodeState, from: u8, event: Event) {
+        let mut cow = Cow::Borrowed(&*state);
+        actor.on_msg(id(1), &mut cow, id(from), event, &mut Out::new());
+        let new = cow.into_owned();
+        *state = new;
+    }
+
+    /// A fetch from an empty log.
+    fn fetch(epoch: u8, broker_epoch: u8) -> Event {
+        let (offset, last_epoch, log_start) = (0, None, 0);
+        Event::Peer(Arc::new(Message::Fetch { epoch, offset, last_epoch, broker_epoch, log_start }))
+    }
+
+    fn broker(state: &NodeState) -> &BrokerView {
+        match state {
+            NodeState::Broker(broker) => broker,
+            _ => panic!("b1 is a broker"),
+        }
+    }
+
+    /// L1: metadata older than an AlterPartition response must not lower the partition epoch, or
+    /// the next record cancels a newer proposal and the high watermark runs ahead.
+    #[test]
+    fn stale_metadata_changes_nothing() {
+        let (actor, mut state) = leader_of_three();
+        let image = crate::controller::initial(&actor).image;
+        let produce = Event::Produce { to: 1, acks: Acks::All, value: 1 };
+        react(&actor, &mut state, 4, produce);
+        react(&actor, &mut state, 1, Event::LagCheck);
+        let accepted = |of, isr: Vec<u8>| {
+            Event::Peer(Arc::new(Message::AlterPartitionAnswer {
+                of_leader_epoch: 0,
+                of_partition_epoch: of,
+                error: 0,
+                leader_epoch: 0,
+                partition_epoch: of + 1,
+                isr,
+            }))
+        };
+        react(&actor, &mut state, 0, accepted(0, vec![1]));
+        react(&actor, &mut state, 2, fetch(0, 2));
+        react(&actor, &mut state, 0, accepted(1, vec![1, 2]));
+        react(&actor, &mut state, 3, fetch(0, 3));
+        let before = broker(&state).clone();
+        assert_eq!(before.partition_epoch, 2);
+        for (partition_epoch, isr) in [(1, vec![1]), (2, vec![1, 2])] {
+            let late = klog_trace::Image { partition_epoch, isr, ..image.clone() };
+            react(&actor, &mut state, 0, Event::Metadata(late.into()));
+            assert_eq!(*broker(&state), before, "partition epoch {partition_epoch}");
+        }
+        let Role::Leader { pending, .. } = &broker(&state).role else { panic!("b1 leads") };
+        let isr = vec![(1, Some(1)), (2, Some(2)), (3, Some(3))];
+        assert_eq!(*pending, Some(Proposal { isr, outcome: Outcome::Open }));
+    }
+
+    /// S3: no new proposal while one is in flight, even if metadata has cleared it.
+    #[test]
+    fn a_cleared_proposal_holds_the_slot_until_its_response() {
+        let (actor, mut state) = leader_of_three();
+        let image = crate::controller::initial(&actor).image;
+        react(&actor, &mut state, 4, Event::Produce { to: 1, acks: Acks::Leader, value: 1 });
+        react(&actor, &mut state, 1, Event::LagCheck);
+        assert_eq!(broker(&state).proposed_at, Some((0, 0)));
+        let settled = klog_trace::Image { partition_epoch: 1, isr: vec![1, 2], ..image };
+        react(&actor, &mut state, 0, Event::Metadata(settled.into()));
+        react(&actor, &mut state, 1, Event::LagCheck);
+        let Role::Leader { pending, .. } = &broker(&state).role else { panic!("b1 leads") };
+        assert_eq!((pending, broker(&state).proposed_at), (&None, Some((0, 0))));
+    }
+
+    /// F6 (KAFKA-8400).
+    #[test]
+    fn only_a_broken_leader_forgets_a_log_end_when_a_fetch_fails() {
+        for (faults, known) in [(&[][..], Some(0)), (&[Fault::FailedReadUpdatesProgress], None)] {
+            let (mut actor, mut state) = leader_of_three();
+            actor.rules = Protocol::klog_with(faults).rules();
+            react(&actor, &mut state, 2, fetch(0, 2));
+            react(&actor, &mut state, 2, fetch(1, 2));
+            let Role::Leader { followers, .. } = &broker(&state).role else { panic!("b1 leads") };
+            assert_eq!(followers[0].leo, known, "{faults:?}");
+        }
+    }
+
+    /// B77: truncated records that are still on disk reappear, however the process ended.
+    #[test]
+    fn a_non_durable_truncation_is_undone_by_any_restart() {
+        let record = Record { epoch: 0, value: 7 };
+        for event in [Event::Crash, Event::Stop, Event::PowerLoss { keep: 0 }] {
+            let (actor, state) = leader_of_three();
+            let truncated = BrokerView { cut_off: vec![record], ..broker(&state).clone() };
+            let mut state = NodeState::Broker(truncated);
+            react(&actor, &mut state, 1, event.clone());
+            assert_eq!(broker(&state).log, [record], "{event:?}");
+        }
+    }
+
+    /// KAFKA-15221: the two reads differ only if they see different incarnations.
+    #[test]
+    fn two_reads_use_the_stale_leo_only_across_a_restart() {
+        let joins_at = Protocol::klog_with(&[Fault::EligibilityInTwoReads]).rules().joins_at;
+        assert_eq!(joins_at(Some(5), Some(1), false), Some(5));
+        assert_eq!(joins_at(Some(5), Some(1), true), Some(1));
+    }
+}

@@ -1,4 +1,4 @@
-//! The traces that are committed: which path of which protocol in which scenario.
+//! The catalogue of committed traces: which path, under which protocol, in which scenario.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
@@ -10,7 +10,7 @@ use klog_trace::trace::Bounds;
 use klog_trace::{Action, Trace};
 
 use crate::bfs::Bfs;
-use crate::fault::{Caught, Fault};
+use crate::fault::{Detection, Fault};
 use crate::protocol::Protocol;
 use crate::record::{Purpose, diverges_at, record, record_corrected};
 use crate::scenario::{self, Scenario, Suite};
@@ -18,70 +18,69 @@ use crate::scripts;
 use crate::search::{Goal, Limits, search};
 use crate::system::System;
 
-/// A path to be recorded. A counterexample stands twice: as it was found, and as the same script
-/// under the correct rules.
+pub use crate::deprecated::catalogue::*;
+
+/// A path to record. A counterexample yields two traces: as found, and as the same actions under
+/// the correct rules.
 #[derive(Clone, Debug)]
-pub struct Wanted {
-    /// The file's name without its ending; the corrected one's ends with `-corrected`.
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Entry {
+    /// The file stem; the trace under the correct rules adds `-corrected`.
     pub name: String,
-    /// The scenario.
     pub scenario: &'static str,
-    /// Where the path comes from.
-    pub path: PathOf,
-    /// The protocol.
+    pub path: PathSource,
     pub protocol: Protocol,
     /// The property to violate, or the witness to show.
     pub row: &'static str,
 }
 
-/// A trace and where it belongs.
+/// A recorded trace with its file name.
 #[derive(Clone, Debug)]
-pub struct Recorded {
-    /// Its path below the folder of traces.
+#[expect(missing_docs, reason = "the names say it")]
+pub struct TraceFile {
+    /// Relative to the folder of traces.
     pub file: String,
-    /// The trace.
     pub trace: Trace,
 }
 
 /// Where a path comes from.
 #[derive(Clone, Debug)]
-pub enum PathOf {
+pub enum PathSource {
     /// The shortest one that a search of the scenario finds.
     Search,
-    /// The steps of a public report, one by one, within bounds of their own.
+    /// The steps of a public bug report, with their own bounds.
     Script(Bounds, Vec<Action>),
 }
 
-/// Counterexamples found by a search: name, scenario, protocol, property. One for each fault, as
-/// its row says, and further ones of public reports.
+/// Counterexamples found by a search: name, scenario, protocol, goal. One for each detected fault,
+/// and a few for public reports.
 fn searched() -> Vec<(&'static str, &'static str, Protocol, Goal)> {
     let of_fault = |fault: &Fault| {
-        // What a broker shows to consumers is no part of a trace.
-        if matches!(fault, Fault::ServeConsumerPastHw | Fault::EndOffsetBelowEpochStart) {
+        if !fault.shows_in_traces() {
             return None;
         }
         let info = fault.info();
         let (faults, scenario, goal) = match info.caught {
-            Caught::By(scenario, goal, _) => (vec![*fault], scenario, goal),
-            Caught::With(other, scenario, goal, _) => (vec![*fault, other], scenario, goal),
-            Caught::Never(..) => return None,
+            Detection::By(scenario, goal, _) => (vec![*fault], scenario, goal),
+            Detection::With(other, scenario, goal, _) => (vec![*fault, other], scenario, goal),
+            Detection::Never(..) => return None,
         };
         Some((info.name, scenario, Protocol::klog_with(&faults), goal))
     };
-    let rung = |name| Protocol::by_name(name).expect("a rung of the ladder");
+    let version = |name| Protocol::by_name(name).expect("a version in the ladder");
     let exact = Protocol::klog_with(&[Fault::EpochLookupExact]);
     let mut searched: Vec<_> = Fault::ALL.iter().filter_map(of_fault).collect();
     searched.extend([
         (
             "kip101-scenario-1",
             "one-crash",
-            rung("kafka-0.10"),
+            version("kafka-0.10"),
             Goal::Violate(Property::CommittedSurvives),
         ),
         (
             "kip101-scenario-2",
             "both-lose-power",
-            rung("kafka-0.10"),
+            version("kafka-0.10"),
             Goal::Violate(Property::LogsMatch),
         ),
         ("kip279-a-b-a", "fast-failover", exact, Goal::Violate(Property::LogsMatch)),
@@ -89,47 +88,47 @@ fn searched() -> Vec<(&'static str, &'static str, Protocol, Goal)> {
     searched
 }
 
-/// How many scenarios have their shortest path to a witness recorded: the first that show it.
-const OF_EACH_WITNESS: usize = 3;
+/// A witness is recorded in this many standard scenarios: the first that show it.
+const TRACES_PER_WITNESS: usize = 3;
 
 /// Everything that is recorded and committed.
-pub fn catalogue() -> Vec<Wanted> {
-    let mut wanted = Vec::new();
+pub fn catalogue() -> Vec<Entry> {
+    let mut entries = Vec::new();
     for (name, scenario, protocol, goal) in searched() {
         let (name, row) = (name.to_owned(), goal.row().0);
-        wanted.push(Wanted { name, scenario, path: PathOf::Search, protocol, row });
+        entries.push(Entry { name, scenario, path: PathSource::Search, protocol, row });
     }
     for (name, protocol, row, bounds, script) in scripts::scripts() {
-        let (name, path) = (name.to_owned(), PathOf::Script(bounds, script));
-        wanted.push(Wanted { name, scenario: "script", path, protocol, row });
+        let (name, path) = (name.to_owned(), PathSource::Script(bounds, script));
+        entries.push(Entry { name, scenario: "script", path, protocol, row });
     }
     let mut recorded: BTreeMap<Witness, usize> = BTreeMap::new();
     let is_small = |scenario: &Scenario| scenario.suite == Suite::Ci;
     let (small, large): (Vec<_>, Vec<_>) = scenario::scenarios().into_iter().partition(is_small);
     for scenario in small.into_iter().chain(large) {
-        // Of the large ones, what no other shows.
-        let most = if is_small(&scenario) { OF_EACH_WITNESS } else { 1 };
+        // Large scenarios contribute only witnesses that no other scenario shows.
+        let limit = if is_small(&scenario) { TRACES_PER_WITNESS } else { 1 };
         for witness in scenario.witnesses {
             let times = recorded.entry(witness).or_default();
-            if *times >= most {
+            if *times >= limit {
                 continue;
             }
             *times += 1;
-            wanted.push(Wanted {
+            entries.push(Entry {
                 name: format!("{}-{}", scenario.name, witness.id()),
                 scenario: scenario.name,
-                path: PathOf::Search,
+                path: PathSource::Search,
                 protocol: Protocol::klog(),
                 row: witness.id(),
             });
         }
     }
-    wanted
+    entries
 }
 
-/// Lengthens the path to a state from which something is lost until the broken rule shows: by the
-/// shortest way, of those the first, among the steps that ought to lead on.
-fn shown(system: &System, progress: Progress, path: &mut Vec<Action>) {
+/// Extends the counterexample to a progress property until it diverges from the correct protocol,
+/// by the first shortest sequence of the actions that should make progress.
+fn extend_to_divergence(system: &System, progress: Progress, path: &mut Vec<Action>) {
     if diverges_at(system, path).is_some() {
         return;
     }
@@ -139,7 +138,7 @@ fn shown(system: &System, progress: Progress, path: &mut Vec<Action>) {
         system.enabled(&row, &mut actions);
         for action in actions.into_iter().filter(|a| progress.by().contains(&a.kind())) {
             let longer = [path.as_slice(), &at.path_with(action)].concat();
-            // What shows may be that the state stays the same.
+            // Check before deduplicating: the divergence may be that the state does not change.
             if diverges_at(system, &longer).is_some() {
                 return Break(longer);
             }
@@ -155,37 +154,37 @@ fn shown(system: &System, progress: Progress, path: &mut Vec<Action>) {
     }
 }
 
-impl Wanted {
+impl Entry {
     /// Finds the path, once, and records it; `None` if there is none.
-    pub fn record(&self) -> Option<Vec<Recorded>> {
+    pub fn record(&self) -> Option<Vec<TraceFile>> {
         let (bounds, path) = match &self.path {
-            PathOf::Script(bounds, script) => (bounds.clone(), script.clone()),
-            PathOf::Search => {
+            PathSource::Script(bounds, script) => (bounds.clone(), script.clone()),
+            PathSource::Search => {
                 let bounds = scenario::by_name(self.scenario)?.bounds;
                 let system = Arc::new(System::new(self.protocol.clone(), bounds.clone()));
                 let goal = Goal::of(self.row)?;
                 let found = search(&system, Some(goal), &Limits::default());
                 let mut path = found.path(goal)?.clone();
                 if let Goal::Lose(progress) = goal {
-                    shown(&system, progress, &mut path);
+                    extend_to_divergence(&system, progress, &mut path);
                 }
                 (bounds, path)
             }
         };
         let system = System::new(self.protocol.clone(), bounds);
         let purpose = |verdict| Purpose { scenario: self.scenario, property: self.row, verdict };
-        let in_folder = |folder, ending, trace| Recorded {
-            file: format!("{folder}/{}{ending}.jsonl", self.name),
+        let in_folder = |folder, suffix, trace| TraceFile {
+            file: format!("{folder}/{}{suffix}.jsonl", self.name),
             trace,
         };
         // The correct protocol's behaviours conform.
-        let own = if self.protocol.is_correct() { "conform" } else { "diverge" };
+        let folder = if self.protocol.is_correct() { "conform" } else { "diverge" };
         Some(match Goal::of(self.row)? {
             Goal::Witness(_) => {
-                vec![in_folder(own, "", record(&system, &path, &purpose("witnessed")))]
+                vec![in_folder(folder, "", record(&system, &path, &purpose("witnessed")))]
             }
             Goal::Violate(_) | Goal::Lose(_) => vec![
-                in_folder(own, "", record(&system, &path, &purpose("violated"))),
+                in_folder(folder, "", record(&system, &path, &purpose("violated"))),
                 in_folder(
                     "conform",
                     "-corrected",

@@ -1,32 +1,31 @@
-//! A search that tests believe: breadth first, whole states compared whole, no fingerprint.
+//! A reference search for tests: breadth first, comparing whole states instead of fingerprints.
 
 use std::collections::{BTreeSet, VecDeque};
 
-/// What was counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Counts {
     /// Distinct states.
     pub unique: usize,
     /// States generated, the initial one included.
     pub generated: usize,
-    /// Depth of the last state looked at, the initial one counted as 1.
+    /// Depth of the last visited state; the initial state has depth 1.
     pub depth: usize,
 }
 
-/// Looks at every state reachable from `start`, with its depth, until `look` says that it has seen
-/// enough. Two states are one if their keys are.
+/// Visits every state reachable from `start`, with its depth, until `visit` returns false. States
+/// with equal keys are the same state.
 pub fn search<S, K: Ord>(
     start: S,
     key: impl Fn(&S) -> K,
     mut successors: impl FnMut(&S, &mut dyn FnMut(S)),
-    mut look: impl FnMut(&S, usize) -> bool,
+    mut visit: impl FnMut(&S, usize) -> bool,
 ) -> Counts {
     let mut seen = BTreeSet::from([key(&start)]);
     let mut queue = VecDeque::from([(start, 1)]);
     let mut counts = Counts { unique: 0, generated: 1, depth: 0 };
     while let Some((state, depth)) = queue.pop_front() {
         counts.depth = depth;
-        if !look(&state, depth) {
+        if !visit(&state, depth) {
             break;
         }
         successors(&state, &mut |next| {

@@ -1,24 +1,64 @@
-//! The known ways to break the protocol, each by replacing one rule.
+//! The known bugs of the protocol, each as the replacement of a rule.
 //!
-//! To add a fault: one entry in the list below (the compiler asks for each part of it): its name,
-//! the public report, the rule, one sentence, what is put in the rule's place, and what catches it.
+//! To add a fault, add one entry to `faults!` below; no other file of this crate changes:
+//!
+//! ```text
+//! Variant "command-line-name" "public report, or derived (code)" "rule code"
+//!     "what goes wrong, in one sentence"
+//!     By("scenario", Violate(Property), length of the shortest counterexample);
+//!     |r| r.rule = |arguments| broken decision;
+//! ```
+//!
+//! The suite, `check list faults` and the trace catalogue follow from the entry. `check run` with
+//! `--fault` prints the property and the length, and `check record` writes the traces. The same bug
+//! in the real code is a mutant, and goes into `impl/mutated/build/table.rs`.
 
-mod broken;
-mod info;
-
-use klog_trace::Acks;
+use klog_trace::action::Node;
 use klog_trace::progress::Progress::{CanSettle, Served};
 use klog_trace::property::Property::{
     AcknowledgedHonestly, CandidatesComplete, CommittedSurvives, ConsistentRead, EndOffsetKept,
     EpochsOrdered, HwInLog, IsrSound, LeaderHwMonotone, LogsMatch, RefusedWritesNothing,
 };
-use klog_trace::view::Session;
+use klog_trace::view::{Progress, Proposal, Session};
+use klog_trace::{Acks, EpochStart};
 
-use crate::rules::{Checked, Diverged, Fate, Join, follower as f, isr as i};
-use crate::search::Goal::{Lose, Violate};
-use Caught::{By, Never, With};
+use crate::rules::leader::{admits, epoch_end, fence, progress_at_start};
+use crate::rules::{
+    Admission, DivergenceAction, FetchCheck, Join, LastResponse, ProposalFacts, ProposalStatus,
+    Rules, controller, follower, isr,
+};
+use crate::search::Goal::{self, Lose, Violate};
+use Detection::{By, Never, With};
 
-pub use info::{Caught, FaultInfo};
+pub use crate::deprecated::fault::*;
+
+/// A fault's entry in the table.
+#[derive(Clone, Copy, Debug)]
+pub struct FaultInfo {
+    /// The name on the command line.
+    pub name: &'static str,
+    /// Its source: a public report with its codes in [`crate::cases`], or how it was derived.
+    pub report: &'static str,
+    /// The code of the rule it breaks, as in docs/protocol.md.
+    pub rule: &'static str,
+    /// What goes wrong, in one sentence.
+    pub sentence: &'static str,
+    /// Replaces the correct decision with the broken one.
+    pub replace: fn(&mut Rules),
+    /// The suite verifies this.
+    pub caught: Detection,
+}
+
+/// How the model checker detects a fault.
+#[derive(Clone, Copy, Debug)]
+pub enum Detection {
+    /// The scenario, the goal that is hit, and the length of the shortest counterexample.
+    By(&'static str, Goal, usize),
+    /// Like `By`, but only in combination with this other fault.
+    With(Fault, &'static str, Goal, usize),
+    /// Not at all: the scenarios that are exhausted without a violation, and the reason.
+    Never(&'static [&'static str], &'static str),
+}
 
 macro_rules! faults {
     ($($fault:ident $name:literal $report:literal $rule:literal $sentence:literal
@@ -33,7 +73,7 @@ macro_rules! faults {
             /// Every fault.
             pub const ALL: &'static [Self] = &[$(Self::$fault),*];
 
-            /// What there is to say of it.
+            /// The fault's entry in the table.
             pub fn info(self) -> FaultInfo {
                 match self {
                     $(Self::$fault => FaultInfo {
@@ -53,393 +93,399 @@ macro_rules! faults {
 faults! {
     // Truncation and epochs.
     TruncateToHw "truncate-to-hw" "KIP-101, KAFKA-1211 (B01, B02)" "F5, M4"
-        "a follower cuts its log at its own high watermark, which lags"
+        "a follower truncates to its own high watermark, which lags behind the leader's"
         By("fast-failover", Violate(CandidatesComplete), 7);
         |r| {
             r.cut_on_following = |leo, hw| leo.min(hw);
-            // No leader compares epochs, so none can say where logs diverge.
+            // Leaders do not compare epochs, so they cannot report divergence.
             r.diverging = |_, _, _| Ok(None);
         };
     EpochLookupExact "epoch-lookup-exact" "KIP-279, KAFKA-6361 (B03)" "epoch look-up"
-        "the leader answers where a later epoch starts, though it may not have known the asked one"
+        "for an epoch that it never had, a leader reports the start of the next one as its end"
         By("fast-failover", Violate(LogsMatch), 9);
-        |r| r.epoch_end = broken::epoch_end_exact;
+        |r| r.epoch_end = epoch_end_exact;
     NoEpochEntryWithoutRecords "no-epoch-entry-without-records" "KAFKA-7415 (B18)" "L3"
-        "an epoch is remembered only with its first record"
+        "a leader epoch enters the epoch cache only with its first record"
         By("fast-failover", Lose(CanSettle), 3);
         |r| r.begin_epoch = |cache, _, _| cache;
     LookupBelowFirstUndefined "lookup-below-first-undefined" "KAFKA-7415 (B18)" "epoch look-up"
-        "an epoch below the first one known is unknown to the leader"
+        "the leader has no end offset for an epoch older than its first cache entry"
         By("power-loss", Lose(CanSettle), 2);
-        |r| r.epoch_end = broken::epoch_end_undefined_below;
+        |r| r.epoch_end = epoch_end_undefined_below;
     KeepTrailingEntry "keep-trailing-entry" "KAFKA-10706 (B19)" "T6"
-        "a cut at or past the log end leaves an epoch entry without records"
+        "a truncation at or past the log end keeps an epoch entry that has no records"
         By("fast-failover", Lose(CanSettle), 5);
         |r| r.cut_cache = |cache, to, leo| {
-            if to < leo { f::cut_cache(cache, to, leo) } else { cache }
+            if to < leo { follower::truncate_cache(cache, to, leo) } else { cache }
         };
     T5UsesLeaderEnd "t5-uses-leader-end" "derived (T5)" "T5"
-        "a follower that does not know the leader's epoch cuts at the leader's end of it"
+        "a follower that lacks the diverging epoch truncates to the leader's end offset of it"
         By("fast-failover", Lose(CanSettle), 6);
         |r| r.cut_on_diverging = |_, leo, leader| leader.offset.min(leo);
     TruncationBeforeFetch "truncation-before-fetch" "Kafka before KIP-595" "F5, Q1"
-        "a follower asks where its newest epoch ends before it fetches, and never again"
+        "a follower checks for divergence only before its first fetch, not on every fetch"
         With(Fault::UnfencedFetch, "fast-failover", Violate(CandidatesComplete), 10);
         |r| {
             r.asks_first = || true;
             r.diverging = |_, _, _| Ok(None);
         };
     ForgetLastFetchedEpoch "forget-last-fetched-epoch" "KAFKA-15510" "Q5"
-        "an empty answer makes a follower forget its newest epoch"
+        "after an empty response a follower fetches without its last fetched epoch"
         Never(&["fast-failover", "fenced", "power-loss", "re-elected", "three-lag"],
-            "an empty answer has compared the epochs already, and within one epoch of one \
-             leader nothing diverges again");
-        |r| r.last_epoch = broken::last_epoch_forgotten;
+            "the empty response has already validated the epoch, and logs cannot diverge again \
+             within one leader epoch");
+        |r| r.last_epoch = last_epoch_forgotten;
     TruncationNotDurable "truncation-not-durable" "RocketMQ #10666 (B77)" "T6"
-        "what was cut off and not yet written over is back after the process died"
+        "truncated records that were not yet overwritten reappear after a crash"
         By("three-records", Violate(EpochsOrdered), 11);
         |r| r.cut_is_durable = || false;
     FlushResultWithoutEpoch "flush-result-without-epoch" "derived (D3, T6)" "D3"
-        "the result of a flush counts for records that were written over a cut since it began"
+        "a flush counts for offsets that were truncated and rewritten after it began"
         By("deep-flush", Violate(CandidatesComplete), 14);
         |r| r.flushed = |upto, _| upto;
     StartOverOutOfRange "start-over-out-of-range" "KAFKA-2143 (B28)" "OOR"
-        "a follower that is out of range throws its whole log away, wherever its leader's begins"
+        "an out-of-range follower discards its whole log, wherever the leader's log starts"
         With(Fault::NoEpochEntryWithoutRecords, "fast-failover", Violate(CandidatesComplete), 12);
         |r| r.begins_anew = |_, start| Some(start);
     StayOutOfRange "stay-out-of-range" "derived (OOR)" "OOR"
-        "a follower whose log ends before its leader's begins only asks again"
+        "a follower whose log ends before the leader's log start keeps retrying the same fetch"
         By("deletion", Lose(CanSettle), 6);
         |r| r.begins_anew = |_, _| None;
     DeletePastHw "delete-past-hw" "KAFKA-5634" "G5"
-        "records are deleted that are not committed"
+        "a leader deletes records that are not committed"
         By("deletion", Violate(HwInLog), 6);
         |r| r.may_delete = |_, _| true;
     HwBeforeTruncation "hw-before-truncation" "KAFKA-14704 (B11, B96)" "Q3"
-        "a follower takes the high watermark of a diverging answer before it cuts its log"
+        "a follower applies the high watermark of a diverging response before it truncates"
         By("fenced", Violate(ConsistentRead), 7);
-        |r| r.on_diverging = |own, answered, leo| {
-            Diverged::CutLater(f::follower_hw(own, answered, leo))
+        |r| r.on_diverging = |own, leader_hw, leo| {
+            DivergenceAction::CutLater(follower::follower_hw(own, leader_hw, leo))
         };
 
     // Fencing.
     UnfencedFetch "unfenced-fetch" "KIP-320, KAFKA-6880 (B04, B13)" "F1"
-        "a leader serves, and counts, a fetch made in another epoch"
+        "a leader serves a fetch from another leader epoch, and counts it as progress"
         By("re-elected", Violate(CandidatesComplete), 11);
         |r| r.fence = |_, _| None;
     UnfencedFetchReply "unfenced-fetch-reply" "KAFKA-18991 (B06, B07)" "Q2"
-        "a follower takes any answer whose offset is its log end"
+        "a follower accepts a response from any leader epoch if the offset matches its log end"
         By("fast-failover", Violate(EpochsOrdered), 10);
         |r| {
             r.answer_is_mine = |of, mine| of.offset == mine.offset;
             r.diverging_is_mine = r.answer_is_mine;
         };
     UnfencedTruncation "unfenced-truncation" "Kip320.tla, rule 2 (B07, B98)" "Q2"
-        "a follower cuts its log by a diverging answer of another epoch"
+        "a follower truncates on a diverging response from another leader epoch"
         By("stale-fetch", Violate(CandidatesComplete), 20);
         |r| r.diverging_is_mine = |of, mine| of.offset == mine.offset;
     AppendHigherEpochFromReply "append-higher-epoch-from-reply" "KAFKA-18723 (B08)" "Q4b"
-        "a follower appends records of an epoch that it did not ask in"
+        "a follower appends records from a newer leader epoch than that of its fetch"
         With(Fault::AnswerReadAtSend, "zombie", Violate(EpochsOrdered), 13);
         |r| r.takes = |records, _| records.len();
     AnswerReadAtSend "answer-read-at-send" "KAFKA-18723 (B08)" "Q4b"
-        "an answer is sent with what stands in the log by then, and not with what was read"
+        "a fetch response carries what the log holds at send time, not what was read for it"
         Never(&["zombie", "re-elected", "isr-race", "power-loss"],
-            "a log is written anew in a newer epoch only, and of that a follower takes nothing \
+            "a log is rewritten only in a newer epoch, whose records the follower does not append \
              (Q4b)");
         |r| r.sends_what_was_read = || false;
     SkipReconcileSameLeader "skip-reconcile-same-leader" "KAFKA-7164" "M2"
-        "a follower whose leader begins a new epoch goes on as before"
+        "a follower ignores a new leader epoch if the leader stays the same"
         By("fast-failover", Lose(CanSettle), 5);
         |r| r.restarts_fetcher = || false;
 
-    // What a fetch counts for.
+    // Follower progress.
     DivergingFetchCountsAsAck "diverging-fetch-counts-as-ack" "KAFKA-13141 (B14)" "F6"
-        "a fetch from a log that diverges is taken for an acknowledgement"
+        "a fetch from a diverged log counts as an acknowledgement"
         By("fast-failover", Violate(CandidatesComplete), 6);
-        |r| r.counts_as_progress = |c| matches!(c, Checked::Good | Checked::Diverging(_));
+        |r| r.counts_as_progress = |c| matches!(c, FetchCheck::Good | FetchCheck::Diverging(_));
     FailedReadUpdatesProgress "failed-read-updates-progress" "KAFKA-8400 (B15)" "F6"
-        "a fetch that fails makes the leader forget its sender's log end"
+        "a failed fetch makes the leader forget the follower's log end"
         Never(&["fast-failover", "fenced", "re-elected", "three-lag"],
-            "the next fetch that succeeds tells it again, and until then the high watermark waits");
+            "the next successful fetch restores it, and until then the high watermark waits");
         |r| r.after_failed_fetch = |_| None;
     RefusedFetchCountsAsAck "refused-fetch-counts-as-ack" "derived (F6)" "F6"
-        "a fetch that is refused is taken for news of its sender all the same"
+        "a rejected fetch still updates the follower's progress"
         By("fast-failover", Violate(CandidatesComplete), 8);
-        |r| r.counts_as_progress = |c| !matches!(c, Checked::Diverging(_) | Checked::OutOfRange);
+        |r| r.counts_as_progress = |c| {
+            !matches!(c, FetchCheck::Diverging(_) | FetchCheck::OutOfRange)
+        };
     OutOfRangeCountsAsAck "out-of-range-counts-as-ack" "RocketMQ #3015 (B52)" "F7"
-        "a fetch past the log end is taken for an acknowledgement"
+        "a fetch past the log end counts as an acknowledgement"
         With(Fault::NoEpochEntryWithoutRecords, "fast-failover", Violate(CandidatesComplete), 6);
-        |r| r.counts_as_progress = |c| matches!(c, Checked::Good | Checked::OutOfRange);
+        |r| r.counts_as_progress = |c| matches!(c, FetchCheck::Good | FetchCheck::OutOfRange);
     NoBrokerEpochFenceOnProgress "no-broker-epoch-fence-on-progress" "KIP-903" "U1"
-        "a fetch of a former life counts for the present one"
+        "a fetch with a stale broker epoch counts as progress of the restarted broker"
         By("power-loss", Violate(CandidatesComplete), 13);
         |r| r.from_older_life = |_, _| false;
     KeepFollowerLeoOnReElection "keep-follower-leo-on-re-election" "X1, Kafka as shipped" "L3"
-        "a leader that is elected again keeps what it knew of its followers"
+        "a re-elected leader keeps its followers' progress from the earlier epoch"
         By("re-elected", Violate(CandidatesComplete), 11);
         |r| r.progress_at_start = |before, _| before;
     KeepProgressOfNonIsr "keep-progress-of-non-isr" "Vanlightly/kafka-tlaplus" "L3"
-        "a leader that is elected again keeps what it knew of those who are not in its ISR"
+        "a re-elected leader keeps the progress of followers outside the ISR"
         Never(&["re-elected", "zombie", "three-lag"],
-            "it asks whether one may join at that one's own fetch only, which tells its log end");
-        |r| r.progress_at_start = broken::keeps_progress_of_non_isr;
+            "a follower is considered for the ISR only on its own fetch, which updates its \
+             progress");
+        |r| r.progress_at_start = keeps_progress_of_non_isr;
 
     // Changes of the ISR.
     IgnorePendingExpand "isr-instead-of-maximal-isr-expand" "KAFKA-8836 (B33)" "I1"
-        "a follower that is proposed into the ISR does not count before the answer"
+        "the high watermark ignores a follower whose addition to the ISR is still pending"
         By("isr-race", Violate(CandidatesComplete), 6);
         |r| r.maximal_isr = |isr, _| isr.to_vec();
     CountPendingShrink "isr-instead-of-maximal-isr-shrink" "KIP-497, AsyncIsr.tla (B33, B102)" "S2"
-        "a follower that is proposed out of the ISR does not count from then on"
+        "the high watermark ignores a follower whose removal from the ISR is still pending"
         By("lag", Violate(CandidatesComplete), 2);
-        |r| r.maximal_isr = broken::proposed_isr;
+        |r| r.maximal_isr = proposed_isr;
     EqualPartitionEpochCancels "equal-partition-epoch-cancels-pending" "X2, as shipped" "L1, L2"
         "metadata that repeats a partition epoch cancels a newer proposal"
         By("isr-race", Violate(CandidatesComplete), 7);
         |r| r.settles = |image, mine| image >= mine;
     JoinAtHwOnly "join-isr-at-hw-only" "KAFKA-7128 (B32)" "E1"
-        "a follower joins at a high watermark that lags behind the start of the epoch"
+        "a follower joins the ISR at the high watermark, even below the leader's epoch start"
         By("power-loss", Violate(CandidatesComplete), 12);
-        |r| r.joins = |join| i::joins(Join { epoch_start: 0, ..join });
+        |r| r.joins = |join| isr::joins(Join { epoch_start: 0, ..join });
     JoinByLagTimeOnly "join-isr-by-lag-time-only" "a public broker in Rust" "E1"
-        "a follower joins as soon as it fetches, wherever it is"
+        "a follower joins the ISR as soon as it fetches, however far behind it is"
         By("isr-race", Violate(CandidatesComplete), 6);
-        |r| r.joins = |join| i::joins(Join { hw: 0, epoch_start: 0, ..join });
+        |r| r.joins = |join| isr::joins(Join { hw: 0, epoch_start: 0, ..join });
     JoinWhileFenced "join-isr-while-fenced" "KIP-841, KAFKA-13916 (B49)" "E1, 18.13"
-        "a fenced broker that fetches on joins the ISR"
+        "a fenced broker that keeps fetching joins the ISR"
         By("fenced", Violate(IsrSound), 4);
         |r| {
-            r.joins = broken::joins_while_fenced;
+            r.joins = joins_while_fenced;
             r.member_is_active = |_| true;
         };
     EligibilityInTwoReads "eligibility-in-two-reads" "KAFKA-15221 (B48)" "E1"
-        "who joins is asked of the log end of its former life and of the broker epoch of this one"
+        "the ISR join check pairs a follower's log end before a restart with its new broker epoch"
         By("power-loss", Violate(CandidatesComplete), 12);
-        |r| r.joins_at = |before, now, is_same_life| if is_same_life { now } else { before };
+        |r| r.joins_at = |before, now, same_epoch| if same_epoch { now } else { before };
     JoinBeforeForgetting "join-isr-before-forgetting" "X7, Kafka as shipped" "E1"
-        "a follower joins the ISR with other records where its leader has deleted its own"
+        "a follower joins the ISR with divergent records below the leader's log start"
         By("deletion", Violate(CandidatesComplete), 12);
         |r| r.has_forgotten = |_, _| true;
     StaleBrokerEpochRejoins "stale-broker-epoch-rejoins" "KIP-903 (B47, B62)" "E1, 18.13"
-        "a broker joins the ISR for what a former life of it had"
+        "a restarted broker joins the ISR through a proposal with its old broker epoch"
         By("last-replica", Violate(CandidatesComplete), 17);
         |r| r.member_lives = |_, _| true;
     UncheckedPartitionEpoch "alter-partition-unchecked-partition-epoch" "KIP-497" "18.8"
-        "the controller accepts a proposal made at an older version of the registration"
+        "the controller accepts a proposal with a stale partition epoch"
         By("min-isr", Violate(CandidatesComplete), 5);
         |r| r.version_is_current = |_, _| true;
     RevertOnUnknownOutcome "revert-on-unknown-outcome" "KIP-497 (R3)" "R3"
-        "a leader takes a refusal for a proof that nothing was applied"
+        "a leader rolls back a rejected proposal although an earlier attempt may have succeeded"
         By("isr-race", Violate(CandidatesComplete), 10);
-        |r| r.refused = broken::unknown_is_void;
+        |r| r.refused = unknown_is_void;
     RevertOnLostAnswer "revert-on-lost-answer" "KAFKA-8836 (B33)" "R4"
-        "a leader whose ISR change is not answered takes it for not applied"
+        "a leader rolls back a proposal whose response was lost"
         By("isr-race", Violate(CandidatesComplete), 7);
-        |r| r.answer_lost = || Fate::Void;
+        |r| r.answer_lost = || ProposalStatus::Void;
     ReplyMatchedByNothing "reply-matched-by-nothing" "KAFKA-12686 (B36)" "R0"
-        "any answer is taken for the answer to the open proposal"
+        "a leader applies any AlterPartition response to its pending proposal"
         With(Fault::SlotFreedByMetadata, "isr-race", Violate(CandidatesComplete), 7);
         |r| r.reply_is_mine = |_, _| true;
     SlotFreedByMetadata "slot-freed-by-metadata" "KAFKA-12686 (B36)" "S3"
-        "a leader proposes again while the answer to a settled proposal is on its way"
+        "once metadata clears a proposal, a leader sends the next without awaiting the response"
         With(Fault::ReplyMatchedByNothing, "isr-race", Violate(CandidatesComplete), 7);
         |r| r.may_propose = |is_open, _| !is_open;
     ProposalReplacedWhileOpen "proposal-replaced-while-open" "derived (S3)" "S3"
-        "a leader whose proposal got lost makes another one in its place"
+        "a leader replaces a lost proposal with a different one instead of retrying it"
         By("three-reset", Violate(CandidatesComplete), 10);
-        |r| r.may_propose = |_, is_under_way| !is_under_way;
+        |r| r.may_propose = |_, is_in_flight| !is_in_flight;
     RefusalWithoutEpoch "refusal-without-epoch" "X6, Kafka as shipped" "R2"
-        "a proposal refused for an ineligible member can still be accepted by an earlier try of it"
+        "after a rejection for an ineligible member, a delayed earlier attempt can still succeed"
         By("isr-race", Violate(CandidatesComplete), 12);
         |r| r.refusal_is_versioned = |_| false;
     NewerProposalIsInvalid "newer-proposal-is-invalid" "KAFKA-14154 (B38)" "18.4, 18.5"
-        "a controller that was replaced judges a proposal that is newer than all it knows"
+        "a deposed controller does not return NOT_CONTROLLER for epochs newer than its own"
         By("old-controller", Lose(CanSettle), 6);
-        |r| r.refuse_proposal = broken::judge_newer_proposal;
+        |r| r.refuse_proposal = validate_despite_newer_epochs;
     AcceptedBeforeCommitted "accepted-before-committed" "derived (K1)" "K1"
-        "a controller says that it accepts a proposal before the quorum has the record of it"
+        "a controller accepts a proposal before the quorum has committed the metadata record"
         By("old-controller", Violate(CandidatesComplete), 5);
         |r| r.told_uncommitted = |error| error == 0;
     RefusedBeforeCommitted "refused-before-committed" "derived (K1, X6)" "K1, R2"
-        "a controller calls a member ineligible before the quorum has the record of it"
+        "a controller rejects a member as ineligible before the quorum commits the epoch bump"
         By("old-controller", Violate(CandidatesComplete), 11);
         |r| r.told_uncommitted = |error| error != 0;
     ResendWithFreshBrokerEpochs "resend-with-fresh-broker-epochs" "derived (P1)" "P1, R4"
-        "a proposal that got lost is sent again with the broker epochs of now"
+        "a lost proposal is retried with the current broker epochs instead of the original ones"
         By("reset", Violate(CandidatesComplete), 16);
         |r| r.resent = |_, now| now;
 
     // The high watermark.
     HwUnderMinIsr "hw-under-min-isr" "KAFKA-15583 (B55)" "H1"
-        "records become readable though the ISR is under its minimum"
+        "the high watermark advances while the ISR is below the min ISR"
         By("under-min-isr", Violate(CommittedSurvives), 7);
         |r| r.hw_may_move = |_, _, _| true;
     MinIsrOfMaximalIsr "min-isr-of-maximal-isr" "the course chapter's advance_hw" "H1"
-        "a proposed member counts for the minimum before it is accepted"
+        "a member whose addition is still pending counts towards the min ISR"
         By("three-under-min", Violate(CandidatesComplete), 7);
-        |r| r.hw_may_move = |_, maximal, min_isr| i::hw_may_move(maximal, maximal, min_isr);
+        |r| r.hw_may_move = |_, maximal, min_isr| isr::hw_may_move(maximal, maximal, min_isr);
     CheckpointPastLogEnd "checkpoint-past-log-end" "derived (D1)" "D1"
-        "a broker that starts takes its checkpoint though its log is shorter"
+        "a restarted broker uses a checkpointed high watermark that is past its log end"
         By("checkpoint", Violate(HwInLog), 8);
         |r| r.hw_at_restart = |checkpoint, _| checkpoint;
     HwGoesBack "hw-goes-back" "KAFKA-3978 (B64)" "H3"
-        "a leader lowers its high watermark to the slowest follower"
+        "a leader lowers its high watermark to the log end of the slowest follower"
         By("isr-race", Violate(LeaderHwMonotone), 6);
         |r| r.raised = |_, candidate| candidate;
     NewLeaderRaisesHwToLeo "new-leader-raises-hw-to-leo" "derived (L5)" "L5"
-        "a new leader takes everything it has for committed"
+        "a new leader treats its whole log as committed"
         By("fast-failover", Violate(CandidatesComplete), 4);
         |r| r.hw_at_start = |_, leo| leo;
     HwOverAllReplicas "hw-over-all-replicas" "derived (H2)" "H2"
-        "the high watermark waits for every replica"
+        "the high watermark waits for every replica, even outside the ISR"
         By("isr-race", Lose(Served), 3);
         |r| r.counts_for_hw = |_| true;
     NoHwUpdateOnIsrConfirm "no-hw-update-on-isr-confirm" "KAFKA-13091 (B35)" "H5"
-        "the high watermark is not tried when a proposal is accepted"
+        "the high watermark is not recomputed when a proposal is accepted"
         By("lag", Lose(Served), 9);
         |r| r.tries_hw_after_accept = || false;
     NoHwAfterRevert "no-hw-after-revert" "X4, Kafka as shipped" "H5"
-        "the high watermark is not tried when a proposal is refused for good"
+        "the high watermark is not recomputed when a rejected proposal is rolled back"
         With(Fault::RefusalWithoutEpoch, "reset", Lose(Served), 7);
         |r| r.tries_hw_after_refusal = || false;
     NoHwOnEligibilityChange "no-hw-on-eligibility-change" "X5, Kafka as shipped" "H5"
-        "the high watermark is not tried when only a broker's state changes"
+        "the high watermark is not recomputed when only a broker's state changes"
         By("exact-clock", Lose(Served), 8);
         |r| {
             r.tries_hw_on_brokers = || false;
             r.tries_hw_on_tick = || false;
         };
     WaitForIneligibleFollower "wait-for-ineligible-follower" "KAFKA-15021 (B39)" "H2"
-        "the high watermark waits for a caught-up follower that may not join"
+        "the high watermark waits for a caught-up follower that is not eligible for the ISR"
         By("exact-clock", Lose(Served), 4);
-        |r| r.counts_for_hw = |counting| counting.caught_up || i::counts_for_hw(counting);
+        |r| r.counts_for_hw = |facts| facts.caught_up || isr::counts_for_hw(facts);
     ClockRegressionCountsAsFresh "clock-regression-counts-as-fresh" "nebula #2723 (B108)" "C1"
-        "what was heard recently stays recent when the clock is set back"
+        "a follower's last fetch still counts as recent after the clock is set back"
         Never(&["clock-jump"],
-            "it keeps a silent follower in the ISR for longer, and the high watermark waits for \
-             it: nothing is lost, and whoever is silent for good is fenced");
+            "a silent follower stays in the ISR longer and holds back the high watermark, but \
+             nothing is lost, and one that stays silent is fenced");
         |r| r.recent_after_setback = |was| was;
 
     // Producers and consumers.
     AcknowledgeOnAppend "acknowledge-on-append" "derived (A5)" "A5"
-        "acks=all is answered as soon as the leader has the record"
+        "acks=all is acknowledged as soon as the leader has appended the record"
         By("fast-failover", Violate(AcknowledgedHonestly), 1);
         |r| r.waits = |_: Acks| false;
     AcknowledgeByFollowerHw "acknowledge-by-follower-hw" "KAFKA-20634 (B70)" "V1"
-        "what waits at a former leader is answered by its high watermark as a follower"
+        "a former leader completes its delayed produces by the high watermark it gets as follower"
         By("fenced", Violate(AcknowledgedHonestly), 10);
         |r| {
             r.ends_with_reign = |_| false;
             r.decides = |waiting, _, hw| waiting.offset < hw;
         };
     WaitersSurviveLostLeadership "waiters-survive-lost-leadership" "derived (V1, V5)" "V1"
-        "what waits at a former leader is answered when it leads again"
+        "delayed produces outlive a leadership, and complete when the broker leads again"
         By("fenced", Violate(AcknowledgedHonestly), 10);
         |r| {
             r.ends_with_reign = |_| false;
             r.decides = |waiting, leads, hw| leads.is_some() && waiting.offset < hw;
         };
     MinIsrNotCheckedBeforeAppend "check-min-isr-not-before-append" "derived (A3)" "A3"
-        "acks=all is appended before it is refused for want of replicas"
+        "an acks=all record is appended before it is rejected with NOT_ENOUGH_REPLICAS"
         By("elr", Violate(RefusedWritesNothing), 3);
-        |r| r.admits = broken::admits_after_append;
+        |r| r.admits = admits_after_append;
     ServeConsumerPastHw "serve-consumer-past-hw" "KAFKA-9196 (B67, B68)" "N1"
-        "consumers read everything a broker has"
+        "consumers read up to the log end, past the high watermark"
         By("fast-failover", Violate(ConsistentRead), 4);
         |r| r.readable = |_, leo| leo;
     EndOffsetBelowEpochStart "end-offset-below-epoch-start" "KIP-207, KAFKA-2334 (B66)" "N2"
-        "a new leader tells its lagging high watermark for the end of its log"
+        "a new leader reports its lagging high watermark to consumers as the end offset"
         By("fast-failover", Violate(EndOffsetKept), 6);
         |r| r.told_end = |hw, _| Some(hw);
 
     // The controller.
     ElectOutsideIsr "elect-outside-isr" "Iggy #3824 (B78)" "O1"
-        "any active replica may be elected"
+        "any active replica may be elected, even outside the ISR and the ELR"
         By("isr-race", Violate(CommittedSurvives), 6);
         |r| r.may_lead = |candidate| candidate.is_active;
     UncleanCountsAsClean "unclean-counts-as-clean" "KAFKA-18635 (B56, B61)" "B2"
-        "a broker that lost its log's end stays in the ELR"
+        "a broker stays in the ELR after an unclean shutdown that lost the tail of its log"
         By("last-replica", Violate(CommittedSurvives), 12);
         |r| r.is_clean = |_, _| true;
     ResumeEpochAfterRestart "resume-epoch-after-restart" "KIP-380 (B50, B79, B86)" "B1"
-        "a broker that is back before its session is over goes on where its former life was"
+        "a broker that restarts before its session expires keeps its leadership and ISR membership"
         By("power-loss", Violate(CommittedSurvives), 7);
         |r| r.may_register = |_| true;
     NoEpochBumpOnReElection "no-epoch-bump-on-unclean-restart" "AutoMQ #1187 (B51)" "K1"
-        "a leader that comes back goes on in the epoch it led before"
+        "a restarted leader is re-elected without a new leader epoch"
         By("last-replica", Violate(CandidatesComplete), 12);
         |r| r.begins_epoch = |was, last, now| was != now && now != last;
     LastReplicaStanding "last-replica-standing-without-elr" "KIP-966 (B54)" "B7, Z1, Z2"
-        "the last member stays in the ISR and is elected, whatever it lost"
+        "the last ISR member is never removed, and is elected even after losing records"
         By("last-replica", Violate(CommittedSurvives), 12);
         |r| r.eligible_after = |_| None;
     IsrWrittenEmpty "isr-written-empty" "KAFKA-708 (B59)" "B7"
-        "the last member is removed though there is no ELR"
+        "the last ISR member is removed although there is no ELR"
         By("no-elr", Violate(IsrSound), 3);
         |r| r.may_be_empty = || true;
     ElectInactiveLastLeader "elect-inactive-last-leader" "Kafka before 4.1" "O2"
-        "the last known leader is elected though it is not active"
+        "the last known leader is elected although it is fenced or shutting down"
         By("last-replica", Violate(IsrSound), 6);
         |r| r.last_leader_may = |_| true;
     ElrKeptOnMinIsrChange "elr-kept-on-min-isr-change" "KAFKA-16540 (B58)" "Z4"
-        "the ELR of another minimum is kept"
+        "the ELR is kept when the min ISR changes"
         By("min-isr-of-two", Violate(CandidatesComplete), 4);
         |r| r.elr_after_min_isr = |elr| elr;
     MinIsrChangeWithoutEpoch "min-isr-change-without-epoch" "X3, Kafka as shipped" "Z5"
-        "a change of the minimum is no new version of the registration"
+        "a min ISR change does not bump the partition epoch"
         By("min-isr", Violate(CandidatesComplete), 5);
         |r| r.min_isr_is_versioned = || false;
 
-    // What Kafka 4.4 does on its own classes (`conform kafka`).
+    // Behaviour observed on Kafka 4.4's own classes (`conform kafka`).
     NoHwOnMinIsrChange "no-hw-on-min-isr-change" "X8, Kafka as shipped" "H5"
-        "the high watermark is not tried under a minimum that was just lowered"
+        "the high watermark is not recomputed after the min ISR is lowered"
         By("min-isr-of-two", Lose(Served), 8);
         |r| r.heeds_lower_min_isr = || false;
     HwBeforeMinIsrRises "hw-before-min-isr-rises" "X3, Kafka as shipped" "H1"
-        "of a smaller ISR and a higher minimum that come as one, the ISR counts first"
+        "when one metadata update shrinks the ISR and raises the min ISR, the shrink applies first"
         By("min-isr", Violate(CandidatesComplete), 4);
         |r| r.heeds_higher_min_isr = || false;
     MinIsrChangeForgetsLastLeader "min-isr-change-forgets-last-leader" "Kafka 4.4" "Z3, Z4"
-        "a change of the minimum clears the last known leader with the ELR, in a new version"
+        "a min ISR change clears the last known leader with the ELR, and bumps the partition epoch"
         Never(&["min-isr"],
-            "with ISR and ELR empty nothing is claimed; but a partition without a leader then \
-             gets none by itself (docs/findings.md)");
+            "no property applies once ISR and ELR are empty; but a leaderless partition then gets \
+             no leader without an operator (docs/findings.md)");
         |r| r.clears_last_leader = || true;
     StaleFetchCountsWhileFenced "stale-fetch-counts-while-fenced" "Kafka 4.4" "U1"
-        "a fetch of a former life counts for the present one while that is fenced"
+        "a fetch with a stale broker epoch counts as progress while the restarted broker is fenced"
         By("fenced-power", Violate(CandidatesComplete), 16);
         |r| r.checks_life = |state| state != Session::Fenced;
     ReElectionContinuesLeadership "re-election-continues-leadership" "Kafka 4.4" "L3, V1"
-        "a leader that is elected again keeps what waits, and takes its ISR to have just fetched"
+        "a re-elected leader keeps its delayed produces, and assumes that its ISR has just fetched"
         Never(&["fast-failover", "fenced"],
-            "it has not followed in between, so each record stands where it was appended");
+            "it has not been a follower in between, so every record is still where it was \
+             appended");
         |r| {
             r.leads_anew = || false;
             r.decides = |waiting, leads, hw| leads.is_some() && waiting.offset < hw;
         };
     MetadataAsDelta "metadata-as-delta" "Kafka 4.4" "M6"
-        "a leader takes its registration only from metadata that changes the partition"
+        "a leader applies the partition state only from metadata that changes the partition"
         Never(&["isr-race"],
-            "any other is no news of it; beside X2 it means that news of brokers cancels nothing");
+            "other metadata says nothing new about the partition; combined with X2, it keeps a \
+             broker-only update from cancelling a proposal");
         |r| r.reads_whole_image = || false;
     AnswerHwBeforeProgress "answer-hw-before-progress" "Kafka 4.4" "F6"
-        "the answer to a fetch has the high watermark from before that fetch was counted"
-        Never(&["fast-failover", "one-crash"], "the follower hears of it with the next answer");
+        "a fetch response carries the high watermark from before that fetch was counted"
+        Never(&["fast-failover", "one-crash"], "the follower gets it with the next response");
         |r| r.answers_new_hw = || false;
     FollowerHwFalls "follower-hw-falls" "Kafka 4.4" "Q4c"
-        "a follower takes its leader's high watermark, also a lower one"
+        "a follower adopts the leader's high watermark even if that is lower than its own"
         Never(&["fast-failover", "one-crash", "lag"],
-            "nothing is cut by it, and a new leader tells no end below the start of its epoch");
-        |r| r.follower_hw = |_, answered, leo| answered.min(leo);
+            "it causes no truncation, and a new leader reports no end offset below its epoch \
+             start");
+        |r| r.follower_hw = |_, leader_hw, leo| leader_hw.min(leo);
     FencedFetcherStops "fenced-fetcher-stops" "Kafka 4.4" "Q6"
-        "a follower that is told that its epoch is over fetches no more in it"
-        Never(&["fast-failover", "fenced"], "the newer epoch is on its way, and starts it again");
+        "a follower stops fetching after FENCED_LEADER_EPOCH"
+        Never(&["fast-failover", "fenced"], "the metadata of the newer epoch restarts the fetcher");
         |r| r.asks_when_fenced = || false;
     UnknownPartitionBeforeMetadata "unknown-partition-before-metadata" "Kafka 4.4" "F1"
-        "a broker without metadata knows no partition (3), rather than no epoch (75)"
-        Never(&["one-crash"], "after either the follower asks again");
-        |r| r.fence = broken::fence_without_partition;
+        "a broker without metadata returns UNKNOWN_TOPIC_OR_PARTITION, not UNKNOWN_LEADER_EPOCH"
+        Never(&["one-crash"], "the follower retries after either error");
+        |r| r.fence = fence_without_partition;
 }
 
 impl Fault {
@@ -447,6 +493,78 @@ impl Fault {
     pub fn by_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|f| f.info().name == name)
     }
+
+    /// Whether a trace can show it. Traces do not record what a broker serves to consumers.
+    pub(crate) fn shows_in_traces(self) -> bool {
+        !matches!(self, Self::ServeConsumerPastHw | Self::EndOffsetBelowEpochStart)
+    }
+
+    /// Whether its state space is finite. Electing inactive leaders bumps the epochs forever.
+    #[cfg(test)]
+    pub(crate) fn is_finite(self) -> bool {
+        self != Self::ElectInactiveLastLeader
+    }
+}
+
+// Broken decisions that are too long for the table.
+
+/// The lookup before KIP-279: the requested epoch itself, ending where the next cached one
+/// starts.
+fn epoch_end_exact(cache: &[EpochStart], leo: u8, requested: u8) -> Option<EpochStart> {
+    let latest = cache.last()?.epoch;
+    if requested >= latest {
+        return (requested == latest).then_some(EpochStart { epoch: requested, offset: leo });
+    }
+    let next = cache.iter().find(|e| e.epoch > requested)?;
+    Some(EpochStart { epoch: requested, offset: next.offset })
+}
+
+fn epoch_end_undefined_below(cache: &[EpochStart], leo: u8, requested: u8) -> Option<EpochStart> {
+    let first = cache.first()?;
+    if requested < first.epoch { None } else { epoch_end(cache, leo, requested) }
+}
+
+fn last_epoch_forgotten(cache: &[EpochStart], after: LastResponse) -> Option<u8> {
+    if after == LastResponse::Empty { None } else { follower::last_epoch(cache, after) }
+}
+
+fn keeps_progress_of_non_isr(before: Progress, is_member: bool) -> Progress {
+    if is_member { progress_at_start(before, is_member) } else { before }
+}
+
+fn joins_while_fenced(mut join: Join) -> bool {
+    join.known.state = Session::Active;
+    isr::joins(join)
+}
+
+fn admits_after_append(isr: usize, min_isr: u8) -> Admission {
+    match admits(isr, min_isr) {
+        Admission::Refuse(error) => Admission::AppendAndRefuse(error),
+        admission => admission,
+    }
+}
+
+/// A proposed ISR in place of the committed one, if it is smaller.
+fn proposed_isr(isr: &[Node], pending: Option<&Proposal>) -> Vec<Node> {
+    let Some(proposal) = pending else { return isr.to_vec() };
+    let proposed: Vec<Node> = proposal.isr.iter().map(|member| member.0).collect();
+    if proposed.len() < isr.len() { proposed } else { isr::maximal_isr(isr, pending) }
+}
+
+fn unknown_is_void(error: i16) -> ProposalStatus {
+    match isr::status_after_error(error) {
+        ProposalStatus::Unknown => ProposalStatus::Void,
+        fate => fate,
+    }
+}
+
+fn validate_despite_newer_epochs(facts: ProposalFacts) -> i16 {
+    controller::validate_proposal(ProposalFacts { epochs_are_known: true, ..facts })
+}
+
+/// UNKNOWN_TOPIC_OR_PARTITION until the first metadata.
+fn fence_without_partition(requested: u8, mine: Option<u8>) -> Option<i16> {
+    if mine.is_none() { Some(3) } else { fence(requested, mine) }
 }
 
 #[cfg(test)]

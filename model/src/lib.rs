@@ -1,20 +1,20 @@
-//! shares no decision with `klog`.
+//! A model of Kafka-style log replication for one partition; shares no decision with `klog`.
 //!
-//! The model of leader-follower log replication for one partition: brokers, a controller and
-//! clients as stateright actors, with messages in flight, stale leaders, crashes and power
-//! losses. A protocol is a value ([`rules::Rules`]); a known bug replaces one rule
-//! ([`fault::Fault`]); a search ([`search`]) looks at every interleaving within the named
-//! budgets of a scenario.
+//! Brokers, a controller and clients are stateright actors, with messages in flight, stale leaders,
+//! crashes and power losses. A protocol is a value ([`rules::Rules`]), a known bug replaces one of
+//! its rules ([`fault::Fault`]), and a [`search`] explores every interleaving within the budgets of
+//! a [`scenario`].
+//!
+//! Reading order: [`rules`] (the decisions), [`broker`] and [`controller`] (where they are made),
+//! [`system`] (states and steps), [`search`], [`report`].
 
-mod alike;
 pub mod bench;
 pub mod bfs;
 pub mod broker;
 pub mod cases;
 pub mod catalogue;
-pub mod client;
 pub mod controller;
-mod enabled;
+mod deprecated;
 #[cfg(test)]
 mod exact;
 pub mod fault;
@@ -26,12 +26,15 @@ pub mod protocol;
 pub mod record;
 mod reduce;
 pub mod report;
-pub mod row;
 pub mod rules;
 pub mod scenario;
 pub mod scripts;
 pub mod search;
+pub mod state;
 pub mod suite;
+mod symmetry;
 pub mod system;
 pub mod text;
 pub mod twin;
+
+pub use deprecated::{client, row};

@@ -1,6 +1,6 @@
-//! How much memory the process took.
+//! The memory use of this process.
 
-/// The process's largest resident memory, as Linux tells it.
+/// The peak resident set size on Linux, 0 elsewhere.
 pub(crate) fn peak_rss_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|l| l.strip_prefix("VmHWM:"));

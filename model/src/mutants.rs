@@ -1,44 +1,42 @@
-//! Mutants of the specification: each rule with one argument, or its result, changed in one way.
+//! Mutation testing of the specification: each rule with one argument, or its result, mutated.
 //!
-//! They are made from the list of the rules by itself. A mutant that answers as the rule does
-//! wherever it is asked changes nothing; every other one should be noticed by the suite
-//! ([`judge`]), or there is a reason why it is not ([`survivors`]).
+//! Mutants are generated from the list of rules by the [`operators`]. The suite should kill every
+//! mutant that behaves differently from its rule ([`evaluate`]), or [`survivors`] says why not.
 
-pub mod facts;
-pub mod judge;
+pub mod evaluate;
+pub mod operators;
 pub mod page;
 pub mod survivors;
-pub mod ways;
 
 use crate::rules::Rules;
 
-/// A rule that is changed in one way.
+pub use crate::deprecated::mutants::*;
+
+/// A rule with one mutation.
 #[derive(Clone, Debug)]
 pub struct Mutant {
     /// The rule's name.
     pub rule: &'static str,
-    /// Rule, place and way: `joins/join.hw/zero`, `fence/result/none`; `readable/result/leo` gives
-    /// the argument `leo` for a result.
+    /// Rule, site and operator: `joins/join.hw/zero`, `fence/result/none`; `readable/result/leo`
+    /// returns the argument `leo`.
     pub name: String,
-    way: usize,
-    put: fn(&mut Rules, usize, Put),
-    same: fn(usize) -> bool,
+    mutation: usize,
+    install: fn(&mut Rules, usize, Mode),
+    equivalent: fn(usize) -> bool,
 }
 
-/// What is put in the place of a rule.
+/// What is installed in place of a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Put {
-    /// The mutant.
+pub(crate) enum Mode {
     Mutant,
-    /// The rule itself, which panics with [`DIFFERS`] where the mutant would answer otherwise.
-    Watch,
+    /// The correct rule, which panics with [`DIFFERS`] if the mutant's result would differ.
+    Probe,
 }
 
-/// What a watched rule says when its mutant would answer otherwise.
-pub(crate) const DIFFERS: &str = "here the mutant answers otherwise";
+/// The panic message of a probe.
+pub(crate) const DIFFERS: &str = "the mutant's result differs here";
 
-/// The most ways that a rule can have.
-pub(crate) const MOST: usize = 48;
+pub(crate) const MAX_MUTATIONS: usize = 48;
 
 impl Mutant {
     /// Every mutant of every rule, in the order of the list.
@@ -46,93 +44,92 @@ impl Mutant {
         Rules::mutants()
     }
 
-    /// The mutants of one rule, by the names of its ways; those that cannot be have none.
+    /// The mutants of one rule, from the names of its mutations; `None` marks an ill-typed one.
     pub(crate) fn of_rule(
         rule: &'static str,
         names: Vec<Option<String>>,
-        put: fn(&mut Rules, usize, Put),
-        same: fn(usize) -> bool,
+        install: fn(&mut Rules, usize, Mode),
+        equivalent: fn(usize) -> bool,
     ) -> Vec<Self> {
-        assert!(names.len() <= MOST, "{rule} has more than {MOST} ways");
+        assert!(names.len() <= MAX_MUTATIONS, "{rule} has over {MAX_MUTATIONS} mutations");
         let names = names.into_iter().enumerate();
-        let mutant = |(way, name): (usize, Option<String>)| {
+        let mutant = |(mutation, name): (usize, Option<String>)| {
             let name = format!("{rule}/{}", name?);
-            Some(Self { rule, name, way, put, same })
+            Some(Self { rule, name, mutation, install, equivalent })
         };
         names.filter_map(mutant).collect()
     }
 
     /// The correct rules with this one changed.
     pub fn rules(&self) -> Rules {
-        self.with(Put::Mutant)
+        self.with(Mode::Mutant)
     }
 
-    fn with(&self, what: Put) -> Rules {
+    fn with(&self, mode: Mode) -> Rules {
         let mut rules = Rules::correct();
-        (self.put)(&mut rules, self.way, what);
+        (self.install)(&mut rules, self.mutation, mode);
         rules
     }
 
-    /// Whether it answers as the rule does to every small question, so that it is none.
-    pub fn is_the_rule(&self) -> bool {
-        (self.same)(self.way)
+    /// Whether it returns the same as the correct rule on every small input.
+    pub fn is_equivalent(&self) -> bool {
+        (self.equivalent)(self.mutation)
     }
 }
 
-/// A function for each way, of one that has the way as a constant.
-macro_rules! each_way {
+/// Instantiates a const-generic function for each mutation, since a rule is a plain `fn` pointer.
+macro_rules! each_mutation {
     ($f:ident) => {
-        each_way!($f 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28
-            29 30 31 32 33 34 35 36 37 38 39 40 41 42 43 44 45 46 47)
+        each_mutation!($f 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25
+            26 27 28 29 30 31 32 33 34 35 36 37 38 39 40 41 42 43 44 45 46 47)
     };
-    ($f:ident $($way:literal)*) => { [$($f::<$way>),*] };
+    ($f:ident $($mutation:literal)*) => { [$($f::<$mutation>),*] };
 }
 
 /// The mutants of one line of the list of rules.
 macro_rules! mutants_of {
     ($rule:ident: fn($($arg:ident: $kind:ty),*) -> $result:ty = $correct:path) => {{
-        use $crate::mutants::facts::for_small;
-        use $crate::mutants::ways::{self, Turn};
-        use $crate::mutants::{DIFFERS, MOST, Mutant, Put, each_way};
+        use $crate::mutants::operators::{self, Selector, for_small};
+        use $crate::mutants::{DIFFERS, MAX_MUTATIONS, Mode, Mutant, each_mutation};
 
-        // Not copied into the function of each way.
+        // Not inlined, or every instantiation would hold a copy.
         #[inline(never)]
-        fn right($($arg: $kind),*) -> $result {
+        fn original($($arg: $kind),*) -> $result {
             $correct($($arg),*)
         }
 
         #[inline(never)]
-        fn changed(way: usize, $($arg: $kind),*) -> $result {
-            let mut turn = Turn::new(way);
-            $(if let Some(result) = turn.instead(&$arg) {
+        fn mutated(mutation: usize, $($arg: $kind),*) -> $result {
+            let mut selector = Selector::new(mutation);
+            $(if let Some(result) = selector.instead(&$arg) {
                 return result;
             })*
-            $(let $arg = turn.change($arg);)*
-            turn.change(right($($arg),*))
+            $(let $arg = selector.change($arg);)*
+            selector.change(original($($arg),*))
         }
 
-        fn mutant<const WAY: usize>($($arg: $kind),*) -> $result {
-            changed(WAY, $($arg),*)
+        fn mutant<const MUTATION: usize>($($arg: $kind),*) -> $result {
+            mutated(MUTATION, $($arg),*)
         }
 
-        fn watched<const WAY: usize>($($arg: $kind),*) -> $result {
-            let answer = right($(Clone::clone(&$arg)),*);
-            assert!(changed(WAY, $($arg),*) == answer, "{DIFFERS}");
-            answer
+        fn probe<const MUTATION: usize>($($arg: $kind),*) -> $result {
+            let result = original($(Clone::clone(&$arg)),*);
+            assert!(mutated(MUTATION, $($arg),*) == result, "{DIFFERS}");
+            result
         }
 
-        fn put(rules: &mut Rules, way: usize, what: Put) {
-            let table: [fn($($arg: $kind),*) -> $result; MOST] = match what {
-                Put::Mutant => each_way!(mutant),
-                Put::Watch => each_way!(watched),
+        fn install(rules: &mut Rules, mutation: usize, mode: Mode) {
+            let table: [fn($($arg: $kind),*) -> $result; MAX_MUTATIONS] = match mode {
+                Mode::Mutant => each_mutation!(mutant),
+                Mode::Probe => each_mutation!(probe),
             };
-            rules.$rule = table[way];
+            rules.$rule = table[mutation];
         }
 
-        fn same(way: usize) -> bool {
+        fn equivalent(mutation: usize) -> bool {
             for_small!([$($arg: $kind,)*] {
-                let answer = right($(Clone::clone(&$arg)),*);
-                if changed(way, $(Clone::clone(&$arg)),*) != answer {
+                let result = original($(Clone::clone(&$arg)),*);
+                if mutated(mutation, $(Clone::clone(&$arg)),*) != result {
                     return false;
                 }
             });
@@ -140,16 +137,147 @@ macro_rules! mutants_of {
         }
 
         let mut names: Vec<Option<String>> = Vec::new();
-        $(names.push(ways::can_be::<$kind, $result>().then(|| {
+        $(names.push(operators::can_return::<$kind, $result>().then(|| {
             concat!("result/", stringify!($arg)).to_owned()
         }));)*
-        $(names.extend(ways::within::<$kind>(stringify!($arg)).map(Some));)*
-        names.extend(ways::within::<$result>("result").map(Some));
-        Mutant::of_rule(stringify!($rule), names, put, same)
+        $(names.extend(operators::names_at::<$kind>(stringify!($arg)).map(Some));)*
+        names.extend(operators::names_at::<$result>("result").map(Some));
+        Mutant::of_rule(stringify!($rule), names, install, equivalent)
     }};
 }
 
-pub(crate) use {each_way, mutants_of};
+pub(crate) use {each_mutation, mutants_of};
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::evaluate::{Kill, LARGE, LEFT_OUT, Outcome, SCENARIOS, STATES, Verdict, evaluate};
+    use super::survivors::SURVIVORS;
+    use super::{Mutant, page};
+    use crate::protocol::Protocol;
+    use crate::rules::Rules;
+    use crate::scenario::{Scenario, Suite, by_name, scenarios};
+    use crate::search::{Goal, Limits, search};
+    use crate::system::System;
+
+    /// The two smallest scenarios; `check mutants` runs them all.
+    const QUICK: &[&str] = SCENARIOS.split_at(2).0;
+
+    fn limits() -> Limits {
+        Limits { states: Some(STATES), ..Limits::default() }
+    }
+
+    #[test]
+    fn every_rule_has_mutants_and_every_mutant_a_name_of_its_own() {
+        let mutants = Mutant::all();
+        let names: BTreeSet<&str> = mutants.iter().map(|mutant| &mutant.name[..]).collect();
+        assert_eq!(names.len(), mutants.len());
+        for rule in Rules::NAMES {
+            let others = mutants.iter().filter(|m| m.rule == *rule && !m.is_equivalent());
+            assert!(others.count() >= 1, "{rule}");
+        }
+        for name in ["joins/join.follower.leo/none", "readable/result/leo", "refused/result/void"] {
+            assert!(names.contains(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn equivalent_mutants_are_recognized() {
+        let is_equivalent = |name: &str| {
+            let mutant = Mutant::all().into_iter().find(|mutant| mutant.name == name);
+            mutant.expect("a mutant").is_equivalent()
+        };
+        assert!(
+            is_equivalent("readable/leo/zero") && is_equivalent("restarts_fetcher/result/true")
+        );
+        assert!(
+            !is_equivalent("readable/hw/zero") && !is_equivalent("restarts_fetcher/result/not")
+        );
+    }
+
+    #[test]
+    fn every_standard_scenario_is_run_or_explicitly_left_out() {
+        let is_tried = |s: &Scenario| s.suite == Suite::Ci || s.name == LARGE;
+        let suite = scenarios().into_iter().filter(is_tried).map(|s| s.name);
+        let tried: BTreeSet<&str> = SCENARIOS.iter().chain(&LEFT_OUT).copied().collect();
+        assert_eq!(suite.collect::<BTreeSet<_>>(), tried);
+    }
+
+    #[test]
+    fn every_listed_survivor_exists_and_is_listed_once() {
+        let mutants = Mutant::all();
+        let mut names = BTreeSet::new();
+        for name in SURVIVORS.iter().flat_map(|row| row.0) {
+            assert!(mutants.iter().any(|mutant| mutant.name == *name), "{name}");
+            assert!(names.insert(name), "{name} is listed twice");
+        }
+    }
+
+    #[test]
+    fn a_survivor_without_a_reason_and_a_reason_without_a_survivor_are_unexpected() {
+        let verdict = |name: &str, fate| Verdict { rule: "rule", name: name.to_owned(), fate };
+        let survives = || Outcome::Survives { differs: ("lag", 3), cut: Vec::new() };
+        let killed = || Outcome::Noticed("lag", Kill::Panicked("no".into(), 1));
+        let listed = SURVIVORS[0].0[0];
+        assert!(verdict("rule/result/not", survives()).is_unexpected());
+        assert!(verdict(listed, killed()).is_unexpected());
+        let good = [verdict(listed, survives()), verdict("rule/result/not", killed())];
+        assert!(!good.iter().any(Verdict::is_unexpected));
+        let never = [verdict(listed, Outcome::NeverAsked), verdict("rule", Outcome::NeverAsked)];
+        assert!(!never.iter().any(Verdict::is_unexpected));
+        assert!(!page::human(&good).contains("UNEXPECTED"));
+    }
+
+    /// The floors leave room for a new property, which may kill earlier and take over others'
+    /// kills.
+    #[test]
+    fn the_quick_scenarios_kill_hundreds_of_mutants_and_no_listed_survivor() {
+        let verdicts: Vec<_> =
+            Mutant::all().iter().map(|m| evaluate(m, QUICK, &limits())).collect();
+        let page = page::markdown(&verdicts);
+        let mut kills = Vec::new();
+        for verdict in &verdicts {
+            let name = verdict.name.as_str();
+            assert!(page.contains(&format!("\n| `{name}` |")), "{name} is not on the page");
+            match &verdict.fate {
+                // A larger scenario may still kill it.
+                Outcome::Survives { .. } => continue,
+                Outcome::Noticed(_, kill) => kills.push((name, kill)),
+                Outcome::Same | Outcome::NeverAsked => {}
+            }
+            assert!(!verdict.is_unexpected(), "listed as a survivor: {verdict:?}");
+        }
+        assert!(kills.len() >= 335, "only {} kills", kills.len());
+        let count = |by: fn(&Kill) -> bool| kills.iter().filter(|kill| by(kill.1)).count();
+        assert!(count(|kill| matches!(kill, Kill::Broken(Goal::Violate(_), _))) >= 120);
+        assert!(count(|kill| matches!(kill, Kill::Broken(Goal::Lose(_), _))) >= 10);
+        assert!(count(|kill| matches!(kill, Kill::Unseen(_))) >= 40);
+        for name in ["admits/isr/one-more", "fence/result/none", "takes/result/one-more"] {
+            assert!(kills.iter().any(|kill| kill.0 == name), "{name} survives");
+        }
+    }
+
+    #[test]
+    fn known_mutants_violate_the_property_that_guards_their_rule() {
+        let mutants = Mutant::all();
+        for (name, scenario, property) in [
+            ("waits/acks/none", "timeout", "candidates-complete"),
+            ("decides/waiting.offset/one-more", "timeout", "can-settle"),
+            ("verdict/result/other", "timeout", "refused-writes-nothing"),
+            ("readable/hw/one-less", "timeout", "end-offset-kept"),
+            ("settles/image/one-more", "timeout", "isr-sound"),
+            ("readable/result/leo", "fast-failover", "consistent-read"),
+            ("begin_epoch/cache/empty", "fast-failover", "epochs-ordered"),
+            ("hw_at_start/hw/one-more", "fast-failover", "hw-in-log"),
+            ("begins_epoch/was/one-more", "fast-failover", "one-leader-per-epoch"),
+        ] {
+            let rules = mutants.iter().find(|m| m.name == name).expect("a mutant").rules();
+            let protocol = Protocol::klog().with_own("mutant", move |own| *own = rules);
+            let system = System::new(protocol, by_name(scenario).expect("a scenario").bounds);
+            let goal = Goal::of(property).expect("a property");
+            let found = search(&system.into(), Some(goal), &limits());
+            assert!(found.path(goal).is_some(), "{name} does not violate {property}");
+        }
+    }
+}

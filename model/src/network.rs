@@ -1,5 +1,7 @@
-//! What is in flight: one first-in-first-out connection per ordered pair and kind of request,
-//! and per broker the metadata records it has not applied.
+//! The network: FIFO queues of messages in flight and of unapplied metadata records.
+//!
+//! There is one message queue per sender, receiver and message kind, and one record queue per
+//! broker.
 
 use std::sync::Arc;
 
@@ -10,45 +12,47 @@ use levelwise::system::{self, Step};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use crate::node::Applied;
-use crate::row::{Row, Whole};
+use crate::node::LastImage;
+use crate::state::{State, StateExt};
 use crate::system::Partition;
+
+pub use crate::deprecated::network::*;
 
 /// A message in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct InFlight {
-    /// Whether the sender's life that sent it goes on.
+    /// Whether its connection is still open, so that a response would reach the sender.
     pub connection: Connection,
-    /// Whether it is an answer of a life that is over: nothing of it is read again (B08). Noted
-    /// only where that makes a difference.
+    /// A response whose sender has since died, so its records are not re-read (B08). Set only under
+    /// rules that re-read.
     pub is_out: bool,
-    /// The message with its ends, as traces show it.
+    /// The message with its sender and receiver, as in traces.
     pub envelope: Envelope,
 }
 
-/// What waits to be read.
+/// An element of one of the network's queues.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Flying {
+pub enum QueueItem {
     /// A message between nodes.
     Message(InFlight),
     /// A metadata record that this broker has not applied.
     Record(Node, Arc<Image>),
-    /// What this broker's next records are a change of. It is there only where a rule goes by it,
-    /// and it is not what it was at the start.
-    Applied(Node, Applied),
+    /// The base of this broker's next metadata delta. Present only if a rule depends on it and it
+    /// differs from the initial image.
+    Applied(Node, LastImage),
 }
 
-/// A place in flight.
-pub type Flight<'a> = system::Flight<'a, Flying>;
+/// A queued item, with its interned number and its queue's key.
+pub type Flight<'a> = system::Flight<'a, QueueItem>;
 
 impl InFlight {
-    /// A message whose sender lives on.
+    /// A message on an open connection.
     pub fn open(from: Node, to: Node, message: Arc<Message>) -> Self {
         let envelope = Envelope { from, to, message };
         Self { connection: Connection::Open, is_out: false, envelope }
     }
 
-    /// Its kind.
+    /// The message kind, which selects the queue.
     pub fn kind(&self) -> Kind {
         Kind::of(&self.envelope.message)
     }
@@ -58,11 +62,11 @@ impl InFlight {
     }
 }
 
-/// What messages are made anew for, beside the partition epochs that others count from (1 to 255).
+/// Memoization tags for rewritten messages. Symmetry reduction uses 1 to 255.
 const BROKEN: u64 = 0;
-const OUT: u64 = 256;
+const FROZEN: u64 = 256;
 
-/// The number of a connection. Messages are kept in the order of these.
+/// The queue key of a connection. Messages are sorted by it.
 fn channel(from: Node, to: Node, connection: Connection, kind: Kind) -> u64 {
     u64::from_be_bytes([0, 0, 0, 0, from, to, connection as u8, kind as u8])
 }
@@ -77,8 +81,8 @@ fn applied_by(broker: Node) -> u64 {
     u64::from_be_bytes([0, 0, 0, 2, 0, 0, 0, broker])
 }
 
-impl Flying {
-    /// Where it waits.
+impl QueueItem {
+    /// The key of its queue.
     pub fn queue(&self) -> u64 {
         match self {
             Self::Message(message) => message.channel(),
@@ -96,14 +100,14 @@ impl Flying {
     }
 }
 
-/// Every message in flight, in the order of connections, of each the oldest first.
-pub fn messages<'a>(row: &Whole<'a>) -> impl Iterator<Item = &'a InFlight> {
-    row.flights().iter().filter_map(|flight| flight.message().message())
+/// Every message in flight, ordered by connection, then oldest first.
+pub fn messages<'a>(state: &State<'a>) -> impl Iterator<Item = &'a InFlight> {
+    state.flights().iter().filter_map(|flight| flight.message().message())
 }
 
 /// The oldest message of each connection.
-pub fn heads<'a>(row: &Whole<'a>) -> impl Iterator<Item = &'a InFlight> {
-    let flights = row.flights();
+pub fn heads<'a>(state: &State<'a>) -> impl Iterator<Item = &'a InFlight> {
+    let flights = state.flights();
     let first = |at: usize| at == 0 || flights[at - 1].key() != flights[at].key();
     let heads = flights.iter().enumerate().filter(move |(at, _)| first(*at));
     heads.filter_map(|(_, flight)| flight.message().message())
@@ -122,123 +126,128 @@ pub fn take<'a>(
     Some(step.remove(at))
 }
 
-/// Takes all of these out of flight, and tells their numbers.
+/// Removes the selected items, and returns their interned numbers.
 pub fn take_all(
     step: &mut Step<'_, '_, Partition>,
-    these: impl Fn(&Whole<'_>, Flight<'_>) -> bool,
+    selected: impl Fn(&State<'_>, Flight<'_>) -> bool,
 ) -> SmallVec<[u32; 4]> {
     let flights = step.state.flights().iter().enumerate();
-    let places = flights.filter(|(_, flight)| these(step.state, **flight)).map(|(at, _)| at);
-    let places: SmallVec<[usize; 4]> = places.collect();
-    let taken = places.into_iter().enumerate().map(|(gone, at)| step.remove(at - gone).number());
+    let indices = flights.filter(|(_, flight)| selected(step.state, **flight)).map(|(at, _)| at);
+    let indices: SmallVec<[usize; 4]> = indices.collect();
+    let taken = indices.into_iter().enumerate().map(|(gone, at)| step.remove(at - gone).number());
     taken.collect()
 }
 
-/// The same answer with what stands in its sender's log now, where the records stood that were read
-/// for it (B08). It goes out just before it is taken; that of a life that is over is out already.
-/// What was deleted since is still in the file.
+/// B08: re-reads the records of a fetch response from the sender's current log, just before
+/// delivery. A response is unchanged if its sender has died since, or if the records were deleted
+/// (they are still in the file).
 pub fn read_again<'a>(step: &mut Step<'_, 'a, Partition>, flight: Flight<'a>) -> Flight<'a> {
-    let Flying::Message(m) = flight.message() else { return flight };
+    let QueueItem::Message(m) = flight.message() else { return flight };
     let Envelope { from, to, ref message } = m.envelope;
-    let mut answer = Message::clone(message);
-    let Message::FetchAnswer { of_offset, records, .. } = &mut answer else { return flight };
+    let mut response = Message::clone(message);
+    let Message::FetchAnswer { of_offset, records, .. } = &mut response else { return flight };
     let sender = step.state.broker(from);
     if records.is_empty() || m.is_out || *of_offset < sender.log_start {
         return flight;
     }
     let now = sender.log.iter().skip((*of_offset).into());
     *records = now.take(records.len()).copied().collect();
-    let sent = step.post(Flying::Message(InFlight::open(from, to, answer.into())));
+    let sent = step.post(QueueItem::Message(InFlight::open(from, to, response.into())));
     step.put(sent);
     let at = step.state.flights().iter().rposition(|flight| flight.number() == sent);
     step.remove(at.expect("it was put there"))
 }
 
-/// A broker dies, and what it answered is out as it was read: no later life of it sends that (B08).
-pub fn send_out(step: &mut Step<'_, '_, Partition>, broker: Node) {
-    let is_its = |flight: Flight<'_>| {
+/// B08: marks a dying broker's responses as sent, so that its next incarnation cannot alter them.
+pub fn freeze_responses(step: &mut Step<'_, '_, Partition>, broker: Node) {
+    let is_its_response = |flight: Flight<'_>| {
         let message = flight.message().message();
         message.is_some_and(|m| {
             m.envelope.from == broker && m.kind() == Kind::FetchAnswer && !m.is_out
         })
     };
-    make_anew(step, OUT, is_its, |flying| {
-        let m = flying.message().expect("only messages are answers").clone();
-        Flying::Message(InFlight { is_out: true, ..m })
+    replace_all(step, FROZEN, is_its_response, |item| {
+        let m = item.message().expect("a response is a message").clone();
+        QueueItem::Message(InFlight { is_out: true, ..m })
     });
 }
 
-/// Puts others in the place of these. On a line that also has messages of another sort they stand
-/// behind those. `what` says what they are made for, and is remembered with each.
-pub fn make_anew(
+/// Replaces the selected items with `make` of them, at the back of their queues. The result is
+/// memoized by item and `tag`.
+pub fn replace_all(
     step: &mut Step<'_, '_, Partition>,
-    what: u64,
-    these: impl Fn(Flight<'_>) -> bool,
-    make: impl Fn(&Flying) -> Flying,
+    tag: u64,
+    selected: impl Fn(Flight<'_>) -> bool,
+    make: impl Fn(&QueueItem) -> QueueItem,
 ) {
     let mut taken = SmallVec::<[u32; 8]>::new();
     step.retain(|flight| {
-        let goes = these(flight);
-        taken.extend(goes.then(|| flight.number()));
-        !goes
+        let removed = selected(flight);
+        taken.extend(removed.then(|| flight.number()));
+        !removed
     });
     for number in taken {
-        let anew = step.remake(number, what, &make);
-        step.put(anew);
+        let replacement = step.remake(number, tag, &make);
+        step.put(replacement);
     }
 }
 
-/// A broker's process is gone. Nobody reads what was sent to it, but a follower whose fetch
-/// finds no leader tries again: its fetch stays under way. What the dead broker sent can still
-/// be read, but nobody hears the answer to its requests; what it was still trying to send to a
-/// broker that is down (`reaches` is false) never leaves it.
-pub fn cut_off(step: &mut Step<'_, '_, Partition>, broker: Node, reaches: impl Fn(Node) -> bool) {
-    let mut cut = Vec::new();
+/// Breaks the connections of a broker whose process has ended.
+///
+/// Messages to it are dropped, except fetches, which followers keep retrying. Its own messages can
+/// still be delivered, but responses to them are lost; its requests to a node that is down
+/// (`reaches` is false) are dropped.
+pub fn disconnect(
+    step: &mut Step<'_, '_, Partition>,
+    broker: Node,
+    reaches: impl Fn(Node) -> bool,
+) {
+    let mut orphaned = Vec::new();
     step.retain(|flight| {
-        let Flying::Message(m) = flight.message() else {
+        let QueueItem::Message(m) = flight.message() else {
             return flight.key() != records_of(broker) && flight.key() != applied_by(broker);
         };
         let Envelope { from, to, .. } = m.envelope;
         let open = m.connection == Connection::Open;
         if from == broker && open && m.kind().is_request() {
             if reaches(to) {
-                cut.push(flight.number());
+                orphaned.push(flight.number());
             }
             return false;
         }
         to != broker || open && m.kind() == Kind::Fetch
     });
-    put_broken(step, cut);
+    put_broken(step, orphaned);
 }
 
-/// The connections between two running nodes break. Answers that were not read are lost. A request
-/// may have been read, and then be handled at any later time; nobody hears what becomes of it.
+/// Breaks the connections between two running nodes. Undelivered responses are lost. A request may
+/// still be handled at any later time, but its response is lost.
 pub fn reset(step: &mut Step<'_, '_, Partition>, one: Node, other: Node) {
-    let mut cut = Vec::new();
+    let mut orphaned = Vec::new();
     step.retain(|flight| {
-        let Flying::Message(m) = flight.message() else { return true };
+        let QueueItem::Message(m) = flight.message() else { return true };
         let open = m.connection == Connection::Open;
         if !open || !between(m, one, other) {
             return true;
         }
         if m.kind().is_request() {
-            cut.push(flight.number());
+            orphaned.push(flight.number());
         }
         false
     });
-    put_broken(step, cut);
+    put_broken(step, orphaned);
 }
 
-/// Whether anything is under way on the connections between two nodes.
-pub fn is_busy(row: &Whole<'_>, one: Node, other: Node) -> bool {
-    messages(row).any(|m| m.connection == Connection::Open && between(m, one, other))
+/// Whether a message is in flight on an open connection between two nodes.
+pub fn is_busy(state: &State<'_>, one: Node, other: Node) -> bool {
+    messages(state).any(|m| m.connection == Connection::Open && between(m, one, other))
 }
 
-/// Whether a fetch of this follower, or the answer to one, is under way.
-pub(crate) fn is_fetching(row: &Whole<'_>, follower: Node, leader: Node) -> bool {
-    let asks = channel(follower, leader, Connection::Open, Kind::Fetch);
-    let hears = channel(leader, follower, Connection::Open, Kind::FetchAnswer);
-    row.flights().iter().any(|flight| flight.key() == asks || flight.key() == hears)
+/// Whether a fetch of this follower, or its response, is in flight.
+pub(crate) fn is_fetching(state: &State<'_>, follower: Node, leader: Node) -> bool {
+    let requests = channel(follower, leader, Connection::Open, Kind::Fetch);
+    let responses = channel(leader, follower, Connection::Open, Kind::FetchAnswer);
+    state.flights().iter().any(|flight| flight.key() == requests || flight.key() == responses)
 }
 
 fn between(m: &InFlight, one: Node, other: Node) -> bool {
@@ -246,29 +255,28 @@ fn between(m: &InFlight, one: Node, other: Node) -> bool {
     (from, to) == (one, other) || (to, from) == (one, other)
 }
 
-/// Puts these messages on a connection that broke. What an earlier life sent stays ahead of what
-/// this one did.
-fn put_broken(step: &mut Step<'_, '_, Partition>, cut: Vec<u32>) {
-    for number in cut {
-        let cut_message = step.remake(number, BROKEN, |flying| {
-            let m = flying.message().expect("only messages are cut off").clone();
-            Flying::Message(InFlight { connection: Connection::Broken, ..m })
+/// Moves messages to the broken connection's queue, behind those of earlier incarnations.
+fn put_broken(step: &mut Step<'_, '_, Partition>, orphaned: Vec<u32>) {
+    for number in orphaned {
+        let broken = step.remake(number, BROKEN, |item| {
+            let m = item.message().expect("only messages have a connection").clone();
+            QueueItem::Message(InFlight { connection: Connection::Broken, ..m })
         });
-        step.put(cut_message);
+        step.put(broken);
     }
 }
 
 /// The metadata records that this broker has not applied, oldest first.
-pub fn unread<'a>(row: &Whole<'a>, broker: Node) -> impl DoubleEndedIterator<Item = Flight<'a>> {
+pub fn unread<'a>(state: &State<'a>, broker: Node) -> impl DoubleEndedIterator<Item = Flight<'a>> {
     let mine = records_of(broker);
-    row.flights().iter().copied().filter(move |flight| flight.key() == mine)
+    state.flights().iter().copied().filter(move |flight| flight.key() == mine)
 }
 
-/// What a metadata record says.
+/// The image in a metadata record; panics on any other item.
 pub fn image_of(record: Flight<'_>) -> &Image {
     match record.message() {
-        Flying::Record(_, image) => image,
-        Flying::Message(_) | Flying::Applied(..) => unreachable!("it is no record"),
+        QueueItem::Record(_, image) => image,
+        QueueItem::Message(_) | QueueItem::Applied(..) => unreachable!("not a metadata record"),
     }
 }
 
@@ -281,9 +289,9 @@ pub fn read<'a>(
     let newest = unread(step.state, broker).nth(usize::from(records).checked_sub(1)?)?;
     let mut left = records;
     step.retain(|flight| {
-        let goes = left > 0 && flight.key() == newest.key();
-        left -= u8::from(goes);
-        !goes
+        let removed = left > 0 && flight.key() == newest.key();
+        left -= u8::from(removed);
+        !removed
     });
     Some(newest)
 }
@@ -292,16 +300,16 @@ pub fn read<'a>(
 pub(crate) fn replace_applied(
     step: &mut Step<'_, '_, Partition>,
     broker: Node,
-    at_start: Applied,
-    now: Applied,
-) -> Applied {
+    at_start: LastImage,
+    now: LastImage,
+) -> LastImage {
     let at = step.state.flights().iter().position(|flight| flight.key() == applied_by(broker));
     let before = match at.map(|at| step.remove(at).message()) {
-        Some(Flying::Applied(_, before)) => *before,
+        Some(QueueItem::Applied(_, before)) => *before,
         _ => at_start,
     };
     if now != at_start {
-        let noted = step.post(Flying::Applied(broker, now));
+        let noted = step.post(QueueItem::Applied(broker, now));
         step.put(noted);
     }
     before

@@ -1,8 +1,7 @@
 //! The actors: brokers, the controller and the clients, as one stateright [`Actor`].
 //!
-//! An actor's reaction is a function of its own state and one event; nothing else is read and
-//! nothing else is written. Who may do what, and what is in flight, is the system's affair
-//! ([`crate::system`]).
+//! An actor's reaction is a pure function of its own state and one event. Which actions are
+//! enabled, and what is in flight, is up to [`crate::system`].
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -15,36 +14,38 @@ use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 
 use crate::rules::Rules;
-use crate::{broker, client, controller};
+use crate::{broker, controller};
 
-/// What reaches an actor: a message of a peer, or an event of its environment.
-#[expect(missing_docs, reason = "the fields are said in their variant's sentence")]
+pub use crate::deprecated::node::*;
+
+/// An actor's input: a message from a peer, or an event of the environment.
+#[expect(missing_docs, reason = "each variant's doc covers its fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
     /// A message between nodes.
     Peer(Arc<Message>),
-    /// Metadata records up to some point, applied as one; from the controller, also its
-    /// publication.
+    /// Broker: apply a batch of metadata records that ends in this image. The controller sends it
+    /// to publish a record.
     Metadata(Arc<Image>),
     /// Client: issue the next value to this broker. Broker: append this value.
     Produce { to: Node, acks: Acks, value: u8 },
-    /// Broker to client: what became of a value.
+    /// Broker to client: the produce response.
     Answer(ClientAnswer),
-    /// Leader: answer the waiting produces that are decided.
+    /// Leader: complete the delayed produces that are ready.
     Verdict,
-    /// Leader: the shrink task runs, and everything heard is too old.
+    /// Leader: the shrink task runs, and every fetch is older than the lag limit.
     LagCheck,
-    /// Broker: the process dies.
+    /// Broker: the process crashes; the page cache survives.
     Crash,
     /// Broker: the machine loses power; this many records survive.
     PowerLoss { keep: u8 },
-    /// Broker: the process ends in order, and leaves a marker of it.
+    /// Broker: shut down cleanly, and write the clean shutdown marker.
     Stop,
     /// Broker: start again and register.
     Restart,
-    /// Broker to controller within a restart: the broker epoch in the marker of a clean shutdown.
+    /// Broker to controller during a restart: the broker epoch in its clean shutdown marker.
     Register { marker: Option<u8> },
-    /// Controller to broker within a restart: the broker epoch of its new life.
+    /// Controller to broker during a restart: its new broker epoch.
     Registered { epoch: u8 },
     /// Controller: the broker's session expires.
     Fence { broker: Node },
@@ -52,7 +53,7 @@ pub enum Event {
     Unfence { broker: Node },
     /// Controller: move the leadership.
     Move { to: Node },
-    /// Controller: the broker wants to go down in order.
+    /// Controller: the broker requests a controlled shutdown.
     ShutDown { broker: Node },
     /// Controller: an operator changes the minimum ISR.
     ChangeMinIsr { to: u8 },
@@ -60,13 +61,13 @@ pub enum Event {
     Checkpoint,
     /// Broker: the connections between it and this node broke.
     Disconnected { from: Node },
-    /// Leader: send the proposal that got lost again.
+    /// Leader: retry the lost proposal.
     Resend,
-    /// Broker: the undecided produces have waited long enough.
+    /// Broker: the delayed produces that cannot complete yet expire.
     TimeOut,
-    /// Follower: cut the log where the answer says.
+    /// Follower: carry out the deferred truncation.
     Truncate,
-    /// Leader: forget the records below this offset.
+    /// Leader: delete the records below this offset.
     DeleteRecords { to: u8 },
     /// A flush of the log begins.
     Flush,
@@ -76,36 +77,35 @@ pub enum Event {
     ClockJump,
     /// Broker: its clock was set back.
     ClockSetback,
-    /// Nothing happens: its state is told by one of those that behave like it
-    /// ([`crate::alike`]).
+    /// Symmetry reduction only: canonicalize the state, with partition epochs relative to `oldest`.
     CountFrom { oldest: u8 },
-    /// Controller: it has taken over from another one, which does not know it.
+    /// Controller: fail over; the deposed controller does not know it yet.
     TakeOver,
-    /// Controller: what a peer asks reaches the one before.
+    /// Controller: a request reaches the deposed controller.
     AskOld(Arc<Message>),
-    /// Controller: the one before learns that it was replaced.
+    /// Controller: the deposed controller learns that it was replaced.
     StepDown,
-    /// Broker: as [`Event::Metadata`], where it matters what the image before said.
-    Delta(Applied, Arc<Image>),
+    /// Broker: like [`Event::Metadata`], for rules that depend on the previous image.
+    Delta(LastImage, Arc<Image>),
 }
 
-/// What a broker's state does not tell of the metadata image that it applied last.
+/// The fields of a broker's last applied metadata image that its state does not retain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Applied {
-    /// The image's own; a leader may know a newer one from an answer.
+pub struct LastImage {
+    /// The image's own; a leader may know a newer one from an AlterPartition response.
     pub partition_epoch: u8,
     /// `min.insync.replicas`, which a follower has no use for until it leads.
     pub min_isr: u8,
 }
 
-impl Applied {
-    /// Of this image.
+impl LastImage {
+    /// Extracts the fields from an image.
     pub fn of(image: &Image) -> Self {
         Self { partition_epoch: image.partition_epoch, min_isr: image.min_isr }
     }
 }
 
-/// One actor: which of the three it is, and the rules it goes by.
+/// The configuration that all actors share; an actor's id determines its kind.
 #[derive(Clone, Debug)]
 pub struct NodeActor {
     /// The protocol's decisions.
@@ -122,17 +122,15 @@ pub struct NodeActor {
 
 /// An actor's state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the names say it")]
 pub enum NodeState {
-    /// The controller.
     Controller(ControllerView),
-    /// A broker.
     Broker(BrokerView),
-    /// The clients, as one.
-    Client(client::Client),
+    Client(Client),
 }
 
 /// Messages an actor sends in one reaction, in order.
-pub type Sends = Out<NodeActor>;
+pub type Outbox = Out<NodeActor>;
 
 /// The actor id of a node.
 pub fn id(node: Node) -> Id {
@@ -151,11 +149,11 @@ impl Actor for NodeActor {
     type Storage = ();
     type Random = ();
 
-    fn on_start(&self, me: Id, _: &Option<()>, out: &mut Sends) -> NodeState {
+    fn on_start(&self, me: Id, _: &Option<()>, out: &mut Outbox) -> NodeState {
         match node(me) {
             0 => NodeState::Controller(controller::initial(self)),
             n if n <= self.brokers => NodeState::Broker(broker::initial(self, n, out)),
-            _ => NodeState::Client(client::Client::default()),
+            _ => NodeState::Client(Client::default()),
         }
     }
 
@@ -165,12 +163,41 @@ impl Actor for NodeActor {
         state: &mut Cow<'_, NodeState>,
         src: Id,
         event: Event,
-        out: &mut Sends,
+        out: &mut Outbox,
     ) {
         match state.to_mut() {
             NodeState::Controller(k) => controller::on_event(self, k, node(src), event, out),
             NodeState::Broker(b) => broker::on_event(self, node(me), b, node(src), event, out),
             NodeState::Client(c) => c.on_event(&event, out),
+        }
+    }
+}
+
+/// All producers as one actor, which numbers its values 1, 2, 3, ...
+///
+/// A produce and its response are delivered instantly. No behaviour is lost: a request in flight is
+/// equivalent to one not yet sent, and checking a response when it is sent is the stricter test.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Client {
+    /// How many values were appended, or may have been.
+    pub produced: u8,
+}
+
+impl Client {
+    /// Issues the next produce, or handles a response.
+    pub fn on_event(&mut self, event: &Event, out: &mut Outbox) {
+        match *event {
+            Event::Produce { to, acks, .. } => {
+                self.produced += 1;
+                out.send(id(to), Event::Produce { to, acks, value: self.produced });
+            }
+            // Rejected before the append: the next attempt reuses the value.
+            Event::Answer(response)
+                if response.offset.is_none() && response.value == self.produced =>
+            {
+                self.produced -= 1;
+            }
+            _ => {}
         }
     }
 }

@@ -1,5 +1,6 @@
-//! From a path to a trace: every step with all it made visible, and, for a faulty protocol, the
-//! step and field at which the correct code must part from it.
+//! Records a path as a trace: every step with its observable output.
+//!
+//! For a faulty protocol it also predicts the step and field at which correct code must diverge.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use klog_trace::{Action, Step, Trace};
 
 use crate::network;
 use crate::protocol::Protocol;
-use crate::row::{Row as _, Whole};
+use crate::state::{State, StateExt as _};
 use crate::system::{Outcome, System};
 
 /// What a trace is recorded for.
@@ -20,20 +21,20 @@ pub struct Purpose<'a> {
     pub scenario: &'a str,
     /// The property or witness.
     pub property: &'a str,
-    /// How it fares: `violated`, `witnessed` or `holds`.
+    /// `violated`, `witnessed` or `holds`.
     pub verdict: &'a str,
 }
 
-/// The trace of `path`. If the protocol has faults, the correct protocol is run on the same
-/// script to predict where the code parts from it.
+/// The trace of `path`. If the protocol has faults, the correct protocol is run on the same actions
+/// to predict where the code diverges.
 pub fn record(system: &System, path: &[Action], purpose: &Purpose<'_>) -> Trace {
     let start = system.initial();
     let mut steps = Vec::new();
-    let mut row = start.clone();
+    let mut state = start.clone();
     for action in path {
-        let outcome = system.step(&row, *action);
-        steps.push(step_of(system, steps.len() + 1, &row, *action, &outcome));
-        row = outcome.row;
+        let outcome = system.step(&state, *action);
+        steps.push(step_of(system, steps.len() + 1, &state, *action, &outcome));
+        state = outcome.row;
     }
     let expect = match diverges_at(system, path) {
         Some(divergence) => Expect::Diverge(divergence),
@@ -53,15 +54,15 @@ pub fn record_corrected(system: &System, path: &[Action], purpose: &Purpose<'_>)
     trace
 }
 
-/// The actions of a script that are enabled in their turn, and those that are skipped.
+/// Runs a script, and splits its actions into those taken and those skipped as not enabled.
 pub fn split_enabled(system: &System, script: &[Action]) -> (Vec<Action>, Vec<Action>) {
-    let mut row = system.initial();
+    let mut state = system.initial();
     let (mut taken, mut skipped) = (Vec::new(), Vec::new());
     for action in script {
         let mut enabled = Vec::new();
-        system.enabled(&row, &mut enabled);
+        system.enabled(&state, &mut enabled);
         if enabled.contains(action) {
-            row = system.step(&row, *action).row;
+            state = system.step(&state, *action).row;
             taken.push(*action);
         } else {
             skipped.push(*action);
@@ -97,11 +98,11 @@ fn assemble(
 }
 
 /// Every node at the start, and what is in flight.
-pub fn start_of(system: &System, row: &Whole<'_>) -> Start {
+pub fn start_of(system: &System, state: &State<'_>) -> Start {
     Start {
-        brokers: brokers(system).map(|n| (n, row.broker(n).clone())).collect(),
-        controller: row.controller().clone(),
-        in_flight: network::messages(row).map(|m| m.envelope.clone()).collect(),
+        brokers: brokers(system).map(|n| (n, state.broker(n).clone())).collect(),
+        controller: state.controller().clone(),
+        in_flight: network::messages(state).map(|m| m.envelope.clone()).collect(),
     }
 }
 
@@ -109,21 +110,21 @@ fn brokers(system: &System) -> std::ops::RangeInclusive<Node> {
     1..=system.bounds.brokers
 }
 
-/// One step with all it makes visible.
+/// One trace step: the nodes that changed, and the step's output.
 pub fn step_of(
     system: &System,
     step: usize,
-    before: &Whole<'_>,
+    before: &State<'_>,
     action: Action,
     after: &Outcome<'_>,
 ) -> Step {
-    let row = &after.row;
-    let changed = brokers(system).filter(|n| before.broker(*n) != row.broker(*n));
+    let state = &after.row;
+    let changed = brokers(system).filter(|n| before.broker(*n) != state.broker(*n));
     Step {
         step,
         action,
-        brokers: changed.map(|n| (n, row.broker(n).clone())).collect::<BTreeMap<_, _>>(),
-        controller: (before.controller() != row.controller()).then(|| row.controller().clone()),
+        brokers: changed.map(|n| (n, state.broker(n).clone())).collect::<BTreeMap<_, _>>(),
+        controller: (before.controller() != state.controller()).then(|| state.controller().clone()),
         sent: after.sent.clone(),
         discarded: after
             .discarded
@@ -133,32 +134,30 @@ pub fn step_of(
         idle: after.idle,
         published_to: after.published_to.clone(),
         answers: after.answers.clone(),
-        committed: row.ghost().committed_since(before.ghost()),
+        committed: state.ghost().committed_since(before.ghost()),
     }
 }
 
-/// The first step and field in which the correct protocol parts from this one on the script;
-/// `None` if it never does.
+/// The first step and field at which the correct protocol diverges from this one on `path`.
 ///
-/// What is discarded is part of the script: where a fault makes someone act on a message, that
-/// message stays, also for the correct protocol, which then ignores it.
+/// Both drop the same messages: one that is kept because a fault acts on it is also delivered to
+/// the correct protocol, which ignores it.
 pub fn diverges_at(system: &System, path: &[Action]) -> Option<Divergence> {
     let correct = System::new(Protocol::klog(), system.bounds.clone());
-    let (mut faulty_row, mut correct_row) = (system.initial(), correct.initial());
+    let (mut faulty_state, mut correct_state) = (system.initial(), correct.initial());
     for (index, action) in path.iter().enumerate() {
-        let faulty = system.step(&faulty_row, *action);
-        let right = correct.step_discarding(&correct_row, *action, &faulty.discarded);
+        let faulty = system.step(&faulty_state, *action);
+        let right = correct.step_discarding(&correct_state, *action, &faulty.discarded);
         if let Some((node, d)) = first_difference(system, &faulty, &right) {
             let Difference { field, left, right } = d;
             return Some(Divergence { step: index + 1, node, field, faulty: left, correct: right });
         }
-        (faulty_row, correct_row) = (faulty.row, right.row);
+        (faulty_state, correct_state) = (faulty.row, right.row);
     }
     None
 }
 
-/// Brokers first, then the controller, then what was sent, then what clients were told: the
-/// order in which a replay compares.
+/// Compares in the same order as a replay: brokers, controller, sent messages, client responses.
 fn first_difference(
     system: &System,
     faulty: &Outcome<'_>,

@@ -1,38 +1,37 @@
-//! What makes the space smaller without losing a behaviour: messages that nobody would act on,
-//! answers that change nothing, metadata records that tell nothing.
+//! Step reductions that lose no behaviour: stale messages, no-op responses, irrelevant metadata.
 //!
-//! Each is derived from the rules in force, so that a fault which makes someone act keeps what he
-//! acts on. The last two are off under [`Interleaving::Full`]; tests compare both.
+//! Each is derived from the rules in force, so a message that a fault would act on is kept. The
+//! last two are off under [`Interleaving::Full`]; tests compare both settings.
 
 use klog_trace::action::{Connection, Node};
+use klog_trace::message::Kind;
 use klog_trace::trace::Interleaving;
 use klog_trace::{Envelope, EpochStart, Image, Life, Message};
 use levelwise::system::Step;
 
 use crate::network::InFlight;
-use crate::row::{Row, Whole, newer_than};
+use crate::state::{State, StateExt, newer_than};
 use crate::system::Partition;
-use klog_trace::message::Kind;
 
 impl Partition {
-    /// Reads the answer of `leader` at once if it changes nothing at `follower` but lets it ask
-    /// again. Nothing else can tell the state in between from the one after: the follower waits
-    /// for this answer alone, and a fetch that is asked again can be read as late as anyone likes.
-    pub(crate) fn read_idle_answer(
+    /// Delivers the leader's response within the same step if all it causes is the next fetch. The
+    /// intermediate state is unobservable: the follower waits only for this response, and the new
+    /// fetch can still be delayed arbitrarily.
+    pub(crate) fn deliver_idle_response(
         &self,
         step: &mut Step<'_, '_, Self>,
         leader: Node,
         follower: Node,
     ) {
         let flights = step.state.flights().iter().enumerate();
-        let mut answers = flights.filter(|(_, flight)| {
+        let mut responses = flights.filter(|(_, flight)| {
             flight.message().message().is_some_and(|m| {
                 let Envelope { from, to, .. } = m.envelope;
                 (from, to) == (leader, follower) && m.kind() == Kind::FetchAnswer
             })
         });
-        let (Some((at, &answer)), None) = (answers.next(), answers.next()) else { return };
-        let reaction = step.foresee(follower.into(), answer);
+        let (Some((at, &response)), None) = (responses.next(), responses.next()) else { return };
+        let reaction = step.foresee(follower.into(), response);
         if !reaction.changes() && !reaction.effects().is_empty() {
             step.remove(at);
             step.told.idle = Some(follower);
@@ -40,41 +39,41 @@ impl Partition {
         }
     }
 
-    /// Whether a broker must be able to apply this record alone: the first it sees, a change of
-    /// leader, and whatever concerns a leader. To a follower any other record tells nothing it
-    /// acts on.
-    pub(crate) fn concerns(&self, row: &Whole<'_>, n: Node, image: &Image) -> bool {
+    /// Whether a record must be queued for a broker: its first, a new leader epoch, or any record
+    /// in which it leads. A follower does not act on other records.
+    pub(crate) fn concerns(&self, state: &State<'_>, n: Node, image: &Image) -> bool {
         self.bounds.interleaving == Interleaving::Full
             || image.leader == Some(n)
-            || row.last_published(n) != Some(image.leader_epoch)
+            || state.last_published(n) != Some(image.leader_epoch)
     }
 
-    /// Whether no later state of the message's receiver acts on it, nor anyone on the answer.
-    /// Derived from the rules in force: where a fault takes a fence away, nothing is removed.
-    pub(crate) fn doomed(&self, row: &Whole<'_>, m: &InFlight) -> bool {
+    /// Whether neither the message nor its response can have an effect in any later state. If a
+    /// fault removes the fencing, the message is not stale.
+    pub(crate) fn is_stale(&self, state: &State<'_>, m: &InFlight) -> bool {
         let rules = &self.actor.rules;
         let Envelope { from, to, ref message } = m.envelope;
         match **message {
             Message::Fetch { epoch, .. } | Message::EpochEnd { epoch, .. } => {
-                let newer = |n: Node| newer_than(row.broker(n), epoch);
+                let newer = |n: Node| newer_than(state.broker(n), epoch);
                 let fenced = |mine| (rules.fence)(epoch, Some(mine)).is_some();
-                let nobody_waits = m.connection == Connection::Broken || newer(from).is_some();
-                is_unsent(row, m) || nobody_waits && newer(to).is_some_and(fenced)
+                let response_ignored = m.connection == Connection::Broken || newer(from).is_some();
+                is_abandoned(state, m) || response_ignored && newer(to).is_some_and(fenced)
             }
             Message::FetchAnswer { of_epoch, of_offset, diverging, .. } => {
                 let of = EpochStart { epoch: of_epoch, offset: of_offset };
-                let is_mine = match diverging {
+                let is_current = match diverging {
                     Some(_) => rules.diverging_is_mine,
                     None => rules.answer_is_mine,
                 };
-                newer_than(row.broker(to), of_epoch)
-                    .is_some_and(|mine| !is_mine(of, EpochStart { epoch: mine, offset: of_offset }))
+                newer_than(state.broker(to), of_epoch).is_some_and(|mine| {
+                    !is_current(of, EpochStart { epoch: mine, offset: of_offset })
+                })
             }
-            Message::EpochEndAnswer { of_epoch, .. } => newer_than(row.broker(to), of_epoch)
+            Message::EpochEndAnswer { of_epoch, .. } => newer_than(state.broker(to), of_epoch)
                 .is_some_and(|mine| (rules.fence)(of_epoch, Some(mine)).is_some()),
-            // A live leader's slot is held until the answer comes (S3).
+            // A live leader's slot is held until the response arrives (S3).
             Message::AlterPartition { partition_epoch, .. } => {
-                let void = partition_epoch < row.controller().image.partition_epoch;
+                let void = partition_epoch < state.controller().image.partition_epoch;
                 m.connection == Connection::Broken && void
             }
             Message::AlterPartitionAnswer { .. } => false,
@@ -82,13 +81,13 @@ impl Partition {
     }
 }
 
-/// Whether it is a fetch that never reached its dead leader, and that its follower, which has news,
-/// does not try again.
-pub(crate) fn is_unsent(row: &Whole<'_>, m: &InFlight) -> bool {
+/// Whether this is a fetch to a dead leader that the follower, now in a newer epoch, will not
+/// retry.
+pub(crate) fn is_abandoned(state: &State<'_>, m: &InFlight) -> bool {
     let Envelope { from, to, ref message } = m.envelope;
     match **message {
         Message::Fetch { epoch, .. } | Message::EpochEnd { epoch, .. } => {
-            row.broker(to).life != Life::Up && newer_than(row.broker(from), epoch).is_some()
+            state.broker(to).life != Life::Up && newer_than(state.broker(from), epoch).is_some()
         }
         _ => false,
     }

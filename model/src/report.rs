@@ -1,6 +1,4 @@
-//! One run: every property and witness of a scenario under a protocol, with an honest verdict.
-
-mod audit;
+//! One run and its report: every property and witness of a scenario under a protocol.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,30 +12,43 @@ use serde::Serialize;
 
 use crate::memory::peak_rss_bytes;
 use crate::protocol::Protocol;
-use crate::search::{Asked, Figures, Files, Goal, Identity, Limits, Panicked, search_with};
-use crate::system::Partition;
-use crate::system::System;
+use crate::search::{Checks, Files, Goal, Identity, Limits, ModelPanic, Statistics, search_with};
+use crate::system::{Partition, System};
 
-pub use audit::Audit;
+pub use crate::deprecated::report::*;
 
 /// What to run.
 #[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the names say it")]
 pub struct Job {
     /// The scenario's name, for the report.
     pub scenario: String,
-    /// The protocol.
     pub protocol: Protocol,
-    /// The bounds.
     pub bounds: Bounds,
-    /// Search for this row alone, and end where it is violated or witnessed; the whole space and
-    /// all rows if `None`.
+    /// Search only for the goal with this id, and stop at it; `None` checks all goals everywhere.
     pub only: Option<&'static str>,
-    /// Whether what must stay possible is asked too, where all rows are.
-    pub asked: Asked,
-    /// Take states that behave alike for one.
+    /// Whether to check progress too; ignored if `only` is set.
+    pub asked: Checks,
+    /// Whether to apply symmetry reduction.
     pub symmetry: bool,
     /// What is expected; `None` if nothing is.
     pub expected: Option<Expectation>,
+}
+
+impl Job {
+    fn subject(&self) -> Subject {
+        Subject {
+            scenario: self.scenario.clone(),
+            protocol: self.protocol.name.clone(),
+            faults: self.protocol.fault_names(),
+            bounds: RunBounds::Scenario(self.bounds.clone()),
+        }
+    }
+
+    /// Checkpoints and peer processes with a different identity are rejected.
+    pub fn identity(&self) -> Identity {
+        Identity::new(&self.subject(), self.only, self.symmetry)
+    }
 }
 
 /// What a run must show.
@@ -47,7 +58,7 @@ pub struct Expectation {
     pub violated: Vec<(Goal, usize)>,
     /// If only this was searched for, nothing is expected of other properties.
     pub only: Option<Goal>,
-    /// Witnesses that are seen.
+    /// Witnesses that must be found.
     pub witnesses: Vec<Witness>,
 }
 
@@ -67,19 +78,32 @@ impl Expectation {
     }
 }
 
-/// How a row fared.
+/// The result for one property or witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
-    /// An always-property, and every state was looked at.
+    /// A property without a counterexample in an exhausted state space.
     Holds,
-    /// An always-property with a counterexample.
+    /// A property with a counterexample.
     Violated,
     /// A witness with a path.
     Witnessed,
-    /// No path was found: for a witness in an exhausted space there is none; in a bounded one
-    /// nothing is proven either way, nor of progress where steps lead out of the bounds.
+    /// No path was found. For a witness in an exhausted space there is none. Nothing is proven if
+    /// the search was bounded, or for a progress property if steps lead out of the bounds.
     NotFound,
+}
+
+impl Outcome {
+    /// The result for one goal. `settled` means that the space was exhausted and nothing depends on
+    /// states beyond the bounds.
+    pub fn of(kind: Kind, hit: bool, settled: bool) -> Self {
+        match (kind, hit) {
+            (Kind::Always | Kind::Progress, true) => Self::Violated,
+            (Kind::Witness, true) => Self::Witnessed,
+            (Kind::Always | Kind::Progress, false) if settled => Self::Holds,
+            (_, false) => Self::NotFound,
+        }
+    }
 }
 
 /// One row of a report.
@@ -90,7 +114,7 @@ pub struct Row {
     pub id: &'static str,
     /// `always`, `witness` or `progress`.
     pub kind: &'static str,
-    /// How it fared.
+    /// What the search found.
     pub result: Outcome,
     /// What was expected, if anything was.
     pub expected: Option<Outcome>,
@@ -98,42 +122,55 @@ pub struct Row {
     pub expected_steps: Option<usize>,
     /// Length of the shortest path, in transitions.
     pub steps: Option<usize>,
-    /// Of a run that goes round for ever: the first step of the round. The last one ends it.
+    /// If the path is a lasso: the first step of its cycle, which ends with the last step.
     pub round_from: Option<usize>,
     /// The file the path was recorded to.
     pub trace: Option<String>,
     /// The path itself, where it can be recorded.
     #[serde(skip)]
     pub path: Option<Vec<Action>>,
-    /// The path in sentences.
+    /// The path, one sentence per step.
     #[serde(skip)]
     pub told: Option<Vec<String>>,
 }
 
-/// How often what has this name was done.
+impl Row {
+    /// Whether it is a property that was neither proven nor violated.
+    pub fn is_open(&self) -> bool {
+        self.kind != Kind::Witness.name() && self.result == Outcome::NotFound
+    }
+
+    /// Whether this row is as expected. An unknown path length matches any expected length.
+    pub fn as_expected(&self) -> bool {
+        let length =
+            self.steps.is_none() || self.expected_steps.is_none_or(|s| Some(s) == self.steps);
+        self.expected.is_none_or(|e| e == self.result) && length
+    }
+}
+
+/// Counts by action kind or guard name.
 pub type Counts = std::collections::BTreeMap<&'static str, u64>;
 
 /// The bounds of a run.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(untagged)]
-pub enum Within {
-    /// Of a scenario.
+#[schemars(rename = "Within")]
+pub enum RunBounds {
+    /// The bounds of a scenario.
     Scenario(Bounds),
-    /// Of a module of the twin: each constant by its name.
+    /// The constants of a module of the TLA+ twin, by name.
     Twin(std::collections::BTreeMap<&'static str, u8>),
 }
 
-/// What a run is of.
+/// What a run checks.
 #[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the names say it")]
 pub struct Subject {
-    /// The scenario's name.
     pub scenario: String,
-    /// The protocol's name.
     pub protocol: String,
-    /// Its broken rules, and those of somebody's own as `own:NAME`.
+    /// The names of the faults, then those of custom rules as `own:NAME`.
     pub faults: Vec<String>,
-    /// The bounds.
-    pub bounds: Within,
+    pub bounds: RunBounds,
 }
 
 /// The report of one run. `seconds`, `peak_rss_bytes`, `memo_hit_rate` and `spilled_bytes` are
@@ -145,11 +182,11 @@ pub struct Report {
     pub scenario: String,
     /// The protocol's name.
     pub protocol: String,
-    /// Its broken rules, and those of somebody's own as `own:NAME`.
+    /// The names of the faults, then those of custom rules as `own:NAME`.
     pub faults: Vec<String>,
-    /// The bounds.
-    pub bounds: Within,
-    /// Whether states that behave alike were taken for one (`--symmetry`).
+    /// The results apply only within these bounds.
+    pub bounds: RunBounds,
+    /// Whether symmetry reduction was applied (`--symmetry`).
     pub symmetry: bool,
     /// `exhausted` or `bounded`.
     pub verdict: &'static str,
@@ -163,135 +200,50 @@ pub struct Report {
     pub depth: u64,
     /// Wall time.
     pub seconds: f64,
-    /// Largest resident memory of the process so far; 0 where the system does not tell.
+    /// Peak resident set size of the process so far; 0 if the system does not report it.
     pub peak_rss_bytes: u64,
     /// Every property and witness.
     pub properties: Vec<Row>,
     /// Transitions by kind of action.
     pub actions: Counts,
-    /// What each guard refused; none if the engine does not tell.
+    /// Rejections per guard; empty if the engine does not count them.
     pub refused: Counts,
-    /// States that are known and were not looked behind, since a limit was reached: none, or the
-    /// search is bounded. Stateright's checker does not tell how many.
+    /// States discovered but not expanded because a limit was reached; 0 unless the search is
+    /// bounded. Stateright's checker does not count them.
     pub boundary_cut: Option<u64>,
-    /// States in which more went wrong than is promised to survive.
+    /// States reached through more failures than the protocol claims to survive: an unclean
+    /// election, or min ISR brokers losing the same committed record. They are explored, but the
+    /// properties about committed records hold there vacuously.
     pub outside_claim: u64,
-    /// Bound on the probability that two distinct states were taken for one: n² / 2⁶⁵.
+    /// Upper bound on the probability of a fingerprint collision: n² / 2⁶⁵.
     pub collision_probability: f64,
-    /// The share of actors' reactions that were known already (measured: threads remember each for
-    /// itself); none if the engine remembers nothing.
+    /// The share of actor reactions served from the memo (measured: each thread has its own); none
+    /// if the engine has no memo.
     pub memo_hit_rate: Option<f64>,
-    /// Whether a second search with other fingerprints found the same, if there was one.
+    /// The comparison with a second search under another fingerprint seed, if there was one.
     pub audit: Option<Audit>,
     /// A panic of the model, which ended the search.
-    pub panic: Option<Panicked>,
-    /// Bytes written to files where memory was short (measured).
+    pub panic: Option<ModelPanic>,
+    /// Bytes spilled to disk (measured).
     pub spilled_bytes: u64,
-    /// Levels taken from a checkpoint; 0 if the search was not gone on with.
+    /// Levels restored from a checkpoint; 0 if the search was not resumed.
     pub resumed_levels: u64,
-    /// What went wrong with files. It ended the search if that is the bound; otherwise the
-    /// checkpoint is older than the search.
+    /// An I/O error. Either it ended the search (see `bounded_by`), or the checkpoint is out of
+    /// date.
     pub disk: Option<String>,
-    /// Why workers on several machines did not come to the end.
+    /// Why the workers of a distributed search did not finish.
     #[serde(skip)]
     pub trouble: Option<String>,
-    /// The level that it was to look no further than, if there was one of its own.
+    /// The depth limit that the suite sets for this run, if any.
     #[serde(skip)]
     pub levels: Option<u32>,
 }
 
-/// Runs a job: the whole space, with the shortest path to whatever is found in it. For a single
-/// row, a search that ends at the row's shortest path.
-/// It is an error if the search could not begin, which no search without files is.
-pub fn run(job: &Job, limits: &Limits, files: &Files) -> Result<Report, Unusable> {
-    run_with_seed(job, limits, files, 0)
-}
-
-/// Runs a job twice, with other fingerprints the second time, and says whether both found the same.
-pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, Unusable> {
-    let first = run(job, limits, files)?;
-    Ok(first.audited_by(&run_with_seed(job, limits, files, 1)?))
-}
-
-impl Job {
-    fn subject(&self) -> Subject {
-        Subject {
-            scenario: self.scenario.clone(),
-            protocol: self.protocol.name.clone(),
-            faults: self.protocol.fault_names(),
-            bounds: Within::Scenario(self.bounds.clone()),
-        }
-    }
-
-    /// What it asks: checkpoints and processes of another question are refused.
-    pub fn identity(&self) -> Identity {
-        Identity::new(&self.subject(), self.only, self.symmetry)
-    }
-}
-
-fn run_with_seed(job: &Job, limits: &Limits, files: &Files, seed: u64) -> Result<Report, Unusable> {
-    let started = Instant::now();
-    let make = if job.symmetry { System::up_to_symmetry } else { System::with_seed };
-    let system = Arc::new(make(job.protocol.clone(), job.bounds.clone(), seed));
-    let only = job.only.and_then(Goal::of);
-    let found = search_with(&system, only, job.asked, limits, files)?;
-    let of = |goal: Goal| {
-        let path = found.path(goal).cloned();
-        let unled = || found.unled.iter().find(|hit| hit.0 == goal).map(|hit| hit.1);
-        let round = found.rounds.iter().find(|hit| hit.0 == goal).map(|hit| hit.1 + 1);
-        (path.as_ref().map(Vec::len).or_else(unled), path, round)
-    };
-    let goals: Vec<Goal> = only.map_or_else(|| Goal::rows(job.asked).collect(), |only| vec![only]);
-    let every = found.figures.bound.is_none();
-    let settled = |goal: &Goal| every && !found.open.contains(goal);
-    let rows = goals.into_iter().map(|goal| row(job, goal, of(goal), settled(&goal)));
-    let properties = rows.collect();
-    let names = (&Action::KINDS[..], &Partition::guard_names()[..]);
-    let report = Report::new(job.subject(), found.figures, names, properties, started);
-    Ok(Report { outside_claim: found.outside_claim, symmetry: job.symmetry, ..report })
-}
-
-fn row(
-    job: &Job,
-    goal: Goal,
-    (steps, path, round_from): (Option<usize>, Option<Vec<Action>>, Option<usize>),
-    settled: bool,
-) -> Row {
-    let (id, kind) = goal.row();
-    let expected = job.expected.as_ref().and_then(|e| e.of(goal));
-    Row {
-        id,
-        kind: kind.name(),
-        result: Outcome::of(kind, steps.is_some(), settled),
-        expected: expected.map(|e| e.0),
-        expected_steps: expected.and_then(|e| e.1),
-        steps,
-        round_from,
-        trace: None,
-        told: path.as_ref().map(|path| path.iter().map(ToString::to_string).collect()),
-        path,
-    }
-}
-
-impl Outcome {
-    /// How a row fared; `settled`: whether it is known for good, since every state was looked at
-    /// and nothing depends on what is beyond the bounds.
-    pub fn of(kind: Kind, hit: bool, settled: bool) -> Self {
-        match (kind, hit) {
-            (Kind::Always | Kind::Progress, true) => Self::Violated,
-            (Kind::Witness, true) => Self::Witnessed,
-            (Kind::Always | Kind::Progress, false) if settled => Self::Holds,
-            (_, false) => Self::NotFound,
-        }
-    }
-}
-
 impl Report {
-    /// The report of a search that began at `started`, of whose actions these are the kinds, and
-    /// these the guards that refuse them.
+    /// The report of a search that began at `started`; `kinds` and `guards` name its counters.
     pub fn new(
         subject: Subject,
-        figures: Figures,
+        figures: Statistics,
         (kinds, guards): (&[&'static str], &[&'static str]),
         properties: Vec<Row>,
         started: Instant,
@@ -329,9 +281,7 @@ impl Report {
             levels: None,
         }
     }
-}
 
-impl Report {
     /// Whether every row is as expected (rows nothing is expected of count as met).
     pub fn as_expected(&self) -> bool {
         self.properties.iter().all(Row::as_expected)
@@ -341,19 +291,17 @@ impl Report {
         self.properties.iter().map(|row| (row.id, row.steps)).collect()
     }
 
-    /// Whether every state within the budgets was looked at.
+    /// Whether every state within the bounds was explored.
     pub fn exhausted(&self) -> bool {
         self.bounded_by.is_none()
     }
 
-    /// Whether nothing was left undone: all states were looked at, or the one thing that was
-    /// searched for was found.
+    /// Whether the space was exhausted, or the search's single goal was found.
     pub fn complete(&self) -> bool {
         self.exhausted() || self.bounded_by == Some(Bound::Goal.name())
     }
 
-    /// Whether nothing that was asked for was left undone: it is complete, or came to the level
-    /// that it was to look no further than.
+    /// Whether the run is complete, or reached its planned depth ([`Self::levels`]).
     pub fn as_far_as_asked(&self) -> bool {
         let at_level = self.bounded_by == Some(Bound::Depth.name());
         self.complete() || at_level && self.levels.map(u64::from) == Some(self.depth)
@@ -363,19 +311,94 @@ impl Report {
     pub fn violated(&self) -> impl Iterator<Item = &Row> {
         self.properties.iter().filter(|r| r.result == Outcome::Violated)
     }
+
+    /// Adds the comparison with a second search under another fingerprint seed.
+    #[must_use]
+    pub fn audited_by(self, second: &Self) -> Self {
+        // Searches bounded by time or memory may stop at different points.
+        let comparable = self.complete() && second.complete();
+        let same = (self.unique, self.generated, self.depth, self.lengths())
+            == (second.unique, second.generated, second.depth, second.lengths());
+        let audit = match (comparable, same) {
+            (false, _) => Audit::Cut,
+            (true, true) => Audit::Same,
+            (true, false) => Audit::Differs,
+        };
+        Self {
+            audit: Some(audit),
+            seconds: self.seconds + second.seconds,
+            spilled_bytes: self.spilled_bytes + second.spilled_bytes,
+            disk: self.disk.or_else(|| second.disk.clone()),
+            ..self
+        }
+    }
 }
 
-impl Row {
-    /// Whether it is a claim of which nothing is known: neither that it holds nor that it does not.
-    pub fn is_open(&self) -> bool {
-        self.kind != Kind::Witness.name() && self.result == Outcome::NotFound
-    }
+/// The comparison of two searches with different fingerprint seeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Audit {
+    /// Both found the same states, depth and lengths.
+    Same,
+    /// They did not: there was a fingerprint collision, or the model is not deterministic.
+    Differs,
+    /// One of them was bounded, so they cannot be compared.
+    Cut,
+}
 
-    /// Whether this row is as expected. A length that was not searched to the end differs from
-    /// none.
-    pub fn as_expected(&self) -> bool {
-        let length =
-            self.steps.is_none() || self.expected_steps.is_none_or(|s| Some(s) == self.steps);
-        self.expected.is_none_or(|e| e == self.result) && length
+/// Runs a job, and reports the shortest path to each goal that is hit.
+///
+/// Fails if the search cannot start, which happens only with files.
+pub fn run(job: &Job, limits: &Limits, files: &Files) -> Result<Report, Unusable> {
+    run_with_seed(job, limits, files, 0)
+}
+
+/// Runs a job under two fingerprint seeds, and compares the results.
+pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, Unusable> {
+    let first = run(job, limits, files)?;
+    Ok(first.audited_by(&run_with_seed(job, limits, files, 1)?))
+}
+
+fn run_with_seed(job: &Job, limits: &Limits, files: &Files, seed: u64) -> Result<Report, Unusable> {
+    let started = Instant::now();
+    let make = if job.symmetry { System::up_to_symmetry } else { System::with_seed };
+    let system = Arc::new(make(job.protocol.clone(), job.bounds.clone(), seed));
+    let only = job.only.and_then(Goal::of);
+    let found = search_with(&system, only, job.asked, limits, files)?;
+    let of = |goal: Goal| {
+        let path = found.path(goal).cloned();
+        let length_only = || found.unled.iter().find(|hit| hit.0 == goal).map(|hit| hit.1);
+        let cycle_start = found.rounds.iter().find(|hit| hit.0 == goal).map(|hit| hit.1 + 1);
+        (path.as_ref().map(Vec::len).or_else(length_only), path, cycle_start)
+    };
+    let goals: Vec<Goal> = only.map_or_else(|| Goal::rows(job.asked).collect(), |only| vec![only]);
+    let exhausted = found.figures.bound.is_none();
+    let settled = |goal: &Goal| exhausted && !found.open.contains(goal);
+    let rows = goals.into_iter().map(|goal| row(job, goal, of(goal), settled(&goal)));
+    let properties = rows.collect();
+    let names = (&Action::KINDS[..], &Partition::guard_names()[..]);
+    let report = Report::new(job.subject(), found.figures, names, properties, started);
+    Ok(Report { outside_claim: found.outside_claim, symmetry: job.symmetry, ..report })
+}
+
+fn row(
+    job: &Job,
+    goal: Goal,
+    (steps, path, round_from): (Option<usize>, Option<Vec<Action>>, Option<usize>),
+    settled: bool,
+) -> Row {
+    let (id, kind) = goal.row();
+    let expected = job.expected.as_ref().and_then(|e| e.of(goal));
+    Row {
+        id,
+        kind: kind.name(),
+        result: Outcome::of(kind, steps.is_some(), settled),
+        expected: expected.map(|e| e.0),
+        expected_steps: expected.and_then(|e| e.1),
+        steps,
+        round_from,
+        trace: None,
+        told: path.as_ref().map(|path| path.iter().map(ToString::to_string).collect()),
+        path,
     }
 }

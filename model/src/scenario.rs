@@ -1,27 +1,25 @@
-//! The scenarios: bounds with a purpose, and what can be seen in them.
+//! The scenarios: named bounds, each with the witnesses that must be reachable in it.
 
-mod deep;
-mod isr;
-mod lives;
-mod three;
-
+use klog_trace::Acks;
 use klog_trace::property::Witness::{
-    self, Acknowledged, BelowEpochStart, Coalesced, Diverging, Error19, Error20, Fenced,
-    FrozenUnderMinIsr, IsrExpanded, IsrShrunk, LagOfOneRound, ReadToTheEnd, Truncation, TwoRounds,
-    UnknownEpoch,
+    self, Acknowledged, AnsweredByAppend, BegunAnew, BelowEpochStart, Coalesced, Diverging,
+    ElrElection, Error19, Error20, Fenced, FlushCutShort, FrozenUnderMinIsr, IsrExpanded,
+    IsrShrunk, LagOfOneRound, LastMemberStands, NotController, ReadToTheEnd, RecordsLost,
+    RoundBehind, SameReElected, TimedOut, Truncation, TwoRounds, UncleanLeavesElr, UnknownEpoch,
+    WaitedFor,
 };
-use klog_trace::trace::Bounds;
+use klog_trace::trace::{Bounds, Clock, Elr, Flush, Unclean};
 
-/// Bounds with a purpose.
+/// Named bounds that target one kind of failure.
 #[derive(Clone, Debug)]
 pub struct Scenario {
-    /// Its name.
+    /// The name on the command line.
     pub name: &'static str,
-    /// What it is for.
+    /// What happens in it, in one sentence.
     pub sentence: &'static str,
-    /// Its bounds.
+    /// The cluster's size and configuration, and the failure budgets.
     pub bounds: Bounds,
-    /// Every witness that the correct protocol can show in it, so that it must.
+    /// Every witness that the correct protocol reaches in it; a run must find them all.
     pub witnesses: Vec<Witness>,
     /// The smallest suite that has it.
     pub suite: Suite,
@@ -34,14 +32,13 @@ pub enum Suite {
     Ci,
     /// What `check --suite deep` runs: under an hour.
     Deep,
-    /// The same, up to symmetry ([`crate::alike`]), and down to this level and no further (the
-    /// initial state's is the first).
+    /// Like `Deep`, with symmetry reduction and this depth limit (the initial state is level 1).
     DeepTo(u32),
-    /// No suite.
+    /// Run only on request.
     None,
 }
 
-/// The bounds of two brokers and two records with no perturbation at all, to be widened.
+/// The base of every scenario: two brokers, two records, no perturbations.
 const PLAIN: Bounds = {
     let mut bounds = Bounds::NOTHING;
     bounds.records = 2;
@@ -61,12 +58,12 @@ const USUAL: [Witness; 9] = [
     UnknownEpoch,
 ];
 
-/// What most scenarios show beside the usual whose ISR can be under its minimum.
+/// What most scenarios also show if their ISR can fall below the min ISR.
 const UNDER_MIN: &[Witness] =
     &[Error19, Error20, BelowEpochStart, FrozenUnderMinIsr, TwoRounds, Coalesced];
 
-/// What a scenario shows: what is usual but for `not`, and `more`. That anything is answered and
-/// read at all comes first, since nothing else is worth much without.
+/// The usual witnesses without `not`, plus `more`. Those for a successful write and read come
+/// first, since the rest means little without them.
 fn shows(not: &[Witness], more: &[Witness]) -> Vec<Witness> {
     let usual = USUAL.iter().filter(|witness| !not.contains(witness));
     let mut all: Vec<Witness> = usual.chain(more).copied().collect();
@@ -76,7 +73,15 @@ fn shows(not: &[Witness], more: &[Witness]) -> Vec<Witness> {
 
 /// Every scenario.
 pub fn scenarios() -> Vec<Scenario> {
-    [lives::scenarios(), isr::scenarios(), three::scenarios(), deep::scenarios()].concat()
+    [
+        broker_failures(),
+        isr_changes(),
+        three_brokers(),
+        deep_two_brokers(),
+        deep_three_brokers(),
+        deep_three_brokers_with_lag(),
+    ]
+    .concat()
 }
 
 /// Every scenario of the standard suite.
@@ -87,4 +92,705 @@ pub fn standard() -> Vec<Scenario> {
 /// The scenario with this name.
 pub fn by_name(name: &str) -> Option<Scenario> {
     scenarios().into_iter().find(|s| s.name == name)
+}
+
+/// Two brokers: crashes, power losses, expired sessions, leader changes.
+#[expect(clippy::too_many_lines, reason = "a table: one row after another")]
+fn broker_failures() -> Vec<Scenario> {
+    let all = || vec![Acks::All];
+    vec![
+        Scenario {
+            name: "one-crash",
+            sentence: "a broker crashes and the leadership moves once: KIP-101, scenario 1",
+            bounds: Bounds { acks: all(), moves: 1, crashes: 1, ..PLAIN },
+            witnesses: shows(&[], &[TwoRounds, SameReElected, Coalesced, LastMemberStands]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "both-lose-power",
+            sentence: "both machines lose power, and one loses a committed record: KIP-101, \
+                       scenario 2",
+            bounds: Bounds { min_isr: 2, acks: vec![Acks::Leader], power_losses: 2, ..PLAIN },
+            witnesses: shows(
+                &[Acknowledged],
+                &[
+                    BelowEpochStart,
+                    FrozenUnderMinIsr,
+                    TwoRounds,
+                    Coalesced,
+                    UncleanLeavesElr,
+                    RecordsLost,
+                    LastMemberStands,
+                    AnsweredByAppend,
+                ],
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "power-loss",
+            sentence: "a machine loses power with unflushed records, and the leadership moves",
+            bounds: Bounds { min_isr: 2, acks: all(), power_losses: 1, moves: 1, ..PLAIN },
+            witnesses: shows(
+                &[],
+                &[UNDER_MIN, &[SameReElected, UncleanLeavesElr, RecordsLost, LastMemberStands]]
+                    .concat(),
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "last-replica",
+            sentence: "the last member of the ISR loses power after the other one crashed",
+            bounds: Bounds {
+                min_isr: 2,
+                records: 1,
+                acks: all(),
+                crashes: 1,
+                power_losses: 1,
+                ..PLAIN
+            },
+            witnesses: shows(
+                &[],
+                &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands]].concat(),
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "fast-failover",
+            sentence: "the leadership moves away and back before anyone notices: KIP-279",
+            bounds: Bounds { acks: all(), moves: 2, ..PLAIN },
+            witnesses: shows(&[IsrShrunk, IsrExpanded], &[TwoRounds, SameReElected, Coalesced]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "fenced",
+            sentence: "a running broker is fenced, and the leadership moves",
+            bounds: Bounds { acks: all(), fences: 1, moves: 1, ..PLAIN },
+            witnesses: shows(&[], &[TwoRounds, SameReElected, Coalesced]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "shutdown",
+            sentence: "a broker does a controlled shutdown, and a machine loses power",
+            bounds: Bounds {
+                min_isr: 2,
+                records: 1,
+                acks: all(),
+                shutdowns: 1,
+                power_losses: 1,
+                ..PLAIN
+            },
+            witnesses: shows(
+                &[],
+                &[UNDER_MIN, &[ElrElection, UncleanLeavesElr, RecordsLost, LastMemberStands]]
+                    .concat(),
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "no-elr",
+            sentence: "without eligible leader replicas: a broker crashes, and a session expires",
+            bounds: Bounds {
+                min_isr: 2,
+                records: 1,
+                acks: all(),
+                crashes: 1,
+                fences: 1,
+                elr: Elr::Off,
+                ..PLAIN
+            },
+            witnesses: shows(&[], &[UNDER_MIN, &[SameReElected, LastMemberStands]].concat()),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "unclean",
+            sentence: "unclean elections are allowed; a broker crashes and a machine loses power",
+            bounds: Bounds {
+                min_isr: 2,
+                records: 1,
+                acks: all(),
+                crashes: 1,
+                power_losses: 1,
+                unclean: Unclean::Allowed,
+                ..PLAIN
+            },
+            witnesses: shows(
+                &[],
+                &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands]].concat(),
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "checkpoint",
+            sentence: "a power loss leaves the high watermark checkpoint past the log end",
+            bounds: Bounds { acks: all(), power_losses: 1, checkpoints: 1, ..PLAIN },
+            witnesses: shows(&[], &[RecordsLost, LastMemberStands]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "three-records",
+            sentence: "a broker crashes after overwriting part of what it had truncated",
+            bounds: Bounds { records: 3, acks: all(), moves: 1, crashes: 1, ..PLAIN },
+            witnesses: shows(&[], &[TwoRounds, SameReElected, Coalesced, LastMemberStands]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "fenced-power",
+            sentence: "a machine loses power, and the restarted broker's session expires",
+            bounds: Bounds {
+                min_isr: 2,
+                records: 1,
+                acks: all(),
+                power_losses: 1,
+                fences: 1,
+                ..PLAIN
+            },
+            witnesses: shows(
+                &[],
+                &[
+                    UNDER_MIN,
+                    &[SameReElected, ElrElection, UncleanLeavesElr, RecordsLost, LastMemberStands],
+                ]
+                .concat(),
+            ),
+            suite: Suite::None,
+        },
+    ]
+}
+
+/// Two brokers: followers lag, proposals get lost, the min ISR changes.
+#[expect(clippy::too_many_lines, reason = "a table: one row after another")]
+fn isr_changes() -> Vec<Scenario> {
+    let all = || vec![Acks::All];
+    let both = || vec![Acks::Leader, Acks::All];
+    vec![
+        Scenario {
+            name: "lag",
+            sentence: "followers lag, leave the ISR and rejoin it; min ISR 2",
+            bounds: Bounds { min_isr: 2, acks: both(), lag_checks: 1, moves: 1, ..PLAIN },
+            witnesses: shows(&[], &[Error19, Error20, FrozenUnderMinIsr, AnsweredByAppend]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "under-min-isr",
+            sentence: "a broker crashes, a follower lags, and acks=1 writes continue",
+            bounds: Bounds { min_isr: 2, acks: both(), lag_checks: 1, crashes: 1, ..PLAIN },
+            witnesses: shows(
+                &[],
+                &[
+                    Error19,
+                    Error20,
+                    FrozenUnderMinIsr,
+                    ElrElection,
+                    UncleanLeavesElr,
+                    LastMemberStands,
+                    AnsweredByAppend,
+                ],
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "deletion",
+            sentence: "a leader deletes committed records that a lagging follower has not fetched",
+            bounds: Bounds { acks: all(), lag_checks: 1, moves: 1, deletions: 1, ..PLAIN },
+            witnesses: shows(&[], &[BegunAnew]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "deletion-power",
+            sentence: "a machine loses power after the start of its log was deleted",
+            bounds: Bounds {
+                min_isr: 2,
+                acks: all(),
+                moves: 1,
+                power_losses: 1,
+                deletions: 1,
+                ..PLAIN
+            },
+            witnesses: shows(
+                &[],
+                &[
+                    UNDER_MIN,
+                    &[SameReElected, UncleanLeavesElr, RecordsLost, LastMemberStands, BegunAnew],
+                ]
+                .concat(),
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "isr-race",
+            sentence: "a broken connection loses ISR proposals or responses; a session expires",
+            bounds: Bounds {
+                min_isr: 1,
+                records: 1,
+                acks: all(),
+                lag_checks: 1,
+                fences: 1,
+                resets: 1,
+                ..PLAIN
+            },
+            witnesses: shows(&[], &[TwoRounds, SameReElected, Coalesced, ElrElection]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "old-controller",
+            sentence: "a deposed controller keeps responding, unaware that it was replaced",
+            bounds: Bounds {
+                records: 1,
+                acks: all(),
+                lag_checks: 1,
+                fences: 1,
+                resets: 1,
+                controller_failovers: 1,
+                ..PLAIN
+            },
+            witnesses: shows(
+                &[],
+                &[TwoRounds, SameReElected, Coalesced, ElrElection, NotController],
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "min-isr",
+            sentence: "the min ISR rises from 1 while ISR proposals are in flight",
+            bounds: Bounds {
+                records: 1,
+                acks: all(),
+                lag_checks: 1,
+                fences: 1,
+                min_isr_changes: 1,
+                ..PLAIN
+            },
+            witnesses: shows(
+                &[],
+                &[
+                    Error19,
+                    Error20,
+                    BelowEpochStart,
+                    FrozenUnderMinIsr,
+                    SameReElected,
+                    Coalesced,
+                    ElrElection,
+                ],
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "min-isr-of-two",
+            sentence: "the min ISR drops from 2 while a broker is in the ELR",
+            bounds: Bounds {
+                min_isr: 2,
+                records: 1,
+                acks: all(),
+                lag_checks: 1,
+                fences: 1,
+                min_isr_changes: 1,
+                ..PLAIN
+            },
+            witnesses: shows(
+                &[],
+                &[Error19, Error20, FrozenUnderMinIsr, SameReElected, Coalesced, ElrElection],
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "reset",
+            sentence: "a connection breaks, a follower lags, and a machine loses power",
+            bounds: Bounds {
+                records: 1,
+                acks: all(),
+                lag_checks: 1,
+                power_losses: 1,
+                resets: 1,
+                ..PLAIN
+            },
+            witnesses: shows(
+                &[],
+                &[TwoRounds, Coalesced, UncleanLeavesElr, RecordsLost, LastMemberStands],
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "elr",
+            sentence: "the ISR becomes empty: a broker crashes and a session expires",
+            bounds: Bounds { min_isr: 2, records: 1, acks: all(), crashes: 1, fences: 1, ..PLAIN },
+            witnesses: shows(
+                &[],
+                &[UNDER_MIN, &[SameReElected, ElrElection, UncleanLeavesElr, LastMemberStands]]
+                    .concat(),
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "exact-clock",
+            sentence: "the clock stands still, a broker crashes, and a session expires",
+            bounds: Bounds {
+                records: 1,
+                acks: all(),
+                crashes: 1,
+                fences: 1,
+                clock: Clock::Exact,
+                ..PLAIN
+            },
+            witnesses: shows(
+                &[],
+                &[
+                    TwoRounds,
+                    SameReElected,
+                    Coalesced,
+                    ElrElection,
+                    UncleanLeavesElr,
+                    LastMemberStands,
+                    WaitedFor,
+                ],
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "clock-jump",
+            sentence: "an exact clock jumps past the lag limit and is set back; a broker crashes",
+            bounds: Bounds {
+                records: 1,
+                acks: all(),
+                crashes: 1,
+                clock: Clock::Exact,
+                clock_jumps: 1,
+                clock_setbacks: 1,
+                ..PLAIN
+            },
+            witnesses: shows(&[], &[Coalesced, UncleanLeavesElr, LastMemberStands, WaitedFor]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "round-behind",
+            sentence: "an exact clock jumps while a follower trails the leader by one fetch",
+            bounds: Bounds { acks: all(), clock: Clock::Exact, clock_jumps: 1, ..PLAIN },
+            witnesses: shows(
+                &[Truncation, Diverging, Fenced, UnknownEpoch],
+                &[RoundBehind, WaitedFor],
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "timeout",
+            sentence: "a delayed produce times out while the follower lags",
+            bounds: Bounds { min_isr: 2, acks: all(), lag_checks: 1, timeouts: 1, ..PLAIN },
+            witnesses: shows(
+                &[Truncation, Diverging, Fenced, UnknownEpoch],
+                &[Error19, Error20, TimedOut, FrozenUnderMinIsr],
+            ),
+            suite: Suite::Ci,
+        },
+    ]
+}
+
+#[expect(clippy::too_many_lines, reason = "a table: one row after another")]
+fn three_brokers() -> Vec<Scenario> {
+    let all = || vec![Acks::All];
+    let both = || vec![Acks::Leader, Acks::All];
+    vec![
+        Scenario {
+            name: "zombie",
+            sentence: "three brokers; a fetch from an old leader epoch is still in flight",
+            bounds: Bounds { brokers: 3, acks: all(), moves: 2, ..PLAIN },
+            witnesses: shows(&[IsrShrunk, IsrExpanded], &[TwoRounds, SameReElected, Coalesced]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "stale-fetch",
+            sentence: "three brokers; a fetch stays in flight across three leader changes",
+            bounds: Bounds { brokers: 3, records: 1, acks: all(), moves: 3, ..PLAIN },
+            witnesses: shows(&[IsrShrunk, IsrExpanded], &[TwoRounds, SameReElected, Coalesced]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "three-brokers",
+            sentence: "three brokers, two records, three leader epochs, one crash, min ISR 2",
+            bounds: Bounds { brokers: 3, min_isr: 2, acks: all(), moves: 1, crashes: 1, ..PLAIN },
+            witnesses: shows(&[], &[BelowEpochStart, TwoRounds, SameReElected, Coalesced]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "re-elected",
+            sentence: "three brokers; the leadership moves, and the new leader's session expires",
+            bounds: Bounds {
+                brokers: 3,
+                min_isr: 2,
+                records: 1,
+                acks: all(),
+                moves: 1,
+                fences: 1,
+                ..PLAIN
+            },
+            witnesses: shows(&[], &[BelowEpochStart, TwoRounds, SameReElected, Coalesced]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "three-lag",
+            sentence: "three brokers; followers lag, and the leadership moves",
+            bounds: Bounds {
+                brokers: 3,
+                records: 1,
+                acks: all(),
+                moves: 1,
+                lag_checks: 1,
+                ..PLAIN
+            },
+            witnesses: shows(&[], &[BelowEpochStart]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "three-reset",
+            sentence: "three brokers; followers lag, and a connection breaks",
+            bounds: Bounds {
+                brokers: 3,
+                records: 1,
+                acks: all(),
+                lag_checks: 1,
+                resets: 1,
+                ..PLAIN
+            },
+            witnesses: shows(&[Truncation, Diverging, Fenced, UnknownEpoch], &[]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "three-old-controller",
+            sentence: "three brokers; a deposed controller is unaware that it was replaced",
+            bounds: Bounds {
+                brokers: 3,
+                records: 1,
+                acks: all(),
+                fences: 1,
+                resets: 1,
+                controller_failovers: 1,
+                ..PLAIN
+            },
+            witnesses: shows(&[], &[TwoRounds, NotController]),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "three-under-min",
+            sentence: "three brokers; followers lag, and acks=1 writes continue below the min ISR",
+            bounds: Bounds {
+                brokers: 3,
+                min_isr: 2,
+                records: 1,
+                acks: both(),
+                lag_checks: 1,
+                fences: 1,
+                ..PLAIN
+            },
+            witnesses: shows(
+                &[],
+                &[
+                    Error19,
+                    Error20,
+                    BelowEpochStart,
+                    FrozenUnderMinIsr,
+                    ElrElection,
+                    AnsweredByAppend,
+                ],
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "three-power",
+            sentence: "three brokers; a broker crashes and a machine loses power",
+            bounds: Bounds {
+                brokers: 3,
+                min_isr: 2,
+                records: 1,
+                acks: all(),
+                crashes: 1,
+                power_losses: 1,
+                ..PLAIN
+            },
+            witnesses: shows(
+                &[],
+                &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands]].concat(),
+            ),
+            suite: Suite::Ci,
+        },
+    ]
+}
+
+/// Three brokers, and a machine that loses power keeps nothing or all.
+const THREE: Bounds = {
+    let mut bounds = PLAIN;
+    (bounds.brokers, bounds.min_isr, bounds.flush) = (3, 2, Flush::NoneOrAll);
+    bounds
+};
+
+fn deep(
+    name: &'static str,
+    sentence: &'static str,
+    mut bounds: Bounds,
+    more: &[&[Witness]],
+) -> Scenario {
+    bounds.acks = vec![Acks::All];
+    let witnesses = shows(&[], &more.concat());
+    Scenario { name, sentence, bounds, witnesses, suite: Suite::Deep }
+}
+
+#[expect(clippy::too_many_lines, reason = "a table: one row after another")]
+fn deep_two_brokers() -> Vec<Scenario> {
+    let four_epochs = Bounds { min_isr: 2, leader_epochs: 4, ..PLAIN };
+    vec![
+        deep(
+            "deep-lives",
+            "two crashes and a power loss: four leader epochs",
+            Bounds { crashes: 2, power_losses: 1, ..four_epochs.clone() },
+            &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands]],
+        ),
+        deep(
+            "deep-sessions",
+            "two power losses and two sessions that expire: four leader epochs",
+            Bounds { records: 1, power_losses: 2, fences: 2, ..four_epochs.clone() },
+            &[
+                UNDER_MIN,
+                &[UncleanLeavesElr, RecordsLost, LastMemberStands, ElrElection, SameReElected],
+            ],
+        ),
+        deep(
+            "deep-no-elr",
+            "without eligible leader replicas: three records, two crashes, a fence, a move",
+            Bounds {
+                records: 3,
+                crashes: 2,
+                fences: 1,
+                moves: 1,
+                elr: Elr::Off,
+                ..four_epochs.clone()
+            },
+            &[UNDER_MIN, &[SameReElected, LastMemberStands]],
+        ),
+        deep(
+            "deep-unclean",
+            "unclean elections are allowed: a crash, a power loss, and a session expires",
+            Bounds {
+                crashes: 1,
+                power_losses: 1,
+                fences: 1,
+                unclean: Unclean::Allowed,
+                ..four_epochs
+            },
+            &[
+                UNDER_MIN,
+                &[UncleanLeavesElr, RecordsLost, LastMemberStands, ElrElection, SameReElected],
+            ],
+        ),
+        deep(
+            "deep-flush",
+            "a log is truncated during a flush; its broker shuts down cleanly, then loses power",
+            Bounds {
+                min_isr: 2,
+                moves: 1,
+                shutdowns: 1,
+                power_losses: 1,
+                flushes: 1,
+                flush: Flush::NoneOrAll,
+                ..PLAIN
+            },
+            &[
+                UNDER_MIN,
+                &[
+                    UncleanLeavesElr,
+                    RecordsLost,
+                    LastMemberStands,
+                    ElrElection,
+                    SameReElected,
+                    FlushCutShort,
+                ],
+            ],
+        ),
+        deep(
+            "deep-clock",
+            "an exact clock jumps; a broker crashes, and a session expires",
+            Bounds { crashes: 1, fences: 1, clock: Clock::Exact, clock_jumps: 1, ..PLAIN },
+            &[&[
+                TwoRounds,
+                SameReElected,
+                Coalesced,
+                ElrElection,
+                UncleanLeavesElr,
+                LastMemberStands,
+                RoundBehind,
+                WaitedFor,
+            ]],
+        ),
+    ]
+}
+
+fn deep_three_brokers() -> Vec<Scenario> {
+    let three_epochs = Bounds { leader_epochs: 3, ..THREE };
+    vec![
+        deep(
+            "deep-crash-fence",
+            "three brokers, two records: a broker crashes, and a session expires",
+            Bounds { crashes: 1, fences: 1, ..THREE },
+            &[UNDER_MIN, &[UncleanLeavesElr]],
+        ),
+        deep(
+            "deep-power-fence",
+            "three brokers, two records: a machine loses power, and a session expires",
+            Bounds { power_losses: 1, fences: 1, ..THREE },
+            &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost]],
+        ),
+        deep(
+            "deep-crash-power",
+            "three brokers, two records: a broker crashes, and a machine loses power",
+            Bounds { crashes: 1, power_losses: 1, ..three_epochs.clone() },
+            &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands]],
+        ),
+        deep(
+            "deep-lag",
+            "three brokers, one record: a crash, a power loss, and a follower lags",
+            Bounds { records: 1, crashes: 1, power_losses: 1, lag_checks: 1, ..three_epochs },
+            &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands, ElrElection]],
+        ),
+    ]
+}
+
+/// The largest scenarios. They need symmetry reduction, and only the last is in a suite, with a
+/// depth limit.
+fn deep_three_brokers_with_lag() -> Vec<Scenario> {
+    let bounds = Bounds { lag_checks: 1, leader_epochs: 3, ..THREE };
+    let every = &[UncleanLeavesElr, RecordsLost, LastMemberStands, ElrElection, SameReElected];
+    vec![
+        Scenario {
+            suite: Suite::None,
+            ..deep(
+                "deep-crash-fence-lag",
+                "deep-crash-fence, and a follower lags",
+                Bounds { crashes: 1, fences: 1, ..bounds.clone() },
+                &[UNDER_MIN, &[UncleanLeavesElr, ElrElection, SameReElected]],
+            )
+        },
+        Scenario {
+            suite: Suite::None,
+            ..deep(
+                "deep-power-fence-lag",
+                "deep-power-fence, and a follower lags",
+                Bounds { power_losses: 1, fences: 1, ..bounds.clone() },
+                &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, ElrElection, SameReElected]],
+            )
+        },
+        Scenario {
+            suite: Suite::None,
+            ..deep(
+                "deep-crash-power-lag",
+                "deep-crash-power, and a follower lags",
+                Bounds { crashes: 1, power_losses: 1, ..bounds.clone() },
+                &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands, ElrElection]],
+            )
+        },
+        Scenario {
+            suite: Suite::DeepTo(16),
+            ..deep(
+                "deep-all",
+                "three brokers, two records: a crash, a power loss, a fence, and a follower lags",
+                Bounds { crashes: 1, power_losses: 1, fences: 1, ..bounds },
+                &[UNDER_MIN, every],
+            )
+        },
+    ]
 }

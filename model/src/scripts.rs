@@ -1,5 +1,6 @@
-//! Public reports, step by step as they are told, in the actions of the model. A search finds
-//! shorter ways to the same losses; these are the ones the field knows by heart.
+//! Well-known public bug reports, transcribed step by step into the model's actions.
+//!
+//! A search finds shorter paths to the same violations.
 
 use klog_trace::property::Property;
 use klog_trace::trace::{Bounds, Interleaving};
@@ -26,14 +27,14 @@ pub fn scripts() -> Vec<Script> {
     vec![
         (
             "kip101-scenario-1-as-told",
-            Protocol::by_name("kafka-0.10").expect("a rung of the ladder"),
+            Protocol::by_name("kafka-0.10").expect("a version in the ladder"),
             Property::CommittedSurvives.id(),
             bounds(),
             kip101_scenario_1(),
         ),
         (
             "kip101-scenario-2-as-told",
-            Protocol::by_name("kafka-0.10").expect("a rung of the ladder"),
+            Protocol::by_name("kafka-0.10").expect("a version in the ladder"),
             Property::LogsMatch.id(),
             Bounds { min_isr: 2, ..bounds() },
             kip101_scenario_2(),
@@ -56,7 +57,7 @@ fn fetch(from: u8, to: u8) -> Action {
     Action::DeliverFetch { from, to, connection: Connection::Open }
 }
 
-fn answer(from: u8, to: u8) -> Action {
+fn response(from: u8, to: u8) -> Action {
     Action::DeliverFetchAnswer { from, to }
 }
 
@@ -65,22 +66,22 @@ fn apply(broker: u8, records: u8) -> Action {
 }
 
 /// B01: b1 leads. The follower holds m2 and does not know that it is committed; it restarts and
-/// cuts m2 off; then the leader dies.
+/// truncates m2; then the leader crashes.
 fn kip101_scenario_1() -> Vec<Action> {
     vec![
         produce(1, Acks::All),
         fetch(2, 1),
-        answer(1, 2),
+        response(1, 2),
         fetch(2, 1),
-        answer(1, 2),
+        response(1, 2),
         Action::Verdict { broker: 1 },
         produce(1, Acks::All),
         fetch(2, 1),
-        answer(1, 2),
-        // The follower asks for more, which tells the leader that m2 is everywhere.
+        response(1, 2),
+        // This fetch acknowledges m2, which commits it.
         fetch(2, 1),
         Action::Verdict { broker: 1 },
-        // It dies before the answer reaches it, and comes back.
+        // The follower crashes before the response arrives, and restarts.
         Action::Crash { broker: 2 },
         Action::Restart { broker: 2 },
         apply(2, 1),
@@ -90,16 +91,16 @@ fn kip101_scenario_1() -> Vec<Action> {
     ]
 }
 
-/// B02: both lose power, b2 with an unflushed m2. b2 is up first, leads and takes m3 at the
-/// offset of m2. b1 comes back with a high watermark that says there is nothing to cut.
+/// B02: both lose power, b2 with an unflushed m2. b2 restarts first, leads, and appends m3 at the
+/// offset of m2. b1 restarts with its high watermark at its log end, so it truncates nothing.
 fn kip101_scenario_2() -> Vec<Action> {
     vec![
         produce(1, Acks::Leader),
         fetch(2, 1),
-        answer(1, 2),
+        response(1, 2),
         produce(1, Acks::Leader),
         fetch(2, 1),
-        answer(1, 2),
+        response(1, 2),
         fetch(2, 1),
         Action::Checkpoint { broker: 1 },
         Action::PowerLoss { broker: 1, keep: 2 },
@@ -111,12 +112,12 @@ fn kip101_scenario_2() -> Vec<Action> {
         Action::Restart { broker: 1 },
         apply(1, 1),
         fetch(1, 2),
-        answer(2, 1),
+        response(2, 1),
     ]
 }
 
-/// B03: the leadership goes from b1 to b2 and back. b2's record of the reign that b1 never
-/// noticed ends exactly where b1's next reign starts.
+/// B03: the leadership moves from b1 to b2 and back. b2's epoch, which b1 never saw, ends exactly
+/// where b1's next epoch starts.
 fn kip279() -> Vec<Action> {
     vec![
         produce(1, Acks::Leader),
@@ -125,14 +126,14 @@ fn kip279() -> Vec<Action> {
         produce(2, Acks::Leader),
         Action::Crash { broker: 2 },
         Action::Fence { broker: 2 },
-        // b1 never acts on the reign of b2: it learns of both changes at once.
+        // b1 skips b2's epoch: it applies both changes at once.
         apply(1, 2),
         produce(1, Acks::Leader),
         Action::Restart { broker: 2 },
         apply(2, 1),
         fetch(2, 1),
-        answer(1, 2),
+        response(1, 2),
         fetch(2, 1),
-        answer(1, 2),
+        response(1, 2),
     ]
 }

@@ -1,48 +1,48 @@
-//! Searching a scenario: what is looked for, by which engine, and what was found.
+//! Searching a scenario: the goals, the engine and its limits, and the result.
 
 pub mod across;
 pub mod by_stateright;
-mod channels;
-mod files;
 mod identity;
-mod watch;
 
+use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use klog_trace::Action;
+use klog_trace::action::Node;
 use klog_trace::progress::{Asks, PROGRESS, Progress};
 use klog_trace::property::{Kind, PROPERTIES, Property, WITNESSES, Witness};
 use levelwise::graph::{Answer, Fair, Graph, Kinds, Walk, explore_graph_watched};
-use levelwise::{Bound, Finer, Hit, Memo, Options, Outcome, Until, Unusable};
+use levelwise::{
+    Bound, Checkpoint, Finer, Hit, Memo, Options, Outcome, Space, Spill, Until, Unusable,
+};
 
 use crate::system::{Partition, System};
-use across::Met;
-use channels::Channels;
+use across::Peers;
 
-pub use files::{Files, Kept};
+pub use crate::deprecated::search::*;
 pub use identity::Identity;
-pub use watch::Watch;
 
-/// A row of a report: what is looked for.
+/// What a search looks for; each goal is one row of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
     /// A state that violates a property.
     Violate(Property),
     /// A step that shows a witness.
     Witness(Witness),
-    /// A state from which something is no longer possible that must stay so.
+    /// A violation of a progress property.
     Lose(Progress),
 }
 
-/// How much is asked of a search.
+/// Which kinds of properties a search checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Asked {
+pub enum Checks {
     /// Every property and every witness.
     #[default]
     Safety,
-    /// What must stay possible too. The graph of all states is kept in memory for it.
+    /// Progress properties too, which keeps the state graph in memory.
     Progress,
 }
 
@@ -53,14 +53,14 @@ impl Goal {
         properties.chain(WITNESSES.iter().map(|w| Self::Witness(w.0)))
     }
 
-    /// The goals of all rows of what must stay possible.
+    /// The goals of all progress properties.
     pub fn every_progress() -> impl Iterator<Item = Self> {
         PROGRESS.iter().map(|p| Self::Lose(p.0))
     }
 
-    /// The goals of the rows that are asked for.
-    pub fn rows(asked: Asked) -> impl Iterator<Item = Self> {
-        let progress = (asked == Asked::Progress).then(Self::every_progress);
+    /// The goals that these checks include.
+    pub fn rows(checks: Checks) -> impl Iterator<Item = Self> {
+        let progress = (checks == Checks::Progress).then(Self::every_progress);
         Self::every_row().chain(progress.into_iter().flatten())
     }
 
@@ -80,7 +80,7 @@ impl Goal {
         }
     }
 
-    /// Its number among the goals of a [`Partition`].
+    /// Its index among the goals of a [`Partition`].
     fn number(self) -> usize {
         match self {
             Self::Violate(property) => property as usize,
@@ -89,11 +89,11 @@ impl Goal {
         }
     }
 
-    /// What a search looks for: every row that is asked for, or this one and the states outside
-    /// the claim until it is hit. What must stay possible is known at the end only.
-    fn wanted(goal: Option<Self>, asked: Asked) -> (u64, Until) {
+    /// The engine's goal mask and stop condition, for one goal or for all. States outside the claim
+    /// are always counted. Progress can be evaluated only on the complete graph.
+    fn mask(goal: Option<Self>, checks: Checks) -> (u64, Until) {
         let tally = 1 << Partition::OUTSIDE_CLAIM;
-        let every = || Self::rows(asked).fold(tally, |all, goal| all | 1 << goal.number());
+        let every = || Self::rows(checks).fold(tally, |all, goal| all | 1 << goal.number());
         let goals = goal.map_or_else(every, |goal| 1 << goal.number() | tally);
         let until = match goal {
             None | Some(Self::Lose(_)) => Until::Exhausted,
@@ -102,16 +102,16 @@ impl Goal {
         (goals, until)
     }
 
-    /// Whether it needs the graph of all states.
-    pub fn is_of_graph(goal: Option<Self>, asked: Asked) -> bool {
-        goal.map_or(asked == Asked::Progress, |goal| matches!(goal, Self::Lose(_)))
+    /// Whether the search must keep the state graph.
+    pub fn needs_graph(goal: Option<Self>, checks: Checks) -> bool {
+        goal.map_or(checks == Checks::Progress, |goal| matches!(goal, Self::Lose(_)))
     }
 }
 
-/// Who searches.
+/// The model checker that runs a search.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Engine {
-    /// The engine of this project.
+    /// This project's parallel breadth-first checker.
     #[default]
     Levelwise,
     /// stateright's own breadth-first checker, one goal at a time.
@@ -122,25 +122,24 @@ pub enum Engine {
 
 /// When a search must end early, and with how many threads it runs.
 #[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the names say it")]
 pub struct Limits {
-    /// Distinct states; of stateright's checker, generated ones.
+    /// Distinct states; generated states for stateright's checker.
     pub states: Option<u64>,
-    /// Levels, that of the initial state counted as 1. Not for stateright's checker.
+    /// Levels; the initial state is level 1. Ignored by stateright's checker.
     pub depth: Option<u32>,
-    /// Bytes that the search may take for states. Not for stateright's checker.
+    /// Bytes for storing states. Ignored by stateright's checker.
     pub memory: Option<u64>,
-    /// Wall time.
     pub deadline: Option<Instant>,
-    /// Set from outside: the user interrupts.
+    /// Set this to stop the search, as on Ctrl-C.
     pub interrupted: Arc<AtomicBool>,
     /// Threads; stateright's checker has one.
     pub threads: usize,
-    /// Who searches.
     pub engine: Engine,
-    /// The processes that search together, of a dataflow.
-    pub met: Met,
-    /// Who is told how far it is; only the engine of this project tells.
-    pub watch: Watch,
+    /// The other processes of a distributed search ([`Engine::Timely`]).
+    pub met: Peers,
+    /// Receives progress reports ([`Engine::Levelwise`] only).
+    pub watch: Observer,
 }
 
 impl Default for Limits {
@@ -153,79 +152,189 @@ impl Default for Limits {
             interrupted: Arc::default(),
             threads: 1,
             engine: Engine::default(),
-            met: Met::default(),
-            watch: Watch::default(),
+            met: Peers::default(),
+            watch: Observer::default(),
         }
+    }
+}
+
+impl Limits {
+    /// These limits as options for levelwise.
+    pub fn options(&self, goals: u64, until: Until) -> Options {
+        Options {
+            threads: self.threads,
+            limits: levelwise::Limits {
+                depth: self.depth,
+                states: self.states,
+                memory: self.memory,
+                deadline: self.deadline,
+                interrupted: Arc::clone(&self.interrupted),
+            },
+            goals,
+            until,
+            ..Options::default()
+        }
+    }
+}
+
+type Callback = dyn Fn(&levelwise::Progress) + Send + Sync;
+
+/// A progress callback, called whenever the engine checks its limits; none by default.
+#[derive(Clone, Default)]
+pub struct Observer(Option<Arc<Callback>>);
+
+impl Observer {
+    /// The callback runs on the searching thread.
+    pub fn by(callback: impl Fn(&levelwise::Progress) + Send + Sync + 'static) -> Self {
+        Self(Some(Arc::new(callback)))
+    }
+
+    fn each(&self) -> impl FnMut(&levelwise::Progress) {
+        move |progress| {
+            if let Some(callback) = &self.0 {
+                callback(progress);
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Observer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.0.is_some() { "Observer(Some(..))" } else { "Observer(None)" })
+    }
+}
+
+/// The spill and checkpoint files of a search; none by default. Ignored by stateright's checker.
+#[derive(Clone, Debug, Default)]
+pub struct Files {
+    /// The folder to spill to when the memory limit is reached.
+    pub spill: Option<PathBuf>,
+    /// The checkpoint to write or resume from.
+    pub kept: Option<CheckpointConfig>,
+}
+
+/// The checkpoint of a search, written at the end of each level.
+#[derive(Clone, Debug)]
+pub struct CheckpointConfig {
+    /// Holds the checkpoint's files.
+    pub folder: PathBuf,
+    /// A checkpoint can be resumed only by a search with the same identity.
+    pub identity: Identity,
+    /// Whether to resume from it instead of starting over.
+    pub resume: bool,
+}
+
+impl Files {
+    /// Searches a space with these files. Fails if the search cannot start.
+    pub fn search<S: Space>(
+        &self,
+        space: &S,
+        options: Options,
+        watch: &Observer,
+    ) -> Result<Outcome, Unusable> {
+        let spill = self.spill.as_ref().map(Spill::to);
+        let checkpoint = self.kept.as_ref().map(CheckpointConfig::checkpoint);
+        let options = Options { spill, checkpoint, ..options };
+        if options.spill.is_some() || options.checkpoint.is_some() {
+            options.check()?;
+        }
+        let each = &mut watch.each();
+        match &self.kept {
+            Some(kept) if kept.resume => levelwise::resume_watched(space, &options, each)
+                .map_err(|error| kept.identity.explain(error)),
+            _ => started(levelwise::watched(space, &options, each)),
+        }
+    }
+}
+
+/// A disk error before the first state means that the search never started.
+fn started(outcome: Outcome) -> Result<Outcome, Unusable> {
+    match outcome.disk {
+        Some(error) if outcome.unique == 0 => Err(error.into()),
+        _ => Ok(outcome),
+    }
+}
+
+impl CheckpointConfig {
+    /// Writing a level is cheap compared with exploring it.
+    fn checkpoint(&self) -> Checkpoint {
+        let checkpoint = Checkpoint::to(&self.folder, self.identity.to_string());
+        Checkpoint { levels: Some(1), time: None, ..checkpoint }
     }
 }
 
 /// A panic of the model.
 #[derive(Clone, Debug, serde::Serialize, schemars::JsonSchema)]
-#[schemars(deny_unknown_fields)]
-pub struct Panicked {
-    /// What it said.
+#[schemars(deny_unknown_fields, rename = "Panicked")]
+pub struct ModelPanic {
+    /// The panic message.
     pub message: String,
-    /// The path to the state that was looked at, in sentences.
+    /// The path to the state being expanded, one sentence per step.
     pub path: Vec<String>,
 }
 
 /// What one search found.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct SearchResult {
     /// The shortest path to each goal that was hit. That of a witness ends with the step that
     /// shows it.
     pub paths: Vec<(Goal, Vec<Action>)>,
-    /// The lengths of the shortest paths to goals that were hit when a worker was lost, so that
-    /// the paths are not known.
+    /// Goals that were hit but whose path is unknown, because a worker was lost: the path's length.
     pub unled: Vec<(Goal, usize)>,
-    /// Of paths that go round for ever: how many steps come before the round.
+    /// For each path that is a lasso, the number of steps before its cycle.
     pub rounds: Vec<(Goal, usize)>,
-    /// Goals that are not known to be missed, though every state was looked at: it depends on what
-    /// is beyond the bounds.
+    /// Goals that an exhausted search leaves undecided, since they depend on states out of bounds.
     pub open: Vec<Goal>,
-    /// States in which more went wrong than is promised to survive.
+    /// The number of states outside the claim; see [`Partition::OUTSIDE_CLAIM`].
     pub outside_claim: u64,
-    /// How far it came.
-    pub figures: Figures,
+    /// How much was explored.
+    pub figures: Statistics,
 }
 
-/// How far a search came.
+impl SearchResult {
+    /// The path to a goal.
+    pub fn path(&self, goal: Goal) -> Option<&Vec<Action>> {
+        self.paths.iter().find(|(hit, _)| *hit == goal).map(|(_, path)| path)
+    }
+}
+
+/// How much a search explored, and why it ended.
 #[derive(Clone, Debug)]
-pub struct Figures {
+pub struct Statistics {
     /// Distinct states.
     pub unique: u64,
-    /// Generated states.
+    /// Generated states, duplicates included.
     pub generated: u64,
     /// Length of the longest shortest path, the initial state counted as 1.
     pub depth: u64,
-    /// Why it ended early; `None` if every state was looked at.
+    /// Why it ended early; `None` if the state space was exhausted.
     pub bound: Option<Bound>,
-    /// States known and not expanded.
+    /// States discovered but not expanded.
     pub left: Option<u64>,
     /// A panic of the model, which ended the search.
-    pub panic: Option<Panicked>,
+    pub panic: Option<ModelPanic>,
     /// How often each kind of action was taken.
     pub actions: Vec<u64>,
-    /// What guards refused, by guard; nothing if the engine does not tell.
+    /// Rejections per guard; empty if the engine does not count them.
     pub refused: Vec<u64>,
-    /// How the memory of reactions fared.
+    /// Hits and misses of the memo of actor reactions.
     pub memo: Option<Memo>,
     /// Memory taken for states, by the search's own count.
     pub bytes: Option<u64>,
-    /// Bytes written where memory was short.
+    /// Bytes spilled to disk.
     pub spilled: u64,
-    /// Levels taken from a checkpoint; 0 if it was not gone on with.
+    /// Levels restored from a checkpoint; 0 if the search was not resumed.
     pub resumed: u64,
-    /// What went wrong with files.
+    /// An I/O error of the spill or checkpoint files.
     pub disk: Option<String>,
-    /// Why workers did not come to the end, of a dataflow.
+    /// Why the workers of a distributed search did not finish.
     pub trouble: Option<String>,
 }
 
-impl Figures {
-    /// Of a search by the engine of this project; `path` tells the path to a state in sentences.
+impl Statistics {
+    /// From a levelwise search; `path` describes the path to a state, one sentence per step.
     pub fn of(outcome: &Outcome, path: impl Fn(Hit) -> Vec<String>) -> Self {
-        let panic = outcome.panic.as_ref().map(|panic| Panicked {
+        let panic = outcome.panic.as_ref().map(|panic| ModelPanic {
             message: panic.message.clone(),
             path: panic.at.map_or_else(Vec::new, path),
         });
@@ -248,49 +357,23 @@ impl Figures {
     }
 }
 
-impl Found {
-    /// The path to a goal.
-    pub fn path(&self, goal: Goal) -> Option<&Vec<Action>> {
-        self.paths.iter().find(|(hit, _)| *hit == goal).map(|(_, path)| path)
-    }
+/// Explores every state or, given a goal, only searches for the shortest path to it.
+pub fn search(system: &Arc<System>, goal: Option<Goal>, limits: &Limits) -> SearchResult {
+    let found = search_with(system, goal, Checks::Safety, limits, &Files::default());
+    found.expect("a search without files always starts")
 }
 
-impl Limits {
-    /// How the engine of this project is to search.
-    pub fn options(&self, goals: u64, until: Until) -> Options {
-        Options {
-            threads: self.threads,
-            limits: levelwise::Limits {
-                depth: self.depth,
-                states: self.states,
-                memory: self.memory,
-                deadline: self.deadline,
-                interrupted: Arc::clone(&self.interrupted),
-            },
-            goals,
-            until,
-            ..Options::default()
-        }
-    }
-}
-
-/// Looks at every state, or, if there is a goal, for the shortest path to it alone.
-pub fn search(system: &Arc<System>, goal: Option<Goal>, limits: &Limits) -> Found {
-    let found = search_with(system, goal, Asked::Safety, limits, &Files::default());
-    found.expect("a search without files begins")
-}
-
-/// The same with files. It is an error if the search could not begin.
+/// Like [`search`], with a choice of checks and files. Fails if the search cannot start.
 pub fn search_with(
     system: &Arc<System>,
     goal: Option<Goal>,
-    asked: Asked,
+    checks: Checks,
     limits: &Limits,
     files: &Files,
-) -> Result<Found, Unusable> {
+) -> Result<SearchResult, Unusable> {
     match limits.engine {
-        Engine::Levelwise if Goal::is_of_graph(goal, asked) => {
-            let (goals, until) = Goal::wanted(goal, asked);
+        Engine::Levelwise if Goal::needs_graph(goal, checks) => {
+            let (goals, until) = Goal::mask(goal, checks);
             let options = limits.options(goals, until);
             let channels = Channels::of(system.bounds.brokers);
             let of = |action: &Action| channels.number(*action);
@@ -298,40 +381,45 @@ pub fn search_with(
             let (mut outcome, graph) =
                 explore_graph_watched(&space, &options, &mut limits.watch.each());
             outcome.counts.kinds = channels.by_kind(&outcome.counts.kinds);
-            Ok(on_graph(system, goal, &outcome, &graph))
+            Ok(with_progress(system, goal, &outcome, &graph))
         }
         Engine::Stateright => Ok(by_stateright::search(system, goal, limits)),
         Engine::Timely => Ok(across::search(system, goal, limits)),
         Engine::Levelwise => {
-            let (goals, until) = Goal::wanted(goal, asked);
+            let (goals, until) = Goal::mask(goal, checks);
             let outcome =
                 files.search(system.space(), limits.options(goals, until), &limits.watch)?;
-            Ok(found(system, &outcome))
+            Ok(result_of(system, &outcome))
         }
     }
 }
 
-fn found(system: &System, outcome: &Outcome) -> Found {
+fn result_of(system: &System, outcome: &Outcome) -> SearchResult {
     let hit = |goal: Goal| Some((goal, outcome.goals[goal.number()].1?));
     let path = |(goal, hit)| (goal, path_to(system, outcome, hit));
-    let told = |hit| path_to(system, outcome, hit).iter().map(ToString::to_string).collect();
-    Found {
+    let describe = |hit| path_to(system, outcome, hit).iter().map(ToString::to_string).collect();
+    SearchResult {
         paths: Goal::every_row().filter_map(hit).map(path).collect(),
         unled: Vec::new(),
         rounds: Vec::new(),
         open: Vec::new(),
         outside_claim: outcome.counts.tallies.get(Partition::OUTSIDE_CLAIM).copied().unwrap_or(0),
-        figures: Figures::of(outcome, told),
+        figures: Statistics::of(outcome, describe),
     }
 }
 
-/// What is found where the graph of all states is kept.
-fn on_graph(system: &System, goal: Option<Goal>, outcome: &Outcome, graph: &Graph) -> Found {
-    let mut found = found(system, outcome);
+/// Adds the progress properties, evaluated on the state graph, to the result.
+fn with_progress(
+    system: &System,
+    goal: Option<Goal>,
+    outcome: &Outcome,
+    graph: &Graph,
+) -> SearchResult {
+    let mut found = result_of(system, outcome);
     for lost in Goal::every_progress().filter(|lost| goal.is_none_or(|goal| goal == *lost)) {
         let Goal::Lose(progress) = lost else { continue };
         let kinds = Channels::of(system.bounds.brokers).of_kinds(progress.by());
-        match lost_by(graph, progress, lost.number(), kinds) {
+        match check_progress(graph, progress, lost.number(), kinds) {
             Answer::Holds => {}
             Answer::Violated((walk, stem)) => {
                 found.rounds.extend(stem.map(|stem| (lost, stem)));
@@ -345,9 +433,9 @@ fn on_graph(system: &System, goal: Option<Goal>, outcome: &Outcome, graph: &Grap
     found
 }
 
-/// The shortest way to a state from which it is no longer possible; of a run that goes on forever,
-/// the way to where it goes round, and one round, with the number of steps before the round.
-fn lost_by(
+/// The counterexample to a progress property: the shortest path to a state from which the target is
+/// unreachable, or a fair lasso with the length of its stem.
+fn check_progress(
     graph: &Graph,
     progress: Progress,
     goal: usize,
@@ -358,8 +446,8 @@ fn lost_by(
             graph.can_reach(goal, Some(&by)).map(|stuck| (graph.path_to(stuck.first), None))
         }
         Asks::Fair => graph.again_and_again(goal, &Fair::changing(by)).map(|lasso| {
-            let goes_round = !lasso.cycle().is_empty();
-            (lasso.walk, goes_round.then_some(lasso.stem))
+            let has_cycle = !lasso.cycle().is_empty();
+            (lasso.walk, has_cycle.then_some(lasso.stem))
         }),
     }
 }
@@ -369,6 +457,46 @@ fn path_to(system: &System, outcome: &Outcome, hit: Hit) -> Vec<Action> {
     path.expect("a step is a function of state and action").into_actions()
 }
 
+/// Action kinds refined by the pair of nodes involved. Fairness is per kind, and serving one
+/// follower forever must not excuse a leader from serving another.
+#[derive(Clone, Copy, Debug)]
+struct Channels {
+    /// Nodes: the brokers and the controller.
+    nodes: usize,
+}
+
+impl Channels {
+    fn of(brokers: Node) -> Self {
+        Self { nodes: usize::from(brokers) + 1 }
+    }
+
+    fn pairs(self) -> usize {
+        self.nodes * self.nodes
+    }
+
+    /// The index of an action's channel.
+    fn number(self, action: Action) -> usize {
+        let [one, other] = action.nodes().unwrap_or_default().map(usize::from);
+        action.kind_index() * self.pairs() + one * self.nodes + other
+    }
+
+    fn names(self) -> Vec<String> {
+        let pairs = (0..self.pairs()).map(|pair| (pair / self.nodes, pair % self.nodes));
+        let named = |kind| pairs.clone().map(move |(one, other)| format!("{kind} {one} {other}"));
+        Action::KINDS.into_iter().flat_map(named).collect()
+    }
+
+    /// Every channel of these action kinds.
+    fn of_kinds(self, kinds: &[&str]) -> Kinds {
+        let all = 0..Action::KINDS.len() * self.pairs();
+        all.filter(|number| kinds.contains(&Action::KINDS[number / self.pairs()])).collect()
+    }
+
+    /// Sums counts per channel into counts per action kind.
+    fn by_kind(self, counts: &[u64]) -> Vec<u64> {
+        counts.chunks(self.pairs()).map(|of_kind| of_kind.iter().sum()).collect()
+    }
+}
+
 #[cfg(test)]
-#[path = "search_tests.rs"]
 mod tests;

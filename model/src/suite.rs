@@ -3,34 +3,35 @@
 use klog_trace::property::Property;
 use klog_trace::trace::Bounds;
 
-use crate::fault::{Caught, Fault};
+use crate::fault::{Detection, Fault};
 use crate::protocol::Protocol;
 use crate::report::{Expectation, Job};
 use crate::scenario::{self, Scenario, Suite, by_name};
-use crate::search::{Asked, Goal};
+use crate::search::{Checks, Goal};
 
-/// What a run must show: which properties are violated, each with the length of the shortest
-/// counterexample. Every other property must hold with the space exhausted.
+pub use crate::deprecated::suite::*;
+
+/// One run of a suite, with its expected violations. Every other property that is checked must
+/// hold, with the space exhausted.
 #[derive(Clone, Debug)]
-pub struct Expected {
-    /// The scenario's name.
+#[expect(missing_docs, reason = "the names say it")]
+pub struct SuiteRun {
     pub scenario: &'static str,
-    /// The protocol.
     pub protocol: Protocol,
     /// Violations with their shortest lengths (steps are transitions).
     pub violated: Vec<(Goal, usize)>,
     /// Search for this alone and end where it is violated.
     pub only: Option<Goal>,
-    /// How much is asked of it.
-    pub asked: Asked,
-    /// Whether states that behave alike are one.
+    /// Whether to check progress too.
+    pub asked: Checks,
+    /// Whether to apply symmetry reduction.
     pub symmetry: bool,
-    /// Look no further than this level, the initial state's being the first.
+    /// The depth limit; the initial state is level 1.
     pub levels: Option<u32>,
 }
 
-impl Expected {
-    /// The run that must show it.
+impl SuiteRun {
+    /// The job to run, with its expectation.
     pub fn job(&self) -> Job {
         let scenario = by_name(self.scenario).expect("the suite names scenarios that exist");
         let klog = self.protocol.is_correct();
@@ -50,14 +51,14 @@ impl Expected {
     }
 }
 
-/// What a run with these rules within these bounds must show, if the suite has such a row, or if
-/// they are a scenario's own under the correct rules. Of somebody's own rules nothing is expected.
+/// The expected result of a scenario with unchanged bounds: the suite's, or else that everything
+/// holds under the correct rules. Nothing is expected of custom rules.
 pub fn expectation(name: &str, protocol: &Protocol, bounds: &Bounds) -> Option<Expectation> {
     if !protocol.own.is_empty() {
         return None;
     }
     let scenario = by_name(name).filter(|scenario| scenario.bounds == *bounds)?;
-    let same = |e: &Expected| e.scenario == name && e.protocol.faults == protocol.faults;
+    let same = |e: &SuiteRun| e.scenario == name && e.protocol.faults == protocol.faults;
     let row = suite().iter().find(|row| same(row)).and_then(|row| row.job().expected);
     let klog = protocol.is_correct();
     let witnesses = scenario.witnesses.clone();
@@ -65,32 +66,32 @@ pub fn expectation(name: &str, protocol: &Protocol, bounds: &Bounds) -> Option<E
     row.or_else(|| klog.then(holds))
 }
 
-/// Every row: the ladder, `klog` in every scenario that is small enough, then each fault. The
-/// lengths are golden: each is proven shortest by the breadth-first search that found it.
-pub fn suite() -> Vec<Expected> {
+/// Every run: the ladder, `klog` in every standard scenario, then each fault. The expected lengths
+/// are exact, since breadth-first search finds shortest paths.
+pub fn suite() -> Vec<SuiteRun> {
     let mut rows = ladder();
     let klog = scenario::standard().into_iter();
-    rows.extend(klog.map(|scenario| of_klog(&scenario, Asked::Progress)));
+    rows.extend(klog.map(|scenario| of_klog(&scenario, Checks::Progress)));
     rows.extend(Fault::ALL.iter().flat_map(|fault| of_fault(*fault)));
     rows
 }
 
-/// The large scenarios under the correct rules, one after another. The graph that progress is
-/// judged on does not fit, so they ask for safety alone.
-pub fn deep() -> Vec<Expected> {
+/// The large scenarios under the correct rules. They check safety only, because the state graph
+/// that progress needs does not fit in memory.
+pub fn deep() -> Vec<SuiteRun> {
     let row = |scenario: Scenario| match scenario.suite {
-        Suite::Deep => Some(of_klog(&scenario, Asked::Safety)),
+        Suite::Deep => Some(of_klog(&scenario, Checks::Safety)),
         Suite::DeepTo(level) => {
             let levels = Some(level);
-            Some(Expected { symmetry: true, levels, ..of_klog(&scenario, Asked::Safety) })
+            Some(SuiteRun { symmetry: true, levels, ..of_klog(&scenario, Checks::Safety) })
         }
         Suite::Ci | Suite::None => None,
     };
     scenario::scenarios().into_iter().filter_map(row).collect()
 }
 
-fn of_klog(scenario: &Scenario, asked: Asked) -> Expected {
-    Expected {
+fn of_klog(scenario: &Scenario, asked: Checks) -> SuiteRun {
+    SuiteRun {
         scenario: scenario.name,
         protocol: Protocol::klog(),
         violated: Vec::new(),
@@ -101,49 +102,49 @@ fn of_klog(scenario: &Scenario, asked: Asked) -> Expected {
     }
 }
 
-/// Each rung below `klog`, in a scenario in which it breaks.
-fn ladder() -> Vec<Expected> {
+/// Each version before `klog`, in a scenario in which it fails.
+fn ladder() -> Vec<SuiteRun> {
     use Property::{CandidatesComplete, CommittedSurvives, IsrSound, LogsMatch};
-    let rung = |name, scenario, property, steps| Expected {
+    let version = |name, scenario, property, steps| SuiteRun {
         scenario,
-        protocol: Protocol::by_name(name).expect("a rung of the ladder"),
+        protocol: Protocol::by_name(name).expect("a version in the ladder"),
         violated: vec![(Goal::Violate(property), steps)],
         only: Some(Goal::Violate(property)),
-        asked: Asked::Safety,
+        asked: Checks::Safety,
         symmetry: false,
         levels: None,
     };
     vec![
-        rung("kafka-0.10", "one-crash", CommittedSurvives, 9),
-        rung("kafka-0.10", "both-lose-power", LogsMatch, 9),
-        rung("kafka-0.11", "fast-failover", LogsMatch, 13),
-        rung("kafka-2.0", "zombie", CandidatesComplete, 14),
-        rung("kafka-2.1", "isr-race", CandidatesComplete, 6),
-        rung("kafka-2.7", "fenced", IsrSound, 4),
-        rung("kafka-3.7", "last-replica", CommittedSurvives, 10),
-        rung("kafka-4.x", "min-isr", CandidatesComplete, 4),
+        version("kafka-0.10", "one-crash", CommittedSurvives, 9),
+        version("kafka-0.10", "both-lose-power", LogsMatch, 9),
+        version("kafka-0.11", "fast-failover", LogsMatch, 13),
+        version("kafka-2.0", "zombie", CandidatesComplete, 14),
+        version("kafka-2.1", "isr-race", CandidatesComplete, 6),
+        version("kafka-2.7", "fenced", IsrSound, 4),
+        version("kafka-3.7", "last-replica", CommittedSurvives, 10),
+        version("kafka-4.x", "min-isr", CandidatesComplete, 4),
     ]
 }
 
-/// The runs by which a fault is judged.
-pub fn of_fault(fault: Fault) -> Vec<Expected> {
-    let row = |scenario, faults: &[Fault], violated: Option<(Goal, usize)>| Expected {
+/// The runs that verify a fault's [`Detection`].
+pub fn of_fault(fault: Fault) -> Vec<SuiteRun> {
+    let row = |scenario, faults: &[Fault], violated: Option<(Goal, usize)>| SuiteRun {
         scenario,
         protocol: Protocol::klog_with(faults),
         violated: violated.into_iter().collect(),
         only: violated.map(|v| v.0),
-        asked: Asked::Safety,
+        asked: Checks::Safety,
         symmetry: false,
         levels: None,
     };
     match fault.info().caught {
-        Caught::By(scenario, goal, steps) => vec![row(scenario, &[fault], Some((goal, steps)))],
-        Caught::With(other, scenario, goal, steps) => {
+        Detection::By(scenario, goal, steps) => vec![row(scenario, &[fault], Some((goal, steps)))],
+        Detection::With(other, scenario, goal, steps) => {
             vec![row(scenario, &[fault, other], Some((goal, steps)))]
         }
-        Caught::Never(scenarios, _) => {
-            let row = |scenario: &&'static str| Expected {
-                asked: Asked::Progress,
+        Detection::Never(scenarios, _) => {
+            let row = |scenario: &&'static str| SuiteRun {
+                asked: Checks::Progress,
                 ..row(scenario, &[fault], None)
             };
             scenarios.iter().map(row).collect()

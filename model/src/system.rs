@@ -1,68 +1,67 @@
-//! A protocol within bounds: a state and what can happen in it, one step at a time.
+//! A protocol within bounds, as a transition system that can be stepped.
 //!
-//! [`Partition`] says what a step is; the search engine and everything here take steps by it.
+//! [`Partition`] defines states and steps for the search engine. [`System`] takes the same steps
+//! one at a time, with a search's reductions; [`Walk`] takes them without.
 
-mod act;
 mod partition;
-mod refusals;
-mod walk;
+mod step;
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use klog_trace::action::Node;
+use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::trace::Bounds;
-use klog_trace::{Action, ClientAnswer, Envelope};
+use klog_trace::{Action, BrokerView, ClientAnswer, ControllerView, Envelope};
 use levelwise::Space as _;
 use levelwise::system::{Actors, System as _, Worker};
+use smallvec::SmallVec;
 
-use crate::network::InFlight;
+use crate::network::{self, InFlight};
 use crate::protocol::Protocol;
-use crate::row::{RowView, Whole};
+use crate::reduce;
+use crate::state::{Budgets, State, StateExt as _, StateView};
 
-pub use partition::{Letter, Partition, Told};
-pub use walk::{Shown, Walk};
+pub use crate::deprecated::system::*;
+pub use partition::{LocalEvent, Partition, StepOutput};
 
 /// A protocol within bounds.
+#[expect(missing_docs, reason = "the names say it")]
 pub struct System {
-    /// The protocol.
     pub protocol: Protocol,
-    /// What bounds it.
     pub bounds: Bounds,
     space: Arc<Actors<Partition>>,
-    /// Remembers what actors did.
+    /// Memoizes the actors' reactions.
     worker: Mutex<Worker<Partition>>,
 }
 
-/// What one step did and made visible.
+/// The next state and the observable output of one step.
 pub struct Outcome<'a> {
-    /// The state after.
-    pub row: Whole<'a>,
+    /// The state after the step.
+    pub row: State<'a>,
     /// Messages newly sent, in order.
     pub sent: Vec<Envelope>,
-    /// What clients were told.
+    /// Produce responses to clients.
     pub answers: Vec<ClientAnswer>,
-    /// Messages removed since nobody would act on them.
+    /// Stale messages that were dropped, since no node would act on them.
     pub discarded: Vec<InFlight>,
-    /// The follower that read an answer at once, since it does nothing but ask again.
+    /// The follower whose no-op fetch response was delivered within this step.
     pub idle: Option<Node>,
-    /// The brokers for which the published metadata record is one of its own.
+    /// The brokers for which the published metadata record was queued.
     pub published_to: Vec<Node>,
 }
 
 impl System {
-    /// A protocol within bounds.
+    /// With fingerprint seed 0 and no symmetry reduction.
     pub fn new(protocol: Protocol, bounds: Bounds) -> Self {
         Self::with_seed(protocol, bounds, 0)
     }
 
-    /// The same, with fingerprints made with another seed.
+    /// Like [`Self::new`], with this fingerprint seed.
     pub fn with_seed(protocol: Protocol, bounds: Bounds, seed: u64) -> Self {
         let partition = Partition::new(&protocol, &bounds);
         Self::of(protocol, bounds, partition, seed)
     }
 
-    /// The same, of whose states those that behave alike are one ([`crate::alike`]). Only for the
-    /// correct rules.
+    /// With symmetry reduction, which is sound only for the correct rules.
     pub fn up_to_symmetry(protocol: Protocol, bounds: Bounds, seed: u64) -> Self {
         let partition = Partition::new(&protocol, &bounds).up_to_symmetry();
         Self::of(protocol, bounds, partition, seed)
@@ -74,9 +73,9 @@ impl System {
         Self { protocol, bounds, space, worker }
     }
 
-    /// The same system for another thread: a row of one is the same state of the other.
+    /// A handle for another thread. Both share their interned values, so a row is valid in either.
     #[must_use]
-    pub fn beside(&self) -> Self {
+    pub fn for_thread(&self) -> Self {
         let (protocol, bounds) = (self.protocol.clone(), self.bounds.clone());
         Self {
             protocol,
@@ -86,98 +85,253 @@ impl System {
         }
     }
 
-    /// What a search looks at.
+    /// The state space, for the search engine.
     pub fn space(&self) -> &Actors<Partition> {
         &self.space
     }
 
-    /// The same, for threads that outlive this.
+    /// The state space, for threads that outlive this system.
     pub fn shared_space(&self) -> Arc<Actors<Partition>> {
         Arc::clone(&self.space)
     }
 
-    /// A state with what properties ask of it.
-    pub fn view<'b, 'a>(&'b self, row: &'b Whole<'a>) -> RowView<'b, 'a> {
-        self.space.system().view(row)
+    /// A state as properties see it.
+    pub fn view<'b, 'a>(&'b self, state: &'b State<'a>) -> StateView<'b, 'a> {
+        self.space.system().view(state)
     }
 
     /// The one initial state.
-    pub fn initial(&self) -> Whole<'_> {
+    pub fn initial(&self) -> State<'_> {
         self.space.start()
     }
 
-    /// The state of a row that a search knows.
-    pub fn state(&self, row: &[u32]) -> Whole<'_> {
+    /// Unpacks a row, the engine's encoding of a state.
+    pub fn state(&self, row: &[u32]) -> State<'_> {
         self.space.state(row)
     }
 
-    /// The same state of another system with the same actors.
+    /// Copies a state from another system with the same actors.
     #[cfg(test)]
-    pub(crate) fn state_like(&self, row: &Whole<'_>) -> Whole<'_> {
-        self.space.copy_of(row)
+    pub(crate) fn import_state(&self, state: &State<'_>) -> State<'_> {
+        self.space.copy_of(state)
     }
 
-    /// Everything that can happen in `row`, in a fixed order.
-    pub fn enabled(&self, row: &Whole<'_>, actions: &mut Vec<Action>) {
-        self.space.system().choices(row, &mut |action| actions.push(action));
+    /// Appends every enabled action, in a fixed order.
+    pub fn enabled(&self, state: &State<'_>, actions: &mut Vec<Action>) {
+        self.space.system().choices(state, &mut |action| actions.push(action));
     }
 
-    /// Whether the state of a row is within the bounds that no budget keeps. Where there are none,
-    /// it is not unpacked for that.
+    /// The state constraint: whether a row is within the bound on leader epochs, if there is one.
     pub fn admits(&self, row: &[u32]) -> bool {
         self.bounds.leader_epochs == 0 || self.space.system().admits(&mut (), &self.state(row))
     }
 
-    /// Lets one enabled thing happen, and takes out of flight what is doomed then.
-    pub fn step(&self, before: &Whole<'_>, action: Action) -> Outcome<'_> {
+    /// Takes an enabled action, then drops stale messages.
+    pub fn step(&self, before: &State<'_>, action: Action) -> Outcome<'_> {
         self.step_by(before, |partition, step| partition.take_step(step, action))
     }
 
-    /// Lets one enabled thing happen, and takes the same out of flight as that step did.
+    /// Takes an enabled action, then drops exactly the given messages.
     pub(crate) fn step_discarding(
         &self,
-        before: &Whole<'_>,
+        before: &State<'_>,
         action: Action,
         discarded: &[InFlight],
     ) -> Outcome<'_> {
         self.step_by(before, |partition, step| {
-            partition.step_keeping(step, action);
+            partition.step_keeping_stale(step, action);
             step.retain(|flight| flight.message().message().is_none_or(|m| !discarded.contains(m)));
         })
     }
 
     /// The state after a step, and which witnesses the step shows, one bit each.
-    pub(crate) fn judged_step(&self, before: &Whole<'_>, action: Action) -> (Whole<'_>, u64) {
+    pub(crate) fn step_with_witnesses(
+        &self,
+        before: &State<'_>,
+        action: Action,
+    ) -> (State<'_>, u64) {
         let mut worker = self.worker.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.space.state(&before.row());
         let mut after = before.clone();
         let mut step = self.space.step(&mut worker, &before, &mut after);
         let partition = self.space.system();
         partition.take(&mut step, action);
-        let shown = partition.judge_step(&mut (), action, &step, u64::MAX);
-        (self.space.state(&step.state.row()), shown >> Partition::FIRST_WITNESS)
+        let witnessed = partition.judge_step(&mut (), action, &step, u64::MAX);
+        (self.space.state(&step.state.row()), witnessed >> Partition::FIRST_WITNESS)
     }
 
     fn step_by(
         &self,
-        before: &Whole<'_>,
+        before: &State<'_>,
         by: impl FnOnce(&Partition, &mut levelwise::system::Step<'_, '_, Partition>),
     ) -> Outcome<'_> {
-        // A panic of a rule poisons nothing: what is remembered is complete.
+        // Poisoning is harmless: a rule that panics leaves no partial memo entry.
         let mut worker = self.worker.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.space.state(&before.row());
         let mut after = before.clone();
         let mut step = self.space.step(&mut worker, &before, &mut after);
         by(self.space.system(), &mut step);
-        let told = std::mem::take(&mut step.told);
+        let output = std::mem::take(&mut step.told);
         let message = |number: &u32| step.message(*number).message().expect("a message").clone();
         Outcome {
-            sent: told.sent.iter().map(|number| message(number).envelope).collect(),
-            answers: told.answers,
-            discarded: told.discarded.iter().map(message).collect(),
-            idle: told.idle,
-            published_to: told.published_to.to_vec(),
+            sent: output.sent.iter().map(|number| message(number).envelope).collect(),
+            answers: output.answers,
+            discarded: output.discarded.iter().map(message).collect(),
+            idle: output.idle,
+            published_to: output.published_to.to_vec(),
             row: self.space.state(&step.state.row()),
         }
+    }
+}
+
+/// One behaviour of a system, with the caller choosing each step.
+///
+/// A search drops stale messages and merges steps, but a real execution may contain them all. So a
+/// walk merges nothing, and keeps each message until it is delivered or lost. The exception is a
+/// fetch to a dead leader, which is dropped once the follower is in a newer epoch.
+pub struct Walk<'a> {
+    space: &'a Actors<Partition>,
+    worker: Worker<Partition>,
+    here: State<'a>,
+    /// The result of the last `try_step`.
+    next: State<'a>,
+    budgets: [u32; Budgets::WORDS],
+}
+
+/// What a step of a [`Walk`] sent.
+#[derive(Debug)]
+pub struct WalkOutput<'a> {
+    /// Messages newly sent, in order, including those that will never be delivered.
+    pub sent: SmallVec<[&'a Envelope; 4]>,
+    /// Produce responses to clients.
+    pub answers: Vec<ClientAnswer>,
+}
+
+impl<'a> Walk<'a> {
+    /// Starts in the initial state.
+    pub fn new(system: &'a System) -> Self {
+        let space = system.space();
+        let here = space.start();
+        let budgets = Budgets::of(&system.bounds).words();
+        Self { space, worker: space.worker(), next: here.clone(), here, budgets }
+    }
+
+    /// The current state, encoded for [`Self::go_to`].
+    pub fn row(&self) -> Vec<u32> {
+        self.here.row()
+    }
+
+    /// Jumps to a state that any walk of this system has visited.
+    pub fn go_to(&mut self, row: &[u32]) {
+        self.here = self.space.state(row);
+        self.next = self.here.clone();
+    }
+
+    /// Whether the action is enabled. A walk never spends budgets, which only bound searches.
+    pub fn is_enabled(&self, action: Action) -> bool {
+        let mut found = false;
+        match action {
+            Action::DeliverFetch { .. }
+            | Action::DeliverFetchAnswer { .. }
+            | Action::DeliverAlterPartition { .. }
+            | Action::DeliverAlterPartitionAnswer { .. } => {
+                found = step::deliveries(&self.here).any(|one| one == action);
+            }
+            _ => self.space.system().enabled(&self.here, &mut |one| found |= one == action),
+        }
+        found
+    }
+
+    /// Every enabled action, in a fixed order.
+    pub fn enabled(&self) -> Vec<Action> {
+        let mut actions = Vec::new();
+        self.space.system().enabled(&self.here, &mut |action| actions.push(action));
+        actions
+    }
+
+    /// Computes the next state for an enabled action, without moving there; see [`Self::go`].
+    pub fn try_step(&mut self, action: Action) -> WalkOutput<'a> {
+        let (partition, space) = (self.space.system(), self.space);
+        self.next.clone_from(&self.here);
+        let mut step = space.step(&mut self.worker, &self.here, &mut self.next);
+        partition.act(&mut step, action);
+        if matches!(
+            action,
+            Action::ApplyMetadata { .. }
+                | Action::Crash { .. }
+                | Action::PowerLoss { .. }
+                | Action::Stop { .. }
+        ) {
+            network::take_all(&mut step, |state, flight| {
+                flight.message().message().is_some_and(|m| reduce::is_abandoned(state, m))
+            });
+        }
+        for (n, word) in self.budgets.into_iter().enumerate() {
+            step.set_word(n, word);
+        }
+        let output = std::mem::take(&mut step.told);
+        let envelope = |number: &u32| {
+            let message = self.here.message_of(*number).message();
+            &message.expect("what is sent is a message").envelope
+        };
+        WalkOutput { sent: output.sent.iter().map(envelope).collect(), answers: output.answers }
+    }
+
+    /// The current state.
+    pub fn here(&self) -> &State<'a> {
+        &self.here
+    }
+
+    /// The last tried step, in the form that [`System::step`] returns.
+    pub fn outcome(&self, output: &WalkOutput<'a>) -> Outcome<'a> {
+        Outcome {
+            row: self.next.clone(),
+            sent: output.sent.iter().copied().cloned().collect(),
+            answers: output.answers.clone(),
+            discarded: Vec::new(),
+            idle: None,
+            published_to: Vec::new(),
+        }
+    }
+
+    /// Commits the last tried step.
+    pub fn go(&mut self) {
+        std::mem::swap(&mut self.here, &mut self.next);
+    }
+
+    /// A broker's state after the last tried step.
+    pub fn next_broker(&self, n: Node) -> &'a BrokerView {
+        self.next.broker(n)
+    }
+
+    /// The controller's state after the last tried step.
+    pub fn next_controller(&self) -> &'a ControllerView {
+        self.next.controller()
+    }
+
+    /// The interned number of a node's state after the last tried step: equal states of one node
+    /// have equal numbers.
+    pub fn next_number(&self, node: Node) -> u32 {
+        self.next.local_number(node.into())
+    }
+
+    /// Whether the last tried step changes this node.
+    pub fn changes(&self, node: Node) -> bool {
+        self.next.local_number(node.into()) != self.here.local_number(node.into())
+    }
+
+    /// The messages in flight, ordered by connection, then oldest first.
+    pub fn in_flight(&self) -> impl Iterator<Item = &'a InFlight> {
+        network::messages(&self.here)
+    }
+
+    /// How many metadata records this broker has not applied.
+    pub fn unread(&self, broker: Node) -> usize {
+        network::unread(&self.here, broker).count()
+    }
+
+    /// Whether a node's process is running.
+    pub fn is_up(&self, node: Node) -> bool {
+        node == CONTROLLER || self.here.is_reachable(node)
     }
 }

@@ -1,17 +1,17 @@
-//! What a person reads of searches: the table of a suite, the report of a run.
+//! Plain-text output: the table of a suite, and the report of a run.
 
 use std::fmt::Write as _;
 
 use klog_trace::Acks;
 use klog_trace::trace::{Bounds, Budget, Clock, Elr, Flush, Interleaving, Metadata, Unclean};
 
-use crate::report::{Audit, Outcome, Report, Row, Within};
+use crate::report::{Audit, Outcome, Report, Row, RunBounds};
 
-/// The protocol of a report as one word: the rung, or `klog+fault`.
+/// The protocol of a report as one word: the version, then `+fault` for each added fault.
 pub fn protocol(report: &Report) -> String {
-    let rung = crate::protocol::Protocol::by_name(&report.protocol);
-    let own = rung.map_or(0, |r| r.faults.len());
-    let added = report.faults.iter().skip(own).map(|f| format!("+{f}"));
+    let version = crate::protocol::Protocol::by_name(&report.protocol);
+    let inherited = version.map_or(0, |r| r.faults.len());
+    let added = report.faults.iter().skip(inherited).map(|f| format!("+{f}"));
     std::iter::once(report.protocol.clone()).chain(added).collect()
 }
 
@@ -28,7 +28,7 @@ pub fn thousands(n: u64) -> String {
     text
 }
 
-/// Whether everything was looked at, or what ended the search.
+/// Whether the state space was exhausted, or what ended the search.
 pub fn verdict(report: &Report) -> String {
     let search = match report.bounded_by {
         None => "exhausted".into(),
@@ -54,15 +54,15 @@ pub fn findings(report: &Report) -> String {
     format!("all {held} properties hold")
 }
 
-/// Whether a run shows what it must; of a search that was cut only what it found is known.
-fn judgement(report: &Report) -> &'static str {
+/// Whether a run meets its expectation. For a bounded search only what it found counts.
+fn status(report: &Report) -> &'static str {
     let differs = |r: &Row| !r.as_expected() && r.result != Outcome::NotFound;
     if report.properties.iter().any(differs) {
         "NOT AS EXPECTED"
     } else if !report.as_far_as_asked() {
         "not finished"
     } else if !report.complete() {
-        "no further, as asked"
+        "bounded as planned"
     } else if report.as_expected() {
         "as expected"
     } else {
@@ -70,7 +70,7 @@ fn judgement(report: &Report) -> &'static str {
     }
 }
 
-/// One line on a run: what was looked at, and what was found.
+/// A run in one line: what was explored, and what was found.
 pub fn brief(report: &Report) -> String {
     let (states, outside) = (thousands(report.unique), thousands(report.outside_claim));
     format!(
@@ -79,7 +79,7 @@ pub fn brief(report: &Report) -> String {
         verdict(report),
         report.depth,
         findings(report),
-        within_of(report),
+        bounds_text(report),
     )
 }
 
@@ -98,13 +98,13 @@ pub fn table(reports: &[Report]) -> String {
             r.depth.to_string(),
             format!("{:.1}", r.seconds),
             verdict(r),
-            judgement(r).into(),
+            status(r).into(),
         ]
     }));
     align(&rows, &[3, 4, 5, 6])
 }
 
-/// Lines of cells in columns; the columns in `right` are flushed right.
+/// Aligns cells in columns; those in `right` are right-aligned.
 fn align<const N: usize>(rows: &[[String; N]], right: &[usize]) -> String {
     let width = |c: usize| rows.iter().map(|r| r[c].chars().count()).max().unwrap_or(0);
     let widths: Vec<usize> = (0..N).map(width).collect();
@@ -137,7 +137,7 @@ pub fn report(report: &Report) -> String {
         .collect();
     text += &align(&rows, &[]);
     text.push('\n');
-    text += &figures(report);
+    text += &statistics(report);
     text += &notes(report);
     if report.properties.iter().all(|r| r.expected.is_none()) {
         text +=
@@ -149,7 +149,7 @@ pub fn report(report: &Report) -> String {
 fn row_text(row: &Row, exhausted: bool) -> String {
     let at = match row.steps {
         Some(n) => format!(" at step {n}"),
-        None => ", the shortest way not searched to the end".into(),
+        None => ", search for the shortest path not finished".into(),
     };
     match row.result {
         Outcome::Violated => format!("VIOLATED{at}"),
@@ -163,49 +163,49 @@ fn row_text(row: &Row, exhausted: bool) -> String {
     }
 }
 
-/// What was searched, within what, and what was left out: where a green result can lie.
-fn figures(report: &Report) -> String {
+/// What was explored, within which bounds, and what was not: the caveats of a passing run.
+fn statistics(report: &Report) -> String {
     let taken = report.actions.iter().filter(|a| *a.1 > 0);
     let taken: Vec<String> = taken.map(|(k, n)| format!("{k} {}", thousands(*n))).collect();
     let never = report.actions.iter().filter(|a| *a.1 == 0);
     let never: Vec<&str> = never.map(|a| *a.0).collect();
-    let refused = report.refused.iter().map(|(guard, n)| format!("{guard} {}", thousands(*n)));
-    let refused: Vec<String> = refused.collect();
+    let rejected = report.refused.iter().map(|(guard, n)| format!("{guard} {}", thousands(*n)));
+    let rejected: Vec<String> = rejected.collect();
     format!(
         "{}: {} states, {} generated, depth {}, {:.1} s, {} MiB\n\
          within: {}\n\
-         cut by any other bound: {}; outside the claim: {}; two states taken for one with \
-         probability at most {:.1e}\n\
+         left unexpanded: {}; outside the claim: {}; fingerprint collision probability at most \
+         {:.1e}\n\
          actions taken: {}\n\
          never taken: {}\n\
-         refused by guard: {}\n",
+         rejected by guard: {}\n",
         verdict(report),
         thousands(report.unique),
         thousands(report.generated),
         report.depth,
         report.seconds,
         report.peak_rss_bytes >> 20,
-        within_of(report),
+        bounds_text(report),
         report.boundary_cut.map_or_else(|| "not counted".into(), thousands),
         thousands(report.outside_claim),
         report.collision_probability,
         taken.join(", "),
         if never.is_empty() { "none".into() } else { never.join(", ") },
-        if refused.is_empty() { "not counted".into() } else { refused.join(", ") },
+        if rejected.is_empty() { "not counted".into() } else { rejected.join(", ") },
     )
 }
 
-/// What else there is to say of a run.
+/// The optional lines of a report.
 fn notes(report: &Report) -> String {
     let mut text = String::new();
     if let Some(rate) = report.memo_hit_rate {
-        let _ = writeln!(text, "actors' reactions known already: {:.3} %", rate * 100.0);
+        let _ = writeln!(text, "memo hit rate of actor reactions: {:.3} %", rate * 100.0);
     }
     let _ = match report.audit {
         None => Ok(()),
         Some(Audit::Same) => writeln!(text, "audit: the same with other fingerprints"),
         Some(Audit::Differs) => writeln!(text, "audit: NOT the same with other fingerprints"),
-        Some(Audit::Cut) => writeln!(text, "audit: a limit cut it, so nothing is compared"),
+        Some(Audit::Cut) => writeln!(text, "audit: a search was bounded, so nothing is compared"),
     };
     if report.spilled_bytes > 0 {
         let _ = writeln!(text, "spilled to files: {} bytes", thousands(report.spilled_bytes));
@@ -217,32 +217,31 @@ fn notes(report: &Report) -> String {
         let (message, path) = (&panic.message, path(&panic.path));
         let _ = writeln!(
             text,
-            "the model PANICKED: {message}; the path to the state it looked at:\n{path}"
+            "the model PANICKED: {message}; the path to the state being expanded:\n{path}"
         );
     }
     text
 }
 
-fn within_of(report: &Report) -> String {
+fn bounds_text(report: &Report) -> String {
     match &report.bounds {
-        Within::Scenario(bounds) => within(bounds),
-        Within::Twin(constants) => {
+        RunBounds::Scenario(bounds) => within(bounds),
+        RunBounds::Twin(constants) => {
             let each = constants.iter().map(|(name, value)| format!("{name} {value}"));
             each.collect::<Vec<_>>().join(", ")
         }
     }
 }
 
-/// Bounds in words, budgets that are 0 left out; a minimum that no ISR can reach is the number of
-/// brokers.
+/// Bounds in words, without zero budgets. The min ISR is capped at the number of brokers.
 pub fn within(b: &Bounds) -> String {
     let acks: Vec<&str> = b.acks.iter().map(Acks::word).collect();
-    let asked =
-        if b.min_isr > b.brokers { format!(" ({} asked)", b.min_isr) } else { String::new() };
+    let configured =
+        if b.min_isr > b.brokers { format!(" ({} configured)", b.min_isr) } else { String::new() };
     let min_isr = b.effective_min_isr();
     let mut words = vec![
         format!("{} brokers", b.brokers),
-        format!("min ISR {min_isr}{asked}"),
+        format!("min ISR {min_isr}{configured}"),
         format!("{} records", b.records),
         format!("acks {}", acks.join(" or ")),
     ];

@@ -1,4 +1,4 @@
-//! A leader's ISR, what it proposes of it, and its high watermark (sections 8 and 9).
+//! The leader's ISR: expanding and shrinking it by proposals, and the high watermark.
 
 use klog_trace::action::Node;
 use klog_trace::message::Member;
@@ -6,16 +6,18 @@ use klog_trace::view::{Outcome, Progress, Proposal, Role};
 use klog_trace::{BrokerView, Message};
 
 use super::leo;
-use crate::node::{Event, NodeActor, Sends, id};
-use crate::rules::{Counting, Fate, Join, Trigger};
+use crate::node::{Event, NodeActor, Outbox, id};
+use crate::rules::{HwFacts, Join, ProposalStatus, Trigger};
 
-/// E1, E2: from now on the follower counts in the maximal ISR.
+pub use crate::deprecated::broker_isr::*;
+
+/// E1, E2: proposes to add a follower that qualifies, which puts it into the maximal ISR.
 pub fn maybe_expand(
     actor: &NodeActor,
     me: Node,
     broker: &mut BrokerView,
     follower: Progress,
-    out: &mut Sends,
+    out: &mut Outbox,
 ) {
     let hw = broker.hw;
     let Role::Leader { epoch_start, isr, known, .. } = &broker.role else {
@@ -42,7 +44,7 @@ pub fn laggards(actor: &NodeActor, broker: &BrokerView) -> Vec<Node> {
     followers.iter().filter(lags).map(|f| f.broker).collect()
 }
 
-/// Time that is not passed step by step: what was recent is so no more, or as `stays` says.
+/// The clock jumps or is set back; `stays` maps whether a fetch was recent to whether it still is.
 pub fn age(broker: &mut BrokerView, stays: fn(bool) -> bool) {
     let Role::Leader { followers, .. } = &mut broker.role else {
         return;
@@ -59,8 +61,8 @@ pub fn may_propose(actor: &NodeActor, broker: &BrokerView) -> bool {
     (actor.rules.may_propose)(pending.is_some(), broker.proposed_at.is_some())
 }
 
-/// S1, S2: the laggards are proposed out and count until the controller says so.
-pub fn shrink(actor: &NodeActor, me: Node, broker: &mut BrokerView, out: &mut Sends) {
+/// S1, S2: proposes to remove the laggards, which count until the controller confirms it.
+pub fn shrink(actor: &NodeActor, me: Node, broker: &mut BrokerView, out: &mut Outbox) {
     let out_of_sync = laggards(actor, broker);
     let Role::Leader { isr, .. } = &broker.role else {
         return;
@@ -72,7 +74,7 @@ pub fn shrink(actor: &NodeActor, me: Node, broker: &mut BrokerView, out: &mut Se
     }
 }
 
-/// P1: the members with the broker epochs of this step.
+/// P1: the members with their currently known broker epochs.
 fn members(me: Node, broker: &BrokerView, target: &[Node]) -> Vec<Member> {
     let Role::Leader { followers, .. } = &broker.role else {
         return Vec::new();
@@ -88,8 +90,8 @@ fn members(me: Node, broker: &BrokerView, target: &[Node]) -> Vec<Member> {
     members
 }
 
-/// E2, S2: the proposal with the broker epochs of the step that makes it.
-fn propose(me: Node, broker: &mut BrokerView, target: &[Node], out: &mut Sends) {
+/// E2, S2.
+fn propose(me: Node, broker: &mut BrokerView, target: &[Node], out: &mut Outbox) {
     let proposal = members(me, broker, target);
     if let Role::Leader { pending, .. } = &mut broker.role {
         *pending = Some(Proposal { isr: proposal, outcome: Outcome::Open });
@@ -97,9 +99,8 @@ fn propose(me: Node, broker: &mut BrokerView, target: &[Node], out: &mut Sends) 
     send_proposal(broker, out);
 }
 
-/// The proposal holds the one slot until it is answered, whatever becomes of the leadership
-/// meanwhile (S3).
-fn send_proposal(broker: &mut BrokerView, out: &mut Sends) {
+/// S3: the request occupies the only in-flight slot until its response, even across leader epochs.
+fn send_proposal(broker: &mut BrokerView, out: &mut Outbox) {
     let Role::Leader { epoch, pending: Some(proposal), .. } = &broker.role else {
         return;
     };
@@ -113,19 +114,19 @@ fn send_proposal(broker: &mut BrokerView, out: &mut Sends) {
     out.send(id(0), Event::Peer(message.into()));
 }
 
-/// The connection broke on which a proposal went, or its answer came.
+/// The connection to the controller broke, so no response to the proposal will arrive.
 pub fn lose_proposal(actor: &NodeActor, broker: &mut BrokerView) {
     if broker.proposed_at.take().is_none() {
         return;
     }
     if let Role::Leader { pending, .. } = &mut broker.role
-        && (actor.rules.answer_lost)() == Fate::Void
+        && (actor.rules.answer_lost)() == ProposalStatus::Void
     {
         *pending = None;
     }
 }
 
-/// Whether a proposal is open and got lost.
+/// Whether a proposal is pending with no request in flight, and needs a retry.
 pub fn lost_its_proposal(broker: &BrokerView) -> bool {
     let Role::Leader { pending: Some(proposal), .. } = &broker.role else {
         return false;
@@ -133,8 +134,8 @@ pub fn lost_its_proposal(broker: &BrokerView) -> bool {
     proposal.outcome == Outcome::Open && broker.proposed_at.is_none()
 }
 
-/// R4: a proposal that got lost is sent again.
-pub fn resend(actor: &NodeActor, me: Node, broker: &mut BrokerView, out: &mut Sends) {
+/// R4: retries a lost proposal.
+pub fn resend(actor: &NodeActor, me: Node, broker: &mut BrokerView, out: &mut Outbox) {
     if !lost_its_proposal(broker) {
         return;
     }
@@ -151,7 +152,7 @@ pub fn resend(actor: &NodeActor, me: Node, broker: &mut BrokerView, out: &mut Se
 }
 
 /// R0 to R4. `of` is the (leader epoch, partition epoch) the proposal was made at.
-pub fn alter_partition_answer(
+pub fn on_alter_partition_response(
     actor: &NodeActor,
     me: Node,
     broker: &mut BrokerView,
@@ -179,22 +180,22 @@ pub fn alter_partition_answer(
             broker.partition_epoch = new_partition_epoch;
             Trigger::Accepted
         }
-        (_, Fate::Void) => {
+        (_, ProposalStatus::Void) => {
             *pending = None;
             Trigger::Refused
         }
-        // R3: the metadata will tell.
-        (_, Fate::Unknown) => {
+        // R3: wait for the metadata.
+        (_, ProposalStatus::Unknown) => {
             proposal.outcome = Outcome::Unknown;
             return;
         }
-        (_, Fate::Again) => return,
+        (_, ProposalStatus::Again) => return,
     };
-    try_hw(actor, me, broker, trigger);
+    maybe_advance_hw(actor, me, broker, trigger);
 }
 
-/// H1 to H5.
-pub fn try_hw(actor: &NodeActor, me: Node, broker: &mut BrokerView, trigger: Trigger) {
+/// H1 to H5: advances the high watermark to the lowest LEO that counts, if it may.
+pub fn maybe_advance_hw(actor: &NodeActor, me: Node, broker: &mut BrokerView, trigger: Trigger) {
     let rules = &actor.rules;
     let min_isr = broker.known_min_isr(actor.brokers);
     let (Role::Leader { isr, pending, followers, known, .. }, Some(min_isr)) =
@@ -215,13 +216,13 @@ pub fn try_hw(actor: &NodeActor, me: Node, broker: &mut BrokerView, trigger: Tri
     }
     let mut candidate = leo(broker);
     for &follower in followers.iter().filter(|f| f.broker != me) {
-        let place = usize::from(follower.broker).checked_sub(1);
-        let known = place.and_then(|place| known.get(place)).copied();
+        let index = usize::from(follower.broker).checked_sub(1);
+        let known = index.and_then(|index| known.get(index)).copied();
         let caught_up = (rules.caught_up)(follower.leo, leo(broker), follower.heard);
-        if (rules.counts_for_hw)(Counting { follower, maximal: &maximal, known, caught_up }) {
+        if (rules.counts_for_hw)(HwFacts { follower, maximal: &maximal, known, caught_up }) {
             match follower.leo {
                 Some(leo) => candidate = candidate.min(leo),
-                // H4: nothing is known of it in this epoch.
+                // H4: it has not fetched in this epoch.
                 None => return,
             }
         }

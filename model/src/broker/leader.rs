@@ -1,40 +1,42 @@
-//! The leader's side: its reign, produces, serving fetches (sections 4 to 6, 10 and 11).
+//! The leader: becoming one, handling produces, and serving fetches.
 
 use klog_trace::action::{Acks, Node};
 use klog_trace::trace::Clock;
 use klog_trace::view::{Heard, Progress, Role, Waiting};
 use klog_trace::{BrokerView, ClientAnswer, Image, Message, Record};
 
-use super::isr::{maybe_expand, try_hw};
+use super::isr::{maybe_advance_hw, maybe_expand};
 use super::{append, delete, leo};
-use crate::node::{Event, NodeActor, Sends, id};
+use crate::node::{Event, NodeActor, Outbox, id};
 use crate::rules::{
-    Admission, Checked, LeaderLog, NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE, REQUEST_TIMED_OUT,
-    Trigger,
+    Admission, FetchCheck, LeaderLog, NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE,
+    REQUEST_TIMED_OUT, Trigger,
 };
+
+pub use crate::deprecated::broker_leader::*;
 
 /// A fetch request.
 #[derive(Clone, Copy, Debug)]
 pub struct Fetch {
     /// The leader epoch the follower knows.
     pub epoch: u8,
-    /// Its log end.
+    /// The fetch offset, which is the follower's LEO.
     pub offset: u8,
     /// The newest epoch in its log.
     pub last_epoch: Option<u8>,
-    /// The life that asks.
+    /// Identifies the follower's incarnation (KIP-903).
     pub broker_epoch: u8,
-    /// Its log start.
+    /// The follower's log start offset.
     pub log_start: u8,
 }
 
-/// Whether a broker that is elected takes it for more of the leadership that it has.
-pub(super) fn goes_on(actor: &NodeActor, broker: &BrokerView) -> bool {
+/// Whether a re-elected leader keeps its leader state.
+pub(super) fn continues(actor: &NodeActor, broker: &BrokerView) -> bool {
     broker.leads().is_some() && !(actor.rules.leads_anew)()
 }
 
 /// L3 to L5: a newer epoch starts at the log end and gets its cache entry even with no record.
-pub fn take_over(actor: &NodeActor, me: Node, broker: &mut BrokerView, image: &Image) {
+pub fn become_leader(actor: &NodeActor, me: Node, broker: &mut BrokerView, image: &Image) {
     let (rules, start) = (&actor.rules, leo(broker));
     let unknown = |broker| Progress { broker, leo: None, broker_epoch: None, heard: None };
     let known = |n: Node| match &broker.role {
@@ -44,8 +46,8 @@ pub fn take_over(actor: &NodeActor, me: Node, broker: &mut BrokerView, image: &I
     let kept =
         |known: Progress| (rules.progress_at_start)(known, image.isr.contains(&known.broker));
     let others = (1..=image.brokers.len() as Node).filter(|b| *b != me);
-    // A member of the ISR gets the whole lag limit to show itself.
-    let previous = |n| (goes_on(actor, broker) && image.isr.contains(&n)).then_some(start);
+    // An ISR member gets the full lag limit for its first fetch.
+    let previous = |n| (continues(actor, broker) && image.isr.contains(&n)).then_some(start);
     let heard = |n| Heard { caught_up: image.isr.contains(&n), previous: previous(n) };
     let heard = |n| (actor.clock == Clock::Exact).then(|| heard(n));
     let begins = |n| Progress { heard: heard(n), ..known(n).map_or(unknown(n), kept) };
@@ -65,43 +67,42 @@ pub fn take_over(actor: &NodeActor, me: Node, broker: &mut BrokerView, image: &I
     };
 }
 
-/// L2, L4: a registration of the same epoch settles the ISR and whatever was proposed.
-pub fn learn_isr(broker: &mut BrokerView, image: &Image) {
+/// L2, L4: metadata of the same leader epoch overwrites the ISR and clears the pending proposal.
+pub fn apply_isr(broker: &mut BrokerView, image: &Image) {
     if let Role::Leader { isr, pending, .. } = &mut broker.role {
         isr.clone_from(&image.isr);
         *pending = None;
     }
 }
 
-/// The states of the other brokers and the configured minimum, as the metadata says. Whether
-/// anything is new of a broker.
-pub fn learn_brokers(broker: &mut BrokerView, image: &Image) -> bool {
+/// Applies the broker states and the min ISR. Returns whether any broker state changed.
+pub fn apply_broker_states(broker: &mut BrokerView, image: &Image) -> bool {
     let Role::Leader { known, min_isr, .. } = &mut broker.role else { return false };
     *min_isr = image.min_isr;
     std::mem::replace(known, image.brokers.clone()) != image.brokers
 }
 
-/// V1: the epoch in which produces wait is over.
-pub fn resign(actor: &NodeActor, broker: &mut BrokerView, out: &mut Sends) {
+/// V1: fails the delayed produces, because their leader epoch has ended.
+pub fn resign(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
     let ends = |w: &Waiting| (actor.rules.ends_with_reign)(*w);
-    answer_those(actor, broker, ends, NOT_LEADER_OR_FOLLOWER, out);
+    respond_to_delayed(actor, broker, ends, NOT_LEADER_OR_FOLLOWER, out);
 }
 
-/// A2 to A7.
+/// A2 to A7: rejects or appends a produce, and responds now or delays the response.
 pub fn produce(
     actor: &NodeActor,
     me: Node,
     broker: &mut BrokerView,
     acks: Acks,
     value: u8,
-    out: &mut Sends,
+    out: &mut Outbox,
 ) {
     let offset = leo(broker);
     let client = id(actor.brokers + 1);
-    let answer = |error, offset| Event::Answer(ClientAnswer { value, error, offset });
+    let response = |error, offset| Event::Answer(ClientAnswer { value, error, offset });
     let min_isr = broker.known_min_isr(actor.brokers);
     let (Role::Leader { epoch, isr, .. }, Some(min_isr)) = (&broker.role, min_isr) else {
-        out.send(client, answer(NOT_LEADER_OR_FOLLOWER, None));
+        out.send(client, response(NOT_LEADER_OR_FOLLOWER, None));
         return;
     };
     let admission = match acks {
@@ -109,24 +110,24 @@ pub fn produce(
         Acks::None | Acks::Leader => Admission::Append,
     };
     if let Admission::Refuse(error) = admission {
-        out.send(client, answer(error, None));
+        out.send(client, response(error, None));
         return;
     }
     let epoch = *epoch;
     append(broker, &[Record { epoch, value }]);
     match (admission, acks) {
-        (Admission::AppendAndRefuse(error), _) => out.send(client, answer(error, Some(offset))),
+        (Admission::AppendAndRefuse(error), _) => out.send(client, response(error, Some(offset))),
         (_, Acks::None) => {}
         (_, acks) if (actor.rules.waits)(acks) => {
             broker.waiting.push(Waiting { offset, value, epoch });
         }
-        _ => out.send(client, answer(0, Some(offset))),
+        _ => out.send(client, response(0, Some(offset))),
     }
-    try_hw(actor, me, broker, Trigger::Append);
+    maybe_advance_hw(actor, me, broker, Trigger::Append);
 }
 
-/// V1 to V3: every waiting produce that is decided is answered.
-pub fn verdict(actor: &NodeActor, broker: &mut BrokerView, out: &mut Sends) {
+/// V1 to V3: completes the delayed produces that are ready.
+pub fn complete_delayed_produces(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
     let min_isr = broker.known_min_isr(actor.brokers);
     let error = match (&broker.role, min_isr) {
         (Role::Leader { isr, pending, .. }, Some(min_isr)) => {
@@ -136,66 +137,66 @@ pub fn verdict(actor: &NodeActor, broker: &mut BrokerView, out: &mut Sends) {
         _ => 0,
     };
     let (leads, hw) = (broker.leads(), broker.hw);
-    let decided = |w: &Waiting| (actor.rules.decides)(*w, leads, hw);
-    answer_those(actor, broker, decided, error, out);
+    let ready = |w: &Waiting| (actor.rules.decides)(*w, leads, hw);
+    respond_to_delayed(actor, broker, ready, error, out);
 }
 
-/// V4: what is undecided has waited long enough.
-pub fn time_out(actor: &NodeActor, broker: &mut BrokerView, out: &mut Sends) {
+/// V4: expires the delayed produces that are not ready.
+pub fn time_out(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
     let (leads, hw) = (broker.leads(), broker.hw);
-    let undecided = |w: &Waiting| !(actor.rules.decides)(*w, leads, hw);
-    answer_those(actor, broker, undecided, REQUEST_TIMED_OUT, out);
+    let not_ready = |w: &Waiting| !(actor.rules.decides)(*w, leads, hw);
+    respond_to_delayed(actor, broker, not_ready, REQUEST_TIMED_OUT, out);
 }
 
-/// Answers these of the waiting produces, oldest first.
-fn answer_those(
+/// Responds to the selected delayed produces, oldest first.
+fn respond_to_delayed(
     actor: &NodeActor,
     broker: &mut BrokerView,
-    those: impl Fn(&Waiting) -> bool,
+    selected: impl Fn(&Waiting) -> bool,
     error: i16,
-    out: &mut Sends,
+    out: &mut Outbox,
 ) {
     broker.waiting.retain(|waiting| {
-        let answered = those(waiting);
-        if answered {
+        let done = selected(waiting);
+        if done {
             let Waiting { value, offset, .. } = *waiting;
-            let answer = ClientAnswer { value, error, offset: Some(offset) };
-            out.send(id(actor.brokers + 1), Event::Answer(answer));
+            let response = ClientAnswer { value, error, offset: Some(offset) };
+            out.send(id(actor.brokers + 1), Event::Answer(response));
         }
-        !answered
+        !done
     });
 }
 
-/// G5: the records below an offset are forgotten, if they may be.
+/// G5: deletes the records below an offset, if allowed.
 pub fn delete_records(actor: &NodeActor, broker: &mut BrokerView, to: u8) {
     if to > broker.log_start && (actor.rules.may_delete)(to, broker.hw) {
         delete(broker, to);
     }
 }
 
-/// F1 to F7: the answer to a follower's fetch, and the progress it makes.
+/// F1 to F7: validates a follower's fetch, updates its progress, and returns the response.
 pub fn fetch(
     actor: &NodeActor,
     me: Node,
     broker: &mut BrokerView,
     src: Node,
     fetch: Fetch,
-    out: &mut Sends,
+    out: &mut Outbox,
 ) -> Message {
     let checked = check_fetch(actor, broker, src, fetch);
     let old_hw = broker.hw;
     if (actor.rules.counts_as_progress)(checked) {
-        progress(actor, me, broker, src, fetch, out);
-    } else if matches!(checked, Checked::OutOfRange | Checked::Refused(_)) {
-        fail(actor, broker, src);
+        update_progress(actor, me, broker, src, fetch, out);
+    } else if matches!(checked, FetchCheck::OutOfRange | FetchCheck::Refused(_)) {
+        on_failed_fetch(actor, broker, src);
     }
     let hw = if (actor.rules.answers_new_hw)() { broker.hw } else { old_hw };
-    let good = checked == Checked::Good;
+    let good = checked == FetchCheck::Good;
     let (error, diverging) = match checked {
-        Checked::Good => (0, None),
-        Checked::Diverging(end) => (0, Some(end)),
-        Checked::OutOfRange => (OFFSET_OUT_OF_RANGE, None),
-        Checked::Refused(error) => (error, None),
+        FetchCheck::Good => (0, None),
+        FetchCheck::Diverging(end) => (0, Some(end)),
+        FetchCheck::OutOfRange => (OFFSET_OUT_OF_RANGE, None),
+        FetchCheck::Refused(error) => (error, None),
     };
     Message::FetchAnswer {
         of_epoch: fetch.epoch,
@@ -208,52 +209,51 @@ pub fn fetch(
     }
 }
 
-/// F1, F2, section 15: where an epoch ends, for one that asks before it fetches. It tells nothing
-/// of its sender's progress.
-pub fn epoch_end(actor: &NodeActor, broker: &BrokerView, epoch: u8, asked: u8) -> Message {
-    let refused = (actor.rules.fence)(epoch, broker.role.epoch());
-    let refused = refused.or(broker.leads().is_none().then_some(NOT_LEADER_OR_FOLLOWER));
-    let look_up = || (actor.rules.epoch_end)(&broker.epochs, leo(broker), asked);
-    let end = if refused.is_none() { look_up() } else { None };
-    Message::EpochEndAnswer { of_epoch: epoch, error: refused.unwrap_or(0), end }
+/// F1, F2: handles OffsetForLeaderEpoch, which does not update the follower's progress.
+pub fn epoch_end(actor: &NodeActor, broker: &BrokerView, epoch: u8, requested: u8) -> Message {
+    let rejection = (actor.rules.fence)(epoch, broker.role.epoch());
+    let rejection = rejection.or(broker.leads().is_none().then_some(NOT_LEADER_OR_FOLLOWER));
+    let look_up = || (actor.rules.epoch_end)(&broker.epochs, leo(broker), requested);
+    let end = if rejection.is_none() { look_up() } else { None };
+    Message::EpochEndAnswer { of_epoch: epoch, error: rejection.unwrap_or(0), end }
 }
 
 /// The checks in their order: F1, F2, F5, F7, U1.
-fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) -> Checked {
+fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) -> FetchCheck {
     let rules = &actor.rules;
     if let Some(error) = (rules.fence)(fetch.epoch, broker.role.epoch()) {
-        return Checked::Refused(error);
+        return FetchCheck::Refused(error);
     }
     let Role::Leader { known, .. } = &broker.role else {
-        return Checked::Refused(NOT_LEADER_OR_FOLLOWER);
+        return FetchCheck::Refused(NOT_LEADER_OR_FOLLOWER);
     };
-    // Below the log start nobody is told where the logs diverge (KAFKA-12996).
+    // Divergence is not reported below the log start (KAFKA-12996).
     if fetch.offset < broker.log_start {
-        return Checked::OutOfRange;
+        return FetchCheck::OutOfRange;
     }
     if let Some(last_epoch) = fetch.last_epoch {
         let (cache, epoch_end) = (&broker.epochs[..], rules.epoch_end);
         let log = LeaderLog { cache, leo: leo(broker), epoch_end };
         match (rules.diverging)(log, fetch.offset, last_epoch) {
             Ok(None) => {}
-            Ok(Some(end)) => return Checked::Diverging(end),
-            Err(OFFSET_OUT_OF_RANGE) => return Checked::OutOfRange,
-            Err(error) => return Checked::Refused(error),
+            Ok(Some(end)) => return FetchCheck::Diverging(end),
+            Err(OFFSET_OUT_OF_RANGE) => return FetchCheck::OutOfRange,
+            Err(error) => return FetchCheck::Refused(error),
         }
     }
     if fetch.offset > leo(broker) {
-        return Checked::OutOfRange;
+        return FetchCheck::OutOfRange;
     }
     let known = known[usize::from(src) - 1];
     if (rules.from_older_life)(fetch.broker_epoch, known.epoch) && (rules.checks_life)(known.state)
     {
-        return Checked::Refused(NOT_LEADER_OR_FOLLOWER);
+        return FetchCheck::Refused(NOT_LEADER_OR_FOLLOWER);
     }
-    Checked::Good
+    FetchCheck::Good
 }
 
-/// F6: the fetch is answered with an error.
-fn fail(actor: &NodeActor, broker: &mut BrokerView, src: Node) {
+/// F6.
+fn on_failed_fetch(actor: &NodeActor, broker: &mut BrokerView, src: Node) {
     let Role::Leader { followers, .. } = &mut broker.role else { return };
     for follower in followers.iter_mut().filter(|f| f.broker == src) {
         follower.leo = (actor.rules.after_failed_fetch)(follower.leo);
@@ -261,13 +261,13 @@ fn fail(actor: &NodeActor, broker: &mut BrokerView, src: Node) {
 }
 
 /// U2 to U4: the fetch offset is the follower's log end.
-fn progress(
+fn update_progress(
     actor: &NodeActor,
     me: Node,
     broker: &mut BrokerView,
     src: Node,
     fetch: Fetch,
-    out: &mut Sends,
+    out: &mut Outbox,
 ) {
     let leader_leo = leo(broker);
     let Role::Leader { followers, .. } = &mut broker.role else {
@@ -282,13 +282,13 @@ fn progress(
         heard.caught_up |= (actor.rules.shows_caught_up)(fetch.offset, leader_leo, heard.previous);
         heard.previous = Some(leader_leo);
     }
-    let is_same_life = before.broker_epoch == follower.broker_epoch;
-    let leo = (actor.rules.joins_at)(before.leo, follower.leo, is_same_life);
-    let seen = Progress { leo, ..*follower };
+    let same_incarnation = before.broker_epoch == follower.broker_epoch;
+    let leo = (actor.rules.joins_at)(before.leo, follower.leo, same_incarnation);
+    let candidate = Progress { leo, ..*follower };
     if (actor.rules.has_forgotten)(fetch.log_start, broker.log_start) {
-        maybe_expand(actor, me, broker, seen, out);
+        maybe_expand(actor, me, broker, candidate, out);
     }
     if changes {
-        try_hw(actor, me, broker, Trigger::Progress);
+        maybe_advance_hw(actor, me, broker, Trigger::Progress);
     }
 }

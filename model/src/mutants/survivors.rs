@@ -1,65 +1,69 @@
-//! The mutants that are not noticed, each with the reason.
+//! The mutants that survive, each with the reason.
 //!
-//! Whoever survives although he answers otherwise must stand here, and nobody who is noticed. That
-//! a mutant is never asked what it would answer otherwise needs no reason, and may have one.
+//! Every survivor must be listed, and no killed mutant may be. A mutant that is not covered needs
+//! no entry, but may have one.
 
-use self::Worth::{Nothing, Safe, Weak};
+use self::Assessment::{Nothing, Safe, Weak};
 
-/// What a survivor says of the suite.
+pub use crate::deprecated::mutants_survivors::*;
+
+/// What a survivor means for the suite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Worth {
-    /// The change makes no difference, since another rule sees to it, or since the case cannot be.
+pub enum Assessment {
+    /// The mutation has no effect: another rule compensates, or the case cannot occur.
     Nothing,
-    /// It makes a difference, and breaks nothing that the protocol promises.
+    /// It changes behaviour, but breaks no guarantee of the protocol.
     Safe,
-    /// A rule that matters: something should notice, and nothing does yet.
+    /// A gap: the suite should kill it.
     Weak,
 }
 
-/// Mutants, what their survival says, and why they survive.
-pub type Row = (&'static [&'static str], Worth, &'static str);
+/// Mutant names, their assessment, and why they survive.
+pub type Row = (&'static [&'static str], Assessment, &'static str);
 
 /// Every survivor.
 pub const SURVIVORS: &[Row] = &[
     (
         &["follower_hw/result/answered", "follower_hw/own/one-less", "follower_hw/own/zero"],
         Safe,
-        "as in Kafka: it falls with its leader's, never below the log start, and cuts nothing",
+        "as in Kafka: the high watermark drops with the leader's, never below the log start, and \
+         causes no truncation",
     ),
     (
         &["answers_new_hw/result/not", "answers_new_hw/result/false"],
         Safe,
-        "as in Kafka: the follower hears of the high watermark with the next answer",
+        "as in Kafka: the follower gets the high watermark with the next response",
     ),
     (
         &["reads_whole_image/result/not", "reads_whole_image/result/false"],
         Nothing,
-        "as in Kafka: an image that does not change the partition is no news of it",
+        "as in Kafka: an image that does not change the partition has nothing to apply",
     ),
     (
         &["asks_when_fenced/result/not", "asks_when_fenced/result/false"],
         Safe,
-        "as in Kafka: the newer epoch is on its way, and starts the fetcher again",
+        "as in Kafka: the metadata of the newer epoch restarts the fetcher",
     ),
     (
         &["clears_last_leader/result/not", "clears_last_leader/result/true"],
         Weak,
-        "a partition without a leader gets none, and with ISR and ELR empty nothing is claimed",
+        "a leaderless partition stays leaderless, but no property applies once ISR and ELR are \
+         empty",
     ),
     (
         &["epoch_end/leo/one-more", "diverging/leader.leo/one-more"],
         Nothing,
-        "the newest epoch of a leader is its own, and of that no follower has more than it",
+        "a leader's latest epoch is its own, and no follower has more records of it",
     ),
     (
         &["diverging/result.err/zero", "diverging/result.err/other"],
         Nothing,
-        "who asks is in the leader's epoch (F1), so that its log holds no newer one",
+        "a fetch that passes fencing (F1) is in the leader's epoch, so its log has no newer one",
     ),
     (
         &["may_delete/to/one-more", "may_delete/hw/one-less"],
         Safe,
-        "a leader that deletes less than it may keeps more than it must",
+        "the leader only retains more records than it has to",
     ),
     (
         &[
@@ -69,23 +73,23 @@ pub const SURVIVORS: &[Row] = &[
             "flushed/result/zero",
         ],
         Safe,
-        "a broker that stops flushes what is on the disk already",
+        "a clean shutdown only flushes records that are already durable",
     ),
     (
         &["cut_on_following/leo/one-more", "cut_on_following/result/one-more"],
         Nothing,
-        "a cut past the log end cuts nothing",
+        "truncating past the log end removes nothing",
     ),
     (
         &["cut_on_diverging/leo/one-more"],
         Nothing,
-        "where logs diverge, the cut is below the log end",
+        "when logs diverge, the truncation offset is below the log end",
     ),
     (
         &["takes/epoch/one-more"],
         Nothing,
-        "an answer is made and sent in one step here, so it holds nothing newer than the epoch \
-         that was asked in",
+        "a response is built and sent in one step, so it has no records newer than the epoch of \
+         the fetch",
     ),
     (
         &[
@@ -97,7 +101,7 @@ pub const SURVIVORS: &[Row] = &[
             "after_failed_fetch/result/zero",
         ],
         Safe,
-        "a leader that knows less of a follower than it told waits for its next fetch; see the \
+        "a leader that underestimates a follower's log end waits for its next fetch; see the \
          fault failed-read-updates-progress",
     ),
     (
@@ -108,24 +112,24 @@ pub const SURVIVORS: &[Row] = &[
     (
         &["told_end/epoch_start/one-more"],
         Safe,
-        "a new leader tells the end of its log a record later than it could",
+        "a new leader starts reporting its end offset one record later than it could",
     ),
     (
         &["follower_hw/leo/one-more"],
         Nothing,
-        "an answer brings the whole rest of the log, so its high watermark is not past the end",
+        "a response carries the whole rest of the log, so its high watermark is not past the end",
     ),
     (
         &["joins/join.known.state/active"],
         Nothing,
-        "the controller refuses a fenced member too (18.13); the fault join-isr-while-fenced \
-         breaks both",
+        "the controller also rejects a fenced member (18.13); the fault join-isr-while-fenced \
+         breaks both checks",
     ),
     (&["reply_is_mine/result/true"], Nothing, "see the fault reply-matched-by-nothing"),
     (
         &["may_propose/is_open/false"],
         Nothing,
-        "it takes a third broker and a connection that breaks; see the fault \
+        "it needs a third broker and a broken connection; see the fault \
          proposal-replaced-while-open",
     ),
     (
@@ -146,8 +150,8 @@ pub const SURVIVORS: &[Row] = &[
             "reply_is_mine/result/false",
         ],
         Safe,
-        "an answer that is not taken for one's own is as good as lost: the proposal is sent again, \
-         or the metadata settles it (L2)",
+        "an ignored response is like a lost one: the proposal is retried, or metadata clears it \
+         (L2)",
     ),
     (
         &[
@@ -157,26 +161,31 @@ pub const SURVIVORS: &[Row] = &[
             "refused/result/again",
         ],
         Safe,
-        "to prove less is safe: whatever is refused is older than a registration whose metadata \
-         settles the proposal (L2)",
+        "concluding less is safe: a rejection implies a newer partition epoch, whose metadata \
+         clears the proposal (L2)",
     ),
-    (&["answer_lost/result/unknown"], Nothing, "of a lost answer only a proof is told apart"),
+    (
+        &["answer_lost/result/unknown"],
+        Nothing,
+        "after a lost response, any result but void leads to a retry",
+    ),
     (
         &["tries_hw_after_refusal/result/not", "tries_hw_after_refusal/result/false"],
         Nothing,
-        "a refusal for good is a new version (X6), whose metadata lets it be tried; see the fault \
-         no-hw-after-revert",
+        "a final rejection bumps the partition epoch (X6), and that metadata update recomputes \
+         the high watermark; see the fault no-hw-after-revert",
     ),
     (
         &["tries_hw_on_brokers/result/not", "tries_hw_on_brokers/result/false"],
         Nothing,
-        "the shrink task tries it too; the fault no-hw-on-eligibility-change breaks both",
+        "the shrink task also recomputes the high watermark; the fault \
+         no-hw-on-eligibility-change breaks both",
     ),
     (
         &["refuse_proposal/facts.epoch_is_current/true"],
         Nothing,
-        "a new leader epoch is a new version too (K1): what is of an older one is refused for its \
-         version",
+        "a new leader epoch also bumps the partition epoch (K1), so an older proposal fails that \
+         check",
     ),
     (
         &[
@@ -185,29 +194,29 @@ pub const SURVIVORS: &[Row] = &[
             "told_uncommitted/result/true",
         ],
         Nothing,
-        "only a controller that was replaced is asked so, and there is none in these scenarios; \
-         see its three faults",
+        "it matters only for a deposed controller, which these scenarios lack; see the three \
+         faults detected in old-controller",
     ),
     (
         &["refuse_proposal/facts.sender_lives/true", "refuse_proposal/facts.sender_leads/true"],
         Nothing,
-        "the end of a life or of a reign is a new version: what was proposed before is refused \
-         for its version, or gone",
+        "a restart or a leader change bumps the partition epoch, so an earlier proposal fails \
+         that check or is lost",
     ),
     (
         &["refuse_proposal/facts.sender_is_member/true"],
         Nothing,
-        "a leader never proposes itself out",
+        "a leader never proposes its own removal",
     ),
     (
         &["begins_epoch/was/zero", "begins_epoch/now/zero", "begins_epoch/result/true"],
         Nothing,
-        "it is asked only where the leader changes",
+        "the rule is called only when the leader changes",
     ),
     (
         &["may_lead/candidate.isr_is_empty/true"],
         Nothing,
-        "nobody of the ELR is active while somebody else is in the ISR, in these scenarios",
+        "in these scenarios no ELR member is active while another broker is in the ISR",
     ),
     (
         &[
@@ -220,9 +229,8 @@ pub const SURVIVORS: &[Row] = &[
             "shows_caught_up/result/true",
         ],
         Weak,
-        "who was caught up decides only who is proposed out, which is always safe, and whom \
-         the high watermark waits for besides: to be taken for caught up too often or too seldom \
-         loses nothing",
+        "being caught up affects only ISR shrinks, which are always safe, and which extra \
+         followers the high watermark waits for: an error in either direction loses no record",
     ),
     (
         &[
@@ -244,7 +252,7 @@ pub const SURVIVORS: &[Row] = &[
             "progress_at_start/result.heard.previous/zero",
         ],
         Nothing,
-        "what is recent is set anew after it (L3)",
+        "the fetch recency is reinitialized right after this rule (L3)",
     ),
     (
         &[
@@ -256,8 +264,7 @@ pub const SURVIVORS: &[Row] = &[
             "hw_at_restart/result/zero",
         ],
         Safe,
-        "the checkpoint is a hint: a broker that starts may begin with any lower high \
-         watermark",
+        "the checkpoint is only a hint: a broker may restart with any lower high watermark",
     ),
     (
         &[
@@ -268,8 +275,7 @@ pub const SURVIVORS: &[Row] = &[
             "caught_up/result/false",
         ],
         Weak,
-        "see shows_caught_up: to be proposed out without need loses nothing, and nothing asks \
-         that nobody is",
+        "see shows_caught_up: a needless ISR shrink loses no record, and no property forbids it",
     ),
     (
         &["recent_after_setback/result/not", "recent_after_setback/result/true"],
@@ -278,8 +284,8 @@ pub const SURVIVORS: &[Row] = &[
     ),
 ];
 
-impl Worth {
-    /// The word for it.
+impl Assessment {
+    /// Its label in the output.
     pub fn word(self) -> &'static str {
         match self {
             Nothing => "no difference",
@@ -289,7 +295,7 @@ impl Worth {
     }
 }
 
-/// What is said of this mutant's survival, if anything is.
+/// The entry that lists this mutant, if any.
 pub fn reason(name: &str) -> Option<&'static Row> {
     SURVIVORS.iter().find(|row| row.0.contains(&name))
 }

@@ -1,4 +1,4 @@
-//! The controller's decisions: registrations, proposals, elections (sections 18 and 19).
+//! The controller's decisions: broker registrations, ISR proposals, elections.
 
 use klog_trace::action::Node;
 use klog_trace::view::Session;
@@ -8,68 +8,68 @@ use super::{
     NOT_CONTROLLER, STALE_BROKER_EPOCH,
 };
 
-/// What the controller's new ISR does to the ELR ([`super::Rules::eligible_after`]).
+pub use crate::deprecated::rules_controller::*;
+
+/// The input of [`super::Rules::eligible_after`].
 #[derive(Clone, Copy, Debug)]
 pub struct IsrChange<'a> {
-    /// The ISR before.
+    /// The ISR before the change.
     pub isr: &'a [Node],
-    /// The ELR before.
+    /// The ELR before the change.
     pub elr: &'a [Node],
-    /// The ISR that shall be.
+    /// The ISR after the change.
     pub target: &'a [Node],
-    /// Members whose log may have lost its end.
+    /// Members that shut down uncleanly, and may have lost the tail of their log.
     pub unclean: &'a [Node],
     /// The effective minimum size of the ISR.
     pub min_isr: u8,
 }
 
-/// What is true of a proposal when it reaches the controller.
+/// The result of each check on a proposal (an AlterPartition request) at the controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "a list of facts, each checked by itself")]
 pub struct ProposalFacts {
     /// The sender's broker epoch is the registered one.
     pub sender_lives: bool,
-    /// The controller knows its leader epoch and its partition epoch, or later ones.
+    /// Neither its leader epoch nor its partition epoch is newer than the controller's.
     pub epochs_are_known: bool,
-    /// It was made in the present leader epoch, or a later one.
+    /// Its leader epoch is not stale.
     pub epoch_is_current: bool,
-    /// The sender leads.
+    /// The sender is the current leader.
     pub sender_leads: bool,
-    /// It was made at the present partition epoch, or a later one.
+    /// Its partition epoch is not stale.
     pub version_is_current: bool,
-    /// The sender is a member.
+    /// The sender is in the proposed ISR.
     pub sender_is_member: bool,
-    /// Every member is active.
+    /// No proposed member is fenced or shutting down.
     pub members_are_active: bool,
-    /// Every member's broker epoch is the registered one, if it was said.
+    /// Every member's broker epoch, if given, is the registered one.
     pub members_live: bool,
 }
 
-/// A broker that might lead.
+/// A broker considered in an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "a list of facts, each checked by itself")]
+#[expect(missing_docs, reason = "the names say it")]
 pub struct Candidate {
-    /// It is in the ISR.
     pub in_isr: bool,
-    /// It is in the ELR.
     pub in_elr: bool,
-    /// The ISR is empty.
     pub isr_is_empty: bool,
     /// It is registered and neither fenced nor shutting down.
     pub is_active: bool,
 }
 
-/// B1 (KIP-380): not before the session of the old life is over.
+/// B1 (KIP-380): not before the session of the previous incarnation has ended.
 pub fn may_register(old: Session) -> bool {
     old == Session::Fenced
 }
 
-/// B1, D3 (KIP-966): the marker says that the very life the controller knows was shut down.
+/// B1, D3 (KIP-966): the marker must come from the incarnation that is registered.
 pub fn is_clean(marker: Option<u8>, registered: u8) -> bool {
     marker == Some(registered)
 }
 
-/// 18.8: a proposal is about one version of the registration.
+/// 18.8: a proposal is valid for one partition epoch only.
 pub fn version_is_current(made: u8, mine: u8) -> bool {
     made >= mine
 }
@@ -79,16 +79,16 @@ pub fn member_is_active(state: Session) -> bool {
     state == Session::Active
 }
 
-/// 18.13 (KIP-903): the life that is in sync is the one that is registered.
-pub fn member_lives(said: Option<u8>, registered: u8) -> bool {
-    said.is_none_or(|said| said == registered)
+/// 18.13 (KIP-903): the incarnation that is in sync must be the registered one.
+pub fn member_epoch_is_current(claimed: Option<u8>, registered: u8) -> bool {
+    claimed.is_none_or(|claimed| claimed == registered)
 }
 
-/// Section 18: the checks in their order.
-pub fn refuse_proposal(facts: ProposalFacts) -> i16 {
+/// 18.n: the first check that fails determines the error.
+pub fn validate_proposal(facts: ProposalFacts) -> i16 {
     let checks = [
         (facts.sender_lives, STALE_BROKER_EPOCH),
-        // KAFKA-14154: of what is newer than all it knows, only another controller can judge.
+        // KAFKA-14154: an unknown, newer epoch means that there is a newer controller.
         (facts.epochs_are_known, NOT_CONTROLLER),
         (facts.epoch_is_current, FENCED_LEADER_EPOCH),
         (facts.sender_leads, INVALID_REQUEST),
@@ -99,19 +99,19 @@ pub fn refuse_proposal(facts: ProposalFacts) -> i16 {
     checks.into_iter().find(|(passed, _)| !passed).map_or(0, |(_, error)| error)
 }
 
-/// K1: what is not committed may never be, and is told nobody.
-pub fn told_uncommitted(_error: i16) -> bool {
+/// K1: an uncommitted record may be lost, so no response may depend on it.
+pub fn responds_before_commit(_error: i16) -> bool {
     false
 }
 
-/// klog's departure (X6): an ineligible member may be eligible again when an earlier try of the
-/// same proposal arrives, and the leader takes this refusal for final (R2). So it is made final.
-pub fn refusal_is_versioned(error: i16) -> bool {
+/// X6 (departs from Kafka): the leader treats INELIGIBLE_REPLICA as final (R2), but a delayed
+/// earlier attempt could arrive when the member is eligible again. The bump fences that attempt.
+pub fn rejection_bumps_epoch(error: i16) -> bool {
     error == INELIGIBLE_REPLICA
 }
 
-/// Z1, Z2 (KIP-966): under the minimum, whoever left the ISR without losing its log stays
-/// eligible, since nothing is committed without it.
+/// Z1, Z2 (KIP-966): below the min ISR nothing is committed, so a replica that leaves the ISR with
+/// its log intact stays eligible.
 pub fn eligible_after(change: IsrChange<'_>) -> Option<Vec<Node>> {
     if change.target.len() >= usize::from(change.min_isr) {
         return Some(Vec::new());
@@ -128,33 +128,33 @@ pub fn may_be_empty() -> bool {
     false
 }
 
-/// O1: an active member of the ISR, or of the ELR where the ISR is empty.
+/// O1: an active member of the ISR, or of the ELR if the ISR is empty.
 pub fn may_lead(candidate: Candidate) -> bool {
     let Candidate { in_isr, in_elr, isr_is_empty, is_active } = candidate;
     is_active && (in_isr || isr_is_empty && in_elr)
 }
 
-/// O2: only if it is active (the check came with 4.1).
+/// O2: only if it is active (checked since Kafka 4.1).
 pub fn last_leader_may(state: Session) -> bool {
     state == Session::Active
 }
 
-/// K1: whenever the leader changes, also from none to the one before.
+/// K1: on every leader change, even from no leader back to the previous one.
 pub fn begins_epoch(was: Option<Node>, _last: Option<Node>, now: Option<Node>) -> bool {
     was != now
 }
 
-/// Z4 (KAFKA-16540): under another minimum the ELR means nothing any more.
+/// Z4 (KAFKA-16540): the ELR is valid only for the min ISR under which it was built.
 pub fn elr_after_min_isr(_elr: Vec<Node>) -> Vec<Node> {
     Vec::new()
 }
 
-/// Z3: where ISR and ELR are empty, nobody else can be elected.
+/// Z3: it is kept, because with an empty ISR and ELR no other broker can be elected.
 pub fn clears_last_leader() -> bool {
     false
 }
 
-/// klog's departure (X3): so that a proposal made under the old minimum is refused.
-pub fn min_isr_is_versioned() -> bool {
+/// X3 (departs from Kafka): the bump fences proposals made under the old min ISR.
+pub fn min_isr_change_bumps_epoch() -> bool {
     true
 }

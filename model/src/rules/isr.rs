@@ -1,4 +1,4 @@
-//! A leader's decisions on its ISR and its high watermark (sections 8 and 9).
+//! A leader's decisions on its ISR and its high watermark.
 
 use klog_trace::action::Node;
 use klog_trace::message::Member;
@@ -6,12 +6,14 @@ use klog_trace::view::{BrokerState, Heard, Progress, Proposal, Session};
 
 use super::INELIGIBLE_REPLICA;
 
-/// What [`super::Rules::joins`] decides on.
+pub use crate::deprecated::rules_isr::*;
+
+/// The input of [`super::Rules::joins`].
 #[derive(Clone, Copy, Debug)]
 pub struct Join {
     /// The follower that fetched.
     pub follower: Progress,
-    /// Its registration as the leader's metadata says.
+    /// Its registration in the leader's metadata.
     pub known: BrokerState,
     /// The leader's high watermark.
     pub hw: u8,
@@ -19,51 +21,51 @@ pub struct Join {
     pub epoch_start: u8,
 }
 
-/// What [`super::Rules::counts_for_hw`] decides on.
+/// The input of [`super::Rules::counts_for_hw`].
 #[derive(Clone, Copy, Debug)]
-pub struct Counting<'a> {
-    /// The follower.
+pub struct HwFacts<'a> {
+    /// The follower's progress, as the leader tracks it.
     pub follower: Progress,
-    /// The maximal ISR.
+    /// The committed ISR plus the members of the pending proposal.
     pub maximal: &'a [Node],
-    /// The follower's registration as the leader's metadata says; none before it has applied any.
+    /// The follower's registration in the leader's metadata; none before the first update.
     pub known: Option<BrokerState>,
     /// Whether the follower is caught up (C1).
     pub caught_up: bool,
 }
 
-/// What makes a leader try its high watermark.
+/// Why a leader recomputes its high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trigger {
-    /// It appended.
+    /// It appended a record.
     Append,
-    /// A follower's fetch told of its log end.
+    /// A fetch changed a follower's LEO.
     Progress,
-    /// It applied a newer registration of the partition, or began a reign.
+    /// It applied a newer partition state, or began a leader epoch.
     Registration,
-    /// It applied metadata that tells of brokers only.
+    /// It applied metadata that changes only broker states.
     Brokers,
     /// Its proposal was accepted.
     Accepted,
-    /// Its proposal was refused for good.
+    /// Its proposal was finally rejected.
     Refused,
     /// Its shrink task ran.
     Tick,
 }
 
-/// What is proven of a proposal that was answered with an error.
+/// What a leader can conclude about a proposal that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum ProposalStatus {
     /// It was not applied and will not be.
     Void,
-    /// Nothing: an earlier try may have been applied.
+    /// Nothing: an earlier attempt may have been applied.
     Unknown,
-    /// It was not looked at, and is sent again.
+    /// It was not processed, and is retried.
     Again,
 }
 
-/// L2, L4 and klog's departure (X2): only a newer registration settles the ISR and whatever was
-/// proposed; one already learnt from an answer settles nothing.
+/// L2, L4, X2 (departs from Kafka): only a newer partition epoch overwrites the ISR and clears the
+/// proposal, not one that the leader already knows from an AlterPartition response.
 pub fn settles(image: u8, mine: u8) -> bool {
     image > mine
 }
@@ -73,17 +75,18 @@ pub fn reads_whole_image() -> bool {
     true
 }
 
-/// klog's departures (X3, X8): the minimum is part of the registration, and applied with it.
-pub fn heeds_min_isr() -> bool {
+/// X3, X8 (departs from Kafka): the min ISR is applied atomically with the partition state.
+pub fn applies_min_isr_atomically() -> bool {
     true
 }
 
-/// E1 and KAFKA-15221: log end and broker epoch of one and the same fetch.
-pub fn joins_at(_before: Option<u8>, now: Option<u8>, _is_same_life: bool) -> Option<u8> {
+/// E1 (KAFKA-15221): the LEO and the broker epoch come from the same fetch.
+pub fn joins_at(_before: Option<u8>, now: Option<u8>, _same_incarnation: bool) -> Option<u8> {
     now
 }
 
-/// E1: at the high watermark, past the start of the leader's epoch (KAFKA-7128), and eligible.
+/// E1: an eligible follower that has reached both the high watermark and the start of the leader's
+/// epoch (KAFKA-7128).
 pub fn joins(join: Join) -> bool {
     let Some(leo) = join.follower.leo else {
         return false;
@@ -91,13 +94,13 @@ pub fn joins(join: Join) -> bool {
     leo >= join.hw && leo >= join.epoch_start && eligible(join.follower, join.known)
 }
 
-/// E1 and klog's departure (X7): below the leader's log start no epochs are compared, so a follower
-/// may have other records there until it has deleted them too.
-pub fn has_forgotten(follower_start: u8, leader_start: u8) -> bool {
+/// E1, X7 (departs from Kafka): epochs are not compared below the leader's log start, so a follower
+/// may hold divergent records there until it has deleted them too.
+pub fn reached_log_start(follower_start: u8, leader_start: u8) -> bool {
     follower_start >= leader_start
 }
 
-/// Active (KIP-841), and in the very life that fetched (KIP-903).
+/// Active (KIP-841), and it fetched with its registered broker epoch (KIP-903).
 fn eligible(follower: Progress, known: BrokerState) -> bool {
     known.state == Session::Active && follower.broker_epoch == Some(known.epoch)
 }
@@ -107,42 +110,42 @@ pub fn caught_up(leo: Option<u8>, leader: u8, heard: Option<Heard>) -> bool {
     leo == Some(leader) || heard.is_some_and(|heard| heard.caught_up)
 }
 
-/// B108: how long ago it was cannot be known any more.
+/// B108: the elapsed time is unknown, so nothing counts as recent.
 pub fn recent_after_setback(_was: bool) -> bool {
     false
 }
 
-/// P1, R4: the same to the byte.
+/// P1, R4: a retry is identical to the first attempt.
 pub fn resent(made: Vec<Member>, _now: Vec<Member>) -> Vec<Member> {
     made
 }
 
-/// S3: one at a time, also where metadata has settled the former one and its answer is to come.
-pub fn may_propose(is_open: bool, is_under_way: bool) -> bool {
-    !is_open && !is_under_way
+/// S3: one at a time, even if metadata has cleared the proposal whose response is outstanding.
+pub fn may_propose(is_open: bool, is_in_flight: bool) -> bool {
+    !is_open && !is_in_flight
 }
 
-/// R0: the very proposal that is open.
-pub fn reply_is_mine(of: (u8, u8), mine: (u8, u8)) -> bool {
+/// R0: both epochs must match the pending proposal.
+pub fn response_matches_proposal(of: (u8, u8), mine: (u8, u8)) -> bool {
     of == mine
 }
 
-/// R2 to R4 (KIP-497, KAFKA-14154): 107 and 55 prove that nothing was applied; of the other
-/// errors some prove nothing, and some say that nobody looked.
-pub fn refused(error: i16) -> Fate {
+/// R2 to R4 (KIP-497, KAFKA-14154): INELIGIBLE_REPLICA and OPERATION_NOT_ATTEMPTED (55) prove that
+/// nothing was applied. Other errors leave the outcome unknown, or are retriable.
+pub fn status_after_error(error: i16) -> ProposalStatus {
     match error {
-        55 | INELIGIBLE_REPLICA => Fate::Void,
-        3 | 42 | 74 | 95 | 100 | 108 => Fate::Unknown,
-        _ => Fate::Again,
+        55 | INELIGIBLE_REPLICA => ProposalStatus::Void,
+        3 | 42 | 74 | 95 | 100 | 108 => ProposalStatus::Unknown,
+        _ => ProposalStatus::Again,
     }
 }
 
-/// R4: nobody knows whether the controller has looked at it, so it is asked again.
-pub fn answer_lost() -> Fate {
-    Fate::Again
+/// R4: the controller may or may not have processed the proposal, so it is retried.
+pub fn status_after_lost_response() -> ProposalStatus {
+    ProposalStatus::Again
 }
 
-/// I1 (KIP-497): who may be in the controller's ISR, whatever becomes of the open proposal.
+/// I1 (KIP-497): every broker that may be in the controller's ISR, however the proposal ends.
 pub fn maximal_isr(isr: &[Node], pending: Option<&Proposal>) -> Vec<Node> {
     let mut maximal = isr.to_vec();
     maximal.extend(pending.iter().flat_map(|p| p.isr.iter().map(|member| member.0)));
@@ -151,25 +154,25 @@ pub fn maximal_isr(isr: &[Node], pending: Option<&Proposal>) -> Vec<Node> {
     maximal
 }
 
-/// H1 (KIP-966): nothing is committed while the committed ISR is under its minimum.
+/// H1 (KIP-966): nothing is committed while the committed ISR is below the min ISR.
 pub fn hw_may_move(isr: usize, _maximal: usize, min_isr: u8) -> bool {
     isr >= usize::from(min_isr)
 }
 
-/// H2: the maximal ISR, and who is caught up and about to join it, else it could never catch up
-/// with a busy leader; but nobody who may not join (KAFKA-15021).
-pub fn counts_for_hw(counting: Counting<'_>) -> bool {
-    let Counting { follower, maximal, known, caught_up } = counting;
+/// H2: the maximal ISR, plus caught-up followers that are eligible to join it (KAFKA-15021), which
+/// otherwise could never reach the high watermark of a busy leader.
+pub fn counts_for_hw(facts: HwFacts<'_>) -> bool {
+    let HwFacts { follower, maximal, known, caught_up } = facts;
     maximal.contains(&follower.broker)
         || caught_up && known.is_some_and(|known| eligible(follower, known))
 }
 
-/// H3: never back.
+/// H3: a leader's high watermark never decreases.
 pub fn raised(hw: u8, candidate: u8) -> u8 {
     hw.max(candidate)
 }
 
-/// H5 and klog's departures (X4, X5): whatever may let it move.
-pub fn tries_hw() -> bool {
+/// H5; X4, X5 (departs from Kafka): on every event that could let it advance.
+pub fn recomputes_hw() -> bool {
     true
 }

@@ -1,4 +1,4 @@
-//! A leader's decisions on produces and fetches, and at the start of its reign (4, 5, 10, 11).
+//! A leader's decisions on produces, on fetches, and at the start of a leader epoch.
 
 use klog_trace::EpochStart;
 use klog_trace::action::Acks;
@@ -9,42 +9,44 @@ use super::{
     OFFSET_OUT_OF_RANGE, UNKNOWN_LEADER_EPOCH,
 };
 
-/// What becomes of an acks=all produce on arrival.
+pub use crate::deprecated::rules_leader::*;
+
+/// How a leader handles an incoming acks=all produce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
     /// It is appended.
     Append,
-    /// It is refused with this error and nothing is written.
+    /// It is rejected with this error and nothing is written.
     Refuse(i16),
-    /// It is appended and then refused with this error.
+    /// It is appended and then rejected with this error.
     AppendAndRefuse(i16),
 }
 
-/// How the checks of a fetch went.
+/// The result of validating a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Checked {
-    /// The follower gets what it asks for.
+pub enum FetchCheck {
+    /// The fetch is served.
     Good,
-    /// The logs diverge, as this says.
+    /// The logs diverge: the diverging epoch and its end offset at the leader.
     Diverging(EpochStart),
     /// The offset is not in the log.
     OutOfRange,
-    /// Another error, before the log was looked at.
+    /// It is rejected with another error, without reading records.
     Refused(i16),
 }
 
-/// A leader's log as [`super::Rules::diverging`] looks at it.
+/// The leader's log, as input of [`super::Rules::diverging`].
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderLog<'a> {
-    /// Its leader-epoch cache.
+    /// The leader epoch cache, oldest entry first.
     pub cache: &'a [EpochStart],
-    /// Its LEO.
+    /// The offset of the next record.
     pub leo: u8,
-    /// The look-up in force.
-    pub epoch_end: fn(cache: &[EpochStart], leo: u8, asked: u8) -> Option<EpochStart>,
+    /// The protocol's [`super::Rules::epoch_end`].
+    pub epoch_end: fn(cache: &[EpochStart], leo: u8, requested: u8) -> Option<EpochStart>,
 }
 
-/// A3: acks=all needs a committed ISR of the minimum size, and nothing is written without it.
+/// A3: with a committed ISR below the min ISR, acks=all is rejected before the append.
 pub fn admits(isr: usize, min_isr: u8) -> Admission {
     if isr < usize::from(min_isr) {
         Admission::Refuse(NOT_ENOUGH_REPLICAS)
@@ -58,19 +60,19 @@ pub fn waits(acks: Acks) -> bool {
     acks == Acks::All
 }
 
-/// V1, V2 and KAFKA-20634: decided below the high watermark, and only by the reign in which it was
-/// appended.
-pub fn decides(waiting: Waiting, leads: Option<u8>, hw: u8) -> bool {
+/// V1, V2 (KAFKA-20634): once the record is below the high watermark, and only in the leader epoch
+/// that appended it.
+pub fn can_complete(waiting: Waiting, leads: Option<u8>, hw: u8) -> bool {
     leads == Some(waiting.epoch) && waiting.offset < hw
 }
 
-/// V3: success needs a maximal ISR of the minimum size.
-pub fn verdict(maximal: usize, min_isr: u8) -> i16 {
+/// V3: success needs a maximal ISR of at least the min ISR.
+pub fn completion_error(maximal: usize, min_isr: u8) -> i16 {
     if maximal >= usize::from(min_isr) { 0 } else { NOT_ENOUGH_REPLICAS_AFTER_APPEND }
 }
 
-/// V1 and KAFKA-20634: what waits belongs to one leader epoch and ends with it.
-pub fn ends_with_reign(_: Waiting) -> bool {
+/// V1 (KAFKA-20634): a delayed produce does not outlive its leader epoch.
+pub fn fails_with_leader_epoch(_: Waiting) -> bool {
     true
 }
 
@@ -79,15 +81,15 @@ pub fn readable(hw: u8, _leo: u8) -> u8 {
     hw
 }
 
-/// N2 (KIP-207): a high watermark below the start of the epoch lags behind what the leader before
-/// may have told.
-pub fn told_end(hw: u8, epoch_start: u8) -> Option<u8> {
+/// N2 (KIP-207): until it reaches the start of the epoch, the high watermark may be lower than what
+/// the previous leader reported.
+pub fn reported_end_offset(hw: u8, epoch_start: u8) -> Option<u8> {
     (hw >= epoch_start).then_some(hw)
 }
 
-/// F1 (KIP-320): both sides must be in the same epoch. To one that knows none, any is newer.
-pub fn fence(asked: u8, mine: Option<u8>) -> Option<i16> {
-    match Some(asked).cmp(&mine) {
+/// F1 (KIP-320): both sides must be in the same epoch. Any epoch is newer than none.
+pub fn fence(requested: u8, mine: Option<u8>) -> Option<i16> {
+    match Some(requested).cmp(&mine) {
         std::cmp::Ordering::Less => Some(FENCED_LEADER_EPOCH),
         std::cmp::Ordering::Equal => None,
         std::cmp::Ordering::Greater => Some(UNKNOWN_LEADER_EPOCH),
@@ -106,75 +108,75 @@ pub fn diverging(
     Ok((end.epoch < last_epoch || end.offset < offset).then_some(end))
 }
 
-/// Section 15: the newest epoch ends at the log end, an epoch newer than that is unknown, an
-/// older one ends where the next known one starts and is named by the largest known one not
-/// above it (KIP-279); an epoch before the first known one is echoed (KAFKA-7415).
-pub fn epoch_end(cache: &[EpochStart], leo: u8, asked: u8) -> Option<EpochStart> {
+/// Epoch lookup: the latest epoch ends at the LEO, and a newer one is unknown. An older one ends
+/// where the next cached epoch starts, and is reported as the largest cached epoch not above it
+/// (KIP-279); an epoch before the first entry is echoed (KAFKA-7415).
+pub fn epoch_end(cache: &[EpochStart], leo: u8, requested: u8) -> Option<EpochStart> {
     let latest = cache.last()?.epoch;
-    if asked >= latest {
-        return (asked == latest).then_some(EpochStart { epoch: asked, offset: leo });
+    if requested >= latest {
+        return (requested == latest).then_some(EpochStart { epoch: requested, offset: leo });
     }
-    let next = cache.iter().position(|e| e.epoch > asked)?;
-    let epoch = if next == 0 { asked } else { cache[next - 1].epoch };
+    let next = cache.iter().position(|e| e.epoch > requested)?;
+    let epoch = if next == 0 { requested } else { cache[next - 1].epoch };
     Some(EpochStart { epoch, offset: cache[next].offset })
 }
 
-/// U1 (KIP-903): a life that the metadata has left behind must not speak for the new one.
-pub fn from_older_life(fetched: u8, known: u8) -> bool {
+/// U1 (KIP-903): a fetch from an earlier incarnation must not count for the current one.
+pub fn is_stale_broker_epoch(fetched: u8, known: u8) -> bool {
     fetched < known
 }
 
-/// U1: of a fenced broker too.
-pub fn checks_life(_: Session) -> bool {
+/// U1: always, even for a fenced broker.
+pub fn checks_broker_epoch(_: Session) -> bool {
     true
 }
 
-/// klog's departure: progress first, so that the answer tells of what this very fetch committed.
-pub fn answers_new_hw() -> bool {
+/// F6 (departs from Kafka): progress is updated first, so the response reflects this fetch.
+pub fn responds_with_new_hw() -> bool {
     true
 }
 
-/// F6 (KAFKA-13141, KAFKA-8400): only what was really read is acknowledged by asking for more.
-pub fn counts_as_progress(checked: Checked) -> bool {
-    checked == Checked::Good
+/// F6 (KAFKA-13141, KAFKA-8400): only a fetch that is served acknowledges its offset.
+pub fn counts_as_progress(checked: FetchCheck) -> bool {
+    checked == FetchCheck::Good
 }
 
-/// F6 (KAFKA-8400): a fetch that failed tells nothing.
+/// F6 (KAFKA-8400): a failed fetch changes nothing.
 pub fn after_failed_fetch(known: Option<u8>) -> Option<u8> {
     known
 }
 
-/// Q4b's reason (KAFKA-18723): the log may be cut and written anew before the answer leaves.
+/// Q4b (KAFKA-18723): the log may be truncated and rewritten before the response is sent.
 pub fn sends_what_was_read() -> bool {
     true
 }
 
-/// G5: what is not committed is never deleted (KAFKA-5634).
+/// G5 (KAFKA-5634): only committed records may be deleted.
 pub fn may_delete(to: u8, hw: u8) -> bool {
     to <= hw
 }
 
-/// U2: it asks for the log end, or for what was the log end when it asked before: so one that is
-/// always a round behind stays in sync (KAFKA-4485).
+/// U2: the fetch is at the LEO, or at the LEO as of the previous fetch, so that a follower that is
+/// always one round behind stays in sync (KAFKA-4485).
 pub fn shows_caught_up(offset: u8, leo: u8, previous: Option<u8>) -> bool {
     offset >= leo || previous.is_some_and(|then| offset >= then)
 }
 
-/// L3 (KAFKA-7415), G2: a new epoch begins at the log end and has its entry also before its first
-/// record. Entries that contradict it are dropped.
+/// L3 (KAFKA-7415), G2: a new epoch starts at the LEO, and is cached before its first record.
+/// Conflicting entries are dropped.
 pub fn begin_epoch(mut cache: Vec<EpochStart>, epoch: u8, leo: u8) -> Vec<EpochStart> {
     crate::broker::assign(&mut cache, epoch, leo);
     cache
 }
 
-/// L3 and klog's departure (X1): nothing is known of any follower, whoever led before. What it
-/// acknowledged in an older epoch it may have truncated since.
+/// L3, X1 (departs from Kafka): progress is always reset, because a follower may have truncated
+/// what it acknowledged in an older epoch.
 pub fn progress_at_start(before: Progress, _is_member: bool) -> Progress {
     Progress { leo: None, broker_epoch: None, ..before }
 }
 
-/// L3, V1: somebody else may have led in between.
-pub fn leads_anew() -> bool {
+/// L3, V1: another broker may have led in between.
+pub fn resets_on_re_election() -> bool {
     true
 }
 

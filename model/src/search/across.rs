@@ -1,4 +1,4 @@
-//! The same search as a timely dataflow, by the workers of this process or of several.
+//! The search as a timely dataflow, in one process or across several machines.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,34 +7,35 @@ use klog_trace::Action;
 use levelwise::{Memo, Until, replay};
 use levelwise_timely::{Outcome, Portable, Team, Wanted};
 
-use super::{Asked, Figures, Found, Goal, Limits, Panicked};
+use super::{Checks, Goal, Limits, ModelPanic, SearchResult, Statistics};
 use crate::system::{Partition, System};
 
-/// The processes that were met for one search.
-#[derive(Clone, Default)]
-pub struct Met(Arc<Mutex<Option<Team>>>);
+pub use crate::deprecated::search_across::*;
 
-impl Met {
-    /// This team.
+/// The connected processes of one distributed search; none by default.
+#[derive(Clone, Default)]
+pub struct Peers(Arc<Mutex<Option<Team>>>);
+
+impl Peers {
+    /// Uses an already connected team.
     pub fn with(team: Team) -> Self {
         Self(Arc::new(Mutex::new(Some(team))))
     }
 
-    /// The team, for the first who asks; from then on, and where nobody was met, the workers of
-    /// this process alone.
+    /// The first call takes the team. Later calls, or calls without one, get local workers only.
     fn team(&self, workers: usize) -> Team {
         let met = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
         met.unwrap_or_else(|| Team::alone(workers))
     }
 }
 
-impl fmt::Debug for Met {
+impl fmt::Debug for Peers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Met")
+        f.write_str("Peers")
     }
 }
 
-/// Searches a space for these goals, and takes each path once more to see that it leads there.
+/// Searches a space for these goals, and verifies each path by replaying it.
 pub fn of_space<S>(space: &Arc<S>, goals: u64, until: Until, limits: &Limits) -> Outcome
 where
     S: Portable,
@@ -42,14 +43,14 @@ where
     let limits_of_search = limits.options(goals, until).limits;
     let wanted = Wanted { goals, until, limits: limits_of_search };
     let outcome = levelwise_timely::search(space, limits.met.team(limits.threads), &wanted);
-    outcome.verify(&**space).expect("a model answers the same");
+    outcome.verify(&**space).expect("the model is deterministic");
     outcome
 }
 
-impl Figures {
-    /// Of a search by a dataflow; `path` tells the path along ordinals in sentences.
+impl Statistics {
+    /// From a dataflow search; `path` describes a path of action ordinals, one sentence per step.
     pub fn across(outcome: &Outcome, path: impl Fn(&[u16]) -> Vec<String>) -> Self {
-        let panic = outcome.panic.as_ref().map(|panic| Panicked {
+        let panic = outcome.panic.as_ref().map(|panic| ModelPanic {
             message: panic.message.clone(),
             path: panic.ordinals.as_deref().map_or_else(Vec::new, path),
         });
@@ -72,16 +73,15 @@ impl Figures {
     }
 }
 
-/// Looks at every state, or, if there is a goal, for the shortest path to it alone.
-pub(super) fn search(system: &System, goal: Option<Goal>, limits: &Limits) -> Found {
-    let (goals, until) = Goal::wanted(goal, Asked::Safety);
+pub(super) fn search(system: &System, goal: Option<Goal>, limits: &Limits) -> SearchResult {
+    let (goals, until) = Goal::mask(goal, Checks::Safety);
     let space = system.shared_space();
     let outcome = of_space(&space, goals, until, limits);
     let path = |ordinals: &[u16]| -> Vec<Action> {
         let path = replay(&*space, ordinals);
         path.expect("a step is a function of state and action").into_actions()
     };
-    let told = |ordinals: &[u16]| path(ordinals).iter().map(ToString::to_string).collect();
+    let describe = |ordinals: &[u16]| path(ordinals).iter().map(ToString::to_string).collect();
     let (mut paths, mut unled) = (Vec::new(), Vec::new());
     for goal in Goal::every_row() {
         let Some(hit) = &outcome.goals[goal.number()].1 else { continue };
@@ -91,16 +91,85 @@ pub(super) fn search(system: &System, goal: Option<Goal>, limits: &Limits) -> Fo
         }
     }
     let tally = outcome.counts.tallies.get(Partition::OUTSIDE_CLAIM);
-    Found {
+    SearchResult {
         paths,
         unled,
         rounds: Vec::new(),
         open: Vec::new(),
         outside_claim: tally.copied().unwrap_or(0),
-        figures: Figures::across(&outcome, told),
+        figures: Statistics::across(&outcome, describe),
     }
 }
 
 #[cfg(test)]
-#[path = "across_tests.rs"]
-mod tests;
+mod tests {
+    use std::net::TcpListener;
+    use std::sync::Arc;
+    use std::thread;
+    use std::time::Duration;
+
+    use klog_trace::trace::Bounds;
+    use levelwise_timely::{Hosts, Meeting, Team};
+
+    use super::Peers;
+    use crate::protocol::Protocol;
+    use crate::scenario;
+    use crate::search::{Engine, Goal, Limits, SearchResult, search};
+    use crate::system::System;
+
+    fn lengths(found: &SearchResult) -> Vec<(Goal, usize)> {
+        found.paths.iter().map(|(goal, path)| (*goal, path.len())).collect()
+    }
+
+    fn summary(found: &SearchResult) -> impl PartialEq + std::fmt::Debug + use<> {
+        let figures = &found.figures;
+        (
+            (figures.unique, figures.generated, figures.depth, figures.bound, figures.left),
+            (figures.actions.clone(), found.outside_claim, lengths(found), found.unled.clone()),
+        )
+    }
+
+    fn search_distributed(
+        protocol: &Protocol,
+        bounds: &Bounds,
+        goal: Option<Goal>,
+    ) -> Vec<SearchResult> {
+        let free = || TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let [one, other] = [free(), free()].map(|it| it.local_addr().expect("bound").to_string());
+        let hosts = Hosts::read(&format!("{one}\n{other}\n")).expect("good addresses");
+        let process = |process| {
+            let (wait, patience) = (Duration::from_secs(20), Duration::from_secs(10));
+            let question = "the same";
+            let meeting = Meeting { hosts: &hosts, process, workers: 1, question, wait, patience };
+            let met = Peers::with(Team::meet(&meeting).expect("the processes connect"));
+            let system = Arc::new(System::new(protocol.clone(), bounds.clone()));
+            search(&system, goal, &Limits { met, engine: Engine::Timely, ..Limits::default() })
+        };
+        thread::scope(|scope| {
+            let other = scope.spawn(|| process(1));
+            vec![process(0), other.join().expect("no panic")]
+        })
+    }
+
+    #[test]
+    fn a_distributed_search_matches_a_local_one() {
+        let of = |scenario: &str, version: &str| {
+            let bounds = scenario::by_name(scenario).expect("a scenario").bounds;
+            (Protocol::by_name(version).expect("a protocol version"), bounds)
+        };
+        let loss = Goal::of("committed-survives");
+        let cases = [
+            (of("fast-failover", "kafka-0.11"), None),
+            (of("fast-failover", "klog"), None),
+            (of("one-crash", "kafka-0.10"), loss),
+        ];
+        for ((protocol, bounds), goal) in cases {
+            let system = Arc::new(System::new(protocol.clone(), bounds.clone()));
+            let alone = search(&system, goal, &Limits::default());
+            assert!(alone.figures.unique > 1000);
+            for found in search_distributed(&protocol, &bounds, goal) {
+                assert_eq!(summary(&found), summary(&alone), "{}", protocol.name);
+            }
+        }
+    }
+}

@@ -1,5 +1,7 @@
-//! The same search by stateright's own checker: one goal per search, one thread, no depth bound,
-//! so that what it says can be believed (docs/decisions/0001).
+//! The search on stateright's own checker, as an independent cross-check.
+//!
+//! It runs with one goal per search, one thread and no depth bound, the settings under which its
+//! results are reliable (docs/decisions.md).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -10,11 +12,11 @@ use klog_trace::property::{PROPERTIES, Witness};
 use levelwise::Bound;
 use stateright::{Checker, Model, Path};
 
-use super::{Figures, Found, Goal, Limits};
-use crate::row::{Row as _, Whole};
+use super::{Goal, Limits, SearchResult, Statistics};
+use crate::state::{State, StateExt as _};
 use crate::system::System;
 
-/// A state as stateright keeps it: a row of numbers of what the system has interned.
+/// A state as stateright stores it: the numbers of its interned components.
 pub type Row = Vec<u32>;
 
 /// Counters of a search. One thread writes them, so they are the same in every run.
@@ -23,7 +25,7 @@ struct Counters {
     actions: [AtomicU64; Action::KINDS.len()],
     /// Bit n: property n of [`PROPERTIES`] was violated in some state.
     violated: AtomicU64,
-    /// Bit n: witness n of the witnesses was seen in some step.
+    /// Bit n: witness n was seen in some step.
     witnessed: AtomicU64,
     outside_claim: AtomicU64,
     /// Which of [`LIMITS`] ended the search, counted from 1; 0 if none.
@@ -31,7 +33,7 @@ struct Counters {
     generated: AtomicU64,
 }
 
-/// The limits that a search runs into.
+/// The limits that this engine supports.
 const LIMITS: [Bound; 3] = [Bound::States, Bound::Time, Bound::Interruption];
 
 /// A system with a goal: what stateright's checkers run on.
@@ -44,18 +46,18 @@ pub struct Search {
     counters: Arc<Counters>,
 }
 
-/// Looks at every state and then for the shortest path to whatever was found in them; or, if there
-/// is a goal, for the shortest path to it alone.
-pub fn search(system: &Arc<System>, goal: Option<Goal>, limits: &Limits) -> Found {
+/// Explores every state, then searches for the shortest path to each goal that was hit. Given a
+/// goal, only does the latter.
+pub fn search(system: &Arc<System>, goal: Option<Goal>, limits: &Limits) -> SearchResult {
     let one = |goal| Search::new(Arc::clone(system), goal, limits.clone()).run();
     let mut found = one(goal);
     if goal.is_none() {
         let hits = std::mem::take(&mut found.paths);
         for (goal, _) in hits {
             let shortest = one(Some(goal));
-            // A limit that cuts the search for a path leaves a row unfinished.
-            let cut = shortest.figures.bound.filter(|bound| *bound != Bound::Goal);
-            found.figures.bound = found.figures.bound.or(cut);
+            // If a limit ends the search for a path, the whole result is bounded.
+            let bound = shortest.figures.bound.filter(|bound| *bound != Bound::Goal);
+            found.figures.bound = found.figures.bound.or(bound);
             found.paths.extend(shortest.paths);
         }
     }
@@ -68,8 +70,8 @@ impl Search {
         Self { system, goal, limits, counters: Arc::default() }
     }
 
-    /// Runs it, breadth first. Without a goal, the paths of what was found are empty.
-    fn run(self) -> Found {
+    /// Without a goal, the goals that were hit have empty paths.
+    fn run(self) -> SearchResult {
         let (counters, goal) = (Arc::clone(&self.counters), self.goal);
         let system = Arc::clone(&self.system);
         let checker = self.clone().checker().threads(1).spawn_bfs().join();
@@ -86,9 +88,9 @@ impl Search {
         let paths = match (goal, path) {
             (None, _) => Goal::every_row().filter(hit).map(|goal| (goal, Vec::new())).collect(),
             (Some(_), None) => Vec::new(),
-            (Some(goal), Some(path)) => vec![(goal, self.ends(&system, goal, path))],
+            (Some(goal), Some(path)) => vec![(goal, self.append_witness_step(&system, goal, path))],
         };
-        let figures = Figures {
+        let figures = Statistics {
             unique: checker.unique_state_count() as u64,
             generated: checker.state_count() as u64,
             depth: checker.max_depth() as u64,
@@ -105,7 +107,7 @@ impl Search {
             trouble: None,
         };
         let outside_claim = counters.outside_claim.load(Relaxed);
-        Found {
+        SearchResult {
             paths,
             unled: Vec::new(),
             rounds: Vec::new(),
@@ -116,7 +118,12 @@ impl Search {
     }
 
     /// The path of a witness ends with the step that shows it.
-    fn ends(&self, system: &System, goal: Goal, mut path: Vec<Action>) -> Vec<Action> {
+    fn append_witness_step(
+        &self,
+        system: &System,
+        goal: Goal,
+        mut path: Vec<Action>,
+    ) -> Vec<Action> {
         if let Goal::Witness(witness) = goal {
             let mut row = system.initial();
             for action in &path {
@@ -127,37 +134,34 @@ impl Search {
         path
     }
 
-    fn count(&self, row: &Whole<'_>) {
+    fn count_outside_claim(&self, row: &State<'_>) {
         if row.ghost().outside_claim() {
             self.counters.outside_claim.fetch_add(1, Relaxed);
         }
     }
 
-    fn explore(&self, row: &Whole<'_>) {
+    fn check_properties(&self, row: &State<'_>) {
         let view = self.system.view(row);
         let known = self.counters.violated.load(Relaxed);
-        for (property, _, _) in &PROPERTIES {
-            let bit = 1 << *property as u64;
+        for (property, _, _) in PROPERTIES {
+            let bit = 1 << property as u64;
             if known & bit == 0 && property.judge(&view).is_some() {
                 self.counters.violated.fetch_or(bit, Relaxed);
             }
         }
     }
 
-    /// Whether some step from here shows the witness; such a step, if there is one.
-    fn shows(&self, row: &Whole<'_>, witness: Witness) -> Option<Action> {
+    /// An enabled action that shows the witness, if there is one.
+    fn shows(&self, row: &State<'_>, witness: Witness) -> Option<Action> {
         let mut actions = Vec::new();
         self.system.enabled(row, &mut actions);
         let bit = 1 << witness as u64;
-        actions.into_iter().find(|action| self.witnesses(row, *action).1 & bit != 0)
+        actions
+            .into_iter()
+            .find(|action| self.system.step_with_witnesses(row, *action).1 & bit != 0)
     }
 
-    /// The state after a step, and which witnesses the step shows, one bit each.
-    fn witnesses(&self, row: &Whole<'_>, action: Action) -> (Whole<'_>, u64) {
-        self.system.judged_step(row, action)
-    }
-
-    fn state(&self, row: &Row) -> Whole<'_> {
+    fn state(&self, row: &Row) -> State<'_> {
         self.system.state(row)
     }
 }
@@ -165,13 +169,13 @@ impl Search {
 impl Limits {
     /// Which of [`LIMITS`] is reached, counted from 1.
     fn reached(&self, generated: u64) -> u64 {
-        // A look at the clock costs more than a state.
-        let look = generated.is_multiple_of(1024);
+        // Reading the clock costs more than generating a state.
+        let read_clock = generated.is_multiple_of(1024);
         if self.interrupted.load(Relaxed) {
             3
         } else if self.states.is_some_and(|limit| generated > limit) {
             1
-        } else if look && self.deadline.is_some_and(|d| Instant::now() >= d) {
+        } else if read_clock && self.deadline.is_some_and(|d| Instant::now() >= d) {
             2
         } else {
             0
@@ -193,11 +197,11 @@ impl Model for Search {
 
     fn next_state(&self, before: &Row, action: Action) -> Option<Row> {
         self.counters.actions[action.kind_index()].fetch_add(1, Relaxed);
-        let (after, shown) = self.witnesses(&self.state(before), action);
+        let (after, witnessed) = self.system.step_with_witnesses(&self.state(before), action);
         if self.goal.is_none() {
-            self.counters.witnessed.fetch_or(shown, Relaxed);
+            self.counters.witnessed.fetch_or(witnessed, Relaxed);
         }
-        // A step that changes nothing leads nowhere new.
+        // A stuttering step has no successor.
         Some(after.row()).filter(|after| after != before)
     }
 
@@ -210,15 +214,15 @@ impl Model for Search {
             None | Some(Goal::Lose(_)) => {
                 stateright::Property::sometimes("explored", |search, row| {
                     let row = search.state(row);
-                    search.count(&row);
-                    search.explore(&row);
+                    search.count_outside_claim(&row);
+                    search.check_properties(&row);
                     false
                 })
             }
             Some(Goal::Violate(property)) => {
                 stateright::Property::always(property.id(), |search, row| {
                     let row = search.state(row);
-                    search.count(&row);
+                    search.count_outside_claim(&row);
                     let Some(Goal::Violate(property)) = search.goal else {
                         return true;
                     };
@@ -228,7 +232,7 @@ impl Model for Search {
             Some(Goal::Witness(witness)) => {
                 stateright::Property::sometimes(witness.id(), |search, row| {
                     let row = search.state(row);
-                    search.count(&row);
+                    search.count_outside_claim(&row);
                     let Some(Goal::Witness(witness)) = search.goal else {
                         return false;
                     };
@@ -238,7 +242,7 @@ impl Model for Search {
         }]
     }
 
-    /// The bounds that no budget keeps; else this only ends a search that reached a limit.
+    /// Applies the state constraint, and ends the search once a limit is reached.
     fn within_boundary(&self, row: &Row) -> bool {
         let generated = self.counters.generated.fetch_add(1, Relaxed) + 1;
         let mut stopped = self.counters.stopped.load(Relaxed);

@@ -1,4 +1,4 @@
-//! What a search is of, so that nobody goes on with the checkpoint of another one.
+//! The identity of a search, which keeps it from resuming the checkpoint of a different one.
 
 use std::fmt;
 
@@ -6,16 +6,16 @@ use levelwise::Unusable;
 
 use crate::report::Subject;
 
-/// Names with values: everything that decides what a search finds.
+/// Name-value pairs: every parameter that affects the result of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity(Vec<(String, String)>);
 
-/// The line of a checkpoint that has it.
+/// The key of its line in a checkpoint's manifest.
 const LINE: &str = "identity";
-const BETWEEN: &str = "; ";
+const SEPARATOR: &str = "; ";
 
 impl Identity {
-    /// Of a search of this subject for one property, or for all of them.
+    /// The identity of a search for one property, or for all of them.
     pub fn new(subject: &Subject, property: Option<&str>, symmetry: bool) -> Self {
         let bounds = serde_json::to_value(&subject.bounds).expect("bounds are plain data");
         let bounds = bounds.as_object().into_iter().flatten();
@@ -33,9 +33,8 @@ impl Identity {
         Self(parts.into_iter().chain(bounds).collect())
     }
 
-    /// The same error; where the checkpoint is of another search, with the first thing that
-    /// differs.
-    pub fn compared(&self, error: Unusable) -> Unusable {
+    /// Narrows an identity mismatch to the first parameter that differs. Other errors pass through.
+    pub fn explain(&self, error: Unusable) -> Unusable {
         match error {
             Unusable::Foreign { file, what, expected, got } if what == LINE => {
                 let (what, expected, got) =
@@ -46,11 +45,11 @@ impl Identity {
         }
     }
 
-    /// What differs from the identity in a line of a checkpoint: its name, its value here, and
-    /// there.
+    /// The first parameter that differs from a manifest line: name, our value, the line's value.
     fn first_difference(&self, line: &str) -> Option<(String, String, String)> {
         let there = line.strip_prefix(LINE)?.trim_start();
-        let there: Vec<_> = there.split(BETWEEN).filter_map(|part| part.split_once(' ')).collect();
+        let there: Vec<_> =
+            there.split(SEPARATOR).filter_map(|part| part.split_once(' ')).collect();
         let value = |name: &str| there.iter().find(|part| part.0 == name).map(|part| part.1);
         self.0.iter().find_map(|(name, here)| {
             let there = value(name).unwrap_or("nothing");
@@ -63,14 +62,14 @@ impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts: Vec<String> =
             self.0.iter().map(|(name, value)| format!("{name} {value}")).collect();
-        f.write_str(&parts.join(BETWEEN))
+        f.write_str(&parts.join(SEPARATOR))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::Within;
+    use crate::report::RunBounds;
     use crate::scenario;
 
     fn identity() -> Identity {
@@ -79,7 +78,7 @@ mod tests {
             scenario: "one-crash".to_owned(),
             protocol: "klog".to_owned(),
             faults: vec!["truncate-to-hw".to_owned()],
-            bounds: Within::Scenario(bounds),
+            bounds: RunBounds::Scenario(bounds),
         };
         Identity::new(&subject, None, false)
     }
@@ -91,18 +90,18 @@ mod tests {
             expected: format!("{LINE} {}", identity()),
             got: there.to_owned(),
         };
-        match identity().compared(foreign) {
+        match identity().explain(foreign) {
             Unusable::Foreign { what, expected, got, .. } => (what, expected, got),
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
-    fn every_part_is_told_by_its_name_where_it_differs() {
+    fn a_mismatch_names_the_parameter() {
         let parts = identity().0;
         let names: Vec<&str> = parts.iter().map(|part| part.0.as_str()).collect();
         for name in ["version", "protocol", "faults", "brokers", "power_losses", "interleaving"] {
-            assert!(names.contains(&name), "{name} is not told");
+            assert!(names.contains(&name), "{name} is missing");
         }
         for (n, (name, value)) in parts.iter().enumerate() {
             let mut other = parts.clone();
@@ -116,17 +115,17 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_on_one_line_of_a_checkpoint_stays_as_it_is() {
+    fn an_identity_needs_no_escaping() {
         let text = identity().to_string();
         assert_eq!(text.escape_default().to_string(), text);
     }
 
     #[test]
-    fn a_line_that_is_none_of_ours_is_told_whole() {
+    fn an_unknown_line_is_reported_in_full() {
         let whole = format!("{LINE} {}", identity());
         let differs = differing("seed 7");
         assert_eq!(differs, (LINE.to_owned(), whole, "seed 7".to_owned()));
         let other = Unusable::Unnamed;
-        assert_eq!(identity().compared(other.clone()), other);
+        assert_eq!(identity().explain(other.clone()), other);
     }
 }

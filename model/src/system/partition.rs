@@ -1,4 +1,4 @@
-//! One partition as a system of actors: who there is, and how they are looked at.
+//! One partition as the search engine sees it: actors, initial state, goals and guards.
 
 use std::borrow::Cow;
 
@@ -6,52 +6,80 @@ use klog_trace::action::Node;
 use klog_trace::progress::PROGRESS;
 use klog_trace::property::{PROPERTIES, Seen, WITNESSES};
 use klog_trace::trace::Bounds;
-use klog_trace::{Action, ClientAnswer, Envelope, Ghost};
+use klog_trace::{Action, ClientAnswer, Envelope, Ghost, Message};
 use levelwise::Goal;
 use levelwise::system::{Effect, React, Start, Step, Stimulus, System, Taken};
 use smallvec::SmallVec;
 use stateright::actor::{Actor, Command, Out};
 
-use crate::alike;
-use crate::network::{Flying, InFlight};
-use crate::node::{Event, NodeActor, NodeState, Sends, id, node};
+use crate::network::{InFlight, QueueItem};
+use crate::node::{Event, NodeActor, NodeState, Outbox, id, node};
 use crate::protocol::Protocol;
-use crate::row::{Budgets, Row as _, RowView, Whole};
+use crate::state::{Budgets, State, StateExt as _, StateView};
+use crate::symmetry;
 
 /// A partition's brokers, controller and clients under the rules of a protocol.
 #[derive(Clone, Debug)]
 pub struct Partition {
     pub(crate) bounds: Bounds,
     pub(crate) actor: NodeActor,
-    /// Whether states that behave alike are one.
+    /// Whether each step canonicalizes its result.
     pub(crate) up_to_symmetry: bool,
 }
 
-/// What reaches a node and is no message, or what a node lets another one do at once.
+/// An event that is delivered immediately, without passing through the network.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Letter {
-    /// Of what reaches a node: from whom. Of what a node does: to whom.
+#[expect(missing_docs, reason = "the names say it")]
+pub struct LocalEvent {
+    /// The sender of an incoming event, or the receiver of an outgoing one.
     pub peer: Node,
-    /// The event.
     pub event: Event,
 }
 
-/// What a step makes visible.
+/// The observable output of a step, with messages as interned numbers.
 #[derive(Clone, Debug, Default)]
-pub struct Told {
-    /// Messages newly sent, in order, by their numbers.
+pub struct StepOutput {
+    /// Messages newly sent, in order.
     pub sent: SmallVec<[u32; 4]>,
-    /// What clients were told.
+    /// Produce responses to clients.
     pub answers: Vec<ClientAnswer>,
-    /// Messages removed since nobody would act on them, by their numbers.
+    /// Stale messages that were dropped, since no node would act on them.
     pub discarded: SmallVec<[u32; 4]>,
-    /// The follower that read an answer at once, since it does nothing but ask again.
+    /// The follower whose no-op fetch response was delivered within this step.
     pub idle: Option<Node>,
-    /// The brokers for which the published metadata record is one of its own.
+    /// The brokers for which the published metadata record was queued.
     pub published_to: SmallVec<[Node; 4]>,
-    /// Whether the answer to a delivered request has nobody to read it.
-    pub(super) unread: bool,
+    /// The delivered request came over a broken connection.
+    pub(super) response_lost: bool,
 }
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Request {
+    Fetch,
+    Proposal,
+    Produce,
+}
+
+/// Each error that a request can be rejected with is a guard, and a search counts how often it
+/// fires: request, Kafka's error code, name.
+const GUARDS: [(Request, i16, &str); 14] = [
+    (Request::Fetch, 1, "fetch-1"),
+    (Request::Fetch, 6, "fetch-6"),
+    (Request::Fetch, 74, "fetch-74"),
+    (Request::Fetch, 75, "fetch-75"),
+    (Request::Proposal, 41, "proposal-41"),
+    (Request::Proposal, 42, "proposal-42"),
+    (Request::Proposal, 74, "proposal-74"),
+    (Request::Proposal, 77, "proposal-77"),
+    (Request::Proposal, 95, "proposal-95"),
+    (Request::Proposal, 107, "proposal-107"),
+    (Request::Produce, 6, "produce-6"),
+    (Request::Produce, 7, "produce-7"),
+    (Request::Produce, 19, "produce-19"),
+    (Request::Produce, 20, "produce-20"),
+];
+
+const _: () = assert!(Partition::FIRST_PROGRESS + PROGRESS.len() <= 64, "goals are bits of a u64");
 
 impl Partition {
     /// A protocol's actors within bounds.
@@ -62,43 +90,91 @@ impl Partition {
         Self { bounds: bounds.clone(), actor, up_to_symmetry: false }
     }
 
-    /// The same, of whose states those that behave alike are one.
     #[must_use]
     pub(super) fn up_to_symmetry(self) -> Self {
         Self { up_to_symmetry: true, ..self }
     }
 
-    /// A state with what properties ask of it.
-    pub fn view<'b, 'a>(&'b self, row: &'b Whole<'a>) -> RowView<'b, 'a> {
-        RowView { row, partition: self }
+    /// A state as properties see it.
+    pub fn view<'b, 'a>(&'b self, state: &'b State<'a>) -> StateView<'b, 'a> {
+        StateView { row: state, partition: self }
     }
 
-    /// The goal that is a tally of states outside the claim.
+    /// The index of the goal that counts the states *outside the claim*.
+    ///
+    /// The protocol claims to keep committed records only under two assumptions: no leader is
+    /// elected uncleanly, and fewer than min ISR brokers lose the same committed record to power
+    /// losses. A state reached by breaking either is outside the claim ([`Ghost::outside_claim`]).
+    /// It is still explored, but the properties about committed records hold there vacuously. The
+    /// count shows how much of a passing run that is.
     pub const OUTSIDE_CLAIM: usize = PROPERTIES.len();
 
-    /// The goal of the first witness; the others follow.
+    /// The goal index of the first witness; the others follow.
     pub const FIRST_WITNESS: usize = PROPERTIES.len() + 1;
 
-    /// The goal that tallies where the first thing that must stay possible is done; the others
-    /// follow.
+    /// The goal index of the first progress property; the others follow. Each counts the states in
+    /// which its target condition holds.
     pub const FIRST_PROGRESS: usize = Self::FIRST_WITNESS + WITNESSES.len();
 
-    /// What the actor's sends are to the system: a message, one record for each broker of a
-    /// publication, or something that is not in flight (clients and registration: docs/limits.md).
-    fn tell(&self, from: Node, sends: Sends, effects: &mut Vec<Effect<Flying, Letter>>) {
+    /// Converts an actor's output into effects: a message, one metadata record per broker, or an
+    /// immediate event (clients and registration: docs/limits.md).
+    fn push_effects(
+        &self,
+        from: Node,
+        sends: Outbox,
+        effects: &mut Vec<Effect<QueueItem, LocalEvent>>,
+    ) {
         for command in sends {
             let Command::Send(to, event) = command else { continue };
             match event {
                 Event::Peer(message) => {
                     let message = InFlight::open(from, node(to), message);
-                    effects.push(Effect::Send(Flying::Message(message)));
+                    effects.push(Effect::Send(QueueItem::Message(message)));
                 }
                 Event::Metadata(image) => {
                     let brokers = 1..=self.bounds.brokers;
-                    let records = brokers.map(|n| Flying::Record(n, image.clone()));
+                    let records = brokers.map(|n| QueueItem::Record(n, image.clone()));
                     effects.extend(records.map(Effect::Send));
                 }
-                event => effects.push(Effect::Event(Letter { peer: node(to), event })),
+                event => effects.push(Effect::Event(LocalEvent { peer: node(to), event })),
+            }
+        }
+    }
+
+    /// The names of the guards, in their order.
+    pub fn guard_names() -> Vec<&'static str> {
+        GUARDS.iter().map(|guard| guard.2).collect()
+    }
+
+    /// Reports each guard that fired in a step.
+    fn fired_guards(step: &Step<'_, '_, Self>, each: &mut impl FnMut(usize)) {
+        let mut count = |request, code| {
+            let guard = GUARDS.iter().position(|guard| (guard.0, guard.1) == (request, code));
+            each(guard.expect("an error that the rules know"));
+        };
+        for number in &step.told.sent {
+            let message = step.message(*number).message().expect("what is sent is a message");
+            match *message.envelope.message {
+                // Another code for the same guard: the broker has no metadata yet (F1).
+                Message::FetchAnswer { error: 3, .. }
+                | Message::EpochEndAnswer { error: 3, .. } => {
+                    count(Request::Fetch, 75);
+                }
+                // OffsetForLeaderEpoch shares the guards of a fetch (F1, F2).
+                Message::FetchAnswer { error, .. } | Message::EpochEndAnswer { error, .. }
+                    if error != 0 =>
+                {
+                    count(Request::Fetch, error);
+                }
+                Message::AlterPartitionAnswer { error, .. } if error != 0 => {
+                    count(Request::Proposal, error);
+                }
+                _ => {}
+            }
+        }
+        for ClientAnswer { error, .. } in &step.told.answers {
+            if *error != 0 {
+                count(Request::Produce, *error);
             }
         }
     }
@@ -106,12 +182,12 @@ impl Partition {
 
 impl System for Partition {
     type Local = NodeState;
-    type Event = Letter;
-    type Message = Flying;
+    type Event = LocalEvent;
+    type Message = QueueItem;
     type World = Ghost;
     type Choice = Action;
     type Action = Action;
-    type Told = Told;
+    type Told = StepOutput;
     type Scratch = ();
 
     fn actors(&self) -> usize {
@@ -127,18 +203,18 @@ impl System for Partition {
         for n in 0..=self.bounds.brokers + 1 {
             let mut out = Out::new();
             locals.push(self.actor.on_start(id(n), &None, &mut out));
-            self.tell(n, out, &mut effects);
+            self.push_effects(n, out, &mut effects);
         }
         let messages = effects.into_iter().filter_map(|effect| match effect {
-            Effect::Send(flying @ Flying::Message(_)) => Some(flying),
+            Effect::Send(item @ QueueItem::Message(_)) => Some(item),
             _ => None,
         });
         let words = Budgets::of(&self.bounds).words().to_vec();
         Start { locals, world: Ghost::default(), words, messages: messages.collect() }
     }
 
-    fn queue(&self, flying: &Flying) -> Option<u64> {
-        Some(flying.queue())
+    fn queue(&self, item: &QueueItem) -> Option<u64> {
+        Some(item.queue())
     }
 
     fn react(
@@ -146,23 +222,23 @@ impl System for Partition {
         actor: usize,
         local: &NodeState,
         stimulus: Stimulus<'_, Self>,
-        effects: &mut Vec<Effect<Flying, Letter>>,
+        effects: &mut Vec<Effect<QueueItem, LocalEvent>>,
     ) -> React<NodeState> {
-        if let Stimulus::Event(&Letter { event: Event::CountFrom { oldest }, .. }) = stimulus {
-            return React { local: Some(alike::local_from(local, oldest)), flag: false };
+        if let Stimulus::Event(&LocalEvent { event: Event::CountFrom { oldest }, .. }) = stimulus {
+            return React { local: Some(symmetry::canonical_local(local, oldest)), flag: false };
         }
         let (src, event) = match stimulus {
-            Stimulus::Message(Flying::Message(InFlight { envelope: e, .. })) => {
+            Stimulus::Message(QueueItem::Message(InFlight { envelope: e, .. })) => {
                 (e.from, Event::Peer(e.message.clone()))
             }
-            Stimulus::Message(Flying::Record(_, image)) => (0, Event::Metadata(image.clone())),
-            Stimulus::Message(Flying::Applied(..)) => unreachable!("it is never delivered"),
-            Stimulus::Event(Letter { peer, event }) => (*peer, event.clone()),
+            Stimulus::Message(QueueItem::Record(_, image)) => (0, Event::Metadata(image.clone())),
+            Stimulus::Message(QueueItem::Applied(..)) => unreachable!("it is never delivered"),
+            Stimulus::Event(LocalEvent { peer, event }) => (*peer, event.clone()),
         };
         let me = actor as Node;
         let (mut state, mut out) = (Cow::Borrowed(local), Out::new());
         self.actor.on_msg(id(me), &mut state, id(src), event, &mut out);
-        self.tell(me, out, effects);
+        self.push_effects(me, out, effects);
         let local = match state {
             Cow::Owned(state) => Some(state),
             Cow::Borrowed(_) => None,
@@ -170,20 +246,20 @@ impl System for Partition {
         React { local, flag: false }
     }
 
-    fn choices(&self, state: &Whole<'_>, each: &mut impl FnMut(Action)) {
+    fn choices(&self, state: &State<'_>, each: &mut impl FnMut(Action)) {
         self.enabled(state, each);
     }
 
     fn take(&self, step: &mut Step<'_, '_, Self>, action: Action) -> Taken {
         self.take_step(step, action);
         if self.up_to_symmetry {
-            self.take_for_one(step);
+            self.canonicalize(step);
         }
-        // A step that changes nothing leads nowhere new.
+        // A stuttering step has no successor.
         if *step.state == *step.before { Taken::Stays } else { Taken::Leads }
     }
 
-    fn action(&self, _: &Whole<'_>, action: Action) -> Action {
+    fn action(&self, _: &State<'_>, action: Action) -> Action {
         action
     }
 
@@ -200,11 +276,10 @@ impl System for Partition {
     }
 
     fn refusals(&self, step: &Step<'_, '_, Self>, each: &mut impl FnMut(usize)) {
-        Self::refused(step, each);
+        Self::fired_guards(step, each);
     }
 
-    /// The properties, the tally of states outside the claim, the witnesses, the tallies of states
-    /// in which what must stay possible is done.
+    /// In index order: properties, the count of states outside the claim, witnesses, progress.
     fn goals(&self) -> Vec<Goal> {
         let mut goals: Vec<Goal> = PROPERTIES.iter().map(|p| Goal::always(p.0.id())).collect();
         goals.push(Goal::tally("outside-claim"));
@@ -219,12 +294,12 @@ impl System for Partition {
 
     fn scratch(&self) {}
 
-    fn admits(&self, (): &mut (), state: &Whole<'_>) -> bool {
-        let most = self.bounds.leader_epochs;
-        most == 0 || state.controller().image.leader_epoch < most
+    fn admits(&self, (): &mut (), state: &State<'_>) -> bool {
+        let limit = self.bounds.leader_epochs;
+        limit == 0 || state.controller().image.leader_epoch < limit
     }
 
-    fn judge(&self, (): &mut (), state: &Whole<'_>, open: u64) -> u64 {
+    fn judge(&self, (): &mut (), state: &State<'_>, open: u64) -> u64 {
         let view = self.view(state);
         let mut hits = 0;
         for (n, (property, _, _)) in PROPERTIES.iter().enumerate() {

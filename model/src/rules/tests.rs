@@ -1,4 +1,4 @@
-//! Every pure rule against a deliberately dumb twin, over every small input.
+//! Compares the rules with naive reference versions, on every small input.
 
 use klog_trace::view::{BrokerState, Outcome};
 
@@ -8,25 +8,25 @@ use super::isr::*;
 use super::leader::*;
 use super::*;
 
-/// A log as the list of its records' epochs, plus the epochs that began without a record.
-struct Dumb {
+/// A log as a list of epoch ranges, including epochs without records.
+struct NaiveLog {
     /// (epoch, first offset, one past its last record) of every epoch that ever began here.
-    reigns: Vec<(u8, u8, u8)>,
+    ranges: Vec<(u8, u8, u8)>,
 }
 
-impl Dumb {
-    /// Walks the reigns of a log one by one, as a person would on paper.
-    fn end_of(&self, asked: u8) -> Option<EpochStart> {
-        let newest = self.reigns.last()?.0;
-        if asked > newest {
+impl NaiveLog {
+    /// A linear scan of the ranges.
+    fn end_of(&self, requested: u8) -> Option<EpochStart> {
+        let newest = self.ranges.last()?.0;
+        if requested > newest {
             return None;
         }
         let mut best = None;
-        for (i, &(epoch, start, end)) in self.reigns.iter().enumerate() {
-            if i == 0 && asked < epoch {
-                best = Some(EpochStart { epoch: asked, offset: start });
+        for (i, &(epoch, start, end)) in self.ranges.iter().enumerate() {
+            if i == 0 && requested < epoch {
+                best = Some(EpochStart { epoch: requested, offset: start });
             }
-            if epoch <= asked {
+            if epoch <= requested {
                 best = Some(EpochStart { epoch, offset: end });
             }
         }
@@ -61,19 +61,23 @@ fn caches() -> Vec<(Vec<EpochStart>, u8)> {
         .collect()
 }
 
-fn dumb(cache: &[EpochStart], leo: u8) -> Dumb {
+fn naive(cache: &[EpochStart], leo: u8) -> NaiveLog {
     let ends = cache.iter().skip(1).map(|e| e.offset).chain([leo]);
-    Dumb { reigns: cache.iter().zip(ends).map(|(e, end)| (e.epoch, e.offset, end)).collect() }
+    NaiveLog { ranges: cache.iter().zip(ends).map(|(e, end)| (e.epoch, e.offset, end)).collect() }
 }
 
 #[test]
-fn the_end_of_an_epoch_is_what_a_person_reads_off_the_log() {
+fn epoch_lookup_matches_a_linear_scan() {
     let all = caches();
     assert!(all.len() > 300, "only {} caches", all.len());
     for (cache, leo) in all {
-        for asked in 0..6 {
-            let expected = dumb(&cache, leo).end_of(asked);
-            assert_eq!(epoch_end(&cache, leo, asked), expected, "{cache:?} leo {leo} e{asked}");
+        for requested in 0..6 {
+            let expected = naive(&cache, leo).end_of(requested);
+            assert_eq!(
+                epoch_end(&cache, leo, requested),
+                expected,
+                "{cache:?} leo {leo} e{requested}"
+            );
         }
     }
 }
@@ -81,16 +85,15 @@ fn the_end_of_an_epoch_is_what_a_person_reads_off_the_log() {
 #[test]
 fn the_published_example_of_the_epoch_table() {
     let cache: Vec<EpochStart> = vec![(2, 0).into(), (4, 6).into(), (7, 10).into()];
-    let ask = |q| epoch_end(&cache, 12, q).map(|e| (e.epoch, e.offset));
-    let answers: Vec<_> = (1..=8).map(ask).collect();
+    let look_up = |q| epoch_end(&cache, 12, q).map(|e| (e.epoch, e.offset));
+    let results: Vec<_> = (1..=8).map(look_up).collect();
     let expected = [(1, 0), (2, 6), (2, 6), (4, 10), (4, 10), (4, 10), (7, 12)];
     let expected: Vec<_> = expected.into_iter().map(Some).chain([None]).collect();
-    assert_eq!(answers, expected);
+    assert_eq!(results, expected);
 }
 
-/// Two logs of which neither contradicts the other below their fork: what two brokers can hold.
 #[test]
-fn cutting_where_the_leader_says_never_cuts_what_both_have_and_ends_the_fork() {
+fn truncation_removes_exactly_the_divergent_suffix() {
     let logs = logs_of_two();
     assert!(logs.len() > 300, "only {} pairs", logs.len());
     for (leader, follower) in logs {
@@ -98,16 +101,19 @@ fn cutting_where_the_leader_says_never_cuts_what_both_have_and_ends_the_fork() {
         let common = leader.iter().zip(&mine).take_while(|(a, b)| a == b).count();
         for round in 0.. {
             assert!(round <= follower.len(), "{leader:?} {follower:?}: no end of rounds");
-            // Whoever leads has an entry for its reign, with or without a record (L3).
-            let reign = EpochStart { epoch: 9, offset: leader.len() as u8 };
-            let lead = [cache_of(&leader), vec![reign]].concat();
+            // A leader has an entry for its own epoch, with or without a record (L3).
+            let current = EpochStart { epoch: 9, offset: leader.len() as u8 };
+            let lead = [cache_of(&leader), vec![current]].concat();
             let own = cache_of(&mine);
-            let Some(last) = last_epoch(&own, AnswerTaken::None) else { break };
+            let Some(last) = last_epoch(&own, LastResponse::None) else { break };
             let log = LeaderLog { cache: &lead, leo: leader.len() as u8, epoch_end };
             let Ok(Some(end)) = diverging(log, mine.len() as u8, last) else { break };
-            let cut = cut_on_diverging(&own, mine.len() as u8, end);
-            assert!(usize::from(cut) >= common, "{leader:?} {follower:?}: cut at {cut}");
-            mine.truncate(usize::from(cut));
+            let truncated = truncation_on_diverging(&own, mine.len() as u8, end);
+            assert!(
+                usize::from(truncated) >= common,
+                "{leader:?} {follower:?}: truncated to {truncated}"
+            );
+            mine.truncate(usize::from(truncated));
         }
         assert!(leader.starts_with(&mine), "{leader:?} {follower:?}: left {mine:?}");
     }
@@ -123,8 +129,8 @@ fn cache_of(log: &[u8]) -> Vec<EpochStart> {
     cache
 }
 
-/// Pairs of logs (as lists of epochs) that two brokers can hold: epochs grow, and an epoch stands
-/// in both at the same offsets as far as both have it, since one leader wrote it.
+/// Pairs of logs (as lists of epochs) that two brokers can hold: epochs increase, and a shared
+/// epoch starts at the same offset in both, since one leader wrote it.
 fn logs_of_two() -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut logs: Vec<Vec<u8>> = vec![vec![]];
     for length in 0..4 {
@@ -138,7 +144,7 @@ fn logs_of_two() -> Vec<(Vec<u8>, Vec<u8>)> {
     let start = |log: &[u8], e: u8| log.iter().position(|x| *x == e);
     let one_writer = |a: &[u8], b: &[u8]| {
         (0..4).all(|e| match (start(a, e), start(b, e)) {
-            // What stands before a common epoch is common: its leader wrote it there.
+            // The prefix before a shared epoch is shared: it comes from that epoch's leader.
             (Some(i), Some(j)) => i == j && a[..i] == b[..j],
             _ => true,
         })
@@ -150,7 +156,7 @@ fn logs_of_two() -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 #[test]
-fn the_elr_is_who_left_complete_while_the_isr_is_under_its_minimum() {
+fn the_elr_holds_replicas_that_left_cleanly_below_the_min_isr() {
     let sets: Vec<Vec<Node>> =
         (0..8_u8).map(|m| (1..=3).filter(|b| m & 1 << (b - 1) != 0).collect()).collect();
     for isr in &sets {
@@ -174,17 +180,17 @@ fn the_elr_is_who_left_complete_while_the_isr_is_under_its_minimum() {
 }
 
 #[test]
-fn a_follower_joins_only_complete_active_and_in_the_life_that_fetched() {
+fn a_follower_joins_only_if_complete_active_and_in_its_current_broker_epoch() {
     let states = [Session::Active, Session::Fenced];
     let optional = || [None, Some(0), Some(1), Some(2)];
-    for (leo, life) in optional().into_iter().flat_map(|a| optional().map(|b| (a, b))) {
+    for (leo, broker_epoch) in optional().into_iter().flat_map(|a| optional().map(|b| (a, b))) {
         for state in states {
             for (hw, epoch_start) in (0..3).flat_map(|a| (0..3).map(move |b| (a, b))) {
-                let follower = Progress { broker: 2, leo, broker_epoch: life, heard: None };
+                let follower = Progress { broker: 2, leo, broker_epoch, heard: None };
                 let known = BrokerState { epoch: 1, state };
                 let joined = joins(Join { follower, known, hw, epoch_start });
                 let complete = leo.is_some_and(|l| l >= hw && l >= epoch_start);
-                let right = complete && state == Session::Active && life == Some(1);
+                let right = complete && state == Session::Active && broker_epoch == Some(1);
                 assert_eq!(joined, right, "{follower:?} {state:?} hw {hw} start {epoch_start}");
             }
         }
@@ -197,17 +203,17 @@ fn the_small_rules_at_every_small_value() {
         let fenced = if a < b { Some(74) } else { (a > b).then_some(75) };
         assert_eq!(fence(a, Some(b)), fenced);
         assert_eq!(fence(a, None), Some(75));
-        let refused = Admission::Refuse(19);
-        assert_eq!(admits(usize::from(a), b), if a < b { refused } else { Admission::Append });
+        let rejected = Admission::Refuse(19);
+        assert_eq!(admits(usize::from(a), b), if a < b { rejected } else { Admission::Append });
         assert!((0..4).all(|maximal| hw_may_move(usize::from(a), maximal, b) == (a >= b)));
         assert_eq!((raised(a, b), hw_at_start(a, b), readable(a, b)), (a.max(b), a, a));
-        assert_eq!((settles(a, b), from_older_life(a, b)), (a > b, a < b));
+        assert_eq!((settles(a, b), is_stale_broker_epoch(a, b)), (a > b, a < b));
         let waiting = Waiting { offset: a, value: 1, epoch: 2 };
-        assert_eq!(decides(waiting, Some(2), b), a < b);
-        assert!(!decides(waiting, Some(1), b) && !decides(waiting, None, b));
+        assert_eq!(can_complete(waiting, Some(2), b), a < b);
+        assert!(!can_complete(waiting, Some(1), b) && !can_complete(waiting, None, b));
         assert_eq!(is_clean(Some(a), b), a == b);
-        assert_eq!(verdict(usize::from(a), b), if a >= b { 0 } else { 20 });
-        assert_eq!((cut_on_following(a, b), hw_at_restart(a, b)), (a, a.min(b)));
+        assert_eq!(completion_error(usize::from(a), b), if a >= b { 0 } else { 20 });
+        assert_eq!((truncation_on_following(a, b), hw_at_restart(a, b)), (a, a.min(b)));
         assert_eq!(shows_caught_up(a, b, None), a >= b);
         assert!((0..4).all(|then| shows_caught_up(a, b, Some(then)) == (a >= b || a >= then)));
         let heard = |caught_up| Some(Heard { caught_up, previous: None });
@@ -224,18 +230,23 @@ fn the_small_rules_at_every_small_value() {
     assert_eq!([0, 1, 2, 3].map(|epoch| takes(&records, epoch)), [0, 1, 1, 3]);
     assert!(!is_clean(None, 1));
     assert!(version_is_current(1, 1) && version_is_current(2, 1) && !version_is_current(0, 1));
-    assert!(member_lives(None, 1) && member_lives(Some(1), 1) && !member_lives(Some(0), 1));
+    assert!(
+        member_epoch_is_current(None, 1)
+            && member_epoch_is_current(Some(1), 1)
+            && !member_epoch_is_current(Some(0), 1)
+    );
     let states = [Session::Active, Session::ShuttingDown, Session::Fenced];
     assert_eq!(states.map(may_register), [false, false, true]);
     assert_eq!(states.map(last_leader_may), [true, false, false]);
     assert_eq!(states.map(member_is_active), [true, false, false]);
-    let fates = [3, 42, 55, 74, 77, 95, 100, 107, 108, 41].map(refused);
-    let [void, unknown, again] = [Fate::Void, Fate::Unknown, Fate::Again];
+    let statuses = [3, 42, 55, 74, 77, 95, 100, 107, 108, 41].map(status_after_error);
+    let [void, unknown, again] =
+        [ProposalStatus::Void, ProposalStatus::Unknown, ProposalStatus::Again];
     let expected = [unknown, unknown, void, unknown, again, unknown, unknown, void, unknown, again];
-    assert_eq!(fates, expected);
+    assert_eq!(statuses, expected);
     let of = |epoch, offset| EpochStart { epoch, offset };
-    assert!(answer_is_mine(of(1, 2), of(1, 2)));
-    assert!(!answer_is_mine(of(0, 2), of(1, 2)) && !answer_is_mine(of(1, 1), of(1, 2)));
+    assert!(response_is_current(of(1, 2), of(1, 2)));
+    assert!(!response_is_current(of(0, 2), of(1, 2)) && !response_is_current(of(1, 1), of(1, 2)));
     let proposal = |isr: &[Node]| Proposal {
         isr: isr.iter().map(|n| (*n, None)).collect(),
         outcome: Outcome::Open,
@@ -245,7 +256,6 @@ fn the_small_rules_at_every_small_value() {
     assert_eq!(maximal_isr(&[1, 3], None), [1, 3]);
 }
 
-/// The checks in their order: the first that fails gives the error, whatever follows.
 #[test]
 fn the_first_failing_check_of_a_proposal_gives_the_error() {
     for bits in 0..=u8::MAX {
@@ -262,7 +272,7 @@ fn the_first_failing_check_of_a_proposal_gives_the_error() {
         };
         let errors = [77, 41, 74, 42, 95, 42, 107, 107];
         let first = (0..8).find(|n| !fact(*n)).map_or(0, |n| errors[usize::from(n)]);
-        assert_eq!(refuse_proposal(facts), first, "{facts:?}");
+        assert_eq!(validate_proposal(facts), first, "{facts:?}");
     }
 }
 
@@ -278,21 +288,31 @@ fn an_active_member_leads_and_the_elr_only_where_the_isr_is_empty() {
 }
 
 #[test]
-fn a_cut_takes_every_entry_at_or_past_it() {
+fn truncation_drops_every_cache_entry_at_or_past_its_offset() {
     for (cache, leo) in caches() {
         for to in 0..=leo {
-            let cut = cut_cache(cache.clone(), to, leo);
+            let truncated = truncate_cache(cache.clone(), to, leo);
             let kept: Vec<_> = cache.iter().copied().filter(|e| e.offset < to).collect();
-            assert_eq!(cut, kept);
+            assert_eq!(truncated, kept);
         }
     }
 }
 
 #[test]
-fn no_rule_stands_twice_and_each_has_its_name() {
+fn rule_names_are_unique() {
     let mut names = Rules::NAMES.to_vec();
     names.sort_unstable();
     names.dedup();
     assert_eq!(names.len(), Rules::NAMES.len());
     assert!(names.contains(&"fence") && names.len() > 40, "{names:?}");
+}
+
+#[test]
+fn every_rule_has_a_one_line_doc_that_starts_with_its_code() {
+    assert_eq!(Rules::DOCS.len(), Rules::NAMES.len());
+    for (name, doc) in Rules::NAMES.iter().zip(Rules::DOCS) {
+        let (code, text) = doc.split_once(": ").unwrap_or_else(|| panic!("{name}: no code"));
+        assert!(code.len() < 20 && !code.starts_with(' '), "{name}: {doc}");
+        assert!(text.ends_with('.') && !text.contains(['\n', '[']), "{name}: {doc}");
+    }
 }

@@ -1,22 +1,20 @@
-//! One state of the whole, and what may be asked of it.
+//! The global state of the model, and its accessors.
 
 use klog_trace::action::Node;
 use klog_trace::trace::{Bounds, Budget};
 use klog_trace::view::{Life, Policy, Role};
 use klog_trace::{Action, BrokerView, ControllerView, Ghost, Image, World};
-use levelwise::system::State;
 
 use crate::broker::isr;
-use crate::client::Client;
 use crate::network;
-use crate::node::{NodeActor, NodeState};
+use crate::node::{Client, NodeActor, NodeState};
 use crate::system::Partition;
 
-/// One state of the whole: the nodes (the controller, the brokers from 1 on, the clients), what is
-/// in flight, the budgets, and as its world the ghost.
-pub type Whole<'a> = State<'a, Partition>;
+/// A global state: the nodes (the controller, the brokers from 1 on, the clients), the network, the
+/// remaining budgets and the ghost. The engine stores it as a *row* of `u32` words.
+pub type State<'a> = levelwise::system::State<'a, Partition>;
 
-/// How often the environment may still perturb.
+/// How many perturbations of each kind remain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budgets([u8; Budgets::BYTES]);
 
@@ -25,26 +23,26 @@ impl Budgets {
     pub const WORDS: usize = Budget::ALL.len().div_ceil(4);
     const BYTES: usize = Self::WORDS * 4;
 
-    /// The whole budget.
+    /// The initial budgets.
     pub fn of(bounds: &Bounds) -> Self {
         let mut left = [0; Self::BYTES];
         left[..Budget::ALL.len()].copy_from_slice(&bounds.budgets());
         Self(left)
     }
 
-    /// Whether something is left of one.
+    /// Whether this budget is not used up.
     pub fn has(&self, budget: Budget) -> bool {
         self.0[budget as usize] > 0
     }
 
-    /// Takes a perturbation from its budget; healing takes nothing.
+    /// Charges a perturbation to its budget; other actions are free.
     pub fn spend(&mut self, action: Action) {
         if let Some(budget) = Budget::of(action) {
             self.0[budget as usize] -= 1;
         }
     }
 
-    /// As words of a state.
+    /// Packs them into the words of a state.
     pub fn words(self) -> [u32; Self::WORDS] {
         let mut words = [0; Self::WORDS];
         for (word, bytes) in words.iter_mut().zip(self.0.chunks_exact(4)) {
@@ -53,7 +51,7 @@ impl Budgets {
         words
     }
 
-    /// Of the words of a state.
+    /// Unpacks them from the words of a state.
     pub fn of_words(words: impl Fn(usize) -> u32) -> Self {
         let mut left = [0; Self::BYTES];
         for (n, bytes) in left.chunks_exact_mut(4).enumerate() {
@@ -63,8 +61,8 @@ impl Budgets {
     }
 }
 
-/// What may be asked of a state.
-pub trait Row<'a> {
+/// Typed access to the components of a [`State`].
+pub trait StateExt<'a> {
     /// The broker's state.
     fn broker(&self, n: Node) -> &'a BrokerView;
 
@@ -74,10 +72,10 @@ pub trait Row<'a> {
     /// The clients' state.
     fn client(&self) -> &'a Client;
 
-    /// What was promised.
+    /// The history variables, such as which records were committed.
     fn ghost(&self) -> &'a Ghost;
 
-    /// What may still go wrong.
+    /// The remaining budgets.
     fn budgets(&self) -> Budgets;
 
     /// Whether the node's process runs.
@@ -93,7 +91,7 @@ pub trait Row<'a> {
     fn last_published(&self, n: Node) -> Option<u8>;
 }
 
-impl<'a> Row<'a> for Whole<'a> {
+impl<'a> StateExt<'a> for State<'a> {
     fn broker(&self, n: Node) -> &'a BrokerView {
         match self.local(n.into()) {
             NodeState::Broker(broker) => broker,
@@ -150,14 +148,13 @@ pub(crate) fn newer_than(broker: &BrokerView, epoch: u8) -> Option<u8> {
 
 /// A state as properties see it.
 #[derive(Clone, Copy)]
-pub struct RowView<'b, 'a> {
-    /// The state.
-    pub row: &'b Whole<'a>,
-    /// Whose state it is.
+#[expect(missing_docs, reason = "the names say it")]
+pub struct StateView<'b, 'a> {
+    pub row: &'b State<'a>,
     pub partition: &'b Partition,
 }
 
-impl World for RowView<'_, '_> {
+impl World for StateView<'_, '_> {
     fn brokers(&self) -> Node {
         self.partition.bounds.brokers
     }

@@ -1,5 +1,4 @@
-//! The searches judged by other searches: a naive one, one without merged steps, and the table
-//! of expectations.
+//! Cross-checks the searches: against a naive one, one without merged steps, and each other.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,40 +10,39 @@ use klog_trace::trace::{Bounds, Interleaving};
 use klog_trace::{Acks, Action, Connection};
 use levelwise::Bound;
 
-use super::{Asked, Engine, Figures, Files, Found, Goal, Limits, search, search_with};
+use super::{Checks, Engine, Files, Goal, Limits, SearchResult, Statistics, search, search_with};
 use crate::exact;
 use crate::fault::Fault;
 use crate::protocol::{LADDER, Protocol};
-use crate::row::{Budgets, Row as _, Whole};
 use crate::scenario;
+use crate::state::{Budgets, State, StateExt as _};
 use crate::system::{Partition, System};
 
-fn explore(protocol: &Protocol, bounds: &Bounds, limits: &Limits) -> Found {
+fn explore(protocol: &Protocol, bounds: &Bounds, limits: &Limits) -> SearchResult {
     search(&Arc::new(System::new(protocol.clone(), bounds.clone())), None, limits)
 }
 
-fn every_state(protocol: &Protocol, bounds: &Bounds) -> Found {
+fn every_state(protocol: &Protocol, bounds: &Bounds) -> SearchResult {
     explore(protocol, bounds, &Limits::default())
 }
 
-/// What a state is, whatever numbers its parts have.
-fn text(row: &Whole<'_>) -> String {
+/// A state's content, independent of interned numbers.
+fn text(row: &State<'_>) -> String {
     let nodes: Vec<_> = (0..row.actors()).map(|n| row.local(n)).collect();
     let flights: Vec<_> = row.flights().iter().map(|flight| flight.message()).collect();
     format!("{nodes:?} {flights:?} {:?} {:?}", row.budgets(), row.ghost())
 }
 
-/// Keys of states that are equal where the texts of their parts are. The text of a part is made
-/// once.
+/// State keys that are equal exactly if the components' `Debug` texts are. Each text is built once.
 #[derive(Default)]
 struct Keys {
-    /// By what part it is (an actor, the world, a message) and its number.
+    /// By component (an actor, the ghost, a message) and interned number.
     parts: BTreeMap<(usize, u32), u32>,
     texts: BTreeMap<String, u32>,
 }
 
 impl Keys {
-    fn of(&mut self, row: &Whole<'_>) -> Vec<u32> {
+    fn of(&mut self, row: &State<'_>) -> Vec<u32> {
         let actors = row.actors();
         let mut key: Vec<u32> = (0..Budgets::WORDS).map(|n| row.word(n)).collect();
         for n in 0..actors {
@@ -65,7 +63,7 @@ impl Keys {
 }
 
 /// The lengths of the shortest paths to what was found, by name.
-fn lengths(found: &Found) -> Vec<(&'static str, usize)> {
+fn lengths(found: &SearchResult) -> Vec<(&'static str, usize)> {
     found.paths.iter().map(|(goal, path)| (goal.row().0, path.len())).collect()
 }
 
@@ -76,7 +74,7 @@ fn small() -> Vec<Bounds> {
         bounds("fast-failover"),
         bounds("lag"),
         one(bounds("one-crash")),
-        // The leader dies with an answer under way, and is back.
+        // The leader crashes with a response in flight, and restarts.
         Bounds { crashes: 2, moves: 0, ..one(bounds("one-crash")) },
         one(bounds("power-loss")),
         Bounds { moves: 1, ..one(bounds("zombie")) },
@@ -88,7 +86,7 @@ fn small() -> Vec<Bounds> {
 fn naive(system: &System) -> (u64, u64, u64, u64, Vec<(&'static str, usize)>) {
     let mut lengths: Vec<Option<usize>> = vec![None; PROPERTIES.len() + WITNESSES.len()];
     let mut outside = 0;
-    let look = |row: &Vec<u32>, depth: usize| {
+    let visit = |row: &Vec<u32>, depth: usize| {
         let row = &system.state(row);
         outside += u64::from(row.ghost().outside_claim());
         for (n, (property, _, _)) in PROPERTIES.iter().enumerate() {
@@ -99,8 +97,8 @@ fn naive(system: &System) -> (u64, u64, u64, u64, Vec<(&'static str, usize)>) {
         let mut actions = Vec::new();
         system.enabled(row, &mut actions);
         for action in actions {
-            let (_, shown) = system.judged_step(row, action);
-            for n in (0..WITNESSES.len()).filter(|n| shown & 1 << n != 0) {
+            let (_, witnessed) = system.step_with_witnesses(row, action);
+            for n in (0..WITNESSES.len()).filter(|n| witnessed & 1 << n != 0) {
                 lengths[PROPERTIES.len() + n].get_or_insert(depth);
             }
         }
@@ -114,7 +112,7 @@ fn naive(system: &System) -> (u64, u64, u64, u64, Vec<(&'static str, usize)>) {
     };
     let keys = RefCell::new(Keys::default());
     let key = |row: &Vec<u32>| keys.borrow_mut().of(&system.state(row));
-    let counts = exact::search(system.initial().row(), key, successors, look);
+    let counts = exact::search(system.initial().row(), key, successors, visit);
     let rows = Goal::every_row().zip(lengths);
     let lengths = rows.filter_map(|(goal, length)| Some((goal.row().0, length?))).collect();
     let (unique, generated) = (counts.unique as u64, counts.generated as u64);
@@ -124,7 +122,7 @@ fn naive(system: &System) -> (u64, u64, u64, u64, Vec<(&'static str, usize)>) {
 #[test]
 fn every_engine_counts_what_a_naive_search_counts() {
     for bounds in small() {
-        for protocol in rungs() {
+        for protocol in versions() {
             let name = &protocol.name;
             let expected = naive(&System::new(protocol.clone(), bounds.clone()));
             for (engine, threads) in [
@@ -135,7 +133,7 @@ fn every_engine_counts_what_a_naive_search_counts() {
             ] {
                 let limits = Limits { threads, engine, ..Limits::default() };
                 let found = explore(&protocol, &bounds, &limits);
-                let Figures { unique, generated, depth, .. } = found.figures;
+                let Statistics { unique, generated, depth, .. } = found.figures;
                 let ours = (unique, generated, depth, found.outside_claim, lengths(&found));
                 assert_eq!(ours, expected, "{engine:?} {name} {bounds:?}");
             }
@@ -143,12 +141,11 @@ fn every_engine_counts_what_a_naive_search_counts() {
     }
 }
 
-/// A reaction that depended on anything but the actor's state and what reaches it would differ
-/// from what is remembered of it.
+/// A reaction that depended on more than the actor's state and input would differ from its memo.
 #[test]
-fn what_is_remembered_is_what_would_happen_again() {
+fn memoized_reactions_match_fresh_ones() {
     let bounds = small().swap_remove(2);
-    let protocol = Protocol::by_name("kafka-0.10").expect("a rung");
+    let protocol = Protocol::by_name("kafka-0.10").expect("a protocol version");
     let system = System::new(protocol.clone(), bounds.clone());
     let mut edges = 0;
     let successors = |row: &Vec<u32>, each: &mut dyn FnMut(Vec<u32>)| {
@@ -156,8 +153,8 @@ fn what_is_remembered_is_what_would_happen_again() {
         system.enabled(&row, &mut actions);
         for action in actions {
             let next = system.step(&row, action).row;
-            let forgetful = System::new(protocol.clone(), bounds.clone());
-            let again = forgetful.step(&forgetful.state_like(&row), action).row;
+            let fresh = System::new(protocol.clone(), bounds.clone());
+            let again = fresh.step(&fresh.import_state(&row), action).row;
             assert_eq!(text(&next), text(&again), "{action}");
             edges += 1;
             each(next.row());
@@ -171,11 +168,11 @@ fn what_is_remembered_is_what_would_happen_again() {
 #[test]
 fn threads_change_nothing() {
     let bounds = scenario::by_name("one-crash").expect("a scenario").bounds;
-    let protocol = Protocol::by_name("kafka-0.10").expect("a rung");
+    let protocol = Protocol::by_name("kafka-0.10").expect("a protocol version");
     let found = [1, 2, 4].map(|threads| {
         let limits = Limits { threads, ..Limits::default() };
         let found = explore(&protocol, &bounds, &limits);
-        let Figures { unique, generated, depth, actions, refused, .. } = found.figures;
+        let Statistics { unique, generated, depth, actions, refused, .. } = found.figures;
         (unique, generated, depth, actions, refused, found.paths)
     });
     assert_eq!(found[0], found[1]);
@@ -184,7 +181,7 @@ fn threads_change_nothing() {
 
 #[test]
 fn a_guard_is_counted_where_its_witness_is_seen() {
-    let (mut refused, mut never) = (0, 0);
+    let (mut rejected, mut never) = (0, 0);
     for bounds in small() {
         for protocol in every_protocol() {
             let found = every_state(&protocol, &bounds);
@@ -200,12 +197,12 @@ fn a_guard_is_counted_where_its_witness_is_seen() {
                 let count = found.figures.refused[n];
                 let seen = lengths(&found).iter().any(|length| length.0 == witness);
                 assert_eq!(count > 0, seen, "{guard} {protocol:?} {bounds:?}");
-                refused += count;
+                rejected += count;
                 never += u64::from(count == 0);
             }
         }
     }
-    assert!(refused > 0 && never > 0, "{refused} {never}");
+    assert!(rejected > 0 && never > 0, "{rejected} {never}");
 }
 
 #[test]
@@ -217,24 +214,25 @@ fn merged_steps_change_no_verdict() {
             let whole = every_state(&protocol, &full);
             assert_eq!((merged.figures.bound, whole.figures.bound), (None, None));
             assert!(merged.figures.unique <= whole.figures.unique);
-            let names = |found: &Found| lengths(found).into_iter().map(|l| l.0).collect::<Vec<_>>();
+            let names =
+                |found: &SearchResult| lengths(found).into_iter().map(|l| l.0).collect::<Vec<_>>();
             assert_eq!(names(&merged), names(&whole), "{protocol:?} {bounds:?}");
         }
     }
 }
 
-/// An answer outlives its sender, so the fetch that is sent in its place must as well.
+/// A response outlives its sender, so the fetch that replaces it in a merged step must too.
 #[test]
 fn no_path_is_longer_in_merged_steps() {
     let mut compared = 0;
     for bounds in small() {
         let full = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
-        for protocol in rungs() {
-            let rung = &protocol.name;
+        for protocol in versions() {
+            let version = &protocol.name;
             let (merged, whole) = (every_state(&protocol, &bounds), every_state(&protocol, &full));
             for goal in Goal::every_row() {
                 let [merged, whole] = [&merged, &whole].map(|f| f.path(goal).map(Vec::len));
-                assert!(merged <= whole, "{rung}, {goal:?}, {bounds:?}: {merged:?}, {whole:?}");
+                assert!(merged <= whole, "{version}, {goal:?}, {bounds:?}: {merged:?}, {whole:?}");
                 compared += usize::from(whole.is_some());
             }
         }
@@ -242,18 +240,17 @@ fn no_path_is_longer_in_merged_steps() {
     assert!(compared > 20, "only {compared} paths");
 }
 
-/// The oldest rung, one that asks before it fetches, one from the middle, and the newest.
-fn rungs() -> Vec<Protocol> {
-    let rung = |name: &&str| Protocol::by_name(name).expect("a rung");
-    ["kafka-0.10", "kafka-2.1", "kafka-2.7", "klog"].iter().map(rung).collect()
+/// The oldest version, one with OffsetForLeaderEpoch, one from the middle, and the newest.
+fn versions() -> Vec<Protocol> {
+    let version = |name: &&str| Protocol::by_name(name).expect("a protocol version");
+    ["kafka-0.10", "kafka-2.1", "kafka-2.7", "klog"].iter().map(version).collect()
 }
 
 fn every_protocol() -> Vec<Protocol> {
-    let rungs = LADDER.iter().filter_map(|r| Protocol::by_name(r.0));
-    // With an inactive leader the controller elects for ever, and its epochs have no end.
-    let ends = |fault: &&Fault| **fault != Fault::ElectInactiveLastLeader;
-    let faults = Fault::ALL.iter().filter(ends).map(|fault| Protocol::klog_with(&[*fault]));
-    rungs.chain(faults).collect()
+    let versions = LADDER.iter().filter_map(|r| Protocol::by_name(r.0));
+    let finite = Fault::ALL.iter().filter(|fault| fault.is_finite());
+    let faults = finite.map(|fault| Protocol::klog_with(&[*fault]));
+    versions.chain(faults).collect()
 }
 
 #[test]
@@ -277,7 +274,7 @@ fn a_limit_makes_a_search_bounded_and_says_which() {
 #[test]
 fn a_counterexample_replays_to_a_state_that_violates_and_no_earlier_one_does() {
     let scenario = scenario::by_name("one-crash").expect("a scenario");
-    let old = Protocol::by_name("kafka-0.10").expect("a rung");
+    let old = Protocol::by_name("kafka-0.10").expect("a protocol version");
     let system = Arc::new(System::new(old, scenario.bounds));
     let property = Property::CommittedSurvives;
     let goal = Goal::Violate(property);
@@ -295,7 +292,7 @@ fn a_counterexample_replays_to_a_state_that_violates_and_no_earlier_one_does() {
 }
 
 #[test]
-fn a_run_that_goes_round_is_told_with_its_round() {
+fn a_livelock_is_reported_as_a_lasso() {
     let faults = [Fault::SkipReconcileSameLeader, Fault::T5UsesLeaderEnd, Fault::KeepTrailingEntry];
     for (fault, steps) in faults.into_iter().zip([6, 8, 7]) {
         let bounds = scenario::by_name("fast-failover").expect("a scenario").bounds;
@@ -310,8 +307,8 @@ fn a_run_that_goes_round_is_told_with_its_round() {
             rows.push(system.step(&row, *action).row.row());
         }
         let last = rows.pop().expect("the last state");
-        let [(of, before)] = found.rounds[..] else { panic!("{fault:?} has no round") };
-        assert_eq!((of, &rows[before]), (goal, &last), "{fault:?} does not come round");
+        let [(of, before)] = found.rounds[..] else { panic!("{fault:?} has no cycle") };
+        assert_eq!((of, &rows[before]), (goal, &last), "{fault:?}: the cycle is not closed");
     }
 }
 
@@ -323,22 +320,21 @@ fn what_depends_on_states_beyond_the_bounds_is_open() {
         let bounds = Bounds { leader_epochs, ..fast.clone() };
         let system = Arc::new(System::new(protocol, bounds));
         let files = Files::default();
-        let found = search_with(&system, None, Asked::Progress, &Limits::default(), &files);
-        let found = found.expect("without files it begins");
+        let found = search_with(&system, None, Checks::Progress, &Limits::default(), &files);
+        let found = found.expect("a search without files always starts");
         assert!(found.figures.bound.is_none());
         let lost = |goal: &Goal| matches!(goal, Goal::Lose(Progress::NoFairLivelock));
         (found.open.iter().any(lost), found.paths.iter().any(|path| lost(&path.0)))
     };
     assert_eq!(open(None, 0), (false, false), "it holds");
-    let reconciles_not = Some(Fault::SkipReconcileSameLeader);
-    assert_eq!(open(reconciles_not, 0), (false, true), "it is lost");
-    assert_eq!(open(reconciles_not, 2), (true, false), "what becomes of a run is out of bounds");
+    let skips_reconcile = Some(Fault::SkipReconcileSameLeader);
+    assert_eq!(open(skips_reconcile, 0), (false, true), "it is lost");
+    assert_eq!(open(skips_reconcile, 2), (true, false), "the behaviour continues out of bounds");
 }
 
-/// Every message is read in a step of its own, so a leader can go on reading one follower's fetches
-/// for ever.
+/// Under full interleaving a leader could serve one follower's fetches forever.
 #[test]
-fn nobody_is_kept_waiting_for_ever_by_what_others_send() {
+fn fairness_keeps_one_follower_from_starving_another() {
     let plain = Bounds {
         brokers: 3,
         records: 1,
@@ -348,21 +344,21 @@ fn nobody_is_kept_waiting_for_ever_by_what_others_send() {
     };
     for bounds in [Bounds { lag_checks: 1, ..plain.clone() }, Bounds { fences: 1, ..plain }] {
         let system = Arc::new(System::new(Protocol::klog(), bounds));
-        let asked = |asked| {
-            let found = search_with(&system, None, asked, &Limits::default(), &Files::default());
-            found.expect("without files it begins")
+        let checks = |checks| {
+            let found = search_with(&system, None, checks, &Limits::default(), &Files::default());
+            found.expect("a search without files always starts")
         };
-        let found = asked(Asked::Progress);
+        let found = checks(Checks::Progress);
         assert!(found.figures.bound.is_none() && found.open.is_empty());
         let lost = found.paths.iter().find(|path| matches!(path.0, Goal::Lose(_)));
         assert_eq!(lost, None);
-        assert_eq!(found.figures.actions, asked(Asked::Safety).figures.actions);
+        assert_eq!(found.figures.actions, checks(Checks::Safety).figures.actions);
     }
 }
 
-/// B08: an answer goes out of the log of the life that made it, or not at all.
+/// B08: a response never carries records from the log of a later incarnation.
 #[test]
-fn what_a_former_life_answered_is_not_read_again() {
+fn a_response_from_before_a_restart_is_not_read_again() {
     let bounds = Bounds { records: 1, acks: vec![Acks::All], power_losses: 1, ..Bounds::NOTHING };
     let system = System::new(Protocol::klog_with(&[Fault::AnswerReadAtSend]), bounds);
     let steps = [
@@ -383,9 +379,10 @@ fn what_a_former_life_answered_is_not_read_again() {
     assert_eq!(row.broker(2).log.len(), 1, "it holds what was read for it");
 }
 
-/// The high watermark stands still here since it waits for everybody, and nobody is about to join.
+/// Under the fault the high watermark stalls for every replica, which must not count as the
+/// witness.
 #[test]
-fn only_who_is_about_to_join_is_waited_for() {
+fn the_waited_for_witness_needs_a_follower_about_to_join() {
     let goal = Goal::Witness(Witness::WaitedFor);
     let seen = |name, fault: Option<Fault>| {
         let bounds = scenario::by_name(name).expect("a scenario").bounds;

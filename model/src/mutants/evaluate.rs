@@ -1,0 +1,197 @@
+//! Evaluates a mutant: runs the suite's scenarios, smallest first, until one kills it.
+
+use std::fmt;
+use std::sync::Arc;
+
+use klog_trace::property::Witness;
+use levelwise::Bound;
+
+use super::survivors::reason;
+use super::{DIFFERS, Mode, Mutant};
+use crate::protocol::Protocol;
+use crate::rules::Rules;
+use crate::scenario::{Scenario, by_name};
+use crate::search::{Checks, Files, Goal, Limits, SearchResult, search_with};
+use crate::system::System;
+
+/// The standard suite without [`LEFT_OUT`], by state count under the correct rules. The last three
+/// exercise rules that no other does; two of them are small, [`LARGE`] is not.
+pub const SCENARIOS: [&str; 29] = [
+    "timeout",
+    "fast-failover",
+    "round-behind",
+    "lag",
+    "fenced",
+    "one-crash",
+    "min-isr-of-two",
+    "isr-race",
+    "elr",
+    "min-isr",
+    "no-elr",
+    "checkpoint",
+    "power-loss",
+    "exact-clock",
+    "last-replica",
+    "unclean",
+    "three-records",
+    "clock-jump",
+    "under-min-isr",
+    "three-lag",
+    "shutdown",
+    "reset",
+    "re-elected",
+    "zombie",
+    "stale-fetch",
+    "both-lose-power",
+    "deletion",
+    "deletion-power",
+    LARGE,
+];
+
+/// A deep scenario, run only for mutants that differ from their rule in no other one.
+pub const LARGE: &str = "deep-flush";
+
+/// Standard scenarios that are skipped: the three largest, and those for rules that faults already
+/// cover (a deposed controller, one proposal at a time).
+pub const LEFT_OUT: [&str; 6] = [
+    "old-controller",
+    "three-old-controller",
+    "three-reset",
+    "three-under-min",
+    "three-brokers",
+    "three-power",
+];
+
+/// The state limit per search, since a mutant may make the space infinite. Under the correct rules
+/// only [`LARGE`] exceeds it.
+pub const STATES: u64 = 500_000;
+
+/// What kills a mutant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Kill {
+    /// A safety or progress property is violated; the length of the shortest counterexample.
+    Broken(Goal, usize),
+    /// A witness that the scenario must show is unreachable.
+    Unseen(Witness),
+    /// The model panics with this message, after this many steps.
+    Panicked(String, usize),
+}
+
+/// The result of evaluating a mutant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// Killed, first in this scenario.
+    Noticed(&'static str, Kill),
+    /// Equivalent: it returns the same as the rule on every small input.
+    Same,
+    /// Not covered: no scenario calls the rule with an input on which the mutant differs.
+    NeverAsked,
+    /// It differs from the rule, and nothing kills it.
+    Survives {
+        /// The first scenario in which it differs, and after how many steps.
+        differs: (&'static str, usize),
+        /// The scenarios whose search was bounded.
+        cut: Vec<&'static str>,
+    },
+}
+
+/// A mutant, by its rule and name, with its outcome.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Verdict {
+    pub rule: &'static str,
+    pub name: String,
+    pub fate: Outcome,
+}
+
+impl Verdict {
+    /// Whether it survives without a listed reason, or is listed but killed or equivalent.
+    pub fn is_unexpected(&self) -> bool {
+        let has_reason = reason(&self.name).is_some();
+        match self.fate {
+            Outcome::Survives { .. } => !has_reason,
+            Outcome::NeverAsked => false,
+            Outcome::Noticed(..) | Outcome::Same => has_reason,
+        }
+    }
+}
+
+impl fmt::Display for Kill {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Broken(goal @ Goal::Lose(_), steps) => {
+                write!(f, "lost: {} in {steps}", goal.row().0)
+            }
+            Self::Broken(goal, steps) => write!(f, "violated: {} in {steps}", goal.row().0),
+            Self::Unseen(witness) => write!(f, "not seen: {}", witness.id()),
+            Self::Panicked(message, steps) => write!(f, "panic after {steps}: {message}"),
+        }
+    }
+}
+
+/// Runs a mutant through these scenarios in order. The result does not depend on timing.
+pub fn evaluate(mutant: &Mutant, scenarios: &[&'static str], limits: &Limits) -> Verdict {
+    let fate =
+        if mutant.is_equivalent() { Outcome::Same } else { outcome(mutant, scenarios, limits) };
+    Verdict { rule: mutant.rule, name: mutant.name.clone(), fate }
+}
+
+fn outcome(mutant: &Mutant, scenarios: &[&'static str], limits: &Limits) -> Outcome {
+    let (mut differs, mut bounded) = (None, Vec::new());
+    for name in scenarios {
+        if *name == LARGE && differs.is_some() {
+            continue;
+        }
+        let scenario = by_name(name).expect("a scenario");
+        let probe = explore(&mutant.with(Mode::Probe), &scenario, Checks::Safety, limits);
+        match &probe.figures.panic {
+            Some(panic) => differs = differs.or(Some((*name, panic.path.len()))),
+            // The mutant never differs from the rule in this scenario.
+            None => continue,
+        }
+        match find_kill(&mutant.rules(), &scenario, limits) {
+            Ok(Some(kill)) => return Outcome::Noticed(name, kill),
+            Ok(None) => {}
+            Err(_) => bounded.push(*name),
+        }
+    }
+    differs.map_or(Outcome::NeverAsked, |differs| Outcome::Survives { differs, cut: bounded })
+}
+
+fn explore(rules: &Rules, scenario: &Scenario, checks: Checks, limits: &Limits) -> SearchResult {
+    let rules = *rules;
+    let protocol = Protocol::klog().with_own("mutant", move |own| *own = rules);
+    let system = Arc::new(System::new(protocol, scenario.bounds.clone()));
+    let found = search_with(&system, None, checks, limits, &Files::default());
+    found.expect("a search without files always starts")
+}
+
+/// What kills these rules in a scenario: safety first, then witnesses, then progress. An error
+/// means that a limit ended the search before anything was found.
+fn find_kill(rules: &Rules, scenario: &Scenario, limits: &Limits) -> Result<Option<Kill>, Bound> {
+    let found = explore(rules, scenario, Checks::Safety, limits);
+    if let Some(kill) = shortest_violation(&found, |goal| matches!(goal, Goal::Violate(_))) {
+        return Ok(Some(kill));
+    }
+    if let Some(panic) = found.figures.panic {
+        let message = panic.message.lines().next().unwrap_or_default().to_owned();
+        assert!(message != DIFFERS, "only a probe panics with this message");
+        return Ok(Some(Kill::Panicked(message, panic.path.len())));
+    }
+    if let Some(bound) = found.figures.bound {
+        return Err(bound);
+    }
+    let seen = |witness: &&Witness| found.path(Goal::Witness(**witness)).is_some();
+    if let Some(witness) = scenario.witnesses.iter().find(|witness| !seen(witness)) {
+        return Ok(Some(Kill::Unseen(*witness)));
+    }
+    let found = explore(rules, scenario, Checks::Progress, limits);
+    Ok(shortest_violation(&found, |goal| matches!(goal, Goal::Lose(_))))
+}
+
+/// The shortest counterexample among the selected goals.
+fn shortest_violation(found: &SearchResult, selected: impl Fn(Goal) -> bool) -> Option<Kill> {
+    let paths = found.paths.iter().filter(|path| selected(path.0));
+    let (goal, path) = paths.min_by_key(|path| path.1.len())?;
+    Some(Kill::Broken(*goal, path.len()))
+}

@@ -1,16 +1,11 @@
-//! What clients alone can see go wrong, by the names of Jepsen's Kafka workload.
+//! Client-visible anomalies, named as in Jepsen's Kafka workload.
 //!
-//! One judge ([`judge`]) looks at a [`history`] of clients, wherever it comes from: of a behaviour
-//! of the model ([`model`]), or of the real code ([`code`]), along a trace or by itself.
-//! [`consumers`] says who polls whom and when. What the classes are says docs/anomalies.md.
+//! [`clients`] records a history from the model or the implementation, and [`checker`] finds its
+//! anomalies without knowing where it came from. [`checker::Class`] defines them. [`faults`]
+//! searches for the anomalies that each fault can cause.
 
-pub mod broken;
-pub mod code;
-pub mod consumers;
-pub mod history;
-pub mod judge;
-#[cfg(feature = "mutants")]
-pub mod mistaken;
-pub mod model;
-pub mod shortest;
-pub mod traces;
+pub mod checker;
+pub mod clients;
+pub mod faults;
+
+pub use crate::deprecated::anomalies::*;

@@ -1,8 +1,7 @@
-//! The command line.
+//! The command line: dispatch, exit codes, and the options and output that commands share.
 
 mod accept;
 mod anomalies;
-mod common;
 mod core_set;
 mod corrupt;
 mod cover;
@@ -12,66 +11,68 @@ mod explore;
 mod kafka;
 #[cfg(feature = "mutants")]
 mod mutants;
+mod replay;
 mod results;
 mod simulate;
 
 use std::io::{self, Write};
+use std::num::NonZero;
 use std::path::{Path, PathBuf};
+use std::thread::available_parallelism;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use klog::disk::{FsDisk, MemDisk};
-use klog_conform::adapter::Storage;
+use klog_conform::adapter::Storage as _;
 use klog_conform::files;
-use klog_conform::nearest::nearest;
-use klog_conform::replay::{Doomed, Failure, Replayed, Why, replay};
+use klog_model::fault::Fault;
+use klog_model::scenario::{self, Scenario};
 use klog_trace::usage::say;
-use klog_trace::{Trace, check_header};
 use serde::Serialize;
 
-use common::print_document;
-
-/// Exit code of a wrong use or an unreadable trace.
+/// Exit code for a usage error or unreadable input.
 pub const USAGE: u8 = 2;
-/// Exit code when something is not what it is said to be.
+/// Exit code for an out-of-date generated file or a failed negative control.
 const UNEXPECTED: u8 = 16;
-/// Exit code when model and code differ, or clients see what they must not see.
+/// Exit code when the model and the implementation differ, or clients see an anomaly.
 const DIFFERS: u8 = 17;
+/// Exit code when a trace no longer replays as predicted.
+const NO_REPLAY: u8 = 18;
 /// Exit code when this program itself fails.
 pub const INTERNAL: u8 = 70;
-/// Exit codes, the one that wins first.
-const PRIORITY: [u8; 4] = [INTERNAL, 17, 18, USAGE];
 
 const EXAMPLES: &str = "\
 Examples:
-  conform replay                            every committed trace, on memory and on real files
-  conform replay traces/conform             a folder
-  conform replay x.jsonl --disk memory      one trace, on memory alone
-  conform replay --format json              one document for machines
-  conform edges                             every step of six scenarios, on the real code
-  conform edges --scenario unclean          the same of this one
-  conform edges --all                       the same of the standard suite; takes a while
-  conform crash-points                      brokers die at every write and flush of the traces
-  conform cover --scenario lag              the same along as few steps as can be
-  conform core --check                      whether the core set shows every class of step
-  conform corrupt                           who notices that a field of the core set is another
-  conform simulate --seed 7 --out run       the real cluster runs by itself
-  conform accept run                        does the model allow what it did?
-  conform anomalies                         what clients see go wrong along the traces
-  conform anomalies --broken                the same of each rule that can be broken
-  conform explore                           the Explorer, with the real code on one side
-  conform kafka lose X1                     stock Kafka brokers lose an acknowledged record
-  conform results --check                   whether docs/results.md says what these commands print
+  conform replay                        replay every committed trace, in memory and on files
+  conform replay traces/conform         replay a folder of traces
+  conform replay x.jsonl --disk memory  replay one trace, in memory only
+  conform replay --format json          print the results as JSON
+  conform edges                         compare every transition of six scenarios
+  conform edges --scenario unclean      ... of one scenario
+  conform edges --all                   ... of the standard suite (slow)
+  conform crash-points                  crash brokers at every write and flush, check recovery
+  conform cover --scenario lag          cover every transition in the fewest steps
+  conform core --check                  check that the core set is up to date
+  conform corrupt                       check that altered traces are rejected
+  conform simulate --seed 7 --out run   run the cluster on a random schedule, write its logs
+  conform accept run                    validate those logs against the model
+  conform anomalies                     list the anomalies that clients see in each trace
+  conform anomalies --broken            ... that each fault can cause
+  conform explore                       compare model and implementation in the browser
+  conform kafka lose X1                 make stock Kafka brokers lose an acknowledged record
+  conform results --check               check that the figures in docs/results.md are current
+  conform mutants                       test mutants (needs a build with --features mutants)
 
 Exit codes:
-  0   every trace showed what it had to show, every edge agrees
-  2   wrong use, or a trace that cannot be read
-  16  the core set is not what it should be, or a change of it is accepted without a known reason
-  17  model and code differ, or clients of the real code see an anomaly
-  18  a trace no longer replays: a step is not enabled, or a predicted difference is missing
-  70  this program failed
+  0   every check passed
+  2   usage error or unreadable input
+  16  the core set or a figure is out of date, or an altered trace passes for no known reason
+  17  the model and the implementation differ, or clients of the implementation see an anomaly
+  18  a trace no longer replays (a step is not enabled, or a predicted divergence is missing),
+      or a mutant has an unexpected result
+  70  internal error
 ";
 
-/// Drives the real code by what the model says, and compares everything.
+/// Checks that the implementation (klog) conforms to the model.
 #[derive(Debug, Parser)]
 #[command(name = "conform", version, before_help = EXAMPLES, arg_required_else_help = true)]
 pub struct Args {
@@ -81,63 +82,70 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Replay traces on the real code.
+    /// Replay traces on the implementation, comparing its state after every step.
     #[command(before_help = EXAMPLES)]
-    Replay(Replay),
-    /// Take every step of a scenario's graph on the real code.
+    Replay(replay::Args),
+    /// Compare the model and the implementation on every transition of a scenario.
     #[command(before_help = EXAMPLES)]
-    Edges(edges::Edges),
-    /// Let brokers die at every write and flush, and look at what a recovery makes of it.
+    Edges(edges::Args),
+    /// Crash brokers at every write and flush of the traces, and check each recovery.
     #[command(before_help = EXAMPLES)]
-    CrashPoints(crash_points::CrashPoints),
-    /// Take every step of a scenario's graph along few traces.
+    CrashPoints(crash_points::Args),
+    /// Cover every transition of a scenario in the fewest steps, and replay those traces.
     #[command(before_help = EXAMPLES)]
     Cover(cover::Args),
-    /// Write the few traces that show every class of step.
+    /// Generate the core set: a few traces that cover every class of step.
     #[command(before_help = EXAMPLES)]
     Core(core_set::Args),
-    /// Change every field of traces, and see who notices.
+    /// Alter every field of the traces in turn, and check that the change is detected.
     #[command(before_help = EXAMPLES)]
     Corrupt(corrupt::Args),
-    /// Make known mistakes in the real code, and see what notices them.
+    /// Switch on mutants of the implementation, and report which checks kill them.
     #[cfg(feature = "mutants")]
     #[command(before_help = EXAMPLES)]
-    Mutants(mutants::Mutants),
-    /// Let the real cluster run by itself; each process writes a log.
+    Mutants(mutants::Args),
+    /// Run the implementation on a seeded random schedule, with one log per process.
     #[command(before_help = EXAMPLES)]
-    Simulate(simulate::Simulate),
-    /// Step through a scenario in the browser, with the real code on one side.
+    Simulate(simulate::Args),
+    /// Step through a scenario in the browser, comparing the model with the implementation.
     Explore(explore::Explore),
-    /// Ask the model whether it allows what such logs tell.
+    /// Validate process logs against the model.
     #[command(before_help = EXAMPLES)]
-    Accept(accept::Accept),
-    /// Look at what clients see go wrong, by the names of Jepsen's Kafka workload.
+    Accept(accept::Args),
+    /// Find client-visible anomalies, named as in Jepsen's Kafka workload.
     #[command(before_help = EXAMPLES)]
-    Anomalies(anomalies::Anomalies),
-    /// Ask Apache Kafka itself: lose a record on its brokers, replay traces on its classes.
+    Anomalies(anomalies::Args),
+    /// Test Apache Kafka: reproduce data loss on its brokers, replay traces on its classes.
     Kafka(kafka::Args),
-    /// Measure all of this anew, and write it to the results page.
-    #[command(before_help = EXAMPLES)]
-    Results(results::Results),
+    /// Measure the figures that the results page has marks for, and update them.
+    Results(results::Args),
 }
 
-#[derive(Debug, clap::Args)]
-struct Replay {
-    /// Trace files, or folders of them; without any, every committed trace.
-    traces: Vec<PathBuf>,
-    /// Where the logs lie; without it, both.
-    #[arg(long)]
-    disk: Option<DiskKind>,
-    /// How the results are printed.
-    #[arg(long, default_value = "human")]
-    format: Format,
+/// Runs the command and returns the exit code.
+pub fn run(args: &Args) -> u8 {
+    match &args.command {
+        Command::Replay(args) => replay::run(args),
+        Command::Edges(args) => edges::run(args),
+        Command::CrashPoints(args) => crash_points::run(args),
+        Command::Cover(args) => cover::run(args),
+        Command::Core(args) => core_set::run(args),
+        Command::Corrupt(args) => corrupt::run(args),
+        #[cfg(feature = "mutants")]
+        Command::Mutants(args) => mutants::run(args),
+        Command::Simulate(args) => simulate::run(args),
+        Command::Explore(args) => explore::run(args),
+        Command::Accept(args) => accept::run(args),
+        Command::Anomalies(args) => anomalies::run(args),
+        Command::Kafka(args) => kafka::run(args),
+        Command::Results(args) => results::run(args),
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum DiskKind {
-    /// Memory that loses what was not flushed.
+    /// A simulated disk that loses unflushed writes.
     Memory,
-    /// Files in a temporary directory, really flushed.
+    /// Real files in a temporary directory, with real flushes.
     Files,
 }
 
@@ -151,80 +159,32 @@ impl DiskKind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Format {
-    /// A line per trace.
+enum Format {
+    /// Plain text.
     Human,
-    /// One document.
+    /// One JSON document.
     Json,
 }
 
-/// One replay, as it is printed.
-#[derive(Debug, Serialize)]
-struct Outcome {
-    trace: String,
-    disk: &'static str,
-    /// Steps taken on the real code.
-    steps: usize,
-    result: &'static str,
-    /// The step at which the code parted from the trace, as predicted.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    parted: Option<usize>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    failure: Option<Told>,
-    exit: u8,
-    /// The whole report, for a reader.
-    #[serde(skip)]
-    report: String,
+#[derive(Debug, clap::Args)]
+struct Threads {
+    /// The number of worker threads [default: one per core].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256))]
+    threads: Option<u16>,
 }
 
-/// A failure, for machines.
-#[derive(Debug, Serialize)]
-struct Told {
-    step: usize,
-    line: usize,
-    what: String,
-    differences: Vec<Row>,
-}
-
-#[derive(Debug, Serialize)]
-struct Row {
-    node: u8,
-    field: String,
-    trace: String,
-    code: String,
-}
-
-#[derive(Debug, Serialize)]
-struct Document {
-    schema: &'static str,
-    replays: Vec<Outcome>,
-    steps: usize,
-    failed: usize,
-    exit: u8,
-}
-
-/// Runs the command and returns the exit code.
-pub fn run(args: &Args) -> u8 {
-    match &args.command {
-        Command::Replay(wanted) => replay_traces(wanted),
-        Command::Edges(wanted) => edges::run(wanted),
-        Command::CrashPoints(wanted) => crash_points::run(wanted),
-        Command::Cover(wanted) => cover::run(wanted),
-        Command::Core(wanted) => core_set::run(wanted),
-        Command::Corrupt(wanted) => corrupt::run(wanted),
-        #[cfg(feature = "mutants")]
-        Command::Mutants(wanted) => mutants::run(wanted),
-        Command::Simulate(wanted) => simulate::run(wanted),
-        Command::Explore(wanted) => explore::run(wanted),
-        Command::Accept(wanted) => accept::run(wanted),
-        Command::Anomalies(wanted) => anomalies::run(wanted),
-        Command::Kafka(wanted) => kafka::run(wanted),
-        Command::Results(wanted) => results::run(wanted),
+impl Threads {
+    fn count(&self) -> usize {
+        self.threads.map_or_else(cores, usize::from)
     }
 }
 
-/// The traces asked for; every committed one, if none is named.
-fn find(named: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
+fn cores() -> usize {
+    available_parallelism().map_or(1, NonZero::get)
+}
+
+/// The traces at these paths, or every committed trace if there are none.
+fn find_traces(named: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     if !named.is_empty() {
         return files::find(named);
     }
@@ -233,158 +193,65 @@ fn find(named: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     committed_from(&here)
 }
 
-fn replay_traces(wanted: &Replay) -> u8 {
-    let found = match find(&wanted.traces) {
-        Ok(found) => found,
-        Err(what) => return complain(&what),
-    };
-    let mut outcomes = Vec::new();
-    for path in found {
-        let shown = path.display().to_string();
-        match files::read(&path) {
-            Ok(trace) => {
-                let from = outcomes.len();
-                outcomes.extend(replay_all(&shown, &trace, wanted.disk));
-                // A difference says more than a header that is not true.
-                if outcomes[from..].iter().all(|o| o.exit == 0)
-                    && let Err(what) = check_header(&trace)
-                {
-                    outcomes.truncate(from);
-                    outcomes.push(unreadable(shown.clone(), format!("{shown}: {what}")));
-                }
-            }
-            Err(report) => outcomes.push(unreadable(shown, report)),
-        }
-    }
-    let exit = exit_of(&outcomes);
-    // Reports first: they are the result, and standard output may be closed already.
-    for outcome in outcomes.iter().filter(|outcome| !outcome.report.is_empty()) {
-        say(outcome.report.trim_end());
-    }
-    printed(print(outcomes, wanted.format, exit), exit)
+/// The committed traces, relative to `here` where possible.
+fn committed_from(here: &Path) -> Result<Vec<PathBuf>, String> {
+    let shorten = |path: PathBuf| path.strip_prefix(here).map_or(path.clone(), Path::to_owned);
+    Ok(files::committed(here)?.into_iter().map(shorten).collect())
 }
 
-/// The exit code after the results were printed.
-fn printed(result: io::Result<()>, exit: u8) -> u8 {
+/// Between them: leadership moving away and back, lag among three brokers, ELR with a power loss,
+/// unclean elections, a changing minimum ISR, and clock jumps.
+const DEFAULT_SCENARIOS: [&str; 6] =
+    ["fast-failover", "three-lag", "last-replica", "unclean", "min-isr", "clock-jump"];
+
+/// The named scenarios, or [`DEFAULT_SCENARIOS`] if there are no names.
+fn scenarios(names: &[String]) -> Result<Vec<Scenario>, String> {
+    let defaults = DEFAULT_SCENARIOS.map(str::to_owned);
+    let names = if names.is_empty() { &defaults } else { names };
+    names.iter().map(|name| scenario(name)).collect()
+}
+
+fn scenario(name: &str) -> Result<Scenario, String> {
+    let unknown =
+        || format!("there is no scenario `{name}`; `check list scenarios` names all of them");
+    scenario::by_name(name).ok_or_else(unknown)
+}
+
+fn faults(names: &[String]) -> Result<Vec<Fault>, String> {
+    let unknown = |name: &String| {
+        format!("there is no fault `{name}`; `check list faults` names all of them")
+    };
+    names.iter().map(|name| Fault::by_name(name).ok_or_else(|| unknown(name))).collect()
+}
+
+/// Prints one line of JSON on standard output.
+fn print_document(document: &impl Serialize) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    serde_json::to_writer(&mut out, document)?;
+    writeln!(out)?;
+    out.flush()
+}
+
+fn print_text(text: &str) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    out.write_all(text.as_bytes())?;
+    out.flush()
+}
+
+/// The final exit code, given the result of writing to standard output.
+fn exit_after_output(result: io::Result<()>, exit: u8) -> u8 {
     match result {
-        // Whoever reads no further wants no more.
+        // A closed pipe is not an error: the reader has had enough.
         Err(e) if e.kind() != io::ErrorKind::BrokenPipe => {
-            say(&format!("standard output: {e}; give room to write to"));
+            say(&format!("standard output: {e}; free some space or redirect it"));
             INTERNAL
         }
         _ => exit,
     }
 }
 
-fn exit_of(outcomes: &[Outcome]) -> u8 {
-    let wins = |code: &u8| outcomes.iter().any(|o| o.exit == *code);
-    PRIORITY.into_iter().find(wins).unwrap_or(0)
-}
-
-/// The committed traces, by their short names where they lie below `here`.
-fn committed_from(here: &Path) -> Result<Vec<PathBuf>, String> {
-    let shorten = |path: PathBuf| path.strip_prefix(here).map_or(path.clone(), Path::to_owned);
-    Ok(files::committed(here)?.into_iter().map(shorten).collect())
-}
-
+/// Prints an error and returns [`USAGE`].
 fn complain(what: &str) -> u8 {
     say(what);
     USAGE
-}
-
-fn replay_all(path: &str, trace: &Trace, only: Option<DiskKind>) -> Vec<Outcome> {
-    let mut outcomes = Vec::new();
-    if only != Some(DiskKind::Files) {
-        outcomes.push(replay_one::<MemDisk>(path, trace));
-    }
-    if only != Some(DiskKind::Memory) {
-        outcomes.push(replay_one::<FsDisk>(path, trace));
-    }
-    outcomes
-}
-
-fn replay_one<D: Storage>(path: &str, trace: &Trace) -> Outcome {
-    let outcome = Outcome {
-        trace: path.to_owned(),
-        disk: D::NAME,
-        steps: 0,
-        result: "agrees",
-        parted: None,
-        failure: None,
-        exit: 0,
-        report: String::new(),
-    };
-    match replay::<D>(trace, Doomed::Once) {
-        Ok(Replayed { steps, parted, .. }) => Outcome {
-            steps,
-            result: if parted.is_some() { "parts as predicted" } else { "agrees" },
-            parted,
-            ..outcome
-        },
-        Err(failure) => Outcome {
-            steps: failure.step,
-            result: failure.result(),
-            exit: failure.exit_code(),
-            report: failure.report(path, D::NAME) + &instead(trace, &failure),
-            failure: Some(told(&failure)),
-            ..outcome
-        },
-    }
-}
-
-/// A line of what the model could have done where the code does something else.
-fn instead(trace: &Trace, failure: &Failure) -> String {
-    let differs = matches!(failure.why, Why::Differs(_));
-    let nearest = differs.then(|| nearest(trace, failure.step)).flatten();
-    nearest.map_or_else(String::new, |nearest| format!("  {nearest}\n"))
-}
-
-fn told(failure: &Failure) -> Told {
-    let differences = match &failure.why {
-        Why::Differs(mismatch) => &mismatch.differences[..],
-        _ => &[],
-    };
-    let row = |d: &klog_conform::replay::NodeDifference| Row {
-        node: d.node,
-        field: d.difference.field.clone(),
-        trace: d.difference.left.clone(),
-        code: d.difference.right.clone(),
-    };
-    Told {
-        step: failure.step,
-        line: failure.line,
-        what: failure.headline(),
-        differences: differences.iter().map(row).collect(),
-    }
-}
-
-fn unreadable(trace: String, report: String) -> Outcome {
-    Outcome {
-        trace,
-        disk: "none",
-        steps: 0,
-        result: "unreadable",
-        parted: None,
-        failure: Some(Told { step: 0, line: 0, what: report.clone(), differences: Vec::new() }),
-        exit: USAGE,
-        report: report + "\n",
-    }
-}
-
-/// Prints the results on standard output.
-fn print(replays: Vec<Outcome>, format: Format, exit: u8) -> io::Result<()> {
-    let failed = replays.iter().filter(|o| o.exit != 0).count();
-    let steps = replays.iter().map(|o| o.steps).sum();
-    if format == Format::Json {
-        let schema = "klog-conform/1";
-        return print_document(&Document { schema, replays, steps, failed, exit });
-    }
-    let mut out = io::stdout().lock();
-    for Outcome { trace, disk, steps, result, parted, .. } in &replays {
-        let at = parted.map_or(String::new(), |step| format!(" in step {step}"));
-        writeln!(out, "{trace}  {disk}  {steps} steps  {result}{at}")?;
-    }
-    let count = replays.len();
-    writeln!(out, "{count} replays, {steps} steps, {failed} failed")?;
-    out.flush()
 }

@@ -1,16 +1,12 @@
-//! Apache Kafka as a witness of what the model says about it.
+//! Checks the model's protocol `kafka-4.x` against Apache Kafka itself.
 //!
-//! [`java`] builds the project in `tests/conform/java/`. A [`witness`] takes the steps of a trace on
-//! Kafka's own classes, and is never told what to expect. [`compare`] finds where that is not what
-//! the trace says, and [`verdict`] why: a fault of the rung `kafka-4.x`, one of the [`limits`], or
-//! nobody knows. [`walks`] makes traces of that rung, and [`findings`] judges Kafka's state along
-//! them and names the cause, among the [`gaps`] or beyond.
+//! The [`driver`] executes the steps of a trace on Kafka's own classes, which are never told what
+//! to expect. [`replay`] compares the result with the trace and attributes a difference to a fault
+//! or to one of the known [`limits`]. [`traces`] generates traces of `kafka-4.x`, and [`findings`]
+//! evaluates the properties on Kafka's states along them.
 
-pub mod compare;
+pub mod driver;
 pub mod findings;
-pub mod gaps;
-pub mod java;
 pub mod limits;
-pub mod verdict;
-pub mod walks;
-pub mod witness;
+pub mod replay;
+pub mod traces;

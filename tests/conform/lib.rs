@@ -1,39 +1,48 @@
-//! The only place where the two worlds meet.
+//! Conformance checking: the only crate that depends on both the model and the implementation.
 //!
-//! A trace is what the model says. [`adapter::Cluster`] drives the real brokers and the real
-//! controller through the same steps, on the frames that they send themselves, and
-//! [`replay`] compares everything that can be seen after every step. [`exempt`] lists each field of
-//! the real replica with what became of it in the comparison, so that nothing is left out by
-//! accident. [`lockstep`] does the same on every edge of a scenario's graph, [`cover`] along few
-//! steps. [`core_set`] finds traces that show every class of step, and [`corrupt`] changes them.
-//! [`explore`] shows the real code in the browser. [`own`] takes the brokers of somebody else in
-//! the place of the real ones. [`kafka`] takes the same steps to Apache Kafka.
+//! From the model to the implementation:
+//!
+//! - [`adapter::Cluster`] drives real brokers and a real controller through the model's steps,
+//!   using the frames they send themselves.
+//! - [`replay`] follows a trace and compares everything observable after each step. [`exempt`]
+//!   accounts for every field of the replica, so that none escapes the comparison by accident.
+//! - [`lockstep`] does the same on every edge of a state graph, [`cover`] in the fewest steps.
+//! - [`core_set`] finds traces that cover every class of step; [`corrupt`] checks that altered
+//!   traces are rejected.
+//! - [`explore`] shows the implementation in the browser.
+//! - [`own`] runs a third-party broker instead of `klog`; [`kafka`] runs Apache Kafka.
+//!
+//! From the implementation to the model, [`log_validation`] checks that the model allows what a
+//! simulated cluster did. [`anomalies`] checks the client histories of both.
 
 #[cfg(all(feature = "mutants", not(debug_assertions)))]
-compile_error!("the feature `mutants` makes mistakes on purpose: build it without --release");
+compile_error!("the feature `mutants` compiles in deliberate bugs: build it without --release");
 
-// The real code with known mistakes in the place of the real code.
+// Replaces the implementation with a copy whose mutants can be switched on at run time.
 #[cfg(feature = "mutants")]
 extern crate klog_mutated as klog;
 
 pub mod adapter;
 pub mod anomalies;
-pub mod back;
-pub mod chance;
 pub mod class;
 pub mod core_set;
 pub mod corrupt;
 pub mod cover;
 pub mod crash_points;
+mod deprecated;
 pub mod exempt;
 pub mod explore;
 pub mod files;
 pub mod graph;
 pub mod kafka;
 pub mod lockstep;
+pub mod log_validation;
 #[cfg(feature = "mutants")]
 pub mod mutants;
 pub mod nearest;
 pub mod own;
 pub mod replay;
+pub mod rng;
 pub mod script;
+
+pub use deprecated::root::*;

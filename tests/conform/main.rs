@@ -1,4 +1,4 @@
-//! `conform`: the real code against what the model says.
+//! `conform`: checks the implementation against the model.
 
 #[cfg(feature = "mutants")]
 extern crate klog_mutated as klog;
@@ -12,11 +12,11 @@ use clap::{CommandFactory, Parser};
 use klog_trace::usage::{one_line, say};
 use mimalloc::MiMalloc;
 
-/// A replay makes and drops many small lists.
+/// A replay allocates and frees many small vectors.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// Nothing was asked for at all: the help is the answer.
+/// No arguments at all, in which case the full help is printed.
 const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
 
 fn main() -> ExitCode {
@@ -24,15 +24,15 @@ fn main() -> ExitCode {
         Ok(args) => args,
         Err(error) if error.use_stderr() && error.kind() != NO_COMMAND => {
             let is_command = |word: &String| cli::Args::command().find_subcommand(word).is_some();
-            let asked = std::env::args().nth(1).filter(is_command);
-            say(&one_line("conform", asked.as_deref(), &error.to_string()));
+            let command = std::env::args().nth(1).filter(is_command);
+            say(&one_line("conform", command.as_deref(), &error.to_string()));
             return ExitCode::from(cli::USAGE);
         }
-        // The help or the version was asked for, or is all there is to say.
+        // Prints the help or the version.
         Err(error) => error.exit(),
     };
-    // A panic is an invariant of the real code or of this program that does not hold; the message
-    // is on stderr already.
+    // A panic is a broken invariant of the implementation or of this program. Its message is
+    // already on stderr.
     let code = std::panic::catch_unwind(|| cli::run(&args)).unwrap_or(cli::INTERNAL);
     ExitCode::from(code)
 }

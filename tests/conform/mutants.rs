@@ -1,54 +1,82 @@
-//! Mutants of the real code: known mistakes, and what notices them.
+//! Mutation testing of the implementation: would the conformance checks find a bug?
 //!
-//! Each fault of the model that the real code can have was written into it a second time, from its
-//! sentence (`impl/mutated/build/table.rs`). With one of them made, [`judge`] asks which of the
-//! ways of comparing model and code notices it, and [`bugs`] whether the code now does what a trace
-//! of the broken model says, down to the lost record.
+//! Each fault of the model that the implementation can have is written a second time, from its
+//! description, as a mutant in `impl/mutated`. [`kill`] finds which checks kill each mutant.
+//! [`bugs`] checks that a mutant reproduces the faulty model's trace, down to the lost record.
+//! [`reasons`] lists the exceptions. [`syntax`] tests generated mutants instead.
 
 pub mod bugs;
-pub mod judge;
-pub mod means;
-pub mod page;
-pub(crate) mod quiet;
+pub mod kill;
 pub mod reasons;
-mod states;
+pub mod report;
 pub mod syntax;
+
+pub use crate::deprecated::mutants::*;
+
+use std::cell::RefCell;
+use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 
 use klog::mutant::{self, NAMES, UNWATCHED};
 use klog_model::fault::Fault;
 
-/// The faults of the model that are written into the real code, in the model's order.
+/// The faults that have a mutant, in the model's order.
 pub fn mutants() -> impl Iterator<Item = Fault> {
     Fault::ALL.iter().copied().filter(|fault| NAMES.contains(&fault.info().name))
 }
 
-/// The mistakes of these faults by their names, without the checks by which the code would stop at
-/// them. An error is one line and names one that has no place there.
-pub fn mistakes(faults: &[Fault]) -> Result<Vec<&'static str>, String> {
-    let mistake = |fault: &Fault| {
+/// The switches that turn on the mutants of these faults and turn off the implementation's own
+/// assertions. Fails in one line if a fault has no mutant.
+pub fn switches(faults: &[Fault]) -> Result<Vec<&'static str>, String> {
+    let switch = |fault: &Fault| {
         let name = fault.info().name;
-        let has_place = NAMES.contains(&name).then_some(name);
-        has_place.ok_or_else(|| format!("`{name}` has no place in the real code; leave it out"))
+        let known = NAMES.contains(&name).then_some(name);
+        known.ok_or_else(|| format!("`{name}` has no mutant in the implementation; leave it out"))
     };
-    faults.iter().map(mistake).chain([Ok(UNWATCHED)]).collect()
+    faults.iter().map(switch).chain([Ok(UNWATCHED)]).collect()
 }
 
-/// Makes these [`mistakes`] from now on.
-pub fn make(faults: &[Fault]) -> Result<(), String> {
-    mutant::make(&mistakes(faults)?);
+/// Turns on these faults' [`switches`], and no others, for the whole process.
+pub fn activate(faults: &[Fault]) -> Result<(), String> {
+    mutant::make(&switches(faults)?);
     Ok(())
 }
 
-/// What is wrong with the lists: a mutant that is no fault, a fault that is neither a mutant nor
-/// without a place. One line each.
-pub fn gaps() -> Vec<String> {
-    let placeless = |name: &str| reasons::NO_PLACE.iter().any(|row| row.0 == name);
-    let strange = NAMES.iter().filter(|name| **name != UNWATCHED && Fault::by_name(name).is_none());
-    let strange = strange.map(|name| format!("{name} is no fault of the model"));
+/// One line for each mutant without a fault, and for each fault that does not have exactly one of a
+/// mutant and an entry in [`reasons::NO_MUTANT`].
+pub fn inconsistencies() -> Vec<String> {
+    let has_reason = |name: &str| reasons::NO_MUTANT.iter().any(|row| row.0 == name);
+    let unknown = NAMES.iter().filter(|name| **name != UNWATCHED && Fault::by_name(name).is_none());
+    let unknown = unknown.map(|name| format!("{name} is not a fault of the model"));
     let faults = Fault::ALL.iter().map(|fault| fault.info().name);
-    let torn = faults.filter(|name| placeless(name) == NAMES.contains(name));
-    let torn = torn.map(|name| {
-        format!("{name} must either be a mutant of the code or have a reason why it is none")
+    let unaccounted = faults.filter(|name| has_reason(name) == NAMES.contains(name));
+    let unaccounted = unaccounted.map(|name| {
+        format!("{name} needs either a mutant in impl/mutated or a reason in NO_MUTANT, not both")
     });
-    strange.chain(torn).collect()
+    unknown.chain(unaccounted).collect()
+}
+
+thread_local! {
+    /// The message of the last panic on this thread.
+    static PANIC_MESSAGE: RefCell<String> = const { RefCell::new(String::new()) };
+}
+
+/// Runs `run` with panic messages captured for [`catch_panic`] instead of printed.
+fn silence_panics<T>(run: impl FnOnce() -> T) -> T {
+    let before = take_hook();
+    set_hook(Box::new(|info| {
+        let payload = info.payload();
+        let text = payload.downcast_ref::<&str>().copied();
+        let text = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
+        let first = text.and_then(|text| text.lines().next()).unwrap_or("panic");
+        let (_, message) = first.split_once("` failed: ").unwrap_or(("", first));
+        PANIC_MESSAGE.set(message.to_owned());
+    }));
+    let result = run();
+    set_hook(before);
+    result
+}
+
+/// The result of `run`, or its panic message.
+fn catch_panic<T>(run: impl FnOnce() -> T) -> Result<T, String> {
+    catch_unwind(AssertUnwindSafe(run)).map_err(|_| PANIC_MESSAGE.take())
 }

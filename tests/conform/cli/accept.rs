@@ -1,34 +1,30 @@
-//! `conform accept`: does the model allow what the logs of real processes tell?
+//! `conform accept`: validates process logs against the model.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 
-use klog_conform::back::accept::{Judge, Verdict};
-use klog_conform::back::clock::Work;
-use klog_conform::back::corrupt::{Change, Controls, UNEXPLAINED, control};
-use klog_conform::back::join::{Log, Run};
-use klog_conform::back::many::REMEMBERED;
+use klog_conform::log_validation::batch::{CpuTimer, MAX_CACHED_STATES};
+use klog_conform::log_validation::corrupt::{Change, Controls, UNEXPLAINED, control};
+use klog_conform::log_validation::logs::{Log, Run};
+use klog_conform::log_validation::validator::{Validator, Verdict};
 use klog_model::protocol::Protocol;
 use klog_model::system::System;
 use klog_trace::usage::say;
 use serde::Serialize;
 
-use super::common::print_document;
-use super::{DIFFERS, Format, USAGE, printed};
+use super::{DIFFERS, Format, USAGE, exit_after_output, print_document};
 
-/// What is asked for.
 #[derive(Debug, clap::Args)]
-pub struct Accept {
-    /// The logs of one run, or folders: of the logs of one run, or of such folders.
+pub struct Args {
+    /// The log files of one run, a folder with them, or a folder of such folders.
     #[arg(required = true)]
     logs: Vec<PathBuf>,
-    /// Change one thing in the logs of each run, in every way there is, and say how many of these
-    /// runs are refused.
+    /// Also apply every possible single change to the logs, and count how many are rejected.
     #[arg(long)]
     controls: bool,
-    /// How the results are printed.
+    /// The output format.
     #[arg(long, default_value = "human")]
     format: Format,
 }
@@ -38,51 +34,79 @@ struct Document {
     schema: &'static str,
     runs: usize,
     allowed: usize,
-    refused: Vec<Told>,
+    refused: Vec<RunFailure>,
     events: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
-    controls: Option<Count>,
-    /// Events read, joined and judged in a second of work.
+    controls: Option<ControlTotals>,
+    /// Events parsed and validated per second of CPU time.
     events_per_second: u64,
-    /// How long it worked.
+    /// CPU time.
     seconds: f64,
     exit: u8,
 }
 
-/// What became of runs with one thing changed.
+/// The totals of `--controls`.
 #[derive(Debug, Default, Serialize)]
-struct Count {
+struct ControlTotals {
     changes: usize,
-    /// Refused by the reader, and by the model.
+    /// Rejected by the parser; `refused` counts those rejected by the model.
     unreadable: usize,
     refused: usize,
-    /// Allowed, by the reason.
+    /// Accepted changes, by reason.
     allowed: BTreeMap<&'static str, usize>,
-    /// Allowed for no reason that is known.
     unexplained: Vec<Change>,
 }
 
 #[derive(Debug, Serialize)]
-struct Told {
+struct RunFailure {
     run: String,
     what: String,
 }
 
+pub fn run(args: &Args) -> u8 {
+    let controls = args.controls.then(ControlTotals::default);
+    let schema = "klog-conform-accept/1";
+    let mut document = Document { schema, controls, ..Document::default() };
+    let runs = match find_runs(&args.logs) {
+        Ok(runs) => runs,
+        Err(what) => return super::complain(&what),
+    };
+    let timer = CpuTimer::start();
+    // Runs with the same bounds share a validator and its cache.
+    let mut groups: Vec<(String, Vec<&Vec<PathBuf>>)> = Vec::new();
+    for files in &runs {
+        let bounds = first_bounds(files);
+        match groups.iter_mut().find(|group| group.0 == bounds) {
+            Some(group) => group.1.push(files),
+            None => groups.push((bounds, vec![files])),
+        }
+    }
+    for (_, group) in groups {
+        validate_all(&mut document, &group);
+    }
+    document.seconds = timer.elapsed().as_secs_f64();
+    #[expect(clippy::cast_precision_loss, reason = "only for display")]
+    let rate = document.events as f64 / document.seconds.max(1e-9);
+    document.events_per_second = rate as u64;
+    let exit = document.exit;
+    exit_after_output(print(&document, args.format), exit)
+}
+
 /// The files of each run.
-fn runs(paths: &[PathBuf]) -> Result<Vec<Vec<PathBuf>>, String> {
+fn find_runs(paths: &[PathBuf]) -> Result<Vec<Vec<PathBuf>>, String> {
     let (mut files, mut runs) = (Vec::new(), Vec::new());
     for path in paths {
         if !path.is_dir() {
             files.push(path.clone());
             continue;
         }
-        let inside = inside(path)?;
-        let (folders, logs): (Vec<_>, Vec<_>) = inside.into_iter().partition(|p| p.is_dir());
+        let entries = entries(path)?;
+        let (folders, logs): (Vec<_>, Vec<_>) = entries.into_iter().partition(|p| p.is_dir());
         if !logs.is_empty() {
             runs.push(logs);
         }
         for folder in folders {
-            runs.push(inside_one(&folder)?);
+            runs.push(logs_in(&folder)?);
         }
     }
     if !files.is_empty() {
@@ -91,8 +115,8 @@ fn runs(paths: &[PathBuf]) -> Result<Vec<Vec<PathBuf>>, String> {
     Ok(runs)
 }
 
-/// The folders and logs in a folder, by name. There is at least one.
-fn inside(folder: &Path) -> Result<Vec<PathBuf>, String> {
+/// The subfolders and logs in a folder, sorted. Fails if there are none.
+fn entries(folder: &Path) -> Result<Vec<PathBuf>, String> {
     let unreadable = |e| format!("{}: {e}; name a folder that can be read", folder.display());
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).map_err(unreadable)? {
@@ -104,16 +128,16 @@ fn inside(folder: &Path) -> Result<Vec<PathBuf>, String> {
     found.sort();
     if found.is_empty() {
         let shown = folder.display();
-        return Err(format!("{shown}: no logs (*.jsonl); make some with `conform simulate`"));
+        return Err(format!("{shown}: no logs (*.jsonl); generate some with `conform simulate`"));
     }
     Ok(found)
 }
 
-fn inside_one(folder: &Path) -> Result<Vec<PathBuf>, String> {
-    let mut logs = inside(folder)?;
+fn logs_in(folder: &Path) -> Result<Vec<PathBuf>, String> {
+    let mut logs = entries(folder)?;
     logs.retain(|path| !path.is_dir());
     if logs.is_empty() {
-        return Err(format!("{}: too many folders in each other; name one", folder.display()));
+        return Err(format!("{}: folders are nested too deeply; name a run", folder.display()));
     }
     Ok(logs)
 }
@@ -132,36 +156,6 @@ fn read(files: &[PathBuf]) -> Result<Run, String> {
     Run::join(logs.collect::<Result<_, _>>()?)
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(wanted: &Accept) -> u8 {
-    let controls = wanted.controls.then(Count::default);
-    let schema = "klog-conform-accept/1";
-    let mut document = Document { schema, controls, ..Document::default() };
-    let runs = match runs(&wanted.logs) {
-        Ok(runs) => runs,
-        Err(what) => return super::complain(&what),
-    };
-    let work = Work::begin();
-    // Runs with the same bounds share what is known of the model.
-    let mut alike: Vec<(String, Vec<&Vec<PathBuf>>)> = Vec::new();
-    for files in &runs {
-        let bounds = first_bounds(files);
-        match alike.iter_mut().find(|group| group.0 == bounds) {
-            Some(group) => group.1.push(files),
-            None => alike.push((bounds, vec![files])),
-        }
-    }
-    for (_, group) in alike {
-        judge_all(&mut document, &group);
-    }
-    document.seconds = work.done().as_secs_f64();
-    #[expect(clippy::cast_precision_loss, reason = "a rate for people")]
-    let rate = document.events as f64 / document.seconds.max(1e-9);
-    document.events_per_second = rate as u64;
-    let exit = document.exit;
-    printed(print(&document, wanted.format), exit)
-}
-
 /// The bounds in the first log of a run, as they are written there.
 fn first_bounds(files: &[PathBuf]) -> String {
     let line = files.first().and_then(|path| {
@@ -173,40 +167,45 @@ fn first_bounds(files: &[PathBuf]) -> String {
     line.split_once("\"bounds\":").map_or_else(String::new, |(_, bounds)| bounds.to_owned())
 }
 
-/// Judges runs, as long as they have the same bounds with what is known from those before.
-fn judge_all(document: &mut Document, group: &[&Vec<PathBuf>]) {
+/// Validates a group of runs, reusing a validator until the bounds change or its cache is full.
+fn validate_all(document: &mut Document, group: &[&Vec<PathBuf>]) {
     let mut rest = group.iter().map(|files| (*files, read(files))).peekable();
     while let Some((files, run)) = rest.next() {
         let run = match run {
             Ok(run) => run,
             Err(what) => {
-                refuse(document, files, what, USAGE);
+                report_unreadable(document, files, what);
                 continue;
             }
         };
         let system = System::new(Protocol::klog(), run.bounds().clone());
-        let mut judge = Judge::new(&system);
-        judge_one(document, &mut judge, files, &run);
-        let is_alike = |next: &(_, Result<Run, String>)| {
+        let mut validator = Validator::new(&system);
+        validate_one(document, &mut validator, files, &run);
+        let has_same_bounds = |next: &(_, Result<Run, String>)| {
             next.1.as_ref().is_ok_and(|run| *run.bounds() == system.bounds)
         };
-        while judge.remembers() < REMEMBERED
-            && let Some((files, Ok(run))) = rest.next_if(is_alike)
+        while validator.cached_states() < MAX_CACHED_STATES
+            && let Some((files, Ok(run))) = rest.next_if(has_same_bounds)
         {
-            judge_one(document, &mut judge, files, &run);
+            validate_one(document, &mut validator, files, &run);
         }
     }
 }
 
-fn judge_one(document: &mut Document, judge: &mut Judge<'_>, files: &[PathBuf], run: &Run) {
-    match judge.follow(run, &mut |_, _, _| {}) {
+fn validate_one(
+    document: &mut Document,
+    validator: &mut Validator<'_>,
+    files: &[PathBuf],
+    run: &Run,
+) {
+    match validator.validate(run, &mut |_, _, _| {}) {
         Verdict::Allowed { events, .. } => {
             document.runs += 1;
             document.allowed += 1;
             document.events += events;
             if let Some(count) = &mut document.controls {
                 let Controls { changes, unreadable, refused, allowed } =
-                    control(judge, &run.texts());
+                    control(validator, &run.texts());
                 count.changes += changes;
                 count.unreadable += unreadable;
                 count.refused += refused;
@@ -216,25 +215,25 @@ fn judge_one(document: &mut Document, judge: &mut Judge<'_>, files: &[PathBuf], 
                 }
             }
         }
-        Verdict::Refused(refusal) => {
-            document.events += refusal.allowed;
-            say(refusal.report(run).trim_end());
+        Verdict::Refused(rejection) => {
+            document.events += rejection.allowed;
+            say(rejection.report(run).trim_end());
             document.runs += 1;
             document.exit = DIFFERS;
-            let (run, what) = (run.log(0).header.run.clone(), refusal.headline(run));
-            document.refused.push(Told { run, what });
+            let (run, what) = (run.log(0).header.run.clone(), rejection.headline(run));
+            document.refused.push(RunFailure { run, what });
         }
-        Verdict::Unreadable(what) => refuse(document, files, what, USAGE),
+        Verdict::Unreadable(what) => report_unreadable(document, files, what),
     }
 }
 
-/// A run that could not be judged.
-fn refuse(document: &mut Document, files: &[PathBuf], what: String, exit: u8) {
+/// Records a run that could not be parsed.
+fn report_unreadable(document: &mut Document, files: &[PathBuf], what: String) {
     say(&what);
     document.runs += 1;
-    document.exit = document.exit.max(exit);
+    document.exit = document.exit.max(USAGE);
     let run = files.first().map_or_else(String::new, |file| file.display().to_string());
-    document.refused.push(Told { run, what });
+    document.refused.push(RunFailure { run, what });
 }
 
 fn print(document: &Document, format: Format) -> io::Result<()> {
@@ -245,14 +244,16 @@ fn print(document: &Document, format: Format) -> io::Result<()> {
     let Document { runs, allowed, events, seconds, events_per_second, .. } = document;
     writeln!(
         out,
-        "{runs} runs, {allowed} allowed, {events} events  \
+        "{runs} runs, {allowed} accepted, {events} events  \
          {seconds:.1} s, {events_per_second} events a second"
     )?;
-    if let Some(Count { changes, unreadable, refused, allowed, unexplained }) = &document.controls {
+    if let Some(ControlTotals { changes, unreadable, refused, allowed, unexplained }) =
+        &document.controls
+    {
         let found = unreadable + refused;
-        writeln!(out, "{changes} changes, {found} refused, {unreadable} of them by the reader")?;
+        writeln!(out, "{changes} changes, {found} rejected, {unreadable} of them by the parser")?;
         for (why, times) in allowed {
-            writeln!(out, "  {times} allowed: {why}")?;
+            writeln!(out, "  {times} accepted: {why}")?;
         }
         for change in unexplained {
             writeln!(out, "    {}", serde_json::to_string(change)?)?;

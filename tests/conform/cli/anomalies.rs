@@ -1,77 +1,74 @@
-//! `conform anomalies`: what clients see go wrong, in the model and on the real code.
+//! `conform anomalies`: finds client-visible anomalies in the model and the implementation.
 
 use std::fmt::Write as _;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::PathBuf;
 
-use klog_conform::anomalies::broken::{Broken, why_never};
-use klog_conform::anomalies::judge::{Anomaly, Class};
-use klog_conform::anomalies::traces::{Seen, Trouble, see};
+use klog_conform::anomalies::checker::{Anomaly, Class};
+use klog_conform::anomalies::clients::{TraceAnomalies, TraceError, check_trace};
+use klog_conform::anomalies::faults::{FaultSearch, why_never};
 use klog_conform::files;
 use klog_model::fault::Fault;
 use klog_trace::Trace;
 use klog_trace::usage::say;
 use serde_json::{Value, json};
 
-use super::common::print_document;
-use super::{DIFFERS, Format, USAGE, complain, edges, find, printed};
+use super::{
+    DIFFERS, Format, NO_REPLAY, USAGE, complain, exit_after_output, find_traces, print_document,
+    print_text,
+};
 
-/// Exit code of a trace with a step that is not possible.
-const NO_REPLAY: u8 = 18;
-
-/// What is asked for.
 #[derive(Debug, clap::Args)]
-pub struct Anomalies {
-    /// Trace files, or folders of them; without any, every committed trace.
+pub struct Args {
+    /// Trace files or folders [default: every committed trace].
     traces: Vec<PathBuf>,
-    /// Instead, for each rule that can be broken: what clients see then, and after how few steps.
+    /// Instead of checking traces, search for each fault's anomalies and the fewest steps to each.
     #[arg(long, conflicts_with = "traces")]
     broken: bool,
-    /// Of these rules alone, as `check list faults` prints them; may be given several times.
+    /// Search only this fault (see `check list faults`); repeatable.
     #[arg(long, value_name = "NAME", requires = "broken")]
     fault: Vec<String>,
-    /// In this scenario (`check list scenarios`), and not where the suite looks for each.
+    /// Search this scenario (see `check list scenarios`) [default: the suite's one for each fault].
     #[arg(long, value_name = "NAME", requires = "broken")]
     scenario: Option<String>,
-    /// How many states to look at for each, with what clients have seen by then.
+    /// The search limit per fault, in states (a model state plus a client history).
     #[arg(long, value_name = "N", requires = "broken", default_value_t = 400_000)]
     places: usize,
-    /// With the feature `mutants`: how often the code with the same mistake runs by itself.
+    /// Simulations of each fault's mutant; needs a build with `--features mutants`.
     #[arg(long, value_name = "N", requires = "broken", default_value_t = 200)]
     runs: u64,
-    /// How the results are printed.
+    /// The output format.
     #[arg(long, default_value = "human")]
     format: Format,
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(wanted: &Anomalies) -> u8 {
-    let done = if wanted.broken { of_rules(wanted) } else { of_traces(wanted) };
-    match done {
+pub fn run(args: &Args) -> u8 {
+    let result = if args.broken { search_faults(args) } else { check_traces(args) };
+    match result {
         Ok(exit) => exit,
         Err(what) => complain(&what),
     }
 }
 
-/// The names of these, or a dash.
+/// The class names, or a dash if there are none.
 fn names(anomalies: &[Anomaly]) -> String {
     let names: Vec<&str> = anomalies.iter().map(|anomaly| anomaly.class.name()).collect();
     if names.is_empty() { "-".to_owned() } else { names.join(", ") }
 }
 
-fn of_traces(wanted: &Anomalies) -> Result<u8, String> {
-    let (mut text, mut rows, mut exit, mut shown) = (String::new(), Vec::new(), 0, 0);
-    for path in find(&wanted.traces)? {
+fn check_traces(args: &Args) -> Result<u8, String> {
+    let (mut text, mut rows, mut exit, mut with_anomalies) = (String::new(), Vec::new(), 0, 0);
+    for path in find_traces(&args.traces)? {
         let trace = files::read(&path)?;
         let (path, steps) = (path.display(), trace.steps.len());
-        let Seen { model, code } = match see(&trace) {
+        let TraceAnomalies { model, code } = match check_trace(&trace) {
             Ok(seen) => seen,
-            Err(trouble) => {
-                say(&format!("{path}: {trouble}"));
-                exit = exit.max(match trouble {
-                    Trouble::UnknownRule(_) => USAGE,
-                    Trouble::NotPossible(_) => NO_REPLAY,
-                    Trouble::Differs(_) => DIFFERS,
+            Err(error) => {
+                say(&format!("{path}: {error}"));
+                exit = exit.max(match error {
+                    TraceError::UnknownRule(_) => USAGE,
+                    TraceError::NotPossible(_) => NO_REPLAY,
+                    TraceError::Differs(_) => DIFFERS,
                 });
                 continue;
             }
@@ -80,86 +77,87 @@ fn of_traces(wanted: &Anomalies) -> Result<u8, String> {
             say(&format!("{path}: {anomaly}"));
             exit = exit.max(DIFFERS);
         }
-        shown += usize::from(!model.is_empty());
+        with_anomalies += usize::from(!model.is_empty());
         let _ = writeln!(text, "{path}  {steps} steps  {}", names(&model));
         for anomaly in &model {
             let _ = writeln!(text, "    {anomaly}");
         }
-        let told = |of: &[Anomaly]| {
-            let told = of.iter().map(|a| (a.class.name().to_owned(), json!(a.to_string())));
-            Value::Object(told.collect())
+        let by_class = |of: &[Anomaly]| {
+            let by_class = of.iter().map(|a| (a.class.name().to_owned(), json!(a.to_string())));
+            Value::Object(by_class.collect())
         };
         let row = json!({
             "trace": path.to_string(), "faults": trace.header.faults, "steps": steps,
-            "model": told(&model), "code": told(&code),
+            "model": by_class(&model), "code": by_class(&code),
         });
         rows.push(row);
     }
-    let _ = writeln!(text, "{} traces, clients of {shown} see an anomaly", rows.len());
+    let _ = writeln!(text, "{} traces, clients of {with_anomalies} see an anomaly", rows.len());
     let document = json!({"schema": "klog-conform-anomalies/1", "traces": rows, "exit": exit});
-    Ok(printed(print(wanted.format, &text, &document), exit))
+    Ok(exit_after_output(print(args.format, &text, &document), exit))
 }
 
-/// What clients see where every rule is right.
+/// An anomaly that occurs without any fault.
 fn unexpected<'a>(trace: &Trace, model: &'a [Anomaly], code: &'a [Anomaly]) -> Option<&'a Anomaly> {
     let of_model = if trace.header.faults.is_empty() { model } else { &[] };
     code.iter().chain(of_model).next()
 }
 
-/// A broken rule, and what clients see of it.
+/// The anomalies of one fault.
 struct Row {
-    broken: Broken,
-    /// The shortest way to each class.
-    ways: Vec<(Class, Trace)>,
-    on_code: Option<OnCode>,
+    search: FaultSearch,
+    /// The shortest trace to each class.
+    traces: Vec<(Class, Trace)>,
+    mutant: Option<MutantResult>,
 }
 
-/// What clients see of real code with the same mistake.
-struct OnCode {
-    /// Whether it is the same along the shortest ways, or what is not.
+/// The anomalies of the fault's mutant.
+struct MutantResult {
+    /// Whether its histories along those traces match the model's, or how they differ.
     same: String,
-    /// In how many runs by itself each class was seen.
+    /// The number of simulations with each class.
     runs: Vec<(Class, usize)>,
 }
 
-fn of_rules(wanted: &Anomalies) -> Result<u8, String> {
-    let mut faults = edges::faults(&wanted.fault)?;
+fn search_faults(args: &Args) -> Result<u8, String> {
+    let mut faults = super::faults(&args.fault)?;
     if faults.is_empty() {
         faults = Fault::ALL.to_vec();
     }
-    let scenario = wanted.scenario.as_deref().map(edges::scenario).transpose()?;
+    let scenario = args.scenario.as_deref().map(super::scenario).transpose()?;
     let scenario = scenario.map(|known| known.name);
     let mut rows = Vec::new();
     for fault in faults {
-        let broken = Broken::of(fault);
-        let broken = Broken { scenario: scenario.unwrap_or(broken.scenario), ..broken };
-        let ways = broken.ways(&Class::ALL.map(|(class, _)| class), wanted.places);
-        let on_code = on_code(&broken, &ways, wanted.runs);
-        let row = Row { broken, ways, on_code };
-        // Each at once: the next one may take a while.
-        if wanted.format == Format::Human
-            && let Err(e) = print(wanted.format, &row.told(wanted.runs), &Value::Null)
+        let search = FaultSearch::of(fault);
+        let search = FaultSearch { scenario: scenario.unwrap_or(search.scenario), ..search };
+        let traces = search.shortest_traces(&Class::ALL.map(|(class, _)| class), args.places);
+        let mutant = run_mutant(&search, &traces, args.runs);
+        let row = Row { search, traces, mutant };
+        // Print as we go: the next search may be slow.
+        if args.format == Format::Human
+            && let Err(e) = print_text(&row.describe(args.runs))
         {
-            return Ok(printed(Err(e), 0));
+            return Ok(exit_after_output(Err(e), 0));
         }
         rows.push(row);
     }
-    let classes: String = Class::ALL.iter().map(|(class, _)| first(*class, &rows)).collect();
-    let seen = rows.iter().filter(|row| !row.ways.is_empty()).count();
-    let text = format!("\n{classes}\n{} rules, clients see that {seen} are broken\n", rows.len());
+    let classes: String =
+        Class::ALL.iter().map(|(class, _)| quickest_fault(*class, &rows)).collect();
+    let seen = rows.iter().filter(|row| !row.traces.is_empty()).count();
+    let text = format!("\n{classes}\n{} faults, {seen} visible to clients\n", rows.len());
     let documents: Vec<Value> = rows.iter().map(Row::document).collect();
     let document = json!({"schema": "klog-conform-broken/1", "rules": documents, "exit": 0});
-    Ok(printed(print(wanted.format, &text, &document), 0))
+    Ok(exit_after_output(print(args.format, &text, &document), 0))
 }
 
-/// The rule with which a class takes the fewest steps, the first of several; or why there is none.
-fn first(class: Class, rows: &[Row]) -> String {
-    let steps = |row: &Row| Some(row.ways.iter().find(|way| way.0 == class)?.1.steps.len());
+/// A line naming the fault that causes this class in the fewest steps, or why none does.
+fn quickest_fault(class: Class, rows: &[Row]) -> String {
+    let steps = |row: &Row| Some(row.traces.iter().find(|entry| entry.0 == class)?.1.steps.len());
     let seen = rows.iter().filter_map(|row| Some((steps(row)?, row)));
     let name = class.name();
     match seen.min_by_key(|(steps, _)| *steps) {
         Some((steps, row)) => format!("{name}: {} in {steps} steps\n", row.name()),
-        None => format!("{name}: {}\n", why_never(class).unwrap_or("by none of these rules")),
+        None => format!("{name}: {}\n", why_never(class).unwrap_or("not found with these faults")),
     }
 }
 
@@ -175,62 +173,60 @@ fn map(counts: impl Iterator<Item = (Class, usize)>) -> Value {
 
 impl Row {
     fn name(&self) -> String {
-        let faults: Vec<&str> = self.broken.faults.iter().map(|fault| fault.info().name).collect();
+        let faults: Vec<&str> = self.search.faults.iter().map(|fault| fault.info().name).collect();
         faults.join("+")
     }
 
     fn steps(&self) -> impl Iterator<Item = (Class, usize)> {
-        self.ways.iter().map(|(class, trace)| (*class, trace.steps.len()))
+        self.traces.iter().map(|(class, trace)| (*class, trace.steps.len()))
     }
 
-    fn told(&self, runs: u64) -> String {
+    fn describe(&self, runs: u64) -> String {
         let mut text =
-            format!("{}  {}  {}\n", self.name(), self.broken.scenario, listed(self.steps()));
-        if let Some(OnCode { same, runs: seen }) = &self.on_code {
+            format!("{}  {}  {}\n", self.name(), self.search.scenario, listed(self.steps()));
+        if let Some(MutantResult { same, runs: seen }) = &self.mutant {
             let seen = listed(seen.iter().copied());
-            let _ = writeln!(text, "    clients of the code with the same mistake see: {same}");
-            let _ = writeln!(text, "    in {runs} runs by itself: {seen}");
+            let _ = writeln!(text, "    clients of the mutant see: {same}");
+            let _ = writeln!(text, "    in {runs} simulations: {seen}");
         }
         text
     }
 
     fn document(&self) -> Value {
-        let on_code = self.on_code.as_ref();
+        let mutant = self.mutant.as_ref();
         json!({
             "rules": self.name(),
-            "scenario": self.broken.scenario,
+            "scenario": self.search.scenario,
             "steps": map(self.steps()),
-            "code": on_code.map(|code| &code.same),
-            "runs": on_code.map(|code| map(code.runs.iter().copied())),
+            "code": mutant.map(|code| &code.same),
+            "runs": mutant.map(|code| map(code.runs.iter().copied())),
         })
     }
 }
 
-/// `None` if the code has no place for the mistake, or was built without mistakes.
+/// This build has no mutants.
 #[cfg(not(feature = "mutants"))]
-fn on_code(_: &Broken, _: &[(Class, Trace)], _: u64) -> Option<OnCode> {
+fn run_mutant(_: &FaultSearch, _: &[(Class, Trace)], _: u64) -> Option<MutantResult> {
     None
 }
 
-/// `None` if the code has no place for the mistake.
+/// `None` if a fault has no mutant.
 #[cfg(feature = "mutants")]
-fn on_code(broken: &Broken, ways: &[(Class, Trace)], runs: u64) -> Option<OnCode> {
-    use klog_conform::anomalies::mistaken::{sees_the_same, simulate};
+fn run_mutant(search: &FaultSearch, traces: &[(Class, Trace)], runs: u64) -> Option<MutantResult> {
+    use klog_conform::mutants::bugs::{compare_histories, count_anomalies};
 
-    let runs = simulate(&broken.faults, runs)?.into_iter().collect();
-    let differs = ways.iter().find_map(|(class, trace)| {
-        let what = sees_the_same(trace).err()?;
+    let runs = count_anomalies(&search.faults, runs)?.into_iter().collect();
+    let differs = traces.iter().find_map(|(class, trace)| {
+        let what = compare_histories(trace).err()?;
         Some(format!("{}: {what}", class.name()))
     });
-    let same = if ways.is_empty() { "-" } else { "the same" };
-    Some(OnCode { same: differs.unwrap_or_else(|| same.to_owned()), runs })
+    let same = if traces.is_empty() { "-" } else { "the same" };
+    Some(MutantResult { same: differs.unwrap_or_else(|| same.to_owned()), runs })
 }
 
 fn print(format: Format, text: &str, document: &Value) -> io::Result<()> {
-    if format == Format::Json {
-        return print_document(document);
+    match format {
+        Format::Json => print_document(document),
+        Format::Human => print_text(text),
     }
-    let mut out = io::stdout().lock();
-    out.write_all(text.as_bytes())?;
-    out.flush()
 }

@@ -1,4 +1,4 @@
-//! `conform core`: few traces that show every class of step.
+//! `conform core`: generates the core set, a few traces that cover every class of step.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,24 +12,22 @@ use klog_model::scenario::{Scenario, standard};
 use klog_trace::usage::say;
 use serde::Serialize;
 
-use super::common::{Threads, print_document};
-use super::{Format, UNEXPECTED, complain, edges, printed};
+use super::{Format, Threads, UNEXPECTED, complain, exit_after_output, print_document};
 
-/// What is asked for.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Look at this scenario alone; may be given several times. Without any, the standard suite's.
+    /// Cover only this scenario; repeatable [default: the standard suite].
     #[arg(long, value_name = "NAME")]
     scenario: Vec<String>,
-    /// The folder of the core set.
+    /// The folder to write to. Other traces in it are deleted.
     #[arg(long, value_name = "FOLDER", default_value = "traces/core")]
     to: PathBuf,
-    /// Write nothing; say what would change, and exit with 16 if anything does.
+    /// Write nothing; exit with 16 if a file would change.
     #[arg(long)]
     check: bool,
     #[command(flatten)]
     threads: Threads,
-    /// How the results are printed.
+    /// The output format.
     #[arg(long, default_value = "human")]
     format: Format,
 }
@@ -37,43 +35,42 @@ pub struct Args {
 #[derive(Debug, Serialize)]
 struct Document {
     schema: &'static str,
-    /// Every class that is reached, in words, with how many steps are of it.
+    /// Every reached class, with its number of edges.
     classes: BTreeMap<String, u64>,
-    /// Of what steps are decided by, how many values there are, and those that never occur.
+    /// How many values the classifying conditions have; `never` lists those not reached.
     values: usize,
     never: Vec<String>,
     traces: usize,
     steps: usize,
     bytes: usize,
-    /// Files that are not what they should be.
+    /// Files that were out of date.
     changed: Vec<String>,
     exit: u8,
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(wanted: &Args) -> u8 {
-    let scenarios = match of_suite_or(&wanted.scenario) {
+pub fn run(args: &Args) -> u8 {
+    let scenarios = match named_or_standard(&args.scenario) {
         Ok(scenarios) => scenarios,
         Err(what) => return complain(&what),
     };
-    let CoreSet { classes, ways, untold } = core_set(&scenarios, wanted.threads.count());
-    let numbered = (1..).zip(&ways).map(|(number, way)| (format!("{number:03}"), way.trace()));
+    let CoreSet { classes, ways, untold } = core_set(&scenarios, args.threads.count());
+    let numbered = (1..).zip(&ways).map(|(number, path)| (format!("{number:03}"), path.trace()));
     let texts: BTreeMap<String, String> = numbered
         .chain(untold)
         .map(|(name, trace)| (format!("{name}.jsonl"), trace.to_text()))
         .collect();
-    let changed = match renew(&wanted.to, &texts, wanted.check) {
+    let changed = match sync_folder(&args.to, &texts, args.check) {
         Ok(changed) => changed,
         Err(what) => return complain(&what),
     };
-    let exit = if wanted.check && !changed.is_empty() { UNEXPECTED } else { 0 };
+    let exit = if args.check && !changed.is_empty() { UNEXPECTED } else { 0 };
     let (never, values) = never(classes.keys());
     let document = Document {
         schema: "klog-conform-core/1",
         values,
         never,
         traces: texts.len(),
-        // One line of each is its header, one its start.
+        // The header and the initial state take one line each.
         steps: texts.values().map(|text| text.lines().count() - 2).sum(),
         bytes: texts.values().map(String::len).sum(),
         changed,
@@ -81,22 +78,22 @@ pub fn run(wanted: &Args) -> u8 {
         classes: classes.iter().map(|(class, steps)| (class.to_string(), *steps)).collect(),
     };
     if exit != 0 {
-        let to = wanted.to.display();
-        say(&format!("{to}: not the core set; `conform core --to {to}` writes it anew"));
+        let to = args.to.display();
+        say(&format!("{to}: the core set is out of date; run `conform core --to {to}`"));
     }
-    printed(print(&document, &classes, wanted.format), exit)
+    exit_after_output(print(&document, &classes, args.format), exit)
 }
 
-fn of_suite_or(names: &[String]) -> Result<Vec<Scenario>, String> {
+fn named_or_standard(names: &[String]) -> Result<Vec<Scenario>, String> {
     if names.is_empty() {
         return Ok(standard());
     }
-    edges::scenarios(names)
+    super::scenarios(names)
 }
 
-/// Makes the folder hold these files and no other trace; returns those that were not so. To check
-/// changes nothing.
-pub fn renew(
+/// Makes the folder hold exactly these traces, and returns the files that changed. With `check`,
+/// only reports them.
+pub fn sync_folder(
     folder: &Path,
     texts: &BTreeMap<String, String>,
     check: bool,
@@ -148,7 +145,7 @@ fn print(document: &Document, classes: &BTreeMap<Class, u64>, format: Format) ->
     let (reached, never) = (classes.len(), never.len());
     writeln!(
         out,
-        "{reached} classes are reached; of {values} values that they are decided by {never} never \
+        "{reached} classes reached; {never} of the {values} values that define them never \
          occur\n{traces} traces, {steps} steps, {bytes} bytes; {} files changed",
         changed.len()
     )?;

@@ -1,4 +1,4 @@
-//! `conform corrupt`: traces in which one thing is another, and who notices.
+//! `conform corrupt`: the negative control of the replay, which must reject altered traces.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -10,21 +10,19 @@ use klog_trace::usage::say;
 use klog_trace::{Expect, Trace};
 use serde::Serialize;
 
-use super::common::{cores, print_document};
-use super::{Format, UNEXPECTED, complain, printed};
+use super::{Format, UNEXPECTED, complain, cores, exit_after_output, print_document};
 
-/// What is asked for.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Trace files, or folders of them; those that the code must part from are left out.
+    /// Trace files or folders. Traces that are expected to diverge are skipped.
     #[arg(default_value = "traces/core")]
     traces: Vec<PathBuf>,
-    /// How the results are printed.
+    /// The output format.
     #[arg(long, default_value = "human")]
     format: Format,
 }
 
-/// What became of one kind of change.
+/// The outcomes of one kind of change.
 #[derive(Debug, Serialize)]
 struct Row {
     change: &'static str,
@@ -33,13 +31,12 @@ struct Row {
     refused_by_replay: u64,
     refused_by_header: u64,
     accepted: u64,
-    /// Of the accepted: the model does what they say.
+    /// Accepted changes that are still a valid behaviour of the model.
     true_as_well: u64,
 }
 
-/// A change that nobody notices.
 #[derive(Debug, Serialize)]
-struct Unnoticed {
+struct AcceptedChange {
     place: String,
     change: &'static str,
     times: u64,
@@ -50,27 +47,26 @@ struct Unnoticed {
 struct Document {
     schema: &'static str,
     traces: usize,
-    /// By kind of change, then all of fields, then those of whole steps.
+    /// One per kind of field change, then their total, then the changes of whole steps.
     rows: Vec<Row>,
     /// Of changed fields.
     refused_percent: f64,
-    /// Of all changes but those that are true as well.
+    /// Of all changes except those that are still valid.
     untrue_refused_percent: f64,
-    accepted: Vec<Unnoticed>,
+    accepted: Vec<AcceptedChange>,
     exit: u8,
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(wanted: &Args) -> u8 {
+pub fn run(args: &Args) -> u8 {
     let read = |paths: Vec<PathBuf>| paths.iter().map(|path| files::read(path)).collect();
-    let mut traces: Vec<Trace> = match files::find(&wanted.traces).and_then(read) {
+    let mut traces: Vec<Trace> = match files::find(&args.traces).and_then(read) {
         Ok(traces) => traces,
         Err(what) => return complain(&what),
     };
-    // Behind the step in which the code parts from a trace nobody compares.
+    // Nothing is compared after a predicted divergence.
     traces.retain(|trace| trace.header.expect == Expect::Conform);
     if traces.is_empty() {
-        return complain("the code must part from each of these traces; name one to agree with");
+        return complain("all of these traces are expected to diverge; name a conforming one");
     }
     let found = survey_all(&traces);
     let counted = |name, changes: &[Change]| {
@@ -80,9 +76,9 @@ pub fn run(wanted: &Args) -> u8 {
         let accepted = [Noticed::True, Noticed::Doomed, Noticed::Idle, Noticed::Never];
         let accepted = accepted.map(with).iter().sum();
         let true_as_well = with(Noticed::True);
-        let refused = [Noticed::Read, Noticed::Replayed, Noticed::Claimed].map(with);
-        let [refused_when_read, refused_by_replay, refused_by_header] = refused;
-        let changes = refused.iter().sum::<u64>() + accepted;
+        let rejected = [Noticed::Read, Noticed::Replayed, Noticed::Claimed].map(with);
+        let [refused_when_read, refused_by_replay, refused_by_header] = rejected;
+        let changes = rejected.iter().sum::<u64>() + accepted;
         Row {
             change: name,
             changes,
@@ -97,20 +93,20 @@ pub fn run(wanted: &Args) -> u8 {
         Change::OF_FIELDS.map(|change| counted(change.name(), &[change])).into();
     rows.push(counted("all fields", &Change::OF_FIELDS));
     rows.push(counted("whole steps", &[Change::OfStep]));
-    let refused = |row: &Row| row.changes - row.accepted;
+    let rejected = |row: &Row| row.changes - row.accepted;
     let [.., fields, steps] = &rows[..] else { unreachable!("two rows were added") };
-    let refused_percent = percent(refused(fields), fields.changes);
-    let (all, refused) = (fields.changes + steps.changes, refused(fields) + refused(steps));
-    let untrue_refused_percent = percent(refused, all - fields.true_as_well - steps.true_as_well);
+    let refused_percent = percent(rejected(fields), fields.changes);
+    let (all, rejected) = (fields.changes + steps.changes, rejected(fields) + rejected(steps));
+    let untrue_refused_percent = percent(rejected, all - fields.true_as_well - steps.true_as_well);
     let unnoticed = found.unnoticed.into_iter().map(|(((place, change), noticed), times)| {
         let reason = reason(&place, noticed);
-        Unnoticed { place, change: change.name(), times, reason }
+        AcceptedChange { place, change: change.name(), times, reason }
     });
-    let accepted: Vec<Unnoticed> = unnoticed.collect();
+    let accepted: Vec<AcceptedChange> = unnoticed.collect();
     let unexplained = accepted.iter().filter(|one| one.reason.is_none()).count();
     let exit = if unexplained > 0 { UNEXPECTED } else { 0 };
     if exit != 0 {
-        say(&format!("{unexplained} changes are accepted, and nobody knows why; see the list"));
+        say(&format!("{unexplained} changes were accepted for no known reason; see the list"));
     }
     let schema = "klog-conform-corrupt/1";
     let document = Document {
@@ -122,10 +118,10 @@ pub fn run(wanted: &Args) -> u8 {
         accepted,
         exit,
     };
-    printed(print(&document, wanted.format), exit)
+    exit_after_output(print(&document, args.format), exit)
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a share for people")]
+#[expect(clippy::cast_precision_loss, reason = "only for display")]
 fn percent(part: u64, all: u64) -> f64 {
     100.0 * part as f64 / all.max(1) as f64
 }
@@ -133,21 +129,21 @@ fn percent(part: u64, all: u64) -> f64 {
 /// Changes every field of every trace, on a thread for each core.
 fn survey_all(traces: &[Trace]) -> Survey {
     let cores = cores();
-    let parts: Vec<Survey> = thread::scope(|scope| {
-        let part = |core| {
+    let workers: Vec<Survey> = thread::scope(|scope| {
+        let worker = |core| {
             scope.spawn(move || {
                 let mut all = Survey::default();
-                let mine = traces.iter().skip(core).step_by(cores);
-                mine.for_each(|trace| all.merge(survey(trace)));
+                let share = traces.iter().skip(core).step_by(cores);
+                share.for_each(|trace| all.merge(survey(trace)));
                 all
             })
         };
-        let parts: Vec<_> = (0..cores).map(part).collect();
-        parts.into_iter().map(|part| part.join().expect("a panic ends it all")).collect()
+        let workers: Vec<_> = (0..cores).map(worker).collect();
+        workers.into_iter().map(|worker| worker.join().expect("a worker panicked")).collect()
     });
     let mut all = Survey::default();
-    for part in parts {
-        all.merge(part);
+    for worker in workers {
+        all.merge(worker);
     }
     all
 }
@@ -161,20 +157,20 @@ fn print(document: &Document, format: Format) -> io::Result<()> {
         let Row { change, changes, refused_when_read, refused_by_replay, .. } = row;
         writeln!(
             out,
-            "{change}  {changes} changes  refused: {refused_when_read} when read, \
-             {refused_by_replay} by the replay, {} by the header  accepted: {}, true as well: {}",
+            "{change}  {changes} changes  rejected: {refused_when_read} by the parser, \
+             {refused_by_replay} by the replay, {} by the header  accepted: {}, still valid: {}",
             row.refused_by_header, row.accepted, row.true_as_well
         )?;
     }
-    for Unnoticed { place, change, times, reason } in &document.accepted {
-        let reason = reason.unwrap_or("nobody knows why");
+    for AcceptedChange { place, change, times, reason } in &document.accepted {
+        let reason = reason.unwrap_or("no known reason");
         writeln!(out, "accepted  {place} {change}  {times} times  {reason}")?;
     }
     let Document { traces, refused_percent, untrue_refused_percent, .. } = document;
     writeln!(
         out,
-        "{traces} traces; refused are {refused_percent:.2} % of the changed fields, and \
-         {untrue_refused_percent:.2} % of all changes that are not true as well"
+        "{traces} traces; rejected {refused_percent:.2} % of the changed fields and \
+         {untrue_refused_percent:.2} % of all invalid changes"
     )?;
     out.flush()
 }

@@ -1,4 +1,4 @@
-//! `conform cover`: few steps that take every edge of a scenario, as traces, on the real code.
+//! `conform cover`: covers every edge of a scenario in the fewest steps and replays those traces.
 
 use std::fs;
 use std::io::{self, Write};
@@ -17,32 +17,32 @@ use klog_trace::Action;
 use klog_trace::usage::say;
 use serde::Serialize;
 
-use super::common::{Threads, print_document};
-use super::{DiskKind, Format, INTERNAL, complain, edges, printed};
+use super::{
+    DiskKind, Format, INTERNAL, Threads, complain, edges, exit_after_output, print_document,
+};
 
-/// Steps of a trace before it is parted. A trace is held in memory with all it shows.
-const LONGEST: usize = 1_000;
+/// Longer paths are split, because a trace is held in memory with all its states.
+const MAX_TRACE_STEPS: usize = 1_000;
 
-/// What is asked for.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// A scenario by its name, as `check list scenarios` prints it; may be given several times.
+    /// A scenario from `check list scenarios`; repeatable [default: six varied ones].
     #[arg(long, value_name = "NAME")]
     scenario: Vec<String>,
-    /// Where the logs lie.
+    /// The storage for the brokers' logs.
     #[arg(long, default_value = "memory")]
     disk: DiskKind,
     #[command(flatten)]
     threads: Threads,
-    /// Write the traces to this folder, one folder a scenario.
+    /// Write the traces to this folder, in one subfolder per scenario.
     #[arg(long, value_name = "FOLDER")]
     record: Option<PathBuf>,
-    /// How the results are printed.
+    /// The output format.
     #[arg(long, default_value = "human")]
     format: Format,
 }
 
-/// One scenario, as it is printed.
+/// The result of one scenario.
 #[derive(Debug, Serialize)]
 struct Run {
     scenario: &'static str,
@@ -51,14 +51,14 @@ struct Run {
     covered: u64,
     traces: usize,
     steps: u64,
-    /// No set of traces has fewer steps.
+    /// The lower bound for any covering set of traces.
     least_steps: u64,
     ratio: f64,
     disk: &'static str,
-    /// Steps that the real code took.
+    /// Steps executed on the implementation.
     executions: u64,
     differences: u64,
-    /// By one core.
+    /// Per core.
     steps_per_second: u64,
     seconds: f64,
 }
@@ -70,62 +70,62 @@ struct Document<'a> {
     exit: u8,
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(wanted: &Args) -> u8 {
-    let scenarios = match edges::scenarios(&wanted.scenario) {
+pub fn run(args: &Args) -> u8 {
+    let scenarios = match super::scenarios(&args.scenario) {
         Ok(scenarios) => scenarios,
         Err(what) => return complain(&what),
     };
     let (mut runs, mut exit) = (Vec::new(), 0);
     for scenario in scenarios {
-        match run_one(&scenario, wanted) {
+        match run_one(&scenario, args) {
             Ok((run, failed)) => {
                 runs.push(run);
                 exit = exit.max(failed);
             }
-            Err(trouble) => {
-                say(&format!("{}: {trouble}", scenario.name));
+            Err(error) => {
+                say(&format!("{}: {error}", scenario.name));
                 exit = INTERNAL;
             }
         }
     }
-    printed(print(&runs, wanted.format, exit), exit)
+    exit_after_output(print(&runs, args.format, exit), exit)
 }
 
-/// Finds the traces of a scenario and takes them; the exit code says whether the code agrees.
-fn run_one(scenario: &Scenario, wanted: &Args) -> Result<(Run, u8), String> {
-    let threads = wanted.threads.count();
+/// Computes and replays the cover of a scenario. Returns its result and exit code.
+fn run_one(scenario: &Scenario, args: &Args) -> Result<(Run, u8), String> {
+    let threads = args.threads.count();
     let system = Arc::new(System::new(Protocol::klog(), scenario.bounds.clone()));
-    let (least_steps, ways) = ways(&system, threads);
-    if let Some(folder) = &wanted.record {
-        write_all(&system, scenario.name, &ways, &folder.join(scenario.name))?;
+    let (least_steps, paths) = covering_paths(&system, threads);
+    if let Some(folder) = &args.record {
+        write_traces(&system, scenario.name, &paths, &folder.join(scenario.name))?;
     }
-    let on = match wanted.disk {
+    let drive_on_disk = match args.disk {
         DiskKind::Memory => drive::<MemDisk>,
         DiskKind::Files => drive::<FsDisk>,
     };
-    let driven = on(&system, scenario.name, &ways, threads);
+    let driven = drive_on_disk(&system, scenario.name, &paths, threads);
     let Driven { steps: executions, distinct: covered, took, difference } = driven;
     let found = search(&system, None, &Limits { threads, ..Limits::default() }).figures;
     let edges = found.actions.iter().sum();
     if difference.is_none() && covered != edges {
-        return Err(format!("{covered} of {edges} edges are covered; this program failed"));
+        return Err(format!("{covered} of {edges} edges are covered; this is an internal error"));
     }
-    let tell = |difference| edges::tell(scenario, difference, wanted.record.as_deref());
-    let exit = difference.as_ref().map_or(0, tell);
-    let steps = ways.iter().map(|way| way.len() as u64).sum();
+    let report =
+        |difference| edges::report_difference(scenario, difference, args.record.as_deref());
+    let exit = difference.as_ref().map_or(0, report);
+    let steps = paths.iter().map(|path| path.len() as u64).sum();
     let seconds = took.as_secs_f64();
-    #[expect(clippy::cast_precision_loss, reason = "a ratio and a rate for people")]
+    #[expect(clippy::cast_precision_loss, reason = "only for display")]
     let (ratio, rate) = (steps as f64 / least_steps as f64, executions as f64 / seconds.max(1e-9));
     let run = Run {
         scenario: scenario.name,
         edges,
         covered,
-        traces: ways.len(),
+        traces: paths.len(),
         steps,
         least_steps,
         ratio,
-        disk: wanted.disk.name(),
+        disk: args.disk.name(),
         executions,
         differences: difference.is_some().into(),
         steps_per_second: rate as u64,
@@ -134,8 +134,8 @@ fn run_one(scenario: &Scenario, wanted: &Args) -> Result<(Run, u8), String> {
     Ok((run, exit))
 }
 
-/// The least number of steps that take every edge, and ways that do it.
-fn ways(system: &System, threads: usize) -> (u64, Vec<Vec<Action>>) {
+/// The lower bound on steps, and paths that cover every edge.
+fn covering_paths(system: &System, threads: usize) -> (u64, Vec<Vec<Action>>) {
     let graph = Graph::explore(system, threads, |_, _, _| (), |()| ());
     let outside = graph.states() as u32;
     let mut ends = Vec::with_capacity(graph.edges().len());
@@ -144,23 +144,23 @@ fn ways(system: &System, threads: usize) -> (u64, Vec<Vec<Action>>) {
         let to = |at| if to(at) == OUTSIDE { outside } else { to(at) };
         ends.extend(graph.span(state).map(|at| (state, to(at))));
     }
-    let Cover { ways, least } = cover(graph.states() + 1, &ends, LONGEST);
-    let actions = |way: Vec<u32>| way.iter().map(|at| graph.edges()[*at as usize].action).collect();
-    (least, ways.into_iter().map(actions).collect())
+    let Cover { ways: paths, least } = cover(graph.states() + 1, &ends, MAX_TRACE_STEPS);
+    let actions =
+        |path: Vec<u32>| path.iter().map(|at| graph.edges()[*at as usize].action).collect();
+    (least, paths.into_iter().map(actions).collect())
 }
 
-/// Writes every way as a trace.
-fn write_all(
+fn write_traces(
     system: &System,
     scenario: &str,
-    ways: &[Vec<Action>],
+    paths: &[Vec<Action>],
     folder: &Path,
 ) -> Result<(), String> {
     let failed = |e| format!("{}: {e}; name a folder to write to", folder.display());
     fs::create_dir_all(folder).map_err(failed)?;
     let scribe = Scribe::new(system, scenario);
-    for (number, way) in (1..).zip(ways) {
-        let trace = sign(scribe.write(way.iter().copied(), |_, _, _| {}));
+    for (number, path) in (1..).zip(paths) {
+        let trace = sign(scribe.write(path.iter().copied(), |_, _, _| {}));
         fs::write(folder.join(format!("{number:05}.jsonl")), trace.to_text()).map_err(failed)?;
     }
     Ok(())
@@ -178,7 +178,7 @@ fn print(runs: &[Run], format: Format, exit: u8) -> io::Result<()> {
             out,
             "{scenario}  edges {covered}/{edges}  {traces} traces, {steps} steps, at least \
              {least_steps} ({ratio:.4})  {disk}: differences {differences}, {steps_per_second} \
-             steps a second and core"
+             steps a second per core"
         )?;
     }
     out.flush()

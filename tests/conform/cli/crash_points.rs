@@ -1,4 +1,4 @@
-//! `conform crash-points`: every moment of the committed traces at which a broker could have died.
+//! `conform crash-points`: crashes brokers at every write and flush, and checks each recovery.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -11,15 +11,13 @@ use klog_trace::Expect;
 use klog_trace::usage::say;
 use serde::Serialize;
 
-use super::common::print_document;
-use super::{DIFFERS, Format, INTERNAL, complain, find, printed};
+use super::{DIFFERS, Format, INTERNAL, complain, exit_after_output, find_traces, print_document};
 
-/// What is asked for.
 #[derive(Debug, clap::Args)]
-pub struct CrashPoints {
-    /// Trace files, or folders of them; without any, every committed trace.
+pub struct Args {
+    /// Trace files or folders [default: every committed trace].
     traces: Vec<PathBuf>,
-    /// How the results are printed.
+    /// The output format.
     #[arg(long, default_value = "human")]
     format: Format,
 }
@@ -37,20 +35,19 @@ struct Document {
     exit: u8,
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(wanted: &CrashPoints) -> u8 {
-    let found = match find(&wanted.traces) {
+pub fn run(args: &Args) -> u8 {
+    let found = match find_traces(&args.traces) {
         Ok(found) => found,
         Err(what) => return complain(&what),
     };
-    let began = Instant::now();
+    let started = Instant::now();
     let (mut all, mut traces, mut steps, mut wrong, mut exit) = (Looked::default(), 0, 0, 0, 0);
     for path in found {
         let trace = match files::read(&path) {
             Ok(trace) => trace,
             Err(report) => return complain(&report),
         };
-        // One that the code parts from ends before its last step.
+        // A diverging trace cannot be run to its end.
         if trace.header.expect != Expect::Conform {
             continue;
         }
@@ -62,23 +59,23 @@ pub fn run(wanted: &CrashPoints) -> u8 {
                 all.recoveries += recoveries;
                 all.nested += nested;
             }
-            Err(ended) => {
-                say(&format!("{}: {ended}", path.display()));
+            Err(error) => {
+                say(&format!("{}: {error}", path.display()));
                 wrong += 1;
-                let internal = matches!(ended, Ended::Fault(_, Fault::Internal(_)));
+                let internal = matches!(error, Ended::Fault(_, Fault::Internal(_)));
                 exit = exit.max(if internal { INTERNAL } else { DIFFERS });
             }
         }
     }
     if traces == 0 {
-        return complain("none of these traces is one that the code agrees with; name others");
+        return complain("all of these traces are expected to diverge; name a conforming one");
     }
     let Looked { moments, recoveries, nested } = all;
-    let seconds = began.elapsed().as_secs_f64();
+    let seconds = started.elapsed().as_secs_f64();
     let schema = "klog-conform-crash-points/1";
     let document =
         Document { schema, traces, steps, moments, recoveries, nested, wrong, seconds, exit };
-    printed(print(&document, wanted.format), exit)
+    exit_after_output(print(&document, args.format), exit)
 }
 
 fn print(document: &Document, format: Format) -> io::Result<()> {
@@ -89,8 +86,8 @@ fn print(document: &Document, format: Format) -> io::Result<()> {
     let Document { traces, steps, moments, recoveries, nested, wrong, seconds, .. } = document;
     writeln!(
         out,
-        "{traces} traces, {steps} steps: {moments} moments to die in, {recoveries} recoveries, \
-         {nested} of them after a death in another one, {wrong} wrong  {seconds:.1} s"
+        "{traces} traces, {steps} steps: {moments} crash points, {recoveries} recoveries, \
+         {nested} of them after a crash during recovery, {wrong} failed  {seconds:.1} s"
     )?;
     out.flush()
 }

@@ -1,47 +1,50 @@
-//! `conform kafka`: Apache Kafka itself is asked.
+//! `conform kafka`: reproduces the findings on Apache Kafka and compares it with the model.
 
-mod replay;
-mod walk;
-
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
-use std::path::PathBuf;
-use std::process;
+use std::path::{Path, PathBuf};
+use std::{fs, process};
 
 use clap::Subcommand;
-use klog_conform::kafka::{gaps, java, walks};
+use klog_conform::class::Class;
+use klog_conform::files;
+use klog_conform::kafka::driver::{Driver as _, Kafka, check_size, checkout, java_command};
+use klog_conform::kafka::findings::{Finding, cause, findings, gap_of};
+use klog_conform::kafka::replay::{Replay, Verdict, action_of, corrupt, replay, rules_of};
+use klog_conform::kafka::traces::{self, classes};
+use klog_model::protocol::Protocol;
 use klog_trace::usage::say;
+use klog_trace::{Action, Trace};
 
-use super::common::Threads;
-use super::core_set::renew;
-use super::{INTERNAL, UNEXPECTED, complain, printed};
+use super::core_set::sync_folder;
+use super::{DIFFERS, INTERNAL, Threads, UNEXPECTED, complain, exit_after_output};
 
 const EXAMPLES: &str = "\
 Examples:
-  conform kafka lose X1                     stock brokers lose an acknowledged record
-  conform kafka lose X1 --control           the same without the cause: nothing is lost
-  conform kafka lose X1 --release 4.2.2     another release
-  conform kafka replay                      the committed traces, on Kafka's own classes
-  conform kafka replay x.jsonl              one trace
-  conform kafka walk                        is the protocol kafka-4.x what Kafka does?
+  conform kafka lose X1                  make stock brokers lose an acknowledged record
+  conform kafka lose X1 --control        run the same without the cause: nothing is lost
+  conform kafka lose X1 --release 4.2.2  use another Kafka release
+  conform kafka replay                   replay the committed traces on Kafka's own classes
+  conform kafka replay x.jsonl           replay one trace
+  conform kafka walk                     compare the model's protocol kafka-4.x with Kafka
 
-They need a JDK, 17 or newer, and Maven, which fetches Kafka.
+These need JDK 17 or newer, Maven (which downloads Kafka), and the checkout that this program was
+built from.
 
 Exit codes:
-  0   what was expected was seen; every difference is explained
-  1   lose: the opposite was seen
-  2   wrong use, a trace that cannot be read, or no Java
-  3   lose: the situation could not be set up
-  16  a changed field is not noticed, or traces/kafka is not what it should be
-  17  Kafka differs and nobody knows why
-  70  this program failed
+  0   the expected outcome occurred, and every difference is explained
+  1   lose: the opposite outcome occurred
+  2   usage error, unreadable trace, no Java, or no checkout
+  3   lose: the scenario could not be set up
+  16  an altered field is not detected, a class of step is not covered, or traces are out of date
+  17  Kafka differs from the model for no known reason
+  70  internal error
 ";
 
-/// The committed traces of the rung `kafka-4.x`, and its core set, within the checkout.
+/// The scripted traces and the core set of `kafka-4.x`, relative to the checkout.
 const TRACES: &str = "traces/kafka";
 const CORE_SET: &str = "traces/kafka-core";
 
-/// What is asked for.
 #[derive(Debug, clap::Args)]
 #[command(before_help = EXAMPLES)]
 pub struct Args {
@@ -51,25 +54,25 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Drive stock brokers on loopback into a gap, and read back with Kafka's own clients.
-    Lose(Lose),
-    /// Take traces step by step to Kafka's own classes, and compare everything.
-    Replay(replay::Args),
-    /// The same with the core set of the protocol kafka-4.x and seeded walks; judge Kafka's state.
-    Walk(walk::Args),
-    /// Write the committed traces of the protocol kafka-4.x anew; needs no Java.
-    Record(Record),
+    /// Reproduce a finding on stock brokers on loopback, and verify it with Kafka's own clients.
+    Lose(LoseArgs),
+    /// Replay traces on Kafka's own classes, comparing their state after every step.
+    Replay(ReplayArgs),
+    /// Replay the core set and random walks of kafka-4.x, and check Kafka's states for violations.
+    Walk(WalkArgs),
+    /// Regenerate the committed traces of the protocol kafka-4.x; needs no Java.
+    Record(RecordArgs),
 }
 
 #[derive(Debug, clap::Args)]
-struct Lose {
+struct LoseArgs {
     /// X1, X2, X3 or X6 lose a record, X7 replaces one, X8 stalls one (docs/findings.md).
     #[arg(value_parser = gap)]
     gap: String,
-    /// The same without the one cause.
+    /// Run the control experiment: the same steps without the cause.
     #[arg(long)]
     control: bool,
-    /// Another release of Kafka 4 than the one of tests/conform/java/pom.xml.
+    /// The Kafka 4 release to run [default: the one in tests/conform/java/pom.xml].
     #[arg(long, value_name = "4.Y.Z", value_parser = release)]
     release: Option<String>,
     /// Keep the brokers' data and logs in this new folder.
@@ -78,8 +81,30 @@ struct Lose {
 }
 
 #[derive(Debug, clap::Args)]
-struct Record {
-    /// Its core set too, for which every step of the standard suite is looked at; takes a while.
+struct ReplayArgs {
+    /// Trace files or folders [default: the committed traces].
+    traces: Vec<PathBuf>,
+    /// Also alter each compared field of the agreeing traces, and count the changes detected.
+    #[arg(long)]
+    corrupt: bool,
+}
+
+#[derive(Debug, clap::Args)]
+struct WalkArgs {
+    /// The number of random walks, of up to 200 steps each.
+    #[arg(long, value_name = "N", default_value_t = 170)]
+    walks: u32,
+    /// The seed of the first walk; later walks count up from it.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    seed: u64,
+    /// Write each differing walk, and a short trace of each finding, to this folder.
+    #[arg(long, value_name = "FOLDER")]
+    out: Option<PathBuf>,
+}
+
+#[derive(Debug, clap::Args)]
+struct RecordArgs {
+    /// Also regenerate the core set, which explores the whole standard suite (slow).
     #[arg(long)]
     core: bool,
     /// Write nothing; exit with 16 if anything would change.
@@ -93,7 +118,7 @@ fn gap(name: &str) -> Result<String, String> {
     match name.to_uppercase().as_str() {
         gap @ ("X1" | "X2" | "X3" | "X6" | "X7" | "X8") => Ok(gap.to_owned()),
         "X4" | "X5" => Err(format!(
-            "it is shown on Kafka's classes, by `conform kafka replay {TRACES}/{}.jsonl`",
+            "it is reproduced only on Kafka's classes, by `conform kafka replay {TRACES}/{}.jsonl`",
             name.to_lowercase()
         )),
         _ => Err("name X1, X2, X3, X6, X7 or X8".to_owned()),
@@ -111,7 +136,7 @@ fn release(name: &str) -> Result<String, String> {
 /// Why a command ends early.
 enum Failure {
     Usage(String),
-    Witness(String),
+    Driver(String),
     Output(io::Error),
 }
 
@@ -121,41 +146,40 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(wanted: &Args) -> u8 {
+pub fn run(args: &Args) -> u8 {
     let out = &mut io::stdout();
-    let result = match &wanted.command {
-        Command::Lose(wanted) => lose(wanted),
-        Command::Replay(wanted) => replay::run(wanted, out),
-        Command::Walk(wanted) => walk::run(wanted, out),
-        Command::Record(wanted) => record(wanted, out),
-    };
+    let result = checkout().map_err(Failure::Usage).and_then(|root| match &args.command {
+        Command::Lose(args) => lose(args),
+        Command::Replay(args) => replay_traces(args, root, out),
+        Command::Walk(args) => walk(args, root, out),
+        Command::Record(args) => record(args, root, out),
+    });
     result.unwrap_or_else(|failure| match failure {
         Failure::Usage(what) => complain(&what),
-        // Not all was compared, so it is no success.
-        Failure::Output(error) => printed(Err(error), INTERNAL),
-        Failure::Witness(what) => {
+        // The comparison is incomplete, so even a closed pipe is a failure.
+        Failure::Output(error) => exit_after_output(Err(error), INTERNAL),
+        Failure::Driver(what) => {
             say(&what);
             INTERNAL
         }
     })
 }
 
-fn lose(wanted: &Lose) -> Result<u8, Failure> {
-    let java = java::command("klog.lose.Lose", wanted.release.as_deref());
+fn lose(args: &LoseArgs) -> Result<u8, Failure> {
+    let java = java_command("klog.lose.Lose", args.release.as_deref());
     let mut java = java.map_err(Failure::Usage)?;
-    java.arg(&wanted.gap).args(wanted.control.then_some("--control"));
-    if let Some(folder) = &wanted.keep {
+    java.arg(&args.gap).args(args.control.then_some("--control"));
+    if let Some(folder) = &args.keep {
         java.arg("--keep").arg(folder);
     }
     Err(exec(&mut java))
 }
 
-/// This process becomes the other one, so that every signal reaches whoever started the brokers.
+/// Replaces this process, so that signals reach the JVM that has to stop the brokers.
 #[cfg(unix)]
 fn exec(java: &mut process::Command) -> Failure {
     let error = std::os::unix::process::CommandExt::exec(java);
-    Failure::Witness(format!("`java` does not start: {error}; see whether `java -version` does"))
+    Failure::Driver(format!("`java` does not start: {error}; check `java -version`"))
 }
 
 #[cfg(not(unix))]
@@ -163,22 +187,270 @@ fn exec(_: &mut process::Command) -> Failure {
     Failure::Usage("brokers are paused by Unix signals; run this on Linux or in WSL".to_owned())
 }
 
-fn record(wanted: &Record, out: &mut impl Write) -> Result<u8, Failure> {
-    let named = gaps::traces().into_iter().map(|(name, trace)| (name.to_owned(), trace));
+fn replay_traces(args: &ReplayArgs, root: &Path, out: &mut impl Write) -> Result<u8, Failure> {
+    let committed = ["traces", TRACES].map(|folder| root.join(folder));
+    let traces = read_traces(if args.traces.is_empty() { &committed } else { &args.traces }, root)?;
+    let mut kafka = Kafka::start().map_err(Failure::Usage)?;
+    let (mut folders, mut again) = (BTreeMap::<String, Totals>::new(), None::<Totals>);
+    let (mut changed, mut detected) = (0, 0);
+    for (path, trace) in traces {
+        let shown = path.display().to_string();
+        let failed = |what| Failure::Driver(format!("{shown}: {what}"));
+        let replayed = replay(trace, &mut kafka).map_err(failed)?;
+        print_verdict(&shown, &replayed, out)?;
+        let mut found = Vec::from_iter(findings(&replayed.trace, &replayed.run));
+        found.sort_by_key(|(_, step)| *step);
+        for (finding, step) in found {
+            writeln!(out, "  on Kafka, after step {step}, {finding}")?;
+        }
+        let folder = path.parent().filter(|it| *it != Path::new("")).unwrap_or(Path::new("."));
+        folders.entry(folder.display().to_string()).or_default().add(&replayed);
+        if let Some(under_kafka) = &replayed.under_kafka {
+            again.get_or_insert_default().add(under_kafka);
+        }
+        let last = replayed.under_kafka.as_deref().unwrap_or(&replayed);
+        if args.corrupt && last.verdict.mismatch().is_none() {
+            let (more, of_them) = corrupt(&last.trace, &last.run);
+            (changed, detected) = (changed + more, detected + of_them);
+        }
+    }
+    writeln!(out, "\nOn the classes of Apache Kafka {}:", kafka.release)?;
+    folders.iter().try_for_each(|(folder, totals)| totals.print(folder, out))?;
+    if let Some(again) = again {
+        again.print("differing traces, rerun under kafka-4.x", out)?;
+    }
+    if args.corrupt {
+        writeln!(out, "{detected} of {changed} altered fields detected")?;
+    }
+    if folders.values().any(|totals| totals.unexplained > 0) {
+        return Ok(DIFFERS);
+    }
+    Ok(if detected < changed { UNEXPECTED } else { 0 })
+}
+
+/// The traces at these paths, each with its path relative to `root` where possible.
+fn read_traces(paths: &[PathBuf], root: &Path) -> Result<Vec<(PathBuf, Trace)>, Failure> {
+    let read = |path: PathBuf| {
+        let trace = files::read(&path)?;
+        check_size(&trace).map_err(|what| format!("{}: {what}", path.display()))?;
+        Ok((path.strip_prefix(root).unwrap_or(&path).to_owned(), trace))
+    };
+    files::find(paths)
+        .and_then(|found| found.into_iter().map(read).collect())
+        .map_err(Failure::Usage)
+}
+
+/// Prints the verdict and, for a difference, its step, fields, values and cause.
+fn print_verdict(name: &str, replayed: &Replay, out: &mut impl Write) -> io::Result<()> {
+    let Replay { trace, run, verdict, under_kafka } = replayed;
+    let (word, mismatch) = match verdict {
+        Verdict::Agrees => return writeln!(out, "{name}  agrees in {} steps", trace.steps.len()),
+        Verdict::Differs(mismatch, _) => ("differs", mismatch),
+        Verdict::NotApplicable(mismatch, _) => ("not applicable", mismatch),
+        Verdict::Unexplained(mismatch) => ("UNEXPLAINED", mismatch),
+    };
+    let action = action_of(trace, mismatch.step);
+    let what = action.map_or_else(|| "the start".to_owned(), |action| action.to_string());
+    writeln!(out, "{name}  {word} in step {}: {what}", mismatch.step)?;
+    for it in &mismatch.differences {
+        writeln!(out, "  {}: trace {}, Kafka {}", it.field, it.left, it.right)?;
+    }
+    if let Some(why) = run.refused.as_ref().filter(|_| mismatch.differences.is_empty()) {
+        writeln!(out, "  Kafka does not take the step: {why}")?;
+    }
+    let rules = action.map_or("L3, M1", rules_of);
+    match verdict {
+        Verdict::Differs(_, faults) if !faults.is_empty() => {
+            for fault in faults {
+                let who =
+                    if Protocol::kafka().faults.contains(fault) { "Kafka" } else { "the trace" };
+                writeln!(out, "  rule {}: {who} has {}", fault.info().rule, fault.info().name)?;
+            }
+        }
+        Verdict::NotApplicable(_, limit) => {
+            writeln!(out, "  rules {rules}: known limit `{}`: {}", limit.name, limit.reason)?;
+        }
+        _ => writeln!(out, "  see rules {rules} in docs/protocol.md")?,
+    }
+    match under_kafka.as_deref().filter(|it| it.verdict.mismatch().is_some()) {
+        Some(again) => print_verdict(&format!("{name} under kafka-4.x"), again, out),
+        None => Ok(()),
+    }
+}
+
+/// The number of traces with each verdict.
+#[derive(Debug, Default)]
+struct Totals {
+    agree: usize,
+    differ: usize,
+    not_applicable: usize,
+    unexplained: usize,
+    /// Steps on which Kafka agrees.
+    steps: usize,
+}
+
+impl Totals {
+    fn add(&mut self, replayed: &Replay) {
+        self.steps += replayed.agreed();
+        *match replayed.verdict {
+            _ if replayed.is_unexplained() => &mut self.unexplained,
+            Verdict::Agrees => &mut self.agree,
+            Verdict::Differs(..) => &mut self.differ,
+            _ => &mut self.not_applicable,
+        } += 1;
+    }
+
+    fn print(&self, of: &str, out: &mut impl Write) -> io::Result<()> {
+        let Self { agree, differ, not_applicable, unexplained, steps } = self;
+        let all = agree + differ + not_applicable + unexplained;
+        writeln!(
+            out,
+            "{of}: of {all}, {agree} agree, {differ} differ, {not_applicable} not applicable, \
+             {unexplained} unexplained; {steps} steps agree"
+        )
+    }
+}
+
+fn walk(args: &WalkArgs, root: &Path, out: &mut impl Write) -> Result<u8, Failure> {
+    let core_set = read_traces(&[root.join(CORE_SET)], root)?;
+    let folder = args.out.as_deref();
+    folder
+        .map_or(Ok(()), |folder| fs::create_dir_all(folder).map_err(|e| unwritable(folder, &e)))?;
+    let kafka = Kafka::start().map_err(Failure::Usage)?;
+    let mut survey = Survey { kafka, folder, classes: BTreeSet::new(), found: BTreeMap::new() };
+    let all: BTreeSet<Class> = core_set.iter().flat_map(|(_, trace)| classes(trace)).collect();
+    let (mut of_core_set, mut of_walks) = (Totals::default(), Totals::default());
+    for (path, trace) in core_set {
+        of_core_set.add(&survey.replay(&path.display().to_string(), trace, out)?);
+    }
+    for seed in (0..args.walks).map(|n| args.seed.wrapping_add(n.into())) {
+        let name = format!("walk-{seed}");
+        let replayed = survey.replay(&name, traces::walk(seed), out)?;
+        if replayed.verdict.mismatch().is_some() {
+            survey.save(&name, &replayed.trace)?;
+        }
+        of_walks.add(&replayed);
+    }
+    writeln!(
+        out,
+        "\nThe protocol kafka-4.x on the classes of Apache Kafka {}:",
+        survey.kafka.release
+    )?;
+    of_core_set.print("core set", out)?;
+    of_walks.print("walks", out)?;
+    survey.print_classes(&all, out)?;
+    survey.print_findings(out)?;
+    if of_core_set.unexplained + of_walks.unexplained > 0 {
+        return Ok(DIFFERS);
+    }
+    Ok(if all.is_subset(&survey.classes) { 0 } else { UNEXPECTED })
+}
+
+fn unwritable(path: &Path, error: &io::Error) -> Failure {
+    Failure::Usage(format!("{}: {error}; name another folder with --out", path.display()))
+}
+
+/// What `walk` has observed on Kafka so far.
+struct Survey<'a> {
+    kafka: Kafka,
+    folder: Option<&'a Path>,
+    /// The classes of the steps on which Kafka agrees.
+    classes: BTreeSet<Class>,
+    /// By cause and finding: the number of traces that reach it, and the shortest.
+    found: BTreeMap<(String, Finding), (usize, Trace)>,
+}
+
+impl Survey<'_> {
+    fn replay(
+        &mut self,
+        name: &str,
+        trace: Trace,
+        out: &mut impl Write,
+    ) -> Result<Replay, Failure> {
+        let failed = |what| Failure::Driver(format!("{name}: {what}"));
+        let replayed = replay(trace, &mut self.kafka).map_err(failed)?;
+        if replayed.verdict.mismatch().is_some() {
+            print_verdict(name, &replayed, out)?;
+        }
+        self.classes.extend(classes(&replayed.trace).into_iter().take(replayed.agreed()));
+        for finding in findings(&replayed.trace, &replayed.run).into_keys() {
+            let (cause, trace) = self.explain(finding, &replayed.trace).map_err(failed)?;
+            let (times, shortest) =
+                self.found.entry((cause, finding)).or_insert((0, trace.clone()));
+            *times += 1;
+            if trace.steps.len() < shortest.steps.len() {
+                *shortest = trace;
+            }
+        }
+        Ok(replayed)
+    }
+
+    /// The cause in words, and a short trace along which Kafka shows the finding.
+    fn explain(&mut self, finding: Finding, trace: &Trace) -> Result<(String, Trace), String> {
+        let Some(cause) = cause(finding, trace) else {
+            return Ok(("not X1 to X8, and not in the model".to_owned(), trace.clone()));
+        };
+        let gaps: BTreeSet<&str> = cause.faults.iter().filter_map(|it| gap_of(*it)).collect();
+        let faults: Vec<&str> = cause.faults.iter().map(|it| it.info().name).collect();
+        let description = match (Vec::from_iter(gaps).join(" and "), faults.join(" and ")) {
+            (gaps, _) if !gaps.is_empty() => gaps,
+            (_, faults) if !faults.is_empty() => format!("not X1 to X8, caused by {faults}"),
+            _ => "not X1 to X8, occurs under klog too".to_owned(),
+        };
+        // The minimized trace may run into a limit.
+        let on_kafka = findings(&cause.trace, &self.kafka.run(&cause.trace)?);
+        Ok((description, if on_kafka.contains_key(&finding) { cause.trace } else { trace.clone() }))
+    }
+
+    fn save(&self, name: &str, trace: &Trace) -> Result<Option<PathBuf>, Failure> {
+        let Some(folder) = self.folder else { return Ok(None) };
+        let path = folder.join(format!("{name}.jsonl"));
+        fs::write(&path, trace.to_text()).map_err(|e| unwritable(&path, &e))?;
+        Ok(Some(path))
+    }
+
+    fn print_classes(&self, all: &BTreeSet<Class>, out: &mut impl Write) -> io::Result<()> {
+        let shown = all.intersection(&self.classes).count();
+        let (of, more) = (all.len(), self.classes.len() - shown);
+        writeln!(
+            out,
+            "classes of steps that agree: {shown} of the core set's {of}, and {more} more"
+        )?;
+        all.difference(&self.classes)
+            .try_for_each(|class| writeln!(out, "  not covered: {class}"))?;
+        let is_missing = |kind: &&str| !self.classes.iter().any(|class| class.kind() == *kind);
+        let missing: Vec<&str> = Action::KINDS.into_iter().filter(is_missing).collect();
+        writeln!(out, "kinds of steps that did not occur: {}", missing.join(", "))
+    }
+
+    fn print_findings(&self, out: &mut impl Write) -> Result<(), Failure> {
+        writeln!(out, "\nViolations in Kafka's own state, by cause:")?;
+        for ((cause, finding), (times, trace)) in &self.found {
+            let saved = self.save(&format!("finding-{}", trace.header.fingerprint), trace)?;
+            let saved = saved.map_or_else(String::new, |path| format!(": {}", path.display()));
+            let steps = trace.steps.len();
+            writeln!(out, "{cause}: {finding} (traces: {times}; shortest: {steps} steps{saved})")?;
+        }
+        Ok(())
+    }
+}
+
+fn record(args: &RecordArgs, root: &Path, out: &mut impl Write) -> Result<u8, Failure> {
+    let named = traces::scripted().into_iter().map(|(name, trace)| (name.to_owned(), trace));
     let mut folders = vec![(TRACES, named.collect::<Vec<_>>())];
-    if wanted.core {
-        let (classes, traces) = walks::core_set(wanted.threads.count());
-        writeln!(out, "{} steps are of {} classes", classes.values().sum::<u64>(), classes.len())?;
+    if args.core {
+        let (classes, traces) = traces::core_set(args.threads.count());
+        writeln!(out, "{} steps in {} classes", classes.values().sum::<u64>(), classes.len())?;
         folders.push((CORE_SET, (1..).map(|n: u32| format!("{n:03}")).zip(traces).collect()));
     }
     let mut exit = 0;
     for (folder, traces) in folders {
         let texts = traces.iter().map(|(name, trace)| (format!("{name}.jsonl"), trace.to_text()));
         let texts: BTreeMap<String, String> = texts.collect();
-        let changed = renew(&java::checkout().join(folder), &texts, wanted.check);
+        let changed = sync_folder(&root.join(folder), &texts, args.check);
         let changed = changed.map_err(Failure::Usage)?.len();
         writeln!(out, "{folder}: {} traces; {changed} files changed", texts.len())?;
-        if wanted.check && changed > 0 {
+        if args.check && changed > 0 {
             exit = UNEXPECTED;
         }
     }

@@ -1,111 +1,105 @@
-//! `conform mutants`: known mistakes in the real code, and what notices them.
-
-use std::io::{self, Write};
+//! `conform mutants`: reports which checks kill each mutant of the implementation.
 
 use clap::ValueEnum;
 use klog_conform::mutants::bugs::{Bug, bugs};
-use klog_conform::mutants::judge::{Verdict, Way, judge};
-use klog_conform::mutants::means::Means;
-use klog_conform::mutants::page::{self, Figures};
-use klog_conform::mutants::{gaps, mutants, syntax};
+use klog_conform::mutants::kill::{self, Check, Corpus, Verdict};
+use klog_conform::mutants::reasons::NO_MUTANT;
+use klog_conform::mutants::report::{self, Figures};
+use klog_conform::mutants::{inconsistencies, mutants, syntax};
 use klog_trace::usage::say;
 use serde_json::{Map, Value, json};
 
-use super::common::Threads;
-use super::{complain, printed};
+use super::{NO_REPLAY, Threads, complain, exit_after_output, print_text};
 
-/// Exit code when something is not as the reasons say.
-const UNEXPECTED: u8 = 18;
-
-/// What is asked for.
 #[derive(Debug, clap::Args)]
-pub struct Mutants {
-    /// A mutant by its name, as `check list faults` prints it; may be given several times. Without
-    /// any, all of them, and the known bugs.
+pub struct Args {
+    /// Test only this fault's mutant (see `check list faults`); repeatable [default: all mutants,
+    /// and the known bugs].
     #[arg(long, value_name = "NAME")]
     mutant: Vec<String>,
-    /// Show the known bugs, and no mutant.
+    /// Only reproduce the known bugs: run each faulty trace on its mutants.
     #[arg(long, conflicts_with = "mutant")]
     bugs: bool,
-    /// With the feature `syntax`: look for what no trace notices on every edge of small scenarios.
+    /// With `--features syntax`: also run the survivors on every edge of small scenarios.
     #[arg(long)]
     edges: bool,
     #[command(flatten)]
     threads: Threads,
-    /// How the results are printed.
+    /// The output format.
     #[arg(long, default_value = "human")]
     format: Format,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Format {
-    /// A table for people.
+    /// Plain text.
     Human,
-    /// One document.
+    /// One JSON document.
     Json,
-    /// The page docs/code-mutants.md.
+    /// The full report, with the reason for every survivor and every fault without a mutant.
     Markdown,
 }
 
-/// Runs the command and returns the exit code.
-pub fn run(wanted: &Mutants) -> u8 {
+pub fn run(args: &Args) -> u8 {
     if cfg!(feature = "syntax") {
-        return syntax(wanted);
+        return run_generated(args);
     }
     let mut faults: Vec<_> = mutants().collect();
     let is_known = |name: &&String| faults.iter().any(|fault| fault.info().name == **name);
-    if let Some(name) = wanted.mutant.iter().find(|name| !is_known(name)) {
-        return complain(&format!(
-            "there is no mutant `{name}`; docs/code-mutants.md names all of them"
-        ));
+    if let Some(name) = args.mutant.iter().find(|name| !is_known(name)) {
+        return complain(&match NO_MUTANT.iter().find(|(fault, _)| fault == name) {
+            Some((_, why)) => format!("the fault `{name}` has no mutant: {why}"),
+            None => format!("there is no mutant `{name}`; see `check list faults`"),
+        });
     }
-    let means = match gather() {
-        Ok(means) => means,
+    let corpus = match load_corpus() {
+        Ok(corpus) => corpus,
         Err(what) => return complain(&what),
     };
-    let threads = wanted.threads.count();
-    let is_all = wanted.mutant.is_empty();
+    let threads = args.threads.count();
+    let is_all = args.mutant.is_empty();
     faults.retain(|fault| {
-        !wanted.bugs && is_all || wanted.mutant.iter().any(|name| name == fault.info().name)
+        !args.bugs && is_all || args.mutant.iter().any(|name| name == fault.info().name)
     });
-    let bugs = if is_all { bugs(&means.committed) } else { Vec::new() };
-    let is_human = wanted.format == Format::Human;
-    let tell = |text: &str| if is_human { print(text) } else { Ok(()) };
-    // Who reads no further is told at the end.
-    let verdicts = judge(&faults, &means, threads, |it| drop(tell(&page::told(it))));
+    let bugs = if is_all { bugs(&corpus.committed) } else { Vec::new() };
+    let is_human = args.format == Format::Human;
+    let progress = |text: &str| if is_human { print_text(text) } else { Ok(()) };
+    // A write error recurs, and is reported, when the summary is printed.
+    let verdicts =
+        kill::run(&faults, &corpus, threads, |it| drop(progress(&report::describe_verdict(it))));
     let verdicts = match verdicts {
         Ok(verdicts) => verdicts,
         Err(what) => return complain(&what),
     };
-    let mut unexpected = page::unexpected(&verdicts, &bugs);
-    unexpected.extend(gaps());
-    let exit = if unexpected.is_empty() { 0 } else { UNEXPECTED };
+    let mut unexpected = report::unexpected(&verdicts, &bugs);
+    unexpected.extend(inconsistencies());
+    let exit = if unexpected.is_empty() { 0 } else { NO_REPLAY };
     for line in &unexpected {
         say(line);
     }
-    let text = match wanted.format {
+    let text = match args.format {
         Format::Human => {
-            let figures = page::summary(&Figures::of(&verdicts, &bugs, &means));
-            format!("{}{figures}\n", page::human(&bugs))
+            let figures = report::summary(&Figures::of(&verdicts, &bugs, &corpus));
+            format!("{}{figures}\n", report::describe_bugs(&bugs))
         }
-        Format::Markdown => page::markdown(&verdicts, &bugs, &means),
-        Format::Json => format!("{}\n", document(&verdicts, &bugs, &means, exit)),
+        Format::Markdown => report::markdown(&verdicts, &bugs, &corpus),
+        Format::Json => format!("{}\n", document(&verdicts, &bugs, &corpus, exit)),
     };
-    printed(print(&text), exit)
+    exit_after_output(print_text(&text), exit)
 }
 
-/// The same for every small change of the syntax.
-fn syntax(wanted: &Mutants) -> u8 {
-    let means = match gather() {
-        Ok(means) => means,
+/// Tests the generated mutants instead.
+fn run_generated(args: &Args) -> u8 {
+    let corpus = match load_corpus() {
+        Ok(corpus) => corpus,
         Err(what) => return complain(&what),
     };
-    let is_human = wanted.format == Format::Human;
-    let tell = |text: &str| if is_human { print(text) } else { Ok(()) };
-    let graphs = if wanted.edges { &means.graphs[..] } else { &[] };
-    let tell = |it: &syntax::Change| drop(tell(&syntax::told(it)));
-    let changes = syntax::judge(&means, graphs, wanted.threads.count(), tell);
-    let text = match wanted.format {
+    let is_human = args.format == Format::Human;
+    let progress = |text: &str| if is_human { print_text(text) } else { Ok(()) };
+    let graphs = if args.edges { &corpus.graphs[..] } else { &[] };
+    let progress = |it: &syntax::Change| drop(progress(&syntax::describe(it)));
+    let changes = syntax::run(&corpus, graphs, args.threads.count(), progress);
+    let text = match args.format {
         Format::Human => format!("{}\n", syntax::summary(&changes)),
         Format::Markdown => syntax::markdown(&changes),
         Format::Json => format!(
@@ -116,25 +110,19 @@ fn syntax(wanted: &Mutants) -> u8 {
             })
         ),
     };
-    printed(print(&text), 0)
+    exit_after_output(print_text(&text), 0)
 }
 
-fn gather() -> Result<Means, String> {
+fn load_corpus() -> Result<Corpus, String> {
     let here = std::env::current_dir()
-        .map_err(|e| format!("the current directory: {e}; go to the folder of the project"));
-    Means::gather(&here?)
+        .map_err(|e| format!("the current directory: {e}; run this in a checkout"));
+    Corpus::load(&here?)
 }
 
-fn print(text: &str) -> io::Result<()> {
-    let mut out = io::stdout().lock();
-    out.write_all(text.as_bytes())?;
-    out.flush()
-}
-
-fn document(verdicts: &[Verdict], bugs: &[Bug], means: &Means, exit: u8) -> Value {
+fn document(verdicts: &[Verdict], bugs: &[Bug], corpus: &Corpus, exit: u8) -> Value {
     let mutant = |verdict: &Verdict| {
-        let noticed =
-            Way::ALL.map(|(way, name)| (name.to_owned(), json!(verdict.noticed[way as usize])));
+        let noticed = Check::ALL
+            .map(|(check, name)| (name.to_owned(), json!(verdict.noticed[check as usize])));
         json!({
             "name": verdict.fault.info().name,
             "noticed": Map::from_iter(noticed),
@@ -146,14 +134,14 @@ fn document(verdicts: &[Verdict], bugs: &[Bug], means: &Means, exit: u8) -> Valu
             "trace": bug.trace,
             "steps": bug.steps,
             "property": bug.property,
-            "shown": bug.is_shown(),
+            "shown": bug.is_reproduced(),
             "stopped": bug.stopped,
             "parted": bug.parted.as_ref().ok(),
         })
     };
     json!({
         "schema": "klog-conform-mutants/1",
-        "figures": Figures::of(verdicts, bugs, means),
+        "figures": Figures::of(verdicts, bugs, corpus),
         "mutants": verdicts.iter().map(mutant).collect::<Vec<_>>(),
         "bugs": bugs.iter().map(bug).collect::<Vec<_>>(),
         "exit": exit,

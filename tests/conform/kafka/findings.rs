@@ -1,4 +1,4 @@
-//! What goes wrong along a run, judged on its own states, and which faults it takes.
+//! Evaluates the properties on the states of a run, and finds the faults behind a violation.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,18 +13,17 @@ use klog_trace::property::{PROPERTIES, Property};
 use klog_trace::trace::{Bounds, Unclean};
 use klog_trace::{Action, Image, Told, Trace, World as _};
 
-use super::gaps::gap_of;
-use super::walks::{actions, follow, stored};
-use super::witness::Run;
+use super::driver::Run;
+use super::traces::{actions, follow, stored};
 
 /// Something that is wrong with a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Finding {
     /// A property does not hold.
     Violated(Property),
-    /// A produce waits for a high watermark that would pass it if the leader tried.
+    /// A delayed produce would complete if the leader recomputed its high watermark.
     Stalled,
-    /// Nobody leads, and nobody can be elected, whoever comes back.
+    /// There is no leader and none can be elected, whichever broker returns.
     Leaderless,
 }
 
@@ -39,7 +38,7 @@ impl fmt::Display for Finding {
 }
 
 impl Finding {
-    fn is_in(self, state: &Told, bounds: &Bounds) -> bool {
+    fn holds_in(self, state: &Told, bounds: &Bounds) -> bool {
         match self {
             Self::Violated(property) => property.judge(state).is_some(),
             Self::Stalled => state.nodes().filter(|n| state.leads_now(*n)).any(|leader| {
@@ -61,70 +60,75 @@ pub(super) fn is_leaderless(image: &Image, bounds: &Bounds) -> bool {
     candidates.next().is_none() && bounds.unclean == Unclean::Forbidden
 }
 
-/// All that is wrong along a run of this trace, each with the first step after which it is.
+/// Every finding along a run, with the first step after which it holds.
 pub fn findings(trace: &Trace, run: &Run) -> BTreeMap<Finding, usize> {
     let states = run.states(trace);
     let violated = PROPERTIES.iter().map(|row| Finding::Violated(row.0));
     let first = |finding: Finding| {
-        // Time that has passed is nobody's news before the shrink task runs.
-        let mut is_due = false;
+        // After a clock change, a produce is not stalled until the ISR shrink task has run.
+        let mut awaits_tick = false;
         let at = trace.steps.iter().zip(&states[1..]).position(|(step, state)| {
-            is_due = match step.action {
+            awaits_tick = match step.action {
                 Action::ClockJump | Action::ClockSetback => finding == Finding::Stalled,
                 Action::Tick { broker } if state.leads_now(broker) => false,
-                _ => is_due,
+                _ => awaits_tick,
             };
-            !is_due && finding.is_in(state, &trace.header.bounds)
+            !awaits_tick && finding.holds_in(state, &trace.header.bounds)
         });
         Some((finding, at? + 1))
     };
     violated.chain([Finding::Stalled, Finding::Leaderless]).filter_map(first).collect()
 }
 
-/// What a finding takes.
+/// A minimized explanation of a finding.
 #[derive(Clone, Debug)]
 pub struct Cause {
     /// Steps that lead to it, none of which can be left out.
     pub trace: Trace,
-    /// Faults of the rung, without any one of which these steps do not.
+    /// The faults of `kafka-4.x` that these steps need to reach it.
     pub faults: Vec<Fault>,
 }
 
-/// Takes steps and then faults away as long as the model shows the finding; `None` if it does not
-/// along this trace. The known gaps go first, so that they are not blamed for what happens without
-/// them too.
+/// Removes steps, then faults, for as long as the model still reaches the finding; `None` if it
+/// does not along this trace. Known gaps are removed first, so that they are not blamed for what
+/// also happens without them.
 pub fn cause(finding: Finding, trace: &Trace) -> Option<Cause> {
     let bounds = &trace.header.bounds;
-    let way_to_it = |system: &System, steps: &[Action]| {
+    let path_to_finding = |system: &System, steps: &[Action]| {
         let trace = follow(system, steps);
         let step = *findings(&trace, &Run::of(&trace)).get(&finding)?;
         Some(actions(&trace)[..step].to_vec())
     };
-    let rung = System::new(Protocol::kafka(), bounds.clone());
-    let mut steps = way_to_it(&rung, &actions(trace))?;
+    let kafka = System::new(Protocol::kafka(), bounds.clone());
+    let mut steps = path_to_finding(&kafka, &actions(trace))?;
     let mut before = usize::MAX;
     while steps.len() < before {
         before = steps.len();
         for kind in Action::KINDS {
             let others: Vec<Action> =
                 steps.iter().copied().filter(|it| it.kind() != kind).collect();
-            steps = way_to_it(&rung, &others).unwrap_or(steps);
+            steps = path_to_finding(&kafka, &others).unwrap_or(steps);
         }
         for length in [32, 8, 3, 2, 1] {
             for at in (0..steps.len()).rev() {
                 let Some(rest) = steps.get(at + length..) else { continue };
-                steps = way_to_it(&rung, &[&steps[..at], rest].concat()).unwrap_or(steps);
+                steps = path_to_finding(&kafka, &[&steps[..at], rest].concat()).unwrap_or(steps);
             }
         }
     }
-    let mut faults = rung.protocol.faults.clone();
+    let mut faults = kafka.protocol.faults.clone();
     faults.sort_by_key(|fault| gap_of(*fault).is_none());
     for fault in faults.repeat(2) {
         let fewer: Vec<Fault> = faults.iter().copied().filter(|it| *it != fault).collect();
         let system = || System::new(Protocol::klog_with(&fewer), bounds.clone());
-        if fewer != faults && way_to_it(&system(), &steps).is_some() {
+        if fewer != faults && path_to_finding(&system(), &steps).is_some() {
             faults = fewer;
         }
     }
     Some(Cause { trace: stored("script", bounds, &steps), faults })
+}
+
+/// The gap of docs/findings.md (X1 to X8) that a fault models.
+pub fn gap_of(fault: Fault) -> Option<&'static str> {
+    fault.info().report.split(',').next().filter(|name| name.starts_with('X'))
 }

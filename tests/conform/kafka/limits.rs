@@ -1,28 +1,32 @@
-//! Where the rung `kafka-4.x` is known not to be Kafka. Each has its reason in docs/limits.md.
+//! The known differences between the protocol `kafka-4.x` and Apache Kafka, each with its reason.
 
 use klog_model::row::{Row as _, Whole};
 use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::view::Session;
 use klog_trace::{Action, BrokerView, Connection, Role, Trace};
 
-use super::compare::Mismatch;
-use super::witness::{Observation, Run};
+use super::driver::{Observation, Run};
+use super::replay::Mismatch;
 
-/// One such place: narrow, so that it excuses nothing else.
+/// A known difference, defined narrowly so that it excuses nothing else.
 #[derive(Debug)]
 pub struct Limit {
-    /// As docs/limits.md calls it.
+    /// The id that reports print.
     pub name: &'static str,
-    /// Every field that differs has one of these in its path. None: Kafka does not take the step.
+    /// How the model and Kafka differ, and why, in one sentence.
+    pub reason: &'static str,
+    /// Every differing field must have one of these in its path. Empty if Kafka rejects the step.
     fields: &'static [&'static str],
-    /// Whether this step, after all that went before, is the place.
+    /// Whether the limit applies to this step after this history.
     applies: fn(Action, &History<'_>) -> bool,
 }
 
-/// Every limit.
+/// A trace is not compared beyond a step to which one of these applies.
 pub const LIMITS: [Limit; 7] = [
     Limit {
         name: "log-before-metadata",
+        reason: "the model lets a restarted broker flush and checkpoint at once, while Kafka loads \
+                 its logs only with its first metadata",
         fields: &[],
         applies: |action, history| {
             matches!(action, Action::Flush { broker } | Action::Checkpoint { broker }
@@ -31,16 +35,20 @@ pub const LIMITS: [Limit; 7] = [
     },
     Limit {
         name: "unfenced-after-shutdown",
+        reason: "the model lets a broker whose session expired during controlled shutdown become \
+                 active again, while Kafka keeps it fenced",
         fields: &["controller.image."],
         applies: |action, history| {
             let Action::Unfence { broker } = action else { return false };
             let latest = history.actions.iter().rev();
-            let mut this_life = latest.take_while(|it| **it != Action::Restart { broker });
-            this_life.any(|it| *it == Action::ShutDown { broker })
+            let mut incarnation = latest.take_while(|it| **it != Action::Restart { broker });
+            incarnation.any(|it| *it == Action::ShutDown { broker })
         },
     },
     Limit {
         name: "clock-both-ways",
+        reason: "the model has two ages instead of timestamps, so after the clock is set back it \
+                 does not count every future time as recent, as Kafka does",
         fields: &[".heard."],
         applies: |action, history| match action {
             Action::ClockJump => history.actions.contains(&Action::ClockSetback),
@@ -50,6 +58,8 @@ pub const LIMITS: [Limit; 7] = [
     },
     Limit {
         name: "cancelled-proposal-is-resent",
+        reason: "the model forgets a proposal that X2 cancelled, while Kafka resends it after a \
+                 disconnect or error 41 or 77 and proposes nothing else until it gets a response",
         fields: &[".proposed_at", ".role.pending", "sent", ".hw", "committed"],
         applies: |action, history| match action {
             Action::DeliverFetch { to: broker, .. }
@@ -60,6 +70,8 @@ pub const LIMITS: [Limit; 7] = [
     },
     Limit {
         name: "epoch-of-deleted-records",
+        reason: "the model keeps no deleted records, while Kafka's recovery can find a leader \
+                 epoch in the segment of a log whose records are all deleted",
         fields: &[".epochs"],
         applies: |action, history| {
             let (broker, keep) = match action {
@@ -73,6 +85,8 @@ pub const LIMITS: [Limit; 7] = [
     },
     Limit {
         name: "follower-past-the-end",
+        reason: "the model's fetch response has no log end offset, so a follower without epochs \
+                 that is past the leader's end fetches again, while Kafka's truncates to that end",
         fields: &[".log", ".hw", ".flushing", ".message.offset"],
         applies: |action, history| {
             let (follower, leader, served) = match action {
@@ -84,43 +98,46 @@ pub const LIMITS: [Limit; 7] = [
                 _ => return false,
             };
             let BrokerView { log, epochs, .. } = view(history.now(), follower);
-            epochs.is_empty() && log.len() > view(&history.seen[served], leader).log.len()
+            epochs.is_empty() && log.len() > view(&history.observed[served], leader).log.len()
         },
     },
     Limit {
         name: "cleared-elr-stays-indexed",
+        reason: "the model removes an uncleanly restarted broker from the ELR with one record, \
+                 while Kafka repeats it for each change of the minimum ISR that had cleared the \
+                 broker from the ELR, which only raises the epochs",
         fields: &["controller.image.partition_epoch", "controller.image.leader_epoch", "discarded"],
         applies: |action, history| {
             let Action::Restart { broker } = action else { return false };
-            let in_elr = |seen: &Observation| seen.controller.image.elr.contains(&broker);
+            let in_elr = |observed: &Observation| observed.controller.image.elr.contains(&broker);
             let cleared = |(it, before): (&Action, _)| {
                 matches!(it, Action::ChangeMinIsr { .. }) && in_elr(before)
             };
-            in_elr(history.now()) && history.actions.iter().zip(history.seen).any(cleared)
+            in_elr(history.now()) && history.actions.iter().zip(history.observed).any(cleared)
         },
     },
 ];
 
-/// The steps in which trace and Kafka agree, and what was seen before and after each.
+/// The steps on which the trace and Kafka agree, with the observations before and after each.
 struct History<'a> {
     actions: Vec<Action>,
-    seen: &'a [Observation],
+    observed: &'a [Observation],
 }
 
-fn view(seen: &Observation, broker: Node) -> &BrokerView {
-    &seen.brokers[usize::from(broker) - 1]
+fn view(observed: &Observation, broker: Node) -> &BrokerView {
+    &observed.brokers[usize::from(broker) - 1]
 }
 
 impl History<'_> {
     fn now(&self) -> &Observation {
-        &self.seen[self.actions.len()]
+        &self.observed[self.actions.len()]
     }
 
-    /// Whether metadata has cancelled the leader's last proposal at the partition epoch that it is
-    /// at still (X2), and that proposal got no answer of the active controller.
+    /// Whether a metadata update cancelled the leader's last proposal at its current partition
+    /// epoch (X2), and the active controller never responded to that proposal.
     fn lost_a_cancelled_proposal(&self, broker: Node) -> bool {
-        let is_open = |seen: &Observation| {
-            matches!(view(seen, broker).role, Role::Leader { pending: Some(_), .. })
+        let is_open = |observed: &Observation| {
+            matches!(view(observed, broker).role, Role::Leader { pending: Some(_), .. })
         };
         let now = view(self.now(), broker);
         let was_lost = self.actions.iter().rev().find_map(|action| match *action {
@@ -132,9 +149,9 @@ impl History<'_> {
             }
             _ => None,
         });
-        self.seen.iter().rposition(is_open).is_some_and(|at| {
+        self.observed.iter().rposition(is_open).is_some_and(|at| {
             matches!(self.actions.get(at), Some(Action::ApplyMetadata { .. }))
-                && view(&self.seen[at], broker).partition_epoch == now.partition_epoch
+                && view(&self.observed[at], broker).partition_epoch == now.partition_epoch
                 && now.proposed_at.is_none()
                 && was_lost == Some(true)
         })
@@ -146,7 +163,7 @@ pub fn of(trace: &Trace, run: &Run, mismatch: &Mismatch) -> Option<&'static Limi
     let Mismatch { step, differences } = mismatch;
     let (last, before) = trace.steps[..*step].split_last()?;
     let actions = before.iter().map(|step| step.action).collect();
-    let history = History { actions, seen: &run.seen[..*step] };
+    let history = History { actions, observed: &run.observed[..*step] };
     LIMITS.iter().find(|Limit { fields, applies, .. }| {
         fields.is_empty() == differences.is_empty()
             && differences.iter().all(|it| fields.iter().any(|field| it.field.contains(field)))
@@ -154,8 +171,8 @@ pub fn of(trace: &Trace, run: &Run, mismatch: &Mismatch) -> Option<&'static Limi
     })
 }
 
-/// What walks leave out: the steps of the first limit, and the one that opens the second.
-pub fn is_left_out(state: &Whole<'_>, action: Action) -> bool {
+/// The steps that random walks skip, to avoid `log-before-metadata` and `unfenced-after-shutdown`.
+pub fn is_skipped(state: &Whole<'_>, action: Action) -> bool {
     match action {
         Action::Flush { broker } | Action::Checkpoint { broker } => !state.has_metadata(broker),
         Action::FenceRunning { broker } => {
@@ -165,8 +182,9 @@ pub fn is_left_out(state: &Whole<'_>, action: Action) -> bool {
     }
 }
 
-/// What a trace of the core set does not take in passing: behind a limit nothing is compared.
-pub fn may_lead_to_one(state: &Whole<'_>, action: Action) -> bool {
+/// The steps that core set traces avoid unless they are the goal, because nothing after a limit is
+/// compared.
+pub fn may_reach_limit(state: &Whole<'_>, action: Action) -> bool {
     match action {
         Action::ClockJump
         | Action::ClockSetback
@@ -176,6 +194,6 @@ pub fn may_lead_to_one(state: &Whole<'_>, action: Action) -> bool {
         Action::Crash { broker } | Action::PowerLoss { broker, .. } => {
             state.broker(broker).log_start > 0
         }
-        _ => is_left_out(state, action),
+        _ => is_skipped(state, action),
     }
 }

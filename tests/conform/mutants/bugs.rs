@@ -1,71 +1,118 @@
-//! Known bugs on the real code: with the mistake made, it does what the trace of the broken model
-//! says; without, it parts from it where the header says.
+//! Reproduces known bugs: a mutant must behave like the model with the same fault.
+//!
+//! With its mutants on, the implementation follows a faulty trace to the end and gives clients the
+//! same history. With them off, it diverges at the step that the header predicts.
+
+use std::collections::BTreeMap;
 
 use klog::disk::MemDisk;
 use klog::mutant::{self, NAMES, UNWATCHED};
 use klog_model::fault::Fault;
-use klog_trace::Expect;
+use klog_trace::{Action, Expect, Trace};
 
-use super::means::Named;
-use super::quiet;
+use super::kill::NamedTrace;
+use super::{catch_panic, silence_panics, switches};
+use crate::anomalies::checker::{Class, check};
+use crate::anomalies::clients::{code_history, model_history, system_of};
+use crate::log_validation::batch::bounds_of;
+use crate::log_validation::bounds;
+use crate::log_validation::simulator::Simulation;
 use crate::replay::{Doomed, Followed, follow, replay};
+use crate::rng::SplitMix64;
 
-/// A trace of a broken protocol, and what the real code does with it.
+const STEPS_PER_RUN: usize = 1000;
+
+/// A trace of a faulty protocol, and how the implementation behaves along it.
 #[derive(Clone, Debug)]
 pub struct Bug {
-    /// The trace's name.
+    /// The file name without its extension.
     pub trace: String,
-    /// The broken rules.
+    /// The faults that the header names.
     pub faults: Vec<Fault>,
-    /// The property that the trace shows broken, or what it shows lost.
+    /// The id of the violated safety or progress property.
     pub property: String,
-    /// Its steps.
+    /// The length of the trace.
     pub steps: usize,
-    /// What the code did that makes the same mistakes: it followed to the end, or why not.
+    /// The mutant's run along the whole trace, or why it stopped following.
     pub followed: Result<Followed, String>,
-    /// Which of its own checks stops that code, if one does.
+    /// The first of the implementation's own assertions that the mutant fails.
     pub stopped: Option<String>,
-    /// The step in which the correct code parts from the trace, as predicted, or what it did.
+    /// The predicted step at which the unmutated code diverges, or what it did instead.
     pub parted: Result<usize, String>,
 }
 
 impl Bug {
-    /// Whether the code went all the way and broke what the trace says is broken. What can no
-    /// longer happen is in no line, so there the way is all.
-    pub fn is_shown(&self) -> bool {
-        let is_judged = klog_trace::property::Property::by_id(&self.property).is_some();
-        let breaks = |followed: &Followed| {
-            !is_judged || followed.broken.iter().any(|(id, _)| *id == self.property)
+    /// Whether the mutant followed the whole trace and violated its property. A trace does not
+    /// record loss of progress, so for a progress property following is enough.
+    pub fn is_reproduced(&self) -> bool {
+        let is_safety = klog_trace::property::Property::by_id(&self.property).is_some();
+        let violates = |followed: &Followed| {
+            !is_safety || followed.broken.iter().any(|(id, _)| *id == self.property)
         };
-        self.followed.as_ref().is_ok_and(breaks) && self.parted.is_ok()
+        self.followed.as_ref().is_ok_and(violates) && self.parted.is_ok()
     }
 }
 
-/// Every trace that the real code must part from, with the mistakes of its header and without.
-pub fn bugs(traces: &[Named]) -> Vec<Bug> {
+/// Runs every trace from which the implementation must diverge, with and without its mutants.
+pub fn bugs(traces: &[NamedTrace]) -> Vec<Bug> {
     let broken = traces.iter().filter(|named| named.trace.header.expect != Expect::Conform);
-    quiet::silence(|| broken.map(bug).collect())
+    silence_panics(|| broken.map(bug).collect())
 }
 
-fn bug(Named { name, trace }: &Named) -> Bug {
+fn bug(NamedTrace { name, trace }: &NamedTrace) -> Bug {
     let header = &trace.header;
     let faults = header.faults.iter().filter_map(|name| Fault::by_name(name));
     let faults: Vec<Fault> = faults.collect();
     let names = faults.iter().map(|fault| fault.info().name);
-    let mut mistakes: Vec<&str> = names.filter(|name| NAMES.contains(name)).collect();
-    let with = |mistakes: &[&str]| {
-        let done = quiet::caught(|| follow::<MemDisk>(trace, || drop(mutant::make(mistakes))));
+    let mut active: Vec<&str> = names.filter(|name| NAMES.contains(name)).collect();
+    let with = |active: &[&str]| {
+        let result = catch_panic(|| follow::<MemDisk>(trace, || drop(mutant::make(active))));
         mutant::make(&[]);
-        done
+        result
     };
-    let stopped = with(&mistakes).err();
-    mistakes.push(UNWATCHED);
-    let followed = with(&mistakes).and_then(|done| done.map_err(|failure| failure.headline()));
-    let parted = match quiet::caught(|| replay::<MemDisk>(trace, Doomed::Once)) {
+    let stopped = with(&active).err();
+    active.push(UNWATCHED);
+    let followed = with(&active).and_then(|result| result.map_err(|failure| failure.headline()));
+    let parted = match catch_panic(|| replay::<MemDisk>(trace, Doomed::Once)) {
         Ok(Ok(replayed)) => replayed.parted.ok_or_else(|| "agrees".to_owned()),
         Ok(Err(failure)) => Err(failure.headline()),
-        Err(said) => Err(said),
+        Err(message) => Err(message),
     };
     let (property, steps) = (header.property.clone(), trace.steps.len());
     Bug { trace: name.clone(), faults, property, steps, followed, stopped, parted }
+}
+
+/// Checks that the implementation, mutated with the trace's faults, gives the same client history
+/// as the model.
+pub fn compare_histories(trace: &Trace) -> Result<(), String> {
+    let system = system_of(trace)?;
+    let names = switches(&system.protocol.faults)?;
+    let actions: Vec<Action> = trace.steps.iter().map(|step| step.action).collect();
+    let expected = model_history(&system, &actions)?;
+    let activate = || drop(mutant::make(&names));
+    let actual = silence_panics(|| catch_panic(|| code_history::<MemDisk>(trace, activate)));
+    mutant::make(&[]);
+    if actual?? == expected { Ok(()) } else { Err("the client histories differ".to_owned()) }
+}
+
+/// Simulates the mutated implementation and counts the runs with each class of anomaly; `None` if a
+/// fault has no mutant. A run that panics or fails is checked up to that point.
+pub fn count_anomalies(faults: &[Fault], runs: u64) -> Option<BTreeMap<Class, usize>> {
+    let (names, all) = (switches(faults).ok()?, bounds::all());
+    let mut counts = BTreeMap::new();
+    silence_panics(|| {
+        for seed in 1..=runs {
+            let run =
+                Simulation::unlogged(bounds_of(&all, seed)).and_then(Simulation::with_clients);
+            let Ok(mut run) = run else { continue };
+            mutant::make(&names);
+            drop(catch_panic(|| run.run(&mut SplitMix64::new(seed), STEPS_PER_RUN)));
+            mutant::make(&[]);
+            for anomaly in run.clients().map(|clients| check(clients.history())).unwrap_or_default()
+            {
+                *counts.entry(anomaly.class).or_default() += 1;
+            }
+        }
+    });
+    Some(counts)
 }

@@ -1,84 +1,85 @@
-//! Why a fault of the model is no mutant, why a mutant survives, and why code that makes a mistake
-//! does not follow a trace of it.
+//! The exceptions, with reasons: faults without a mutant, survivors, and unreproduced traces.
+//!
+//! A fault whose mutant is killed and reproduces its trace needs no entry here.
 
-/// Faults that the real code has no place for.
-pub const NO_PLACE: &[(&str, &str)] = &[
+pub use crate::deprecated::mutant_reasons::*;
+
+/// Faults that cannot be written as a mutant of the implementation.
+pub const NO_MUTANT: &[(&str, &str)] = &[
     (
         "truncation-before-fetch",
-        "a follower has no state in which it asks and does not fetch: this would be another \
-         fetcher, not a mistake in this one",
+        "a follower has no truncation phase before it fetches; adding one would be a different \
+         fetcher, not a bug in this one",
     ),
     (
         "answer-read-at-send",
-        "a node reads the records in the step that makes the answer, and hands out bytes: nothing \
-         of it can be read again",
+        "a node reads and encodes the records in the step that builds the response, so nothing is \
+         read at send time",
     ),
     (
         "acknowledge-by-follower-hw",
-        "what waits is part of the leadership and goes with it: a follower has nowhere to keep it",
+        "delayed produces belong to the leader's state, so a follower has nowhere to keep them",
     ),
     (
         "re-election-continues-leadership",
-        "in the code it is the same change as `waiters-survive-lost-leadership`",
+        "it would be the same mutant as `waiters-survive-lost-leadership`",
     ),
-    ("metadata-as-delta", "a replica gets whole images, and keeps none to compare the next with"),
+    ("metadata-as-delta", "a replica receives full images and keeps none to compute a delta from"),
 ];
 
-/// Mutants that nothing notices.
+/// Mutants that no check kills.
 const SURVIVORS: &[(&str, &str)] = &[
     (
         "start-over-out-of-range",
-        "no difference: where each epoch has its entry, a follower is out of range only when its \
-         log ends before its leader's begins; with `no-epoch-entry-without-records` it loses \
-         records (see its trace above)",
+        "equivalent: while every epoch has an entry, a follower is out of range only if its log \
+         ends before the leader's starts; with `no-epoch-entry-without-records` it loses records, \
+         as its trace shows",
     ),
     (
         "append-higher-epoch-from-reply",
-        "no difference: an answer has records of the epoch it was asked in, or older ones, unless \
-         `answer-read-at-send` is made too",
+        "equivalent: without `answer-read-at-send`, a response has no records newer than the epoch \
+         of its request",
     ),
     (
         "reply-matched-by-nothing",
-        "no difference: one proposal is on its way at a time (S3), and its answer is for it",
+        "equivalent: only one proposal is in flight at a time (S3), so every response matches it",
     ),
 ];
 
-/// Traces that mutated code does not follow to their end.
-const NOT_FOLLOWED: &[(&str, &str)] = &[
-    ("acknowledge-by-follower-hw", "the fault has no place in the code"),
-    (
-        "append-higher-epoch-from-reply",
-        "it needs `answer-read-at-send` too, which has no place in the code",
-    ),
+/// Faulty traces that their mutants do not follow to the end.
+const NOT_REPRODUCED: &[(&str, &str)] = &[
+    ("acknowledge-by-follower-hw", "the fault has no mutant"),
+    ("append-higher-epoch-from-reply", "it needs `answer-read-at-send` too, which has no mutant"),
     (
         "flush-result-without-epoch",
-        "the field that the trace compares is the one that the mistake leaves wrong",
+        "the field that the trace compares is the one that the mutant leaves wrong",
     ),
     (
         "hw-before-truncation",
-        "the code cuts in the step that reads the answer; in the trace a reader comes in between",
+        "the implementation truncates in the step that handles the response; in the trace a read \
+         comes in between",
     ),
-    ("truncation-before-fetch", "the fault has no place in the code"),
+    ("truncation-before-fetch", "the fault has no mutant"),
     (
         "truncation-not-durable",
-        "the trace shows what is still on the disk behind the end of a log, and no part of the \
-         code tells that",
+        "the trace records what remains on disk past the log end, which the implementation does \
+         not expose",
     ),
     (
         "waiters-survive-lost-leadership",
-        "in the trace a follower keeps what waits; the code keeps it from one leadership to the \
-         next, where no other broker leads in between",
+        "in the trace a follower keeps delayed produces; the mutant keeps them only between \
+         consecutive leader epochs of the same broker",
     ),
 ];
 
-/// Why nothing notices this mutant.
+/// Why this mutant is expected to survive.
 pub fn of_survivor(name: &str) -> Option<&'static str> {
     find(SURVIVORS, name)
 }
 
-/// Why mutated code does not follow this trace.
+/// Why this trace is not expected to be reproduced.
 pub fn of_trace(name: &str) -> Option<&'static str> {
-    find(NOT_FOLLOWED, name)
+    find(NOT_REPRODUCED, name)
 }
 
 fn find(rows: &[(&str, &'static str)], name: &str) -> Option<&'static str> {

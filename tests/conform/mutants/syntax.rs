@@ -1,6 +1,8 @@
-//! Small changes of the syntax of the protocol, and which of them the traces notice.
+//! Generated mutants: small syntactic changes to the protocol code, and which traces kill them.
 
 mod reasons;
+
+pub use crate::deprecated::mutant_syntax::*;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,16 +11,15 @@ use klog::disk::MemDisk;
 use klog::mutant::{self, NAMES};
 use serde::Serialize;
 
-use super::means::{Graph, Means, Named};
-use super::quiet;
-use super::states::{self, Steps};
+use super::kill::{Corpus, Graph, NamedTrace, Steps, find_first, first_difference};
+use super::{catch_panic, silence_panics};
 use crate::lockstep::walk;
 use crate::replay::{Doomed, replay};
 
-/// What notices a change.
+/// What kills a generated mutant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Fate {
+pub enum Outcome {
     /// This committed trace.
     Trace(String),
     /// No trace, but an edge of this scenario.
@@ -27,120 +28,119 @@ pub enum Fate {
     Survives,
 }
 
-/// A change of the syntax.
+/// A generated mutant.
 #[derive(Clone, Debug, Serialize)]
 pub struct Change {
     /// File, function, and what is changed.
     pub name: &'static str,
-    /// What notices it.
-    pub fate: Fate,
+    /// What kills it, if anything.
+    pub fate: Outcome,
 }
 
-/// Makes each change in turn. What is found is told at once. What no trace notices is looked for on
-/// the edges of these scenarios.
-pub fn judge(
-    means: &Means,
+/// Replays the committed traces on each mutant, then runs survivors on every edge of `graphs`.
+/// Calls `on_result` as each finishes.
+pub fn run(
+    corpus: &Corpus,
     graphs: &[Graph],
     threads: usize,
-    tell: impl Fn(&Change),
+    on_result: impl Fn(&Change),
 ) -> Vec<Change> {
-    let traces: Vec<&Named> = means.core.iter().chain(&means.committed).collect();
-    quiet::silence(|| {
-        let judged = NAMES.iter().enumerate().map(|(number, name)| {
+    let traces: Vec<&NamedTrace> = corpus.core.iter().chain(&corpus.committed).collect();
+    silence_panics(|| {
+        let results = NAMES.iter().enumerate().map(|(number, name)| {
             mutant::make_one(number);
-            let change = Change { name, fate: fate(&traces, graphs, threads) };
+            let change = Change { name, fate: outcome(&traces, graphs, threads) };
             mutant::make(&[]);
-            tell(&change);
+            on_result(&change);
             change
         });
-        judged.collect()
+        results.collect()
     })
 }
 
-fn fate(traces: &[&Named], graphs: &[Graph], threads: usize) -> Fate {
-    let fails = |named: &&Named| {
-        let replayed = quiet::caught(|| replay::<MemDisk>(&named.trace, Doomed::Once));
+fn outcome(traces: &[&NamedTrace], graphs: &[Graph], threads: usize) -> Outcome {
+    let fails = |named: &&NamedTrace| {
+        let replayed = catch_panic(|| replay::<MemDisk>(&named.trace, Doomed::Once));
         (!matches!(replayed, Ok(Ok(_)))).then_some(())
     };
-    if let Some((at, ())) = quiet::first(traces, threads, fails) {
-        return Fate::Trace(traces[at].name.clone());
+    if let Some((at, ())) = find_first(traces, threads, fails) {
+        return Outcome::Trace(traces[at].name.clone());
     }
     let differs = graphs.iter().find(|(_, system)| {
-        let walked = quiet::caught(|| walk(system, threads));
+        let walked = catch_panic(|| walk(system, threads));
         let agrees = matches!(&walked, Ok(Ok(walked)) if walked.difference.is_none());
-        let refused = || quiet::caught(|| states::differs(system, Steps::Refused));
+        let refused = || catch_panic(|| first_difference(system, Steps::Disabled));
         !agrees || !matches!(refused(), Ok(Ok(None)))
     });
-    differs.map_or(Fate::Survives, |(name, _)| Fate::Edge((*name).to_owned()))
+    differs.map_or(Outcome::Survives, |(name, _)| Outcome::Edge((*name).to_owned()))
 }
 
-/// A change as a line of text.
-pub fn told(change: &Change) -> String {
+/// A mutant and what kills it, in one line.
+pub fn describe(change: &Change) -> String {
     let fate = match &change.fate {
-        Fate::Trace(name) => format!("trace {name}"),
-        Fate::Edge(name) => format!("edge of {name}"),
-        Fate::Survives => "SURVIVES".to_owned(),
+        Outcome::Trace(name) => format!("trace {name}"),
+        Outcome::Edge(name) => format!("edge of {name}"),
+        Outcome::Survives => "SURVIVES".to_owned(),
     };
     format!("{fate:<60} {}\n", change.name)
 }
 
-/// How many of what.
+/// The totals in one line.
 pub fn summary(changes: &[Change]) -> String {
-    let count = |such: fn(&Fate) -> bool| changes.iter().filter(|it| such(&it.fate)).count();
-    let edges = match count(|fate| matches!(fate, Fate::Edge(_))) {
+    let count =
+        |matches: fn(&Outcome) -> bool| changes.iter().filter(|it| matches(&it.fate)).count();
+    let edges = match count(|fate| matches!(fate, Outcome::Edge(_))) {
         0 => String::new(),
         edges => format!("{edges} more by every edge of small scenarios, "),
     };
     format!(
-        "{} changes: {} noticed by the committed traces, {edges}{} survive",
+        "{} mutants: {} killed by the committed traces, {edges}{} survive",
         changes.len(),
-        count(|fate| matches!(fate, Fate::Trace(_))),
-        count(|fate| *fate == Fate::Survives),
+        count(|fate| matches!(fate, Outcome::Trace(_))),
+        count(|fate| *fate == Outcome::Survives),
     )
 }
 
 const HEAD: &str = "\
-# Small changes of the real code
+# Generated mutants of the implementation
 
-Each operator, condition, statement, match arm and result of the protocol in `impl/src/replica` and
-`impl/src/controller` changed in a few ways, and which changes the replay of the committed traces
-notices: the traces alone, no other test. `impl/mutated/build/syntax.rs` makes them, all in one
-build, and each is switched on in turn. The files that store, speak or describe are left out, and so
-are the checks of the code itself. This page is written by `tests/conform/mutants/syntax.rs::markdown`:
+`impl/mutated` changes each operator, condition, statement, match arm and return value of the
+replica and the controller in a few ways. Storage, wire format, formatting and assertions are left
+out. Each mutant is switched on in turn and tested only by replaying the committed traces.
+Printed by:
 
 ```text
-cargo run --features syntax --bin conform -- mutants --format markdown > docs/small-changes.md
+cargo run --features syntax --bin conform -- mutants --format markdown
 ```
 
-With `--edges` it also takes every edge of small scenarios with each change that no trace notices.
+With `--edges`, survivors also run on every edge of small scenarios.
 ";
 
-const WORTH: &str = "\
-A reason is worth one of three. *No difference*: another rule sees to it, or the case cannot be.
-*Code alone*: a rule that the model does not have ([protocol.md](protocol.md)), so that no trace
-asks for it. *Weak*: a trace could notice, and none does.
+const REASONS: &str = "\
+A mutant survives because it is equivalent (another rule covers the case, or it cannot occur),
+because it changes a rule that the model does not have, or because the traces are too weak.
 ";
 
-/// Those that no trace notices, for the documents.
+/// The full report: the mutants that no trace kills, by function, with reasons.
 pub fn markdown(changes: &[Change]) -> String {
-    let mut text = format!("{HEAD}\n**{}.**\n\n{WORTH}\n", summary(changes));
+    let mut text = format!("{HEAD}\n**{}.**\n\n{REASONS}\n", summary(changes));
     let mut functions: BTreeMap<&str, Vec<&Change>> = BTreeMap::new();
-    for change in changes.iter().filter(|it| !matches!(it.fate, Fate::Trace(_))) {
+    for change in changes.iter().filter(|it| !matches!(it.fate, Outcome::Trace(_))) {
         let function = change.name.split(": ").next().unwrap_or_default();
         functions.entry(function).or_default().push(change);
     }
-    let _ = writeln!(text, "| function | not noticed | why |\n|---|---|---|");
+    let _ = writeln!(text, "| function | survivors | why |\n|---|---|---|");
     for (function, changes) in functions {
         let what = |change: &&Change| {
             let what = change.name[function.len() + 2..].replace('|', "\\|");
             match &change.fate {
-                Fate::Edge(scenario) => format!("{what} (an edge of {scenario} does)"),
+                Outcome::Edge(scenario) => format!("{what} (killed by an edge of {scenario})"),
                 _ => what,
             }
         };
-        let whats: Vec<String> = changes.iter().map(what).collect();
+        let survivors: Vec<String> = changes.iter().map(what).collect();
         let why = reasons::of(function).unwrap_or("-");
-        let _ = writeln!(text, "| {function} | {} | {why} |", whats.join("; "));
+        let _ = writeln!(text, "| {function} | {} | {why} |", survivors.join("; "));
     }
     text
 }

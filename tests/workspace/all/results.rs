@@ -1,45 +1,65 @@
-//! `conform results`: the page says what the commands print, and a figure is put in its place.
+//! `conform results` checks, updates and prints figures.
 
 use std::fs;
 
+use klog_conform::files;
 use tempfile::TempDir;
 
-use crate::support::run;
-use crate::workspace::read;
+use crate::support::{Ran, root, run_in};
 
-/// The figure that is measured in the least time.
-const QUICK: &str = "accept RUNS";
-
-#[test]
-fn a_figure_is_compared_and_written() {
-    let folder = TempDir::new().expect("a folder");
-    let path = folder.path().join("page.md");
-    let page = path.to_str().expect("a name");
-    let right = read("docs/results.md");
-    let mark = "<!-- conform accept RUNS --controls -->\n";
-    let start = right.find(mark).expect("the figure has a place") + mark.len();
-    fs::write(&path, format!("{}\n0 runs.\n{}", &right[..start], &right[start..])).expect("a file");
-
-    let checked = run("conform", &["results", page, "--check", "--only", QUICK]);
-    assert_eq!(checked.code, Some(16), "{}", checked.err);
-    assert!(checked.err.contains("says something else; run `conform results`"), "{}", checked.err);
-
-    let written = run("conform", &["results", page, "--only", QUICK]);
-    assert_eq!(written.code, Some(0), "{}", written.err);
-    assert_eq!(fs::read_to_string(&path).expect("the page"), right);
+/// Runs the command in a project with this results page, and returns the page afterwards too.
+/// The project's core set is one small trace, so that the figure `corrupt` is quick to measure.
+fn results(page: &str, flags: &[&str]) -> (Ran, String) {
+    let project = TempDir::new().unwrap();
+    let path = |name: &str| project.path().join(name);
+    for folder in ["docs", "traces/core"] {
+        fs::create_dir_all(path(folder)).unwrap();
+    }
+    let traces = files::find(&[root().join("traces/core")]).unwrap();
+    let smallest = traces.iter().min_by_key(|trace| trace.metadata().unwrap().len()).unwrap();
+    fs::copy(smallest, path("traces/core/001.jsonl")).unwrap();
+    fs::write(path("docs/results.md"), page).unwrap();
+    let ran = run_in(project.path(), "conform", &[&["results"], flags].concat());
+    (ran, fs::read_to_string(path("docs/results.md")).unwrap())
 }
 
 #[test]
-fn a_page_without_a_place_for_it_is_refused() {
-    let folder = TempDir::new().expect("a folder");
-    let path = folder.path().join("page.md");
-    fs::write(&path, "# Results\n").expect("a file");
-    let page = path.to_str().expect("a name");
-    let ran = run("conform", &["results", page, "--only", QUICK]);
-    assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}", ran.err);
-    assert!(ran.err.contains("nothing shows `conform accept RUNS --controls`"), "{}", ran.err);
-    assert_eq!(fs::read_to_string(&path).expect("the page"), "# Results\n");
-    let ran = run("conform", &["results", page, "--only", "nothing"]);
-    assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}", ran.err);
-    assert!(ran.err.contains("`nothing` is in none of: "), "{}", ran.err);
+fn only_the_marked_figures_are_checked_and_updated() {
+    let page = |full: &str, total: &str| {
+        format!(
+            "Before.\n<!-- conform corrupt -->\n\n{full}\n<!-- end -->\nBetween.\n\
+             <!-- conform corrupt: total -->\n{total}\n<!-- end -->\n\
+             <!-- conform edges --all: total -->\nNeeds --long.\n<!-- end -->\n"
+        )
+    };
+    let (printed, _) = results("", &["--print", "corrupt"]);
+    assert_eq!(printed.code, Some(0), "{}", printed.err);
+    let (total, _) = printed.out.split_once("\n\n| ").expect("a sentence and a table");
+    let (stale, current) = (page("0 %\n", "0 %"), page(&printed.out, total));
+
+    let (ran, after) = results(&stale, &["--check", "--only", "cor"]);
+    assert_eq!((ran.code, &after), (Some(16), &stale), "{}", ran.err);
+    assert!(ran.err.contains("is out of date; run `conform results`"), "{}", ran.err);
+
+    let (ran, after) = results(&stale, &[]);
+    assert_eq!((ran.code, &after), (Some(0), &current), "{}", ran.err);
+    assert_eq!(results(&current, &["docs/results.md", "--check"]).0.code, Some(0));
+}
+
+#[test]
+fn a_missing_or_malformed_mark_is_refused() {
+    let cover = "<!-- conform cover -->\n<!-- end -->\n";
+    for (page, only, error) in [
+        ("# Results\n", "", "no mark to update"),
+        (cover, "accept RUNS", "add the lines <!-- conform accept RUNS --controls -->"),
+        (cover, "nothing", "`nothing` is in none of: "),
+        ("<!-- conform cover: sum -->\n<!-- end -->\n", "", "line 1: unknown figure"),
+        ("\n<!-- conform cover -->", "", "line 2: the mark is not closed"),
+        (&format!("<!-- conform corrupt -->\n{cover}"), "", "line 1: the mark is not closed"),
+    ] {
+        let (ran, after) = results(page, &["--only", only]);
+        assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}", ran.err);
+        assert!(ran.err.contains(error), "{}", ran.err);
+        assert_eq!(after, page);
+    }
 }

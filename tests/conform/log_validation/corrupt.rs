@@ -1,63 +1,62 @@
-//! The negative control: the logs of a run with one thing changed, which the model must refuse.
+//! The validator's negative control: logs with a single change must be rejected.
 //!
-//! What is changed stays as true to itself as a liar could keep it: after an event is taken out or
-//! a message is forgotten, everybody's messages are numbered anew, and the last line counts again.
+//! The changed logs are kept self-consistent: after an event or message is removed, messages are
+//! renumbered and the footer is corrected.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 use serde_json::Value;
 
-use super::accept::{Judge, Verdict};
-use super::event::{Did, SHOWS, Took, write_event};
-use super::join::ends_a_life;
-use super::many::joined;
-use super::recorder::Logs;
+use super::logs::{
+    EventData, EventKind, Logs, STATE_KEY, ends_incarnation, parse_run, write_event,
+};
+use super::validator::{Validator, Verdict};
 
-/// Said of a change for which there is no reason why the model allows it.
+/// The reason given for an accepted change that has no known explanation.
 pub const UNEXPLAINED: &str = "no reason is known";
 
-/// A way to change the logs of a run.
+/// A single change to the logs of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
-#[expect(missing_docs, reason = "the fields are said in their variant's sentence")]
+#[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum Change {
-    /// The value at this path in this event is another one.
+    /// The value at a JSON pointer in an event is replaced.
     Field { process: usize, event: usize, field: String, to: String },
-    /// This event is missing.
+    /// An event is removed.
     Dropped { process: usize, event: usize },
-    /// This event and the next one of the process stand the other way round.
+    /// An event is swapped with the next one in its log.
     Swapped { process: usize, event: usize },
-    /// The process sent this message, and its log does not say so.
+    /// A sent message is removed from its event.
     Forgotten { process: usize, event: usize, message: usize },
 }
 
-/// What became of the changes of a run.
+/// How the validator treated the changes of one run.
 #[derive(Debug, Default)]
 pub struct Controls {
-    /// Changes that were judged.
+    /// Changes tried.
     pub changes: usize,
-    /// Of these, what the reader refused.
+    /// Changes rejected by the parser.
     pub unreadable: usize,
-    /// What the model refused.
+    /// Changes rejected by the model.
     pub refused: usize,
-    /// What is a run that the model allows, each with the reason why it is none the worse.
+    /// Accepted changes, each with the reason why the run is still valid.
     pub allowed: Vec<(Change, &'static str)>,
 }
 
-/// Changes the logs of a run in every way there is, and judges each.
-pub fn control(judge: &mut Judge<'_>, logs: &Logs) -> Controls {
-    let taken = Taken::apart(logs);
+/// Applies each possible change to the logs in turn and validates the result.
+pub fn control(validator: &mut Validator<'_>, logs: &Logs) -> Controls {
+    let editable = EditableLogs::parse(logs);
     let mut controls = Controls::default();
-    for change in taken.changes() {
+    for change in editable.changes() {
         controls.changes += 1;
-        let verdict = joined("control", &taken.with(&change))
-            .map_or_else(Verdict::Unreadable, |run| judge.follow(&run, &mut |_, _, _| {}));
+        let verdict = parse_run("control", &editable.with(&change))
+            .map_or_else(Verdict::Unreadable, |run| validator.validate(&run, &mut |_, _, _| {}));
         match verdict {
             Verdict::Unreadable(_) => controls.unreadable += 1,
             Verdict::Refused(_) => controls.refused += 1,
             Verdict::Allowed { .. } => {
-                let why = taken.why_allowed(&change);
+                let why = editable.why_allowed(&change);
                 controls.allowed.push((change, why));
             }
         }
@@ -65,39 +64,39 @@ pub fn control(judge: &mut Judge<'_>, logs: &Logs) -> Controls {
     controls
 }
 
-/// The events of a process, each with the state it showed.
+/// One log: its header line, and each event with its state as JSON.
 #[derive(Clone, Debug)]
-struct Lines {
+struct EditableLog {
     header: String,
-    events: Vec<(Did, String)>,
+    events: Vec<(EventData, String)>,
 }
 
-/// The logs of a run, taken apart.
+/// The logs of a run in a form that can be changed and written again.
 #[derive(Clone, Debug)]
-pub struct Taken(Vec<Lines>);
+pub struct EditableLogs(Vec<EditableLog>);
 
-impl Taken {
-    /// Takes logs apart that a simulation has written.
-    pub fn apart(logs: &Logs) -> Self {
+impl EditableLogs {
+    /// Parses logs that a simulation wrote.
+    pub fn parse(logs: &Logs) -> Self {
         let lines = |text: &String| {
             let mut lines = text.lines();
             let header = lines.next().unwrap_or_default().to_owned();
             let event = |line: &str| {
-                let (did, shows) = line.split_once(SHOWS)?;
-                let did = serde_json::from_str(&format!("{did}}}")).ok()?;
-                Some((did, shows.strip_suffix('}')?.to_owned()))
+                let (data, state) = line.split_once(STATE_KEY)?;
+                let data = serde_json::from_str(&format!("{data}}}")).ok()?;
+                Some((data, state.strip_suffix('}')?.to_owned()))
             };
-            Lines { header, events: lines.filter_map(event).collect() }
+            EditableLog { header, events: lines.filter_map(event).collect() }
         };
         Self(logs.iter().map(lines).collect())
     }
 
-    /// Every change there is.
+    /// Every possible single change.
     pub fn changes(&self) -> Vec<Change> {
         let mut changes = Vec::new();
         for (process, lines) in self.0.iter().enumerate() {
-            for (event, (did, shows)) in lines.events.iter().enumerate() {
-                changes.extend(fields(did, shows).into_iter().map(|(field, to)| Change::Field {
+            for (event, (data, state)) in lines.events.iter().enumerate() {
+                changes.extend(fields(data, state).into_iter().map(|(field, to)| Change::Field {
                     process,
                     event,
                     field,
@@ -107,7 +106,7 @@ impl Taken {
                     continue;
                 }
                 changes.push(Change::Dropped { process, event });
-                let messages = 0..did.sent.len();
+                let messages = 0..data.sent.len();
                 changes.extend(messages.map(|message| Change::Forgotten {
                     process,
                     event,
@@ -126,19 +125,20 @@ impl Taken {
         let mut all = self.clone();
         match change {
             Change::Field { process, event, field, to } => {
-                let (did, shows) = &mut all.0[*process].events[*event];
-                let (mut one, mut other) = both(did, shows);
+                let (data, state) = &mut all.0[*process].events[*event];
+                let (mut data_json, mut state_json) = to_values(data, state);
                 let to = serde_json::from_str(to).unwrap_or(Value::Null);
-                let place = match field.strip_prefix("/shows") {
-                    Some(path) => other.pointer_mut(path),
-                    None => one.pointer_mut(field),
+                let target = match field.strip_prefix("/shows") {
+                    Some(path) => state_json.pointer_mut(path),
+                    None => data_json.pointer_mut(field),
                 };
-                if let Some(place) = place {
-                    *place = to;
+                if let Some(target) = target {
+                    *target = to;
                 }
-                // What is no event any more stands there as it is.
-                let head = one.to_string();
-                let line = format!("{}{SHOWS}{other}}}", head.strip_suffix('}').unwrap_or(&head));
+                // Written as raw text, because it may no longer parse as an event.
+                let head = data_json.to_string();
+                let line =
+                    format!("{}{STATE_KEY}{state_json}}}", head.strip_suffix('}').unwrap_or(&head));
                 return all.text(Some(&(*process, *event, line)));
             }
             Change::Dropped { process, event } => {
@@ -149,33 +149,34 @@ impl Taken {
                 all.0[*process].events[*event].0.sent.remove(*message);
             }
         }
-        all.number_anew();
+        all.renumber();
         all.text(None)
     }
 
-    /// The logs of processes that all say something else in each event, and agree on it.
-    pub fn retold(&self, mut tell: impl FnMut(&mut Value)) -> Logs {
+    /// Applies `edit` to every event and state, so that all processes agree on the changed values.
+    pub fn rewritten(&self, mut edit: impl FnMut(&mut Value)) -> Logs {
         let mut all = self.clone();
-        for (did, shows) in all.0.iter_mut().flat_map(|lines| &mut lines.events) {
-            let (mut one, mut other) = both(did, shows);
-            tell(&mut one);
-            tell(&mut other);
-            *did = serde_json::from_value(one).unwrap_or_else(|_| did.clone());
-            *shows = other.to_string();
+        for (data, state) in all.0.iter_mut().flat_map(|lines| &mut lines.events) {
+            let (mut data_json, mut state_json) = to_values(data, state);
+            edit(&mut data_json);
+            edit(&mut state_json);
+            *data = serde_json::from_value(data_json).unwrap_or_else(|_| data.clone());
+            *state = state_json.to_string();
         }
         all.text(None)
     }
 
-    /// Why a run with this change may be one that the model allows.
+    /// Why a run with this change can still be valid. These texts are keys in the JSON of
+    /// `conform accept --controls`, so they must stay as they are.
     fn why_allowed(&self, change: &Change) -> &'static str {
         let (Change::Field { process, event, .. }
         | Change::Dropped { process, event }
         | Change::Swapped { process, event }
         | Change::Forgotten { process, event, .. }) = *change;
         let events = &self.0[process].events;
-        let (did, shows) = &events[event];
-        let same_as = |at: usize| events.get(at).is_some_and(|other| other.1 == *shows);
-        let dies = |at: usize| events.get(at).is_some_and(|other| ends_a_life(other.0.took));
+        let (data, state) = &events[event];
+        let same_as = |at: usize| events.get(at).is_some_and(|other| other.1 == *state);
+        let dies = |at: usize| events.get(at).is_some_and(|other| ends_incarnation(other.0.took));
         match change {
             Change::Field { field, .. } if field == "/took/records" => {
                 "fewer metadata records, which say the same to this broker"
@@ -189,15 +190,15 @@ impl Taken {
             Change::Dropped { .. } if dies(event + 1) || dies(event) && dies(event - 1) => {
                 "a death beside it left the same"
             }
-            Change::Dropped { .. } if same_as(event - 1) && did.answers.is_empty() => {
+            Change::Dropped { .. } if same_as(event - 1) && data.answers.is_empty() => {
                 "it changed nothing, and nobody read what it sent, if anything"
             }
             _ => UNEXPLAINED,
         }
     }
 
-    /// Numbers each process's messages from 1 on, and lets who reads one follow.
-    fn number_anew(&mut self) {
+    /// Renumbers each process's messages from 1, and updates the events that receive them.
+    fn renumber(&mut self) {
         let mut new = BTreeMap::new();
         for (from, lines) in (0..).zip(&mut self.0) {
             let sent = lines.events.iter_mut().flat_map(|event| &mut event.0.sent);
@@ -207,26 +208,26 @@ impl Taken {
             }
         }
         let events = self.0.iter_mut().flat_map(|lines| &mut lines.events);
-        for (did, _) in events {
-            if let Took::Message { from, number } | Took::OldMessage { from, number } =
-                &mut did.took
+        for (data, _) in events {
+            if let EventKind::Message { from, number } | EventKind::OldMessage { from, number } =
+                &mut data.took
             {
-                // Who reads what nobody sent is left with a number that there is not.
+                // The receiver of a removed message gets a number that does not exist.
                 *number = new.get(&(*from, *number)).copied().unwrap_or(u32::MAX);
             }
         }
     }
 
     fn text(&self, other: Option<&(usize, usize, String)>) -> Logs {
-        let text = |(process, lines): (usize, &Lines)| {
+        let text = |(process, lines): (usize, &EditableLog)| {
             let mut text = format!("{}\n", lines.header);
-            for (event, (did, shows)) in lines.events.iter().enumerate() {
+            for (event, (data, state)) in lines.events.iter().enumerate() {
                 match other {
                     Some((one, at, line)) if (*one, *at) == (process, event) => {
                         text.push_str(line);
                         text.push('\n');
                     }
-                    _ => write_event(&mut text, did, shows),
+                    _ => write_event(&mut text, data, state),
                 }
             }
             text + &format!("{{\"events\":{}}}\n", lines.events.len())
@@ -235,18 +236,17 @@ impl Taken {
     }
 }
 
-/// An event's two parts as values.
-fn both(did: &Did, shows: &str) -> (Value, Value) {
-    let did = serde_json::to_value(did).expect("an event is plain data");
-    (did, serde_json::from_str(shows).unwrap_or(Value::Null))
+fn to_values(data: &EventData, state: &str) -> (Value, Value) {
+    let data = serde_json::to_value(data).expect("an event is plain data");
+    (data, serde_json::from_str(state).unwrap_or(Value::Null))
 }
 
-/// Every value in an event by its path, and another one to put there.
-fn fields(did: &Did, shows: &str) -> Vec<(String, Value)> {
-    let (did, shows) = both(did, shows);
+/// The JSON pointer of every leaf in an event, with a replacement value.
+fn fields(data: &EventData, state: &str) -> Vec<(String, Value)> {
+    let (data, state) = to_values(data, state);
     let mut found = Vec::new();
-    leaves("", &did, &mut found);
-    leaves("/shows", &shows, &mut found);
+    leaves("", &data, &mut found);
+    leaves("/shows", &state, &mut found);
     found
 }
 
@@ -271,12 +271,12 @@ fn leaves(path: &str, value: &Value, found: &mut Vec<(String, Value)>) {
         }
         Value::Null => found.push((path.to_owned(), 1.into())),
         Value::Bool(is) => found.push((path.to_owned(), (!is).into())),
-        Value::String(word) => found.push((path.to_owned(), another(word).into())),
+        Value::String(word) => found.push((path.to_owned(), other_variant(word).into())),
     }
 }
 
-/// Another word that may stand in its place, so that the reader alone does not refuse it.
-fn another(word: &str) -> &'static str {
+/// A different value of the same enum, so that the change gets past the parser.
+fn other_variant(word: &str) -> &'static str {
     match word {
         "up" => "crashed",
         "crashed" | "power-lost" | "stopped" => "up",

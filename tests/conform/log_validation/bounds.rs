@@ -1,10 +1,10 @@
-//! Bounds for runs that last longer than a search could look at.
+//! Bounds for simulations, which run far longer than an exhaustive search could.
 
 use klog_trace::Acks;
 use klog_trace::trace::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
 use serde_json::{Map, Value};
 
-/// Bounds with something of everything, for a thousand steps or more.
+/// Three brokers and a budget for most kinds of failure, enough for a thousand steps or more.
 pub fn usual() -> Bounds {
     Bounds {
         brokers: 3,
@@ -31,8 +31,8 @@ pub fn usual() -> Bounds {
     }
 }
 
-/// The bounds of the runs that nobody bounds otherwise, one after the other: sizes, minima, clocks
-/// and policies of the controller.
+/// The bounds that simulations cycle through by default. They vary the cluster size, minimum ISR,
+/// clock and election policy.
 pub fn all() -> Vec<Bounds> {
     let sized = |brokers, min_isr| Bounds { brokers, min_isr, ..usual() };
     let exact = |bounds| Bounds {
@@ -60,11 +60,11 @@ pub fn all() -> Vec<Bounds> {
     ]
 }
 
-/// The same bounds but for one, written as `NAME=VALUE` with the name that it has in a header.
+/// Overrides one bound, given as `NAME=VALUE` with the name it has in a log's header.
 pub fn change(bounds: &Bounds, flag: &str) -> Result<Bounds, String> {
     let (name, value) = flag
         .split_once('=')
-        .ok_or_else(|| format!("`{flag}` is no bound; write one as crashes=3 or clock=exact"))?;
+        .ok_or_else(|| format!("`{flag}` is not NAME=VALUE; try crashes=3 or clock=exact"))?;
     let Ok(Value::Object(mut fields)) = serde_json::to_value(bounds) else {
         return Err("bounds are not plain data; report this".to_owned());
     };
@@ -82,14 +82,13 @@ pub fn change(bounds: &Bounds, flag: &str) -> Result<Bounds, String> {
         || changed.min_isr == 0
         || changed.acks.is_empty()
     {
-        return Err(format!("`{flag}`: a partition has 1 to 5 brokers, a minimum and producers"));
+        return Err(format!("`{flag}`: brokers must be 1 to 5, min_isr 1 or more, acks not empty"));
     }
     Ok(changed)
 }
 
-/// Every bound by its name.
 fn names() -> Vec<String> {
-    // One of each that is left out where it says nothing.
+    // Bounds at their default are not serialized, so set or list them here.
     let full = Bounds { leader_epochs: 1, ..all()[5].clone() };
     let fields: Map<String, Value> = match serde_json::to_value(full) {
         Ok(Value::Object(fields)) => fields,

@@ -1,0 +1,359 @@
+//! The producers and consumers that record a history, from the model or the implementation.
+//!
+//! Producers send the values 1, 2, 3, ... in order. After every step:
+//!
+//! - The *subscriber* polls the leader named by the controller, once that broker leads in that
+//!   epoch. It keeps its position across leader changes.
+//! - A *fresh consumer* per broker and leader epoch reads from the start of the log for as long as
+//!   that broker believes it leads. The last one thus reads what a consumer started at the end of
+//!   the run would.
+//!
+//! A poll returns everything readable from the position on. A consumer that is out of range
+//! restarts at the log start offset (`auto.offset.reset=earliest`). The model responds from the
+//! leader's log and its rule for how far consumers may read; the implementation gets a real Fetch
+//! frame.
+//!
+//! Recording stops once the run is outside the claim, which without eligible leader replicas
+//! (KIP-966) includes any power loss.
+//!
+//! There are no consumer groups or committed offsets, and consumers do not detect truncation by
+//! leader epoch as real ones do (KIP-320).
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::fmt;
+
+use klog::disk::MemDisk;
+use klog_model::protocol::Protocol;
+use klog_model::record::{Purpose, record_corrected};
+use klog_model::row::{Row as _, Whole};
+use klog_model::system::{self, System};
+use klog_trace::action::Node;
+use klog_trace::trace::{Bounds, Elr};
+use klog_trace::{Acks, Action, BrokerView, ClientAnswer, Ghost, Told, Trace, World};
+
+use super::checker::{Anomaly, Consumer, History, Outcome, Record, check};
+use crate::adapter::{Cluster, Fault, Idle, Storage};
+
+/// Kafka's `OFFSET_OUT_OF_RANGE`.
+const OUT_OF_RANGE: i16 = 1;
+
+/// Kafka's `NOT_ENOUGH_REPLICAS`: rejected before anything is written (A3).
+const NOT_ENOUGH_REPLICAS: i16 = 19;
+
+/// A leader's response to a poll.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PollResponse {
+    /// What can be read from the position on.
+    Records(Vec<Record>),
+    /// The position is out of range; holds the log start offset.
+    OutOfRange(u8),
+}
+
+/// A step, as far as it concerns clients.
+#[derive(Clone, Copy, Debug)]
+pub struct Step<'a> {
+    /// Only produces, deletions and power losses matter here.
+    pub action: Action,
+    /// The responses to producers.
+    pub answers: &'a [ClientAnswer],
+    /// How many values were appended so far.
+    pub produced: u8,
+}
+
+/// All clients of a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Clients {
+    /// Their operations so far.
+    pub history: History,
+    /// The next offset that each consumer polls.
+    positions: BTreeMap<Consumer, u8>,
+    /// How many values were appended before.
+    produced: u8,
+    is_outside_claim: bool,
+}
+
+impl Clients {
+    /// Whether recording has stopped because the run is outside the claim.
+    pub fn is_outside_claim(&self) -> bool {
+        self.is_outside_claim
+    }
+
+    /// Records the step that led to `world`, then polls. `poll` fetches from a broker at an offset.
+    pub fn after_step<E>(
+        &mut self,
+        step: Step<'_>,
+        world: &impl World,
+        mut poll: impl FnMut(Node, u8) -> Result<PollResponse, E>,
+    ) -> Result<(), E> {
+        let power_lost = matches!(step.action, Action::PowerLoss { .. });
+        self.is_outside_claim |= world.ghost().outside_claim();
+        self.is_outside_claim |= power_lost && world.policy().elr == Elr::Off;
+        if self.is_outside_claim {
+            return Ok(());
+        }
+        self.produce(step);
+        if let Action::DeleteRecords { broker, .. } = step.action {
+            self.history.deleted = self.history.deleted.max(world.broker(broker).log_start);
+        }
+        let leader = world.controller().image.leader.filter(|leader| world.leads_now(*leader));
+        if let Some(leader) = leader {
+            self.poll(Consumer::Subscriber, leader, &mut poll)?;
+        }
+        for broker in world.nodes().filter(|broker| world.is_up(*broker)) {
+            if let Some(epoch) = world.leads(broker) {
+                self.poll(Consumer::Newcomer { broker, epoch }, broker, &mut poll)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn produce(&mut self, Step { action, answers, produced }: Step<'_>) {
+        if let Action::Produce { .. } = action {
+            self.history.sends.insert(self.produced + 1, Outcome::Unknown);
+        }
+        self.produced = produced;
+        // An acks=1 response does not promise that the record survives.
+        let is_durable = !matches!(action, Action::Produce { acks: Acks::Leader, .. });
+        for response in answers {
+            let outcome = match (response.error, response.offset) {
+                (0, Some(offset)) if is_durable => Outcome::Acknowledged(offset),
+                (NOT_ENOUGH_REPLICAS, _) => Outcome::Refused,
+                _ => Outcome::Unknown,
+            };
+            self.history.sends.insert(response.value, outcome);
+        }
+    }
+
+    fn poll<E>(
+        &mut self,
+        consumer: Consumer,
+        broker: Node,
+        poll: &mut impl FnMut(Node, u8) -> Result<PollResponse, E>,
+    ) -> Result<(), E> {
+        let position = self.positions.entry(consumer).or_default();
+        let mut response = poll(broker, *position)?;
+        if let PollResponse::OutOfRange(start) = response {
+            *position = start;
+            response = poll(broker, start)?;
+        }
+        if let PollResponse::Records(records) = response
+            && let Some((last, _)) = records.last()
+        {
+            *position = last + 1;
+            self.history.polls.entry(consumer).or_default().push(records);
+        }
+        Ok(())
+    }
+}
+
+/// The client history of a path of the model. An error names the step that is not enabled.
+pub fn model_history(system: &System, actions: &[Action]) -> Result<History, String> {
+    let mut clients = Clients::default();
+    let (mut row, mut enabled): (Whole<'_>, _) = (system.initial(), Vec::new());
+    for (number, action) in (1..).zip(actions) {
+        enabled.clear();
+        system.enabled(&row, &mut enabled);
+        if !enabled.contains(action) {
+            return Err(format!("step {number}: not enabled in the model ({action})"));
+        }
+        let outcome = system.step(&row, *action);
+        after_model_step(&mut clients, system, *action, &outcome);
+        row = outcome.row;
+    }
+    Ok(clients.history)
+}
+
+/// Records a step of the model in the clients' history.
+pub fn after_model_step(
+    clients: &mut Clients,
+    system: &System,
+    action: Action,
+    outcome: &system::Outcome<'_>,
+) {
+    let world = system.view(&outcome.row);
+    let produced = outcome.row.client().produced;
+    let step = Step { action, answers: &outcome.answers, produced };
+    let Ok(()) = clients
+        .after_step(step, &world, |at, from| Ok::<_, Infallible>(poll_model(&world, at, from)));
+}
+
+/// The response of a leader in the model to a consumer.
+fn poll_model(world: &impl World, broker: Node, from: u8) -> PollResponse {
+    let view = world.broker(broker);
+    let end = view.log.len() as u8;
+    if !(view.log_start..=end).contains(&from) {
+        return PollResponse::OutOfRange(view.log_start);
+    }
+    let readable = from..world.readable(broker).min(end).max(from);
+    PollResponse::Records(readable.map(|at| (at, view.log[usize::from(at)].value)).collect())
+}
+
+/// The client history of the implementation along a trace, on storage `D`. `on_ready` is called
+/// once the partition is set up. An error names the step.
+pub fn code_history<D: Storage>(trace: &Trace, on_ready: impl FnOnce()) -> Result<History, String> {
+    let bounds = &trace.header.bounds;
+    let at = |step: usize| move |fault: Fault| format!("step {step}: {fault}");
+    let mut cluster = Cluster::<D>::new(bounds).map_err(at(0))?;
+    let mut clients = ClusterClients::new(&cluster, bounds).map_err(at(0))?;
+    on_ready();
+    for step in &trace.steps {
+        let effects = cluster.apply(step, Idle::AsTold).and_then(|effects| {
+            clients.after_step(&mut cluster, step.action, &effects.answers)?;
+            cluster.discard(&step.discarded)
+        });
+        effects.map_err(at(step.step))?;
+    }
+    Ok(clients.inner.history)
+}
+
+/// Clients of a real cluster.
+#[derive(Clone, Debug)]
+pub struct ClusterClients {
+    inner: Clients,
+    /// Tells who leads, and whether the run is outside the claim.
+    view: Told,
+    polled_steps: usize,
+}
+
+impl ClusterClients {
+    /// Attaches clients to a cluster that has taken no step yet.
+    pub fn new<D: Storage>(cluster: &Cluster<D>, bounds: &Bounds) -> Result<Self, Fault> {
+        let brokers = (1..=cluster.brokers()).map(|id| broker_view(cluster, id));
+        let view = Told {
+            brokers: brokers.collect::<Result<_, _>>()?,
+            controller: cluster.observe_controller()?,
+            policy: bounds.policy(),
+            ghost: Ghost::default(),
+        };
+        Ok(Self { inner: Clients::default(), view, polled_steps: 0 })
+    }
+
+    /// Records the cluster's last step and polls, unless the run is outside the claim.
+    pub fn after_step<D: Storage>(
+        &mut self,
+        cluster: &mut Cluster<D>,
+        action: Action,
+        answers: &[ClientAnswer],
+    ) -> Result<(), Fault> {
+        if self.inner.is_outside_claim() {
+            return Ok(());
+        }
+        let before = self.view.clone();
+        for id in (1..=cluster.brokers()).filter(|id| cluster.may_have_changed(*id)) {
+            self.view.brokers[usize::from(id) - 1] = broker_view(cluster, id)?;
+        }
+        self.view.controller = cluster.observe_controller()?;
+        self.view.remember(action, &before, answers);
+        let produced = u8::try_from(cluster.produced()).unwrap_or(u8::MAX);
+        let step = Step { action, answers, produced };
+        let poll = |broker, from| poll_cluster(cluster, broker, from);
+        self.inner.after_step(step, &self.view, poll)?;
+        self.polled_steps += usize::from(!self.inner.is_outside_claim());
+        Ok(())
+    }
+
+    /// The number of steps after which the consumers polled.
+    pub fn polled_steps(&self) -> usize {
+        self.polled_steps
+    }
+
+    /// The history so far.
+    pub fn history(&self) -> &History {
+        &self.inner.history
+    }
+}
+
+/// A broker's view without its delayed produces. They do not matter here, and tracking them works
+/// only for the few records of a trace.
+fn broker_view<D: Storage>(cluster: &Cluster<D>, id: Node) -> Result<BrokerView, Fault> {
+    Ok(BrokerView { waiting: Vec::new(), ..cluster.observe(id)? })
+}
+
+fn poll_cluster<D: Storage>(
+    cluster: &mut Cluster<D>,
+    broker: Node,
+    from: u8,
+) -> Result<PollResponse, Fault> {
+    let response = cluster.poll(broker, from)?;
+    match response.error {
+        0 => Ok(PollResponse::Records((from..).zip(response.values).collect())),
+        OUT_OF_RANGE => Ok(PollResponse::OutOfRange(response.log_start)),
+        error => {
+            let what =
+                format!("b{broker} is the leader but fails a consumer fetch with error {error}");
+            Err(Fault::Hidden(what))
+        }
+    }
+}
+
+/// The anomalies along one trace.
+#[derive(Clone, Debug)]
+pub struct TraceAnomalies {
+    /// In the model, with the faults that the header names.
+    pub model: Vec<Anomaly>,
+    /// In the implementation, along the same steps as far as the correct rules enable them.
+    pub code: Vec<Anomaly>,
+}
+
+/// Why a trace cannot be checked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TraceError {
+    /// Its header names a rule that this program does not know.
+    UnknownRule(String),
+    /// A step is not enabled in the model.
+    NotPossible(String),
+    /// The implementation differs from the model in a step or in its client history.
+    Differs(String),
+}
+
+impl fmt::Display for TraceError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::UnknownRule(what) | Self::NotPossible(what) | Self::Differs(what) => {
+                f.write_str(what)
+            }
+        }
+    }
+}
+
+/// Checks a trace for anomalies, in the model and in the implementation.
+pub fn check_trace(trace: &Trace) -> Result<TraceAnomalies, TraceError> {
+    let header = &trace.header;
+    let actions: Vec<Action> = trace.steps.iter().map(|step| step.action).collect();
+    let system = system_of(trace).map_err(TraceError::UnknownRule)?;
+    let recorded = model_history(&system, &actions).map_err(TraceError::NotPossible)?;
+    // The header's `expect` cannot decide this: traces do not record what consumers may read.
+    if header.faults.is_empty() {
+        let actual = compare(&recorded, trace)?;
+        return Ok(TraceAnomalies { model: check(&recorded), code: check(&actual) });
+    }
+    let purpose =
+        Purpose { scenario: &header.scenario, property: &header.property, verdict: "holds" };
+    let corrected = record_corrected(&system, &actions, &purpose);
+    let taken: Vec<Action> = corrected.steps.iter().map(|step| step.action).collect();
+    let correct = System::new(Protocol::klog(), header.bounds.clone());
+    let expected = model_history(&correct, &taken).map_err(TraceError::NotPossible)?;
+    let actual = compare(&expected, &corrected)?;
+    Ok(TraceAnomalies { model: check(&recorded), code: check(&actual) })
+}
+
+/// The model that recorded this trace. An error names a rule that this program does not know.
+pub fn system_of(trace: &Trace) -> Result<System, String> {
+    let fault = |name: &String| {
+        let unknown = || format!("unknown fault `{name}`; use a trace with built-in faults only");
+        klog_model::fault::Fault::by_name(name).ok_or_else(unknown)
+    };
+    let faults = trace.header.faults.iter().map(fault).collect::<Result<Vec<_>, _>>()?;
+    Ok(System::new(Protocol::klog_with(&faults), trace.header.bounds.clone()))
+}
+
+/// The implementation's client history, which must equal the model's.
+fn compare(model: &History, trace: &Trace) -> Result<History, TraceError> {
+    let code = code_history::<MemDisk>(trace, || ()).map_err(TraceError::Differs)?;
+    if code == *model {
+        return Ok(code);
+    }
+    let what = "the client histories of the implementation and the model differ";
+    Err(TraceError::Differs(what.to_owned()))
+}

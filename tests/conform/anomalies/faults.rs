@@ -1,0 +1,106 @@
+//! Searches the model for the shortest trace in which a fault causes each anomaly.
+
+use std::ops::ControlFlow::{Break, Continue};
+
+use klog_model::bfs::Bfs;
+use klog_model::fault::{Caught, Fault};
+use klog_model::protocol::Protocol;
+use klog_model::record::{Purpose, record};
+use klog_model::scenario;
+use klog_model::system::System;
+use klog_trace::{Action, Trace};
+
+use super::checker::{Class, check};
+use super::clients::{Clients, after_model_step};
+use crate::adapter::fingerprint;
+
+/// A fault and the scenario in which to search for its anomalies.
+#[derive(Clone, Debug)]
+pub struct FaultSearch {
+    /// The fault, followed by a second one if it has no effect alone.
+    pub faults: Vec<Fault>,
+    /// A name from `check list scenarios`.
+    pub scenario: &'static str,
+}
+
+impl FaultSearch {
+    /// Uses the scenario in which the suite catches the fault, or else the first that it tries.
+    pub fn of(fault: Fault) -> Self {
+        let (other, scenario) = match fault.info().caught {
+            Caught::By(scenario, ..) => (None, scenario),
+            Caught::With(other, scenario, ..) => (Some(other), scenario),
+            Caught::Never(tried, _) => (None, tried.first().copied().unwrap_or("one-crash")),
+        };
+        Self { faults: [fault].into_iter().chain(other).collect(), scenario }
+    }
+
+    /// The faulty model, with one more record than the scenario allows: a loss becomes visible when
+    /// another record takes the offset.
+    pub fn system(&self) -> System {
+        let scenario = scenario::by_name(self.scenario).expect("a scenario of the suite");
+        let mut bounds = scenario.bounds;
+        bounds.records += 1;
+        System::new(Protocol::klog_with(&self.faults), bounds)
+    }
+
+    /// The paths of [`shortest`] as traces, shortest first.
+    pub fn shortest_traces(&self, wanted: &[Class], max_states: usize) -> Vec<(Class, Trace)> {
+        let system = self.system();
+        let trace = |(class, path): (Class, Vec<_>)| {
+            let (scenario, property) = (self.scenario, class.name());
+            (class, record(&system, &path, &Purpose { scenario, property, verdict: "violated" }))
+        };
+        shortest(&system, wanted, max_states).into_iter().map(trace).collect()
+    }
+}
+
+/// A shortest path to each class of anomaly, in the order found. A search state is a model state
+/// plus the client history. The search stops when all `wanted` classes are found, or after the
+/// level in which it reaches `max_states`.
+pub fn shortest(system: &System, wanted: &[Class], max_states: usize) -> Vec<(Class, Vec<Action>)> {
+    let (mut found, mut actions, mut level) = (Vec::<(Class, Vec<Action>)>::new(), Vec::new(), 0);
+    let key =
+        |row: &[u32], clients: &Clients| fingerprint(&(system.space().fingerprint(row), clients));
+    let (row, clients) = (system.initial().row(), Clients::default());
+    Bfs::default().explore((key(&row, &clients), (1, row, clients)), |(depth, row, before), at| {
+        if depth > level && at.found().states() >= max_states {
+            return Break(());
+        }
+        level = depth;
+        let row = system.state(&row);
+        actions.clear();
+        system.enabled(&row, &mut actions);
+        for &action in &actions {
+            let outcome = system.step(&row, action);
+            let mut clients = before.clone();
+            after_model_step(&mut clients, system, action, &outcome);
+            let row = outcome.row.row();
+            let Some(number) = at.discover(action, key(&row, &clients)) else { continue };
+            if clients.history != before.history {
+                for anomaly in check(&clients.history) {
+                    if found.iter().all(|(class, _)| *class != anomaly.class) {
+                        found.push((anomaly.class, at.path_with(action)));
+                    }
+                }
+                if wanted.iter().all(|class| found.iter().any(|(known, _)| known == class)) {
+                    return Break(());
+                }
+            }
+            at.enqueue(number, (depth + 1, row, clients));
+        }
+        Continue(())
+    });
+    found
+}
+
+/// Why no fault can cause this class of anomaly; `None` if one can.
+pub fn why_never(class: Class) -> Option<&'static str> {
+    match class {
+        Class::Duplicate => Some("producers never retry a value that may have been written"),
+        Class::PollSkip | Class::IntPollSkip => {
+            Some("logs have no gaps, and their start moves only when a client deletes records")
+        }
+        Class::IntNonmonotonicPoll => Some("a poll reads a single log in order"),
+        _ => None,
+    }
+}

@@ -1,0 +1,318 @@
+//! Builds the Java project and drives Kafka's classes through a trace, in a child process.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Child, ChildStdout, Command, Stdio};
+
+use klog_trace::message::Kind;
+use klog_trace::trace::{Committed, Discarded, fnv1a};
+use klog_trace::usage::say;
+use klog_trace::{
+    BrokerView, ClientAnswer, Connection, ControllerView, Envelope, Ghost, Step, Told, Trace,
+};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+const JAVA_PROJECT: &str = "tests/conform/java";
+
+const INSTALL: &str = "install a JDK, 17 or newer, and Maven \
+                       (Debian, Ubuntu: apt install default-jdk-headless maven)";
+
+/// The most brokers and records on which properties can be evaluated.
+const MAX_SIZE: (u8, usize) = (8, 31);
+
+/// All that is compared, at the start or after a step.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Observation {
+    /// Every broker, b1 first.
+    pub brokers: Vec<BrokerView>,
+    /// The active controller, and the state of a deposed one.
+    pub controller: ControllerView,
+    /// Messages newly sent, in order.
+    pub sent: Vec<Envelope>,
+    /// Stale messages that the model discards. Kafka receives them and must not change state.
+    pub discarded: Vec<Envelope>,
+    /// The responses to clients.
+    pub answers: Vec<ClientAnswer>,
+    /// The records committed in this step.
+    #[serde(skip)]
+    pub committed: Vec<Committed>,
+}
+
+/// The observed execution of a trace's steps.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Run {
+    /// The start, then each step that was taken.
+    #[serde(rename = "seen")]
+    pub observed: Vec<Observation>,
+    /// Why the next step was rejected, if the run ended early.
+    pub refused: Option<String>,
+}
+
+impl Run {
+    /// The run that a trace predicts.
+    pub fn of(trace: &Trace) -> Self {
+        Self { observed: observations(trace).collect(), refused: None }
+    }
+
+    /// The start and the state after each step of this trace, as properties see them.
+    pub fn states(&self, trace: &Trace) -> Vec<Told> {
+        let mut states: Vec<Told> = Vec::new();
+        for observed in &self.observed {
+            let mut state = Told {
+                brokers: observed.brokers.clone(),
+                controller: observed.controller.clone(),
+                policy: trace.header.bounds.policy(),
+                ghost: states.last().map_or_else(Ghost::default, |before| before.ghost.clone()),
+            };
+            if let Some(before) = states.last() {
+                state.remember(trace.steps[states.len() - 1].action, before, &observed.answers);
+            }
+            states.push(state);
+        }
+        states
+    }
+}
+
+/// The observations that a trace predicts at its start and after each step.
+pub fn observations(trace: &Trace) -> impl Iterator<Item = Observation> {
+    let start = Observation {
+        brokers: trace.start.brokers.values().cloned().collect(),
+        controller: trace.start.controller.clone(),
+        sent: trace.start.in_flight.clone(),
+        discarded: Vec::new(),
+        answers: Vec::new(),
+        committed: Vec::new(),
+    };
+    let mut steps = trace.steps.iter();
+    std::iter::successors(Some(start), move |before| Some(before.after(steps.next()?)))
+}
+
+impl Observation {
+    /// The observation that a trace's step predicts after this one.
+    #[must_use]
+    pub fn after(&self, step: &Step) -> Self {
+        let broker = |(n, before)| step.brokers.get(&n).unwrap_or(before).clone();
+        Self {
+            brokers: (1..).zip(&self.brokers).map(broker).collect(),
+            controller: step.controller.as_ref().unwrap_or(&self.controller).clone(),
+            sent: step.sent.clone(),
+            discarded: step.discarded.iter().map(|it| it.envelope.clone()).collect(),
+            answers: step.answers.clone(),
+            committed: step.committed.clone(),
+        }
+    }
+}
+
+/// All that Kafka learns of a step: its action and the deliveries merged into it.
+pub fn instruction(step: &Step) -> Value {
+    let channel = |Discarded { connection, envelope }: &Discarded| {
+        let kind = match connection {
+            Connection::Broken => "ORPHANED_REQUEST",
+            Connection::Open if Kind::of(&envelope.message).is_request() => "REQUEST",
+            Connection::Open => "ANSWER",
+        };
+        json!({"from": envelope.from, "to": envelope.to, "kind": kind})
+    };
+    let discarded: Vec<Value> = step.discarded.iter().map(channel).collect();
+    let Step { action, idle, published_to, .. } = step;
+    json!({"action": action, "idle": idle, "published_to": published_to, "discarded": discarded})
+}
+
+/// Checks that a trace is small enough to replay. An error is one line.
+pub fn check_size(trace: &Trace) -> Result<(), String> {
+    let ((brokers, records), bounds) = (MAX_SIZE, &trace.header.bounds);
+    if bounds.brokers > brokers || usize::from(bounds.records) > records {
+        return Err(format!(
+            "line 1: more than {brokers} brokers or {records} records; record a smaller trace"
+        ));
+    }
+    Ok(())
+}
+
+/// Executes the steps of a trace: [`Kafka`], or a stand-in in tests.
+pub trait Driver {
+    /// Runs them on a new cluster. An error is a failure of the driver itself, in one line.
+    fn run(&mut self, trace: &Trace) -> Result<Run, String>;
+}
+
+/// Kafka's own classes. Their process ends when this one does.
+#[derive(Debug)]
+pub struct Kafka {
+    /// The version that Kafka's jars report.
+    pub release: String,
+    process: Child,
+    replies: BufReader<ChildStdout>,
+}
+
+impl Kafka {
+    /// Builds what is missing and starts the process. An error is one line.
+    pub fn start() -> Result<Self, String> {
+        // Kafka flushes each checkpoint, which costs nothing in memory.
+        let in_memory = tempfile::tempfile_in("/dev/shm").map(|_| PathBuf::from("/dev/shm"));
+        let mut command = java_command("klog.replay.Replay", None)?;
+        command.arg(in_memory.unwrap_or_else(|_| std::env::temp_dir()));
+        let process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let mut process = process.map_err(|e| failed(&e))?;
+        let replies = BufReader::new(process.stdout.take().expect("a pipe"));
+        let mut kafka = Self { release: String::new(), process, replies };
+        let greeting: Value = kafka.reply().map_err(|e| failed(&e))?;
+        kafka.release = greeting["release"].as_str().unwrap_or_default().into();
+        Ok(kafka)
+    }
+
+    fn reply<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+        for line in (&mut self.replies).lines() {
+            match line? {
+                reply if reply.starts_with("{\"") => return Ok(serde_json::from_str(&reply)?),
+                // The JVM prints its own warnings here too.
+                other => say(&other),
+            }
+        }
+        Err(io::ErrorKind::UnexpectedEof.into())
+    }
+
+    fn request(&mut self, script: &Value) -> io::Result<Run> {
+        let scripts = self.process.stdin.as_mut().expect("a pipe");
+        scripts.write_all(format!("{script}\n").as_bytes())?;
+        self.reply()
+    }
+}
+
+fn failed(error: &io::Error) -> String {
+    format!("the Java process with Kafka's classes failed: {error}; see what it printed above")
+}
+
+impl Driver for Kafka {
+    fn run(&mut self, trace: &Trace) -> Result<Run, String> {
+        let bounds = &trace.header.bounds;
+        let steps: Vec<Value> = trace.steps.iter().map(instruction).collect();
+        let script = json!({
+            "brokers": bounds.brokers, "min_isr": bounds.min_isr, "clock": bounds.clock,
+            "elr": bounds.elr, "unclean": bounds.unclean, "steps": steps,
+        });
+        let mut run = self.request(&script).map_err(|e| failed(&e))?;
+        let states = run.states(trace);
+        for (observed, pair) in run.observed.iter_mut().skip(1).zip(states.windows(2)) {
+            observed.committed = pair[1].ghost.committed_since(&pair[0].ghost);
+        }
+        Ok(run)
+    }
+}
+
+impl Drop for Kafka {
+    fn drop(&mut self) {
+        // `wait` closes the child's stdin, upon which it removes its files and exits.
+        let _ = self.process.wait();
+    }
+}
+
+/// The checkout that this binary was built from, which holds the Java sources and Kafka's traces.
+/// Fails in one line if it is gone.
+pub fn checkout() -> Result<&'static Path, String> {
+    require_checkout(Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace"))
+}
+
+fn require_checkout(root: &Path) -> Result<&Path, String> {
+    if root.join(JAVA_PROJECT).join("pom.xml").is_file() {
+        return Ok(root);
+    }
+    Err(format!(
+        "`conform kafka` needs the checkout it was built from, but {} is gone; clone the \
+         repository and run `cargo run --bin conform -- kafka ...` there",
+        root.join(JAVA_PROJECT).display()
+    ))
+}
+
+/// The command that runs a class of the Java project with the jars of a Kafka release, by default
+/// the one in `pom.xml`. Rebuilds the project if its sources changed. An error is one line.
+pub fn java_command(class: &str, release: Option<&str>) -> Result<Command, String> {
+    let java = Command::new("java").arg("-version").output();
+    if !java.is_ok_and(|output| output.status.success()) {
+        return Err(format!("Kafka needs Java, but `java` does not start; {INSTALL}"));
+    }
+    let mut java = Command::new("java");
+    // These runs are short: the optimising compiler would cost more than it saves.
+    java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
+    java.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=off");
+    java.arg("-cp").arg(class_path(release)?).arg(class);
+    Ok(java)
+}
+
+fn class_path(release: Option<&str>) -> Result<OsString, String> {
+    let root = checkout()?;
+    let (project, build_dir) = (root.join(JAVA_PROJECT), root.join("target/kafka"));
+    let sources = concat_files(&project.join("src"))
+        .and_then(|java| Ok(java + &fs::read_to_string(project.join("pom.xml"))?))
+        .map_err(|e| format!("{}: {e}; run this with cargo, in a checkout", project.display()))?;
+    let unwritable = |e: io::Error| format!("{}: {e}; make it writable", build_dir.display());
+    fs::create_dir_all(&build_dir).map_err(unwritable)?;
+    let lock = File::create(build_dir.join("lock")).map_err(unwritable)?;
+    lock.lock().map_err(unwritable)?;
+
+    let (stamp, fingerprint) = (build_dir.join("sources"), fnv1a(&sources).to_string());
+    let is_built = fs::read_to_string(&stamp).is_ok_and(|stored| stored == fingerprint);
+    if !is_built {
+        say("Building tests/conform/java with Maven; the first build downloads Kafka.");
+        let remedy = format!("check that Maven Central is reachable, and {INSTALL}");
+        maven(&project, &build_dir, &["compile"], &remedy)?;
+        fs::write(&stamp, fingerprint).map_err(unwritable)?;
+    }
+
+    let list = build_dir.join(format!("jars-{}", release.unwrap_or("default")));
+    let jars = || -> Option<Vec<PathBuf>> {
+        let jars = std::env::split_paths(&fs::read_to_string(&list).ok()?).collect::<Vec<_>>();
+        jars.iter().all(|jar| jar.is_file()).then_some(jars)
+    };
+    if !is_built || jars().is_none() {
+        let to = format!("-Dmdep.outputFile={}", list.display());
+        let version = release.map(|release| format!("-Dkafka.version={release}"));
+        let mut args = vec!["dependency:build-classpath", "-P-internals", &to];
+        args.extend(version.as_deref());
+        maven(&project, &build_dir, &args, "name a release of Kafka that Maven Central has")?;
+    }
+    let jars = jars().ok_or_else(|| format!("{}: no list of jars; remove it", list.display()))?;
+    std::env::join_paths([build_dir.join("classes")].into_iter().chain(jars))
+        .map_err(|e| format!("{}: {e}; move the checkout", build_dir.display()))
+}
+
+/// The contents of all files below a folder, concatenated in order of name.
+fn concat_files(folder: &Path) -> io::Result<String> {
+    let paths = fs::read_dir(folder)?.map(|entry| Ok(entry?.path()));
+    let mut paths = paths.collect::<io::Result<Vec<PathBuf>>>()?;
+    paths.sort();
+    let read = |path: &PathBuf| Ok(String::from_utf8_lossy(&fs::read(path)?).into_owned());
+    paths.iter().map(|path| if path.is_dir() { concat_files(path) } else { read(path) }).collect()
+}
+
+fn maven(project: &Path, build_dir: &Path, args: &[&str], remedy: &str) -> Result<(), String> {
+    let mut maven = Command::new("mvn");
+    maven.args(["--batch-mode", "--quiet"]).args(args).current_dir(project).stdin(Stdio::null());
+    let output = maven.output().map_err(|e| format!("`mvn` does not start: {e}; {INSTALL}"))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let log = build_dir.join("maven.log");
+    let _ = fs::write(&log, [output.stdout, output.stderr].concat());
+    Err(format!("`mvn {}` failed (see {}); {remedy}", args[0], log.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_checkout_is_reported_in_one_line_with_the_remedy() {
+        let empty = tempfile::tempdir().unwrap();
+        let error = require_checkout(empty.path()).unwrap_err();
+        assert!(
+            error.contains("is gone; clone the repository") && !error.contains('\n'),
+            "{error}"
+        );
+        assert!(checkout().is_ok());
+    }
+}

@@ -1,0 +1,229 @@
+//! Replays a trace on Kafka, compares the result, and explains any difference.
+//!
+//! A difference is explained only if the protocol `kafka-4.x`, along the same steps, matches Kafka
+//! in every field or does not enable that step, or if one of the [`limits`] applies.
+
+use std::collections::BTreeMap;
+
+use klog_model::fault::Fault;
+use klog_model::protocol::Protocol;
+use klog_model::system::System;
+use klog_trace::diff::{Difference, diff};
+use klog_trace::{Action, Step, Trace};
+use serde_json::{Value, json};
+
+use super::driver::{Driver, Observation, Run, instruction, observations};
+use super::limits::{self, Limit};
+use super::traces::{actions, follow};
+use crate::corrupt::one_place_off;
+
+/// The first step after which a run differs from its trace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mismatch {
+    /// 0 is the start.
+    pub step: usize,
+    /// The trace's values on the left, the run's on the right; none if the step was not taken.
+    pub differences: Vec<Difference>,
+}
+
+/// How Kafka's run relates to a trace.
+#[derive(Clone, Debug)]
+pub enum Verdict {
+    /// Kafka matches the whole trace.
+    Agrees,
+    /// Kafka matches `kafka-4.x` instead. The difference is due to these faults, which only one of
+    /// the two protocols has.
+    Differs(Mismatch, Vec<Fault>),
+    /// A known limit of the model applies to this step.
+    NotApplicable(Mismatch, &'static Limit),
+    /// Neither a fault nor a limit explains the difference.
+    Unexplained(Mismatch),
+}
+
+impl Verdict {
+    /// Where Kafka stops agreeing.
+    pub fn mismatch(&self) -> Option<&Mismatch> {
+        match self {
+            Self::Agrees => None,
+            Self::Differs(it, _) | Self::NotApplicable(it, _) | Self::Unexplained(it) => Some(it),
+        }
+    }
+}
+
+/// The result of replaying a trace on Kafka.
+#[derive(Clone, Debug)]
+pub struct Replay {
+    /// The expected behaviour.
+    pub trace: Trace,
+    /// The observed behaviour.
+    pub run: Run,
+    /// Whether they agree, and why not.
+    pub verdict: Verdict,
+    /// If they differ, a replay of the same steps under `kafka-4.x`, so that the steps after the
+    /// difference are compared too.
+    pub under_kafka: Option<Box<Replay>>,
+}
+
+impl Replay {
+    /// The number of steps before the first difference.
+    pub fn agreed(&self) -> usize {
+        self.verdict.mismatch().map_or(self.trace.steps.len(), |it| it.step.saturating_sub(1))
+    }
+
+    /// Whether a difference is unexplained, here or under `kafka-4.x`.
+    pub fn is_unexplained(&self) -> bool {
+        matches!(self.verdict, Verdict::Unexplained(_))
+            || self.under_kafka.as_ref().is_some_and(|it| it.is_unexplained())
+    }
+}
+
+/// Replays a trace. An error is a failure of the driver, not a difference.
+pub fn replay(trace: Trace, driver: &mut impl Driver) -> Result<Replay, String> {
+    let run = driver.run(&trace)?;
+    let Some(mismatch) = compare(&trace, &run) else {
+        return Ok(Replay { trace, run, verdict: Verdict::Agrees, under_kafka: None });
+    };
+    let kafka_trace = under(Protocol::kafka(), &trace, trace.steps.len());
+    let is_same = (&kafka_trace.start, &kafka_trace.steps) == (&trace.start, &trace.steps);
+    let under_kafka = if is_same { None } else { Some(Box::new(replay(kafka_trace, driver)?)) };
+    let step = mismatch.step;
+    let model_predicts_it = under_kafka.as_ref().is_some_and(|again| {
+        let is_taken = |trace: &Trace| action_of(trace, step);
+        let leaves_out = is_taken(&again.trace) != is_taken(&trace);
+        diverges_at(&trace, &again.trace) == Some(step) && (leaves_out || again.agreed() >= step)
+    });
+    // An edited trace has no causes, so neither `kafka-4.x` nor a limit excuses it.
+    let verdict = match (causes(&trace, step), limits::of(&trace, &run, &mismatch)) {
+        (Some(faults), _) if model_predicts_it => Verdict::Differs(mismatch, faults),
+        (Some(_), Some(limit)) => Verdict::NotApplicable(mismatch, limit),
+        _ => Verdict::Unexplained(mismatch),
+    };
+    Ok(Replay { trace, run, verdict, under_kafka })
+}
+
+/// Compares every field of the trace with the run, step by step.
+pub fn compare(trace: &Trace, run: &Run) -> Option<Mismatch> {
+    observations(trace).enumerate().find_map(|(step, expected)| {
+        let differences = match run.observed.get(step) {
+            Some(observed) if *observed == expected => return None,
+            Some(observed) => diff(&fields(&expected), &fields(observed)),
+            None => Vec::new(),
+        };
+        Some(Mismatch { step, differences })
+    })
+}
+
+fn fields(observation: &Observation) -> BTreeMap<String, Value> {
+    let Observation { brokers, controller, sent, discarded, answers, committed } = observation;
+    let others = [
+        ("controller", json!(controller)),
+        ("sent", json!(sent)),
+        ("discarded", json!(discarded)),
+        ("answers", json!(answers)),
+        ("committed", json!(committed)),
+    ];
+    let brokers = (1..).zip(brokers).map(|(n, view): (u8, _)| (format!("b{n}"), json!(view)));
+    brokers.chain(others.map(|(name, value)| (name.to_owned(), value))).collect()
+}
+
+/// The action of a step, counted from 1.
+pub fn action_of(trace: &Trace, step: usize) -> Option<Action> {
+    Some(trace.steps.get(step.checked_sub(1)?)?.action)
+}
+
+/// The first steps of a trace under other rules.
+fn under(protocol: Protocol, trace: &Trace, steps: usize) -> Trace {
+    follow(&System::new(protocol, trace.header.bounds.clone()), &actions(trace)[..steps])
+}
+
+/// The first step at which two traces differ. Discarded messages are ignored: they are a reduction
+/// of the search, not behaviour.
+fn diverges_at(trace: &Trace, other: &Trace) -> Option<usize> {
+    let mut other = other.clone();
+    for (theirs, ours) in other.steps.iter_mut().zip(&trace.steps) {
+        theirs.discarded.clone_from(&ours.discarded);
+    }
+    compare(trace, &Run::of(&other)).map(|mismatch| mismatch.step)
+}
+
+/// The faults that make the trace's protocol and `kafka-4.x` differ in this step. Turns one into
+/// the other fault by fault, and collects those that change the trace. `None` if the trace is not a
+/// behaviour of its own protocol.
+fn causes(trace: &Trace, step: usize) -> Option<Vec<Fault>> {
+    let named = trace.header.faults.iter().map(|name| Fault::by_name(name));
+    let Some(mut faults) = named.collect::<Option<Vec<Fault>>>() else {
+        // User-defined rules cannot be run here, so rely on the fingerprint.
+        let is_known = |name: &String| name.starts_with("own:") || Fault::by_name(name).is_some();
+        let is_as_recorded = trace.header.fingerprint == trace.fingerprint();
+        return (is_as_recorded && trace.header.faults.iter().all(is_known)).then(Vec::new);
+    };
+    let keeps_trace = |faults: &[Fault]| {
+        diverges_at(trace, &under(Protocol::klog_with(faults), trace, step))
+            .is_none_or(|at| at > step)
+    };
+    if !keeps_trace(&faults) {
+        return None;
+    }
+    let (kafka, mut causes) = (Protocol::kafka().faults, Vec::new());
+    for &fault in Fault::ALL {
+        if faults.contains(&fault) == kafka.contains(&fault) {
+            continue;
+        }
+        // If two faults replace the same rule the last wins, and that must remain the trace's.
+        let added = kafka.contains(&fault).then_some(fault);
+        let kept = faults.iter().copied().filter(|other| *other != fault);
+        let toggled: Vec<Fault> = added.into_iter().chain(kept).collect();
+        if keeps_trace(&toggled) {
+            faults = toggled;
+        } else {
+            causes.push(fault);
+        }
+    }
+    Some(causes)
+}
+
+/// The rules of docs/protocol.md that govern a kind of step.
+pub fn rules_of(action: Action) -> &'static str {
+    use Action as A;
+    match action {
+        A::Produce { .. } => "A1 to A7, H1 to H5",
+        A::Verdict { .. } | A::TimeOut { .. } => "V1 to V4",
+        A::DeliverFetch { .. } => "F1 to F7, U1 to U4, E1, H1 to H5",
+        A::DeliverFetchAnswer { .. } | A::Truncate { .. } => "Q1 to Q7, T3 to T7, OOR",
+        A::ApplyMetadata { .. } => "L1 to L5, M1 to M6, H5",
+        A::LagCheck { .. } | A::Tick { .. } => "S1 to S3, C1",
+        A::ClockJump | A::ClockSetback => "C1",
+        A::DeliverAlterPartition { .. } | A::AskOldController { .. } => "18, K1, Z1, Z2",
+        A::DeliverAlterPartitionAnswer { .. } => "R0 to R4, H5",
+        A::Reset { .. } | A::Resend { .. } => "R4, P1, Q1",
+        A::Crash { .. } | A::PowerLoss { .. } | A::Stop { .. } => "D3, D5",
+        A::Checkpoint { .. } | A::Flush { .. } => "D1, D2",
+        A::DeleteRecords { .. } => "G5",
+        A::Restart { .. } => "B1, B2, D1",
+        A::Fence { .. } | A::FenceRunning { .. } | A::Unfence { .. } | A::ShutDown { .. } => {
+            "B3 to B7, O1 to O6, Z1 to Z3"
+        }
+        A::Move { .. } | A::ControllerFailover | A::StepDown => "K1",
+        A::ChangeMinIsr { .. } => "Z4, Z5",
+    }
+}
+
+/// The negative control: changes each compared field of a trace that agrees with `run`. Returns the
+/// number of changes and how many the comparison detects. Changes that do not parse, or that alter
+/// the instruction to Kafka, are skipped.
+pub fn corrupt(trace: &Trace, run: &Run) -> (usize, usize) {
+    let (mut changed, mut all, mut detected) = (trace.clone(), 0, 0);
+    for (at, step) in trace.steps.iter().enumerate() {
+        let original = (step.step, instruction(step));
+        for variant in one_place_off(&json!(step)) {
+            let Ok(other) = serde_json::from_value::<Step>(variant.value) else { continue };
+            if other != *step && (other.step, instruction(&other)) == original {
+                changed.steps[at] = other;
+                all += 1;
+                detected += usize::from(compare(&changed, run).is_some());
+            }
+        }
+        changed.steps[at] = step.clone();
+    }
+    (all, detected)
+}

@@ -1,0 +1,223 @@
+//! Generates traces of the protocol `kafka-4.x`: its core set, random walks, and scripts.
+
+use std::collections::BTreeMap;
+
+use klog_model::protocol::Protocol;
+use klog_model::record::{Purpose, record, split_enabled};
+use klog_model::row::Row as _;
+use klog_model::scenario;
+use klog_model::system::System;
+use klog_trace::Action::{
+    self, ChangeMinIsr, Crash, DeleteRecords, Fence, FenceRunning, LagCheck, Move, PowerLoss,
+    Resend, Reset, Restart, Unfence, Verdict,
+};
+use klog_trace::action::Node;
+use klog_trace::property::Property;
+use klog_trace::trace::{Bounds, Budget, Clock, Interleaving};
+use klog_trace::{Acks, Connection, Trace};
+
+use super::driver::Run;
+use super::findings::{Finding, findings, is_leaderless};
+use super::limits;
+use crate::class::Class;
+use crate::core_set::{NAME, classes_along, core_set_of, wide, within};
+use crate::rng::SplitMix64;
+use crate::script::Scribe;
+
+/// The model stores epochs in a byte, and a step raises one by at most 1.
+const MAX_WALK_STEPS: usize = 200;
+
+const RECORDS_PER_WALK: u8 = 16;
+
+/// The trace of these actions, skipping any that is not enabled. Its header claims nothing.
+pub fn follow(system: &System, actions: &[Action]) -> Trace {
+    let (taken, _) = split_enabled(system, actions);
+    Scribe::new(system, "script").write(taken, |_, _, _| {})
+}
+
+/// The action of each step.
+pub fn actions(trace: &Trace) -> Vec<Action> {
+    trace.steps.iter().map(|step| step.action).collect()
+}
+
+/// A trace of `kafka-4.x` with an accurate header, ready to be stored.
+pub fn stored(scenario: &str, bounds: &Bounds, actions: &[Action]) -> Trace {
+    let system = System::new(Protocol::kafka(), bounds.clone());
+    let trace = follow(&system, actions);
+    let violated = findings(&trace, &Run::of(&trace)).into_keys().find_map(|it| match it {
+        Finding::Violated(property) => Some(property),
+        Finding::Stalled | Finding::Leaderless => None,
+    });
+    let property = violated.unwrap_or(Property::CommittedSurvives).id();
+    let verdict = if violated.is_some() { "violated" } else { "holds" };
+    record(&system, actions, &Purpose { scenario, property, verdict })
+}
+
+/// The class of each step of a trace of `kafka-4.x`.
+pub fn classes(trace: &Trace) -> Vec<Class> {
+    let system = System::new(Protocol::kafka(), trace.header.bounds.clone());
+    let (taken, _) = split_enabled(&system, &actions(trace));
+    classes_along(&system, taken)
+}
+
+/// Every class of step that `kafka-4.x` reaches in the standard suite, with its number of edges,
+/// and a small set of traces that covers them all.
+pub fn core_set(threads: usize) -> (BTreeMap<Class, u64>, Vec<Trace>) {
+    let set =
+        core_set_of(&Protocol::kafka(), &scenario::standard(), threads, limits::may_reach_limit);
+    let traces = set.ways.iter().map(|path| {
+        let actions: Vec<Action> = path.steps.iter().map(|(action, _)| *action).collect();
+        stored(NAME, &path.bounds, &actions)
+    });
+    (set.classes, traces.collect())
+}
+
+/// A random walk in the cluster of one scenario, with its kinds of failure and a third of the
+/// others, each up to twenty times. One walk in four merges no steps. It ends early once no leader
+/// can be elected.
+pub fn walk(seed: u64) -> Trace {
+    let (mut rng, suite) = (SplitMix64::new(seed), scenario::standard());
+    let scenario = &suite[(seed % suite.len() as u64) as usize];
+    let many = wide(&scenario.bounds);
+    let allowed = Budget::ALL.map(|it| scenario.bounds.budget(it) > 0 || rng.ratio(1, 3));
+    let budget = |it: Budget| if allowed[it as usize] { many.budget(it) } else { 0 };
+    let mut bounds = within(&many, RECORDS_PER_WALK, many.acks.clone(), budget);
+    if rng.ratio(1, 4) {
+        bounds.interleaving = Interleaving::Full;
+    }
+    // Races need a slow participant, so each kind of step gets its own pace at each node.
+    let mut paces = BTreeMap::new();
+    let system = System::new(Protocol::kafka(), bounds);
+    let (mut row, mut taken) = (system.initial(), Vec::new());
+    while taken.len() < MAX_WALK_STEPS && !is_leaderless(&row.controller().image, &system.bounds) {
+        let (mut enabled, mut weighted) = (Vec::new(), Vec::new());
+        system.enabled(&row, &mut enabled);
+        enabled.retain(|action| !limits::is_skipped(&row, *action));
+        for &action in &enabled {
+            let key = |action: &Action| (action.kind(), action.nodes());
+            let pace = *paces.entry(key(&action)).or_insert_with(|| 1 << rng.below(4));
+            let same_key = enabled.iter().filter(|other| key(other) == key(&action)).count();
+            weighted
+                .extend(std::iter::repeat_n(action, (pace * weight(action)).div_ceil(same_key)));
+        }
+        let Some(&action) = weighted.get(rng.below(weighted.len().max(1))) else { break };
+        row = system.step(&row, action).row;
+        taken.push(action);
+    }
+    stored(scenario.name, &system.bounds, &taken)
+}
+
+/// The relative probability of a step. Failures are rare, so that the cluster can recover.
+fn weight(action: Action) -> usize {
+    match action {
+        Action::Produce { .. } | LagCheck { .. } | Action::Tick { .. } => 12,
+        Crash { .. } | PowerLoss { .. } | Action::ShutDown { .. } | Action::ClockSetback => 1,
+        _ if Budget::of(action).is_some() => 4,
+        _ => 32,
+    }
+}
+
+/// A scripted trace for each gap and each further finding of docs/findings.md, by file stem.
+pub fn scripted() -> Vec<(&'static str, Trace)> {
+    let trace = |&(name, brokers, min_isr, clock, steps): &Script| {
+        let steps = steps.concat();
+        let used =
+            |budget| steps.iter().filter(|it| Budget::of(**it) == Some(budget)).count() as u8;
+        let cluster = Bounds { brokers, min_isr, clock, ..Bounds::NOTHING };
+        (name, stored("script", &within(&cluster, 2, vec![Acks::All], used), &steps))
+    };
+    SCRIPTS.iter().map(trace).collect()
+}
+
+/// Name, brokers, minimum ISR, clock, steps.
+type Script = (&'static str, Node, u8, Clock, &'static [&'static [Action]]);
+
+#[rustfmt::skip]
+const SCRIPTS: &[Script] = &[
+    ("x1", 3, 2, Clock::Exact, &[
+        &[produce(1), fetch(2, 1), fetch_reply(2, 1), fetch(2, 1)],
+        &[Move { to: 3 }, apply(2, 1), apply(3, 1), fetch(2, 3), fetch_reply(2, 3)],
+        &[FenceRunning { broker: 3 }, apply(1, 2)],
+        B1_ACKNOWLEDGES_AND_DIES, &[apply(2, 2)],
+    ]),
+    ("x2", 2, 1, Clock::Slow, &[
+        B2_LEAVES_AND_IS_PROPOSED, &[propose(1), apply(1, 1), produce(1)],
+        B1_ACKNOWLEDGES_AND_DIES, &[apply(2, 1)],
+    ]),
+    ("x3", 2, 1, Clock::Exact, &[
+        &[produce(1), ChangeMinIsr { to: 2 }, FenceRunning { broker: 2 }, apply(1, 2)],
+        &[Crash { broker: 1 }, Fence { broker: 1 }, Unfence { broker: 2 }, apply(2, 2)],
+    ]),
+    ("x4", 2, 1, Clock::Slow, &[
+        B2_LEAVES_AND_IS_PROPOSED_LATER,
+        &[produce(1), Crash { broker: 2 }, Fence { broker: 2 }, apply(1, 1)],
+        &[propose(1), isr_reply(1)],
+    ]),
+    ("x5", 2, 1, Clock::Exact, &[
+        &[fetch(2, 1), produce(1), FenceRunning { broker: 2 }, Unfence { broker: 2 }, apply(1, 2)],
+        &[Crash { broker: 2 }, Fence { broker: 2 }, apply(1, 1)],
+    ]),
+    ("x6", 2, 1, Clock::Slow, &[
+        B2_LEAVES_AND_IS_PROPOSED_LATER,
+        &[Reset { one: 0, other: 1 }, Resend { broker: 1 }, FenceRunning { broker: 2 }],
+        &[propose(1), isr_reply(1), apply(1, 1), produce(1), Unfence { broker: 2 }],
+        &[Action::DeliverAlterPartition { from: 1, connection: Connection::Broken }],
+        B1_ACKNOWLEDGES_AND_DIES, &[apply(2, 1)],
+    ]),
+    ("x7", 2, 1, Clock::Slow, &[
+        &[produce(1), Move { to: 2 }, apply(1, 1), apply(2, 1), produce(2)],
+        &[LagCheck { broker: 2 }, propose(2), isr_reply(2), Verdict { broker: 2 }],
+        &[DeleteRecords { broker: 2, to: 1 }, fetch(1, 2), propose(2)],
+        &[Crash { broker: 2 }, Fence { broker: 2 }, apply(1, 1)],
+    ]),
+    ("x8", 2, 2, Clock::Exact, &[
+        &[produce(1), Crash { broker: 2 }, Fence { broker: 2 }, apply(1, 1)],
+        &[ChangeMinIsr { to: 1 }, apply(1, 1)],
+    ]),
+    ("stale-fetch", 2, 2, Clock::Exact, &[
+        &[produce(1), fetch(2, 1), fetch_reply(2, 1), PowerLoss { broker: 2, keep: 0 }],
+        &[Fence { broker: 2 }, Restart { broker: 2 }, apply(2, 1), Unfence { broker: 2 }],
+        &[apply(1, 3), fetch(2, 1), FenceRunning { broker: 2 }, apply(1, 1)],
+        &[Action::DeliverFetch { from: 2, to: 1, connection: Connection::Broken }],
+        &[Unfence { broker: 2 }, propose(1), isr_reply(1)],
+        B1_ACKNOWLEDGES_AND_DIES, &[apply(2, 1)],
+    ]),
+    ("no-leader", 2, 2, Clock::Exact, &[
+        &[FenceRunning { broker: 2 }, FenceRunning { broker: 1 }, ChangeMinIsr { to: 1 }],
+        &[Unfence { broker: 1 }, Unfence { broker: 2 }],
+    ]),
+];
+
+const B2_LEAVES_AND_IS_PROPOSED: &[Action] =
+    &[LagCheck { broker: 1 }, propose(1), isr_reply(1), fetch(2, 1)];
+
+/// Here b1 first applies the metadata of the shrink, so that X2 plays no part.
+const B2_LEAVES_AND_IS_PROPOSED_LATER: &[Action] =
+    &[LagCheck { broker: 1 }, propose(1), isr_reply(1), apply(1, 1), fetch(2, 1)];
+
+const B1_ACKNOWLEDGES_AND_DIES: &[Action] =
+    &[Verdict { broker: 1 }, Crash { broker: 1 }, Fence { broker: 1 }];
+
+const fn produce(broker: Node) -> Action {
+    Action::Produce { broker, acks: Acks::All }
+}
+
+const fn fetch(follower: Node, leader: Node) -> Action {
+    Action::DeliverFetch { from: follower, to: leader, connection: Connection::Open }
+}
+
+const fn fetch_reply(follower: Node, leader: Node) -> Action {
+    Action::DeliverFetchAnswer { from: leader, to: follower }
+}
+
+const fn propose(from: Node) -> Action {
+    Action::DeliverAlterPartition { from, connection: Connection::Open }
+}
+
+const fn isr_reply(to: Node) -> Action {
+    Action::DeliverAlterPartitionAnswer { to }
+}
+
+const fn apply(broker: Node, records: u8) -> Action {
+    Action::ApplyMetadata { broker, records }
+}

@@ -1,0 +1,150 @@
+//! Measures which classes of step simulations cover, with a random or a coverage-guided schedule.
+//!
+//! The model runs in lockstep with the cluster and classifies each step. The guided schedule also
+//! looks ahead: it takes a few random walks in the model and steers the cluster along the shortest
+//! one that ends in a new class.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use klog_model::protocol::Protocol;
+use klog_model::system::{System, Walk};
+use klog_trace::Action;
+use klog_trace::trace::{Bounds, Interleaving};
+
+use super::simulator::Simulation;
+use crate::adapter::Fault;
+use crate::class::Class;
+use crate::rng::SplitMix64;
+
+const STEPS_PER_RUN: usize = 1000;
+
+/// The number and length of the random walks behind each plan.
+const LOOKAHEAD_WALKS: usize = 40;
+const LOOKAHEAD_STEPS: usize = 12;
+
+/// The kinds of action that deliver a message or metadata.
+const DELIVERIES: [&str; 5] = [
+    "deliver-fetch",
+    "deliver-fetch-answer",
+    "deliver-alter-partition",
+    "deliver-alter-partition-answer",
+    "apply-metadata",
+];
+
+/// What simulations have covered so far.
+#[derive(Clone, Debug, Default)]
+pub struct Coverage {
+    /// Kinds of action, as indices into [`Action::KINDS`].
+    pub kinds: BTreeSet<usize>,
+    /// The classes of the steps that were logged as events.
+    pub classes: BTreeSet<Class>,
+    /// Steps executed on the implementation.
+    pub steps: usize,
+}
+
+/// How the next step is chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Schedule {
+    /// At random, as in any simulation.
+    Chance,
+    /// Towards classes that are not covered yet.
+    Unseen,
+}
+
+/// Simulates `steps` steps in total and adds what they cover to `into`.
+pub fn measure(
+    bounds: &Bounds,
+    schedule: Schedule,
+    seed: u64,
+    steps: usize,
+    into: &mut Coverage,
+) -> Result<(), Fault> {
+    let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
+    let system = System::new(Protocol::klog(), bounds);
+    let (mut rng, mut left) = (SplitMix64::new(seed), steps);
+    while left > 0 {
+        let (run, walk) = (Simulation::unlogged(&system.bounds)?, Walk::new(&system));
+        let mut explorer = Explorer { run, walk, rng: &mut rng, coverage: into };
+        left -= explorer.simulate(schedule, STEPS_PER_RUN.min(left))?.max(1);
+    }
+    Ok(())
+}
+
+/// A simulation with the model in lockstep.
+struct Explorer<'a, 's> {
+    run: Simulation,
+    walk: Walk<'a>,
+    rng: &'s mut SplitMix64,
+    coverage: &'s mut Coverage,
+}
+
+impl Explorer<'_, '_> {
+    /// Takes at most `steps` steps and returns how many it took.
+    fn simulate(&mut self, schedule: Schedule, steps: usize) -> Result<usize, Fault> {
+        let mut plan = VecDeque::new();
+        for taken in 0..steps {
+            if plan.is_empty() && schedule == Schedule::Unseen {
+                plan = self.plan();
+            }
+            let enabled = self.run.enabled();
+            let planned = plan.pop_front().filter(|action| enabled.contains(action));
+            let chosen = planned.or_else(|| {
+                plan.clear();
+                self.run.choose(&enabled, self.rng, steps - taken)
+            });
+            let Some(action) = chosen.filter(|_| !self.run.is_at_epoch_limit()) else {
+                return Ok(taken);
+            };
+            self.coverage.steps += 1;
+            if self.run.take(action)? {
+                let class = self.class_of(action);
+                self.walk.go();
+                self.coverage.kinds.insert(action.kind_index());
+                self.coverage.classes.insert(class);
+            }
+        }
+        Ok(steps)
+    }
+
+    /// The class that a step would have here.
+    fn class_of(&mut self, action: Action) -> Class {
+        let shown = self.walk.try_step(action);
+        Class::of(self.walk.here(), action, &self.walk.outcome(&shown))
+    }
+
+    /// The shortest of a few random walks that ends in an uncovered class; empty if none does.
+    fn plan(&mut self) -> VecDeque<Action> {
+        let here = self.walk.row();
+        let (mut shortest, mut max_len) = (VecDeque::new(), LOOKAHEAD_STEPS);
+        for _ in 0..LOOKAHEAD_WALKS {
+            let mut path = VecDeque::new();
+            while path.len() < max_len {
+                let Some(action) = self.random_action() else { break };
+                path.push_back(action);
+                let class = self.class_of(action);
+                if !self.coverage.classes.contains(&class) {
+                    max_len = path.len() - 1;
+                    shortest = path;
+                    break;
+                }
+                self.walk.go();
+            }
+            self.walk.go_to(&here);
+        }
+        shortest
+    }
+
+    /// A random enabled action within the budgets. Deliveries are four times as likely as other
+    /// kinds.
+    fn random_action(&mut self) -> Option<Action> {
+        let mut enabled = self.walk.enabled();
+        enabled.retain(|action| self.run.can_afford(*action));
+        let mut kinds: Vec<usize> = enabled.iter().map(Action::kind_index).collect();
+        kinds.sort_unstable();
+        kinds.dedup();
+        let weight = |kind: usize| if DELIVERIES.contains(&Action::KINDS[kind]) { 4 } else { 1 };
+        let kind = self.rng.weighted(&kinds, weight)?;
+        enabled.retain(|action| action.kind_index() == kind);
+        Some(enabled[self.rng.below(enabled.len())])
+    }
+}

@@ -1,0 +1,548 @@
+//! The format of process logs, and reading the logs of a run.
+//!
+//! A run has one log for the controller and one for each broker. A log is UTF-8 text with one JSON
+//! document per line, each ended by a line feed: a [`Header`], the events ([`EventData`]) and a
+//! [`Footer`]. The same run always gives the same bytes.
+//!
+//! Each log is in the order of its own process. There is no global clock or sequence number; logs
+//! are related only by message numbers and shared events ([`EventKind`]).
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::trace::{Bounds, Budget, Clock};
+use klog_trace::{Acks, ClientAnswer, Message};
+use serde::{Deserialize, Serialize};
+
+use super::validator::{Reason, Rejection};
+
+/// The `format` of every header.
+pub const FORMAT: &str = "klog-process";
+/// The version this program writes, and the only one it reads.
+pub const VERSION: u32 = 1;
+
+/// The first line of a log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Header {
+    /// [`FORMAT`].
+    pub format: String,
+    /// [`VERSION`].
+    pub version: u32,
+    /// The name of the run, the same in all its logs.
+    pub run: String,
+    /// The broker id, or 0 for the controller.
+    pub process: Node,
+    /// The cluster and budgets of the run, as in the header of a trace.
+    pub bounds: Bounds,
+}
+
+/// The state change that a broker heartbeat brings about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum HeartbeatKind {
+    /// The broker has caught up with the metadata, and its session begins (B4).
+    CaughtUp,
+    /// The broker wants to shut down (B5).
+    ShutsDown,
+    /// The controller lets the broker stop, and it exits cleanly (D3).
+    MayStop,
+}
+
+/// The input or internal task behind an event: `took` in a log, tagged by `kind` in kebab case.
+///
+/// A *shared* event is observed by several processes at once, and each logs it identically. Its
+/// `time` is a counter that tells repeated occurrences apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum EventKind {
+    /// The process starts: the first event of every log.
+    Start,
+    /// A message arrives, identified by its sender and its [`SentMessage::number`]:
+    /// `{"kind":"message","from":2,"number":14}`.
+    Message { from: Node, number: u32 },
+    /// A produce request arrives. Clients number them from 1 across all brokers.
+    Produce { number: u32, acks: Acks },
+    /// The broker applies the next `records` metadata records as one update. Metadata is read in
+    /// order, so the count identifies them.
+    Metadata { records: u8 },
+    /// The broker completes the delayed produces whose outcome is decided.
+    CompleteProduces,
+    /// The leader checks for lagging followers, to shrink the ISR.
+    CheckLag,
+    /// The leader resends an AlterPartition request that was lost.
+    ResendProposal,
+    /// Delayed produces time out.
+    ExpireProduces,
+    /// The broker checkpoints its high watermark.
+    Checkpoint,
+    /// A flush of the log begins.
+    Flush,
+    /// A client deletes the records below offset `to`.
+    DeleteRecords { to: u8 },
+    /// The process dies. Whatever supervises it has to write this line to its log.
+    Crash,
+    /// The machine loses power and `keep` records survive. Also written by the supervisor.
+    PowerLoss { keep: u8 },
+    /// A broker starts and registers with broker epoch `life`. Shared by that broker, the
+    /// controller and every running broker, which sees the new connection.
+    Registered { broker: Node, life: u8 },
+    /// The connections between two processes break. Shared by both.
+    Disconnected { one: Node, other: Node, time: u32 },
+    /// A heartbeat changes a broker's state. Shared by the broker and the controller.
+    Heartbeat { broker: Node, time: u32, says: HeartbeatKind },
+    /// More than the lag limit passes. Shared by all brokers; only with the exact clock.
+    ClockJump { time: u32 },
+    /// The clock is set back. Shared by all brokers; only with the exact clock.
+    ClockSetback { time: u32 },
+    /// Controller: a broker's session expires.
+    SessionExpired { broker: Node },
+    /// Controller: an operator moves the leadership.
+    Move { to: Node },
+    /// Controller: an operator sets `min.insync.replicas`.
+    ChangeMinIsr { to: u8 },
+    /// Controller: a new controller takes over, unknown to the old one.
+    TakeOver,
+    /// Controller: an AlterPartition request reaches the deposed controller.
+    OldMessage { from: Node, number: u32 },
+    /// Controller: the deposed controller learns that it was replaced.
+    StepDown,
+}
+
+impl EventKind {
+    /// Whether several processes log this event.
+    pub fn is_shared(self) -> bool {
+        matches!(
+            self,
+            Self::Registered { .. }
+                | Self::Disconnected { .. }
+                | Self::Heartbeat { .. }
+                | Self::ClockJump { .. }
+                | Self::ClockSetback { .. }
+        )
+    }
+
+    /// The processes it refers to, other than a message's sender. A single one appears twice.
+    pub fn named_processes(self) -> Option<[Node; 2]> {
+        match self {
+            Self::Registered { broker, .. }
+            | Self::Heartbeat { broker, .. }
+            | Self::SessionExpired { broker }
+            | Self::Move { to: broker } => Some([broker; 2]),
+            Self::Disconnected { one, other, .. } => Some([one, other]),
+            _ => None,
+        }
+    }
+
+    /// Whether `process` must log this shared event in a cluster of `brokers`.
+    pub fn requires(self, process: Node, brokers: Node) -> bool {
+        match self {
+            Self::Registered { broker, .. } | Self::Heartbeat { broker, .. } => {
+                process == 0 || process == broker
+            }
+            Self::Disconnected { one, other, .. } => process == one || process == other,
+            Self::ClockJump { .. } | Self::ClockSetback { .. } => (1..=brokers).contains(&process),
+            _ => false,
+        }
+    }
+}
+
+/// A message that a process sent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SentMessage {
+    /// Counts the sender's messages from 1, without gaps.
+    pub number: u32,
+    /// The receiving broker, or 0 for the controller.
+    pub to: Node,
+    /// The content, as in a trace.
+    pub message: Arc<Message>,
+}
+
+/// An event's line without its last field, `shows`: the complete state of the process after the
+/// event, as in a trace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EventData {
+    /// What triggered the event.
+    pub took: EventKind,
+    /// The messages sent, in order; omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sent: Vec<SentMessage>,
+    /// The responses to clients; omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub answers: Vec<ClientAnswer>,
+}
+
+/// The last line of a log, such as `{"events":57}`. A log without it is truncated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Footer {
+    /// The number of lines between header and footer.
+    pub events: usize,
+}
+
+/// What precedes the state in an event's line, byte for byte. The state must be the last field.
+pub const STATE_KEY: &str = ",\"shows\":";
+
+/// Appends an event's line. `state` is JSON text.
+pub fn write_event(text: &mut String, data: &EventData, state: &str) {
+    let line = serde_json::to_string(data).expect("an event is plain data");
+    text.push_str(line.strip_suffix('}').expect("an object"));
+    text.push_str(STATE_KEY);
+    text.push_str(state);
+    text.push_str("}\n");
+}
+
+/// Appends a header or footer.
+pub fn write_line(text: &mut String, line: &impl Serialize) {
+    text.push_str(&serde_json::to_string(line).expect("a line is plain data"));
+    text.push('\n');
+}
+
+/// The logs of a run, by process: the controller's, then each broker's.
+pub type Logs = Vec<String>;
+
+/// The file name of a process's log.
+pub fn log_file_name(process: usize) -> String {
+    if process == 0 { "controller.jsonl".to_owned() } else { format!("broker-{process}.jsonl") }
+}
+
+const SIMULATE: &str = "generate logs with `conform simulate`";
+const RESTORE: &str = "restore the log, or repeat the run with `conform simulate`";
+
+/// A parsed event. Its state stays text; see [`Log::state`].
+#[derive(Debug)]
+pub struct Event {
+    /// Everything except the state.
+    pub did: EventData,
+    state: Range<usize>,
+}
+
+/// The log of one process.
+#[derive(Debug)]
+pub struct Log {
+    /// The file name, for messages.
+    pub name: String,
+    /// Identifies the run and the process.
+    pub header: Header,
+    /// In the order of the file, from line 2.
+    pub events: Vec<Event>,
+    text: String,
+    /// For message `n`, at `n - 1`: the index of its event and its index in that event.
+    sent: Vec<(u32, u32)>,
+}
+
+/// The line number of the event with this index.
+pub fn line_of(event: usize) -> usize {
+    event + 2
+}
+
+fn error_at(name: &str, line: usize, what: &str, remedy: &str) -> String {
+    format!("{name}: line {line}: {what}; {remedy}")
+}
+
+/// Formats a JSON error with file, line, column and remedy.
+pub fn parse_error(name: &str, line: usize, error: &serde_json::Error) -> String {
+    // serde_json appends its own position, which is always line 1 here.
+    let what = error.to_string();
+    let what = what.rsplit_once(" at line ").map_or(what.as_str(), |(what, _)| what);
+    format!("{name}: line {line}, column {}: {what}; {RESTORE}", error.column())
+}
+
+impl Log {
+    /// Parses a log. Fails if it is empty or truncated, has another format or version, a line that
+    /// is not an event, or a message out of sequence. The error is one line with a remedy.
+    pub fn read(name: &str, text: String) -> Result<Self, String> {
+        let mut lines = text.lines();
+        let Some(first) = lines.next() else {
+            return Err(error_at(name, 1, "the log is empty", RESTORE));
+        };
+        let header = read_header(name, first)?;
+        let (mut events, mut sent) = (Vec::new(), Vec::new());
+        let (mut scratch, mut end, mut at) = (String::new(), None, first.len() + 1);
+        for line in lines {
+            let number = line_of(events.len());
+            if end.is_some() {
+                return Err(error_at(name, number + 1, "a line follows the event count", RESTORE));
+            }
+            if let Some(state) = line.find(STATE_KEY) {
+                scratch.clear();
+                scratch.push_str(&line[..state]);
+                scratch.push('}');
+                let did: EventData =
+                    serde_json::from_str(&scratch).map_err(|e| parse_error(name, number, &e))?;
+                for (index, SentMessage { number: of, .. }) in (0..).zip(&did.sent) {
+                    if *of as usize != sent.len() + 1 {
+                        let what = format!("message number {of}, expected {}", sent.len() + 1);
+                        return Err(error_at(name, number, &what, RESTORE));
+                    }
+                    sent.push((events.len() as u32, index));
+                }
+                let until = (line.len() - 1).max(state + STATE_KEY.len());
+                events.push(Event { did, state: at + state + STATE_KEY.len()..at + until });
+            } else {
+                end = Some(serde_json::from_str(line).map_err(|e| parse_error(name, number, &e))?);
+            }
+            at += line.len() + 1;
+        }
+        match end {
+            Some(Footer { events: 0 }) if events.is_empty() => {
+                Err(error_at(name, 2, "the log has no events", RESTORE))
+            }
+            Some(Footer { events: declared })
+                if declared == events.len() && text.ends_with('\n') =>
+            {
+                Ok(Self { name: name.to_owned(), header, events, text, sent })
+            }
+            Some(Footer { events: declared }) if declared != events.len() => {
+                let what = format!("{} events, but the last line says {declared}", events.len());
+                Err(error_at(name, line_of(events.len()), &what, RESTORE))
+            }
+            _ => Err(error_at(name, line_of(events.len()), "the log is truncated", RESTORE)),
+        }
+    }
+
+    /// The state of the process after an event, as JSON text.
+    pub fn state(&self, event: usize) -> &str {
+        self.text.get(self.events[event].state.clone()).unwrap_or_default()
+    }
+
+    /// The message with this number, and the index of the event that sent it.
+    pub fn sent(&self, number: u32) -> Option<(usize, &SentMessage)> {
+        let (event, at) = *self.sent.get(number.checked_sub(1)? as usize)?;
+        Some((event as usize, &self.events[event as usize].did.sent[at as usize]))
+    }
+}
+
+fn read_header(name: &str, line: &str) -> Result<Header, String> {
+    // Version first: a newer header may well have fields that this program does not know.
+    #[derive(Deserialize)]
+    struct Kind {
+        format: String,
+        version: u32,
+    }
+    if let Ok(Kind { format, version }) = serde_json::from_str(line) {
+        if format != FORMAT {
+            return Err(error_at(
+                name,
+                1,
+                &format!("format `{format}`, expected `{FORMAT}`"),
+                SIMULATE,
+            ));
+        }
+        if version != VERSION {
+            let what = format!("version {version}, this program reads version {VERSION}");
+            return Err(error_at(name, 1, &what, SIMULATE));
+        }
+    }
+    let header: Header = serde_json::from_str(line).map_err(|e| parse_error(name, 1, &e))?;
+    let Bounds { brokers, min_isr, .. } = header.bounds;
+    if brokers == 0 || min_isr == 0 || header.process > brokers || brokers > MAX_BROKERS {
+        let what = format!("a log of process {} among {brokers} brokers", header.process);
+        return Err(error_at(name, 1, &what, SIMULATE));
+    }
+    Ok(header)
+}
+
+/// The largest cluster that the model supports.
+const MAX_BROKERS: Node = 5;
+
+/// The logs of one run.
+#[derive(Debug)]
+pub struct Run {
+    /// By process, the controller first.
+    pub logs: Vec<Log>,
+    /// The participants of each shared event, with its index in their logs.
+    shared: BTreeMap<EventKind, Vec<(Node, usize)>>,
+}
+
+impl Run {
+    /// Combines exactly one log per process, all of the same run. An error is one line.
+    /// [`Run::check`] tests whether their contents are consistent.
+    pub fn join(mut logs: Vec<Log>) -> Result<Self, String> {
+        logs.sort_by_key(|log| log.header.process);
+        let Some(first) = logs.first() else {
+            return Err(format!("no log; {SIMULATE}"));
+        };
+        let Header { run, bounds, .. } = first.header.clone();
+        for log in &logs {
+            if (&log.header.run, &log.header.bounds) != (&run, &bounds) {
+                let what = format!("this log is of run `{}`, not `{run}`", log.header.run);
+                return Err(error_at(&log.name, 1, &what, "name the logs of one run"));
+            }
+        }
+        for process in 0..=bounds.brokers {
+            let is_own = |log: &&Log| log.header.process == process;
+            match logs.iter().filter(is_own).count() {
+                1 => {}
+                0 => {
+                    let who = process_name(process);
+                    return Err(format!("run `{run}`: the log of {who} is missing; name it too"));
+                }
+                _ => {
+                    let duplicate = logs.iter().filter(is_own).nth(1).map_or("", |log| &log.name);
+                    return Err(error_at(
+                        duplicate,
+                        1,
+                        "a second log of a process",
+                        "name each once",
+                    ));
+                }
+            }
+        }
+        let mut shared: BTreeMap<EventKind, Vec<_>> = BTreeMap::new();
+        for (process, log) in (0..).zip(&logs) {
+            for (at, event) in log.events.iter().enumerate() {
+                if event.did.took.is_shared() {
+                    shared.entry(event.did.took).or_default().push((process, at));
+                }
+            }
+        }
+        Ok(Self { logs, shared })
+    }
+
+    /// The bounds in the header of every log.
+    pub fn bounds(&self) -> &Bounds {
+        &self.logs[0].header.bounds
+    }
+
+    /// The log of a process.
+    pub fn log(&self, process: Node) -> &Log {
+        &self.logs[usize::from(process)]
+    }
+
+    /// The logs as they were read.
+    pub fn texts(&self) -> Vec<String> {
+        self.logs.iter().map(|log| log.text.clone()).collect()
+    }
+
+    /// The number of events in all logs.
+    pub fn events(&self) -> usize {
+        self.logs.iter().map(|log| log.events.len()).sum()
+    }
+
+    /// The processes that logged a shared event, with its index in their logs.
+    pub fn participants(&self, took: EventKind) -> &[(Node, usize)] {
+        self.shared.get(&took).map_or(&[], Vec::as_slice)
+    }
+
+    /// Checks the logs against each other, without the model: a message is received at most once
+    /// and by its addressee, a shared event has all its participants, and no budget is exceeded.
+    pub fn check(&self) -> Result<(), Rejection> {
+        let mut read: Vec<Vec<bool>> =
+            self.logs.iter().map(|log| vec![false; log.sent.len()]).collect();
+        let mut used = [0; Budget::ALL.len()];
+        // Fencing a dead broker costs no budget.
+        let deaths = |log: &Log| log.events.iter().filter(|e| ends_incarnation(e.did.took)).count();
+        let deaths: usize = self.logs.iter().map(deaths).sum();
+        for (process, log) in (0..).zip(&self.logs) {
+            for (at, event) in log.events.iter().enumerate() {
+                let reject = |why| Rejection::new(process, at, why);
+                let took = event.did.took;
+                if (took == EventKind::Start) != (at == 0) {
+                    return Err(reject(Reason::Impossible(
+                        "`start` must be the first event, and only the first".into(),
+                    )));
+                }
+                let mut named = took.named_processes().into_iter().flatten();
+                if let Some(other) = named.find(|other| usize::from(*other) >= self.logs.len()) {
+                    return Err(reject(Reason::Impossible(format!("there is no broker {other}"))));
+                }
+                if let EventKind::Message { from, number }
+                | EventKind::OldMessage { from, number } = took
+                {
+                    let log = self.logs.get(usize::from(from));
+                    let sent = log.and_then(|log| log.sent(number));
+                    if sent.is_none_or(|sent| sent.1.to != process) {
+                        return Err(reject(Reason::NeverSent { from, number }));
+                    }
+                    let read = &mut read[usize::from(from)][number as usize - 1];
+                    if std::mem::replace(read, true) {
+                        return Err(reject(Reason::ReadTwice { from, number }));
+                    }
+                }
+                if let Some(why) = self.check_participants(process, at, took) {
+                    return Err(reject(why));
+                }
+                let clock = self.bounds().clock;
+                if let Some(budget) = budget_of(process, took, clock) {
+                    used[budget as usize] += 1;
+                    let free = if budget == Budget::Fences { deaths } else { 0 };
+                    if used[budget as usize] > usize::from(self.bounds().budget(budget)) + free {
+                        return Err(reject(Reason::Spent(budget)));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the right processes logged a shared event, once each.
+    fn check_participants(&self, process: Node, at: usize, took: EventKind) -> Option<Reason> {
+        if !took.is_shared() {
+            return None;
+        }
+        let (all, brokers) = (self.participants(took), self.bounds().brokers);
+        let duplicate = all.iter().any(|one| one.0 == process && one.1 != at);
+        let absent = (0..=brokers)
+            .find(|other| took.requires(*other, brokers) && all.iter().all(|one| one.0 != *other));
+        match absent {
+            _ if duplicate => Some(Reason::Impossible("this shared event is logged twice".into())),
+            Some(absent) => Some(Reason::Alone(absent)),
+            None if took.requires(process, brokers) || has_observers(took) => None,
+            None => Some(Reason::Impossible("this event belongs to other processes".into())),
+        }
+    }
+}
+
+/// Parses in-memory logs as if they were files in the folder `run`.
+pub fn parse_run(run: &str, logs: &Logs) -> Result<Run, String> {
+    let logs = (0..).zip(logs).map(|(process, text)| {
+        Log::read(&format!("{run}/{}", log_file_name(process)), text.clone())
+    });
+    Run::join(logs.collect::<Result<_, _>>()?)
+}
+
+/// Whether processes other than the required ones may log this shared event.
+fn has_observers(took: EventKind) -> bool {
+    matches!(took, EventKind::Registered { .. })
+}
+
+/// Whether a broker's process ends with this event.
+pub fn ends_incarnation(took: EventKind) -> bool {
+    matches!(took, EventKind::Crash | EventKind::PowerLoss { .. })
+        || matches!(took, EventKind::Heartbeat { says: HeartbeatKind::MayStop, .. })
+}
+
+/// The budget that an event uses. A shared event is charged to only one participant.
+fn budget_of(process: Node, took: EventKind, clock: Clock) -> Option<Budget> {
+    Some(match took {
+        EventKind::CheckLag if clock == Clock::Slow => Budget::LagChecks,
+        EventKind::ExpireProduces => Budget::Timeouts,
+        EventKind::Checkpoint => Budget::Checkpoints,
+        EventKind::Flush => Budget::Flushes,
+        EventKind::DeleteRecords { .. } => Budget::Deletions,
+        EventKind::Crash => Budget::Crashes,
+        EventKind::PowerLoss { .. } => Budget::PowerLosses,
+        EventKind::Disconnected { one, .. } if one == process => Budget::Resets,
+        EventKind::Heartbeat { says: HeartbeatKind::ShutsDown, .. } if process == CONTROLLER => {
+            Budget::Shutdowns
+        }
+        EventKind::ClockJump { .. } if process == 1 => Budget::ClockJumps,
+        EventKind::ClockSetback { .. } if process == 1 => Budget::ClockSetbacks,
+        EventKind::SessionExpired { .. } => Budget::Fences,
+        EventKind::Move { .. } => Budget::Moves,
+        EventKind::ChangeMinIsr { .. } => Budget::MinIsrChanges,
+        EventKind::TakeOver => Budget::ControllerFailovers,
+        _ => return None,
+    })
+}
+
+/// "the controller" or "broker N".
+pub fn process_name(process: Node) -> String {
+    if process == CONTROLLER { "the controller".to_owned() } else { format!("broker {process}") }
+}

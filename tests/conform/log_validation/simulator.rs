@@ -1,0 +1,641 @@
+//! The simulator: runs a real cluster on a seeded random schedule and records its process logs.
+//!
+//! The enabled actions are derived from the real processes and the messages in flight. The model is
+//! never consulted.
+
+use klog::disk::MemDisk;
+use klog_trace::action::{CONTROLLER, Connection, Node};
+use klog_trace::trace::{Bounds, Budget, Clock, Interleaving, Metadata};
+use klog_trace::view::Session;
+use klog_trace::{Action, BrokerView, ClientAnswer, ControllerView, Envelope, Life, Message, Role};
+use serde::Serialize;
+
+use super::logs::{
+    EventData, EventKind, FORMAT, Footer, Header, HeartbeatKind, Logs, SentMessage, VERSION,
+    write_event, write_line,
+};
+use crate::adapter::{Cluster, Fault, Flying, Frame, Seen, Storage};
+use crate::anomalies::clients::ClusterClients;
+use crate::rng::SplitMix64;
+
+/// A run stops at this epoch, because the log format stores epochs in a byte.
+const MAX_EPOCH: u8 = 250;
+
+/// A run in progress.
+#[derive(Clone)]
+pub struct Simulation {
+    cluster: Cluster<MemDisk>,
+    recorder: Recorder,
+    bounds: Bounds,
+    brokers: Vec<BrokerView>,
+    controller: ControllerView,
+    /// The remaining budgets.
+    left: [u8; Budget::ALL.len()],
+    /// Produce requests sent; `produced` counts those that were appended.
+    produce_requests: u32,
+    produced: u8,
+    /// Shared events so far per pair of processes: disconnects, heartbeats, clock changes.
+    shared_counts: Vec<u32>,
+    clients: Option<ClusterClients>,
+}
+
+impl Simulation {
+    /// A new cluster within these bounds.
+    pub fn new(run: &str, bounds: &Bounds) -> Result<Self, Fault> {
+        Self::with(bounds, Some(run))
+    }
+
+    /// Like [`Self::new`], but logs no events.
+    pub fn unlogged(bounds: &Bounds) -> Result<Self, Fault> {
+        Self::with(bounds, None)
+    }
+
+    fn with(bounds: &Bounds, run: Option<&str>) -> Result<Self, Fault> {
+        let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
+        let cluster = Cluster::new(&bounds)?;
+        let recorder = Recorder::new(&cluster, run, &bounds)?;
+        let brokers = (1..=bounds.brokers).map(|id| cluster.observe(id));
+        let size = usize::from(bounds.brokers) + 1;
+        Ok(Self {
+            brokers: brokers.collect::<Result<_, _>>()?,
+            controller: cluster.observe_controller()?,
+            left: bounds.budgets(),
+            produce_requests: 0,
+            produced: 0,
+            shared_counts: vec![0; size * size],
+            clients: None,
+            cluster,
+            recorder,
+            bounds,
+        })
+    }
+
+    /// Adds consumers that poll after every step.
+    pub fn with_clients(mut self) -> Result<Self, Fault> {
+        self.clients = Some(ClusterClients::new(&self.cluster, &self.bounds)?);
+        Ok(self)
+    }
+
+    /// The clients added by [`Self::with_clients`].
+    pub fn clients(&self) -> Option<&ClusterClients> {
+        self.clients.as_ref()
+    }
+
+    /// Takes up to `steps` random steps and returns how many. Stops early at the epoch limit.
+    pub fn run(&mut self, rng: &mut SplitMix64, steps: usize) -> Result<usize, Fault> {
+        for taken in 0..steps {
+            let actions = self.enabled();
+            let Some(action) = self.choose(&actions, rng, steps - taken) else {
+                return Ok(taken);
+            };
+            self.take(action)?;
+            if self.is_at_epoch_limit() {
+                return Ok(taken + 1);
+            }
+        }
+        Ok(steps)
+    }
+
+    /// Whether the action's budget, if it has one, is not used up.
+    pub fn can_afford(&self, action: Action) -> bool {
+        Budget::of(action).is_none_or(|budget| self.left[budget as usize] > 0)
+    }
+
+    /// The logs of all processes.
+    pub fn finish(self) -> Logs {
+        self.recorder.finish()
+    }
+
+    /// How many events the processes wrote.
+    pub fn events(&self) -> usize {
+        self.recorder.events()
+    }
+
+    /// Whether an epoch is about to overflow.
+    pub fn is_at_epoch_limit(&self) -> bool {
+        let image = &self.controller.image;
+        let largest = image.leader_epoch.max(image.partition_epoch);
+        largest.max(self.controller.last_broker_epoch) >= MAX_EPOCH
+    }
+
+    /// The enabled actions, in a fixed order.
+    pub fn enabled(&self) -> Vec<Action> {
+        let mut actions = Vec::new();
+        let next = self.cluster.flying().filter(|message| message.is_next);
+        for message in next.filter(|message| self.cluster.runs(message.envelope.to)) {
+            actions.push(delivery(&message));
+            if self.controller.old.is_some() {
+                actions.extend(delivery_to_deposed(&message));
+            }
+        }
+        for (id, broker) in (1..).zip(&self.brokers) {
+            if is_up(broker) {
+                self.broker_actions(id, broker, &mut actions);
+            } else {
+                actions.push(Action::Restart { broker: id });
+            }
+            let may_lose = is_up(broker) || broker.life == Life::Crashed;
+            if may_lose && self.has_budget(Budget::PowerLosses) {
+                let keeps = 0..=broker.log.len() as u8;
+                actions.extend(keeps.map(|keep| Action::PowerLoss { broker: id, keep }));
+            }
+            self.session_actions(id, broker, &mut actions);
+        }
+        self.controller_actions(&mut actions);
+        actions
+    }
+
+    fn has_budget(&self, budget: Budget) -> bool {
+        self.left[budget as usize] > 0
+    }
+
+    fn broker_actions(&self, id: Node, broker: &BrokerView, actions: &mut Vec<Action>) {
+        let unread = self.cluster.unread(id) as u8;
+        let at_once = if self.bounds.metadata == Metadata::OneByOne { 1 } else { unread };
+        let records = 1..=unread.min(at_once);
+        actions.extend(records.map(|records| Action::ApplyMetadata { broker: id, records }));
+        if let Role::Leader { .. } = broker.role {
+            self.leader_actions(id, broker, actions);
+        }
+        if !broker.waiting.is_empty() {
+            actions.push(Action::Verdict { broker: id });
+            if self.has_budget(Budget::Timeouts) {
+                actions.push(Action::TimeOut { broker: id });
+            }
+        }
+        if self.has_budget(Budget::Checkpoints) && broker.hw != broker.hw_checkpoint {
+            actions.push(Action::Checkpoint { broker: id });
+        }
+        if self.has_budget(Budget::Flushes) && broker.flushing.is_none() && !broker.log.is_empty() {
+            actions.push(Action::Flush { broker: id });
+        }
+        if self.has_budget(Budget::Crashes) {
+            actions.push(Action::Crash { broker: id });
+        }
+        if self.has_budget(Budget::Resets) {
+            let others = (0..id).filter(|other| self.cluster.runs(*other));
+            let busy = others.filter(|other| self.is_busy(*other, id));
+            actions.extend(busy.map(|other| Action::Reset { one: other, other: id }));
+        }
+    }
+
+    fn leader_actions(&self, id: Node, broker: &BrokerView, actions: &mut Vec<Action>) {
+        let Role::Leader { isr, pending, followers, .. } = &broker.role else { return };
+        let end = broker.log.len() as u8;
+        if self.produced < self.bounds.records {
+            let acks = self.bounds.acks.iter();
+            actions.extend(acks.map(|&acks| Action::Produce { broker: id, acks }));
+        }
+        let lags = |f: &&klog_trace::view::Progress| isr.contains(&f.broker) && f.leo != Some(end);
+        match self.bounds.clock {
+            Clock::Exact => actions.push(Action::Tick { broker: id }),
+            Clock::Slow => {
+                let may_propose = pending.is_none() && broker.proposed_at.is_none();
+                if may_propose
+                    && self.has_budget(Budget::LagChecks)
+                    && followers.iter().any(|f| lags(&f))
+                {
+                    actions.push(Action::LagCheck { broker: id });
+                }
+            }
+        }
+        if pending.is_some() && broker.proposed_at.is_none() {
+            actions.push(Action::Resend { broker: id });
+        }
+        if self.has_budget(Budget::Deletions) {
+            // Records that a delayed produce waits for are not deleted.
+            let end =
+                broker.waiting.first().map_or(broker.hw, |delayed| delayed.offset.min(broker.hw));
+            let ends = broker.log_start + 1..=end;
+            actions.extend(ends.map(|to| Action::DeleteRecords { broker: id, to }));
+        }
+    }
+
+    fn is_busy(&self, one: Node, other: Node) -> bool {
+        self.cluster.flying().any(|message| {
+            let ends = (message.envelope.from, message.envelope.to);
+            message.connection == Connection::Open && (ends == (one, other) || ends == (other, one))
+        })
+    }
+
+    fn session_actions(&self, id: Node, broker: &BrokerView, actions: &mut Vec<Action>) {
+        let registered = self.controller.image.registered(id);
+        let up = is_up(broker);
+        match registered.state {
+            Session::Fenced if up && self.cluster.has_metadata(id) => {
+                actions.push(Action::Unfence { broker: id });
+            }
+            Session::Fenced => {}
+            _ if !up => actions.push(Action::Fence { broker: id }),
+            state => {
+                if self.has_budget(Budget::Fences) {
+                    actions.push(Action::FenceRunning { broker: id });
+                }
+                if state == Session::Active && self.has_budget(Budget::Shutdowns) {
+                    actions.push(Action::ShutDown { broker: id });
+                }
+                let leads = self.controller.image.leader == Some(id) || broker.leads().is_some();
+                if state == Session::ShuttingDown && !leads {
+                    actions.push(Action::Stop { broker: id });
+                }
+            }
+        }
+    }
+
+    fn controller_actions(&self, actions: &mut Vec<Action>) {
+        let image = &self.controller.image;
+        if self.has_budget(Budget::Moves) && image.leader.is_some() {
+            let others = image.isr.iter().filter(|n| image.leader != Some(**n));
+            let active = others.filter(|n| image.is_active(**n));
+            actions.extend(active.map(|&to| Action::Move { to }));
+        }
+        if self.has_budget(Budget::MinIsrChanges) {
+            let others = (1..=self.bounds.brokers).filter(|to| *to != image.min_isr);
+            actions.extend(others.map(|to| Action::ChangeMinIsr { to }));
+        }
+        if self.controller.old.is_some() {
+            actions.push(Action::StepDown);
+        } else if self.has_budget(Budget::ControllerFailovers) {
+            actions.push(Action::ControllerFailover);
+        }
+        if self.bounds.clock == Clock::Exact {
+            let jump = self.has_budget(Budget::ClockJumps).then_some(Action::ClockJump);
+            let setback = self.has_budget(Budget::ClockSetbacks).then_some(Action::ClockSetback);
+            actions.extend(jump.into_iter().chain(setback));
+        }
+        debug_assert!(self.cluster.runs(CONTROLLER));
+    }
+
+    /// Picks one of `actions` at random, spreading the budgeted ones (failures and produces) over
+    /// the remaining `steps`.
+    pub fn choose(&self, actions: &[Action], rng: &mut SplitMix64, steps: usize) -> Option<Action> {
+        let is_budgeted = |action: &Action| self.remaining(*action) > 0;
+        let (budgeted, free): (Vec<_>, Vec<_>) = actions.iter().copied().partition(is_budgeted);
+        let left: usize = self.left.iter().map(|left| usize::from(*left)).sum();
+        let left = left + usize::from(self.bounds.records - self.produced);
+        if free.is_empty() || !budgeted.is_empty() && rng.ratio(left, steps) {
+            // Pick a kind in proportion to its remaining budget, then one of its actions uniformly.
+            let mut kinds: Vec<usize> = budgeted.iter().map(Action::kind_index).collect();
+            kinds.sort_unstable();
+            kinds.dedup();
+            let of_kind = |kind: usize| budgeted.iter().filter(move |a| a.kind_index() == kind);
+            let weight = |kind: usize| of_kind(kind).next().map_or(0, |a| self.remaining(*a));
+            let candidates: Vec<&Action> = of_kind(rng.weighted(&kinds, weight)?).collect();
+            return Some(*candidates[rng.below(candidates.len())]);
+        }
+        free.get(rng.below(free.len())).copied()
+    }
+
+    /// The remaining budget of an action; 0 if it needs none.
+    fn remaining(&self, action: Action) -> usize {
+        match (action, Budget::of(action)) {
+            (Action::Produce { .. }, _) => (self.bounds.records - self.produced).into(),
+            (_, Some(budget)) => self.left[budget as usize].into(),
+            _ => 0,
+        }
+    }
+
+    /// Executes an action and logs it at each participant. Returns whether it was an event; a
+    /// periodic task with nothing to do is not.
+    pub fn take(&mut self, action: Action) -> Result<bool, Fault> {
+        let delivered = self.delivered_by(action);
+        if let Action::Restart { broker } = action {
+            self.cluster.give_up(broker)?;
+        }
+        if let Some(budget) = Budget::of(action) {
+            self.left[budget as usize] -= 1;
+        }
+        let effects = match self.cluster.take(action, Some(false)) {
+            Err(Fault::NotEnabled(_)) => return Ok(false),
+            effects => effects?,
+        };
+        if let Some(clients) = &mut self.clients {
+            clients.after_step(&mut self.cluster, action, &effects.answers)?;
+        }
+        self.write(action, delivered, &self.participants(action), effects)
+    }
+
+    /// The processes that log a step.
+    fn participants(&self, action: Action) -> Vec<Node> {
+        match action {
+            Action::Restart { broker } => {
+                // Every running broker sees the new connection.
+                let others = (1..).zip(&self.brokers).filter(|one| one.0 != broker && is_up(one.1));
+                [CONTROLLER, broker].into_iter().chain(others.map(|one| one.0)).collect()
+            }
+            Action::Unfence { broker } | Action::ShutDown { broker } | Action::Stop { broker } => {
+                vec![CONTROLLER, broker]
+            }
+            Action::Reset { one, other } => vec![one, other],
+            Action::ClockJump | Action::ClockSetback => (1..=self.bounds.brokers).collect(),
+            Action::DeliverAlterPartition { .. }
+            | Action::AskOldController { .. }
+            | Action::ChangeMinIsr { .. }
+            | Action::Move { .. }
+            | Action::Fence { .. }
+            | Action::FenceRunning { .. }
+            | Action::ControllerFailover
+            | Action::StepDown => vec![CONTROLLER],
+            _ => action.nodes().map(|[_, at]| at).into_iter().collect(),
+        }
+    }
+
+    /// The sender and number of the message that an action delivers.
+    fn delivered_by(&self, action: Action) -> Option<(Node, u32)> {
+        let message = self.cluster.flying().find(|message| {
+            message.is_next
+                && (delivery(message) == action || delivery_to_deposed(message) == Some(action))
+        })?;
+        Some((message.envelope.from, self.recorder.number_of(message.frame)?))
+    }
+
+    fn write(
+        &mut self,
+        action: Action,
+        delivered: Option<(Node, u32)>,
+        participants: &[Node],
+        effects: Seen,
+    ) -> Result<bool, Fault> {
+        let is_silent = effects.sent.is_empty() && effects.answers.is_empty();
+        let mut outputs = self.recorder.number(&effects.sent, self.cluster.flying());
+        let mut changed = false;
+        for &process in participants {
+            changed |= self.refresh(process)?;
+        }
+        if !changed && is_silent && may_be_idle(action) {
+            return Ok(false);
+        }
+        let kind = self.event_kind(action, delivered)?;
+        if matches!(action, Action::Produce { .. }) {
+            let rejected = effects.answers.iter().any(|answer| answer.offset.is_none());
+            self.produced += u8::from(!rejected);
+        }
+        if let [process] = participants {
+            outputs[usize::from(*process)].answers = effects.answers;
+        }
+        for &process in participants {
+            let output: Outputs = std::mem::take(&mut outputs[usize::from(process)]);
+            if process == CONTROLLER {
+                self.recorder.write(process, kind, output, &self.controller);
+            } else {
+                let state = &self.brokers[usize::from(process) - 1];
+                self.recorder.write(process, kind, output, state);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Updates the cached view of a process and returns whether it changed.
+    fn refresh(&mut self, process: Node) -> Result<bool, Fault> {
+        if process == CONTROLLER {
+            let view = self.cluster.observe_controller()?;
+            let changed = view != self.controller;
+            self.controller = view;
+            return Ok(changed);
+        }
+        let view = self.cluster.observe(process)?;
+        let cached = &mut self.brokers[usize::from(process) - 1];
+        let changed = view != *cached;
+        *cached = view;
+        Ok(changed)
+    }
+
+    /// Counts one more shared event of this pair.
+    fn count_shared(&mut self, one: Node, other: Node) -> u32 {
+        let size = usize::from(self.bounds.brokers) + 1;
+        let count = &mut self.shared_counts[usize::from(one) * size + usize::from(other)];
+        *count += 1;
+        *count
+    }
+
+    /// An action as its participants log it.
+    fn event_kind(
+        &mut self,
+        action: Action,
+        delivered: Option<(Node, u32)>,
+    ) -> Result<EventKind, Fault> {
+        let unread = || Fault::Internal(format!("{action}: no message is in flight"));
+        let mut heartbeat = |broker, says| EventKind::Heartbeat {
+            broker,
+            time: self.count_shared(broker, broker),
+            says,
+        };
+        Ok(match action {
+            Action::DeliverFetch { .. }
+            | Action::DeliverFetchAnswer { .. }
+            | Action::DeliverAlterPartition { .. }
+            | Action::DeliverAlterPartitionAnswer { .. } => {
+                let (from, number) = delivered.ok_or_else(unread)?;
+                EventKind::Message { from, number }
+            }
+            Action::AskOldController { .. } => {
+                let (from, number) = delivered.ok_or_else(unread)?;
+                EventKind::OldMessage { from, number }
+            }
+            Action::Produce { acks, .. } => {
+                self.produce_requests += 1;
+                EventKind::Produce { number: self.produce_requests, acks }
+            }
+            Action::Unfence { broker } => heartbeat(broker, HeartbeatKind::CaughtUp),
+            Action::ShutDown { broker } => heartbeat(broker, HeartbeatKind::ShutsDown),
+            Action::Stop { broker } => heartbeat(broker, HeartbeatKind::MayStop),
+            Action::Restart { broker } => {
+                let life = self.brokers[usize::from(broker) - 1].broker_epoch;
+                EventKind::Registered { broker, life }
+            }
+            Action::Reset { one, other } => {
+                EventKind::Disconnected { one, other, time: self.count_shared(one, other) }
+            }
+            Action::ClockJump => EventKind::ClockJump { time: self.count_shared(0, 0) },
+            Action::ClockSetback => EventKind::ClockSetback { time: self.count_shared(0, 0) },
+            Action::ApplyMetadata { records, .. } => EventKind::Metadata { records },
+            Action::Verdict { .. } => EventKind::CompleteProduces,
+            Action::LagCheck { .. } | Action::Tick { .. } => EventKind::CheckLag,
+            Action::Resend { .. } => EventKind::ResendProposal,
+            Action::TimeOut { .. } => EventKind::ExpireProduces,
+            Action::Checkpoint { .. } => EventKind::Checkpoint,
+            Action::Flush { .. } => EventKind::Flush,
+            Action::DeleteRecords { to, .. } => EventKind::DeleteRecords { to },
+            Action::Crash { .. } => EventKind::Crash,
+            Action::PowerLoss { keep, .. } => EventKind::PowerLoss { keep },
+            Action::Fence { broker } | Action::FenceRunning { broker } => {
+                EventKind::SessionExpired { broker }
+            }
+            Action::Move { to } => EventKind::Move { to },
+            Action::ChangeMinIsr { to } => EventKind::ChangeMinIsr { to },
+            Action::ControllerFailover => EventKind::TakeOver,
+            Action::StepDown => EventKind::StepDown,
+            Action::Truncate { .. } => return Err(Fault::Internal(format!("{action}: no step"))),
+        })
+    }
+}
+
+/// Whether the action is logged only if it has an effect: a periodic task, or a registration, which
+/// fails while the broker's old session lasts.
+fn may_be_idle(action: Action) -> bool {
+    matches!(
+        action,
+        Action::Verdict { .. }
+            | Action::LagCheck { .. }
+            | Action::Tick { .. }
+            | Action::Resend { .. }
+            | Action::TimeOut { .. }
+            | Action::Checkpoint { .. }
+            | Action::DeleteRecords { .. }
+            | Action::Restart { .. }
+            | Action::Flush { .. }
+    )
+}
+
+fn is_up(broker: &BrokerView) -> bool {
+    broker.life == Life::Up
+}
+
+/// The action that delivers a message.
+fn delivery(message: &Flying<'_>) -> Action {
+    let (from, to, connection) = (message.envelope.from, message.envelope.to, message.connection);
+    match *message.envelope.message {
+        Message::Fetch { .. } | Message::EpochEnd { .. } => {
+            Action::DeliverFetch { from, to, connection }
+        }
+        Message::FetchAnswer { .. } | Message::EpochEndAnswer { .. } => {
+            Action::DeliverFetchAnswer { from, to }
+        }
+        Message::AlterPartition { .. } => Action::DeliverAlterPartition { from, connection },
+        Message::AlterPartitionAnswer { .. } => Action::DeliverAlterPartitionAnswer { to },
+    }
+}
+
+/// The action that delivers an AlterPartition request to the deposed controller instead.
+fn delivery_to_deposed(message: &Flying<'_>) -> Option<Action> {
+    let open = message.connection == Connection::Open;
+    let proposal = matches!(*message.envelope.message, Message::AlterPartition { .. });
+    (open && proposal).then_some(Action::AskOldController { from: message.envelope.from })
+}
+
+/// Writes the log of each process, with only what that process can observe.
+#[derive(Clone, Debug)]
+pub struct Recorder {
+    is_enabled: bool,
+    logs: Vec<Log>,
+    /// The number of each message in flight.
+    in_flight: Vec<(Frame, u32)>,
+}
+
+#[derive(Clone, Debug)]
+struct Log {
+    text: String,
+    events: usize,
+    /// Messages sent.
+    sent: u32,
+}
+
+/// The outputs of one process in one step.
+#[derive(Debug, Default)]
+pub struct Outputs {
+    /// Messages, numbered.
+    pub sent: Vec<SentMessage>,
+    /// Responses to clients.
+    pub answers: Vec<ClientAnswer>,
+}
+
+impl Recorder {
+    /// Writes each process's header and `start` event. Without a run name no events are written.
+    pub fn new<D: Storage>(
+        cluster: &Cluster<D>,
+        run: Option<&str>,
+        bounds: &Bounds,
+    ) -> Result<Self, Fault> {
+        let log = |process: Node| {
+            let run = run.unwrap_or_default().to_owned();
+            let (format, bounds) = (FORMAT.to_owned(), bounds.clone());
+            let mut text = String::new();
+            write_line(&mut text, &Header { format, version: VERSION, run, process, bounds });
+            Log { text, events: 0, sent: 0 }
+        };
+        let logs = (0..=cluster.brokers()).map(log).collect();
+        let mut recorder = Self { is_enabled: run.is_some(), logs, in_flight: Vec::new() };
+        let mut outputs = recorder.number(&[], cluster.flying());
+        let controller = cluster.observe_controller()?;
+        recorder.write(CONTROLLER, EventKind::Start, Outputs::default(), &controller);
+        for broker in 1..=cluster.brokers() {
+            let output = std::mem::take(&mut outputs[usize::from(broker)]);
+            recorder.write(broker, EventKind::Start, output, &cluster.observe(broker)?);
+        }
+        Ok(recorder)
+    }
+
+    /// How many events were written.
+    pub fn events(&self) -> usize {
+        self.logs.iter().map(|log| log.events).sum()
+    }
+
+    /// The number of a message in flight.
+    pub fn number_of(&self, frame: Frame) -> Option<u32> {
+        self.in_flight.iter().find(|known| known.0 == frame).map(|known| known.1)
+    }
+
+    /// Numbers the messages of a step, per sender. A new in-flight message that is not in
+    /// `reported` is a request that its sender retried.
+    pub fn number<'a>(
+        &mut self,
+        reported: &[Envelope],
+        in_flight: impl Iterator<Item = Flying<'a>>,
+    ) -> Vec<Outputs> {
+        let mut outputs: Vec<Outputs> = self.logs.iter().map(|_| Outputs::default()).collect();
+        let (mut still, mut new) = (Vec::new(), Vec::new());
+        for message in in_flight {
+            match self.number_of(message.frame) {
+                Some(number) => still.push((message.frame, number)),
+                None => new.push((message.frame, message.envelope)),
+            }
+        }
+        for envelope in reported {
+            let number = self.send(&mut outputs, envelope);
+            if let Some(at) = new.iter().position(|new| new.1 == envelope) {
+                still.push((new.remove(at).0, number));
+            }
+        }
+        for (frame, envelope) in new {
+            still.push((frame, self.send(&mut outputs, envelope)));
+        }
+        self.in_flight = still;
+        outputs
+    }
+
+    fn send(&mut self, outputs: &mut [Outputs], envelope: &Envelope) -> u32 {
+        let Envelope { from, to, message } = envelope;
+        let log = &mut self.logs[usize::from(*from)];
+        log.sent += 1;
+        let sent = SentMessage { number: log.sent, to: *to, message: message.clone() };
+        outputs[usize::from(*from)].sent.push(sent);
+        log.sent
+    }
+
+    /// Appends an event to the log of a process.
+    pub fn write(
+        &mut self,
+        process: Node,
+        took: EventKind,
+        output: Outputs,
+        state: &impl Serialize,
+    ) {
+        if !self.is_enabled {
+            return;
+        }
+        let log = &mut self.logs[usize::from(process)];
+        let state = serde_json::to_string(state).expect("a state is plain data");
+        let Outputs { sent, answers } = output;
+        write_event(&mut log.text, &EventData { took, sent, answers }, &state);
+        log.events += 1;
+    }
+
+    /// Appends the footers and returns the logs.
+    pub fn finish(self) -> Logs {
+        let finish = |mut log: Log| {
+            write_line(&mut log.text, &Footer { events: log.events });
+            log.text
+        };
+        self.logs.into_iter().map(finish).collect()
+    }
+}

@@ -1,0 +1,376 @@
+//! Runs each conformance check against each mutant, to find which ones kill it.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow::{Break, Continue};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::scope;
+
+use klog::disk::MemDisk;
+use klog::mutant;
+use klog_model::bfs::Bfs;
+use klog_model::fault::{Caught, Fault};
+use klog_model::protocol::Protocol;
+use klog_model::record::{Purpose, record};
+use klog_model::row::{Row as _, Whole};
+use klog_model::scenario;
+use klog_model::system::System;
+use klog_trace::{Action, Trace};
+
+use super::{catch_panic, reasons, silence_panics};
+use crate::adapter::{self, Cluster};
+use crate::files;
+use crate::lockstep::{Walked, agrees, walk};
+use crate::replay::{Doomed, replay};
+use crate::rng::XorShift;
+
+/// The scenarios that every mutant runs in, smallest first, after the one that catches its fault in
+/// the model.
+pub const SCENARIOS: [&str; 6] =
+    ["round-behind", "timeout", "fast-failover", "lag", "fenced", "deletion"];
+
+const MAX_WALK_STEPS: usize = 40;
+
+/// A trace with its name in reports.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct NamedTrace {
+    /// The file stem, or the scenario and seed of a random walk.
+    pub name: String,
+    pub trace: Trace,
+}
+
+/// A scenario's name and its model.
+pub type Graph = (&'static str, Arc<System>);
+
+/// The traces and scenarios that mutants are tested with.
+pub struct Corpus {
+    /// Random walks; as many steps as the core set has, or the committed traces if there is none.
+    pub random: Vec<NamedTrace>,
+    /// `traces/conform` and `traces/diverge`.
+    pub committed: Vec<NamedTrace>,
+    /// `traces/core`, if it is there.
+    pub core: Vec<NamedTrace>,
+    /// The graphs of [`SCENARIOS`].
+    pub graphs: Vec<Graph>,
+}
+
+impl Corpus {
+    /// Loads the committed traces from `here` or an ancestor. An error is one line.
+    pub fn load(here: &Path) -> Result<Self, String> {
+        let in_core = |path: &PathBuf| path.parent().is_some_and(|folder| folder.ends_with("core"));
+        let (core, committed): (Vec<_>, Vec<_>) =
+            files::committed(here)?.into_iter().partition(in_core);
+        let (core, committed) = (read(&core)?, read(&committed)?);
+        let graphs = SCENARIOS.into_iter().map(graph).collect::<Result<Vec<_>, String>>()?;
+        let reference = if core.is_empty() { &committed } else { &core };
+        let random = random_walks(&graphs, total_steps(reference));
+        Ok(Self { random, committed, core, graphs })
+    }
+
+    /// The scenarios for a mutant, starting with the one that catches its fault in the model. A
+    /// known survivor runs only in [`SCENARIOS`].
+    pub fn graphs_for(&self, fault: Fault) -> Result<Vec<Graph>, String> {
+        let own = match fault.info().caught {
+            _ if reasons::of_survivor(fault.info().name).is_some() => {
+                return Ok(self.graphs.clone());
+            }
+            Caught::By(own, ..) | Caught::With(_, own, ..) => own,
+            Caught::Never(tried, _) => tried.first().copied().unwrap_or(SCENARIOS[0]),
+        };
+        let others = self.graphs.iter().filter(|(name, _)| *name != own).cloned();
+        Ok(std::iter::once(graph(own)?).chain(others).collect())
+    }
+}
+
+fn graph(name: &'static str) -> Result<Graph, String> {
+    let scenario = scenario::by_name(name).ok_or(format!("there is no scenario {name}"))?;
+    Ok((name, Arc::new(System::new(Protocol::klog(), scenario.bounds))))
+}
+
+/// The total length of these traces.
+pub fn total_steps(traces: &[NamedTrace]) -> usize {
+    traces.iter().map(|named| named.trace.steps.len()).sum()
+}
+
+fn read(paths: &[PathBuf]) -> Result<Vec<NamedTrace>, String> {
+    let read = |path: &PathBuf| {
+        let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        Ok(NamedTrace { name, trace: files::read(path)? })
+    };
+    paths.iter().map(read).collect()
+}
+
+/// Random walks through each graph in turn, `budget` steps in all.
+fn random_walks(graphs: &[Graph], budget: usize) -> Vec<NamedTrace> {
+    let (mut walks, mut left) = (Vec::new(), budget);
+    for seed in 1_u64.. {
+        for (scenario, system) in graphs {
+            if left == 0 {
+                return walks;
+            }
+            let rng = XorShift(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+            let path = random_walk(system, rng, MAX_WALK_STEPS.min(left));
+            left -= path.len();
+            let purpose = Purpose { scenario, property: "none", verdict: "holds" };
+            let trace = record(system, &path, &purpose);
+            walks.push(NamedTrace { name: format!("{scenario}/{seed}"), trace });
+        }
+    }
+    walks
+}
+
+fn random_walk(system: &System, mut rng: XorShift, length: usize) -> Vec<Action> {
+    let (mut row, mut path, mut enabled) = (system.initial(), Vec::new(), Vec::new());
+    while path.len() < length {
+        enabled.clear();
+        system.enabled(&row, &mut enabled);
+        if enabled.is_empty() {
+            break;
+        }
+        let action = enabled[rng.below(enabled.len())];
+        row = system.step(&row, action).row;
+        path.push(action);
+    }
+    path
+}
+
+/// The conformance checks, weakest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(usize)]
+pub enum Check {
+    /// Random walks of the model, replayed.
+    Random,
+    /// `traces/conform` and `traces/diverge`.
+    Committed,
+    /// The core set, `traces/core`.
+    Core,
+    /// Every state of the scenarios, each reached by one path.
+    States,
+    /// Every edge, plus checks for hidden state and for steps that the model disables.
+    Edges,
+}
+
+impl Check {
+    /// Each with its name in reports.
+    pub const ALL: [(Self, &str); 5] = [
+        (Self::Random, "random traces"),
+        (Self::Committed, "committed traces"),
+        (Self::Core, "core set"),
+        (Self::States, "every state"),
+        (Self::Edges, "every edge"),
+    ];
+}
+
+/// Where a check killed a mutant; `None` if it survived.
+pub type Kill = Option<String>;
+
+/// Which checks kill a mutant.
+#[derive(Clone, Debug)]
+pub struct Verdict {
+    /// The fault that the mutant implements.
+    pub fault: Fault,
+    /// Indexed by [`Check`].
+    pub noticed: [Kill; Check::ALL.len()],
+}
+
+impl Verdict {
+    /// Whether it survives the strongest check, [`Check::Edges`].
+    pub fn survives(&self) -> bool {
+        self.noticed[Check::Edges as usize].is_none()
+    }
+
+    /// Whether it survives without a listed reason, or is killed despite one.
+    pub fn is_unexpected(&self) -> bool {
+        self.survives() != reasons::of_survivor(self.fault.info().name).is_some()
+    }
+}
+
+/// Runs every check against each mutant, calling `on_result` as each finishes. An error is one
+/// line.
+pub fn run(
+    faults: &[Fault],
+    corpus: &Corpus,
+    threads: usize,
+    on_result: impl Fn(&Verdict),
+) -> Result<Vec<Verdict>, String> {
+    let mut counts = StateCounts::new();
+    let mut run_checks = |fault: Option<Fault>| -> Result<[Kill; Check::ALL.len()], String> {
+        let graphs = fault.map_or_else(|| Ok(corpus.graphs.clone()), |f| corpus.graphs_for(f))?;
+        mutant::make(&fault.map(|fault| fault.info().name).into_iter().collect::<Vec<_>>());
+        let traces = |traces| in_traces(traces, threads);
+        let noticed = [
+            traces(&corpus.random),
+            traces(&corpus.committed),
+            traces(&corpus.core),
+            in_states(&graphs, threads),
+            in_edges(&graphs, threads, &mut counts),
+        ];
+        mutant::make(&[]);
+        Ok(noticed)
+    };
+    silence_panics(|| {
+        // The control: the unmutated code must pass every check.
+        if !faults.is_empty()
+            && let Some(what) = run_checks(None)?.into_iter().flatten().next()
+        {
+            return Err(format!("{what}: the unmutated implementation differs from the model"));
+        }
+        let verdict = |&fault: &Fault| {
+            let verdict = Verdict { fault, noticed: run_checks(Some(fault))? };
+            on_result(&verdict);
+            Ok(verdict)
+        };
+        faults.iter().map(verdict).collect()
+    })
+}
+
+/// The first trace whose replay fails.
+fn in_traces(traces: &[NamedTrace], threads: usize) -> Kill {
+    let find =
+        |named: &NamedTrace| match catch_panic(|| replay::<MemDisk>(&named.trace, Doomed::Once)) {
+            Ok(Ok(_)) => None,
+            Ok(Err(failure)) => Some(format!("step {}", failure.step)),
+            Err(_) => Some("panic".to_owned()),
+        };
+    let (at, how) = find_first(traces, threads, find)?;
+    Some(format!("{}: {how}", traces[at].name))
+}
+
+fn in_states(graphs: &[Graph], threads: usize) -> Kill {
+    let find = |(_, system): &Graph| match catch_panic(|| first_difference(system, Steps::New)) {
+        Ok(Ok(differs)) => differs.map(|depth| format!("step {depth}")),
+        Ok(Err(fault)) => Some(fault.to_string()),
+        Err(_) => Some("panic".to_owned()),
+    };
+    let (at, how) = find_first(graphs, threads, find)?;
+    Some(format!("{}: {how}", graphs[at].0))
+}
+
+/// The number of protocol states of the unmutated implementation, by scenario.
+type StateCounts = BTreeMap<&'static str, u64>;
+
+fn in_edges(graphs: &[Graph], threads: usize, counts: &mut StateCounts) -> Kill {
+    graphs.iter().find_map(|(name, system)| {
+        let how = match catch_panic(|| walk(system, threads)) {
+            Ok(Ok(Walked { difference: Some(difference), .. })) => {
+                format!("step {}", difference.trace.steps.len())
+            }
+            Ok(Ok(walked)) => {
+                let correct = || mutant::without(|| walk(system, threads)).map(|it| it.cores);
+                let known = counts.entry(name).or_insert_with(|| correct().unwrap_or_default());
+                if *known == walked.cores {
+                    return in_disabled(&(name, Arc::clone(system)));
+                }
+                "hidden state".to_owned()
+            }
+            Ok(Err(fault)) => fault.to_string(),
+            Err(_) => "panic".to_owned(),
+        };
+        Some(format!("{name}: {how}"))
+    })
+}
+
+/// Finds a step that the model disables but that has an effect on the implementation.
+fn in_disabled((name, system): &Graph) -> Kill {
+    let how = match catch_panic(|| first_difference(system, Steps::Disabled)) {
+        Ok(Ok(differs)) => format!("refused step {}", differs?),
+        Ok(Err(fault)) => fault.to_string(),
+        Err(_) => "refused step: panic".to_owned(),
+    };
+    Some(format!("{name}: {how}"))
+}
+
+/// Which steps [`first_difference`] executes in each state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Steps {
+    /// Those that discover a new state.
+    New,
+    /// Also some that the model disables, which must have no effect.
+    Disabled,
+}
+
+/// Visits every state once, breadth first, and returns the depth of the first difference.
+pub(super) fn first_difference(
+    system: &System,
+    steps: Steps,
+) -> Result<Option<usize>, adapter::Fault> {
+    let row = system.initial().row();
+    let start = (system.space().fingerprint(&row), (row, Cluster::<MemDisk>::new(&system.bounds)?));
+    let mut actions = Vec::new();
+    Ok(Bfs::default().explore(start, |(row, cluster), at| {
+        let before = system.state(&row);
+        actions.clear();
+        system.enabled(&before, &mut actions);
+        if steps == Steps::Disabled && !rejects_disabled(&before, &actions, &cluster) {
+            return Break(at.path().len() + 1);
+        }
+        for &action in &actions {
+            let outcome = system.step(&before, action);
+            let row = outcome.row.row();
+            if system.admits(&row)
+                && let Some(number) = at.discover((), system.space().fingerprint(&row))
+            {
+                let mut cluster = cluster.clone();
+                if !agrees(system, &before, action, &outcome, &mut cluster) {
+                    return Break(at.path().len() + 1);
+                }
+                at.enqueue(number, (row, cluster));
+            }
+        }
+        Continue(())
+    }))
+}
+
+/// Whether the implementation, like the model, rejects registering a broker that still has a
+/// session and deleting uncommitted records.
+fn rejects_disabled(before: &Whole<'_>, enabled: &[Action], cluster: &Cluster<MemDisk>) -> bool {
+    (1..=cluster.brokers()).all(|broker| {
+        let (hw, leo) = (before.broker(broker).hw, before.broker(broker).log.len() as u8);
+        let deletions = (hw + 1..=leo).map(|to| Action::DeleteRecords { broker, to });
+        let mut steps = deletions.chain([Action::Restart { broker }]);
+        steps.all(|action| enabled.contains(&action) || changes_nothing(before, action, cluster))
+    })
+}
+
+fn changes_nothing(before: &Whole<'_>, action: Action, cluster: &Cluster<MemDisk>) -> bool {
+    let mut cluster = cluster.clone();
+    let effects = match cluster.take(action, Some(false)) {
+        Ok(effects) => effects,
+        Err(fault) => return matches!(fault, adapter::Fault::NotEnabled(_)),
+    };
+    let is_same = |id| cluster.observe(id).is_ok_and(|view| view == *before.broker(id));
+    let controller = cluster.observe_controller();
+    effects.sent.is_empty()
+        && effects.published_to.is_empty()
+        && (1..=cluster.brokers()).all(is_same)
+        && controller.is_ok_and(|view| view == *before.controller())
+}
+
+/// The first item for which `find` returns something, by index. Parallel but deterministic.
+pub(super) fn find_first<T: Sync, R: Send>(
+    items: &[T],
+    threads: usize,
+    find: impl Fn(&T) -> Option<R> + Sync,
+) -> Option<(usize, R)> {
+    let next = AtomicUsize::new(0);
+    let best: Mutex<Option<(usize, R)>> = Mutex::new(None);
+    let worker = || loop {
+        let at = next.fetch_add(1, Ordering::Relaxed);
+        let Some(item) = items.get(at) else { return };
+        let Some(found) = find(item) else { continue };
+        let mut best = best.lock().expect("not poisoned");
+        if best.as_ref().is_none_or(|(earlier, _)| at < *earlier) {
+            *best = Some((at, found));
+        }
+        // All unclaimed items come after this one.
+        return next.store(items.len(), Ordering::Relaxed);
+    };
+    scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(worker);
+        }
+    });
+    best.into_inner().expect("not poisoned")
+}

@@ -1,69 +1,87 @@
-//! What `conform mutants` finds out: every mistake is noticed, and known bugs lose records on the
-//! real code as their traces say. A test of its own, since it needs the code with the mistakes.
+//! Mutation tests of the implementation. A test binary of its own: it needs the feature `mutants`.
 
-use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use klog_model::text::thousands;
+use klog_conform::mutants::bugs::bugs;
+use klog_conform::mutants::kill::Corpus;
+use klog_conform::mutants::{inconsistencies, mutants, reasons};
+use klog_trace::property::Property;
+use serde_json::Value;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace")
 }
 
-#[test]
-fn the_page_says_what_the_code_does() {
-    let root = root();
+/// The output of a command that must succeed.
+fn conform(args: &str) -> String {
     let mut conform = Command::new(env!("CARGO_BIN_EXE_conform"));
-    let ran = conform.current_dir(root).args(["mutants", "--format", "markdown"]).output();
-    let ran = ran.expect("conform starts");
-    let said = String::from_utf8_lossy(&ran.stderr);
-    assert_eq!(ran.status.code(), Some(0), "{said}");
-    let page = root.join("docs/code-mutants.md");
-    let printed = String::from_utf8(ran.stdout).expect("a text");
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        fs::write(&page, &printed).expect("the page can be written");
+    let output = conform.current_dir(root()).args(args.split(' ')).output().expect("it starts");
+    assert!(output.status.success(), "{args}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("UTF-8")
+}
+
+fn json(args: &str) -> Value {
+    serde_json::from_str(&conform(&format!("{args} --format json"))).expect("one document")
+}
+
+#[test]
+fn every_fault_has_a_mutant_or_a_reason() {
+    assert_eq!(inconsistencies(), Vec::<String>::new());
+}
+
+#[test]
+fn every_mutant_is_killed_or_has_a_reason() {
+    let report = json("mutants");
+    let results = report["mutants"].as_array().expect("a list");
+    assert!(!results.is_empty());
+    for name in mutants().map(|fault| fault.info().name) {
+        let result = results.iter().find(|result| result["name"] == name).expect(name);
+        assert_eq!(result["survives"], reasons::of_survivor(name).is_some(), "{result}");
     }
-    let kept = fs::read_to_string(&page).expect("the page is there");
-    assert!(kept == printed, "docs/code-mutants.md says something else; UPDATE_GOLDEN=1 writes it");
 }
 
-/// Before leader epochs decided what is cut, records were lost (KIP-101). With that rule in both,
-/// model and code lose them alike, on every edge.
+/// Mutants are switched on for the whole process, so the other tests run them in a child.
 #[test]
-fn without_epochs_every_edge_agrees_too() {
-    let wanted = "edges --scenario one-crash --fault truncate-to-hw --in-both --format json";
-    let mut conform = Command::new(env!("CARGO_BIN_EXE_conform"));
-    let ran = conform.args(wanted.split(' ')).output().expect("conform starts");
-    let said = String::from_utf8_lossy(&ran.stderr);
-    assert_eq!(ran.status.code(), Some(0), "{said}");
-    let document: serde_json::Value = serde_json::from_slice(&ran.stdout).expect("one document");
-    let run = &document["runs"][0];
+fn known_bugs_lose_records_as_their_traces_say() {
+    let bugs = bugs(&Corpus::load(root()).expect("the committed traces").committed);
+    for bug in &bugs {
+        assert!(bug.parted.is_ok(), "the unmutated code must diverge as predicted: {bug:?}");
+        assert_eq!(bug.is_reproduced(), reasons::of_trace(&bug.trace).is_none(), "{bug:?}");
+    }
+    let loss = Property::CommittedSurvives.id();
+    assert!(bugs.iter().any(|bug| bug.property == loss && bug.is_reproduced()));
+}
+
+#[test]
+fn the_report_says_why_a_fault_has_no_mutant() {
+    let report = conform("mutants --bugs --format markdown");
+    for (fault, reason) in reasons::NO_MUTANT {
+        assert!(report.contains(reason), "{fault}");
+    }
+}
+
+/// Before KIP-101 followers truncated to the high watermark, which loses records.
+#[test]
+fn model_and_mutant_with_the_same_fault_agree_on_every_edge() {
+    let report = json("edges --scenario one-crash --fault truncate-to-hw --in-both");
+    let run = &report["runs"][0];
     let edges = run["edges"]["executed"].as_u64().expect("a number");
-    assert!(run["edges"]["total"] == edges && run["differences"] == 0, "{run}");
-    let results = root().join("docs/results.md");
-    let results = fs::read_to_string(results).expect("the page is there");
-    assert!(results.contains(&format!("**{}** steps of `one-crash`", thousands(edges))), "{edges}");
+    assert!(edges > 0 && run["edges"]["total"] == edges && run["differences"] == 0, "{run}");
 }
 
 #[test]
-fn clients_of_code_with_a_mistake_see_what_those_of_the_broken_model_see() {
-    let root = root();
-    for (rule, class) in [
+fn clients_of_a_mutant_see_the_anomalies_of_the_faulty_model() {
+    for (fault, class) in [
         ("elect-outside-isr", "lost-write"),
         ("check-min-isr-not-before-append", "G1a"),
         ("acknowledge-on-append", "unseen"),
         ("serve-consumer-past-hw", "nonmonotonic-poll"),
     ] {
-        let mut conform = Command::new(env!("CARGO_BIN_EXE_conform"));
-        let conform = conform.current_dir(root).args(["anomalies", "--broken", "--fault", rule]);
-        let ran = conform.args(["--places", "100000", "--runs", "60"]).output();
-        let told = String::from_utf8(ran.expect("conform starts").stdout).expect("a text");
-        let [model, way, by_itself] = told.lines().take(3).collect::<Vec<_>>()[..] else {
-            panic!("{rule}: {told}");
-        };
-        assert!(model.contains(class), "{model}");
-        assert!(way.ends_with(" see: the same"), "{rule}: {way}");
-        assert!(by_itself.contains(class), "{rule}: {by_itself}");
+        let report = json(&format!("anomalies --broken --fault {fault} --places 100000 --runs 60"));
+        let result = &report["rules"][0];
+        assert!(result["steps"][class].is_number(), "in the model: {result}");
+        assert_eq!(result["code"], "the same", "along the model's traces: {result}");
+        assert!(result["runs"][class].is_number(), "in simulations: {result}");
     }
 }

@@ -19,7 +19,7 @@ mod records;
 #[cfg(test)]
 mod tests;
 
-pub use crate::wire::deprecated::node::*;
+pub use crate::deprecated::node::*;
 pub use controller::{ControllerNode, ControllerOutput, Leadership};
 pub use error::NodeError;
 pub use handlers::InFlightRequest;

@@ -14,15 +14,14 @@
 //! 32,767 bytes and the frame in [`MAX_FRAME_BYTES`].
 
 mod codec;
-pub(crate) mod deprecated;
 mod error;
 mod messages;
 mod schema;
 #[cfg(test)]
 mod tests;
 
+pub use crate::deprecated::wire::*;
 pub use codec::{EpochEnd, IsolationLevel, LeaderRecoveryState, TopicId};
-pub use deprecated::wire::*;
 pub use error::{DecodeError, Reason};
 pub use messages::*;
 

@@ -11,12 +11,12 @@ use levelwise::{Options, Outcome, Plain, Space, samples::election};
 use serde::{Deserialize, Serialize};
 use stateright::{Checker, Model};
 
+pub use crate::deprecated::bench::*;
 use crate::memory::peak_rss_bytes;
 use crate::protocol::Protocol;
 use crate::scenario;
 use crate::search::{Engine, Limits, search};
 use crate::system::System;
-pub use crate::twin::deprecated::bench::*;
 use crate::twin::{Constants, Module, Twin};
 
 use packed_log::PackedLog;

@@ -227,7 +227,7 @@ const TRUNCATION: &[Case] = &[
         report: "KAFKA-13207",
         how: Coverage::Test(
             "impl/src/replica/tests/scenarios.rs::\
-             b10_a_broker_that_leads_by_now_is_not_cut_by_a_late_answer",
+             b10_a_late_response_does_not_truncate_a_new_leader",
         ),
     },
     Case {
@@ -253,16 +253,14 @@ const TRUNCATION: &[Case] = &[
         title: "a failed read overwrites the follower's progress at the leader",
         report: "KAFKA-8400",
         how: Coverage::Test(
-            "impl/src/replica/tests/scenarios.rs::b15_a_fetch_that_fails_leaves_what_is_known",
+            "impl/src/replica/tests/scenarios.rs::b15_a_failed_fetch_leaves_progress_unchanged",
         ),
     },
     Case {
         code: "B16",
         title: "a fetch is checked in the wrong order and gets the wrong error",
         report: "KAFKA-13837, KAFKA-14078",
-        how: Coverage::Test(
-            "impl/src/replica/tests/leader.rs::the_checks_of_a_fetch_come_in_their_order",
-        ),
+        how: Coverage::Test("impl/src/replica/tests/leader.rs::fetch_checks_run_in_order"),
     },
     Case {
         code: "B18",
@@ -281,7 +279,7 @@ const TRUNCATION: &[Case] = &[
         title: "a leader without epochs returns its log end for an undefined epoch",
         report: "KAFKA-6857",
         how: Coverage::Test(
-            "impl/src/replica/tests/epochs.rs::both_look_ups_agree_with_the_records",
+            "impl/src/replica/tests/log_state.rs::both_lookups_agree_with_the_records",
         ),
     },
     Case {
@@ -289,7 +287,8 @@ const TRUNCATION: &[Case] = &[
         title: "recovery treats epoch 0 as undefined and omits it from the rebuilt epoch cache",
         report: "KAFKA-10432",
         how: Coverage::Test(
-            "impl/src/log/tests/suite.rs::epochs_are_stored_before_records_and_cut_with_them",
+            "impl/src/log/tests/suite.rs::\
+             epochs_are_stored_before_records_and_truncated_with_them",
         ),
     },
     Case {
@@ -306,7 +305,8 @@ const TRUNCATION: &[Case] = &[
         title: "a crash while the epoch checkpoint is truncated leaves a torn file",
         report: "KAFKA-15046, KAFKA-16541",
         how: Coverage::Test(
-            "impl/src/log/tests/faults.rs::a_truncation_over_segments_is_whole_wherever_it_breaks",
+            "impl/src/log/tests/faults.rs::\
+             a_multi_segment_truncation_is_atomic_at_every_failure_point",
         ),
     },
     Case {
@@ -314,21 +314,22 @@ const TRUNCATION: &[Case] = &[
         title: "a test double of the epoch cache keeps entries that the real one drops",
         report: "KAFKA-10511",
         how: Coverage::Test(
-            "impl/src/replica/tests/epochs.rs::an_assigned_epoch_outdoes_what_contradicts_it",
+            "impl/src/replica/tests/log_state.rs::\
+             assigning_an_epoch_removes_conflicting_entries",
         ),
     },
     Case {
         code: "B25",
         title: "a past epoch's end is reported under the latest epoch; a future epoch gets an end",
         report: "Redpanda #11864, Redpanda #12063",
-        how: Coverage::Test("impl/src/replica/tests/epochs.rs::examples_of_the_tables"),
+        how: Coverage::Test("impl/src/replica/tests/log_state.rs::epoch_lookup_examples"),
     },
     Case {
         code: "B26",
         title: "a non-leader reports an epoch's end offset from its lagging log",
         report: "Redpanda #5435, Redpanda #6400",
         how: Coverage::Test(
-            "impl/src/replica/tests/leader.rs::the_end_of_an_epoch_is_told_by_the_leader_only",
+            "impl/src/replica/tests/leader.rs::only_the_leader_serves_offset_for_leader_epoch",
         ),
     },
     Case {
@@ -336,7 +337,8 @@ const TRUNCATION: &[Case] = &[
         title: "clean leader changes skip the divergence check, leaving a diverged log in the ISR",
         report: "Fluss #4269",
         how: Coverage::Test(
-            "impl/src/replica/tests/truncation.rs::a_follower_is_cut_exactly_where_the_logs_part",
+            "impl/src/replica/tests/follower.rs::\
+             a_follower_truncates_exactly_where_the_logs_diverge",
         ),
     },
     Case {
@@ -350,7 +352,7 @@ const TRUNCATION: &[Case] = &[
         title: "a follower that is ahead of an uncleanly elected leader exits",
         report: "KAFKA-7414",
         how: Coverage::Test(
-            "impl/src/replica/tests/follower.rs::the_watermark_of_a_diverging_answer_is_not_taken",
+            "impl/src/replica/tests/follower.rs::the_hw_of_a_diverging_response_is_ignored",
         ),
     },
     Case {
@@ -359,7 +361,8 @@ const TRUNCATION: &[Case] = &[
         report: "KAFKA-16452",
         how: Coverage::NotHere {
             why: "there is no tiered storage, so the log start is an offset on the disk",
-            nearest: "impl/src/replica/tests/log_state.rs::the_checkpoint_is_moved_into_the_log",
+            nearest: "impl/src/replica/tests/log_state.rs::\
+             the_hw_checkpoint_is_clamped_to_the_log",
         },
     },
 ];
@@ -405,15 +408,17 @@ const ISR_CHANGES: &[Case] = &[
         code: "B40",
         title: "an idle follower, or one that trails by a single fetch, is removed from the ISR",
         report: "KAFKA-7152, KAFKA-4485",
-        how: Coverage::Test("impl/src/replica/tests/progress.rs::either_place_or_time_is_enough"),
+        how: Coverage::Test(
+            "impl/src/replica/tests/isr.rs::\
+         a_follower_is_caught_up_by_offset_or_by_time",
+        ),
     },
     Case {
         code: "B41",
         title: "a new leader treats followers that have not fetched yet as lagging",
         report: "Fluss #3698, Fluss #3702",
         how: Coverage::Test(
-            "impl/src/replica/tests/isr.rs::\
-             a_member_that_never_fetched_has_the_full_time_from_the_begin",
+            "impl/src/replica/tests/isr.rs::a_member_that_never_fetched_gets_the_full_lag_time",
         ),
     },
     Case {
@@ -422,7 +427,7 @@ const ISR_CHANGES: &[Case] = &[
         report: "Fluss #3927, Fluss #3920",
         how: Coverage::Test(
             "impl/src/node/controller/tests.rs::\
-             an_old_life_is_refused_as_a_whole_and_a_bad_proposal_alone",
+             a_stale_broker_epoch_fails_the_request_and_a_bad_isr_its_partition",
         ),
     },
     Case {
@@ -430,17 +435,14 @@ const ISR_CHANGES: &[Case] = &[
         title: "leader and controller hold different ISRs under one version, and never converge",
         report: "RocketMQ #6342",
         how: Coverage::Test(
-            "impl/src/replica/tests/scenarios.rs::\
-             b43_one_version_of_the_registration_has_one_isr",
+            "impl/src/replica/tests/scenarios.rs::b43_one_partition_epoch_has_one_isr",
         ),
     },
     Case {
         code: "B45",
         title: "an ISR with members outside the assignment blocks the leader, or brings them back",
         report: "KAFKA-9672",
-        how: Coverage::Test(
-            "impl/src/replica/tests/follower.rs::an_image_that_no_controller_wrote_is_not_acted_on",
-        ),
+        how: Coverage::Test("impl/src/replica/tests/follower.rs::an_invalid_image_is_ignored"),
     },
 ];
 
@@ -602,7 +604,7 @@ const HIGH_WATERMARK: &[Case] = &[
         report: "RocketMQ #6609, RocketMQ #7689",
         how: Coverage::Test(
             "impl/src/log/tests/histories.rs::\
-             every_history_of_three_steps_is_the_twins_in_a_directory",
+             every_three_step_history_matches_the_oracle_in_a_directory",
         ),
     },
 ];
@@ -613,8 +615,7 @@ const STORAGE: &[Case] = &[
         title: "a crash during startup leaves the clean shutdown marker on a dirty log",
         report: "KAFKA-10471",
         how: Coverage::Test(
-            "impl/src/node/tests/shutdown.rs::\
-             a_crash_leaves_nothing_and_a_start_leaves_no_marker_of_another",
+            "impl/src/node/tests.rs::a_crash_leaves_no_marker_and_startup_removes_an_old_one",
         ),
     },
     Case {
@@ -623,7 +624,7 @@ const STORAGE: &[Case] = &[
         report: "KAFKA-10101",
         how: Coverage::Test(
             "impl/src/log/tests/histories.rs::\
-             every_history_of_four_steps_is_the_twins_in_many_segments",
+             every_four_step_history_matches_the_oracle_in_many_segments",
         ),
     },
     Case {
@@ -631,7 +632,8 @@ const STORAGE: &[Case] = &[
         title: "a flushed file vanishes in a power loss, as its directory entry was not durable",
         report: "KAFKA-3968, KAFKA-1539",
         how: Coverage::Test(
-            "impl/src/log/tests/faults.rs::an_append_leaves_whole_batches_wherever_it_breaks",
+            "impl/src/log/tests/faults.rs::\
+             an_append_leaves_whole_batches_at_every_failure_point",
         ),
     },
     Case {
@@ -657,7 +659,8 @@ const STORAGE: &[Case] = &[
         title: "a torn last record keeps the server from starting",
         report: "Fluss #2941, Fluss #3009, etcd #6515, etcd #5230",
         how: Coverage::Test(
-            "impl/src/log/tests/recovery.rs::a_tail_cut_at_every_byte_is_cut_in_a_directory",
+            "impl/src/log/tests/recovery.rs::\
+             a_tail_torn_at_any_byte_is_truncated_in_a_directory",
         ),
     },
     Case {
@@ -705,7 +708,7 @@ const RETRIES: &[Case] = &[
         report: "KAFKA-6683",
         how: Coverage::NotHere {
             why: "there are no idempotent producers: an append changes only the log",
-            nearest: "impl/src/log/tests/suite.rs::a_refused_batch_writes_nothing",
+            nearest: "impl/src/log/tests/suite.rs::a_rejected_batch_writes_nothing",
         },
     },
     Case {
@@ -714,7 +717,8 @@ const RETRIES: &[Case] = &[
         report: "KAFKA-6003",
         how: Coverage::NotHere {
             why: "there are no idempotent producers: a follower checks only offsets and epochs",
-            nearest: "impl/src/log/tests/suite.rs::a_follower_takes_the_leaders_bytes_as_they_are",
+            nearest: "impl/src/log/tests/suite.rs::\
+             a_follower_appends_the_leaders_bytes_unchanged",
         },
     },
     Case {
@@ -816,8 +820,7 @@ const CLOCKS_AND_WIRE: &[Case] = &[
         title: "memory is allocated from a length on the wire before the bytes have arrived",
         report: "KAFKA-2878, kafka-protocol-rs #152, kafka-go #1439, ydb #50358, mockforge #752",
         how: Coverage::Test(
-            "impl/src/wire/tests/hostile.rs::\
-             the_bytes_of_b109_and_their_kind_are_refused_wherever_they_stand",
+            "impl/src/wire/tests/hostile.rs::b109_huge_counts_stay_in_bounds_at_every_position",
         ),
     },
     Case {
@@ -825,7 +828,7 @@ const CLOCKS_AND_WIRE: &[Case] = &[
         title: "a follower appends corrupt records, or stops all fetching because of them",
         report: "KAFKA-8722, KAFKA-4384",
         how: Coverage::Test(
-            "impl/src/node/tests.rs::damaged_records_are_not_appended_and_are_asked_for_again",
+            "impl/src/node/tests.rs::corrupt_records_are_not_appended_and_are_fetched_again",
         ),
     },
 ];

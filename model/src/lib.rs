@@ -37,4 +37,4 @@ pub mod system;
 pub mod text;
 pub mod twin;
 
-pub use deprecated::{client, row};
+pub use crate::deprecated::{client, row};

@@ -10,7 +10,6 @@
 //! their invariants. This file connects them to the checkers.
 
 pub mod async_isr;
-pub(crate) mod deprecated;
 mod ladder;
 mod next;
 mod pack;
@@ -26,7 +25,7 @@ use std::ops::RangeInclusive;
 use levelwise::{Codec, Symmetric};
 use stateright::{Model, Property as Condition};
 
-pub use deprecated::twin::*;
+pub use crate::deprecated::twin::*;
 pub use ladder::{Action, ActionName, Arguments, Guard, MODULES, Module};
 pub use properties::Property;
 pub use state::{Id, LeaderAndIsr, Log, Permutation, Record, Replica, Requests, Set, State};

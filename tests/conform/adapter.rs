@@ -17,7 +17,6 @@
 
 mod broker;
 mod clients;
-pub(crate) mod deprecated;
 mod environment;
 mod network;
 mod observe;
@@ -43,7 +42,7 @@ use klog_trace::message::Kind;
 use klog_trace::trace::{self, Bounds, Interleaving};
 use klog_trace::{Action, ClientAnswer, Connection, Envelope, Step};
 
-pub use crate::adapter::deprecated::adapter::*;
+pub use crate::deprecated::adapter::*;
 use broker::{Broker, BrokerCache, BrokerInput, Process};
 use clients::Clients;
 pub use clients::PollResult;

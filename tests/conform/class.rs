@@ -15,7 +15,7 @@ use klog_trace::message::Kind;
 use klog_trace::view::Outcome as ProposalOutcome;
 use klog_trace::{Acks, Action, BrokerView, Image, Life, Message, Role};
 
-pub use crate::adapter::deprecated::class::*;
+pub use crate::deprecated::class::*;
 
 /// Defines enums with a label for each value. Labels are part of the JSON keys of `conform core`.
 macro_rules! facts {

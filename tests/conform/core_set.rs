@@ -17,8 +17,8 @@ use klog_trace::action::Node;
 use klog_trace::trace::{Bounds, Budget};
 use klog_trace::{Acks, Action, Expect, Trace};
 
-pub use crate::adapter::deprecated::core_set::*;
 use crate::class::Class;
+pub use crate::deprecated::core_set::*;
 use crate::files;
 use crate::graph::Graph;
 use crate::script::{TraceBuilder, with_fingerprint};

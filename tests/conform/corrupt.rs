@@ -15,7 +15,7 @@ use klog_trace::trace::Start;
 use klog_trace::{BrokerView, Header, Step, Trace, check_header};
 use serde_json::Value;
 
-pub use crate::adapter::deprecated::corrupt::*;
+pub use crate::deprecated::corrupt::*;
 use crate::replay::{StaleCheck, replay};
 
 /// A kind of corruption.

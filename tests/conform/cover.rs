@@ -10,7 +10,7 @@ use klog_model::system::System;
 use klog_trace::Action;
 
 use crate::adapter::Storage;
-pub use crate::adapter::deprecated::cover::*;
+pub use crate::deprecated::cover::*;
 use crate::lockstep::Difference;
 use crate::replay::{StaleCheck, replay};
 use crate::script::{TraceBuilder, with_fingerprint};

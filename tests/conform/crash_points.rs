@@ -18,10 +18,10 @@ use klog_trace::action::Node as Id;
 use klog_trace::trace::{Bounds, Flush};
 use klog_trace::{Action, BrokerView, EpochStart, Life, Role, Trace};
 
-pub use crate::adapter::deprecated::crash_points::*;
 use crate::adapter::{
     AdapterError, Cluster, CrashKind, IdleSource, Recovery, SnapshotDisk, recover,
 };
+pub use crate::deprecated::crash_points::*;
 
 /// How much [`check`] covered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

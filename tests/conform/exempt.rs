@@ -10,7 +10,7 @@ use klog::replica::pending::Waiting;
 use klog::replica::progress::Progress;
 use klog::replica::{Config, Leader, Parts, Registration, Role};
 
-pub use crate::adapter::deprecated::exempt::*;
+pub use crate::deprecated::exempt::*;
 
 /// How the comparison treats a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

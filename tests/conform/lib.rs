@@ -45,4 +45,4 @@ pub mod replay;
 pub mod rng;
 pub mod script;
 
-pub use deprecated::root::*;
+pub use crate::deprecated::root::*;

@@ -20,8 +20,8 @@ use klog_model::system::{Outcome, System};
 use klog_trace::trace::Discarded;
 use klog_trace::{Action, Expect, Trace};
 
-pub use crate::adapter::deprecated::lockstep::*;
 use crate::adapter::{AdapterError, Cluster, FingerprintScope, Memo, StepOutput};
+pub use crate::deprecated::lockstep::*;
 use crate::replay::{Failure, StaleCheck, replay};
 use crate::script::with_fingerprint;
 

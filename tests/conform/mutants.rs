@@ -37,7 +37,7 @@ pub fn switches(faults: &[Fault]) -> Result<Vec<&'static str>, String> {
 
 /// Turns on these faults' [`switches`], and no others, for the whole process.
 pub fn activate(faults: &[Fault]) -> Result<(), String> {
-    mutant::make(&switches(faults)?);
+    mutant::enable(&switches(faults)?);
     Ok(())
 }
 

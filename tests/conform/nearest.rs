@@ -11,8 +11,8 @@ use klog_model::system::{Outcome, System};
 use klog_trace::diff::diff;
 use klog_trace::{Action, Trace};
 
-pub use crate::adapter::deprecated::nearest::*;
 use crate::adapter::{Cluster, IdleSource};
+pub use crate::deprecated::nearest::*;
 
 /// The step of the model that best matches what the implementation did.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -21,7 +21,7 @@ use klog_trace::trace::Bounds;
 use klog_trace::{Acks, BrokerView, ClientAnswer, Envelope, Image, Life, Message, Role};
 use serde::Serialize;
 
-pub use crate::adapter::deprecated::own::*;
+pub use crate::deprecated::own::*;
 use crate::lockstep::{Difference, WalkSummary, walk_with};
 use crate::replay::FailureKind;
 use brokers::{Brokers, SkippedChecks};

@@ -15,8 +15,8 @@ use klog_trace::{
 };
 use serde::Serialize;
 
-pub use crate::adapter::deprecated::replay::*;
 use crate::adapter::{AdapterError, Cluster, IdleSource, StepOutput, Storage};
+pub use crate::deprecated::replay::*;
 pub use report::{Failure, FailureKind, Mismatch, NodeDifference};
 
 /// When to check that a message discarded as stale has no effect.

@@ -6,7 +6,7 @@ use klog_model::system::{Outcome, System};
 use klog_trace::property::Property;
 use klog_trace::{Action, Trace};
 
-pub use crate::adapter::deprecated::script::*;
+pub use crate::deprecated::script::*;
 
 /// Builds any number of traces of one scenario.
 pub struct TraceBuilder<'a> {

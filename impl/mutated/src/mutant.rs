@@ -2,8 +2,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-pub use self::{enable as make, enable_one as make_one};
-
 /// All mutants; a mutant's number is its index.
 pub const NAMES: &[&str] = include!(concat!(env!("OUT_DIR"), "/klog/names.rs"));
 

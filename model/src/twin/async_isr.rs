@@ -7,9 +7,9 @@ use std::fmt;
 use levelwise::{Codec, Symmetric};
 use stateright::{Model, Property as Condition};
 
-pub use super::deprecated::async_isr::*;
 use super::pack::{Bits, Reader, Writer, width, words};
 use super::{Id, OutOfRange, Permutation, Set, check_range};
+pub use crate::deprecated::async_isr::*;
 
 /// A constant of the TLA+ module.
 const LEADER: Id = 0;

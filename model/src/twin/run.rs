@@ -8,8 +8,8 @@ use klog_trace::property::Kind;
 use levelwise::{Hit, Outcome, Plain, Reduced, Symmetric, Until, Unusable, replay};
 
 use super::async_isr::AsyncIsr;
-pub use super::deprecated::run::*;
 use super::{Action, OutOfRange, Twin, async_isr};
+pub use crate::deprecated::run::*;
 use crate::report::{self, Report, Row, Subject, Within};
 use crate::search::{Engine, Figures, Files, Identity, Limits, across};
 

@@ -21,8 +21,6 @@ use super::{
     Format, INTERNAL, Threads, complain, exit_after_output, faults, print_document, scenarios,
 };
 
-pub(super) use super::scenario;
-
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// A scenario from `check list scenarios`; repeatable [default: six varied ones].

@@ -11,7 +11,7 @@ use klog_conform::explore::{CODE, WithCode};
 use klog_conform::files;
 
 use super::complain;
-use super::edges::scenario;
+use super::scenario;
 
 /// The arguments of `conform explore`.
 #[derive(Debug, clap::Args)]

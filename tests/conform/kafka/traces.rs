@@ -20,7 +20,7 @@ use super::driver::Run;
 use super::findings::{Finding, findings, is_leaderless};
 use super::limits;
 use crate::class::Class;
-use crate::core_set::{NAME, classes_along, core_set_of, wide, within};
+use crate::core_set::{NAME, classes_along, core_set_of, widened, with_budgets};
 use crate::rng::SplitMix64;
 use crate::script::Scribe;
 
@@ -78,10 +78,10 @@ pub fn core_set(threads: usize) -> (BTreeMap<Class, u64>, Vec<Trace>) {
 pub fn walk(seed: u64) -> Trace {
     let (mut rng, suite) = (SplitMix64::new(seed), scenario::standard());
     let scenario = &suite[(seed % suite.len() as u64) as usize];
-    let many = wide(&scenario.bounds);
+    let many = widened(&scenario.bounds);
     let allowed = Budget::ALL.map(|it| scenario.bounds.budget(it) > 0 || rng.ratio(1, 3));
     let budget = |it: Budget| if allowed[it as usize] { many.budget(it) } else { 0 };
-    let mut bounds = within(&many, RECORDS_PER_WALK, many.acks.clone(), budget);
+    let mut bounds = with_budgets(&many, RECORDS_PER_WALK, many.acks.clone(), budget);
     if rng.ratio(1, 4) {
         bounds.interleaving = Interleaving::Full;
     }
@@ -124,7 +124,7 @@ pub fn scripted() -> Vec<(&'static str, Trace)> {
         let used =
             |budget| steps.iter().filter(|it| Budget::of(**it) == Some(budget)).count() as u8;
         let cluster = Bounds { brokers, min_isr, clock, ..Bounds::NOTHING };
-        (name, stored("script", &within(&cluster, 2, vec![Acks::All], used), &steps))
+        (name, stored("script", &with_budgets(&cluster, 2, vec![Acks::All], used), &steps))
     };
     SCRIPTS.iter().map(trace).collect()
 }

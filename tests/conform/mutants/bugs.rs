@@ -66,8 +66,8 @@ fn bug(NamedTrace { name, trace }: &NamedTrace) -> Bug {
     let names = faults.iter().map(|fault| fault.info().name);
     let mut active: Vec<&str> = names.filter(|name| NAMES.contains(name)).collect();
     let with = |active: &[&str]| {
-        let result = catch_panic(|| follow::<MemDisk>(trace, || drop(mutant::make(active))));
-        mutant::make(&[]);
+        let result = catch_panic(|| follow::<MemDisk>(trace, || drop(mutant::enable(active))));
+        mutant::enable(&[]);
         result
     };
     let stopped = with(&active).err();
@@ -89,9 +89,9 @@ pub fn compare_histories(trace: &Trace) -> Result<(), String> {
     let names = switches(&system.protocol.faults)?;
     let actions: Vec<Action> = trace.steps.iter().map(|step| step.action).collect();
     let expected = model_history(&system, &actions)?;
-    let activate = || drop(mutant::make(&names));
+    let activate = || drop(mutant::enable(&names));
     let actual = silence_panics(|| catch_panic(|| code_history::<MemDisk>(trace, activate)));
-    mutant::make(&[]);
+    mutant::enable(&[]);
     if actual?? == expected { Ok(()) } else { Err("the client histories differ".to_owned()) }
 }
 
@@ -105,9 +105,9 @@ pub fn count_anomalies(faults: &[Fault], runs: u64) -> Option<BTreeMap<Class, us
             let run =
                 Simulation::unlogged(bounds_of(&all, seed)).and_then(Simulation::with_clients);
             let Ok(mut run) = run else { continue };
-            mutant::make(&names);
+            mutant::enable(&names);
             drop(catch_panic(|| run.run(&mut SplitMix64::new(seed), STEPS_PER_RUN)));
-            mutant::make(&[]);
+            mutant::enable(&[]);
             for anomaly in run.clients().map(|clients| check(clients.history())).unwrap_or_default()
             {
                 *counts.entry(anomaly.class).or_default() += 1;

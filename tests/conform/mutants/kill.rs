@@ -198,7 +198,7 @@ pub fn run(
     let mut counts = StateCounts::new();
     let mut run_checks = |fault: Option<Fault>| -> Result<[Kill; Check::ALL.len()], String> {
         let graphs = fault.map_or_else(|| Ok(corpus.graphs.clone()), |f| corpus.graphs_for(f))?;
-        mutant::make(&fault.map(|fault| fault.info().name).into_iter().collect::<Vec<_>>());
+        mutant::enable(&fault.map(|fault| fault.info().name).into_iter().collect::<Vec<_>>());
         let traces = |traces| in_traces(traces, threads);
         let noticed = [
             traces(&corpus.random),
@@ -207,7 +207,7 @@ pub fn run(
             in_states(&graphs, threads),
             in_edges(&graphs, threads, &mut counts),
         ];
-        mutant::make(&[]);
+        mutant::enable(&[]);
         Ok(noticed)
     };
     silence_panics(|| {

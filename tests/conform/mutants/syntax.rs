@@ -48,9 +48,9 @@ pub fn run(
     let traces: Vec<&NamedTrace> = corpus.core.iter().chain(&corpus.committed).collect();
     silence_panics(|| {
         let results = NAMES.iter().enumerate().map(|(number, name)| {
-            mutant::make_one(number);
+            mutant::enable_one(number);
             let change = Change { name, fate: outcome(&traces, graphs, threads) };
-            mutant::make(&[]);
+            mutant::enable(&[]);
             on_result(&change);
             change
         });

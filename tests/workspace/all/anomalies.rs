@@ -86,7 +86,7 @@ fn a_consumer_who_came_late_misses_what_others_saw() {
     assert_eq!(classes(&found), ["lost-write"]);
     assert_eq!(
         found[0].to_string(),
-        "lost-write: value 1 acknowledged at offset 0; the newcomer at b1 in epoch 0 polled \
+        "lost-write: value 1 acknowledged at offset 0; the fresh consumer at b1 in epoch 0 polled \
          value 2 at offset 1"
     );
     // That one has read less so far is nothing.
@@ -217,10 +217,10 @@ fn the_command_reports_what_clients_see() {
         assert!(ran.err.contains(says), "{}", ran.err);
     };
     trace.header.faults = vec!["own:mine".to_owned()];
-    refused(&trace, 2, "this program knows no rule `own:mine`");
+    refused(&trace, 2, "unknown fault `own:mine`");
     trace.header.faults.clear();
     trace.steps[0].action = Action::StepDown;
-    refused(&trace, 18, "step 1: the model cannot take it");
+    refused(&trace, 18, "step 1: not enabled in the model");
 
     let fault = ["--fault", "acknowledge-on-append", "--places", "1000"];
     let ran = run("conform", &[&["anomalies", "--broken"], &fault[..]].concat());

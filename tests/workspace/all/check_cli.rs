@@ -86,8 +86,8 @@ fn a_budget_that_the_clock_never_spends_ends_with_2_and_the_remedy() {
             &["run", "--clock-setbacks", "1"],
             "no clock setbacks with a slow clock; add --clock exact",
         ),
-        (&["run", "--scenario", "exact-clock", "--lag-checks", "1"], "say --lag-checks 0"),
-        (&["run", "--scenario", "lag", "--clock", "exact"], "say --lag-checks 0"),
+        (&["run", "--scenario", "exact-clock", "--lag-checks", "1"], "use --lag-checks 0"),
+        (&["run", "--scenario", "lag", "--clock", "exact"], "use --lag-checks 0"),
     ] {
         let err = refused(arguments);
         assert!(err.contains(remedy), "{err}");
@@ -121,7 +121,7 @@ fn a_lasso_is_reported_with_the_start_of_its_cycle() {
     let (first, last) = (row["round_from"].as_u64(), row["steps"].as_u64());
     let (first, last) = (first.expect("a step"), last.expect("a step"));
     assert!(0 < first && first <= last);
-    assert!(out.contains(&format!("\n      and so on for ever from step {first}\n")), "{out}");
+    assert!(out.contains(&format!("\n      repeats forever from step {first}\n")), "{out}");
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn search_progress_is_printed_on_standard_error_alone() {
 fn a_clean_run_ends_with_0_and_says_that_it_saw_everything() {
     let (code, out, err) = check(&["run", "--scenario", "fast-failover"]);
     assert_eq!((code, err.as_str()), (Some(0), ""), "{out}");
-    assert!(out.contains("exhausted: ") && out.contains("cut by any other bound: 0"), "{out}");
+    assert!(out.contains("exhausted: ") && out.contains("left unexpanded: 0"), "{out}");
 }
 
 #[test]
@@ -216,13 +216,15 @@ fn a_loss_that_was_recorded_replays_on_the_real_code() {
     assert!(out.contains(&format!("\nrecorded to {}\n", file.display())), "{out}");
     let ran = run("conform", &["replay", to]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
-    assert!(ran.out.contains("committed-survives.jsonl  files  6 steps  parts as predicted in "));
+    assert!(
+        ran.out.contains("committed-survives.jsonl  files  6 steps  diverges as predicted in ")
+    );
 
     let text = fs::read_to_string(&file).expect("recorded");
     fs::write(&file, "mine\n").expect("a file");
     let (code, out, err) = check(&[&LOSS[..], &["--record", to]].concat());
     assert_eq!((code, err.lines().count()), (Some(70), 1), "{err}");
-    assert!(err.contains("is there already and says something else; choose"), "{err}");
+    assert!(err.contains("already exists with different content; choose"), "{err}");
     assert!(out.contains("committed-survives is violated by:"), "the result is lost: {out}");
     assert_eq!(fs::read_to_string(&file).expect("still there"), "mine\n");
     assert!(text.ends_with('\n') && text.contains("\"kafka-0.10\""));
@@ -259,11 +261,11 @@ fn a_trace_that_cannot_be_read_ends_with_2_and_the_place() {
     let cut = whole.len() - 20;
     let field = "{\"step\":1,\"colour\":\"red\",";
     let cases = [
-        (whole.replace("{\"step\":1,", field), "line 3, column ", "mend the line"),
+        (whole.replace("{\"step\":1,", field), "line 3, column ", "fix the line"),
         (whole.replace("\"version\":1", "\"version\":9"), "line 1: version 9", "use the program"),
-        (whole[..cut].to_owned(), &format!("line {last}, column "), "the line was cut"),
-        (whole.trim_end().to_owned(), &format!("line {last}: "), "the file was cut"),
-        (String::new(), "line 1: the file is empty", "record it anew"),
+        (whole[..cut].to_owned(), &format!("line {last}, column "), "the line is truncated"),
+        (whole.trim_end().to_owned(), &format!("line {last}: "), "the file is truncated"),
+        (String::new(), "line 1: the file is empty", "record it again"),
     ];
     let folder = tempfile::tempdir().expect("a temporary folder");
     for (i, (bad, place, remedy)) in cases.iter().enumerate() {
@@ -514,17 +516,17 @@ fn a_trace_is_explained_compared_and_found_in_words() {
     let file = "traces/diverge/kip101-scenario-1.jsonl";
     let (code, out, _) = check(&["explain", file]);
     assert_eq!(code, Some(0));
-    assert!(out.contains("        b2's log is cut to []\n"), "{out}");
+    assert!(out.contains("        b2's log is truncated to []\n"), "{out}");
     assert!(out.contains("        ✗ committed-survives: value 1 was committed"), "{out}");
     let told = "traces/diverge/kip101-scenario-1-as-told.jsonl";
     let (code, out, _) = check(&["compare", "kafka-0.10", "kafka-0.11", "--trace", told]);
     assert_eq!(code, Some(0));
-    assert!(out.starts_with("kafka-0.10 and kafka-0.11 part in step 14, b2 applies"), "{out}");
+    assert!(out.starts_with("kafka-0.10 and kafka-0.11 diverge at step 14, b2 applies"), "{out}");
     let same = |rules| check(&["compare", rules, rules, "--trace", file]).1;
-    assert_eq!(same("kafka-0.10"), "kafka-0.10 and kafka-0.10 show the same in all 9 steps\n");
+    assert_eq!(same("kafka-0.10"), "kafka-0.10 and kafka-0.10 agree in all 9 steps\n");
     let out = same("klog");
-    assert!(out.starts_with("step 6 cannot happen under klog; it was left out there\n"), "{out}");
-    assert!(refused(&["explore", file, "--crashes", "2"]).contains("leave the other options out"));
+    assert!(out.starts_with("step 6 is not enabled under klog and was skipped\n"), "{out}");
+    assert!(refused(&["explore", file, "--crashes", "2"]).contains("remove the other options"));
     assert!(refused(&["compare", "klog", "kafka-9", "--trace", file]).contains("list protocols"));
     let find = |what: &str, more: &[&str]| {
         check(&[&["find", what, "--scenario", "fast-failover"], more].concat())

@@ -209,12 +209,12 @@ fn flags_that_do_not_go_together_are_refused() {
     let none = "no-such-folder";
     let many = ["--memory-limit", "1G"];
     for (arguments, words) in [
-        (with(&SMALL, &["--spill", none]), "give that as well"),
-        (with(&TWIN, &["--spill", none]), "give that as well"),
+        (with(&SMALL, &["--spill", none]), "--spill requires --memory-limit"),
+        (with(&TWIN, &["--spill", none]), "--spill requires --memory-limit"),
         (with(&SMALL, &["--spill", none, "--memory-limit", "1M"]), "give 16777216 or more"),
         (with(&SMALL, &["--checkpoint", none, "--resume", none]), "cannot be used with"),
-        (with(&SMALL, &["--checkpoint", none, "--audit"]), "leave one out"),
-        (with(&TWIN, &["--resume", none, "--audit"]), "leave one out"),
+        (with(&SMALL, &["--checkpoint", none, "--audit"]), "--audit searches twice"),
+        (with(&TWIN, &["--resume", none, "--audit"]), "--audit searches twice"),
         (with(&SMALL, &["--spill", ""]), "a value is required"),
         (vec!["--spill", none], "unexpected argument '--spill'"),
         (vec!["--checkpoint", none], "unexpected argument '--checkpoint'"),
@@ -229,7 +229,7 @@ fn flags_that_do_not_go_together_are_refused() {
                 // The twin says so before it looks at the flags.
                 let flags = [flag, none, "--engine", engine];
                 let err = refused(&with(command, &with(&flags, &many)));
-                assert!(err.contains("leave --engine out"), "{err}");
+                assert!(err.contains("remove --engine"), "{err}");
             }
             let across = [flag, none, "--hosts", none, "--process", "0"];
             let err = refused(&with(command, &with(&across, &many)));
@@ -245,7 +245,7 @@ fn stateright_is_asked_for_nothing_that_it_cannot_do() {
     for option in [&["--max-depth", "2"][..], &["--memory-limit", "1M"], &["--audit"]] {
         for command in [&SMALL[..], &[]] {
             let err = refused(&with(command, &with(option, &["--engine", "stateright"])));
-            assert!(err.contains(option[0]) && err.contains("leave --engine out"), "{err}");
+            assert!(err.contains(option[0]) && err.contains("remove --engine"), "{err}");
         }
     }
 }
@@ -322,7 +322,7 @@ fn a_checkpoint_of_another_search_is_refused_with_what_differs() {
         (resume(&with(&SMALL, &["--max-depth", "8"])), "it has 9 levels, the limit is 8; raise"),
     ] {
         assert!(err.starts_with(&format!("check: {kept}/manifest: ")), "{err}");
-        assert!(err.contains(differs) && err.contains(", or search anew"), "{err}");
+        assert!(err.contains(differs) && err.contains(", or start over"), "{err}");
     }
     let taken = refused(&with(&SMALL, &["--checkpoint", &kept]));
     assert!(taken.contains("there is one already; resume it, or name another"), "{taken}");
@@ -349,7 +349,7 @@ fn a_damaged_checkpoint_is_refused_with_the_file() {
             fs::write(&file, &sound[..at]).expect("room");
             for err in [flipped, resume()] {
                 assert!(err.starts_with(&place) && err.contains(" damaged: "), "{at}: {err}");
-                assert!(err.contains("restore the folder from a copy, or search anew"), "{err}");
+                assert!(err.contains("restore the folder from a copy, or start over"), "{err}");
             }
         }
         fs::remove_file(&file).expect("it was there");
@@ -357,7 +357,7 @@ fn a_damaged_checkpoint_is_refused_with_the_file() {
             "manifest" => "there is no checkpoint; search without resuming\n",
             _ => {
                 "the checkpoint is damaged: a file expected, none found; restore the folder from a \
-                 copy, or search anew\n"
+                 copy, or start over\n"
             }
         };
         assert_eq!(resume(), format!("{place}{missing}"));

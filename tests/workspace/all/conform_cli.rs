@@ -89,7 +89,7 @@ fn a_mismatch_says_where_and_how_it_came_there() {
     let replay = "  replay: cargo run --bin conform -- replay x.jsonl --disk memory";
     assert!(report.contains(&replay), "{}", ran.err);
     // The trace was changed, and not the code: that does what the model does.
-    let does = format!("  the code shows what the model does by: {}", trace.steps[at].action);
+    let does = format!("  the code matches the model's step: {}", trace.steps[at].action);
     assert!(report.last().is_some_and(|line| line.starts_with(&does)), "{}", ran.err);
     assert!(ran.out.ends_with("1 replays, ".to_owned().as_str()) || ran.out.contains("1 failed"));
 }
@@ -99,14 +99,14 @@ fn an_unreadable_trace_is_one_line_with_place_and_remedy() {
     let text = sample().to_text();
     let unknown = text.replacen("{\"step\":1,", "{\"step\":1,\"colour\":1,", 1);
     let begins = "x.jsonl: line 3, column 18: unknown field `colour`";
-    refused(&replay_text(&unknown), 2, begins, &["; mend the line"]);
+    refused(&replay_text(&unknown), 2, begins, &["; fix the line"]);
     let version = text.replacen("\"version\":1", "\"version\":9", 1);
     refused(&replay_text(&version), 2, "x.jsonl: line 1: version 9", &["; use the program"]);
     let cut = &text[..text.len() - 20];
     let last = format!("x.jsonl: line {}, column ", text.lines().count());
-    refused(&replay_text(cut), 2, &last, &["; the line was cut"]);
+    refused(&replay_text(cut), 2, &last, &["; the line is truncated"]);
     let fewer: String = text.lines().take(3).flat_map(|l| [l, "\n"]).collect();
-    refused(&replay_text(&fewer), 2, "x.jsonl: line 3: 1 steps, but", &["; the file was cut"]);
+    refused(&replay_text(&fewer), 2, "x.jsonl: line 3: 1 steps, but", &["; the file is truncated"]);
     refused(&replay_text(""), 2, "x.jsonl: line 1: the file is empty", &["; record"]);
 }
 
@@ -117,7 +117,7 @@ fn a_trace_about_nobody_is_unreadable_too() {
     refused(&replay_text(&trace.to_text()), 2, "x.jsonl: line 4: b9 is none of", &["; mend"]);
     let mut trace = sample();
     trace.header.bounds.min_isr = 0;
-    refused(&replay_text(&trace.to_text()), 2, "x.jsonl: line 1: ", &["; mend the header"]);
+    refused(&replay_text(&trace.to_text()), 2, "x.jsonl: line 1: ", &["; fix the header"]);
     let mut trace = sample();
     trace.steps.clear();
     trace.header.steps = 0;
@@ -128,13 +128,13 @@ fn a_trace_about_nobody_is_unreadable_too() {
 fn a_step_that_is_not_enabled_names_step_and_reason() {
     let disabled = [
         (Action::Restart { broker: 1 }, "b1 is up"),
-        (Action::Fence { broker: 1 }, "b1 is not a dead broker in a session"),
+        (Action::Fence { broker: 1 }, "b1 is not a dead, unfenced broker"),
         (Action::Unfence { broker: 1 }, "b1 is not fenced"),
         (Action::Move { to: 1 }, "b1 leads already"),
         (Action::PowerLoss { broker: 1, keep: 9 }, "b1 has only 0 records"),
         (Action::ApplyMetadata { broker: 1, records: 1 }, "b1 has 0 metadata records to read"),
-        (Action::DeliverFetchAnswer { from: 1, to: 2 }, "no answer to a fetch is on its way"),
-        (Action::DeliverAlterPartitionAnswer { to: 1 }, "no answer to an ISR proposal"),
+        (Action::DeliverFetchAnswer { from: 1, to: 2 }, "no fetch response is in flight"),
+        (Action::DeliverAlterPartitionAnswer { to: 1 }, "no response to an ISR proposal"),
     ];
     for (action, why) in disabled {
         let mut trace = sample();
@@ -143,7 +143,7 @@ fn a_step_that_is_not_enabled_names_step_and_reason() {
         trace.steps[0].published_to.clear();
         trace.steps[0].idle = None;
         let begins = format!("x.jsonl: line 3: step 1 ({action}) is not enabled: ");
-        refused(&replay_text(&trace.to_text()), 18, &begins, &[why, "; record the trace anew"]);
+        refused(&replay_text(&trace.to_text()), 18, &begins, &[why, "; record the trace again"]);
     }
 }
 

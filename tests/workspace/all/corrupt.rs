@@ -215,7 +215,7 @@ fn whatever_is_accepted_has_a_reason() {
 fn traces_that_the_code_must_diverge_from_are_no_use() {
     let ran = run("conform", &["corrupt", "traces/diverge/truncate-to-hw.jsonl"]);
     assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""));
-    assert!(ran.err.starts_with("the code must part from each of these"), "{}", ran.err);
+    assert!(ran.err.starts_with("all of these traces are expected to diverge"), "{}", ran.err);
 }
 
 fn failure_of(trace: &Trace) -> Box<Failure> {

@@ -12,7 +12,7 @@ use crate::support::{metadata, read, root};
 const ALLOWED: &[(&str, Kind, &[&str])] = &[
     ("klog", Kind::Normal, &[]),
     ("klog", Kind::Dev, &[]),
-    ("klog-mutated", Kind::Normal, &[]),
+    ("klog-mutated", Kind::Normal, &["klog"]),
     ("klog-mutated", Kind::Dev, &[]),
     ("klog-trace", Kind::Normal, &[]),
     ("klog-trace", Kind::Dev, &[]),

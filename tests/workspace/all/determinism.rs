@@ -83,15 +83,16 @@ const EXEMPT: &[(&str, Impurity, &str)] = &[
     ("model/check/src/", Impurity::File, "reads and writes traces"),
     ("model/check/src/", Impurity::Socket, "serves the Explorer"),
     (
-        "model/check/src/commands/bench.rs",
+        "model/check/src/cli/bench.rs",
         Impurity::Environment,
         "finds its own program, to run each case in a process of its own",
     ),
     (
-        "model/check/src/main.rs",
+        "model/check/src/cli.rs",
         Impurity::Environment,
         "reads its arguments again, to name the subcommand whose help says more",
     ),
+    ("model/check/src/cli/traces.rs", Impurity::Environment, "embeds traces at compile time"),
     ("model/check/src/", Impurity::Process, "ends the process with a code"),
 ];
 
@@ -310,7 +311,8 @@ fn files_of_tests_are_recognised_by_path() {
     ] {
         assert!(is_test_file(name), "{name}");
     }
-    for name in ["tests/conform/adapter/bag.rs", "model/src/row.rs", "model/examples/size.rs"] {
+    for name in ["tests/conform/adapter/network.rs", "model/src/state.rs", "model/examples/size.rs"]
+    {
         assert!(!is_test_file(name), "{name}");
     }
 }

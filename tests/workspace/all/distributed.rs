@@ -45,7 +45,7 @@ impl Process {
         let mut lines = BufReader::new(self.0.stderr.take().expect("piped"));
         let mut line = String::new();
         lines.read_line(&mut line).expect("UTF-8");
-        assert!(line.contains("have met; the search begins"), "{line}");
+        assert!(line.contains("connected; starting the search"), "{line}");
         lines
     }
 
@@ -183,7 +183,7 @@ fn what_is_wrong_with_hosts_is_reported_in_one_line() {
     has(&refused("", &["--process", "0"]), "hosts.txt: there is no address in it; write");
     has(&refused("a:1\nb:2\n", &["--process", "2"]), "there is no process 2: the hosts file has 2");
     has(&refused("a:1\n", &[]), "--process");
-    has(&refused("a:1\n", &["--process", "0", "--audit"]), "--audit is for one process; leave");
+    has(&refused("a:1\n", &["--process", "0", "--audit"]), "--audit cannot be used with --hosts");
     let stateright = ["--process", "0", "--engine", "stateright"];
-    has(&refused("a:1\n", &stateright), "--hosts is for the engine timely; leave --engine out");
+    has(&refused("a:1\n", &stateright), "--hosts uses the timely engine; remove --engine");
 }

@@ -77,7 +77,7 @@ fn a_difference_is_reported_with_a_shortest_path() {
     assert_eq!(ran.code, Some(17), "{}", ran.err);
     let first = "fast-failover: line 5: step 3 (b1 applies the next metadata record): b1: ";
     assert!(ran.err.starts_with(first), "{}", ran.err);
-    assert!(ran.err.contains("  of 5 possible steps the nearest: "), "{}", ran.err);
+    assert!(ran.err.contains("  nearest of 5 enabled steps: "), "{}", ran.err);
     let recorded = run("conform", &[&broken[..], &["--record", kept]].concat());
     assert_eq!(recorded.code, Some(17), "{}", recorded.err);
     let path = folder.path().join("fast-failover.jsonl");

@@ -26,7 +26,7 @@ use crate::support::run;
 fn the_example_of_a_rule_finds_its_loss() {
     let ran = run("own_rule", &[]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
-    assert!(ran.out.contains("committed-survives is violated"), "{}", ran.out);
+    assert!(ran.out.contains("VIOLATED committed-survives in 8"), "{}", ran.out);
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn the_real_code_diverges_from_a_rule_of_ones_own_where_its_trace_says() {
     fs::write(folder.path().join("own.jsonl"), trace.to_text()).expect("a file");
     let ran = run("conform", &["replay", folder.path().to_str().expect("UTF-8")]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
-    assert_eq!(ran.out.matches("parts as predicted").count(), 2, "{}", ran.out);
+    assert_eq!(ran.out.matches("diverges as predicted").count(), 2, "{}", ran.out);
 }
 
 /// A broker of the model in the place of somebody's own: it follows the rules it is given.
@@ -249,10 +249,7 @@ fn a_broker_that_supports_nothing_does_not_agree() {
     let checked = check(&bounds, 1, Mute);
     assert!(!checked.agrees() && checked.walked.edges == 0, "{checked}");
     let text = checked.to_string();
-    assert!(
-        text.contains("the start: a broker refuses the metadata that it begins with"),
-        "{text}"
-    );
+    assert!(text.contains("the start: a broker rejects the initial metadata"), "{text}");
 }
 
 #[test]
@@ -264,8 +261,8 @@ fn the_naive_broker_loses_a_record_and_the_repaired_one_agrees_on_every_edge() {
     for shown in [
         "difference: line 5: step 3 (b1 applies the next metadata record): b1: epochs is ",
         "  also: b1: log is [[0,1]] in the trace and [] in the code\n",
-        "known mistake, the same on every edge: truncate-to-hw: ",
-        "so these brokers break committed-survives in 9 steps:\n",
+        "known bug, the same on every edge: truncate-to-hw: ",
+        "so these brokers violate committed-survives in 9 steps:\n",
         "value 1 was committed at offset 0 and the current leader b2 does not have it there",
     ] {
         assert!(naive.contains(shown), "no `{shown}` in {naive}");

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use klog_check::formats::{Document, Line};
-use klog_check::suite_file::SuiteFile;
+use klog_check::cli::formats::{Document, Line};
+use klog_check::cli::suite::SuiteFile;
 use klog_trace::trace::{Header, Start, Step};
 use roxmltree::Node;
 use schemars::JsonSchema;
@@ -68,8 +68,8 @@ fn a_suite_of_ones_own_is_measured_by_what_it_expects() {
     assert!(other.out.contains("NOT AS EXPECTED"), "{}", other.out);
 
     for (from, to, line, what) in [
-        ("one-crash", "one-crush", 2, "unknown scenario `one-crush`: known are "),
-        ("\"steps\": 9", "\"steps\": -9", 3, "docs/suite.schema.json has what may stand there"),
+        ("one-crash", "one-crush", 2, "unknown scenario `one-crush`: expected one of "),
+        ("\"steps\": 9", "\"steps\": -9", 3, "see docs/suite.schema.json"),
         ("\"steps\": 9", "\"step\": 9", 3, "unknown field `step`"),
         ("\"crashes\": 0", "\"crashes\": 99", 4, "99 is not in 0..=20"),
         ("\"holds\"", "\"witnessed\"", 4, "name a witness"),

@@ -5,13 +5,11 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use klog_conform::files;
-use klog_conform::kafka::compare::{compare, corrupt};
-use klog_conform::kafka::findings::{Finding, cause, findings};
-use klog_conform::kafka::gaps::{self, gap_of};
+use klog_conform::kafka::driver::{Driver, Run, instruction};
+use klog_conform::kafka::findings::{Finding, cause, findings, gap_of};
 use klog_conform::kafka::limits::LIMITS;
-use klog_conform::kafka::verdict::{Replayed, Verdict, replay};
-use klog_conform::kafka::walks::{actions, follow, stored, walk};
-use klog_conform::kafka::witness::{Run, Witness, instruction};
+use klog_conform::kafka::replay::{Replay, Verdict, compare, corrupt, replay};
+use klog_conform::kafka::traces::{actions, follow, scripted, stored, walk};
 use klog_model::fault::Fault;
 use klog_model::protocol::{KAFKA_ALONE, Protocol};
 use klog_model::record::{Purpose, record};
@@ -28,7 +26,7 @@ struct StandIn(&'static [Fault], fn(&mut Run));
 
 const KAFKA: StandIn = StandIn(&[], |_| {});
 
-impl Witness for StandIn {
+impl Driver for StandIn {
     fn run(&mut self, trace: &Trace) -> Result<Run, String> {
         let mut protocol = Protocol::kafka();
         protocol.faults.extend(self.0);
@@ -43,8 +41,8 @@ fn trace(name: &str) -> Trace {
     files::read(&root().join(format!("traces/{name}.jsonl"))).unwrap()
 }
 
-fn on(mut witness: StandIn, trace: Trace) -> Replayed {
-    replay(trace, &mut witness).unwrap()
+fn on(mut driver: StandIn, trace: Trace) -> Replay {
+    replay(trace, &mut driver).unwrap()
 }
 
 #[test]
@@ -64,12 +62,12 @@ fn a_difference_is_put_down_to_the_fault_that_only_one_side_has() {
 fn what_the_kafka_model_does_not_predict_is_unexplained() {
     assert!(!on(KAFKA, trace("kafka/x2")).is_unexplained());
     assert!(on(StandIn(&[Fault::AcknowledgeOnAppend], |_| {}), trace("kafka/x2")).is_unexplained());
-    assert!(on(StandIn(&[], |run| run.seen.truncate(3)), trace("kafka/x2")).is_unexplained());
+    assert!(on(StandIn(&[], |run| run.observed.truncate(3)), trace("kafka/x2")).is_unexplained());
     // In the very step of a known difference, and behind it.
     let known = || trace("conform/min-isr-change-without-epoch-corrected");
     assert!(!on(KAFKA, known()).is_unexplained());
-    assert!(on(StandIn(&[], |run| run.seen[3].brokers[1].hw += 1), known()).is_unexplained());
-    assert!(on(StandIn(&[], |run| run.seen[4].brokers[1].hw += 1), known()).is_unexplained());
+    assert!(on(StandIn(&[], |run| run.observed[3].brokers[1].hw += 1), known()).is_unexplained());
+    assert!(on(StandIn(&[], |run| run.observed[4].brokers[1].hw += 1), known()).is_unexplained());
 }
 
 #[test]
@@ -93,7 +91,7 @@ fn a_changed_trace_is_not_explained_away() {
 #[test]
 fn a_limit_excuses_its_own_fields_at_its_own_place() {
     fn stays_fenced(run: &mut Run) {
-        run.seen[3].controller.image.brokers[1].state = Session::Fenced;
+        run.observed[3].controller.image.brokers[1].state = Session::Fenced;
     }
     let after = |first| {
         let bounds = Bounds { shutdowns: 1, fences: 1, lag_checks: 1, ..Bounds::NOTHING };
@@ -104,7 +102,9 @@ fn a_limit_excuses_its_own_fields_at_its_own_place() {
     let verdict = on(StandIn(&[], stays_fenced), shut_down()).verdict;
     assert!(matches!(verdict, Verdict::NotApplicable(_, it) if it.name == LIMITS[1].name));
     assert!(on(StandIn(&[], stays_fenced), after(Action::LagCheck { broker: 1 })).is_unexplained());
-    assert!(on(StandIn(&[], |run| run.seen[3].brokers[0].hw += 1), shut_down()).is_unexplained());
+    assert!(
+        on(StandIn(&[], |run| run.observed[3].brokers[0].hw += 1), shut_down()).is_unexplained()
+    );
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn kafka_is_not_told_what_to_expect() {
 
 #[test]
 fn the_trace_of_each_gap_goes_wrong_by_that_gap_alone() {
-    for (name, trace) in gaps::traces() {
+    for (name, trace) in scripted() {
         let (finding, _) = findings(&trace, &Run::of(&trace)).pop_first().expect(name);
         let mut answers = trace.steps.iter().flat_map(|step| &step.answers);
         let is_loss = finding == Finding::Violated(Property::CommittedSurvives);
@@ -160,7 +160,7 @@ fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_m
 /// Kafka agrees with these traces, so it has each of the faults: none is there by a reading alone.
 #[test]
 fn every_fault_of_kafka_4_shows_in_the_traces_that_kafka_replays() {
-    let of_gaps = gaps::traces().into_iter().map(|(_, trace)| trace);
+    let of_gaps = scripted().into_iter().map(|(_, trace)| trace);
     let asked: Vec<Trace> = of_gaps.chain((0..170).map(walk)).collect();
     for fault in Protocol::kafka().faults {
         let mut without = Protocol::kafka();

@@ -115,7 +115,7 @@ fn a_tail_torn_at_any_byte_is_a_note_and_stays_as_it_is() {
     assert_eq!((ran.code, ran.err.lines().count()), (Some(0), 1), "{}", ran.err);
     let place = format!("{}: from byte {} on, ", segment.display(), last.position);
     assert!(
-        ran.err.contains(&place) && ran.err.contains("the next start cuts them"),
+        ran.err.contains(&place) && ran.err.contains("the next start truncates them"),
         "{}",
         ran.err
     );
@@ -146,7 +146,7 @@ fn a_sound_batch_that_is_not_where_it_belongs_is_damage() {
     fs::rename(dir.join(SEGMENT), dir.join("00000000000000000003.log")).expect("a segment");
     let ran = dump_log(&dir, &[]);
     assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""));
-    let told = "at byte 0 expected a batch at offset 3, found offset 0 (in a batch that is whole)";
+    let told = "at byte 0 expected a batch at offset 3, found offset 0 (in an intact batch)";
     assert!(ran.err.contains(told), "{}", ran.err);
 }
 

@@ -237,14 +237,14 @@ fn a_missing_a_truncated_and_an_empty_log_are_no_run() {
     let cut = whole.len() - 40;
     let wrong = [
         (String::new(), "the log is empty"),
-        (header, "the log was cut"),
+        (header, "the log is truncated"),
         (whole[..cut].to_owned(), "line"),
         (whole.replacen("\"version\":1", "\"version\":9", 1), "version 9"),
         (whole.replacen("klog-process", "klog-trace", 1), "format `klog-trace`"),
         (whole.replacen("seed-7", "seed-8", 1), "name the logs of one run"),
         (
             whole.replacen("\"sent\":[{\"number\":1,", "\"sent\":[{\"number\":2,", 1),
-            "message 2 stands where 1 belongs",
+            "message number 2, expected 1",
         ),
     ];
     for (text, expected) in wrong {

@@ -160,7 +160,7 @@ fn a_message_that_matters_is_not_stale() {
         step.discarded.push(Discarded { connection: Connection::Open, envelope: fetch });
         let failure = replay::<MemDisk>(&trace, Doomed::Once).expect_err("it matters");
         assert!(
-            matches!(&failure.why, Why::Hidden(what) if what.contains("called doomed, but")),
+            matches!(&failure.why, Why::Hidden(what) if what.contains("discarded as stale, but")),
             "{name}: {}",
             failure.headline()
         );

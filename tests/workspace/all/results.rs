@@ -5,11 +5,11 @@ use std::fs;
 use klog_conform::files;
 use tempfile::TempDir;
 
-use crate::support::{Ran, root, run_in};
+use crate::support::{CommandResult, root, run_in};
 
 /// Runs the command in a project with this results page, and returns the page afterwards too.
 /// The project's core set is one small trace, so that the figure `corrupt` is quick to measure.
-fn results(page: &str, flags: &[&str]) -> (Ran, String) {
+fn results(page: &str, flags: &[&str]) -> (CommandResult, String) {
     let project = TempDir::new().unwrap();
     let path = |name: &str| project.path().join(name);
     for folder in ["docs", "traces/core"] {

@@ -184,7 +184,10 @@ fn the_code_diverges_from_every_fault_exactly_as_predicted() {
         };
         let parts = Fault::ALL.chunks(Fault::ALL.len().div_ceil(cores));
         let parts: Vec<_> = parts.map(|part| scope.spawn(move || never(part))).collect();
-        parts.into_iter().flat_map(|part| part.join().expect("each parts as predicted")).collect()
+        parts
+            .into_iter()
+            .flat_map(|part| part.join().expect("each diverges as predicted"))
+            .collect()
     });
     // The others need a rare coincidence, or a step that these bounds lack. The committed traces
     // and the mutants of the real code cover them.

@@ -28,7 +28,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::disk::{Disk, DiskError};
-use crate::log::{EpochStart, Log, LogConfig, LogError, Recovery, hw_file, shutdown_file};
+use crate::log::{EpochStart, Log, LogConfig, LogError, Recovery, checkpoint};
 use crate::replica::io::{BatchShape, Effect, Input, LogShape, MetadataImage};
 use crate::replica::{self, Replica};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset};
@@ -102,7 +102,7 @@ pub struct NodeConfig {
 /// starting broker calls this before it opens anything, and registers with the result (B1, B2). The
 /// marker is removed durably, so a crash during startup counts as an unclean shutdown.
 pub fn take_clean_shutdown<D: Disk>(disk: &mut D) -> Result<Option<BrokerEpoch>, NodeError> {
-    Ok(shutdown_file::take(disk)?)
+    Ok(checkpoint::take_clean_shutdown(disk)?)
 }
 
 /// One broker, for one partition.
@@ -145,9 +145,9 @@ impl<D: Disk> Node<D> {
     /// replica is idle until metadata arrives: a restart never resumes a leader epoch. A leftover
     /// clean-shutdown marker is removed first, because this incarnation may write (D3).
     pub fn open(mut disk: D, config: NodeConfig) -> Result<(Self, Recovery), NodeError> {
-        shutdown_file::take(&mut disk)?;
+        checkpoint::take_clean_shutdown(&mut disk)?;
         let (log, recovery) = Log::open(disk, config.log)?;
-        let mut checkpoints = hw_file::read(log.disk(), hw_file::HW_FILE)?;
+        let mut checkpoints = checkpoint::read_offsets(log.disk(), checkpoint::HW_FILE)?;
         let hw = checkpoints.remove(&(config.topic.clone(), config.partition));
         let epochs = log.epochs().iter().map(|entry| (entry.epoch, entry.start));
         let shape = LogShape { start: log.start(), leo: log.leo(), epochs: epochs.collect() };
@@ -229,8 +229,8 @@ impl<D: Disk> Node<D> {
     /// error does no harm: the checkpoint is a hint.
     pub fn checkpoint_hw(&mut self) -> Result<(), NodeError> {
         let partition = (self.config.topic.clone(), self.config.partition);
-        let offsets = hw_file::Offsets::from([(partition, self.replica.hw())]);
-        Ok(hw_file::write(self.log.disk_mut(), hw_file::HW_FILE, &offsets)?)
+        let offsets = checkpoint::Offsets::from([(partition, self.replica.hw())]);
+        Ok(checkpoint::write_offsets(self.log.disk_mut(), checkpoint::HW_FILE, &offsets)?)
     }
 
     /// Shuts down cleanly (D3): flushes the log, checkpoints the high watermark, then writes the
@@ -243,7 +243,7 @@ impl<D: Disk> Node<D> {
         self.log.flush()?;
         self.checkpoint_hw()?;
         let epoch = self.config.replica.broker_epoch;
-        shutdown_file::write(self.log.disk_mut(), epoch)?;
+        checkpoint::write_clean_shutdown(self.log.disk_mut(), epoch)?;
         Ok(self.into_disk())
     }
 

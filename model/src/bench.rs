@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use levelwise::stateright_actors::Stateright;
 use levelwise::system::Actors;
-use levelwise::{Options, Outcome, Plain, Space, samples::election};
+use levelwise::{Options, Outcome, PackedSpace, Space, samples::election};
 use serde::{Deserialize, Serialize};
 use stateright::{Checker, Model};
 
@@ -234,7 +234,7 @@ where
 {
     match searcher {
         Searcher::Stateright => by_stateright(model),
-        Searcher::Ours(threads) => ours(threads, || Plain::new(model)),
+        Searcher::Ours(threads) => ours(threads, || PackedSpace::new(model)),
     }
 }
 

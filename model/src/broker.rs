@@ -1,7 +1,7 @@
 //! A broker: its log and epoch cache, and the dispatch over its roles.
 
 use klog_trace::action::Node;
-use klog_trace::view::{Flushing, Life, Role};
+use klog_trace::view::{PendingFlush, ProcessState, Role};
 use klog_trace::{BrokerView, EpochStart, Image, Message, Record};
 
 use crate::node::{Event, LastImage, NodeActor, Outbox, id};
@@ -15,7 +15,7 @@ pub mod leader;
 /// one follows it and has sent its first fetch. The same under every protocol.
 pub fn initial(actor: &NodeActor, me: Node, out: &mut Outbox) -> BrokerView {
     let mut broker = BrokerView {
-        life: Life::Up,
+        life: ProcessState::Up,
         broker_epoch: me,
         role: Role::None,
         partition_epoch: 0,
@@ -61,28 +61,28 @@ pub fn on_event(
         Event::ClockJump => isr::age(broker, |_| false),
         Event::ClockSetback => isr::age(broker, actor.rules.recent_after_setback),
         Event::Resend => isr::resend(actor, me, broker, out),
-        Event::Crash => die(actor, broker, Life::Crashed, leo(broker)),
+        Event::Crash => die(actor, broker, ProcessState::Crashed, leo(broker)),
         Event::PowerLoss { keep } => {
             // The clean shutdown marker is durable, even if part of the log is not.
-            let stopped = broker.life == Life::Stopped;
-            let life = if stopped { Life::Stopped } else { Life::PowerLost };
+            let stopped = broker.life == ProcessState::Stopped;
+            let life = if stopped { ProcessState::Stopped } else { ProcessState::PowerLost };
             die(actor, broker, life, keep);
         }
         Event::Stop => {
             // D3: everything is on disk, the checkpoint too.
             broker.hw_checkpoint = broker.hw;
             let left_out = not_flushed(actor, broker);
-            die(actor, broker, Life::Stopped, leo(broker));
+            die(actor, broker, ProcessState::Stopped, leo(broker));
             broker.flushing = left_out;
         }
         Event::Flush => {
-            broker.flushing = Some(Flushing { upto: leo(broker), uncut: leo(broker) });
+            broker.flushing = Some(PendingFlush { upto: leo(broker), uncut: leo(broker) });
         }
         Event::Restart => {
             broker.flushing = None;
             // D3: the marker is read and removed first.
-            let marker = (broker.life == Life::Stopped).then_some(broker.broker_epoch);
-            broker.life = Life::Up;
+            let marker = (broker.life == ProcessState::Stopped).then_some(broker.broker_epoch);
+            broker.life = ProcessState::Up;
             let hw = (actor.rules.hw_at_restart)(broker.hw_checkpoint, leo(broker));
             // The checkpoint may be older than a deletion.
             broker.hw = hw.max(broker.log_start);
@@ -295,9 +295,9 @@ fn truncate_fully(broker: &mut BrokerView, start: u8) {
 
 /// D3: a clean shutdown skips its final flush if the last one claims to cover the whole log.
 /// Returns that flush if the claim is wrong, because offsets were truncated and rewritten since.
-fn not_flushed(actor: &NodeActor, broker: &BrokerView) -> Option<Flushing> {
+fn not_flushed(actor: &NodeActor, broker: &BrokerView) -> Option<PendingFlush> {
     let claims_all =
-        |flush: &Flushing| (actor.rules.flushed)(flush.upto, flush.uncut) >= leo(broker);
+        |flush: &PendingFlush| (actor.rules.flushed)(flush.upto, flush.uncut) >= leo(broker);
     broker.flushing.filter(claims_all).filter(|flush| flush.uncut < leo(broker))
 }
 
@@ -306,7 +306,7 @@ fn not_flushed(actor: &NodeActor, broker: &BrokerView) -> Option<Flushing> {
 /// The result is the state after recovery, which drops epoch entries at or past the log end (D5).
 /// It also restores truncated records that are still on disk (B77), even after a clean shutdown,
 /// since nothing on disk marks them as truncated.
-fn die(actor: &NodeActor, broker: &mut BrokerView, life: Life, keep: u8) {
+fn die(actor: &NodeActor, broker: &mut BrokerView, life: ProcessState, keep: u8) {
     let keep = keep.max(broker.log_start);
     let left = std::mem::take(&mut broker.cut_off);
     let is_whole = keep == leo(broker);

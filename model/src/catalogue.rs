@@ -136,7 +136,7 @@ fn extend_to_divergence(system: &System, progress: Progress, path: &mut Vec<Acti
     let longer = Bfs::default().explore((start.row(), start.row()), |row, at| {
         let (row, mut actions) = (system.state(&row), Vec::new());
         system.enabled(&row, &mut actions);
-        for action in actions.into_iter().filter(|a| progress.by().contains(&a.kind())) {
+        for action in actions.into_iter().filter(|a| progress.action_kinds().contains(&a.kind())) {
             let longer = [path.as_slice(), &at.path_with(action)].concat();
             // Check before deduplicating: the divergence may be that the state does not change.
             if diverges_at(system, &longer).is_some() {

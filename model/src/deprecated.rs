@@ -396,12 +396,12 @@ pub mod rules_isr {
 }
 
 pub mod rules_leader {
-    use klog_trace::view::Waiting;
+    use klog_trace::view::DelayedProduce;
 
     pub use crate::rules::leader::FetchCheck as Checked;
 
     #[deprecated(note = "renamed to `fails_with_leader_epoch`")]
-    pub fn ends_with_reign(waiting: Waiting) -> bool {
+    pub fn ends_with_reign(waiting: DelayedProduce) -> bool {
         crate::rules::leader::fails_with_leader_epoch(waiting)
     }
 
@@ -416,7 +416,7 @@ pub mod rules_leader {
     }
 
     #[deprecated(note = "renamed to `can_complete`")]
-    pub fn decides(waiting: Waiting, leads: Option<u8>, hw: u8) -> bool {
+    pub fn decides(waiting: DelayedProduce, leads: Option<u8>, hw: u8) -> bool {
         crate::rules::leader::can_complete(waiting, leads, hw)
     }
 

@@ -19,7 +19,7 @@ use klog_trace::property::Property::{
     AcknowledgedHonestly, CandidatesComplete, CommittedSurvives, ConsistentRead, EndOffsetKept,
     EpochsOrdered, HwInLog, IsrSound, LeaderHwMonotone, LogsMatch, RefusedWritesNothing,
 };
-use klog_trace::view::{Progress, Proposal, Session};
+use klog_trace::view::{FollowerState, Proposal, Session};
 use klog_trace::{Acks, EpochStart};
 
 use crate::rules::leader::{admits, epoch_end, fence, progress_at_start};
@@ -452,14 +452,14 @@ faults! {
     StaleFetchCountsWhileFenced "stale-fetch-counts-while-fenced" "Kafka 4.4" "U1"
         "a fetch with a stale broker epoch counts as progress while the restarted broker is fenced"
         By("fenced-power", Violate(CandidatesComplete), 16);
-        |r| r.checks_life = |state| state != Session::Fenced;
+        |r| r.checks_broker_epoch = |state| state != Session::Fenced;
     ReElectionContinuesLeadership "re-election-continues-leadership" "Kafka 4.4" "L3, V1"
         "a re-elected leader keeps its delayed produces, and assumes that its ISR has just fetched"
         Never(&["fast-failover", "fenced"],
             "it has not been a follower in between, so every record is still where it was \
              appended");
         |r| {
-            r.leads_anew = || false;
+            r.resets_on_re_election = || false;
             r.decides = |waiting, leads, hw| leads.is_some() && waiting.offset < hw;
         };
     MetadataAsDelta "metadata-as-delta" "Kafka 4.4" "M6"
@@ -471,7 +471,7 @@ faults! {
     AnswerHwBeforeProgress "answer-hw-before-progress" "Kafka 4.4" "F6"
         "a fetch response carries the high watermark from before that fetch was counted"
         Never(&["fast-failover", "one-crash"], "the follower gets it with the next response");
-        |r| r.answers_new_hw = || false;
+        |r| r.responds_with_new_hw = || false;
     FollowerHwFalls "follower-hw-falls" "Kafka 4.4" "Q4c"
         "a follower adopts the leader's high watermark even if that is lower than its own"
         Never(&["fast-failover", "one-crash", "lag"],
@@ -481,7 +481,7 @@ faults! {
     FencedFetcherStops "fenced-fetcher-stops" "Kafka 4.4" "Q6"
         "a follower stops fetching after FENCED_LEADER_EPOCH"
         Never(&["fast-failover", "fenced"], "the metadata of the newer epoch restarts the fetcher");
-        |r| r.asks_when_fenced = || false;
+        |r| r.fetches_when_fenced = || false;
     UnknownPartitionBeforeMetadata "unknown-partition-before-metadata" "Kafka 4.4" "F1"
         "a broker without metadata returns UNKNOWN_TOPIC_OR_PARTITION, not UNKNOWN_LEADER_EPOCH"
         Never(&["one-crash"], "the follower retries after either error");
@@ -528,7 +528,7 @@ fn last_epoch_forgotten(cache: &[EpochStart], after: LastResponse) -> Option<u8>
     if after == LastResponse::Empty { None } else { follower::last_epoch(cache, after) }
 }
 
-fn keeps_progress_of_non_isr(before: Progress, is_member: bool) -> Progress {
+fn keeps_progress_of_non_isr(before: FollowerState, is_member: bool) -> FollowerState {
     if is_member { progress_at_start(before, is_member) } else { before }
 }
 

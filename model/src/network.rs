@@ -43,7 +43,7 @@ pub enum QueueItem {
 }
 
 /// A queued item, with its interned number and its queue's key.
-pub type Flight<'a> = system::Flight<'a, QueueItem>;
+pub type Flight<'a> = system::MessageRef<'a, QueueItem>;
 
 impl InFlight {
     /// A message on an open connection.
@@ -102,12 +102,12 @@ impl QueueItem {
 
 /// Every message in flight, ordered by connection, then oldest first.
 pub fn messages<'a>(state: &State<'a>) -> impl Iterator<Item = &'a InFlight> {
-    state.flights().iter().filter_map(|flight| flight.message().message())
+    state.in_flight().iter().filter_map(|flight| flight.message().message())
 }
 
 /// The oldest message of each connection.
 pub fn heads<'a>(state: &State<'a>) -> impl Iterator<Item = &'a InFlight> {
-    let flights = state.flights();
+    let flights = state.in_flight();
     let first = |at: usize| at == 0 || flights[at - 1].key() != flights[at].key();
     let heads = flights.iter().enumerate().filter(move |(at, _)| first(*at));
     heads.filter_map(|(_, flight)| flight.message().message())
@@ -122,7 +122,7 @@ pub fn take<'a>(
     kind: Kind,
 ) -> Option<Flight<'a>> {
     let channel = channel(from, to, on, kind);
-    let at = step.state.flights().iter().position(|flight| flight.key() == channel)?;
+    let at = step.state.in_flight().iter().position(|flight| flight.key() == channel)?;
     Some(step.remove(at))
 }
 
@@ -131,7 +131,7 @@ pub fn take_all(
     step: &mut Step<'_, '_, Partition>,
     selected: impl Fn(&State<'_>, Flight<'_>) -> bool,
 ) -> SmallVec<[u32; 4]> {
-    let flights = step.state.flights().iter().enumerate();
+    let flights = step.state.in_flight().iter().enumerate();
     let indices = flights.filter(|(_, flight)| selected(step.state, **flight)).map(|(at, _)| at);
     let indices: SmallVec<[usize; 4]> = indices.collect();
     let taken = indices.into_iter().enumerate().map(|(gone, at)| step.remove(at - gone).number());
@@ -152,9 +152,9 @@ pub fn read_again<'a>(step: &mut Step<'_, 'a, Partition>, flight: Flight<'a>) ->
     }
     let now = sender.log.iter().skip((*of_offset).into());
     *records = now.take(records.len()).copied().collect();
-    let sent = step.post(QueueItem::Message(InFlight::open(from, to, response.into())));
-    step.put(sent);
-    let at = step.state.flights().iter().rposition(|flight| flight.number() == sent);
+    let sent = step.intern_message(QueueItem::Message(InFlight::open(from, to, response.into())));
+    step.send(sent);
+    let at = step.state.in_flight().iter().rposition(|flight| flight.number() == sent);
     step.remove(at.expect("it was put there"))
 }
 
@@ -187,8 +187,8 @@ pub fn replace_all(
         !removed
     });
     for number in taken {
-        let replacement = step.remake(number, tag, &make);
-        step.put(replacement);
+        let replacement = step.map_message(number, tag, &make);
+        step.send(replacement);
     }
 }
 
@@ -247,7 +247,7 @@ pub fn is_busy(state: &State<'_>, one: Node, other: Node) -> bool {
 pub(crate) fn is_fetching(state: &State<'_>, follower: Node, leader: Node) -> bool {
     let requests = channel(follower, leader, Connection::Open, Kind::Fetch);
     let responses = channel(leader, follower, Connection::Open, Kind::FetchAnswer);
-    state.flights().iter().any(|flight| flight.key() == requests || flight.key() == responses)
+    state.in_flight().iter().any(|flight| flight.key() == requests || flight.key() == responses)
 }
 
 fn between(m: &InFlight, one: Node, other: Node) -> bool {
@@ -258,18 +258,18 @@ fn between(m: &InFlight, one: Node, other: Node) -> bool {
 /// Moves messages to the broken connection's queue, behind those of earlier incarnations.
 fn put_broken(step: &mut Step<'_, '_, Partition>, orphaned: Vec<u32>) {
     for number in orphaned {
-        let broken = step.remake(number, BROKEN, |item| {
+        let broken = step.map_message(number, BROKEN, |item| {
             let m = item.message().expect("only messages have a connection").clone();
             QueueItem::Message(InFlight { connection: Connection::Broken, ..m })
         });
-        step.put(broken);
+        step.send(broken);
     }
 }
 
 /// The metadata records that this broker has not applied, oldest first.
 pub fn unread<'a>(state: &State<'a>, broker: Node) -> impl DoubleEndedIterator<Item = Flight<'a>> {
     let mine = records_of(broker);
-    state.flights().iter().copied().filter(move |flight| flight.key() == mine)
+    state.in_flight().iter().copied().filter(move |flight| flight.key() == mine)
 }
 
 /// The image in a metadata record; panics on any other item.
@@ -303,14 +303,14 @@ pub(crate) fn replace_applied(
     at_start: LastImage,
     now: LastImage,
 ) -> LastImage {
-    let at = step.state.flights().iter().position(|flight| flight.key() == applied_by(broker));
+    let at = step.state.in_flight().iter().position(|flight| flight.key() == applied_by(broker));
     let before = match at.map(|at| step.remove(at).message()) {
         Some(QueueItem::Applied(_, before)) => *before,
         _ => at_start,
     };
     if now != at_start {
-        let noted = step.post(QueueItem::Applied(broker, now));
-        step.put(noted);
+        let noted = step.intern_message(QueueItem::Applied(broker, now));
+        step.send(noted);
     }
     before
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use klog_trace::action::{Acks, Node};
 use klog_trace::trace::Clock;
 use klog_trace::view::Policy;
-use klog_trace::{BrokerView, ClientAnswer, ControllerView, Image, Message};
+use klog_trace::{BrokerView, ClientResponse, ControllerView, Image, Message};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 
@@ -30,7 +30,7 @@ pub enum Event {
     /// Client: issue the next value to this broker. Broker: append this value.
     Produce { to: Node, acks: Acks, value: u8 },
     /// Broker to client: the produce response.
-    Answer(ClientAnswer),
+    Answer(ClientResponse),
     /// Leader: complete the delayed produces that are ready.
     Verdict,
     /// Leader: the shrink task runs, and every fetch is older than the lag limit.

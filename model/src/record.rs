@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::diff::{Difference, diff};
-use klog_trace::trace::{Discarded, Divergence, Expect, FORMAT, Header, Start, VERSION};
+use klog_trace::trace::{DiscardedMessage, Divergence, Expect, FORMAT, Header, Start, VERSION};
 use klog_trace::{Action, Step, Trace};
 
 use crate::network;
@@ -129,7 +129,7 @@ pub fn step_of(
         discarded: after
             .discarded
             .iter()
-            .map(|m| Discarded { connection: m.connection, envelope: m.envelope.clone() })
+            .map(|m| DiscardedMessage { connection: m.connection, envelope: m.envelope.clone() })
             .collect(),
         idle: after.idle,
         published_to: after.published_to.clone(),

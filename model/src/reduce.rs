@@ -6,7 +6,7 @@
 use klog_trace::action::{Connection, Node};
 use klog_trace::message::Kind;
 use klog_trace::trace::Interleaving;
-use klog_trace::{Envelope, EpochStart, Image, Life, Message};
+use klog_trace::{Envelope, EpochStart, Image, Message, ProcessState};
 use levelwise::system::Step;
 
 use crate::network::InFlight;
@@ -23,7 +23,7 @@ impl Partition {
         leader: Node,
         follower: Node,
     ) {
-        let flights = step.state.flights().iter().enumerate();
+        let flights = step.state.in_flight().iter().enumerate();
         let mut responses = flights.filter(|(_, flight)| {
             flight.message().message().is_some_and(|m| {
                 let Envelope { from, to, .. } = m.envelope;
@@ -31,7 +31,7 @@ impl Partition {
             })
         });
         let (Some((at, &response)), None) = (responses.next(), responses.next()) else { return };
-        let reaction = step.foresee(follower.into(), response);
+        let reaction = step.peek_reaction(follower.into(), response);
         if !reaction.changes() && !reaction.effects().is_empty() {
             step.remove(at);
             step.told.idle = Some(follower);
@@ -87,7 +87,8 @@ pub(crate) fn is_abandoned(state: &State<'_>, m: &InFlight) -> bool {
     let Envelope { from, to, ref message } = m.envelope;
     match **message {
         Message::Fetch { epoch, .. } | Message::EpochEnd { epoch, .. } => {
-            state.broker(to).life != Life::Up && newer_than(state.broker(from), epoch).is_some()
+            state.broker(to).life != ProcessState::Up
+                && newer_than(state.broker(from), epoch).is_some()
         }
         _ => false,
     }

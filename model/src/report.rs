@@ -6,7 +6,7 @@ use std::time::Instant;
 use klog_trace::Action;
 use klog_trace::property::{Kind, Witness};
 use klog_trace::trace::Bounds;
-use levelwise::{Bound, Unusable};
+use levelwise::{Bound, ResumeError};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -271,7 +271,7 @@ impl Report {
             boundary_cut: figures.left,
             outside_claim: 0,
             collision_probability: levelwise::fingerprint::collision_bound(figures.unique),
-            memo_hit_rate: figures.memo.map(levelwise::Memo::hit_rate),
+            memo_hit_rate: figures.memo.map(levelwise::MemoStats::hit_rate),
             audit: None,
             panic: figures.panic,
             spilled_bytes: figures.spilled,
@@ -349,17 +349,22 @@ pub enum Audit {
 /// Runs a job, and reports the shortest path to each goal that is hit.
 ///
 /// Fails if the search cannot start, which happens only with files.
-pub fn run(job: &Job, limits: &Limits, files: &Files) -> Result<Report, Unusable> {
+pub fn run(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
     run_with_seed(job, limits, files, 0)
 }
 
 /// Runs a job under two fingerprint seeds, and compares the results.
-pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, Unusable> {
+pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
     let first = run(job, limits, files)?;
     Ok(first.audited_by(&run_with_seed(job, limits, files, 1)?))
 }
 
-fn run_with_seed(job: &Job, limits: &Limits, files: &Files, seed: u64) -> Result<Report, Unusable> {
+fn run_with_seed(
+    job: &Job,
+    limits: &Limits,
+    files: &Files,
+    seed: u64,
+) -> Result<Report, ResumeError> {
     let started = Instant::now();
     let make = if job.symmetry { System::up_to_symmetry } else { System::with_seed };
     let system = Arc::new(make(job.protocol.clone(), job.bounds.clone(), seed));

@@ -11,7 +11,7 @@ pub mod leader;
 
 use klog_trace::action::{Acks, Node};
 use klog_trace::message::Member;
-use klog_trace::view::{Heard, Progress, Proposal, Session, Waiting};
+use klog_trace::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Session};
 use klog_trace::{EpochStart, Record};
 
 use crate::mutants::{Mutant, mutants_of};
@@ -85,11 +85,11 @@ rules! {
     waits: fn(acks: Acks) -> bool = leader::waits,
     /// V1 to V3: whether a delayed produce can complete; `leads` is the epoch in which the broker
     /// leads, if any.
-    decides: fn(waiting: Waiting, leads: Option<u8>, hw: u8) -> bool = leader::can_complete,
+    decides: fn(waiting: DelayedProduce, leads: Option<u8>, hw: u8) -> bool = leader::can_complete,
     /// V3: the error code with which a delayed produce completes, 0 for success.
     verdict: fn(maximal: usize, min_isr: u8) -> i16 = leader::completion_error,
     /// V1, B70: whether a delayed produce fails when its leader epoch ends.
-    ends_with_reign: fn(waiting: Waiting) -> bool = leader::fails_with_leader_epoch,
+    ends_with_reign: fn(waiting: DelayedProduce) -> bool = leader::fails_with_leader_epoch,
     /// N1: the offset up to which consumers may read.
     readable: fn(hw: u8, leo: u8) -> u8 = leader::readable,
     /// N2: the end offset that a leader reports to consumers; none while it is not available.
@@ -109,9 +109,9 @@ rules! {
     /// U1: whether a fetch carries an older broker epoch than the leader's metadata.
     from_older_life: fn(fetched: u8, known: u8) -> bool = leader::is_stale_broker_epoch,
     /// U1: whether the broker epoch is checked for a follower in this registration state.
-    checks_life: fn(state: Session) -> bool = leader::checks_broker_epoch,
+    checks_broker_epoch: fn(state: Session) -> bool = leader::checks_broker_epoch,
     /// F6: whether a fetch response carries the high watermark as advanced by that same fetch.
-    answers_new_hw: fn() -> bool = leader::responds_with_new_hw,
+    responds_with_new_hw: fn() -> bool = leader::responds_with_new_hw,
     /// F6: whether a fetch with this validation result updates the follower's progress.
     counts_as_progress: fn(checked: FetchCheck) -> bool = leader::counts_as_progress,
     /// F6, B15: the LEO that the leader tracks for a follower after its fetch failed.
@@ -133,10 +133,10 @@ rules! {
     begin_epoch: fn(cache: Vec<EpochStart>, epoch: u8, leo: u8) -> Vec<EpochStart> =
         leader::begin_epoch,
     /// L3, X1: how much of a follower's progress a re-elected leader carries into its new epoch.
-    progress_at_start: fn(before: Progress, is_member: bool) -> Progress =
+    progress_at_start: fn(before: FollowerState, is_member: bool) -> FollowerState =
         leader::progress_at_start,
     /// L3, V1: whether a re-elected leader resets its leader state, as a new leader would.
-    leads_anew: fn() -> bool = leader::resets_on_re_election,
+    resets_on_re_election: fn() -> bool = leader::resets_on_re_election,
     /// L5: the high watermark with which a leader epoch begins.
     hw_at_start: fn(hw: u8, leo: u8) -> u8 = leader::hw_at_start,
     /// L1, L2, X2: whether metadata of the same leader epoch, at partition epoch `image`,
@@ -186,14 +186,14 @@ rules! {
     /// Q4c: a follower's high watermark after a fetch response (klog departs from Kafka here).
     follower_hw: fn(own: u8, answered: u8, leo: u8) -> u8 = follower::follower_hw,
     /// Q6: whether a follower keeps fetching after FENCED_LEADER_EPOCH (74).
-    asks_when_fenced: fn() -> bool = follower::fetches_when_fenced,
+    fetches_when_fenced: fn() -> bool = follower::fetches_when_fenced,
 
     /// OOR: the offset at which a follower restarts with an empty log after OFFSET_OUT_OF_RANGE;
     /// none if it keeps its log and retries.
     begins_anew: fn(leo: u8, leader_start: u8) -> Option<u8> = follower::full_truncation_offset,
 
     /// C1: whether a follower is caught up, given its LEO, the leader's, and its recent fetches.
-    caught_up: fn(leo: Option<u8>, leader: u8, heard: Option<Heard>) -> bool = isr::caught_up,
+    caught_up: fn(leo: Option<u8>, leader: u8, heard: Option<FetchRecency>) -> bool = isr::caught_up,
     /// B108: whether a recent fetch still counts as recent after the clock was set back.
     recent_after_setback: fn(was: bool) -> bool = isr::recent_after_setback,
     /// E1, B48: the follower's LEO in the ISR expansion check, given the tracked LEO `before` the

@@ -12,11 +12,12 @@ use std::time::Instant;
 
 use klog_trace::Action;
 use klog_trace::action::Node;
-use klog_trace::progress::{Asks, PROGRESS, Progress};
+use klog_trace::progress::{PROGRESS, Progress, Requirement};
 use klog_trace::property::{Kind, PROPERTIES, Property, WITNESSES, Witness};
-use levelwise::graph::{Answer, Fair, Graph, Kinds, Walk, explore_graph_watched};
+use levelwise::graph::{Answer, Fairness, Graph, Kinds, Walk, explore_graph_with_progress};
 use levelwise::{
-    Bound, Checkpoint, Finer, Hit, Memo, Options, Outcome, Space, Spill, Until, Unusable,
+    Bound, Checkpoint, Hit, MemoStats, Options, Outcome, RelabeledActions, ResumeError, Space,
+    Spill, Until,
 };
 
 use crate::system::{Partition, System};
@@ -231,7 +232,7 @@ impl Files {
         space: &S,
         options: Options,
         watch: &Observer,
-    ) -> Result<Outcome, Unusable> {
+    ) -> Result<Outcome, ResumeError> {
         let spill = self.spill.as_ref().map(Spill::to);
         let checkpoint = self.kept.as_ref().map(CheckpointConfig::checkpoint);
         let options = Options { spill, checkpoint, ..options };
@@ -240,15 +241,15 @@ impl Files {
         }
         let each = &mut watch.each();
         match &self.kept {
-            Some(kept) if kept.resume => levelwise::resume_watched(space, &options, each)
+            Some(kept) if kept.resume => levelwise::resume_with_progress(space, &options, each)
                 .map_err(|error| kept.identity.explain(error)),
-            _ => started(levelwise::watched(space, &options, each)),
+            _ => started(levelwise::search_with_progress(space, &options, each)),
         }
     }
 }
 
 /// A disk error before the first state means that the search never started.
-fn started(outcome: Outcome) -> Result<Outcome, Unusable> {
+fn started(outcome: Outcome) -> Result<Outcome, ResumeError> {
     match outcome.disk {
         Some(error) if outcome.unique == 0 => Err(error.into()),
         _ => Ok(outcome),
@@ -318,7 +319,7 @@ pub struct Statistics {
     /// Rejections per guard; empty if the engine does not count them.
     pub refused: Vec<u64>,
     /// Hits and misses of the memo of actor reactions.
-    pub memo: Option<Memo>,
+    pub memo: Option<MemoStats>,
     /// Memory taken for states, by the search's own count.
     pub bytes: Option<u64>,
     /// Bytes spilled to disk.
@@ -347,7 +348,7 @@ impl Statistics {
             panic,
             actions: outcome.counts.kinds.clone(),
             refused: outcome.counts.refused.clone(),
-            memo: (outcome.memo != Memo::default()).then_some(outcome.memo),
+            memo: (outcome.memo != MemoStats::default()).then_some(outcome.memo),
             bytes: Some(outcome.bytes),
             spilled: outcome.spilled,
             resumed: outcome.resumed,
@@ -370,16 +371,16 @@ pub fn search_with(
     checks: Checks,
     limits: &Limits,
     files: &Files,
-) -> Result<SearchResult, Unusable> {
+) -> Result<SearchResult, ResumeError> {
     match limits.engine {
         Engine::Levelwise if Goal::needs_graph(goal, checks) => {
             let (goals, until) = Goal::mask(goal, checks);
             let options = limits.options(goals, until);
             let channels = Channels::of(system.bounds.brokers);
             let of = |action: &Action| channels.number(*action);
-            let space = Finer::new(system.space(), channels.names(), of);
+            let space = RelabeledActions::new(system.space(), channels.names(), of);
             let (mut outcome, graph) =
-                explore_graph_watched(&space, &options, &mut limits.watch.each());
+                explore_graph_with_progress(&space, &options, &mut limits.watch.each());
             outcome.counts.kinds = channels.by_kind(&outcome.counts.kinds);
             Ok(with_progress(system, goal, &outcome, &graph))
         }
@@ -418,7 +419,7 @@ fn with_progress(
     let mut found = result_of(system, outcome);
     for lost in Goal::every_progress().filter(|lost| goal.is_none_or(|goal| goal == *lost)) {
         let Goal::Lose(progress) = lost else { continue };
-        let kinds = Channels::of(system.bounds.brokers).of_kinds(progress.by());
+        let kinds = Channels::of(system.bounds.brokers).of_kinds(progress.action_kinds());
         match check_progress(graph, progress, lost.number(), kinds) {
             Answer::Holds => {}
             Answer::Violated((walk, stem)) => {
@@ -441,11 +442,11 @@ fn check_progress(
     goal: usize,
     by: Kinds,
 ) -> Answer<(Walk, Option<usize>)> {
-    match progress.asks() {
-        Asks::Possible => {
+    match progress.requirement() {
+        Requirement::Possible => {
             graph.can_reach(goal, Some(&by)).map(|stuck| (graph.path_to(stuck.first), None))
         }
-        Asks::Fair => graph.again_and_again(goal, &Fair::changing(by)).map(|lasso| {
+        Requirement::Fair => graph.always_eventually(goal, &Fairness::changing(by)).map(|lasso| {
             let has_cycle = !lasso.cycle().is_empty();
             (lasso.walk, has_cycle.then_some(lasso.stem))
         }),

@@ -2,7 +2,7 @@
 
 use klog_trace::action::Node;
 use klog_trace::trace::{Bounds, Budget};
-use klog_trace::view::{Life, Policy, Role};
+use klog_trace::view::{Policy, ProcessState, Role};
 use klog_trace::{Action, BrokerView, ControllerView, Ghost, Image, World};
 
 use crate::broker::isr;
@@ -122,7 +122,7 @@ impl<'a> StateExt<'a> for State<'a> {
     }
 
     fn is_reachable(&self, n: Node) -> bool {
-        n == klog_trace::action::CONTROLLER || self.broker(n).life == Life::Up
+        n == klog_trace::action::CONTROLLER || self.broker(n).life == ProcessState::Up
     }
 
     fn can_shrink(&self, actor: &NodeActor, n: Node) -> bool {

@@ -51,7 +51,7 @@ impl Partition {
     fn is_ignored(&self, state: &State<'_>, flight: Flight<'_>) -> bool {
         let Some((to, from, _)) = broken_fetch(flight) else { return false };
         let Role::Leader { known, .. } = &state.broker(to).role else { return false };
-        let same_queue = state.flights().iter().filter(|other| other.key() == flight.key());
+        let same_queue = state.in_flight().iter().filter(|other| other.key() == flight.key());
         let broker_epochs = same_queue
             .filter_map(|other| broken_fetch(*other))
             .map(|(_, _, broker_epoch)| broker_epoch);
@@ -74,7 +74,7 @@ impl Partition {
             leads.into_iter().chain(broker.proposed_at.map(|at| at.1)).min()
         };
         let known = (1..=self.bounds.brokers).filter_map(known);
-        let sent = state.flights().iter().filter_map(|flight| partition_epoch_of(*flight));
+        let sent = state.in_flight().iter().filter_map(|flight| partition_epoch_of(*flight));
         let ControllerView { image, old, .. } = state.controller();
         let old = old.iter().map(|old| old.partition_epoch);
         known.chain(sent).chain(old).fold(image.partition_epoch, u8::min)
@@ -197,7 +197,7 @@ mod tests {
             None => flight.message().clone(),
         };
         let relevant =
-            state.flights().iter().filter(|flight| !partition.is_ignored(state, **flight));
+            state.in_flight().iter().filter(|flight| !partition.is_ignored(state, **flight));
         let messages: Vec<_> = relevant.map(message).collect();
         let ghost = without_losses(state).unwrap_or_else(|| state.ghost().clone());
         let mut hasher = DefaultHasher::new();

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::trace::Bounds;
-use klog_trace::{Action, BrokerView, ClientAnswer, ControllerView, Envelope};
+use klog_trace::{Action, BrokerView, ClientResponse, ControllerView, Envelope};
 use levelwise::Space as _;
 use levelwise::system::{Actors, System as _, Worker};
 use smallvec::SmallVec;
@@ -40,7 +40,7 @@ pub struct Outcome<'a> {
     /// Messages newly sent, in order.
     pub sent: Vec<Envelope>,
     /// Produce responses to clients.
-    pub answers: Vec<ClientAnswer>,
+    pub answers: Vec<ClientResponse>,
     /// Stale messages that were dropped, since no node would act on them.
     pub discarded: Vec<InFlight>,
     /// The follower whose no-op fetch response was delivered within this step.
@@ -204,7 +204,7 @@ pub struct WalkOutput<'a> {
     /// Messages newly sent, in order, including those that will never be delivered.
     pub sent: SmallVec<[&'a Envelope; 4]>,
     /// Produce responses to clients.
-    pub answers: Vec<ClientAnswer>,
+    pub answers: Vec<ClientResponse>,
 }
 
 impl<'a> Walk<'a> {

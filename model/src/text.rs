@@ -235,7 +235,7 @@ fn bounds_text(report: &Report) -> String {
 
 /// Bounds in words, without zero budgets. The min ISR is capped at the number of brokers.
 pub fn within(b: &Bounds) -> String {
-    let acks: Vec<&str> = b.acks.iter().map(Acks::word).collect();
+    let acks: Vec<&str> = b.acks.iter().map(Acks::as_str).collect();
     let configured =
         if b.min_isr > b.brokers { format!(" ({} configured)", b.min_isr) } else { String::new() };
     let min_isr = b.effective_min_isr();
@@ -246,7 +246,7 @@ pub fn within(b: &Bounds) -> String {
         format!("acks {}", acks.join(" or ")),
     ];
     let budgets = Budget::ALL.into_iter().filter(|budget| b.budget(*budget) > 0);
-    words.extend(budgets.map(|budget| format!("{} {}", b.budget(budget), budget.words())));
+    words.extend(budgets.map(|budget| format!("{} {}", b.budget(budget), budget.label())));
     if b.leader_epochs > 0 {
         words.push(format!("{} leader epochs", b.leader_epochs));
     }

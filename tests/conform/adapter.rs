@@ -40,7 +40,7 @@ use klog::wire::TopicId;
 use klog_trace::action::{CONTROLLER, Node as Id};
 use klog_trace::message::Kind;
 use klog_trace::trace::{self, Bounds, Interleaving};
-use klog_trace::{Action, ClientAnswer, Connection, Envelope, Step};
+use klog_trace::{Action, ClientResponse, Connection, Envelope, Step};
 
 pub use crate::deprecated::adapter::*;
 use broker::{Broker, BrokerCache, BrokerInput, Process};
@@ -88,7 +88,7 @@ pub struct StepOutput {
     /// Messages sent, in order, including those that are dropped.
     pub sent: Vec<Envelope>,
     /// Responses to producers.
-    pub answers: Vec<ClientAnswer>,
+    pub answers: Vec<ClientResponse>,
     /// The follower that received an idle fetch response within the step.
     pub idle: Option<Id>,
     /// The brokers that can apply this step's metadata record on its own.

@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use klog_model::network;
-use klog_model::row::{Row as _, Whole};
+use klog_model::state::{State, StateExt as _};
 use klog_model::system::Outcome;
 use klog_trace::action::{CONTROLLER, Connection, Node};
 use klog_trace::message::Kind;
 use klog_trace::view::Outcome as ProposalOutcome;
-use klog_trace::{Acks, Action, BrokerView, Image, Life, Message, Role};
+use klog_trace::{Acks, Action, BrokerView, Image, Message, ProcessState, Role};
 
 pub use crate::deprecated::class::*;
 
@@ -121,7 +121,7 @@ pub struct Class {
 
 impl Class {
     /// Classifies the step from `before` to `after`.
-    pub fn of(before: &Whole<'_>, action: Action, after: &Outcome<'_>) -> Self {
+    pub fn of(before: &State<'_>, action: Action, after: &Outcome<'_>) -> Self {
         let acting = action.nodes().map(|[_, acting]| acting);
         let views = acting.map(|n| (before.broker(n), after.row.broker(n)));
         let receiver = views.map(|(old, _)| old);
@@ -188,7 +188,7 @@ impl fmt::Display for Class {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.kind())?;
         if let Some(acks) = self.acks {
-            write!(f, " acks={}", acks.word())?;
+            write!(f, " acks={}", acks.as_str())?;
         }
         if let Some([status, _]) = self.status {
             write!(f, ", {}", status.label())?;
@@ -260,7 +260,7 @@ struct Delivery {
 }
 
 impl Delivery {
-    fn of(row: &Whole<'_>, action: Action) -> Self {
+    fn of(row: &State<'_>, action: Action) -> Self {
         let open = Connection::Open;
         let (from, to, on, kind) = match action {
             Action::DeliverFetch { from, to, connection } => (from, to, connection, Kind::Fetch),
@@ -334,13 +334,13 @@ fn response(action: Action, delivery: &Delivery, after: &Outcome<'_>) -> Respons
 
 fn status(view: &BrokerView) -> Status {
     match (view.life, &view.role) {
-        (Life::Crashed, _) => Status::Crashed,
-        (Life::PowerLost, _) => Status::PowerLost,
-        (Life::Stopped, _) => Status::Stopped,
-        (Life::Up, Role::None) => Status::New,
-        (Life::Up, Role::Leader { .. }) => Status::Leader,
-        (Life::Up, Role::Follower { leader: None, .. }) => Status::Leaderless,
-        (Life::Up, Role::Follower { .. }) => Status::Follower,
+        (ProcessState::Crashed, _) => Status::Crashed,
+        (ProcessState::PowerLost, _) => Status::PowerLost,
+        (ProcessState::Stopped, _) => Status::Stopped,
+        (ProcessState::Up, Role::None) => Status::New,
+        (ProcessState::Up, Role::Leader { .. }) => Status::Leader,
+        (ProcessState::Up, Role::Follower { leader: None, .. }) => Status::Leaderless,
+        (ProcessState::Up, Role::Follower { .. }) => Status::Follower,
     }
 }
 

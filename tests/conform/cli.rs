@@ -26,7 +26,7 @@ use klog_conform::adapter::Storage as _;
 use klog_conform::files;
 use klog_model::fault::Fault;
 use klog_model::scenario::{self, Scenario};
-use klog_trace::usage::say;
+use klog_trace::usage::print_error;
 use serde::Serialize;
 
 /// Exit code for a usage error or unreadable input.
@@ -243,7 +243,7 @@ fn exit_after_output(result: io::Result<()>, exit: u8) -> u8 {
     match result {
         // A closed pipe is not an error: the reader has had enough.
         Err(e) if e.kind() != io::ErrorKind::BrokenPipe => {
-            say(&format!("standard output: {e}; free some space or redirect it"));
+            print_error(&format!("standard output: {e}; free some space or redirect it"));
             INTERNAL
         }
         _ => exit,
@@ -252,6 +252,6 @@ fn exit_after_output(result: io::Result<()>, exit: u8) -> u8 {
 
 /// Prints an error and returns [`USAGE`].
 fn complain(what: &str) -> u8 {
-    say(what);
+    print_error(what);
     USAGE
 }

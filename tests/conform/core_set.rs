@@ -8,10 +8,10 @@ mod search;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use klog_model::catalogue::{Recorded, Wanted, catalogue};
+use klog_model::catalogue::{Entry, TraceFile, catalogue};
 use klog_model::protocol::Protocol;
-use klog_model::row::Row as _;
 use klog_model::scenario::Scenario;
+use klog_model::state::StateExt as _;
 use klog_model::system::{Outcome, System};
 use klog_trace::action::Node;
 use klog_trace::trace::{Bounds, Budget};
@@ -248,19 +248,18 @@ fn prune(paths: &mut Vec<ClassifiedPath>) {
 /// The shortest counterexample of each faulty protocol in the catalogue that behaves like the
 /// correct one on all of these paths.
 fn undetected_faults(paths: &[ClassifiedPath], threads: usize) -> Vec<(String, Trace)> {
-    let faulty: Vec<Wanted> =
-        catalogue().into_iter().filter(|w| !w.protocol.is_correct()).collect();
-    let counterexample = |entry: &Wanted| {
+    let faulty: Vec<Entry> = catalogue().into_iter().filter(|w| !w.protocol.is_correct()).collect();
+    let counterexample = |entry: &Entry| {
         if paths.iter().any(|path| distinguishes(path, entry)) {
             return None;
         }
-        let diverges = |it: &Recorded| it.trace.header.expect != Expect::Conform;
+        let diverges = |it: &TraceFile| it.trace.header.expect != Expect::Conform;
         let trace = entry.record()?.into_iter().find(diverges)?.trace;
         Some((entry.name.clone(), trace))
     };
     std::thread::scope(|scope| {
         let search =
-            |chunk: &'_ [Wanted]| chunk.iter().filter_map(counterexample).collect::<Vec<_>>();
+            |chunk: &'_ [Entry]| chunk.iter().filter_map(counterexample).collect::<Vec<_>>();
         let chunks = faulty.chunks(faulty.len().div_ceil(threads.max(1)));
         let workers: Vec<_> = chunks.map(|chunk| scope.spawn(move || search(chunk))).collect();
         workers.into_iter().flat_map(|it| it.join().expect("a worker panicked")).collect()
@@ -268,7 +267,7 @@ fn undetected_faults(paths: &[ClassifiedPath], threads: usize) -> Vec<(String, T
 }
 
 /// Whether the faulty protocol deviates from the correct one on this path.
-fn distinguishes(path: &ClassifiedPath, entry: &Wanted) -> bool {
+fn distinguishes(path: &ClassifiedPath, entry: &Entry) -> bool {
     let system = |protocol| System::new(protocol, path.bounds.clone());
     let (correct, faulty) = (system(Protocol::klog()), system(entry.protocol.clone()));
     let (mut one, mut other) = (correct.initial(), faulty.initial());

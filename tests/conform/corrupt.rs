@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use klog::disk::MemDisk;
 use klog_model::protocol::Protocol;
 use klog_model::record::step_of;
-use klog_model::row::Row as _;
+use klog_model::state::StateExt as _;
 use klog_model::system::System;
 use klog_trace::action::Node;
 use klog_trace::trace::Start;

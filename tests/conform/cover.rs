@@ -177,7 +177,7 @@ pub fn replay_paths<D: Storage>(
     let size = paths.len().div_ceil(threads.max(1)).max(1);
     let chunks: Vec<ChunkResult> = thread::scope(|scope| {
         let spawn = |paths| {
-            let system = system.beside();
+            let system = system.for_thread();
             scope.spawn(move || replay_chunk::<D>(&system, scenario, paths))
         };
         let chunks: Vec<_> = paths.chunks(size).map(spawn).collect();

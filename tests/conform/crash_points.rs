@@ -12,11 +12,11 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use klog::disk::MemDisk;
 use klog_model::protocol::Protocol;
-use klog_model::row::{Row as _, Whole};
+use klog_model::state::{State, StateExt as _};
 use klog_model::system::System;
 use klog_trace::action::Node as Id;
 use klog_trace::trace::{Bounds, Flush};
-use klog_trace::{Action, BrokerView, EpochStart, Life, Role, Trace};
+use klog_trace::{Action, BrokerView, EpochStart, ProcessState, Role, Trace};
 
 use crate::adapter::{
     AdapterError, Cluster, CrashKind, IdleSource, Recovery, SnapshotDisk, recover,
@@ -118,8 +118,8 @@ impl Run<'_> {
     fn check_step<'a>(
         &mut self,
         step: usize,
-        before: &Whole<'a>,
-        after: &Whole<'a>,
+        before: &State<'a>,
+        after: &State<'a>,
     ) -> Result<(), CrashPointError> {
         let brokers = 1..=self.system.bounds.brokers;
         for broker in brokers.clone() {
@@ -156,7 +156,7 @@ type DurableState = BrokerView;
 fn durable_state(view: &BrokerView) -> DurableState {
     let BrokerView { log, log_start, epochs, hw_checkpoint, cut_off, .. } = view.clone();
     BrokerView {
-        life: Life::Crashed,
+        life: ProcessState::Crashed,
         broker_epoch: 0,
         role: Role::None,
         partition_epoch: 0,
@@ -174,7 +174,7 @@ fn durable_state(view: &BrokerView) -> DurableState {
 }
 
 /// What each crash and power loss of the model leaves of a broker in this state.
-fn crash_states(system: &System, row: &Whole<'_>, broker: Id) -> Vec<DurableState> {
+fn crash_states(system: &System, row: &State<'_>, broker: Id) -> Vec<DurableState> {
     let mut actions = Vec::new();
     system.enabled(row, &mut actions);
     let kills = |action: &Action| match *action {
@@ -184,7 +184,7 @@ fn crash_states(system: &System, row: &Whole<'_>, broker: Id) -> Vec<DurableStat
     let crashes = actions.into_iter().filter(kills);
     let mut states: Vec<_> =
         crashes.map(|crash| durable_state(system.step(row, crash).row.broker(broker))).collect();
-    if row.broker(broker).life != Life::Up {
+    if row.broker(broker).life != ProcessState::Up {
         states.push(durable_state(row.broker(broker)));
     }
     states
@@ -210,8 +210,8 @@ fn partial_appends(before: &BrokerView, after: &BrokerView) -> Vec<DurableState>
 /// What a recovery may yield for one broker and step.
 struct RecoveryOracle<'j, 'a> {
     broker: Id,
-    before: &'j Whole<'a>,
-    after: &'j Whole<'a>,
+    before: &'j State<'a>,
+    after: &'j State<'a>,
     allowed: Vec<DurableState>,
     /// The flushed offset before the step.
     flushed: Option<u64>,

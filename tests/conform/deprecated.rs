@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use klog_trace::action::Node;
 use klog_trace::trace::Bounds;
-use klog_trace::{Action, ClientAnswer, Trace, World};
+use klog_trace::{Action, ClientResponse, Trace, World};
 use serde_json::Value;
 
 use crate::adapter::{Cluster, Fault, Storage};
@@ -546,7 +546,7 @@ impl ClusterClients {
         &mut self,
         cluster: &mut Cluster<D>,
         action: Action,
-        answers: &[ClientAnswer],
+        answers: &[ClientResponse],
     ) -> Result<(), Fault> {
         self.after_step(cluster, action, answers)
     }
@@ -800,7 +800,7 @@ pub mod replay {
 }
 
 pub mod script {
-    use klog_model::row::Whole;
+    use klog_model::state::State;
     use klog_model::system::Outcome;
     use klog_trace::{Action, Trace};
 
@@ -819,7 +819,7 @@ pub mod script {
         pub fn write(
             &self,
             actions: impl IntoIterator<Item = Action>,
-            visit: impl FnMut(&Whole<'_>, Action, &Outcome<'_>),
+            visit: impl FnMut(&State<'_>, Action, &Outcome<'_>),
         ) -> Trace {
             self.build(actions, visit)
         }

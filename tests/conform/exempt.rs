@@ -4,10 +4,9 @@
 //! breaks the build until it is listed here.
 
 use klog::replica::io::{AlterPartitionRequest, BrokerImage};
-use klog::replica::isr::{IsrState, Membership};
+use klog::replica::isr::{IsrState, Membership, Progress};
+use klog::replica::leader::DelayedProduce;
 use klog::replica::log_state::LogState;
-use klog::replica::pending::Waiting;
-use klog::replica::progress::Progress;
 use klog::replica::{Config, Leader, Parts, Registration, Role};
 
 pub use crate::deprecated::exempt::*;
@@ -122,7 +121,7 @@ treatments! {
         ),
         broker_epoch: Compared("role.followers.broker_epoch"),
     }
-    Waiting as Waiting {
+    DelayedProduce as DelayedProduce {
         base: Compared("waiting.offset"),
         required: Checked("base + 1: a produce has one record"),
         epoch: Compared("waiting.epoch"),

@@ -11,9 +11,9 @@ use klog_check::explorer::library::{Item, Library, NavigatorCache, Story};
 use klog_check::explorer::models::{ModelSide, Models};
 use klog_check::explorer::navigator::{Navigator, Side};
 use klog_trace::trace::{Bounds, Start};
-use klog_trace::{Action, Connection, Envelope, Step, Told, Trace};
+use klog_trace::{Action, ClusterView, Connection, Envelope, Step, Trace};
 
-use crate::adapter::{Cluster, Fault};
+use crate::adapter::{AdapterError, Cluster};
 use crate::lockstep::discarded;
 
 /// The name of the real code in the protocol menu and in links.
@@ -27,7 +27,7 @@ struct CodeSide(ModelSide);
 struct LockstepState {
     row: Vec<u32>,
     cluster: Cluster<MemDisk>,
-    view: Told,
+    view: ClusterView,
 }
 
 impl Side for CodeSide {
@@ -43,17 +43,18 @@ impl Side for CodeSide {
 
     fn start(&self) -> (LockstepState, Start) {
         let bounds = self.0.bounds();
-        let begin = || -> Result<_, Fault> {
+        let begin = || -> Result<_, AdapterError> {
             let cluster = Cluster::<MemDisk>::new(bounds)?;
             let ids = 1..=cluster.brokers();
-            let brokers =
-                ids.map(|id| Ok((id, cluster.observe(id)?))).collect::<Result<_, Fault>>()?;
+            let brokers = ids
+                .map(|id| Ok((id, cluster.observe(id)?)))
+                .collect::<Result<_, AdapterError>>()?;
             let controller = cluster.observe_controller()?;
             let in_flight = cluster.in_flight().cloned().collect();
             Ok((cluster, Start { brokers, controller, in_flight }))
         };
         let (cluster, start) = begin().expect("a new cluster can be observed");
-        let (row, view) = (self.0.start().0, Told::at(&start, bounds.policy()));
+        let (row, view) = (self.0.start().0, ClusterView::at(&start, bounds.policy()));
         (LockstepState { row, cluster, view }, start)
     }
 
@@ -71,8 +72,8 @@ impl Side for CodeSide {
         let outcome = system.step(&system.state(&state.row), action);
         let discarded = discarded(&outcome);
         let mut cluster = state.cluster.clone();
-        let run = |cluster: &mut Cluster<MemDisk>| -> Result<Step, Fault> {
-            let observed = cluster.take(action, Some(outcome.idle.is_some()))?;
+        let run = |cluster: &mut Cluster<MemDisk>| -> Result<Step, AdapterError> {
+            let observed = cluster.step(action, Some(outcome.idle.is_some()))?;
             cluster.discard(&discarded)?;
             let mut brokers = BTreeMap::new();
             for (id, old) in (1..).zip(&state.view.brokers) {
@@ -107,7 +108,7 @@ impl Side for CodeSide {
     }
 
     fn in_flight(&self, state: &LockstepState) -> Vec<(Connection, Envelope)> {
-        state.cluster.flying().map(|m| (m.connection, m.envelope.clone())).collect()
+        state.cluster.in_flight_messages().map(|m| (m.connection, m.envelope.clone())).collect()
     }
 
     fn record(&self, path: &[Action], property: &str, verdict: &str) -> Trace {

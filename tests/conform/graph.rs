@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use klog_model::bfs::Bfs;
-use klog_model::row::Whole;
+use klog_model::state::State;
 use klog_model::system::{Outcome, System};
 use klog_trace::Action;
 
@@ -48,13 +48,13 @@ impl<M> Graph<M> {
     pub fn explore<L: Send>(
         system: &System,
         threads: usize,
-        label: impl Fn(&Whole<'_>, Action, &Outcome<'_>) -> L + Sync,
+        label: impl Fn(&State<'_>, Action, &Outcome<'_>) -> L + Sync,
         mut to_mark: impl FnMut(L) -> M,
     ) -> Self {
         let row = system.initial().row();
         let start = (system.space().fingerprint(&row), row);
         let (mut edges, mut ends) = (Vec::new(), Vec::new());
-        let expand = |found: &_, rows: Vec<_>| expand(&system.beside(), found, &rows, &label);
+        let expand = |found: &_, rows: Vec<_>| expand(&system.for_thread(), found, &rows, &label);
         Bfs::default().explore_on_threads(start, threads, expand, |successors, at| {
             for Successor { action, fingerprint, label, row } in successors {
                 if let Some(row) = row
@@ -99,7 +99,7 @@ fn expand<L>(
     system: &System,
     found: &Bfs<u64, ()>,
     rows: &[Vec<u32>],
-    label: impl Fn(&Whole<'_>, Action, &Outcome<'_>) -> L,
+    label: impl Fn(&State<'_>, Action, &Outcome<'_>) -> L,
 ) -> Vec<Vec<Successor<L>>> {
     let (mut actions, mut queued) = (Vec::new(), BTreeSet::new());
     let successors = |row: &Vec<u32>| {

@@ -15,9 +15,9 @@ use std::sync::Arc;
 use klog::disk::MemDisk;
 use klog_model::bfs::Bfs;
 use klog_model::record::{Purpose, record};
-use klog_model::row::{Row as _, Whole};
+use klog_model::state::{State, StateExt as _};
 use klog_model::system::{Outcome, System};
-use klog_trace::trace::Discarded;
+use klog_trace::trace::DiscardedMessage;
 use klog_trace::{Action, Expect, Trace};
 
 use crate::adapter::{AdapterError, Cluster, FingerprintScope, Memo, StepOutput};
@@ -92,7 +92,7 @@ pub(crate) trait SystemUnderTest: Clone + Send + Sync {
     fn step(
         &mut self,
         system: &System,
-        before: &Whole<'_>,
+        before: &State<'_>,
         action: Action,
         outcome: &Outcome<'_>,
         tally: &mut Self::Tally,
@@ -159,7 +159,7 @@ pub(crate) fn walk_with<S: SystemUnderTest>(
     let mut cores = BTreeSet::from([(start.0, sut.fingerprint(FingerprintScope::Core))]);
     let (mut bfs, mut summary) = (Bfs::default(), WalkSummary::default());
     let start = (start, ProductState { row, sut, is_first: true });
-    let expand = |found: &_, share| expand(&system.beside(), found, share);
+    let expand = |found: &_, share| expand(&system.for_thread(), found, share);
     let differs = bfs.explore_on_threads(start, threads, expand, |expansion, at| {
         summary.steps += expansion.steps;
         summary.edges += if expansion.is_first { expansion.steps } else { 0 };
@@ -239,7 +239,7 @@ impl SystemUnderTest for Cluster<MemDisk> {
     fn step(
         &mut self,
         system: &System,
-        before: &Whole<'_>,
+        before: &State<'_>,
         action: Action,
         outcome: &Outcome<'_>,
         (): &mut (),
@@ -255,7 +255,7 @@ impl SystemUnderTest for Cluster<MemDisk> {
 /// Takes the step on the cluster. Returns whether everything observable matches the model.
 pub(crate) fn agrees(
     system: &System,
-    before: &Whole<'_>,
+    before: &State<'_>,
     action: Action,
     outcome: &Outcome<'_>,
     cluster: &mut Cluster<MemDisk>,
@@ -278,9 +278,11 @@ pub(crate) fn agrees(
 }
 
 /// The stale messages that the step discarded, in the trace format.
-pub(crate) fn discarded(outcome: &Outcome<'_>) -> Vec<Discarded> {
+pub(crate) fn discarded(outcome: &Outcome<'_>) -> Vec<DiscardedMessage> {
     let removed = outcome.discarded.iter();
-    removed.map(|m| Discarded { connection: m.connection, envelope: m.envelope.clone() }).collect()
+    removed
+        .map(|m| DiscardedMessage { connection: m.connection, envelope: m.envelope.clone() })
+        .collect()
 }
 
 fn output_matches(outcome: &Outcome<'_>, output: &StepOutput) -> bool {

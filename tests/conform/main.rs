@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
-use klog_trace::usage::{one_line, say};
+use klog_trace::usage::{one_line, print_error};
 use mimalloc::MiMalloc;
 
 /// A replay allocates and frees many small vectors.
@@ -25,7 +25,7 @@ fn main() -> ExitCode {
         Err(error) if error.use_stderr() && error.kind() != NO_COMMAND => {
             let is_command = |word: &String| cli::Args::command().find_subcommand(word).is_some();
             let command = std::env::args().nth(1).filter(is_command);
-            say(&one_line("conform", command.as_deref(), &error.to_string()));
+            print_error(&one_line("conform", command.as_deref(), &error.to_string()));
             return ExitCode::from(cli::USAGE);
         }
         // Prints the help or the version.

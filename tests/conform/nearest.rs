@@ -6,7 +6,7 @@ use std::fmt;
 use klog::disk::MemDisk;
 use klog_model::fault::Fault;
 use klog_model::protocol::Protocol;
-use klog_model::row::{Row as _, Whole};
+use klog_model::state::{State, StateExt as _};
 use klog_model::system::{Outcome, System};
 use klog_trace::diff::diff;
 use klog_trace::{Action, Trace};
@@ -63,7 +63,7 @@ pub fn nearest(trace: &Trace, failing: usize) -> Option<NearestStep> {
 /// The action whose outcome has the smallest `distance`.
 pub(crate) fn among(
     system: &System,
-    row: &Whole<'_>,
+    row: &State<'_>,
     possible: Vec<Action>,
     distance: impl Fn(&Outcome<'_>) -> Option<usize>,
 ) -> Option<NearestStep> {

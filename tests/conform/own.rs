@@ -18,7 +18,7 @@ use klog_model::system::System;
 use klog_model::text::thousands;
 use klog_trace::action::Node;
 use klog_trace::trace::Bounds;
-use klog_trace::{Acks, BrokerView, ClientAnswer, Envelope, Image, Life, Message, Role};
+use klog_trace::{Acks, BrokerView, ClientResponse, Envelope, Image, Message, ProcessState, Role};
 use serde::Serialize;
 
 pub use crate::deprecated::own::*;
@@ -116,7 +116,7 @@ pub struct NotSupported;
 pub struct Output {
     from: Node,
     sent: Vec<Envelope>,
-    answers: Vec<ClientAnswer>,
+    answers: Vec<ClientResponse>,
 }
 
 impl Output {
@@ -130,7 +130,7 @@ impl Output {
     }
 
     /// Responds to a producer.
-    pub fn answer(&mut self, answer: ClientAnswer) {
+    pub fn answer(&mut self, answer: ClientResponse) {
         self.answers.push(answer);
     }
 }
@@ -148,7 +148,7 @@ pub struct ConsumerOffsets {
 /// for the fields that your broker does not maintain.
 pub fn new_view(me: Node) -> BrokerView {
     BrokerView {
-        life: Life::Up,
+        life: ProcessState::Up,
         broker_epoch: me,
         role: Role::None,
         partition_epoch: 0,

@@ -9,9 +9,10 @@ mod report;
 use klog_trace::action::Node as Id;
 use klog_trace::diff::{Difference, diff};
 use klog_trace::property::{PROPERTIES, Property, Reason};
-use klog_trace::trace::{Committed, Divergence};
+use klog_trace::trace::{CommittedRecord, Divergence};
 use klog_trace::{
-    Action, BrokerView, ControllerView, Envelope, Expect, Ghost, Step, Told, Trace, TraceError,
+    Action, BrokerView, ClusterView, ControllerView, Envelope, Expect, Ghost, Step, Trace,
+    TraceError,
 };
 use serde::Serialize;
 
@@ -132,7 +133,7 @@ struct Run<'t, D: Storage> {
     /// The current state of each broker according to the trace.
     expected: Vec<&'t BrokerView>,
     expected_controller: &'t ControllerView,
-    observed: Told,
+    observed: ClusterView,
     steps: usize,
     stale_rechecks: usize,
 }
@@ -150,7 +151,7 @@ impl<'t, D: Storage> Run<'t, D> {
             cluster,
             expected: trace.start.brokers.values().collect(),
             expected_controller: &trace.start.controller,
-            observed: Told {
+            observed: ClusterView {
                 brokers,
                 controller,
                 policy: bounds.policy(),
@@ -244,10 +245,15 @@ impl<'t, D: Storage> Run<'t, D> {
     }
 
     /// Advances the ghost from the observed state. Returns the records committed in this step.
-    fn advance_ghost(&mut self, step: &Step, output: &StepOutput, before: &Told) -> Vec<Committed> {
+    fn advance_ghost(
+        &mut self,
+        step: &Step,
+        output: &StepOutput,
+        before: &ClusterView,
+    ) -> Vec<CommittedRecord> {
         let world = &mut self.observed;
         let known = world.ghost.committed.clone();
-        world.remember(step.action, before, &output.answers);
+        world.update_ghost(step.action, before, &output.answers);
         let committed = (0..).zip(&world.ghost.committed).filter_map(|(at, value)| {
             let is_new = known.get(usize::from(at)).copied().flatten().is_none();
             value.filter(|_| is_new).map(|value| (at, value))
@@ -258,14 +264,14 @@ impl<'t, D: Storage> Run<'t, D> {
     /// The properties that the observed state violates.
     fn violations(&self) -> impl Iterator<Item = (Property, Reason)> {
         let violation =
-            |&(property, ..): &(Property, _, _)| Some((property, property.judge(&self.observed)?));
+            |&(property, ..): &(Property, _, _)| Some((property, property.check(&self.observed)?));
         PROPERTIES.iter().filter_map(violation)
     }
 
     fn compare_committed(
         &self,
         step: &Step,
-        committed: &Vec<Committed>,
+        committed: &Vec<CommittedRecord>,
     ) -> Result<(), Box<Failure>> {
         let mut differences = Vec::new();
         compare_field("committed", 0, &step.committed, committed, &mut differences);

@@ -1,7 +1,7 @@
 //! Builds traces of the correct protocol from sequences of actions.
 
 use klog_model::record::{Purpose, record, step_of};
-use klog_model::row::Whole;
+use klog_model::state::State;
 use klog_model::system::{Outcome, System};
 use klog_trace::property::Property;
 use klog_trace::{Action, Trace};
@@ -29,7 +29,7 @@ impl<'a> TraceBuilder<'a> {
     pub fn build(
         &self,
         actions: impl IntoIterator<Item = Action>,
-        mut visit: impl FnMut(&Whole<'_>, Action, &Outcome<'_>),
+        mut visit: impl FnMut(&State<'_>, Action, &Outcome<'_>),
     ) -> Trace {
         let (mut trace, mut row) = (self.empty.clone(), self.system.initial());
         for action in actions {

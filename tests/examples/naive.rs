@@ -5,8 +5,8 @@
 
 use klog_conform::own::{Broker, Input, NotSupported, Output, check, new_view};
 use klog_trace::trace::Bounds;
-use klog_trace::view::{Role, Waiting};
-use klog_trace::{Acks, BrokerView, ClientAnswer, EpochStart, Image, Message, Record};
+use klog_trace::view::{DelayedProduce, Role};
+use klog_trace::{Acks, BrokerView, ClientResponse, EpochStart, Image, Message, Record};
 
 /// A broker that stores its state as a [`BrokerView`], which saves a conversion.
 #[derive(Clone, Hash)]
@@ -26,7 +26,7 @@ impl Broker for Naive {
             Input::Produce { value, acks: Acks::All } => {
                 let (epoch, offset) = (self.state.role.epoch().unwrap_or(0), self.leo());
                 self.state.log.push(Record { epoch, value });
-                self.state.waiting.push(Waiting { offset, value, epoch });
+                self.state.waiting.push(DelayedProduce { offset, value, epoch });
             }
             Input::AnswerProduces => self.complete(0, self.state.hw, output),
             Input::Message(from, m @ Message::Fetch { .. }) => output.send(from, self.on_fetch(m)),
@@ -89,9 +89,10 @@ impl Naive {
 
     /// Completes the delayed produces below this offset.
     fn complete(&mut self, error: i16, below: u8, output: &mut Output) {
-        for Waiting { offset, value, .. } in self.state.waiting.extract_if(.., |w| w.offset < below)
+        for DelayedProduce { offset, value, .. } in
+            self.state.waiting.extract_if(.., |w| w.offset < below)
         {
-            output.answer(ClientAnswer { value, error, offset: Some(offset) });
+            output.answer(ClientResponse { value, error, offset: Some(offset) });
         }
     }
 

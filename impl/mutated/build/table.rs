@@ -356,7 +356,7 @@ rows! {
         "::Resigned;" =>
         "$was
         if $on && let Some(ControllerEffect::AnswerAlterPartition { answer, .. }) = effects.last()
-            && matches!(answer, crate::replica::io::AlterPartitionResponse::Accepted { .. })
+            && matches!(answer, AlterPartitionResponse::Accepted { .. })
         {
             return Some(answer.clone());
         }";
@@ -364,7 +364,7 @@ rows! {
         "::Resigned;" =>
         "$was
         if $on && let Some(ControllerEffect::AnswerAlterPartition { answer, .. }) = effects.last()
-            && matches!(answer, crate::replica::io::AlterPartitionResponse::Refused(_))
+            && matches!(answer, AlterPartitionResponse::Refused(_))
         {
             return Some(answer.clone());
         }";

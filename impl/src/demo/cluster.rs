@@ -11,7 +11,7 @@ use crate::disk::FsDisk;
 use crate::log::LogConfig;
 use crate::log::batch::{self, NewRecord};
 use crate::node::{
-    ClientId, ControllerNode, ControllerOutput, Node, NodeConfig, Outgoing, Peer, Way,
+    ClientId, ControllerNode, ControllerOutput, Direction, Node, NodeConfig, Outgoing, Peer,
     take_clean_shutdown,
 };
 use crate::replica;
@@ -47,7 +47,7 @@ pub(super) enum Completion {
 }
 
 /// Frames in flight, oldest first.
-type Link = VecDeque<(Way, Vec<u8>)>;
+type Link = VecDeque<(Direction, Vec<u8>)>;
 
 pub(super) struct Cluster {
     root: PathBuf,
@@ -200,7 +200,7 @@ impl Cluster {
         let mut frame = Vec::new();
         wire::encode_request(&mut frame, CorrelationId(0), Some("demo"), &request);
         let before = self.responses.len();
-        self.receive(to, CLIENT, Way::Request, &frame)?;
+        self.receive(to, CLIENT, Direction::Request, &frame)?;
         Ok(self.responses.get(before).copied())
     }
 
@@ -210,12 +210,12 @@ impl Cluster {
         to: BrokerId,
         epoch: i32,
     ) -> Result<Option<wire::EpochEnd>, DemoError> {
-        let partitions = vec![wire::AskedEpoch {
+        let partitions = vec![wire::OffsetForLeaderPartition {
             partition: PARTITION,
             current_leader_epoch: None,
             leader_epoch: Some(crate::types::Epoch(epoch)),
         }];
-        let topics = vec![wire::AskedTopic { topic: TOPIC, partitions }];
+        let topics = vec![wire::OffsetForLeaderTopic { topic: TOPIC, partitions }];
         let request = wire::OffsetForLeaderEpochRequest { replica_id: None, topics };
         let mut frame = Vec::new();
         wire::encode_request(&mut frame, CorrelationId(0), Some("demo"), &request);
@@ -223,7 +223,7 @@ impl Cluster {
             return Ok(None);
         };
         let mut out = Vec::new();
-        node.receive(CLIENT, Way::Request, &frame, self.now_ms, &mut out)?;
+        node.receive(CLIENT, Direction::Request, &frame, self.now_ms, &mut out)?;
         let Some(Outgoing::Frame { bytes, .. }) = out.pop() else {
             return Ok(None);
         };
@@ -235,7 +235,7 @@ impl Cluster {
         &mut self,
         to: BrokerId,
         from: Peer,
-        way: Way,
+        way: Direction,
         frame: &[u8],
     ) -> Result<(), DemoError> {
         let mut result = Ok(());
@@ -254,20 +254,20 @@ impl Cluster {
     ) -> Result<FetchResult, DemoError> {
         let (server, client) = (Peer::Broker(leader), Peer::Broker(follower));
         let nothing = FetchResult { records: 0, hw: None };
-        let Some(request) = self.take(client, server, Way::Request) else {
+        let Some(request) = self.take(client, server, Direction::Request) else {
             return Ok(nothing);
         };
-        self.receive(leader, client, Way::Request, &request)?;
-        let Some(response) = self.take(server, client, Way::Response) else {
+        self.receive(leader, client, Direction::Request, &request)?;
+        let Some(response) = self.take(server, client, Direction::Response) else {
             return Ok(nothing);
         };
         if delivery == Delivery::Arrives {
-            self.receive(follower, server, Way::Response, &response)?;
+            self.receive(follower, server, Direction::Response, &response)?;
         }
         Ok(fetch_result(&response))
     }
 
-    fn take(&mut self, from: Peer, to: Peer, way: Way) -> Option<Vec<u8>> {
+    fn take(&mut self, from: Peer, to: Peer, way: Direction) -> Option<Vec<u8>> {
         let link = self.links.get_mut(&(from, to))?;
         let at = link.iter().position(|(sent, _)| *sent == way)?;
         link.remove(at).map(|(_, frame)| frame)
@@ -276,13 +276,14 @@ impl Cluster {
     /// Fires a broker's timers, and delivers any AlterPartition request and its response.
     pub fn tick(&mut self, id: BrokerId) -> Result<(), DemoError> {
         self.run(id, Node::tick)?;
-        while let Some(frame) = self.take(Peer::Broker(id), Peer::Controller, Way::Request) {
+        while let Some(frame) = self.take(Peer::Broker(id), Peer::Controller, Direction::Request) {
             let mut out = Vec::new();
             self.controller.receive(id, &frame, &mut out)?;
             self.execute(out)?;
-            while let Some(response) = self.take(Peer::Controller, Peer::Broker(id), Way::Response)
+            while let Some(response) =
+                self.take(Peer::Controller, Peer::Broker(id), Direction::Response)
             {
-                self.receive(id, Peer::Controller, Way::Response, &response)?;
+                self.receive(id, Peer::Controller, Direction::Response, &response)?;
             }
         }
         Ok(())

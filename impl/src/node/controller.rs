@@ -3,7 +3,7 @@
 use super::handlers::{alter_partition_error, read_request};
 use super::{NodeError, Outgoing, Peer};
 use crate::controller::{Controller, ControllerEffect, ControllerInput, MoveOutcome};
-use crate::replica::io::{AlterPartitionAnswer, AlterPartitionRequest, MetadataImage};
+use crate::replica::io::{AlterPartitionRequest, AlterPartitionResponse, MetadataImage};
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode, PartitionEpoch};
 use crate::wire::{self, LeaderRecoveryState, TopicId};
 
@@ -114,10 +114,10 @@ impl ControllerNode {
                     self.run(input, out).ok_or(ErrorCode::NotController)?
                 }
                 LeaderRecoveryState::Recovering => {
-                    AlterPartitionAnswer::Refused(ErrorCode::InvalidRequest)
+                    AlterPartitionResponse::Refused(ErrorCode::InvalidRequest)
                 }
             };
-            if result == AlterPartitionAnswer::Refused(ErrorCode::StaleBrokerEpoch) {
+            if result == AlterPartitionResponse::Refused(ErrorCode::StaleBrokerEpoch) {
                 return Err(ErrorCode::StaleBrokerEpoch);
             }
             add_to_topic(&mut topics, self.topic_id, partition_result(self.partition, result));
@@ -133,7 +133,7 @@ impl ControllerNode {
         &mut self,
         input: ControllerInput,
         out: &mut Vec<ControllerOutput>,
-    ) -> Option<AlterPartitionAnswer> {
+    ) -> Option<AlterPartitionResponse> {
         let before = match self.leadership {
             Leadership::Active => None,
             Leadership::Replaced => Some(self.controller.clone()),
@@ -196,7 +196,7 @@ impl ControllerNode {
                     local = Some((proposal, partition.leader_recovery_state));
                     continue;
                 };
-                let rejection = AlterPartitionAnswer::Refused(error);
+                let rejection = AlterPartitionResponse::Refused(error);
                 add_to_topic(
                     &mut rejected,
                     topic.topic_id,
@@ -208,7 +208,7 @@ impl ControllerNode {
     }
 }
 
-fn partition_result(partition: i32, result: AlterPartitionAnswer) -> wire::AlteredPartition {
+fn partition_result(partition: i32, result: AlterPartitionResponse) -> wire::AlteredPartition {
     let empty = |error| wire::AlteredPartition {
         partition,
         error,
@@ -219,7 +219,7 @@ fn partition_result(partition: i32, result: AlterPartitionAnswer) -> wire::Alter
         partition_epoch: PartitionEpoch(0),
     };
     match result {
-        AlterPartitionAnswer::Accepted { leader, leader_epoch, partition_epoch, isr } => {
+        AlterPartitionResponse::Accepted { leader, leader_epoch, partition_epoch, isr } => {
             wire::AlteredPartition {
                 leader_id: leader,
                 leader_epoch: Some(leader_epoch),
@@ -228,8 +228,8 @@ fn partition_result(partition: i32, result: AlterPartitionAnswer) -> wire::Alter
                 ..empty(ErrorCode::None)
             }
         }
-        AlterPartitionAnswer::Refused(error) => empty(error),
-        AlterPartitionAnswer::Lost => unreachable!("the controller always responds"),
+        AlterPartitionResponse::Refused(error) => empty(error),
+        AlterPartitionResponse::Lost => unreachable!("the controller always responds"),
     }
 }
 

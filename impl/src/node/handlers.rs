@@ -12,7 +12,7 @@ use super::error::MAX_PARTITIONS;
 use super::{Direction, Node, NodeError, Outgoing, Payload, Peer, records};
 use crate::disk::Disk;
 use crate::replica::io::{
-    AlterPartitionAnswer, AlterPartitionRequest, FetchAnswer, FetchRequest, Input, OffsetSpec,
+    AlterPartitionRequest, AlterPartitionResponse, FetchRequest, FetchResponse, Input, OffsetSpec,
     ReadRange, RequestId,
 };
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
@@ -361,7 +361,7 @@ impl<D: Disk> Node<D> {
             Err(corruption) => (Vec::new(), Some(corruption)),
         };
         let error = if corruption.is_some() { ErrorCode::CorruptMessage } else { partition.error };
-        let answer = FetchAnswer {
+        let answer = FetchResponse {
             error,
             hw: partition.high_watermark,
             log_start: partition.log_start_offset,
@@ -603,9 +603,9 @@ impl<D: Disk> Node<D> {
     fn alter_partition_result(
         &self,
         response: wire::AlterPartitionResponse,
-    ) -> Result<AlterPartitionAnswer, &'static str> {
+    ) -> Result<AlterPartitionResponse, &'static str> {
         if response.error != ErrorCode::None {
-            return Ok(AlterPartitionAnswer::Refused(response.error));
+            return Ok(AlterPartitionResponse::Refused(response.error));
         }
         let partition = response
             .topics
@@ -615,9 +615,9 @@ impl<D: Disk> Node<D> {
             .find(|partition| partition.partition == self.config.partition)
             .ok_or(MISSING_PARTITION)?;
         if partition.error != ErrorCode::None {
-            return Ok(AlterPartitionAnswer::Refused(partition.error));
+            return Ok(AlterPartitionResponse::Refused(partition.error));
         }
-        Ok(AlterPartitionAnswer::Accepted {
+        Ok(AlterPartitionResponse::Accepted {
             leader: partition.leader_id,
             leader_epoch: partition.leader_epoch.ok_or("lacks the leader epoch")?,
             partition_epoch: partition.partition_epoch,
@@ -636,7 +636,7 @@ impl<D: Disk> Node<D> {
                 Input::FetchLost { from, request }
             }
             Some(InFlightRequest::AlterPartition(proposal)) => {
-                let answer = AlterPartitionAnswer::Lost;
+                let answer = AlterPartitionResponse::Lost;
                 Input::AlterPartitionAnswer { now_ms, proposal, answer }
             }
         };

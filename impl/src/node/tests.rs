@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 
 use super::*;
-use crate::disk::{Fault, FaultOn, Faulty, MemDisk, Survives, Then};
+use crate::disk::{AfterFault, Fault, FaultOn, FaultyDisk, MemDisk, Survival};
 use crate::log::EpochStart;
 use crate::log::batch::{self, BatchError, NewRecord};
-use crate::log::shutdown_file::SHUTDOWN_FILE;
+use crate::log::checkpoint::SHUTDOWN_FILE;
 use crate::replica::Role;
 use crate::replica::io::{BrokerImage, BrokerState, PartitionImage};
 use crate::types::{BrokerEpoch, Epoch, ErrorCode, PartitionEpoch};
 use crate::wire::{self, CorrelationId, FetchRequest, ProduceRequest};
 
-type TestNode = Node<Faulty<MemDisk>>;
+type TestNode = Node<FaultyDisk<MemDisk>>;
 
 const NOW: i64 = 1_700_000_000_000;
 const TOPIC: TopicId = TopicId([7; 16]);
@@ -32,7 +32,7 @@ fn config(id: i32) -> NodeConfig {
 }
 
 fn node(id: i32) -> TestNode {
-    let (node, recovery) = Node::open(Faulty::default(), config(id)).unwrap();
+    let (node, recovery) = Node::open(FaultyDisk::default(), config(id)).unwrap();
     assert_eq!(recovery, Recovery::default());
     node
 }
@@ -359,7 +359,7 @@ fn a_failed_write_is_a_storage_error_for_this_and_all_later_requests() {
     for acks in [1, -1] {
         let (mut pair, fetch) = pair();
         produce(&mut pair[0], -1, "waits");
-        let fault = Fault { on: FaultOn::Write, after: 0, tear: 3, then: Then::StaysBroken };
+        let fault = Fault { on: FaultOn::Write, after: 0, tear: 3, then: AfterFault::StaysBroken };
         pair[0].disk_mut().arm(fault);
         let out = produce(&mut pair[0], acks, "lost");
         // The delayed produce and the one that failed.
@@ -437,7 +437,7 @@ fn b105_an_epoch_is_on_the_disk_before_its_first_record() {
     let reopened = |node: &TestNode, id, survives| {
         let mut disk = node.clone().into_disk().into_inner();
         disk.power_loss(|_| survives);
-        let (node, recovery) = Node::open(Faulty::new(disk), config(id)).unwrap();
+        let (node, recovery) = Node::open(FaultyDisk::new(disk), config(id)).unwrap();
         assert_eq!((recovery.cut, recovery.found_epochs), (None, vec![]), "broker {id}");
         // Recovery reports and drops an epoch that has no record.
         (node.log().leo(), recovery.stale_epochs == starts)
@@ -449,7 +449,7 @@ fn b105_an_epoch_is_on_the_disk_before_its_first_record() {
         node.flush(&mut Vec::new()).unwrap();
     }
     pair[0].metadata(image(1, 4, 1), NOW, &mut Vec::new());
-    assert_eq!(reopened(&pair[0], 1, Survives::FLUSHED), (Offset(1), true));
+    assert_eq!(reopened(&pair[0], 1, Survival::FLUSHED), (Offset(1), true));
 
     produce(&mut pair[0], 1, "of epoch 4");
     let mut out = Vec::new();
@@ -460,10 +460,10 @@ fn b105_an_epoch_is_on_the_disk_before_its_first_record() {
     let mut seen = BTreeSet::new();
     for after in 0.. {
         let mut node = pair[1].clone();
-        let (on, then) = (FaultOn::Change, Then::StaysBroken);
+        let (on, then) = (FaultOn::Change, AfterFault::StaysBroken);
         node.disk_mut().arm(Fault { on, after, tear: 0, then });
         receive(&mut node, Peer::Broker(BrokerId(1)), Direction::Response, &response);
-        for survives in [Survives::FLUSHED, Survives::ALL] {
+        for survives in [Survival::FLUSHED, Survival::ALL] {
             seen.insert(reopened(&node, 2, survives));
         }
         if node.failure().is_none() {
@@ -482,7 +482,7 @@ fn a_flush_reaches_the_core_and_a_failed_one_fails_the_replica() {
     assert_eq!(pair[0].flush(&mut out).unwrap(), Offset(1));
     assert_eq!((pair[0].replica().log().flushed, out.len()), (Offset(1), 0));
     produce(&mut pair[0], -1, "x");
-    let fault = Fault { on: FaultOn::Sync, after: 0, tear: 0, then: Then::Works };
+    let fault = Fault { on: FaultOn::Sync, after: 0, tear: 0, then: AfterFault::Works };
     pair[0].disk_mut().arm(fault);
     assert!(matches!(pair[0].flush(&mut out), Err(NodeError::Storage(_))));
     assert_eq!(produced_one(out), (ErrorCode::KafkaStorageError, None));
@@ -697,7 +697,7 @@ proptest! {
 // Clean shutdown, and what the next incarnation learns of it (D3).
 
 /// A leader with two records, one of them flushed and committed, on this disk.
-fn leader_with_records(disk: &mut Faulty<MemDisk>) -> Node<&mut Faulty<MemDisk>> {
+fn leader_with_records(disk: &mut FaultyDisk<MemDisk>) -> Node<&mut FaultyDisk<MemDisk>> {
     let (mut node, _) = Node::open(disk, config(1)).unwrap();
     let mut alone = image(1, 0, 0);
     alone.partition.min_isr = 1;
@@ -720,12 +720,12 @@ fn has_marker(disk: &MemDisk) -> bool {
 
 #[test]
 fn a_clean_shutdown_leaves_a_marker_that_is_taken_once() {
-    let mut disk = Faulty::default();
+    let mut disk = FaultyDisk::default();
     leader_with_records(&mut disk).shut_down().unwrap();
     let mut disk = disk.into_inner();
-    disk.power_loss(|_| Survives::FLUSHED);
+    disk.power_loss(|_| Survival::FLUSHED);
     assert_eq!(take_clean_shutdown(&mut disk).unwrap(), Some(BrokerEpoch(11)));
-    disk.power_loss(|_| Survives::FLUSHED);
+    disk.power_loss(|_| Survival::FLUSHED);
     assert_eq!(take_clean_shutdown(&mut disk).unwrap(), None, "it was taken");
     let (node, _) = Node::open(disk, config(1)).unwrap();
     assert_eq!((node.replica().leo(), node.replica().hw()), (Offset(2), Offset(2)));
@@ -734,7 +734,7 @@ fn a_clean_shutdown_leaves_a_marker_that_is_taken_once() {
 /// A record appended during the flush becomes durable only at shutdown.
 #[test]
 fn a_background_flush_covers_only_what_preceded_it() {
-    let mut disk = Faulty::default();
+    let mut disk = FaultyDisk::default();
     let mut node = leader_with_records(&mut disk);
     let file = node.begin_flush().unwrap();
     let frame = produce_frame(1, &[("orders", 0, &batch("later"))]);
@@ -748,7 +748,7 @@ fn a_background_flush_covers_only_what_preceded_it() {
     assert!(broken.failure().is_some() && broken.shut_down().is_err(), "as a failed write (D6)");
     node.shut_down().unwrap();
     let mut disk = disk.into_inner();
-    disk.power_loss(|_| Survives::FLUSHED);
+    disk.power_loss(|_| Survival::FLUSHED);
     assert_eq!(Node::open(disk, config(1)).unwrap().0.replica().leo(), Offset(3));
 }
 
@@ -756,10 +756,10 @@ fn a_background_flush_covers_only_what_preceded_it() {
 fn wherever_a_shutdown_fails_a_marker_implies_a_complete_log() {
     let (mut with, mut without) = (0, 0);
     for after in 0.. {
-        for survives in [Survives::FLUSHED, Survives::ALL, Survives::bytes(0)] {
-            let mut disk = Faulty::default();
+        for survives in [Survival::FLUSHED, Survival::ALL, Survival::bytes(0)] {
+            let mut disk = FaultyDisk::default();
             let mut node = leader_with_records(&mut disk);
-            let (on, then) = (FaultOn::Change, Then::StaysBroken);
+            let (on, then) = (FaultOn::Change, AfterFault::StaysBroken);
             node.disk_mut().arm(Fault { on, after, tear: 7, then });
             let done = node.shut_down().is_ok();
             let mut disk = disk.into_inner();
@@ -776,7 +776,7 @@ fn wherever_a_shutdown_fails_a_marker_implies_a_complete_log() {
                 assert_eq!(take_clean_shutdown(&mut disk).unwrap(), None);
                 Node::open(disk, config(1)).unwrap();
             }
-            if done && survives == Survives::bytes(0) {
+            if done && survives == Survival::bytes(0) {
                 assert!(with >= 3 && without > 10, "{with} with, {without} without");
                 return;
             }
@@ -786,9 +786,9 @@ fn wherever_a_shutdown_fails_a_marker_implies_a_complete_log() {
 
 #[test]
 fn a_shutdown_after_a_disk_failure_leaves_no_marker() {
-    let mut disk = Faulty::default();
+    let mut disk = FaultyDisk::default();
     let mut node = leader_with_records(&mut disk);
-    let fault = Fault { on: FaultOn::Write, after: 0, tear: 0, then: Then::Works };
+    let fault = Fault { on: FaultOn::Write, after: 0, tear: 0, then: AfterFault::Works };
     node.disk_mut().arm(fault);
     let frame = produce_frame(1, &[("orders", 0, &batch("lost"))]);
     node.receive(CLIENT, Direction::Request, &frame, NOW, &mut Vec::new()).unwrap();
@@ -799,7 +799,7 @@ fn a_shutdown_after_a_disk_failure_leaves_no_marker() {
 
 #[test]
 fn a_crash_leaves_no_marker_and_startup_removes_an_old_one() {
-    let mut disk = Faulty::default();
+    let mut disk = FaultyDisk::default();
     drop(leader_with_records(&mut disk));
     assert!(!has_marker(disk.inner()));
     let (node, _) = Node::open(&mut disk, config(1)).unwrap();
@@ -808,7 +808,7 @@ fn a_crash_leaves_no_marker_and_startup_removes_an_old_one() {
     // A marker that nobody took is removed, durably, before the log is read.
     drop(Node::open(&mut disk, config(1)).unwrap());
     let mut disk = disk.into_inner();
-    disk.power_loss(|_| Survives::FLUSHED);
+    disk.power_loss(|_| Survival::FLUSHED);
     assert!(!has_marker(&disk));
     // Also when the log cannot be read at all.
     let (node, _) = Node::open(&mut disk, config(1)).unwrap();

@@ -2,7 +2,7 @@
 
 use levelwise::fingerprint::{mix, of_words};
 use levelwise::system::{Actors, State, System};
-use levelwise::{Codec, Plain, Reduced, Space, Symmetric};
+use levelwise::{Codec, PackedSpace, ReducedSpace, Space, Symmetric};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -54,7 +54,7 @@ fn unpack_words(bytes: &[u8], row: &mut Vec<u32>) -> Result<(), UnpackError> {
 }
 
 /// A packed state is the same in every process.
-impl<M> Portable for Plain<M>
+impl<M> Portable for PackedSpace<M>
 where
     M: Codec + Send + Sync + 'static,
     M::Action: Clone,
@@ -76,7 +76,7 @@ where
 }
 
 /// So is the canonical representative of a symmetry class.
-impl<M> Portable for Reduced<M>
+impl<M> Portable for ReducedSpace<M>
 where
     M: Symmetric + Send + Sync + 'static,
     M::Action: Clone,
@@ -215,14 +215,14 @@ where
         let bytes = &mut bytes;
         row.clear();
         for actor in 0..actors {
-            row.push(read_id(actor, bytes, ids, |local| self.keep_local(actor, local))?);
+            row.push(read_id(actor, bytes, ids, |local| self.intern_local(actor, local))?);
         }
-        row.push(read_id(actors, bytes, ids, |world| self.keep_world(world))?);
+        row.push(read_id(actors, bytes, ids, |world| self.intern_world(world))?);
         for _ in 0..words {
             row.push(word(bytes)?);
         }
         while !bytes.is_empty() {
-            row.push(read_id(actors + 1, bytes, ids, |message| self.keep_message(message))?);
+            row.push(read_id(actors + 1, bytes, ids, |message| self.intern_message(message))?);
         }
         Ok(())
     }

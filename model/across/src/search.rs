@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use levelwise::{
-    Bound, Counts, Goal, Limits, Memo, Sink, Space, Unrepeatable, Until, Verdict, replay,
+    Bound, Counts, Goal, Limits, MemoStats, ReplayError, Sink, Space, Until, Verdict, replay,
 };
 use timely::communication::{Allocator, initialize_from};
 use timely::dataflow::channels::pact::Exchange;
@@ -172,7 +172,7 @@ fn build_dataflow<S: Portable>(worker: &mut Worker, shard: &Rc<RefCell<Shard<S>>
 pub struct Hit {
     /// The length of its path, in steps; no path to the goal is shorter.
     pub steps: usize,
-    /// The path, for [`levelwise::replay`]: which initial state, then which action of each state.
+    /// The path, for [`replay`]: which initial state, then which action of each state.
     /// `None` if a worker was lost before it was known.
     pub ordinals: Option<Vec<u16>>,
 }
@@ -211,7 +211,7 @@ pub struct Outcome {
     /// Peak memory used for states, summed over all workers.
     pub bytes: u64,
     /// Memo statistics, summed over all workers.
-    pub memo: Memo,
+    pub memo: MemoStats,
 }
 
 impl Outcome {
@@ -286,7 +286,7 @@ impl Outcome {
     }
 
     /// Replays the path of each hit, and checks that it ends in its goal.
-    pub fn verify<S: Space>(&self, space: &S) -> Result<(), Unrepeatable> {
+    pub fn verify<S: Space>(&self, space: &S) -> Result<(), ReplayError> {
         for (n, (_, hit)) in self.goals.iter().enumerate() {
             let Some(Hit { steps, ordinals: Some(ordinals) }) = hit else { continue };
             // A path is an initial state and one action per step. If an action hits the goal, it is
@@ -303,7 +303,7 @@ impl Outcome {
             let at_state = hits(ordinals.len(), None)?;
             let at_action = ordinals.len() > 1 && hits(ordinals.len() - 1, last)?;
             if !same_length || !(at_state || at_action) {
-                return Err(Unrepeatable { step: *steps });
+                return Err(ReplayError { step: *steps });
             }
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! The global state of the search: the sum of all level reports, and the decision to stop.
 
-use levelwise::{Bound, Counts, Memo, Sort, Space, Until, Verdict};
+use levelwise::{Bound, Counts, GoalKind, MemoStats, Space, Until, Verdict};
 
 use crate::message::{HitLocation, LevelReport, StopReason};
 use crate::search::SearchOptions;
@@ -26,7 +26,7 @@ pub struct Totals {
     pub hits: Vec<Option<FirstHit>>,
     /// Peak memory used for states, summed over all workers.
     pub bytes: u64,
-    pub memo: Memo,
+    pub memo: MemoStats,
     /// States discovered but not expanded.
     pub left: u64,
     /// States of the last level, whose successors have not been deduplicated yet.
@@ -46,7 +46,7 @@ impl Totals {
         let goals = space.goals();
         let mut counts = Counts::default();
         counts.reset(space.kinds().len(), space.guards().len(), goals.len());
-        let tallies = goals.iter().enumerate().filter(|(_, goal)| goal.sort == Sort::Tally);
+        let tallies = goals.iter().enumerate().filter(|(_, goal)| goal.sort == GoalKind::Tally);
         let tallies = tallies.fold(0, |all, (n, _)| all | 1 << n);
         let all = 1_u64.checked_shl(goals.len() as u32).map_or(u64::MAX, |bit| bit - 1);
         Self {
@@ -56,7 +56,7 @@ impl Totals {
             counts,
             hits: vec![None; goals.len()],
             bytes: 0,
-            memo: Memo::default(),
+            memo: MemoStats::default(),
             left: 0,
             last: 0,
             stop: None,
@@ -83,10 +83,10 @@ impl Totals {
         }
         self.bytes = self.bytes.max(reports.iter().map(|report| report.bytes).sum());
         self.left = reports.iter().map(|report| report.left).sum();
-        self.memo = Memo::default();
+        self.memo = MemoStats::default();
         for (worker, report) in reports.into_iter().enumerate() {
             let (asked, computed) = report.memo;
-            self.memo = self.memo.plus(Memo { asked, computed });
+            self.memo = self.memo.plus(MemoStats { asked, computed });
             self.counts.add(&report.counts.into());
             if let Some(stop) = report.stop
                 && self.stop.as_ref().is_none_or(|(_, known)| stop < *known)

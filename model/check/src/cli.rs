@@ -32,7 +32,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use clap::{CommandFactory, Parser};
-use klog_trace::usage::{one_line, say};
+use klog_trace::usage::{one_line, print_error};
 use levelwise::panic_message;
 
 use args::{Args, Command};
@@ -51,7 +51,7 @@ pub fn main() -> ExitCode {
         Err(error) if error.use_stderr() => {
             let is_command = |word: &String| Args::command().find_subcommand(word).is_some();
             let subcommand = std::env::args().nth(1).filter(is_command);
-            say(&one_line("check", subcommand.as_deref(), &error.to_string()));
+            print_error(&one_line("check", subcommand.as_deref(), &error.to_string()));
             return ExitCode::from(exit::USAGE);
         }
         // `--help` or `--version`.
@@ -64,7 +64,7 @@ pub fn main() -> ExitCode {
     match dispatch(args, &interrupted) {
         Ok((code, text)) => print(&text, code),
         Err(error) => {
-            say(&format!("check: {error}"));
+            print_error(&format!("check: {error}"));
             ExitCode::from(exit::USAGE)
         }
     }
@@ -106,7 +106,7 @@ fn report_panics_in_one_line() {
         let message = panic_message(panic.payload()).replace('\n', " ");
         let location =
             panic.location().map(|location| format!(" at {}:{}", location.file(), location.line()));
-        say(&format!("check: panicked{}: {message}", location.unwrap_or_default()));
+        print_error(&format!("check: panicked{}: {message}", location.unwrap_or_default()));
     }));
 }
 
@@ -116,7 +116,7 @@ fn print(text: &str, code: u8) -> ExitCode {
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         // A closed pipe (`check | head`) is not an error.
         Err(e) if e.kind() != std::io::ErrorKind::BrokenPipe => {
-            say(&format!("check: cannot write the result: {e}; free some space"));
+            print_error(&format!("check: cannot write the result: {e}; free some space"));
             ExitCode::from(exit::INTERNAL)
         }
         _ => ExitCode::from(code),

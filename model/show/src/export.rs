@@ -100,7 +100,7 @@ fn rust_test(trace: &Trace) -> String {
         "//! {}.
 
 use klog::disk::MemDisk;
-use klog_conform::replay::{{Doomed, replay}};
+use klog_conform::replay::{{StaleCheck, replay}};
 use klog_trace::Trace;
 
 const TRACE: &str = r{marks}\"{text}\"{marks};
@@ -108,7 +108,7 @@ const TRACE: &str = r{marks}\"{text}\"{marks};
 #[test]
 fn the_real_code_does_what_the_trace_expects() {{
     let trace = Trace::parse(TRACE).expect(\"a trace\");
-    let done = replay::<MemDisk>(&trace, Doomed::Once);
+    let done = replay::<MemDisk>(&trace, StaleCheck::Once);
     let done = done.unwrap_or_else(|why| panic!(\"{{}}\", why.report(\"TRACE\", \"memory\")));
     assert_eq!((done.steps, done.parted), ({steps}, {diverges_at}));
 }}

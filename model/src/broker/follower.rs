@@ -92,7 +92,7 @@ pub fn on_fetch_response(
     {
         truncate_fully(broker, start);
         taken = LastResponse::Changed;
-    } else if response.error == FENCED_LEADER_EPOCH && !(rules.asks_when_fenced)() {
+    } else if response.error == FENCED_LEADER_EPOCH && !(rules.fetches_when_fenced)() {
         return;
     }
     send_request(actor, broker, taken, out);

@@ -2,7 +2,7 @@
 
 use klog_trace::action::Node;
 use klog_trace::message::Member;
-use klog_trace::view::{Outcome, Progress, Proposal, Role};
+use klog_trace::view::{FollowerState, Outcome, Proposal, Role};
 use klog_trace::{BrokerView, Message};
 
 use super::leo;
@@ -16,7 +16,7 @@ pub fn maybe_expand(
     actor: &NodeActor,
     me: Node,
     broker: &mut BrokerView,
-    follower: Progress,
+    follower: FollowerState,
     out: &mut Outbox,
 ) {
     let hw = broker.hw;
@@ -39,8 +39,8 @@ pub fn laggards(actor: &NodeActor, broker: &BrokerView) -> Vec<Node> {
     let Role::Leader { isr, followers, .. } = &broker.role else {
         return Vec::new();
     };
-    let caught_up = |f: &Progress| (actor.rules.caught_up)(f.leo, leo(broker), f.heard);
-    let lags = |f: &&Progress| isr.contains(&f.broker) && !caught_up(f);
+    let caught_up = |f: &FollowerState| (actor.rules.caught_up)(f.leo, leo(broker), f.heard);
+    let lags = |f: &&FollowerState| isr.contains(&f.broker) && !caught_up(f);
     followers.iter().filter(lags).map(|f| f.broker).collect()
 }
 

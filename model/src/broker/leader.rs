@@ -2,8 +2,8 @@
 
 use klog_trace::action::{Acks, Node};
 use klog_trace::trace::Clock;
-use klog_trace::view::{Heard, Progress, Role, Waiting};
-use klog_trace::{BrokerView, ClientAnswer, Image, Message, Record};
+use klog_trace::view::{DelayedProduce, FetchRecency, FollowerState, Role};
+use klog_trace::{BrokerView, ClientResponse, Image, Message, Record};
 
 use super::isr::{maybe_advance_hw, maybe_expand};
 use super::{append, delete, leo};
@@ -32,25 +32,25 @@ pub struct Fetch {
 
 /// Whether a re-elected leader keeps its leader state.
 pub(super) fn continues(actor: &NodeActor, broker: &BrokerView) -> bool {
-    broker.leads().is_some() && !(actor.rules.leads_anew)()
+    broker.leads().is_some() && !(actor.rules.resets_on_re_election)()
 }
 
 /// L3 to L5: a newer epoch starts at the log end and gets its cache entry even with no record.
 pub fn become_leader(actor: &NodeActor, me: Node, broker: &mut BrokerView, image: &Image) {
     let (rules, start) = (&actor.rules, leo(broker));
-    let unknown = |broker| Progress { broker, leo: None, broker_epoch: None, heard: None };
+    let unknown = |broker| FollowerState { broker, leo: None, broker_epoch: None, heard: None };
     let known = |n: Node| match &broker.role {
         Role::Leader { followers, .. } => followers.iter().find(|f| f.broker == n).copied(),
         _ => None,
     };
     let kept =
-        |known: Progress| (rules.progress_at_start)(known, image.isr.contains(&known.broker));
+        |known: FollowerState| (rules.progress_at_start)(known, image.isr.contains(&known.broker));
     let others = (1..=image.brokers.len() as Node).filter(|b| *b != me);
     // An ISR member gets the full lag limit for its first fetch.
     let previous = |n| (continues(actor, broker) && image.isr.contains(&n)).then_some(start);
-    let heard = |n| Heard { caught_up: image.isr.contains(&n), previous: previous(n) };
+    let heard = |n| FetchRecency { caught_up: image.isr.contains(&n), previous: previous(n) };
     let heard = |n| (actor.clock == Clock::Exact).then(|| heard(n));
-    let begins = |n| Progress { heard: heard(n), ..known(n).map_or(unknown(n), kept) };
+    let begins = |n| FollowerState { heard: heard(n), ..known(n).map_or(unknown(n), kept) };
     let followers = others.map(begins).collect();
     let epochs = std::mem::take(&mut broker.epochs);
     broker.epochs = (rules.begin_epoch)(epochs, image.leader_epoch, start);
@@ -84,7 +84,7 @@ pub fn apply_broker_states(broker: &mut BrokerView, image: &Image) -> bool {
 
 /// V1: fails the delayed produces, because their leader epoch has ended.
 pub fn resign(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
-    let ends = |w: &Waiting| (actor.rules.ends_with_reign)(*w);
+    let ends = |w: &DelayedProduce| (actor.rules.ends_with_reign)(*w);
     respond_to_delayed(actor, broker, ends, NOT_LEADER_OR_FOLLOWER, out);
 }
 
@@ -99,7 +99,7 @@ pub fn produce(
 ) {
     let offset = leo(broker);
     let client = id(actor.brokers + 1);
-    let response = |error, offset| Event::Answer(ClientAnswer { value, error, offset });
+    let response = |error, offset| Event::Answer(ClientResponse { value, error, offset });
     let min_isr = broker.known_min_isr(actor.brokers);
     let (Role::Leader { epoch, isr, .. }, Some(min_isr)) = (&broker.role, min_isr) else {
         out.send(client, response(NOT_LEADER_OR_FOLLOWER, None));
@@ -119,7 +119,7 @@ pub fn produce(
         (Admission::AppendAndRefuse(error), _) => out.send(client, response(error, Some(offset))),
         (_, Acks::None) => {}
         (_, acks) if (actor.rules.waits)(acks) => {
-            broker.waiting.push(Waiting { offset, value, epoch });
+            broker.waiting.push(DelayedProduce { offset, value, epoch });
         }
         _ => out.send(client, response(0, Some(offset))),
     }
@@ -137,14 +137,14 @@ pub fn complete_delayed_produces(actor: &NodeActor, broker: &mut BrokerView, out
         _ => 0,
     };
     let (leads, hw) = (broker.leads(), broker.hw);
-    let ready = |w: &Waiting| (actor.rules.decides)(*w, leads, hw);
+    let ready = |w: &DelayedProduce| (actor.rules.decides)(*w, leads, hw);
     respond_to_delayed(actor, broker, ready, error, out);
 }
 
 /// V4: expires the delayed produces that are not ready.
 pub fn time_out(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
     let (leads, hw) = (broker.leads(), broker.hw);
-    let not_ready = |w: &Waiting| !(actor.rules.decides)(*w, leads, hw);
+    let not_ready = |w: &DelayedProduce| !(actor.rules.decides)(*w, leads, hw);
     respond_to_delayed(actor, broker, not_ready, REQUEST_TIMED_OUT, out);
 }
 
@@ -152,15 +152,15 @@ pub fn time_out(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
 fn respond_to_delayed(
     actor: &NodeActor,
     broker: &mut BrokerView,
-    selected: impl Fn(&Waiting) -> bool,
+    selected: impl Fn(&DelayedProduce) -> bool,
     error: i16,
     out: &mut Outbox,
 ) {
     broker.waiting.retain(|waiting| {
         let done = selected(waiting);
         if done {
-            let Waiting { value, offset, .. } = *waiting;
-            let response = ClientAnswer { value, error, offset: Some(offset) };
+            let DelayedProduce { value, offset, .. } = *waiting;
+            let response = ClientResponse { value, error, offset: Some(offset) };
             out.send(id(actor.brokers + 1), Event::Answer(response));
         }
         !done
@@ -190,7 +190,7 @@ pub fn fetch(
     } else if matches!(checked, FetchCheck::OutOfRange | FetchCheck::Refused(_)) {
         on_failed_fetch(actor, broker, src);
     }
-    let hw = if (actor.rules.answers_new_hw)() { broker.hw } else { old_hw };
+    let hw = if (actor.rules.responds_with_new_hw)() { broker.hw } else { old_hw };
     let good = checked == FetchCheck::Good;
     let (error, diverging) = match checked {
         FetchCheck::Good => (0, None),
@@ -245,7 +245,8 @@ fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) 
         return FetchCheck::OutOfRange;
     }
     let known = known[usize::from(src) - 1];
-    if (rules.from_older_life)(fetch.broker_epoch, known.epoch) && (rules.checks_life)(known.state)
+    if (rules.from_older_life)(fetch.broker_epoch, known.epoch)
+        && (rules.checks_broker_epoch)(known.state)
     {
         return FetchCheck::Refused(NOT_LEADER_OR_FOLLOWER);
     }
@@ -284,7 +285,7 @@ fn update_progress(
     }
     let same_incarnation = before.broker_epoch == follower.broker_epoch;
     let leo = (actor.rules.joins_at)(before.leo, follower.leo, same_incarnation);
-    let candidate = Progress { leo, ..*follower };
+    let candidate = FollowerState { leo, ..*follower };
     if (actor.rules.has_forgotten)(fetch.log_start, broker.log_start) {
         maybe_expand(actor, me, broker, candidate, out);
     }

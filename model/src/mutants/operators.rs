@@ -4,7 +4,9 @@ use std::any::Any;
 use std::sync::LazyLock;
 
 use klog_trace::action::{Acks, Node};
-use klog_trace::view::{BrokerState, Heard, Outcome, Progress, Proposal, Session, Waiting};
+use klog_trace::view::{
+    BrokerState, DelayedProduce, FetchRecency, FollowerState, Outcome, Proposal, Session,
+};
 use klog_trace::{EpochStart, Record};
 
 use crate::rules::leader::epoch_end;
@@ -398,18 +400,18 @@ trait Variants: Sized + 'static {
 
 fields! { EpochStart { epoch: u8, offset: u8, } }
 fields! { BrokerState { epoch: u8, state: Session, } }
-fields! { Waiting { offset: u8, value: u8, epoch: u8, } }
-fields! { Heard { caught_up: bool, previous: Option<u8>, } }
+fields! { DelayedProduce { offset: u8, value: u8, epoch: u8, } }
+fields! { FetchRecency { caught_up: bool, previous: Option<u8>, } }
 fields! {
-    Progress { broker: Node, leo: Option<u8>, broker_epoch: Option<u8>, heard: Option<Heard>, }
+    FollowerState { broker: Node, leo: Option<u8>, broker_epoch: Option<u8>, heard: Option<FetchRecency>, }
     fn owned(&self) -> Option<Box<dyn Any>> {
         Some(Box::new(*self))
     }
 }
-fields! { Join { follower: Progress, known: BrokerState, hw: u8, epoch_start: u8, } }
+fields! { Join { follower: FollowerState, known: BrokerState, hw: u8, epoch_start: u8, } }
 fields! {
     HwFacts<'a> {
-        follower: Progress, maximal: &'a [Node], known: Option<BrokerState>, caught_up: bool,
+        follower: FollowerState, maximal: &'a [Node], known: Option<BrokerState>, caught_up: bool,
     }
 }
 fields! {

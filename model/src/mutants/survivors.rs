@@ -30,7 +30,7 @@ pub const SURVIVORS: &[Row] = &[
          causes no truncation",
     ),
     (
-        &["answers_new_hw/result/not", "answers_new_hw/result/false"],
+        &["responds_with_new_hw/result/not", "responds_with_new_hw/result/false"],
         Safe,
         "as in Kafka: the follower gets the high watermark with the next response",
     ),
@@ -40,7 +40,7 @@ pub const SURVIVORS: &[Row] = &[
         "as in Kafka: an image that does not change the partition has nothing to apply",
     ),
     (
-        &["asks_when_fenced/result/not", "asks_when_fenced/result/false"],
+        &["fetches_when_fenced/result/not", "fetches_when_fenced/result/false"],
         Safe,
         "as in Kafka: the metadata of the newer epoch restarts the fetcher",
     ),

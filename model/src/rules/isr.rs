@@ -2,7 +2,7 @@
 
 use klog_trace::action::Node;
 use klog_trace::message::Member;
-use klog_trace::view::{BrokerState, Heard, Progress, Proposal, Session};
+use klog_trace::view::{BrokerState, FetchRecency, FollowerState, Proposal, Session};
 
 use super::INELIGIBLE_REPLICA;
 
@@ -12,7 +12,7 @@ pub use crate::deprecated::rules_isr::*;
 #[derive(Clone, Copy, Debug)]
 pub struct Join {
     /// The follower that fetched.
-    pub follower: Progress,
+    pub follower: FollowerState,
     /// Its registration in the leader's metadata.
     pub known: BrokerState,
     /// The leader's high watermark.
@@ -25,7 +25,7 @@ pub struct Join {
 #[derive(Clone, Copy, Debug)]
 pub struct HwFacts<'a> {
     /// The follower's progress, as the leader tracks it.
-    pub follower: Progress,
+    pub follower: FollowerState,
     /// The committed ISR plus the members of the pending proposal.
     pub maximal: &'a [Node],
     /// The follower's registration in the leader's metadata; none before the first update.
@@ -101,12 +101,12 @@ pub fn reached_log_start(follower_start: u8, leader_start: u8) -> bool {
 }
 
 /// Active (KIP-841), and it fetched with its registered broker epoch (KIP-903).
-fn eligible(follower: Progress, known: BrokerState) -> bool {
+fn eligible(follower: FollowerState, known: BrokerState) -> bool {
     known.state == Session::Active && follower.broker_epoch == Some(known.epoch)
 }
 
 /// C1 (KAFKA-7152): at the log end, or caught up recently.
-pub fn caught_up(leo: Option<u8>, leader: u8, heard: Option<Heard>) -> bool {
+pub fn caught_up(leo: Option<u8>, leader: u8, heard: Option<FetchRecency>) -> bool {
     leo == Some(leader) || heard.is_some_and(|heard| heard.caught_up)
 }
 

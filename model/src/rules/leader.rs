@@ -2,7 +2,7 @@
 
 use klog_trace::EpochStart;
 use klog_trace::action::Acks;
-use klog_trace::view::{Progress, Session, Waiting};
+use klog_trace::view::{DelayedProduce, FollowerState, Session};
 
 use super::{
     FENCED_LEADER_EPOCH, NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND,
@@ -62,7 +62,7 @@ pub fn waits(acks: Acks) -> bool {
 
 /// V1, V2 (KAFKA-20634): once the record is below the high watermark, and only in the leader epoch
 /// that appended it.
-pub fn can_complete(waiting: Waiting, leads: Option<u8>, hw: u8) -> bool {
+pub fn can_complete(waiting: DelayedProduce, leads: Option<u8>, hw: u8) -> bool {
     leads == Some(waiting.epoch) && waiting.offset < hw
 }
 
@@ -72,7 +72,7 @@ pub fn completion_error(maximal: usize, min_isr: u8) -> i16 {
 }
 
 /// V1 (KAFKA-20634): a delayed produce does not outlive its leader epoch.
-pub fn fails_with_leader_epoch(_: Waiting) -> bool {
+pub fn fails_with_leader_epoch(_: DelayedProduce) -> bool {
     true
 }
 
@@ -171,8 +171,8 @@ pub fn begin_epoch(mut cache: Vec<EpochStart>, epoch: u8, leo: u8) -> Vec<EpochS
 
 /// L3, X1 (departs from Kafka): progress is always reset, because a follower may have truncated
 /// what it acknowledged in an older epoch.
-pub fn progress_at_start(before: Progress, _is_member: bool) -> Progress {
-    Progress { leo: None, broker_epoch: None, ..before }
+pub fn progress_at_start(before: FollowerState, _is_member: bool) -> FollowerState {
+    FollowerState { leo: None, broker_epoch: None, ..before }
 }
 
 /// L3, V1: another broker may have led in between.

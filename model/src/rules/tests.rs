@@ -186,7 +186,7 @@ fn a_follower_joins_only_if_complete_active_and_in_its_current_broker_epoch() {
     for (leo, broker_epoch) in optional().into_iter().flat_map(|a| optional().map(|b| (a, b))) {
         for state in states {
             for (hw, epoch_start) in (0..3).flat_map(|a| (0..3).map(move |b| (a, b))) {
-                let follower = Progress { broker: 2, leo, broker_epoch, heard: None };
+                let follower = FollowerState { broker: 2, leo, broker_epoch, heard: None };
                 let known = BrokerState { epoch: 1, state };
                 let joined = joins(Join { follower, known, hw, epoch_start });
                 let complete = leo.is_some_and(|l| l >= hw && l >= epoch_start);
@@ -208,7 +208,7 @@ fn the_small_rules_at_every_small_value() {
         assert!((0..4).all(|maximal| hw_may_move(usize::from(a), maximal, b) == (a >= b)));
         assert_eq!((raised(a, b), hw_at_start(a, b), readable(a, b)), (a.max(b), a, a));
         assert_eq!((settles(a, b), is_stale_broker_epoch(a, b)), (a > b, a < b));
-        let waiting = Waiting { offset: a, value: 1, epoch: 2 };
+        let waiting = DelayedProduce { offset: a, value: 1, epoch: 2 };
         assert_eq!(can_complete(waiting, Some(2), b), a < b);
         assert!(!can_complete(waiting, Some(1), b) && !can_complete(waiting, None, b));
         assert_eq!(is_clean(Some(a), b), a == b);
@@ -216,7 +216,7 @@ fn the_small_rules_at_every_small_value() {
         assert_eq!((truncation_on_following(a, b), hw_at_restart(a, b)), (a, a.min(b)));
         assert_eq!(shows_caught_up(a, b, None), a >= b);
         assert!((0..4).all(|then| shows_caught_up(a, b, Some(then)) == (a >= b || a >= then)));
-        let heard = |caught_up| Some(Heard { caught_up, previous: None });
+        let heard = |caught_up| Some(FetchRecency { caught_up, previous: None });
         assert_eq!(caught_up(Some(a), b, None), a == b);
         assert_eq!(caught_up(Some(a), b, heard(false)), a == b);
         assert!(caught_up(Some(a), b, heard(true)) && caught_up(None, b, heard(true)));

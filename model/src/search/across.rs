@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use klog_trace::Action;
-use levelwise::{Memo, Until, replay};
-use levelwise_timely::{Outcome, Portable, Team, Wanted};
+use levelwise::{MemoStats, Until, replay};
+use levelwise_timely::{Cluster, Outcome, Portable, SearchOptions};
 
 use super::{Checks, Goal, Limits, ModelPanic, SearchResult, Statistics};
 use crate::system::{Partition, System};
@@ -14,18 +14,18 @@ pub use crate::deprecated::search_across::*;
 
 /// The connected processes of one distributed search; none by default.
 #[derive(Clone, Default)]
-pub struct Peers(Arc<Mutex<Option<Team>>>);
+pub struct Peers(Arc<Mutex<Option<Cluster>>>);
 
 impl Peers {
     /// Uses an already connected team.
-    pub fn with(team: Team) -> Self {
+    pub fn with(team: Cluster) -> Self {
         Self(Arc::new(Mutex::new(Some(team))))
     }
 
     /// The first call takes the team. Later calls, or calls without one, get local workers only.
-    fn team(&self, workers: usize) -> Team {
+    fn team(&self, workers: usize) -> Cluster {
         let met = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
-        met.unwrap_or_else(|| Team::alone(workers))
+        met.unwrap_or_else(|| Cluster::local(workers))
     }
 }
 
@@ -41,7 +41,7 @@ where
     S: Portable,
 {
     let limits_of_search = limits.options(goals, until).limits;
-    let wanted = Wanted { goals, until, limits: limits_of_search };
+    let wanted = SearchOptions { goals, until, limits: limits_of_search };
     let outcome = levelwise_timely::search(space, limits.met.team(limits.threads), &wanted);
     outcome.verify(&**space).expect("the model is deterministic");
     outcome
@@ -63,7 +63,7 @@ impl Statistics {
             panic,
             actions: outcome.counts.kinds.clone(),
             refused: outcome.counts.refused.clone(),
-            memo: (outcome.memo != Memo::default()).then_some(outcome.memo),
+            memo: (outcome.memo != MemoStats::default()).then_some(outcome.memo),
             bytes: Some(outcome.bytes),
             spilled: 0,
             resumed: 0,
@@ -109,7 +109,7 @@ mod tests {
     use std::time::Duration;
 
     use klog_trace::trace::Bounds;
-    use levelwise_timely::{Hosts, Meeting, Team};
+    use levelwise_timely::{Cluster, ClusterConfig, Hosts};
 
     use super::Peers;
     use crate::protocol::Protocol;
@@ -140,8 +140,9 @@ mod tests {
         let process = |process| {
             let (wait, patience) = (Duration::from_secs(20), Duration::from_secs(10));
             let question = "the same";
-            let meeting = Meeting { hosts: &hosts, process, workers: 1, question, wait, patience };
-            let met = Peers::with(Team::meet(&meeting).expect("the processes connect"));
+            let meeting =
+                ClusterConfig { hosts: &hosts, process, workers: 1, question, wait, patience };
+            let met = Peers::with(Cluster::connect(&meeting).expect("the processes connect"));
             let system = Arc::new(System::new(protocol.clone(), bounds.clone()));
             search(&system, goal, &Limits { met, engine: Engine::Timely, ..Limits::default() })
         };

@@ -145,7 +145,7 @@ impl Search {
         let known = self.counters.violated.load(Relaxed);
         for (property, _, _) in PROPERTIES {
             let bit = 1 << property as u64;
-            if known & bit == 0 && property.judge(&view).is_some() {
+            if known & bit == 0 && property.check(&view).is_some() {
                 self.counters.violated.fetch_or(bit, Relaxed);
             }
         }
@@ -226,7 +226,7 @@ impl Model for Search {
                     let Some(Goal::Violate(property)) = search.goal else {
                         return true;
                     };
-                    property.judge(&search.system.view(&row)).is_none()
+                    property.check(&search.system.view(&row)).is_none()
                 })
             }
             Some(Goal::Witness(witness)) => {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use levelwise::Unusable;
+use levelwise::ResumeError;
 
 use crate::report::Subject;
 
@@ -34,12 +34,12 @@ impl Identity {
     }
 
     /// Narrows an identity mismatch to the first parameter that differs. Other errors pass through.
-    pub fn explain(&self, error: Unusable) -> Unusable {
+    pub fn explain(&self, error: ResumeError) -> ResumeError {
         match error {
-            Unusable::Foreign { file, what, expected, got } if what == LINE => {
+            ResumeError::Foreign { file, what, expected, got } if what == LINE => {
                 let (what, expected, got) =
                     self.first_difference(&got).unwrap_or((what, expected, got));
-                Unusable::Foreign { file, what, expected, got }
+                ResumeError::Foreign { file, what, expected, got }
             }
             other => other,
         }
@@ -84,14 +84,14 @@ mod tests {
     }
 
     fn differing(there: &str) -> (String, String, String) {
-        let foreign = Unusable::Foreign {
+        let foreign = ResumeError::Foreign {
             file: "kept/manifest".into(),
             what: LINE.to_owned(),
             expected: format!("{LINE} {}", identity()),
             got: there.to_owned(),
         };
         match identity().explain(foreign) {
-            Unusable::Foreign { what, expected, got, .. } => (what, expected, got),
+            ResumeError::Foreign { what, expected, got, .. } => (what, expected, got),
             other => panic!("{other:?}"),
         }
     }
@@ -125,7 +125,7 @@ mod tests {
         let whole = format!("{LINE} {}", identity());
         let differs = differing("seed 7");
         assert_eq!(differs, (LINE.to_owned(), whole, "seed 7".to_owned()));
-        let other = Unusable::Unnamed;
+        let other = ResumeError::Unnamed;
         assert_eq!(identity().explain(other.clone()), other);
     }
 }

@@ -11,12 +11,11 @@ use klog_trace::{Acks, Action, Connection};
 use levelwise::Bound;
 
 use super::{Checks, Engine, Files, Goal, Limits, SearchResult, Statistics, search, search_with};
-use crate::exact;
 use crate::fault::Fault;
 use crate::protocol::{LADDER, Protocol};
-use crate::scenario;
 use crate::state::{Budgets, State, StateExt as _};
 use crate::system::{Partition, System};
+use crate::{exact, scenario};
 
 fn explore(protocol: &Protocol, bounds: &Bounds, limits: &Limits) -> SearchResult {
     search(&Arc::new(System::new(protocol.clone(), bounds.clone())), None, limits)
@@ -29,7 +28,7 @@ fn every_state(protocol: &Protocol, bounds: &Bounds) -> SearchResult {
 /// A state's content, independent of interned numbers.
 fn text(row: &State<'_>) -> String {
     let nodes: Vec<_> = (0..row.actors()).map(|n| row.local(n)).collect();
-    let flights: Vec<_> = row.flights().iter().map(|flight| flight.message()).collect();
+    let flights: Vec<_> = row.in_flight().iter().map(|flight| flight.message()).collect();
     format!("{nodes:?} {flights:?} {:?} {:?}", row.budgets(), row.ghost())
 }
 
@@ -49,7 +48,7 @@ impl Keys {
             key.push(self.part(n, row.local_number(n), || format!("{:?}", row.local(n))));
         }
         key.push(self.part(actors, row.world_number(), || format!("{:?}", row.ghost())));
-        for flight in row.flights() {
+        for flight in row.in_flight() {
             let text = || format!("{:?}", flight.message());
             key.push(self.part(actors + 1, flight.number(), text));
         }
@@ -90,7 +89,7 @@ fn naive(system: &System) -> (u64, u64, u64, u64, Vec<(&'static str, usize)>) {
         let row = &system.state(row);
         outside += u64::from(row.ghost().outside_claim());
         for (n, (property, _, _)) in PROPERTIES.iter().enumerate() {
-            if property.judge(&system.view(row)).is_some() {
+            if property.check(&system.view(row)).is_some() {
                 lengths[n].get_or_insert(depth - 1);
             }
         }
@@ -282,13 +281,13 @@ fn a_counterexample_replays_to_a_state_that_violates_and_no_earlier_one_does() {
     let path = found.path(goal).expect("it loses a record");
     let mut row = system.initial();
     for (i, action) in path.iter().enumerate() {
-        assert!(property.judge(&system.view(&row)).is_none(), "violated before step {}", i + 1);
+        assert!(property.check(&system.view(&row)).is_none(), "violated before step {}", i + 1);
         let mut enabled = Vec::new();
         system.enabled(&row, &mut enabled);
         assert!(enabled.contains(action), "step {} is not enabled", i + 1);
         row = system.step(&row, *action).row;
     }
-    assert!(property.judge(&system.view(&row)).is_some());
+    assert!(property.check(&system.view(&row)).is_some());
 }
 
 #[test]

@@ -4,11 +4,11 @@ use std::borrow::Cow;
 
 use klog_trace::action::Node;
 use klog_trace::progress::PROGRESS;
-use klog_trace::property::{PROPERTIES, Seen, WITNESSES};
+use klog_trace::property::{PROPERTIES, Transition, WITNESSES};
 use klog_trace::trace::Bounds;
-use klog_trace::{Action, ClientAnswer, Envelope, Ghost, Message};
+use klog_trace::{Action, ClientResponse, Envelope, Ghost, Message};
 use levelwise::Goal;
-use levelwise::system::{Effect, React, Start, Step, Stimulus, System, Taken};
+use levelwise::system::{Effect, LocalUpdate, Start, Step, StepOutcome, Stimulus, System};
 use smallvec::SmallVec;
 use stateright::actor::{Actor, Command, Out};
 
@@ -42,7 +42,7 @@ pub struct StepOutput {
     /// Messages newly sent, in order.
     pub sent: SmallVec<[u32; 4]>,
     /// Produce responses to clients.
-    pub answers: Vec<ClientAnswer>,
+    pub answers: Vec<ClientResponse>,
     /// Stale messages that were dropped, since no node would act on them.
     pub discarded: SmallVec<[u32; 4]>,
     /// The follower whose no-op fetch response was delivered within this step.
@@ -172,7 +172,7 @@ impl Partition {
                 _ => {}
             }
         }
-        for ClientAnswer { error, .. } in &step.told.answers {
+        for ClientResponse { error, .. } in &step.told.answers {
             if *error != 0 {
                 count(Request::Produce, *error);
             }
@@ -223,9 +223,12 @@ impl System for Partition {
         local: &NodeState,
         stimulus: Stimulus<'_, Self>,
         effects: &mut Vec<Effect<QueueItem, LocalEvent>>,
-    ) -> React<NodeState> {
+    ) -> LocalUpdate<NodeState> {
         if let Stimulus::Event(&LocalEvent { event: Event::CountFrom { oldest }, .. }) = stimulus {
-            return React { local: Some(symmetry::canonical_local(local, oldest)), flag: false };
+            return LocalUpdate {
+                local: Some(symmetry::canonical_local(local, oldest)),
+                flag: false,
+            };
         }
         let (src, event) = match stimulus {
             Stimulus::Message(QueueItem::Message(InFlight { envelope: e, .. })) => {
@@ -243,20 +246,20 @@ impl System for Partition {
             Cow::Owned(state) => Some(state),
             Cow::Borrowed(_) => None,
         };
-        React { local, flag: false }
+        LocalUpdate { local, flag: false }
     }
 
     fn choices(&self, state: &State<'_>, each: &mut impl FnMut(Action)) {
         self.enabled(state, each);
     }
 
-    fn take(&self, step: &mut Step<'_, '_, Self>, action: Action) -> Taken {
+    fn take(&self, step: &mut Step<'_, '_, Self>, action: Action) -> StepOutcome {
         self.take_step(step, action);
         if self.up_to_symmetry {
             self.canonicalize(step);
         }
         // A stuttering step has no successor.
-        if *step.state == *step.before { Taken::Stays } else { Taken::Leads }
+        if *step.state == *step.before { StepOutcome::Stays } else { StepOutcome::Leads }
     }
 
     fn action(&self, _: &State<'_>, action: Action) -> Action {
@@ -303,7 +306,7 @@ impl System for Partition {
         let view = self.view(state);
         let mut hits = 0;
         for (n, (property, _, _)) in PROPERTIES.iter().enumerate() {
-            if open & 1 << n != 0 && property.judge(&view).is_some() {
+            if open & 1 << n != 0 && property.check(&view).is_some() {
                 hits |= 1 << n;
             }
         }
@@ -323,10 +326,11 @@ impl System for Partition {
         let sent: SmallVec<[&Envelope; 4]> = step.told.sent.iter().map(envelope).collect();
         let (before, after) = (self.view(step.before), self.view(step.state));
         let answers = &step.told.answers;
-        let seen = Seen { before: &before, action: &action, after: &after, sent: &sent, answers };
+        let seen =
+            Transition { before: &before, action: &action, after: &after, sent: &sent, answers };
         let mut hits = 0;
         for (n, (witness, _, _)) in (Self::FIRST_WITNESS..).zip(&WITNESSES) {
-            if open & 1 << n != 0 && witness.seen(&seen) {
+            if open & 1 << n != 0 && witness.occurs_in(&seen) {
                 hits |= 1 << n;
             }
         }

@@ -5,7 +5,7 @@
 use klog_trace::action::{CONTROLLER, Connection, Node};
 use klog_trace::message::Kind;
 use klog_trace::trace::{Budget, Clock, Flush, Interleaving, Metadata};
-use klog_trace::view::{Life, Session};
+use klog_trace::view::{ProcessState, Session};
 use klog_trace::{Action, BrokerView, Envelope, World as _};
 use levelwise::system::{Effect, Reaction, Step};
 
@@ -30,7 +30,7 @@ impl Partition {
         }
         for n in 1..=self.bounds.brokers {
             let broker = state.broker(n);
-            if broker.life == Life::Up {
+            if broker.life == ProcessState::Up {
                 self.enabled_up(state, n, broker, each);
             } else {
                 let registered = state.controller().image.registered(n).state;
@@ -120,7 +120,7 @@ impl Partition {
         let (image, budgets) = (&state.controller().image, state.budgets());
         for n in 1..=self.bounds.brokers {
             let (broker, registered) = (state.broker(n), image.registered(n));
-            let up = broker.life == Life::Up;
+            let up = broker.life == ProcessState::Up;
             let in_session = registered.state != Session::Fenced;
             let active = registered.state == Session::Active;
             if in_session && !up {
@@ -306,7 +306,7 @@ impl Partition {
             }
             // A fetcher that has stopped does not notice.
             let waited = from == CONTROLLER || network::is_fetching(step.before, me, from);
-            if waited || (self.actor.rules.asks_when_fenced)() {
+            if waited || (self.actor.rules.fetches_when_fenced)() {
                 self.react(step, me, me, Event::Disconnected { from });
             }
         }
@@ -380,14 +380,14 @@ impl Partition {
                 let tries_again = kind == Kind::Fetch;
                 let reached = || step.state.is_reachable(message.envelope.to);
                 if !response_lost && (tries_again || reached()) {
-                    step.put(number);
+                    step.send(number);
                 }
             }
             QueueItem::Applied(..) => unreachable!("it is never sent"),
             // The controller publishes a record to every running broker.
             QueueItem::Record(n, image) => {
                 if step.state.is_reachable(*n) && self.concerns(step.state, *n, image) {
-                    step.put(number);
+                    step.send(number);
                     step.told.published_to.push(*n);
                 }
             }
@@ -407,9 +407,9 @@ impl Partition {
 /// so after a clean shutdown (D3), unless it wrongly skipped its final flush.
 fn flushed_after(broker: &BrokerView) -> Option<u8> {
     match broker.life {
-        Life::Crashed => Some(0),
-        Life::Stopped => broker.flushing.map(|flush| flush.uncut),
-        Life::Up | Life::PowerLost => None,
+        ProcessState::Crashed => Some(0),
+        ProcessState::Stopped => broker.flushing.map(|flush| flush.uncut),
+        ProcessState::Up | ProcessState::PowerLost => None,
     }
 }
 

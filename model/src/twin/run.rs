@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use klog_trace::property::Kind;
-use levelwise::{Hit, Outcome, Plain, Reduced, Symmetric, Until, Unusable, replay};
+use levelwise::{Hit, Outcome, PackedSpace, ReducedSpace, ResumeError, Symmetric, Until, replay};
 
 use super::async_isr::AsyncIsr;
 use super::{Action, OutOfRange, Twin, async_isr};
 pub use crate::deprecated::run::*;
-use crate::report::{self, Report, Row, Subject, Within};
-use crate::search::{Engine, Figures, Files, Identity, Limits, across};
+use crate::report::{self, Report, Row, RunBounds, Subject};
+use crate::search::{Engine, Files, Identity, Limits, Statistics, across};
 
 /// A TLA+ module with its constants, optionally with one guard removed.
 #[derive(Clone, Copy, Debug)]
@@ -90,7 +90,7 @@ impl Spec {
             scenario: "twin".to_owned(),
             protocol: self.name().to_owned(),
             faults: self.without().map(|guard| format!("without-{guard}")).into_iter().collect(),
-            bounds: Within::Twin(self.constants()),
+            bounds: RunBounds::Twin(self.constants()),
         }
     }
 }
@@ -103,17 +103,22 @@ impl Job {
 }
 
 /// Runs a module. Fails if the search cannot start.
-pub fn run(job: &Job, limits: &Limits, files: &Files) -> Result<Report, Unusable> {
+pub fn run(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
     run_with_seed(job, limits, files, 0)
 }
 
 /// Runs a module twice with different fingerprint seeds, and reports whether the results agree.
-pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, Unusable> {
+pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
     let first = run(job, limits, files)?;
     Ok(first.audited_by(&run_with_seed(job, limits, files, 1)?))
 }
 
-fn run_with_seed(job: &Job, limits: &Limits, files: &Files, seed: u64) -> Result<Report, Unusable> {
+fn run_with_seed(
+    job: &Job,
+    limits: &Limits,
+    files: &Files,
+    seed: u64,
+) -> Result<Report, ResumeError> {
     let settings = (limits, files, seed);
     match job.module {
         Spec::Ladder(twin) => {
@@ -132,7 +137,7 @@ fn run_model<M>(
     model: M,
     names: (&[&'static str], &[&'static str]),
     (limits, files, seed): (&Limits, &Files, u64),
-) -> Result<Report, Unusable>
+) -> Result<Report, ResumeError>
 where
     M: Symmetric + Send + Sync + Clone + 'static,
     M::Renaming: 'static,
@@ -150,23 +155,23 @@ where
     let labels = |path: Vec<M::Action>| path.iter().map(ToString::to_string).collect::<Vec<_>>();
     let builder = ReportBuilder { job, checked, names, started };
     if limits.engine == Engine::Timely && job.symmetry {
-        let space = Arc::new(Reduced::new(model, seed));
+        let space = Arc::new(ReducedSpace::new(model, seed));
         let outcome = across::of_space(&space, goals, until, limits);
         let path = |ordinals: &[u16]| space.path_along(ordinals);
         let describe = |ordinals: &[u16]| labels(path(ordinals).expect(DETERMINISTIC));
         Ok(builder.across(&outcome, describe))
     } else if limits.engine == Engine::Timely {
-        let space = Arc::new(Plain::new(model).with_seed(seed));
+        let space = Arc::new(PackedSpace::new(model).with_seed(seed));
         let outcome = across::of_space(&space, goals, until, limits);
         let path = |ordinals: &[u16]| replay(&*space, ordinals).expect(DETERMINISTIC);
         Ok(builder.across(&outcome, |ordinals| labels(path(ordinals).into_actions())))
     } else if job.symmetry {
-        let space = Reduced::new(model, seed);
+        let space = ReducedSpace::new(model, seed);
         let outcome = files.search(&space, options, &limits.watch)?;
         let describe = |hit| labels(space.path(&outcome, hit).expect(DETERMINISTIC));
         Ok(builder.report(&outcome, describe))
     } else {
-        let space = Plain::new(model).with_seed(seed);
+        let space = PackedSpace::new(model).with_seed(seed);
         let outcome = files.search(&space, options, &limits.watch)?;
         let path = |hit| outcome.path(&space, hit).expect(DETERMINISTIC);
         Ok(builder.report(&outcome, |hit| labels(path(hit).into_actions())))
@@ -188,7 +193,7 @@ impl ReportBuilder<'_> {
     /// For a search by `levelwise`.
     fn report(&self, outcome: &Outcome, describe: impl Fn(Hit) -> Vec<String>) -> Report {
         let hit = |id: &str| outcome.hit(id).map(|hit| (hit.steps(), Some(describe(hit))));
-        self.assemble(Figures::of(outcome, &describe), hit)
+        self.assemble(Statistics::of(outcome, &describe), hit)
     }
 
     /// For a distributed search by `levelwise-timely`.
@@ -201,13 +206,13 @@ impl ReportBuilder<'_> {
             let hit = outcome.hit(id)?;
             Some((hit.steps, hit.ordinals.as_deref().map(&describe)))
         };
-        self.assemble(Figures::across(outcome, &describe), hit)
+        self.assemble(Statistics::across(outcome, &describe), hit)
     }
 
     /// `hit` has the length of the path to a violation, and the path if it is known.
     fn assemble(
         &self,
-        figures: Figures,
+        figures: Statistics,
         hit: impl Fn(&str) -> Option<(usize, Option<Vec<String>>)>,
     ) -> Report {
         let expects = self.job.module.without().is_none();

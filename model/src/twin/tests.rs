@@ -6,7 +6,7 @@ mod speed;
 
 use std::collections::BTreeMap;
 
-use levelwise::{Hit, Options, Outcome, Plain, Reduced, search as by_engine};
+use levelwise::{Hit, Options, Outcome, PackedSpace, ReducedSpace, search as by_engine};
 
 use super::async_isr::AsyncIsr;
 use super::*;
@@ -347,13 +347,13 @@ where
     M::State: PartialEq + fmt::Debug,
     M::Action: Clone + PartialEq,
 {
-    let space = Plain::new(model);
+    let space = PackedSpace::new(model);
     let [one, three] =
         [1, 3].map(|threads| by_engine(&space, &Options { threads, ..Options::default() }));
     assert!(one.exhausted() && three.exhausted());
     assert_eq!((one.unique, &one.counts), (three.unique, &three.counts), "{model:?}");
     assert_eq!(one.goals, three.goals, "{model:?}");
-    let reduced = Reduced::new(model, 7);
+    let reduced = ReducedSpace::new(model, 7);
     let fewer = by_engine(&reduced, &Options { threads: 2, ..Options::default() });
     assert_eq!(lengths(&one), lengths(&fewer), "{model:?}");
     assert!(fewer.unique <= one.unique);
@@ -397,7 +397,7 @@ fn the_engine_finds_the_same_violations_without_a_guard() {
         (Guard::FenceExpand, 14),
         (Guard::ExpandHw, 8),
     ] {
-        let reduced = Reduced::new(twin("kip320", (3, 2, 2, 2), Some(guard)), 0);
+        let reduced = ReducedSpace::new(twin("kip320", (3, 2, 2, 2), Some(guard)), 0);
         let strong_isr = Property::ALL.iter().position(|p| *p == Property::StrongIsr);
         let goals = 1 << strong_isr.expect("a property");
         let until = levelwise::Until::AllHit;

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use klog::disk::MemDisk;
-use klog::node::{Node, Outgoing, Peer, Way};
+use klog::node::{Direction, Node, Outgoing, Peer};
 use klog::replica::io::MetadataImage;
 use klog::types::Offset;
 use klog_trace::action::{CONTROLLER, Node as Id};
@@ -176,13 +176,13 @@ impl<D: Storage> Broker<D> {
         let mut context = None;
         match input {
             BrokerInput::Produce(frame) => {
-                node.receive(CLIENT, Way::Request, frame, now_ms, out)?;
+                node.receive(CLIENT, Direction::Request, frame, now_ms, out)?;
             }
             BrokerInput::Message(request, connection) => {
                 context = Some(RequestContext { request, connection });
                 let Envelope { from, message, .. } = &request.envelope;
                 let is_request = Kind::of(message).is_request();
-                let direction = if is_request { Way::Request } else { Way::Response };
+                let direction = if is_request { Direction::Request } else { Direction::Response };
                 node.receive(peer(*from), direction, &request.frame, now_ms, out)?;
             }
             BrokerInput::Disconnected(peer) => node.disconnected(peer, now_ms, out),
@@ -207,7 +207,7 @@ impl<D: Storage> Broker<D> {
         let Self { process, unread, applied, flush } = self;
         let process = match process {
             Some(Process::Up(node)) => {
-                Some(Process::Up(Box::new(node.over(node.log().disk().in_memory()?))))
+                Some(Process::Up(Box::new(node.with_disk(node.log().disk().in_memory()?))))
             }
             Some(Process::Down(disk, view)) => Some(Process::Down(disk.in_memory()?, view.clone())),
             None => None,

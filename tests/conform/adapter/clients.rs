@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use klog::log::batch::{self, NewRecord};
-use klog::node::{ClientId, Outgoing, Peer, Way};
+use klog::node::{ClientId, Direction, Outgoing, Peer};
 use klog::replica::io::{Effect, FetchRequest, Input, OffsetSpec, RequestId};
 use klog::replica::{Replica, Role};
 use klog::types::{ErrorCode, Offset};
 use klog::wire::{self, CorrelationId};
 use klog_trace::action::Node as Id;
 use klog_trace::view::World;
-use klog_trace::{Acks, ClientAnswer, Message};
+use klog_trace::{Acks, ClientResponse, Message};
 
 use super::broker::BrokerInput;
 use super::observe::{self, to_u8};
@@ -78,11 +78,12 @@ impl<D: Storage> Cluster<D> {
         let (mut frame, mut out) = (Vec::with_capacity(96), std::mem::take(&mut self.out));
         wire::encode_request(&mut frame, id, None, &consumer_fetch(position));
         let node = self.node(broker)?;
-        node.receive(CONSUMER, Way::Request, &frame, now_ms, &mut out)?;
+        node.receive(CONSUMER, Direction::Request, &frame, now_ms, &mut out)?;
         let response = out.pop().filter(|_| out.is_empty());
         out.clear();
         self.out = out;
-        let Some(Outgoing::Frame { to: CONSUMER, way: Way::Response, bytes }) = response else {
+        let Some(Outgoing::Frame { to: CONSUMER, way: Direction::Response, bytes }) = response
+        else {
             return Err(AdapterError::hidden(format!(
                 "b{broker} responds to a consumer's fetch with {response:?}"
             )));
@@ -190,7 +191,11 @@ impl Clients {
     ///
     /// On the wire the offset is −1 with any error, even if the record was appended and its outcome
     /// is unknown. A trace has the offset in that case too, so the observed one is returned.
-    pub fn on_response(&mut self, broker: Id, frame: &[u8]) -> Result<ClientAnswer, AdapterError> {
+    pub fn on_response(
+        &mut self,
+        broker: Id,
+        frame: &[u8],
+    ) -> Result<ClientResponse, AdapterError> {
         let malformed = |e| AdapterError::hidden(format!("cannot decode a Produce response: {e}"));
         let response = wire::decode_response(frame).map_err(malformed)?;
         let id = response.correlation_id;
@@ -212,7 +217,7 @@ impl Clients {
                 produce.offset
             )));
         }
-        Ok(ClientAnswer { value: produce.value, error, offset: produce.offset })
+        Ok(ClientResponse { value: produce.value, error, offset: produce.offset })
     }
 
     /// Forgets the requests to a dead broker.

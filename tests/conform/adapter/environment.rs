@@ -11,7 +11,7 @@ use klog::types::{BrokerEpoch, BrokerId, Offset};
 use klog_trace::action::{CONTROLLER, Node as Id};
 use klog_trace::message::Kind;
 use klog_trace::trace::{self, Bounds, Clock};
-use klog_trace::{Acks, Action, BrokerView, Connection, Life, Role};
+use klog_trace::{Acks, Action, BrokerView, Connection, ProcessState, Role};
 
 use super::broker::{Broker, BrokerInput, Process};
 use super::network::{Channel, peer};
@@ -35,7 +35,9 @@ impl<D: Storage> Cluster<D> {
                 let bytes = bytes_kept(&node, id, kept)?;
                 (node.into_disk(), epoch, bytes)
             }
-            Some(Process::Down(disk, view)) if view.life == Life::Crashed && kept.is_some() => {
+            Some(Process::Down(disk, view))
+                if view.life == ProcessState::Crashed && kept.is_some() =>
+            {
                 let epoch = BrokerEpoch(view.broker_epoch.into());
                 let bytes = disk.with_copy(|copy| {
                     let (node, _) = Node::open(copy, config(id, Config::new(epoch)))?;
@@ -52,7 +54,7 @@ impl<D: Storage> Cluster<D> {
             id,
             disk,
             epoch,
-            if keep.is_some() { Life::PowerLost } else { Life::Crashed },
+            if keep.is_some() { ProcessState::PowerLost } else { ProcessState::Crashed },
         )
     }
 
@@ -84,7 +86,7 @@ impl<D: Storage> Cluster<D> {
         };
         let epoch = node.replica().config().broker_epoch;
         let disk = node.shut_down()?;
-        self.mark_down(id, disk, epoch, Life::Stopped)
+        self.mark_down(id, disk, epoch, ProcessState::Stopped)
     }
 
     /// Replaces a process by the disk that it left, and updates the network and the clients.
@@ -93,7 +95,7 @@ impl<D: Storage> Cluster<D> {
         id: Id,
         disk: D,
         epoch: BrokerEpoch,
-        life: Life,
+        life: ProcessState,
     ) -> Result<(), AdapterError> {
         let view = disk.with_copy(|copy| recovered_view(copy, id, epoch, life))?;
         *self.broker(id) = Broker {
@@ -317,9 +319,9 @@ fn recovered_view<D: Storage>(
     mut copy: D,
     id: Id,
     epoch: BrokerEpoch,
-    life: Life,
+    life: ProcessState,
 ) -> Result<BrokerView, AdapterError> {
-    if life == Life::Stopped {
+    if life == ProcessState::Stopped {
         // D3: after a clean shutdown, a power loss must lose nothing.
         copy.lose_power(&[])?;
     }
@@ -401,7 +403,7 @@ impl Budget {
         let Some(budget) = trace::Budget::of(action) else { return Ok(()) };
         let left = &mut self.left[budget as usize];
         let spent = || {
-            let name = budget.words();
+            let name = budget.label();
             AdapterError::not_enabled(format!("the {name} of the header's bounds are spent"))
         };
         *left = left.checked_sub(1).ok_or_else(spent)?;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use klog::node::{ControllerOutput, Node, Outgoing, Peer, Standing, Way};
+use klog::node::{ControllerOutput, Direction, Leadership, Node, Outgoing, Peer};
 use klog::replica::io::MetadataImage;
 use klog::types::BrokerId;
 use klog::wire::CorrelationId;
@@ -151,7 +151,7 @@ impl<D: Storage> Cluster<D> {
         let channel = Channel { from, to, connection, kind };
         let message = self.network.pop(channel).ok_or_else(missing)?;
         old.receive(BrokerId(from.into()), &message.frame, &mut self.controller_out)?;
-        self.old_controller = Some(old).filter(|old| old.standing() != Standing::Resigned);
+        self.old_controller = Some(old).filter(|old| old.leadership() != Leadership::Resigned);
         self.route_controller_response(RequestContext { request: &message, connection }, output)
     }
 
@@ -300,12 +300,12 @@ impl<D: Storage> Cluster<D> {
 
     /// The requests that a broker would resend to `target` after a disconnect.
     fn retries(&self, me: Id, node: &Node<D>, target: Id) -> Result<Vec<Envelope>, AdapterError> {
-        let mut copy = node.over(node.log().disk().in_memory()?);
+        let mut copy = node.with_disk(node.log().disk().in_memory()?);
         let mut out = Vec::new();
         copy.disconnected(peer(target), self.time.now_ms(), &mut out);
         let mut retries = Vec::new();
         for outgoing in out {
-            if let Outgoing::Frame { to, way: Way::Request, bytes } = outgoing
+            if let Outgoing::Frame { to, way: Direction::Request, bytes } = outgoing
                 && to == peer(target)
             {
                 let message = observe::request(me, &bytes)?.1.into();
@@ -328,7 +328,7 @@ pub(super) fn decode_output(
 ) -> Result<Vec<Outbound>, AdapterError> {
     let decoded = out.drain(..).map(|outgoing| match outgoing {
         Outgoing::Frame { to: Peer::Client(_), bytes, .. } => Ok(Outbound::ToClient(bytes)),
-        Outgoing::Frame { to, way: Way::Request, bytes } => {
+        Outgoing::Frame { to, way: Direction::Request, bytes } => {
             let (id, message) = observe::request(from, &bytes)?;
             let to = match to {
                 Peer::Broker(id) => observe::broker(id)?,
@@ -338,7 +338,7 @@ pub(super) fn decode_output(
             let request = WireMessage { envelope, id, frame: bytes.into() };
             Ok(Outbound::ToNode(Connection::Open, SharedMessage::new(request)))
         }
-        Outgoing::Frame { way: Way::Response, bytes, .. } => {
+        Outgoing::Frame { way: Direction::Response, bytes, .. } => {
             let unsolicited =
                 || AdapterError::hidden(format!("b{from} sent an unsolicited response"));
             let context = context.take().ok_or_else(unsolicited)?;

@@ -10,21 +10,20 @@ use std::fmt;
 
 use klog::controller::Controller;
 use klog::disk::Disk;
-use klog::log::{batch, hw_file};
+use klog::log::{batch, checkpoint};
 use klog::node::{ControllerNode, Node};
 use klog::replica::io::{
     AlterPartitionRequest, BrokerImage, BrokerState, MetadataImage, PartitionImage,
 };
-use klog::replica::isr::{IsrState, Membership, Outcome};
-use klog::replica::pending::Waiting;
-use klog::replica::progress::Progress;
+use klog::replica::isr::{IsrState, Membership, Outcome, Progress};
+use klog::replica::leader::DelayedProduce;
 use klog::replica::{self, Leader, Parts, Registration};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use klog::wire::{self, CorrelationId, DecodeError};
 use klog_trace::action::Node as Id;
 use klog_trace::message::{Image, Member};
-use klog_trace::view::{self, BrokerState as State, Flushing, Session};
-use klog_trace::{BrokerView, ControllerView, EpochStart, Life, Message, Record, Role};
+use klog_trace::view::{self, BrokerState as State, PendingFlush, Session};
+use klog_trace::{BrokerView, ControllerView, EpochStart, Message, ProcessState, Record, Role};
 
 use super::broker::Caching;
 use super::{AdapterError, Cluster, PARTITION, Storage, TOPIC, TOPIC_ID};
@@ -84,7 +83,7 @@ pub(super) fn broker_view<D: Disk>(
     let registration = parts.registration;
     let epochs = parts.log.epochs.entries().iter();
     Ok(BrokerView {
-        life: Life::Up,
+        life: ProcessState::Up,
         broker_epoch: broker_epoch_of(parts.config.broker_epoch)?,
         role: role(&parts, now_ms)?,
         partition_epoch: registration
@@ -108,9 +107,9 @@ pub(super) fn broker_view<D: Disk>(
 pub(super) fn flushing<D: Disk>(
     node: &Node<D>,
     began: Option<u8>,
-) -> Result<Option<Flushing>, AdapterError> {
+) -> Result<Option<PendingFlush>, AdapterError> {
     let running = began.zip(node.log().flushing());
-    running.map(|(upto, uncut)| Ok(Flushing { upto, uncut: offset(uncut)? })).transpose()
+    running.map(|(upto, uncut)| Ok(PendingFlush { upto, uncut: offset(uncut)? })).transpose()
 }
 
 /// Every record on disk, preceded by placeholders for those below the log start.
@@ -129,7 +128,7 @@ fn log<D: Disk>(node: &Node<D>) -> Result<Vec<Record>, AdapterError> {
 
 /// The checkpointed high watermark; 0 if there is none.
 fn hw_checkpoint<D: Disk>(disk: &D) -> Result<u8, AdapterError> {
-    let offsets = hw_file::read(disk, hw_file::HW_FILE)?;
+    let offsets = checkpoint::read_offsets(disk, checkpoint::HW_FILE)?;
     let ours = offsets
         .into_iter()
         .find(|((topic, partition), _)| topic == TOPIC && *partition == PARTITION);
@@ -211,20 +210,20 @@ fn follower(
     id: BrokerId,
     progress: &Progress,
     now_ms: Option<i64>,
-) -> Result<view::Progress, AdapterError> {
+) -> Result<view::FollowerState, AdapterError> {
     let Progress { leo, leader_leo_at_fetch, last_fetch_ms, last_caught_up_ms, broker_epoch } =
         *progress;
-    let heard = |now_ms: i64| -> Result<view::Heard, AdapterError> {
+    let heard = |now_ms: i64| -> Result<view::FetchRecency, AdapterError> {
         let limit_ms = parts.config.lag_max_ms;
         let recent =
             |at: Option<i64>| at.is_some_and(|at| (now_ms - limit_ms..=now_ms).contains(&at));
         let previous = leader_leo_at_fetch.filter(|_| recent(last_fetch_ms));
-        Ok(view::Heard {
+        Ok(view::FetchRecency {
             caught_up: recent(last_caught_up_ms),
             previous: previous.map(offset).transpose()?,
         })
     };
-    Ok(view::Progress {
+    Ok(view::FollowerState {
         broker: broker(id)?,
         leo: leo.map(offset).transpose()?,
         broker_epoch: broker_epoch.map(broker_epoch_of).transpose()?,
@@ -233,7 +232,10 @@ fn follower(
 }
 
 /// Empty unless the broker is a leader.
-fn delayed_produces(parts: &Parts<'_>, log: &[Record]) -> Result<Vec<view::Waiting>, AdapterError> {
+fn delayed_produces(
+    parts: &Parts<'_>,
+    log: &[Record],
+) -> Result<Vec<view::DelayedProduce>, AdapterError> {
     let (replica::Role::Leader(leading), Some(known)) = (parts.role, parts.registration) else {
         return Ok(Vec::new());
     };
@@ -242,10 +244,10 @@ fn delayed_produces(parts: &Parts<'_>, log: &[Record]) -> Result<Vec<view::Waiti
 
 fn delayed_produce(
     registration: &Registration,
-    produce: &Waiting,
+    produce: &DelayedProduce,
     log: &[Record],
-) -> Result<view::Waiting, AdapterError> {
-    let Waiting { base, required, epoch: of, deadline_ms: _ } = *produce;
+) -> Result<view::DelayedProduce, AdapterError> {
+    let DelayedProduce { base, required, epoch: of, deadline_ms: _ } = *produce;
     check(
         required.0 == base.0 + 1 && of == registration.leader_epoch,
         "a delayed produce of another epoch, or of more than one record",
@@ -254,7 +256,7 @@ fn delayed_produce(
     let record = log.get(usize::from(at));
     let lost = || AdapterError::hidden("a produce waits for a record that is not in the log");
     let value = record.ok_or_else(lost)?.value;
-    Ok(view::Waiting { offset: at, value, epoch: epoch(of)? })
+    Ok(view::DelayedProduce { offset: at, value, epoch: epoch(of)? })
 }
 
 /// The pending ISR proposal.

@@ -7,7 +7,7 @@ use klog::node::{ControllerOutput, Outgoing};
 use klog::types::BrokerId;
 use klog_trace::action::{CONTROLLER, Node as Id};
 use klog_trace::message::Kind;
-use klog_trace::trace::Discarded;
+use klog_trace::trace::DiscardedMessage;
 use klog_trace::{Action, Connection};
 
 use super::broker::{BrokerInput, ViewChange};
@@ -46,8 +46,8 @@ impl<D: Storage> Cluster<D> {
     /// Removes the messages that a step discards as stale, and checks that they are: each is
     /// delivered to a copy of its receiver, which must not change, nor send anything that has an
     /// effect.
-    pub fn discard(&mut self, discarded: &[Discarded]) -> Result<(), AdapterError> {
-        for Discarded { connection, envelope } in discarded {
+    pub fn discard(&mut self, discarded: &[DiscardedMessage]) -> Result<(), AdapterError> {
+        for DiscardedMessage { connection, envelope } in discarded {
             let channel = Channel::of(envelope, *connection);
             let message = self.network.take(channel, &envelope.message);
             let message = message.ok_or_else(|| {

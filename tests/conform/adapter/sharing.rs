@@ -10,10 +10,9 @@ use std::sync::{Arc, OnceLock};
 use dashmap::{DashMap, Entry};
 use klog::disk::MemDisk;
 use klog::node::{ControllerNode, Node};
-use klog::replica::isr::IsrState;
+use klog::replica::isr::{IsrState, Progress};
+use klog::replica::leader::DelayedProduce;
 use klog::replica::log_state::LogState;
-use klog::replica::pending::Waiting;
-use klog::replica::progress::Progress;
 use klog::replica::{Leader, Parts, Role};
 use klog_trace::ControllerView;
 use klog_trace::message::Kind;
@@ -119,7 +118,7 @@ impl Cluster<MemDisk> {
                         message.cache().get_or_init(whole).hash(bytes);
                         self.request_rank(message).hash(bytes);
                     }
-                    FingerprintScope::Core if message.envelope.message.refuses() => {
+                    FingerprintScope::Core if message.envelope.message.is_error() => {
                         message.envelope.hash(bytes);
                     }
                     FingerprintScope::Core => WithoutCorrelationId(message).hash(bytes),
@@ -186,8 +185,8 @@ impl Cluster<MemDisk> {
             }
         }
         for (request, produce) in waiting {
-            let Waiting { base, required, epoch, deadline_ms } = produce;
-            let client = node.asker(*request).map(|(peer, _)| peer);
+            let DelayedProduce { base, required, epoch, deadline_ms } = produce;
+            let client = node.requester(*request).map(|(peer, _)| peer);
             (base, required, epoch, client).hash(hasher);
             (scope == FingerprintScope::Whole).then_some(deadline_ms).hash(hasher);
         }

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use klog::disk::{
-    DataFate, Disk, DiskError, EntryFate, FsDisk, MemDisk, Survives, Unflushed, copy_in_memory,
+    DataFate, Disk, DiskError, EntryFate, FsDisk, MemDisk, Survival, UnflushedFile, copy_in_memory,
 };
 use klog::node::{Node, take_clean_shutdown};
 use klog::replica::Config;
@@ -78,8 +78,8 @@ impl Storage for MemDisk {
     fn lose_power(&mut self, kept: &[(String, u64)]) -> Result<(), AdapterError> {
         self.power_loss(|file| {
             let bytes = kept.iter().find(|(name, _)| name == file.name);
-            bytes.map_or(Survives::FLUSHED, |(_, bytes)| {
-                Survives::bytes(bytes.saturating_sub(file.durable))
+            bytes.map_or(Survival::FLUSHED, |(_, bytes)| {
+                Survival::bytes(bytes.saturating_sub(file.durable))
             })
         });
         truncate_all(self, kept)
@@ -342,14 +342,14 @@ impl CrashKind {
     pub fn apply(self, disk: &MemDisk) -> MemDisk {
         let mut left = disk.clone();
         let Self::Power(kept, entry) = self else { return left };
-        let data = |file: &Unflushed<'_>| match kept {
+        let data = |file: &UnflushedFile<'_>| match kept {
             SurvivingBytes::Flushed => DataFate::AsFlushed,
             SurvivingBytes::Nothing => DataFate::Written(0),
             SurvivingBytes::Half => DataFate::Written(file.written / 2),
             SurvivingBytes::NotTheLast => DataFate::Written(file.written.saturating_sub(1)),
             SurvivingBytes::HalfAndZeros => DataFate::ZeroFilled(file.written / 2),
         };
-        left.power_loss(|file| Survives { data: data(file), entry });
+        left.power_loss(|file| Survival { data: data(file), entry });
         left
     }
 }

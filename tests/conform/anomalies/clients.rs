@@ -26,14 +26,14 @@ use std::fmt;
 use klog::disk::MemDisk;
 use klog_model::protocol::Protocol;
 use klog_model::record::{Purpose, record_corrected};
-use klog_model::row::{Row as _, Whole};
+use klog_model::state::{State, StateExt as _};
 use klog_model::system::{self, System};
 use klog_trace::action::Node;
 use klog_trace::trace::{Bounds, Elr};
-use klog_trace::{Acks, Action, BrokerView, ClientAnswer, Ghost, Told, Trace, World};
+use klog_trace::{Acks, Action, BrokerView, ClientResponse, ClusterView, Ghost, Trace, World};
 
 use super::checker::{Anomaly, Consumer, History, Outcome, Record, check};
-use crate::adapter::{Cluster, Fault, Idle, Storage};
+use crate::adapter::{AdapterError, Cluster, IdleSource, Storage};
 
 /// Kafka's `OFFSET_OUT_OF_RANGE`.
 const OUT_OF_RANGE: i16 = 1;
@@ -56,7 +56,7 @@ pub struct Step<'a> {
     /// Only produces, deletions and power losses matter here.
     pub action: Action,
     /// The responses to producers.
-    pub answers: &'a [ClientAnswer],
+    pub answers: &'a [ClientResponse],
     /// How many values were appended so far.
     pub produced: u8,
 }
@@ -150,7 +150,7 @@ impl Clients {
 /// The client history of a path of the model. An error names the step that is not enabled.
 pub fn model_history(system: &System, actions: &[Action]) -> Result<History, String> {
     let mut clients = Clients::default();
-    let (mut row, mut enabled): (Whole<'_>, _) = (system.initial(), Vec::new());
+    let (mut row, mut enabled): (State<'_>, _) = (system.initial(), Vec::new());
     for (number, action) in (1..).zip(actions) {
         enabled.clear();
         system.enabled(&row, &mut enabled);
@@ -193,12 +193,12 @@ fn poll_model(world: &impl World, broker: Node, from: u8) -> PollResponse {
 /// once the partition is set up. An error names the step.
 pub fn code_history<D: Storage>(trace: &Trace, on_ready: impl FnOnce()) -> Result<History, String> {
     let bounds = &trace.header.bounds;
-    let at = |step: usize| move |fault: Fault| format!("step {step}: {fault}");
+    let at = |step: usize| move |fault: AdapterError| format!("step {step}: {fault}");
     let mut cluster = Cluster::<D>::new(bounds).map_err(at(0))?;
     let mut clients = ClusterClients::new(&cluster, bounds).map_err(at(0))?;
     on_ready();
     for step in &trace.steps {
-        let effects = cluster.apply(step, Idle::AsTold).and_then(|effects| {
+        let effects = cluster.apply(step, IdleSource::AsTold).and_then(|effects| {
             clients.after_step(&mut cluster, step.action, &effects.answers)?;
             cluster.discard(&step.discarded)
         });
@@ -212,15 +212,15 @@ pub fn code_history<D: Storage>(trace: &Trace, on_ready: impl FnOnce()) -> Resul
 pub struct ClusterClients {
     inner: Clients,
     /// Tells who leads, and whether the run is outside the claim.
-    view: Told,
+    view: ClusterView,
     polled_steps: usize,
 }
 
 impl ClusterClients {
     /// Attaches clients to a cluster that has taken no step yet.
-    pub fn new<D: Storage>(cluster: &Cluster<D>, bounds: &Bounds) -> Result<Self, Fault> {
+    pub fn new<D: Storage>(cluster: &Cluster<D>, bounds: &Bounds) -> Result<Self, AdapterError> {
         let brokers = (1..=cluster.brokers()).map(|id| broker_view(cluster, id));
-        let view = Told {
+        let view = ClusterView {
             brokers: brokers.collect::<Result<_, _>>()?,
             controller: cluster.observe_controller()?,
             policy: bounds.policy(),
@@ -234,8 +234,8 @@ impl ClusterClients {
         &mut self,
         cluster: &mut Cluster<D>,
         action: Action,
-        answers: &[ClientAnswer],
-    ) -> Result<(), Fault> {
+        answers: &[ClientResponse],
+    ) -> Result<(), AdapterError> {
         if self.inner.is_outside_claim() {
             return Ok(());
         }
@@ -244,7 +244,7 @@ impl ClusterClients {
             self.view.brokers[usize::from(id) - 1] = broker_view(cluster, id)?;
         }
         self.view.controller = cluster.observe_controller()?;
-        self.view.remember(action, &before, answers);
+        self.view.update_ghost(action, &before, answers);
         let produced = u8::try_from(cluster.produced()).unwrap_or(u8::MAX);
         let step = Step { action, answers, produced };
         let poll = |broker, from| poll_cluster(cluster, broker, from);
@@ -266,7 +266,7 @@ impl ClusterClients {
 
 /// A broker's view without its delayed produces. They do not matter here, and tracking them works
 /// only for the few records of a trace.
-fn broker_view<D: Storage>(cluster: &Cluster<D>, id: Node) -> Result<BrokerView, Fault> {
+fn broker_view<D: Storage>(cluster: &Cluster<D>, id: Node) -> Result<BrokerView, AdapterError> {
     Ok(BrokerView { waiting: Vec::new(), ..cluster.observe(id)? })
 }
 
@@ -274,7 +274,7 @@ fn poll_cluster<D: Storage>(
     cluster: &mut Cluster<D>,
     broker: Node,
     from: u8,
-) -> Result<PollResponse, Fault> {
+) -> Result<PollResponse, AdapterError> {
     let response = cluster.poll(broker, from)?;
     match response.error {
         0 => Ok(PollResponse::Records((from..).zip(response.values).collect())),
@@ -282,7 +282,7 @@ fn poll_cluster<D: Storage>(
         error => {
             let what =
                 format!("b{broker} is the leader but fails a consumer fetch with error {error}");
-            Err(Fault::Hidden(what))
+            Err(AdapterError::Hidden(what))
         }
     }
 }

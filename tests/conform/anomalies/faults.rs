@@ -3,7 +3,7 @@
 use std::ops::ControlFlow::{Break, Continue};
 
 use klog_model::bfs::Bfs;
-use klog_model::fault::{Caught, Fault};
+use klog_model::fault::{Detection, Fault};
 use klog_model::protocol::Protocol;
 use klog_model::record::{Purpose, record};
 use klog_model::scenario;
@@ -27,9 +27,9 @@ impl FaultSearch {
     /// Uses the scenario in which the suite catches the fault, or else the first that it tries.
     pub fn of(fault: Fault) -> Self {
         let (other, scenario) = match fault.info().caught {
-            Caught::By(scenario, ..) => (None, scenario),
-            Caught::With(other, scenario, ..) => (Some(other), scenario),
-            Caught::Never(tried, _) => (None, tried.first().copied().unwrap_or("one-crash")),
+            Detection::By(scenario, ..) => (None, scenario),
+            Detection::With(other, scenario, ..) => (Some(other), scenario),
+            Detection::Never(tried, _) => (None, tried.first().copied().unwrap_or("one-crash")),
         };
         Self { faults: [fault].into_iter().chain(other).collect(), scenario }
     }

@@ -11,7 +11,7 @@ use klog_conform::log_validation::logs::{Log, Run};
 use klog_conform::log_validation::validator::{Validator, Verdict};
 use klog_model::protocol::Protocol;
 use klog_model::system::System;
-use klog_trace::usage::say;
+use klog_trace::usage::print_error;
 use serde::Serialize;
 
 use super::{DIFFERS, Format, USAGE, exit_after_output, print_document};
@@ -217,7 +217,7 @@ fn validate_one(
         }
         Verdict::Refused(rejection) => {
             document.events += rejection.allowed;
-            say(rejection.report(run).trim_end());
+            print_error(rejection.report(run).trim_end());
             document.runs += 1;
             document.exit = DIFFERS;
             let (run, what) = (run.log(0).header.run.clone(), rejection.headline(run));
@@ -229,7 +229,7 @@ fn validate_one(
 
 /// Records a run that could not be parsed.
 fn report_unreadable(document: &mut Document, files: &[PathBuf], what: String) {
-    say(&what);
+    print_error(&what);
     document.runs += 1;
     document.exit = document.exit.max(USAGE);
     let run = files.first().map_or_else(String::new, |file| file.display().to_string());

@@ -10,7 +10,7 @@ use klog_conform::anomalies::faults::{FaultSearch, why_never};
 use klog_conform::files;
 use klog_model::fault::Fault;
 use klog_trace::Trace;
-use klog_trace::usage::say;
+use klog_trace::usage::print_error;
 use serde_json::{Value, json};
 
 use super::{
@@ -64,7 +64,7 @@ fn check_traces(args: &Args) -> Result<u8, String> {
         let TraceAnomalies { model, code } = match check_trace(&trace) {
             Ok(seen) => seen,
             Err(error) => {
-                say(&format!("{path}: {error}"));
+                print_error(&format!("{path}: {error}"));
                 exit = exit.max(match error {
                     TraceError::UnknownRule(_) => USAGE,
                     TraceError::NotPossible(_) => NO_REPLAY,
@@ -74,7 +74,7 @@ fn check_traces(args: &Args) -> Result<u8, String> {
             }
         };
         if let Some(anomaly) = unexpected(&trace, &model, &code) {
-            say(&format!("{path}: {anomaly}"));
+            print_error(&format!("{path}: {anomaly}"));
             exit = exit.max(DIFFERS);
         }
         with_anomalies += usize::from(!model.is_empty());

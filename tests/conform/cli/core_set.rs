@@ -5,11 +5,11 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use klog_conform::class::{Class, never};
+use klog_conform::class::{Class, uncovered_values};
 use klog_conform::core_set::{CoreSet, core_set};
 use klog_conform::files;
 use klog_model::scenario::{Scenario, standard};
-use klog_trace::usage::say;
+use klog_trace::usage::print_error;
 use serde::Serialize;
 
 use super::{Format, Threads, UNEXPECTED, complain, exit_after_output, print_document};
@@ -64,7 +64,7 @@ pub fn run(args: &Args) -> u8 {
         Err(what) => return complain(&what),
     };
     let exit = if args.check && !changed.is_empty() { UNEXPECTED } else { 0 };
-    let (never, values) = never(classes.keys());
+    let (never, values) = uncovered_values(classes.keys());
     let document = Document {
         schema: "klog-conform-core/1",
         values,
@@ -79,7 +79,7 @@ pub fn run(args: &Args) -> u8 {
     };
     if exit != 0 {
         let to = args.to.display();
-        say(&format!("{to}: the core set is out of date; run `conform core --to {to}`"));
+        print_error(&format!("{to}: the core set is out of date; run `conform core --to {to}`"));
     }
     exit_after_output(print(&document, &classes, args.format), exit)
 }

@@ -4,9 +4,9 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::thread;
 
-use klog_conform::corrupt::{Change, Noticed, Survey, reason, survey};
+use klog_conform::corrupt::{Change, Detection, Survey, reason, survey};
 use klog_conform::files;
-use klog_trace::usage::say;
+use klog_trace::usage::print_error;
 use klog_trace::{Expect, Trace};
 use serde::Serialize;
 
@@ -73,10 +73,10 @@ pub fn run(args: &Args) -> u8 {
         let with = |noticed| -> u64 {
             changes.iter().filter_map(|change| found.counts.get(&(*change, noticed))).sum()
         };
-        let accepted = [Noticed::True, Noticed::Doomed, Noticed::Idle, Noticed::Never];
+        let accepted = [Detection::True, Detection::Doomed, Detection::Idle, Detection::Never];
         let accepted = accepted.map(with).iter().sum();
-        let true_as_well = with(Noticed::True);
-        let rejected = [Noticed::Read, Noticed::Replayed, Noticed::Claimed].map(with);
+        let true_as_well = with(Detection::True);
+        let rejected = [Detection::Read, Detection::Replayed, Detection::Claimed].map(with);
         let [refused_when_read, refused_by_replay, refused_by_header] = rejected;
         let changes = rejected.iter().sum::<u64>() + accepted;
         Row {
@@ -106,7 +106,9 @@ pub fn run(args: &Args) -> u8 {
     let unexplained = accepted.iter().filter(|one| one.reason.is_none()).count();
     let exit = if unexplained > 0 { UNEXPECTED } else { 0 };
     if exit != 0 {
-        say(&format!("{unexplained} changes were accepted for no known reason; see the list"));
+        print_error(&format!(
+            "{unexplained} changes were accepted for no known reason; see the list"
+        ));
     }
     let schema = "klog-conform-corrupt/1";
     let document = Document {

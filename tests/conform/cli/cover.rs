@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klog::disk::{FsDisk, MemDisk};
-use klog_conform::cover::{Cover, Driven, cover, drive};
+use klog_conform::cover::{Cover, CoverSummary, cover, replay_paths};
 use klog_conform::graph::{Graph, OUTSIDE};
-use klog_conform::script::{Scribe, sign};
+use klog_conform::script::{TraceBuilder, with_fingerprint};
 use klog_model::protocol::Protocol;
 use klog_model::scenario::Scenario;
 use klog_model::search::{Limits, search};
 use klog_model::system::System;
 use klog_trace::Action;
-use klog_trace::usage::say;
+use klog_trace::usage::print_error;
 use serde::Serialize;
 
 use super::{
@@ -83,7 +83,7 @@ pub fn run(args: &Args) -> u8 {
                 exit = exit.max(failed);
             }
             Err(error) => {
-                say(&format!("{}: {error}", scenario.name));
+                print_error(&format!("{}: {error}", scenario.name));
                 exit = INTERNAL;
             }
         }
@@ -100,11 +100,11 @@ fn run_one(scenario: &Scenario, args: &Args) -> Result<(Run, u8), String> {
         write_traces(&system, scenario.name, &paths, &folder.join(scenario.name))?;
     }
     let drive_on_disk = match args.disk {
-        DiskKind::Memory => drive::<MemDisk>,
-        DiskKind::Files => drive::<FsDisk>,
+        DiskKind::Memory => replay_paths::<MemDisk>,
+        DiskKind::Files => replay_paths::<FsDisk>,
     };
     let driven = drive_on_disk(&system, scenario.name, &paths, threads);
-    let Driven { steps: executions, distinct: covered, took, difference } = driven;
+    let CoverSummary { steps: executions, distinct: covered, took, difference } = driven;
     let found = search(&system, None, &Limits { threads, ..Limits::default() }).figures;
     let edges = found.actions.iter().sum();
     if difference.is_none() && covered != edges {
@@ -158,9 +158,9 @@ fn write_traces(
 ) -> Result<(), String> {
     let failed = |e| format!("{}: {e}; name a folder to write to", folder.display());
     fs::create_dir_all(folder).map_err(failed)?;
-    let scribe = Scribe::new(system, scenario);
+    let scribe = TraceBuilder::new(system, scenario);
     for (number, path) in (1..).zip(paths) {
-        let trace = sign(scribe.write(path.iter().copied(), |_, _, _| {}));
+        let trace = with_fingerprint(scribe.build(path.iter().copied(), |_, _, _| {}));
         fs::write(folder.join(format!("{number:05}.jsonl")), trace.to_text()).map_err(failed)?;
     }
     Ok(())

@@ -4,11 +4,11 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Instant;
 
-use klog_conform::adapter::Fault;
-use klog_conform::crash_points::{Ended, Looked, look};
+use klog_conform::adapter::AdapterError;
+use klog_conform::crash_points::{CrashPointCounts, CrashPointError, check};
 use klog_conform::files;
 use klog_trace::Expect;
-use klog_trace::usage::say;
+use klog_trace::usage::print_error;
 use serde::Serialize;
 
 use super::{DIFFERS, Format, INTERNAL, complain, exit_after_output, find_traces, print_document};
@@ -41,7 +41,8 @@ pub fn run(args: &Args) -> u8 {
         Err(what) => return complain(&what),
     };
     let started = Instant::now();
-    let (mut all, mut traces, mut steps, mut wrong, mut exit) = (Looked::default(), 0, 0, 0, 0);
+    let (mut all, mut traces, mut steps, mut wrong, mut exit) =
+        (CrashPointCounts::default(), 0, 0, 0, 0);
     for path in found {
         let trace = match files::read(&path) {
             Ok(trace) => trace,
@@ -53,16 +54,17 @@ pub fn run(args: &Args) -> u8 {
         }
         traces += 1;
         steps += trace.steps.len();
-        match look(&trace) {
-            Ok(Looked { moments, recoveries, nested }) => {
+        match check(&trace) {
+            Ok(CrashPointCounts { moments, recoveries, nested }) => {
                 all.moments += moments;
                 all.recoveries += recoveries;
                 all.nested += nested;
             }
             Err(error) => {
-                say(&format!("{}: {error}", path.display()));
+                print_error(&format!("{}: {error}", path.display()));
                 wrong += 1;
-                let internal = matches!(error, Ended::Fault(_, Fault::Internal(_)));
+                let internal =
+                    matches!(error, CrashPointError::Fault(_, AdapterError::Internal(_)));
                 exit = exit.max(if internal { INTERNAL } else { DIFFERS });
             }
         }
@@ -70,7 +72,7 @@ pub fn run(args: &Args) -> u8 {
     if traces == 0 {
         return complain("all of these traces are expected to diverge; name a conforming one");
     }
-    let Looked { moments, recoveries, nested } = all;
+    let CrashPointCounts { moments, recoveries, nested } = all;
     let seconds = started.elapsed().as_secs_f64();
     let schema = "klog-conform-crash-points/1";
     let document =

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use klog_conform::adapter;
-use klog_conform::lockstep::{Difference, Walked, walk, walk_with_memo};
+use klog_conform::lockstep::{Difference, WalkSummary, walk, walk_with_memo};
 use klog_model::fault::Fault;
 use klog_model::protocol::Protocol;
 use klog_model::scenario::{Scenario, standard};
 use klog_model::search::{Limits, search};
 use klog_model::system::System;
-use klog_trace::usage::say;
+use klog_trace::usage::print_error;
 use serde::Serialize;
 
 use super::replay::nearest_step;
@@ -103,7 +103,7 @@ pub fn run(args: &Args) -> u8 {
                 }
             }
             Err(error) => {
-                say(&format!("{}: {error}; this is an internal error", scenario.name));
+                print_error(&format!("{}: {error}; this is an internal error", scenario.name));
                 exit = INTERNAL;
             }
         }
@@ -116,7 +116,7 @@ fn run_one(
     scenario: &Scenario,
     faults: &[Fault],
     args: &Args,
-) -> Result<(Run, Option<Difference>), adapter::Fault> {
+) -> Result<(Run, Option<Difference>), adapter::AdapterError> {
     let system = Arc::new(System::new(Protocol::klog_with(faults), scenario.bounds.clone()));
     let threads = args.threads.count();
     let found = search(&system, None, &Limits { threads, ..Limits::default() }).figures;
@@ -124,12 +124,12 @@ fn run_one(
     let started = Instant::now();
     let walked = if args.memo { walk_with_memo } else { walk }(&system, threads)?;
     let seconds = started.elapsed().as_secs_f64();
-    let Walked { edges: executed, steps, executions, states, cores, products, .. } = walked;
+    let WalkSummary { edges: executed, steps, executions, states, cores, products, .. } = walked;
     let difference = walked.difference;
     if difference.is_none() && (executed, states) != (total, found.unique) {
         let counted = format!("{executed} edges and {states} states");
         let searched = format!("{total} and {}", found.unique);
-        return Err(adapter::Fault::Internal(format!(
+        return Err(adapter::AdapterError::Internal(format!(
             "visited {counted}, but the search found {searched}"
         )));
     }
@@ -159,16 +159,16 @@ pub(super) fn report_difference(
     let Difference { trace, failure } = difference;
     let nearest = nearest_step(trace, failure);
     let Some(folder) = folder else {
-        let report = failure.told(scenario.name);
-        say(&format!("{report}{nearest}  --record FOLDER saves the trace that leads here"));
+        let report = failure.describe(scenario.name);
+        print_error(&format!("{report}{nearest}  --record FOLDER saves the trace that leads here"));
         return failure.exit_code();
     };
     let path = folder.join(format!("{}.jsonl", scenario.name));
     let written = fs::create_dir_all(folder).and_then(|()| fs::write(&path, trace.to_text()));
     let report = failure.report(&path.display().to_string(), "memory");
-    say((report + &nearest).trim_end());
+    print_error((report + &nearest).trim_end());
     if let Err(e) = written {
-        say(&format!("{}: {e}; name a folder to write to", path.display()));
+        print_error(&format!("{}: {e}; name a folder to write to", path.display()));
     }
     failure.exit_code()
 }

@@ -13,7 +13,7 @@ use klog_conform::kafka::findings::{Finding, cause, findings, gap_of};
 use klog_conform::kafka::replay::{Replay, Verdict, action_of, corrupt, replay, rules_of};
 use klog_conform::kafka::traces::{self, classes};
 use klog_model::protocol::Protocol;
-use klog_trace::usage::say;
+use klog_trace::usage::print_error;
 use klog_trace::{Action, Trace};
 
 use super::core_set::sync_folder;
@@ -159,7 +159,7 @@ pub fn run(args: &Args) -> u8 {
         // The comparison is incomplete, so even a closed pipe is a failure.
         Failure::Output(error) => exit_after_output(Err(error), INTERNAL),
         Failure::Driver(what) => {
-            say(&what);
+            print_error(&what);
             INTERNAL
         }
     })

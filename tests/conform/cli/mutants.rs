@@ -6,7 +6,7 @@ use klog_conform::mutants::kill::{self, Check, Corpus, Verdict};
 use klog_conform::mutants::reasons::NO_MUTANT;
 use klog_conform::mutants::report::{self, Figures};
 use klog_conform::mutants::{inconsistencies, mutants, syntax};
-use klog_trace::usage::say;
+use klog_trace::usage::print_error;
 use serde_json::{Map, Value, json};
 
 use super::{NO_REPLAY, Threads, complain, exit_after_output, print_text};
@@ -75,7 +75,7 @@ pub fn run(args: &Args) -> u8 {
     unexpected.extend(inconsistencies());
     let exit = if unexpected.is_empty() { 0 } else { NO_REPLAY };
     for line in &unexpected {
-        say(line);
+        print_error(line);
     }
     let text = match args.format {
         Format::Human => {

@@ -7,8 +7,8 @@ use klog::disk::{FsDisk, MemDisk};
 use klog_conform::adapter::Storage;
 use klog_conform::files;
 use klog_conform::nearest::nearest;
-use klog_conform::replay::{Doomed, Failure, Replayed, Why, replay};
-use klog_trace::usage::say;
+use klog_conform::replay::{Failure, FailureKind, ReplaySummary, StaleCheck, replay};
+use klog_trace::usage::print_error;
 use klog_trace::{Trace, check_header};
 use serde::Serialize;
 
@@ -102,7 +102,7 @@ pub fn run(args: &Args) -> u8 {
     let exit = exit_of(&outcomes);
     // Reports first: they are the result, and standard output may be closed already.
     for outcome in outcomes.iter().filter(|outcome| !outcome.report.is_empty()) {
-        say(outcome.report.trim_end());
+        print_error(outcome.report.trim_end());
     }
     exit_after_output(print(outcomes, args.format, exit), exit)
 }
@@ -134,8 +134,8 @@ fn replay_one<D: Storage>(path: &str, trace: &Trace) -> Outcome {
         exit: 0,
         report: String::new(),
     };
-    match replay::<D>(trace, Doomed::Once) {
-        Ok(Replayed { steps, parted, .. }) => Outcome {
+    match replay::<D>(trace, StaleCheck::Once) {
+        Ok(ReplaySummary { steps, parted, .. }) => Outcome {
             steps,
             result: if parted.is_some() { "parts as predicted" } else { "agrees" },
             parted,
@@ -154,14 +154,14 @@ fn replay_one<D: Storage>(path: &str, trace: &Trace) -> Outcome {
 
 /// A line with the model's step that is nearest to what the implementation did; may be empty.
 pub(super) fn nearest_step(trace: &Trace, failure: &Failure) -> String {
-    let differs = matches!(failure.why, Why::Differs(_));
+    let differs = matches!(failure.why, FailureKind::Differs(_));
     let nearest = differs.then(|| nearest(trace, failure.step)).flatten();
     nearest.map_or_else(String::new, |nearest| format!("  {nearest}\n"))
 }
 
 fn summarize(failure: &Failure) -> FailureSummary {
     let differences = match &failure.why {
-        Why::Differs(mismatch) => &mismatch.differences[..],
+        FailureKind::Differs(mismatch) => &mismatch.differences[..],
         _ => &[],
     };
     let row = |d: &klog_conform::replay::NodeDifference| FieldDifference {

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use clap::builder::PossibleValuesParser;
 use klog_model::text::thousands;
-use klog_trace::usage::say;
+use klog_trace::usage::print_error;
 use serde_json::Value;
 
 use super::{UNEXPECTED, complain, exit_after_output, print_text};
@@ -92,7 +92,10 @@ fn update(args: &Args) -> Result<u8, String> {
         }
         if args.check {
             let long = if figure.kind == Kind::Long { " --long" } else { "" };
-            say(&format!("{path}: `{}` is out of date; run `conform results{long}`", figure.name));
+            print_error(&format!(
+                "{path}: `{}` is out of date; run `conform results{long}`",
+                figure.name
+            ));
             exit = UNEXPECTED;
         } else {
             // Write now: the next figure may take minutes, and may fail.
@@ -122,7 +125,7 @@ fn select(args: &Args, marks: &[Mark]) -> Result<Vec<&'static Figure>, String> {
         Kind::Time => !args.check,
     });
     if figures.is_empty() {
-        say("nothing was measured: `edges --all` needs --long, and --check skips timings");
+        print_error("nothing was measured: `edges --all` needs --long, and --check skips timings");
     }
     Ok(figures)
 }
@@ -164,7 +167,7 @@ fn figure_names() -> String {
 
 /// Runs a figure's commands and returns the list of their JSON documents.
 fn measure(figure: &Figure) -> Result<Value, String> {
-    say(&format!("conform {}", figure.name));
+    print_error(&format!("conform {}", figure.name));
     let folder = tempfile::tempdir().map_err(|e| format!("a temporary folder: {e}"))?;
     let documents = figure.commands.iter().map(|command| run_command(command, folder.path()));
     documents.collect::<Result<Vec<Value>, String>>().map(Value::Array)

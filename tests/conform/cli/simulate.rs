@@ -1,13 +1,12 @@
 //! `conform simulate`: runs the implementation on a seeded random schedule and logs each process.
 
 use std::env::current_dir;
-use std::fs;
-use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
+use std::{fs, io};
 
-use klog_conform::adapter::Fault;
+use klog_conform::adapter::AdapterError;
 use klog_conform::core_set;
 use klog_conform::log_validation::batch::{self, Batch, RejectedRun, Tally};
 use klog_conform::log_validation::bounds;
@@ -15,7 +14,7 @@ use klog_conform::log_validation::coverage::{Coverage, Schedule, measure};
 use klog_conform::log_validation::logs::{Logs, log_file_name};
 use klog_trace::Action;
 use klog_trace::trace::Bounds;
-use klog_trace::usage::say;
+use klog_trace::usage::print_error;
 use serde_json::json;
 
 use super::{DIFFERS, Format, INTERNAL, Threads, USAGE, complain, exit_after_output, print_text};
@@ -82,7 +81,7 @@ pub fn run(args: &Args) -> u8 {
     match result {
         Ok((lines, exit)) => exit_after_output(print_text(&(lines + "\n")), exit),
         Err((what, exit)) => {
-            say(&what);
+            print_error(&what);
             exit
         }
     }
@@ -109,7 +108,7 @@ fn write(folder: &Path, logs: &Logs) -> Result<(), String> {
     Ok(())
 }
 
-fn failed(seed: u64) -> impl Fn(Fault) -> (String, u8) {
+fn failed(seed: u64) -> impl Fn(AdapterError) -> (String, u8) {
     move |fault| (format!("seed {seed}: {fault}; this is an internal error"), INTERNAL)
 }
 
@@ -157,10 +156,10 @@ fn validate(args: &Args, bounds: Vec<Bounds>) -> Output {
     let fingerprint = format!("{fingerprint:016x}");
     let exit = if refused.is_empty() && anomalies == 0 { 0 } else { DIFFERS };
     for (seed, anomaly) in &tally.anomalies {
-        say(&format!("seed {seed}: {anomaly}"));
+        print_error(&format!("seed {seed}: {anomaly}"));
     }
     for RejectedRun { seed, logs, report } in &refused {
-        say(report.trim_end());
+        print_error(report.trim_end());
         if let Some(out) = &args.out {
             write(&out.join(format!("seed-{seed}")), logs).map_err(|what| (what, USAGE))?;
         }

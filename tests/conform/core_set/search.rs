@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow::{Break, Continue};
 
 use klog_model::bfs::Bfs;
-use klog_model::row::Whole;
+use klog_model::state::State;
 use klog_model::system::System;
 use klog_trace::Action;
 
@@ -21,7 +21,7 @@ const MAX_LENGTH: usize = 100;
 pub type ClassifiedStep = (Action, Class);
 
 /// Whether to avoid an action in a state.
-pub type AvoidFilter = fn(&Whole<'_>, Action) -> bool;
+pub type AvoidFilter = fn(&State<'_>, Action) -> bool;
 
 /// Takes the steps of `prefix`, then repeatedly moves to the nearest step of an uncovered class.
 /// Removes the classes that it covers from `uncovered`.

@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use klog_trace::message::Kind;
-use klog_trace::trace::{Committed, Discarded, fnv1a};
-use klog_trace::usage::say;
+use klog_trace::trace::{CommittedRecord, DiscardedMessage, fnv1a};
+use klog_trace::usage::print_error;
 use klog_trace::{
-    BrokerView, ClientAnswer, Connection, ControllerView, Envelope, Ghost, Step, Told, Trace,
+    BrokerView, ClientResponse, ClusterView, Connection, ControllerView, Envelope, Ghost, Step,
+    Trace,
 };
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -37,10 +38,10 @@ pub struct Observation {
     /// Stale messages that the model discards. Kafka receives them and must not change state.
     pub discarded: Vec<Envelope>,
     /// The responses to clients.
-    pub answers: Vec<ClientAnswer>,
+    pub answers: Vec<ClientResponse>,
     /// The records committed in this step.
     #[serde(skip)]
-    pub committed: Vec<Committed>,
+    pub committed: Vec<CommittedRecord>,
 }
 
 /// The observed execution of a trace's steps.
@@ -60,17 +61,17 @@ impl Run {
     }
 
     /// The start and the state after each step of this trace, as properties see them.
-    pub fn states(&self, trace: &Trace) -> Vec<Told> {
-        let mut states: Vec<Told> = Vec::new();
+    pub fn states(&self, trace: &Trace) -> Vec<ClusterView> {
+        let mut states: Vec<ClusterView> = Vec::new();
         for observed in &self.observed {
-            let mut state = Told {
+            let mut state = ClusterView {
                 brokers: observed.brokers.clone(),
                 controller: observed.controller.clone(),
                 policy: trace.header.bounds.policy(),
                 ghost: states.last().map_or_else(Ghost::default, |before| before.ghost.clone()),
             };
             if let Some(before) = states.last() {
-                state.remember(trace.steps[states.len() - 1].action, before, &observed.answers);
+                state.update_ghost(trace.steps[states.len() - 1].action, before, &observed.answers);
             }
             states.push(state);
         }
@@ -110,7 +111,7 @@ impl Observation {
 
 /// All that Kafka learns of a step: its action and the deliveries merged into it.
 pub fn instruction(step: &Step) -> Value {
-    let channel = |Discarded { connection, envelope }: &Discarded| {
+    let channel = |DiscardedMessage { connection, envelope }: &DiscardedMessage| {
         let kind = match connection {
             Connection::Broken => "ORPHANED_REQUEST",
             Connection::Open if Kind::of(&envelope.message).is_request() => "REQUEST",
@@ -170,7 +171,7 @@ impl Kafka {
             match line? {
                 reply if reply.starts_with("{\"") => return Ok(serde_json::from_str(&reply)?),
                 // The JVM prints its own warnings here too.
-                other => say(&other),
+                other => print_error(&other),
             }
         }
         Err(io::ErrorKind::UnexpectedEof.into())
@@ -257,7 +258,7 @@ fn class_path(release: Option<&str>) -> Result<OsString, String> {
     let (stamp, fingerprint) = (build_dir.join("sources"), fnv1a(&sources).to_string());
     let is_built = fs::read_to_string(&stamp).is_ok_and(|stored| stored == fingerprint);
     if !is_built {
-        say("Building tests/conform/java with Maven; the first build downloads Kafka.");
+        print_error("Building tests/conform/java with Maven; the first build downloads Kafka.");
         let remedy = format!("check that Maven Central is reachable, and {INSTALL}");
         maven(&project, &build_dir, &["compile"], &remedy)?;
         fs::write(&stamp, fingerprint).map_err(unwritable)?;

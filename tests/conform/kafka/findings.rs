@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use klog_model::broker::isr::try_hw;
+use klog_model::broker::isr::maybe_advance_hw;
 use klog_model::fault::Fault;
 use klog_model::node::NodeActor;
 use klog_model::protocol::Protocol;
@@ -11,7 +11,7 @@ use klog_model::rules::{Rules, Trigger};
 use klog_model::system::System;
 use klog_trace::property::{PROPERTIES, Property};
 use klog_trace::trace::{Bounds, Unclean};
-use klog_trace::{Action, Image, Told, Trace, World as _};
+use klog_trace::{Action, ClusterView, Image, Trace, World as _};
 
 use super::driver::Run;
 use super::traces::{actions, follow, stored};
@@ -38,15 +38,15 @@ impl fmt::Display for Finding {
 }
 
 impl Finding {
-    fn holds_in(self, state: &Told, bounds: &Bounds) -> bool {
+    fn holds_in(self, state: &ClusterView, bounds: &Bounds) -> bool {
         match self {
-            Self::Violated(property) => property.judge(state).is_some(),
+            Self::Violated(property) => property.check(state).is_some(),
             Self::Stalled => state.nodes().filter(|n| state.leads_now(*n)).any(|leader| {
                 let &Bounds { brokers, min_isr, clock, .. } = bounds;
                 let (rules, policy) = (Rules::correct(), state.policy);
                 let actor = NodeActor { rules, min_isr, policy, clock, brokers };
                 let mut tried = state.broker(leader).clone();
-                try_hw(&actor, leader, &mut tried, Trigger::Append);
+                maybe_advance_hw(&actor, leader, &mut tried, Trigger::Append);
                 tried.waiting.iter().any(|it| (state.hw(leader)..tried.hw).contains(&it.offset))
             }),
             Self::Leaderless => is_leaderless(&state.controller.image, bounds),

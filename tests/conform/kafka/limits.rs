@@ -1,6 +1,6 @@
 //! The known differences between the protocol `kafka-4.x` and Apache Kafka, each with its reason.
 
-use klog_model::row::{Row as _, Whole};
+use klog_model::state::{State, StateExt as _};
 use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::view::Session;
 use klog_trace::{Action, BrokerView, Connection, Role, Trace};
@@ -172,7 +172,7 @@ pub fn of(trace: &Trace, run: &Run, mismatch: &Mismatch) -> Option<&'static Limi
 }
 
 /// The steps that random walks skip, to avoid `log-before-metadata` and `unfenced-after-shutdown`.
-pub fn is_skipped(state: &Whole<'_>, action: Action) -> bool {
+pub fn is_skipped(state: &State<'_>, action: Action) -> bool {
     match action {
         Action::Flush { broker } | Action::Checkpoint { broker } => !state.has_metadata(broker),
         Action::FenceRunning { broker } => {
@@ -184,7 +184,7 @@ pub fn is_skipped(state: &Whole<'_>, action: Action) -> bool {
 
 /// The steps that core set traces avoid unless they are the goal, because nothing after a limit is
 /// compared.
-pub fn may_reach_limit(state: &Whole<'_>, action: Action) -> bool {
+pub fn may_reach_limit(state: &State<'_>, action: Action) -> bool {
     match action {
         Action::ClockJump
         | Action::ClockSetback

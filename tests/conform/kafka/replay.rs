@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::driver::{Driver, Observation, Run, instruction, observations};
 use super::limits::{self, Limit};
 use super::traces::{actions, follow};
-use crate::corrupt::one_place_off;
+use crate::corrupt::value_corruptions;
 
 /// The first step after which a run differs from its trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -215,7 +215,7 @@ pub fn corrupt(trace: &Trace, run: &Run) -> (usize, usize) {
     let (mut changed, mut all, mut detected) = (trace.clone(), 0, 0);
     for (at, step) in trace.steps.iter().enumerate() {
         let original = (step.step, instruction(step));
-        for variant in one_place_off(&json!(step)) {
+        for variant in value_corruptions(&json!(step)) {
             let Ok(other) = serde_json::from_value::<Step>(variant.value) else { continue };
             if other != *step && (other.step, instruction(&other)) == original {
                 changed.steps[at] = other;

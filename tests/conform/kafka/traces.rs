@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use klog_model::protocol::Protocol;
 use klog_model::record::{Purpose, record, split_enabled};
-use klog_model::row::Row as _;
 use klog_model::scenario;
+use klog_model::state::StateExt as _;
 use klog_model::system::System;
 use klog_trace::Action::{
     self, ChangeMinIsr, Crash, DeleteRecords, Fence, FenceRunning, LagCheck, Move, PowerLoss,
@@ -22,7 +22,7 @@ use super::limits;
 use crate::class::Class;
 use crate::core_set::{NAME, classes_along, core_set_of, widened, with_budgets};
 use crate::rng::SplitMix64;
-use crate::script::Scribe;
+use crate::script::TraceBuilder;
 
 /// The model stores epochs in a byte, and a step raises one by at most 1.
 const MAX_WALK_STEPS: usize = 200;
@@ -32,7 +32,7 @@ const RECORDS_PER_WALK: u8 = 16;
 /// The trace of these actions, skipping any that is not enabled. Its header claims nothing.
 pub fn follow(system: &System, actions: &[Action]) -> Trace {
     let (taken, _) = split_enabled(system, actions);
-    Scribe::new(system, "script").write(taken, |_, _, _| {})
+    TraceBuilder::new(system, "script").build(taken, |_, _, _| {})
 }
 
 /// The action of each step.

@@ -11,7 +11,7 @@ use klog_trace::trace::{Bounds, Interleaving, fnv1a};
 use super::logs::{Logs, parse_run};
 use super::simulator::Simulation;
 use super::validator::{Validator, Verdict};
-use crate::adapter::Fault;
+use crate::adapter::AdapterError;
 use crate::anomalies::checker::{Anomaly, check};
 use crate::rng::SplitMix64;
 
@@ -90,7 +90,7 @@ pub fn bounds_of(all: &[Bounds], seed: u64) -> &Bounds {
 }
 
 /// The logs of one run, and how many steps it took.
-pub fn simulate(seed: u64, bounds: &Bounds, steps: usize) -> Result<(Logs, usize), Fault> {
+pub fn simulate(seed: u64, bounds: &Bounds, steps: usize) -> Result<(Logs, usize), AdapterError> {
     let mut run = Simulation::new(&run_name(seed), bounds)?;
     let taken = run.run(&mut SplitMix64::new(seed), steps)?;
     Ok((run.finish(), taken))
@@ -106,8 +106,8 @@ pub fn fingerprint(logs: &Logs) -> u64 {
 }
 
 /// Simulates and validates every run of the batch.
-pub fn run(batch: &Batch) -> Result<Tally, Fault> {
-    let workers: Vec<Result<Tally, Fault>> = thread::scope(|scope| {
+pub fn run(batch: &Batch) -> Result<Tally, AdapterError> {
+    let workers: Vec<Result<Tally, AdapterError>> = thread::scope(|scope| {
         let worker = |nth| scope.spawn(move || worker(batch, nth));
         let workers: Vec<_> = (0..batch.threads.max(1)).map(worker).collect();
         workers.into_iter().map(|worker| worker.join().expect("a worker panicked")).collect()
@@ -122,7 +122,7 @@ pub fn run(batch: &Batch) -> Result<Tally, Fault> {
 }
 
 /// Runs worker `nth`'s share. Work is split by bounds, so that runs reuse a validator's cache.
-fn worker(batch: &Batch, nth: usize) -> Result<Tally, Fault> {
+fn worker(batch: &Batch, nth: usize) -> Result<Tally, AdapterError> {
     let mut tally = Tally::default();
     let share = batch.bounds.iter().enumerate().skip(nth).step_by(batch.threads.max(1));
     for (index, bounds) in share {
@@ -148,7 +148,7 @@ fn simulate_with_clients(
     seed: u64,
     bounds: &Bounds,
     steps: usize,
-) -> Result<(Logs, usize), Fault> {
+) -> Result<(Logs, usize), AdapterError> {
     let mut run = Simulation::new(&run_name(seed), bounds)?.with_clients()?;
     let taken = run.run(&mut SplitMix64::new(seed), steps)?;
     if let Some(clients) = run.clients() {
@@ -164,7 +164,7 @@ fn validate_one(
     validator: &mut Validator<'_>,
     seed: u64,
     batch: &Batch,
-) -> Result<(), Fault> {
+) -> Result<(), AdapterError> {
     let (logs, taken) = if batch.clients {
         simulate_with_clients(tally, seed, validator.bounds(), batch.steps)?
     } else {
@@ -174,7 +174,7 @@ fn validate_one(
     tally.steps += taken;
     tally.fingerprint = tally.fingerprint.wrapping_add(fingerprint(&logs));
     let timer = CpuTimer::start();
-    let run = parse_run(&run_name(seed), &logs).map_err(Fault::Internal)?;
+    let run = parse_run(&run_name(seed), &logs).map_err(AdapterError::Internal)?;
     let verdict = validator.validate(&run, &mut |_, _, _| {});
     tally.judging += timer.elapsed();
     tally.events += run.events();

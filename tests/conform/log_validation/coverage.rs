@@ -12,7 +12,7 @@ use klog_trace::Action;
 use klog_trace::trace::{Bounds, Interleaving};
 
 use super::simulator::Simulation;
-use crate::adapter::Fault;
+use crate::adapter::AdapterError;
 use crate::class::Class;
 use crate::rng::SplitMix64;
 
@@ -58,7 +58,7 @@ pub fn measure(
     seed: u64,
     steps: usize,
     into: &mut Coverage,
-) -> Result<(), Fault> {
+) -> Result<(), AdapterError> {
     let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
     let system = System::new(Protocol::klog(), bounds);
     let (mut rng, mut left) = (SplitMix64::new(seed), steps);
@@ -80,7 +80,7 @@ struct Explorer<'a, 's> {
 
 impl Explorer<'_, '_> {
     /// Takes at most `steps` steps and returns how many it took.
-    fn simulate(&mut self, schedule: Schedule, steps: usize) -> Result<usize, Fault> {
+    fn simulate(&mut self, schedule: Schedule, steps: usize) -> Result<usize, AdapterError> {
         let mut plan = VecDeque::new();
         for taken in 0..steps {
             if plan.is_empty() && schedule == Schedule::Unseen {

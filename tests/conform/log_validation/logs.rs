@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::trace::{Bounds, Budget, Clock};
-use klog_trace::{Acks, ClientAnswer, Message};
+use klog_trace::{Acks, ClientResponse, Message};
 use serde::{Deserialize, Serialize};
 
 use super::validator::{Reason, Rejection};
@@ -174,7 +174,7 @@ pub struct EventData {
     pub sent: Vec<SentMessage>,
     /// The responses to clients; omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub answers: Vec<ClientAnswer>,
+    pub answers: Vec<ClientResponse>,
 }
 
 /// The last line of a log, such as `{"events":57}`. A log without it is truncated.

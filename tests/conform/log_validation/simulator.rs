@@ -7,14 +7,16 @@ use klog::disk::MemDisk;
 use klog_trace::action::{CONTROLLER, Connection, Node};
 use klog_trace::trace::{Bounds, Budget, Clock, Interleaving, Metadata};
 use klog_trace::view::Session;
-use klog_trace::{Action, BrokerView, ClientAnswer, ControllerView, Envelope, Life, Message, Role};
+use klog_trace::{
+    Action, BrokerView, ClientResponse, ControllerView, Envelope, Message, ProcessState, Role,
+};
 use serde::Serialize;
 
 use super::logs::{
     EventData, EventKind, FORMAT, Footer, Header, HeartbeatKind, Logs, SentMessage, VERSION,
     write_event, write_line,
 };
-use crate::adapter::{Cluster, Fault, Flying, Frame, Seen, Storage};
+use crate::adapter::{AdapterError, Cluster, FrameId, InFlightMessage, StepOutput, Storage};
 use crate::anomalies::clients::ClusterClients;
 use crate::rng::SplitMix64;
 
@@ -41,16 +43,16 @@ pub struct Simulation {
 
 impl Simulation {
     /// A new cluster within these bounds.
-    pub fn new(run: &str, bounds: &Bounds) -> Result<Self, Fault> {
+    pub fn new(run: &str, bounds: &Bounds) -> Result<Self, AdapterError> {
         Self::with(bounds, Some(run))
     }
 
     /// Like [`Self::new`], but logs no events.
-    pub fn unlogged(bounds: &Bounds) -> Result<Self, Fault> {
+    pub fn unlogged(bounds: &Bounds) -> Result<Self, AdapterError> {
         Self::with(bounds, None)
     }
 
-    fn with(bounds: &Bounds, run: Option<&str>) -> Result<Self, Fault> {
+    fn with(bounds: &Bounds, run: Option<&str>) -> Result<Self, AdapterError> {
         let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
         let cluster = Cluster::new(&bounds)?;
         let recorder = Recorder::new(&cluster, run, &bounds)?;
@@ -71,7 +73,7 @@ impl Simulation {
     }
 
     /// Adds consumers that poll after every step.
-    pub fn with_clients(mut self) -> Result<Self, Fault> {
+    pub fn with_clients(mut self) -> Result<Self, AdapterError> {
         self.clients = Some(ClusterClients::new(&self.cluster, &self.bounds)?);
         Ok(self)
     }
@@ -82,7 +84,7 @@ impl Simulation {
     }
 
     /// Takes up to `steps` random steps and returns how many. Stops early at the epoch limit.
-    pub fn run(&mut self, rng: &mut SplitMix64, steps: usize) -> Result<usize, Fault> {
+    pub fn run(&mut self, rng: &mut SplitMix64, steps: usize) -> Result<usize, AdapterError> {
         for taken in 0..steps {
             let actions = self.enabled();
             let Some(action) = self.choose(&actions, rng, steps - taken) else {
@@ -121,8 +123,8 @@ impl Simulation {
     /// The enabled actions, in a fixed order.
     pub fn enabled(&self) -> Vec<Action> {
         let mut actions = Vec::new();
-        let next = self.cluster.flying().filter(|message| message.is_next);
-        for message in next.filter(|message| self.cluster.runs(message.envelope.to)) {
+        let next = self.cluster.in_flight_messages().filter(|message| message.is_next);
+        for message in next.filter(|message| self.cluster.is_running(message.envelope.to)) {
             actions.push(delivery(&message));
             if self.controller.old.is_some() {
                 actions.extend(delivery_to_deposed(&message));
@@ -134,7 +136,7 @@ impl Simulation {
             } else {
                 actions.push(Action::Restart { broker: id });
             }
-            let may_lose = is_up(broker) || broker.life == Life::Crashed;
+            let may_lose = is_up(broker) || broker.life == ProcessState::Crashed;
             if may_lose && self.has_budget(Budget::PowerLosses) {
                 let keeps = 0..=broker.log.len() as u8;
                 actions.extend(keeps.map(|keep| Action::PowerLoss { broker: id, keep }));
@@ -173,7 +175,7 @@ impl Simulation {
             actions.push(Action::Crash { broker: id });
         }
         if self.has_budget(Budget::Resets) {
-            let others = (0..id).filter(|other| self.cluster.runs(*other));
+            let others = (0..id).filter(|other| self.cluster.is_running(*other));
             let busy = others.filter(|other| self.is_busy(*other, id));
             actions.extend(busy.map(|other| Action::Reset { one: other, other: id }));
         }
@@ -186,7 +188,8 @@ impl Simulation {
             let acks = self.bounds.acks.iter();
             actions.extend(acks.map(|&acks| Action::Produce { broker: id, acks }));
         }
-        let lags = |f: &&klog_trace::view::Progress| isr.contains(&f.broker) && f.leo != Some(end);
+        let lags =
+            |f: &&klog_trace::view::FollowerState| isr.contains(&f.broker) && f.leo != Some(end);
         match self.bounds.clock {
             Clock::Exact => actions.push(Action::Tick { broker: id }),
             Clock::Slow => {
@@ -212,7 +215,7 @@ impl Simulation {
     }
 
     fn is_busy(&self, one: Node, other: Node) -> bool {
-        self.cluster.flying().any(|message| {
+        self.cluster.in_flight_messages().any(|message| {
             let ends = (message.envelope.from, message.envelope.to);
             message.connection == Connection::Open && (ends == (one, other) || ends == (other, one))
         })
@@ -263,7 +266,7 @@ impl Simulation {
             let setback = self.has_budget(Budget::ClockSetbacks).then_some(Action::ClockSetback);
             actions.extend(jump.into_iter().chain(setback));
         }
-        debug_assert!(self.cluster.runs(CONTROLLER));
+        debug_assert!(self.cluster.is_running(CONTROLLER));
     }
 
     /// Picks one of `actions` at random, spreading the budgeted ones (failures and produces) over
@@ -297,16 +300,16 @@ impl Simulation {
 
     /// Executes an action and logs it at each participant. Returns whether it was an event; a
     /// periodic task with nothing to do is not.
-    pub fn take(&mut self, action: Action) -> Result<bool, Fault> {
+    pub fn take(&mut self, action: Action) -> Result<bool, AdapterError> {
         let delivered = self.delivered_by(action);
         if let Action::Restart { broker } = action {
-            self.cluster.give_up(broker)?;
+            self.cluster.drop_abandoned_fetches(broker)?;
         }
         if let Some(budget) = Budget::of(action) {
             self.left[budget as usize] -= 1;
         }
-        let effects = match self.cluster.take(action, Some(false)) {
-            Err(Fault::NotEnabled(_)) => return Ok(false),
+        let effects = match self.cluster.step(action, Some(false)) {
+            Err(AdapterError::NotEnabled(_)) => return Ok(false),
             effects => effects?,
         };
         if let Some(clients) = &mut self.clients {
@@ -342,7 +345,7 @@ impl Simulation {
 
     /// The sender and number of the message that an action delivers.
     fn delivered_by(&self, action: Action) -> Option<(Node, u32)> {
-        let message = self.cluster.flying().find(|message| {
+        let message = self.cluster.in_flight_messages().find(|message| {
             message.is_next
                 && (delivery(message) == action || delivery_to_deposed(message) == Some(action))
         })?;
@@ -354,10 +357,10 @@ impl Simulation {
         action: Action,
         delivered: Option<(Node, u32)>,
         participants: &[Node],
-        effects: Seen,
-    ) -> Result<bool, Fault> {
+        effects: StepOutput,
+    ) -> Result<bool, AdapterError> {
         let is_silent = effects.sent.is_empty() && effects.answers.is_empty();
-        let mut outputs = self.recorder.number(&effects.sent, self.cluster.flying());
+        let mut outputs = self.recorder.number(&effects.sent, self.cluster.in_flight_messages());
         let mut changed = false;
         for &process in participants {
             changed |= self.refresh(process)?;
@@ -386,7 +389,7 @@ impl Simulation {
     }
 
     /// Updates the cached view of a process and returns whether it changed.
-    fn refresh(&mut self, process: Node) -> Result<bool, Fault> {
+    fn refresh(&mut self, process: Node) -> Result<bool, AdapterError> {
         if process == CONTROLLER {
             let view = self.cluster.observe_controller()?;
             let changed = view != self.controller;
@@ -413,8 +416,8 @@ impl Simulation {
         &mut self,
         action: Action,
         delivered: Option<(Node, u32)>,
-    ) -> Result<EventKind, Fault> {
-        let unread = || Fault::Internal(format!("{action}: no message is in flight"));
+    ) -> Result<EventKind, AdapterError> {
+        let unread = || AdapterError::Internal(format!("{action}: no message is in flight"));
         let mut heartbeat = |broker, says| EventKind::Heartbeat {
             broker,
             time: self.count_shared(broker, broker),
@@ -465,7 +468,9 @@ impl Simulation {
             Action::ChangeMinIsr { to } => EventKind::ChangeMinIsr { to },
             Action::ControllerFailover => EventKind::TakeOver,
             Action::StepDown => EventKind::StepDown,
-            Action::Truncate { .. } => return Err(Fault::Internal(format!("{action}: no step"))),
+            Action::Truncate { .. } => {
+                return Err(AdapterError::Internal(format!("{action}: no step")));
+            }
         })
     }
 }
@@ -488,11 +493,11 @@ fn may_be_idle(action: Action) -> bool {
 }
 
 fn is_up(broker: &BrokerView) -> bool {
-    broker.life == Life::Up
+    broker.life == ProcessState::Up
 }
 
 /// The action that delivers a message.
-fn delivery(message: &Flying<'_>) -> Action {
+fn delivery(message: &InFlightMessage<'_>) -> Action {
     let (from, to, connection) = (message.envelope.from, message.envelope.to, message.connection);
     match *message.envelope.message {
         Message::Fetch { .. } | Message::EpochEnd { .. } => {
@@ -507,7 +512,7 @@ fn delivery(message: &Flying<'_>) -> Action {
 }
 
 /// The action that delivers an AlterPartition request to the deposed controller instead.
-fn delivery_to_deposed(message: &Flying<'_>) -> Option<Action> {
+fn delivery_to_deposed(message: &InFlightMessage<'_>) -> Option<Action> {
     let open = message.connection == Connection::Open;
     let proposal = matches!(*message.envelope.message, Message::AlterPartition { .. });
     (open && proposal).then_some(Action::AskOldController { from: message.envelope.from })
@@ -519,7 +524,7 @@ pub struct Recorder {
     is_enabled: bool,
     logs: Vec<Log>,
     /// The number of each message in flight.
-    in_flight: Vec<(Frame, u32)>,
+    in_flight: Vec<(FrameId, u32)>,
 }
 
 #[derive(Clone, Debug)]
@@ -536,7 +541,7 @@ pub struct Outputs {
     /// Messages, numbered.
     pub sent: Vec<SentMessage>,
     /// Responses to clients.
-    pub answers: Vec<ClientAnswer>,
+    pub answers: Vec<ClientResponse>,
 }
 
 impl Recorder {
@@ -545,7 +550,7 @@ impl Recorder {
         cluster: &Cluster<D>,
         run: Option<&str>,
         bounds: &Bounds,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, AdapterError> {
         let log = |process: Node| {
             let run = run.unwrap_or_default().to_owned();
             let (format, bounds) = (FORMAT.to_owned(), bounds.clone());
@@ -555,7 +560,7 @@ impl Recorder {
         };
         let logs = (0..=cluster.brokers()).map(log).collect();
         let mut recorder = Self { is_enabled: run.is_some(), logs, in_flight: Vec::new() };
-        let mut outputs = recorder.number(&[], cluster.flying());
+        let mut outputs = recorder.number(&[], cluster.in_flight_messages());
         let controller = cluster.observe_controller()?;
         recorder.write(CONTROLLER, EventKind::Start, Outputs::default(), &controller);
         for broker in 1..=cluster.brokers() {
@@ -571,7 +576,7 @@ impl Recorder {
     }
 
     /// The number of a message in flight.
-    pub fn number_of(&self, frame: Frame) -> Option<u32> {
+    pub fn number_of(&self, frame: FrameId) -> Option<u32> {
         self.in_flight.iter().find(|known| known.0 == frame).map(|known| known.1)
     }
 
@@ -580,7 +585,7 @@ impl Recorder {
     pub fn number<'a>(
         &mut self,
         reported: &[Envelope],
-        in_flight: impl Iterator<Item = Flying<'a>>,
+        in_flight: impl Iterator<Item = InFlightMessage<'a>>,
     ) -> Vec<Outputs> {
         let mut outputs: Vec<Outputs> = self.logs.iter().map(|_| Outputs::default()).collect();
         let (mut still, mut new) = (Vec::new(), Vec::new());

@@ -14,13 +14,13 @@ use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Write;
 
 use klog_model::network::InFlight;
-use klog_model::row::Row as _;
-use klog_model::system::{Shown, System, Walk};
+use klog_model::state::StateExt as _;
+use klog_model::system::{System, Walk, WalkOutput};
 use klog_trace::action::{CONTROLLER, Connection, Node};
 use klog_trace::diff::{Difference, diff};
 use klog_trace::message::Kind;
 use klog_trace::trace::{Bounds, Budget, Clock};
-use klog_trace::{Action, ClientAnswer, ControllerView, Envelope, Message};
+use klog_trace::{Action, ClientResponse, ControllerView, Envelope, Message};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -56,7 +56,7 @@ pub enum Verdict {
 }
 
 /// A callback that gets each step of the model just before it is taken.
-pub type StepVisitor<'s, 'a> = dyn FnMut(&Walk<'a>, Action, &Shown<'a>) + 's;
+pub type StepVisitor<'s, 'a> = dyn FnMut(&Walk<'a>, Action, &WalkOutput<'a>) + 's;
 
 /// Validates runs of one system, caching the model's states from run to run.
 pub struct Validator<'a> {
@@ -375,7 +375,7 @@ impl<'a> Validator<'a> {
     /// Checks that every process starts in the model's initial state.
     fn check_start(&mut self, run: &Run, cursor: &mut Cursor) -> Result<(), (Node, Attempt)> {
         let sent = self.walk.in_flight().map(|m| &m.envelope).collect();
-        let shown = Shown { sent, answers: Vec::new() };
+        let shown = WalkOutput { sent, answers: Vec::new() };
         for node in 0..run.logs.len() as Node {
             self.compare(run, (node, 0), EventKind::Start, &shown).map_err(|why| (node, why))?;
         }
@@ -389,7 +389,7 @@ impl<'a> Validator<'a> {
         run: &Run,
         (node, event): (Node, usize),
         took: EventKind,
-        shown: &Shown<'a>,
+        shown: &WalkOutput<'a>,
     ) -> Result<(), Attempt> {
         let did = &run.log(node).events[event].did;
         let own = shown.sent.iter().filter(|envelope| envelope.from == node);
@@ -459,14 +459,14 @@ enum Attempt {
 #[derive(Serialize)]
 struct Observation<'s, V> {
     sent: Vec<(Node, &'s Message)>,
-    answers: &'s [ClientAnswer],
+    answers: &'s [ClientResponse],
     shows: &'s V,
 }
 
 /// The outputs of a process according to the model.
 struct Outputs<'s> {
     sent: Vec<(Node, &'s Message)>,
-    answers: &'s [ClientAnswer],
+    answers: &'s [ClientResponse],
 }
 
 /// The model's node states as JSON, by node and state number.
@@ -768,7 +768,7 @@ impl Rejection {
                 format!("message {number} of {} was already received", process_name(*from))
             }
             Reason::Alone(absent) => format!("{} did not log this event", process_name(*absent)),
-            Reason::Spent(budget) => format!("more {} than the run's bounds allow", budget.words()),
+            Reason::Spent(budget) => format!("more {} than the run's bounds allow", budget.label()),
             Reason::Impossible(what) | Reason::Waits(what) | Reason::NotNext(what) => what.clone(),
             Reason::Differs(all) => match &all[..] {
                 [Difference { field, left, right }, ..] => {

@@ -17,7 +17,7 @@ use crate::anomalies::clients::{code_history, model_history, system_of};
 use crate::log_validation::batch::bounds_of;
 use crate::log_validation::bounds;
 use crate::log_validation::simulator::Simulation;
-use crate::replay::{Doomed, Followed, follow, replay};
+use crate::replay::{FollowSummary, StaleCheck, follow, replay};
 use crate::rng::SplitMix64;
 
 const STEPS_PER_RUN: usize = 1000;
@@ -34,7 +34,7 @@ pub struct Bug {
     /// The length of the trace.
     pub steps: usize,
     /// The mutant's run along the whole trace, or why it stopped following.
-    pub followed: Result<Followed, String>,
+    pub followed: Result<FollowSummary, String>,
     /// The first of the implementation's own assertions that the mutant fails.
     pub stopped: Option<String>,
     /// The predicted step at which the unmutated code diverges, or what it did instead.
@@ -46,7 +46,7 @@ impl Bug {
     /// record loss of progress, so for a progress property following is enough.
     pub fn is_reproduced(&self) -> bool {
         let is_safety = klog_trace::property::Property::by_id(&self.property).is_some();
-        let violates = |followed: &Followed| {
+        let violates = |followed: &FollowSummary| {
             !is_safety || followed.broken.iter().any(|(id, _)| *id == self.property)
         };
         self.followed.as_ref().is_ok_and(violates) && self.parted.is_ok()
@@ -73,7 +73,7 @@ fn bug(NamedTrace { name, trace }: &NamedTrace) -> Bug {
     let stopped = with(&active).err();
     active.push(UNWATCHED);
     let followed = with(&active).and_then(|result| result.map_err(|failure| failure.headline()));
-    let parted = match catch_panic(|| replay::<MemDisk>(trace, Doomed::Once)) {
+    let parted = match catch_panic(|| replay::<MemDisk>(trace, StaleCheck::Once)) {
         Ok(Ok(replayed)) => replayed.parted.ok_or_else(|| "agrees".to_owned()),
         Ok(Err(failure)) => Err(failure.headline()),
         Err(message) => Err(message),

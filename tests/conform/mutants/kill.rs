@@ -10,19 +10,19 @@ use std::thread::scope;
 use klog::disk::MemDisk;
 use klog::mutant;
 use klog_model::bfs::Bfs;
-use klog_model::fault::{Caught, Fault};
+use klog_model::fault::{Detection, Fault};
 use klog_model::protocol::Protocol;
 use klog_model::record::{Purpose, record};
-use klog_model::row::{Row as _, Whole};
 use klog_model::scenario;
+use klog_model::state::{State, StateExt as _};
 use klog_model::system::System;
 use klog_trace::{Action, Trace};
 
 use super::{catch_panic, reasons, silence_panics};
 use crate::adapter::{self, Cluster};
 use crate::files;
-use crate::lockstep::{Walked, agrees, walk};
-use crate::replay::{Doomed, replay};
+use crate::lockstep::{WalkSummary, agrees, walk};
+use crate::replay::{StaleCheck, replay};
 use crate::rng::XorShift;
 
 /// The scenarios that every mutant runs in, smallest first, after the one that catches its fault in
@@ -76,8 +76,8 @@ impl Corpus {
             _ if reasons::of_survivor(fault.info().name).is_some() => {
                 return Ok(self.graphs.clone());
             }
-            Caught::By(own, ..) | Caught::With(_, own, ..) => own,
-            Caught::Never(tried, _) => tried.first().copied().unwrap_or(SCENARIOS[0]),
+            Detection::By(own, ..) | Detection::With(_, own, ..) => own,
+            Detection::Never(tried, _) => tried.first().copied().unwrap_or(SCENARIOS[0]),
         };
         let others = self.graphs.iter().filter(|(name, _)| *name != own).cloned();
         Ok(std::iter::once(graph(own)?).chain(others).collect())
@@ -228,12 +228,13 @@ pub fn run(
 
 /// The first trace whose replay fails.
 fn in_traces(traces: &[NamedTrace], threads: usize) -> Kill {
-    let find =
-        |named: &NamedTrace| match catch_panic(|| replay::<MemDisk>(&named.trace, Doomed::Once)) {
-            Ok(Ok(_)) => None,
-            Ok(Err(failure)) => Some(format!("step {}", failure.step)),
-            Err(_) => Some("panic".to_owned()),
-        };
+    let find = |named: &NamedTrace| match catch_panic(|| {
+        replay::<MemDisk>(&named.trace, StaleCheck::Once)
+    }) {
+        Ok(Ok(_)) => None,
+        Ok(Err(failure)) => Some(format!("step {}", failure.step)),
+        Err(_) => Some("panic".to_owned()),
+    };
     let (at, how) = find_first(traces, threads, find)?;
     Some(format!("{}: {how}", traces[at].name))
 }
@@ -254,7 +255,7 @@ type StateCounts = BTreeMap<&'static str, u64>;
 fn in_edges(graphs: &[Graph], threads: usize, counts: &mut StateCounts) -> Kill {
     graphs.iter().find_map(|(name, system)| {
         let how = match catch_panic(|| walk(system, threads)) {
-            Ok(Ok(Walked { difference: Some(difference), .. })) => {
+            Ok(Ok(WalkSummary { difference: Some(difference), .. })) => {
                 format!("step {}", difference.trace.steps.len())
             }
             Ok(Ok(walked)) => {
@@ -295,7 +296,7 @@ pub(super) enum Steps {
 pub(super) fn first_difference(
     system: &System,
     steps: Steps,
-) -> Result<Option<usize>, adapter::Fault> {
+) -> Result<Option<usize>, adapter::AdapterError> {
     let row = system.initial().row();
     let start = (system.space().fingerprint(&row), (row, Cluster::<MemDisk>::new(&system.bounds)?));
     let mut actions = Vec::new();
@@ -325,7 +326,7 @@ pub(super) fn first_difference(
 
 /// Whether the implementation, like the model, rejects registering a broker that still has a
 /// session and deleting uncommitted records.
-fn rejects_disabled(before: &Whole<'_>, enabled: &[Action], cluster: &Cluster<MemDisk>) -> bool {
+fn rejects_disabled(before: &State<'_>, enabled: &[Action], cluster: &Cluster<MemDisk>) -> bool {
     (1..=cluster.brokers()).all(|broker| {
         let (hw, leo) = (before.broker(broker).hw, before.broker(broker).log.len() as u8);
         let deletions = (hw + 1..=leo).map(|to| Action::DeleteRecords { broker, to });
@@ -334,11 +335,11 @@ fn rejects_disabled(before: &Whole<'_>, enabled: &[Action], cluster: &Cluster<Me
     })
 }
 
-fn changes_nothing(before: &Whole<'_>, action: Action, cluster: &Cluster<MemDisk>) -> bool {
+fn changes_nothing(before: &State<'_>, action: Action, cluster: &Cluster<MemDisk>) -> bool {
     let mut cluster = cluster.clone();
-    let effects = match cluster.take(action, Some(false)) {
+    let effects = match cluster.step(action, Some(false)) {
         Ok(effects) => effects,
-        Err(fault) => return matches!(fault, adapter::Fault::NotEnabled(_)),
+        Err(fault) => return matches!(fault, adapter::AdapterError::NotEnabled(_)),
     };
     let is_same = |id| cluster.observe(id).is_ok_and(|view| view == *before.broker(id));
     let controller = cluster.observe_controller();

@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::kill::{Corpus, Graph, NamedTrace, Steps, find_first, first_difference};
 use super::{catch_panic, silence_panics};
 use crate::lockstep::walk;
-use crate::replay::{Doomed, replay};
+use crate::replay::{StaleCheck, replay};
 
 /// What kills a generated mutant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -60,7 +60,7 @@ pub fn run(
 
 fn outcome(traces: &[&NamedTrace], graphs: &[Graph], threads: usize) -> Outcome {
     let fails = |named: &&NamedTrace| {
-        let replayed = catch_panic(|| replay::<MemDisk>(&named.trace, Doomed::Once));
+        let replayed = catch_panic(|| replay::<MemDisk>(&named.trace, StaleCheck::Once));
         (!matches!(replayed, Ok(Ok(_)))).then_some(())
     };
     if let Some((at, ())) = find_first(traces, threads, fails) {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use klog_model::network::{self, InFlight};
-use klog_model::row::{Row as _, Whole};
+use klog_model::state::{State, StateExt as _};
 use klog_model::system::{Outcome, System};
 use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::diff::diff;
@@ -57,7 +57,7 @@ impl SkippedChecks {
 /// The last step that [`Brokers::replay_path`] took.
 pub struct ReplayedStep<'s, B> {
     /// The model's state before it.
-    pub before: Whole<'s>,
+    pub before: State<'s>,
     /// The brokers after it.
     pub brokers: Brokers<B>,
     pub disagreement: Option<Disagreement>,
@@ -107,7 +107,7 @@ impl<B: Broker> Brokers<B> {
     fn try_step(
         &mut self,
         system: &System,
-        before: &Whole<'_>,
+        before: &State<'_>,
         action: Action,
         outcome: &Outcome<'_>,
         skipped: &mut SkippedChecks,
@@ -137,7 +137,7 @@ impl<B: Broker> Brokers<B> {
     /// Every difference in the brokers' states, by id, then in the messages sent.
     fn compare(
         &self,
-        row: &Whole<'_>,
+        row: &State<'_>,
         (expected, sent): (&Vec<Envelope>, &Vec<Envelope>),
         skipped: &mut SkippedChecks,
     ) -> Vec<NodeDifference> {
@@ -173,7 +173,7 @@ impl<B: Broker> Brokers<B> {
 
     /// Delivers a message that the model discarded as stale to a copy of its receiver. The copy
     /// must not change, and may only send a response that has no effect.
-    fn check_stale(&self, message: &InFlight, row: &Whole<'_>) -> Result<(), Disagreement> {
+    fn check_stale(&self, message: &InFlight, row: &State<'_>) -> Result<(), Disagreement> {
         let Envelope { from, to, .. } = message.envelope;
         if to == CONTROLLER || !row.is_reachable(to) {
             return Ok(());
@@ -291,7 +291,7 @@ impl<B: Broker> SystemUnderTest for Brokers<B> {
     fn step(
         &mut self,
         system: &System,
-        before: &Whole<'_>,
+        before: &State<'_>,
         action: Action,
         outcome: &Outcome<'_>,
         skipped: &mut SkippedChecks,
@@ -307,9 +307,9 @@ impl<B: Broker> SystemUnderTest for Brokers<B> {
 /// The inputs that an action causes, each with its broker; empty for a step of the controller.
 /// `None` if no [`Input`] expresses the action.
 fn inputs<'a>(
-    before: &Whole<'a>,
+    before: &State<'a>,
     action: Action,
-    after: &Whole<'_>,
+    after: &State<'_>,
 ) -> Option<Vec<(Node, Input<'a>)>> {
     let delivered = |from, to, on, kind| delivered(before, (from, to, on, kind));
     let one = |broker, input| Some(vec![(broker, input)]);
@@ -371,7 +371,7 @@ fn inputs<'a>(
 
 /// The oldest message on a channel, as an input to its receiver.
 fn delivered<'a>(
-    before: &Whole<'a>,
+    before: &State<'a>,
     channel: (Node, Node, Connection, Kind),
 ) -> Option<Vec<(Node, Input<'a>)>> {
     let mut messages = network::messages(before);

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use klog_model::fault::Fault;
 use klog_model::protocol::{LADDER, Protocol};
-use klog_model::row::Row as _;
 use klog_model::search::{Goal, Limits, search};
+use klog_model::state::StateExt as _;
 use klog_model::system::{Outcome, System};
 use klog_model::text::path;
 use klog_trace::action::Node;
 use klog_trace::property::{PROPERTIES, Property, Reason};
 use klog_trace::trace::Bounds;
 use klog_trace::view::Policy;
-use klog_trace::{Action, BrokerView, ControllerView, Ghost, Told, World};
+use klog_trace::{Action, BrokerView, ClusterView, ControllerView, Ghost, World};
 
 use super::brokers::Brokers;
 use super::{Broker, ConsumerOffsets};
@@ -151,7 +151,7 @@ fn find_violation<B: Broker>(
         let last = fresh.replay_path(system, path, |brokers, action, outcome| {
             world = world.after_step(brokers, action, outcome);
         });
-        let reason = property.judge(&world).filter(|_| last.disagreement.is_none())?;
+        let reason = property.check(&world).filter(|_| last.disagreement.is_none())?;
         Some(Violation { property, reason, way: path.clone() })
     })
 }
@@ -159,7 +159,7 @@ fn find_violation<B: Broker>(
 /// The observed brokers and the model's controller, for evaluating properties.
 #[derive(Clone)]
 struct ObservedWorld {
-    view: Told,
+    view: ClusterView,
     /// The offsets that each broker reports; if it reports none, they are derived from its view.
     consumers: Vec<Option<ConsumerOffsets>>,
 }
@@ -168,7 +168,7 @@ impl ObservedWorld {
     fn initial<B: Broker>(system: &System, brokers: &Brokers<B>) -> Self {
         let controller = system.initial().controller().clone();
         let (policy, ghost) = (system.bounds.policy(), Ghost::default());
-        let view = Told { brokers: brokers.views(), controller, policy, ghost };
+        let view = ClusterView { brokers: brokers.views(), controller, policy, ghost };
         Self { view, consumers: brokers.consumers() }
     }
 
@@ -180,7 +180,7 @@ impl ObservedWorld {
         outcome: &Outcome<'_>,
     ) -> Self {
         let controller = outcome.row.controller().clone();
-        let view = Told { brokers: brokers.views(), controller, ..self.view.clone() };
+        let view = ClusterView { brokers: brokers.views(), controller, ..self.view.clone() };
         let mut after = Self { view, consumers: brokers.consumers() };
         if let Some(ghost) = self.ghost().after(self, &after, action, &outcome.answers) {
             after.view.ghost = ghost;

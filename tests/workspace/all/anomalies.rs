@@ -5,13 +5,11 @@ use std::fs;
 
 use Outcome::{Acknowledged, Refused, Unknown};
 use klog::disk::{FsDisk, MemDisk};
-use klog_conform::anomalies::broken::{Broken, why_never};
-use klog_conform::anomalies::code;
-use klog_conform::anomalies::history::{Consumer, History, Outcome, Polled};
-use klog_conform::anomalies::judge::{Anomaly, Class, judge};
-use klog_conform::anomalies::traces::{Seen, see};
-use klog_conform::back::bounds;
-use klog_conform::back::many::{self, Batch};
+use klog_conform::anomalies::checker::{Anomaly, Class, Consumer, History, Outcome, Record, check};
+use klog_conform::anomalies::clients::{TraceAnomalies, check_trace, code_history};
+use klog_conform::anomalies::faults::{FaultSearch, why_never};
+use klog_conform::log_validation::batch::Batch;
+use klog_conform::log_validation::{batch, bounds};
 use klog_model::fault::Fault;
 use klog_trace::trace::Bounds;
 use klog_trace::{Acks, Action, Trace};
@@ -23,7 +21,7 @@ const ONE: Consumer = Consumer::Subscriber;
 const OTHER: Consumer = Consumer::Newcomer { broker: 1, epoch: 0 };
 
 /// A history of these sends, and of the polls of each consumer.
-fn history(sends: &[(u8, Outcome)], polls: &[(Consumer, &[&[Polled]])]) -> History {
+fn history(sends: &[(u8, Outcome)], polls: &[(Consumer, &[&[Record]])]) -> History {
     let polls = polls
         .iter()
         .map(|(consumer, polls)| (*consumer, polls.iter().map(|poll| poll.to_vec()).collect()));
@@ -35,8 +33,8 @@ fn classes(found: &[Anomaly]) -> Vec<&'static str> {
 }
 
 /// The anomalies in one consumer's polls.
-fn of(sends: &[(u8, Outcome)], polls: &[&[Polled]]) -> Vec<&'static str> {
-    classes(&judge(&history(sends, &[(ONE, polls)])))
+fn of(sends: &[(u8, Outcome)], polls: &[&[Record]]) -> Vec<&'static str> {
+    classes(&check(&history(sends, &[(ONE, polls)])))
 }
 
 /// For each class a history that shows it, and one as like it as can be that does not.
@@ -81,8 +79,8 @@ fn each_class_is_distinguished_from_a_near_miss() {
 #[test]
 fn a_consumer_who_came_late_misses_what_others_saw() {
     let sends = [(1, Acknowledged(0)), (2, Acknowledged(1))];
-    let early: (Consumer, &[&[Polled]]) = (ONE, &[&[(0, 1)], &[(1, 2)]]);
-    let found = judge(&history(&sends, &[early, (OTHER, &[&[(1, 2)]])]));
+    let early: (Consumer, &[&[Record]]) = (ONE, &[&[(0, 1)], &[(1, 2)]]);
+    let found = check(&history(&sends, &[early, (OTHER, &[&[(1, 2)]])]));
     assert_eq!(classes(&found), ["lost-write"]);
     assert_eq!(
         found[0].to_string(),
@@ -90,18 +88,18 @@ fn a_consumer_who_came_late_misses_what_others_saw() {
          value 2 at offset 1"
     );
     // That one has read less so far is nothing.
-    assert_eq!(judge(&history(&sends, &[early, (OTHER, &[&[(0, 1)]])])), []);
+    assert_eq!(check(&history(&sends, &[early, (OTHER, &[&[(0, 1)]])])), []);
 }
 
 #[test]
 fn nobody_is_owed_what_a_client_had_deleted() {
     let sends = [(1, Acknowledged(0)), (2, Acknowledged(1)), (3, Acknowledged(2))];
     let mut history = history(&sends, &[(ONE, &[&[(2, 3)]])]);
-    assert_eq!(classes(&judge(&history)), ["lost-write", "unseen"]);
+    assert_eq!(classes(&check(&history)), ["lost-write", "unseen"]);
     history.deleted = 1;
-    assert_eq!(classes(&judge(&history)), ["lost-write", "unseen"], "value 2 was not deleted");
+    assert_eq!(classes(&check(&history)), ["lost-write", "unseen"], "value 2 was not deleted");
     history.deleted = 2;
-    assert_eq!(judge(&history), []);
+    assert_eq!(check(&history), []);
 }
 
 /// Along every committed trace the clients of the real code see what those of the model see, and
@@ -110,8 +108,8 @@ fn nobody_is_owed_what_a_client_had_deleted() {
 fn clients_of_model_and_code_see_the_same() {
     let mut broken = 0;
     for named in committed() {
-        let Seen { model, code } =
-            see(&named.trace).unwrap_or_else(|e| panic!("{}: {e}", named.name));
+        let TraceAnomalies { model, code } =
+            check_trace(&named.trace).unwrap_or_else(|e| panic!("{}: {e}", named.name));
         assert_eq!(code, [], "{}", named.name);
         if is_conform(&named.trace) {
             assert_eq!(model, [], "{}", named.name);
@@ -125,8 +123,8 @@ fn clients_of_model_and_code_see_the_same() {
 fn real_files_show_clients_the_same() {
     for named in conforming().take(20) {
         let [memory, files] = [
-            code::history::<MemDisk>(&named.trace, || ()),
-            code::history::<FsDisk>(&named.trace, || ()),
+            code_history::<MemDisk>(&named.trace, || ()),
+            code_history::<FsDisk>(&named.trace, || ()),
         ];
         assert_eq!(memory.expect("it replays"), files.expect("it replays"), "{}", named.name);
     }
@@ -146,15 +144,15 @@ const FIRST: [(Class, Fault, usize); 6] = [
 #[test]
 fn a_broken_rule_shows_to_clients() {
     for (class, fault, steps) in FIRST {
-        let broken = Broken::of(fault);
-        let ways = broken.ways(&[class], 400_000);
+        let broken = FaultSearch::of(fault);
+        let ways = broken.shortest_traces(&[class], 400_000);
         let (_, trace) = ways.iter().find(|(found, _)| *found == class).expect("it is seen");
         assert_eq!(trace.steps.len(), steps, "{}", class.name());
-        let Seen { model, code } = see(trace).expect("it replays");
+        let TraceAnomalies { model, code } = check_trace(trace).expect("it replays");
         assert!(classes(&model).contains(&class.name()), "{}", class.name());
         assert_eq!(code, [], "the same steps under the correct rules");
-        let correct = Broken { faults: Vec::new(), ..broken };
-        assert!(correct.ways(&[class], 20_000).is_empty(), "{}", class.name());
+        let correct = FaultSearch { faults: Vec::new(), ..broken };
+        assert!(correct.shortest_traces(&[class], 20_000).is_empty(), "{}", class.name());
     }
     for (class, name) in Class::ALL {
         let is_shown = FIRST.iter().any(|row| row.0 == class);
@@ -166,7 +164,7 @@ fn a_broken_rule_shows_to_clients() {
 fn no_other_rule_shows_it_sooner() {
     let all = Class::ALL.map(|(class, _)| class);
     for fault in Fault::ALL {
-        for (class, trace) in Broken::of(*fault).ways(&all, 3_000) {
+        for (class, trace) in FaultSearch::of(*fault).shortest_traces(&all, 3_000) {
             let first = FIRST.iter().find(|row| row.0 == class);
             let (.., steps) = first.unwrap_or_else(|| panic!("{fault:?} shows {}", class.name()));
             assert!(trace.steps.len() >= *steps, "{fault:?} shows {}", class.name());
@@ -181,11 +179,11 @@ fn clients_of_the_real_cluster_see_nothing_go_wrong() {
     let bounds: Vec<Bounds> = bounds::all().into_iter().map(gentle).collect();
     let seeds = 1..1 + 8 * bounds.len() as u64;
     let batch = Batch { seeds, steps: 500, bounds, threads: 2, clients: true };
-    let done = many::run(&batch).expect("they run");
+    let done = batch::run(&batch).expect("they run");
     assert_eq!(done.anomalies, []);
     assert!(done.looked > 5_000, "they looked after {} steps", done.looked);
     assert!(done.acknowledged > 50, "{} records were acknowledged", done.acknowledged);
-    let alone = many::run(&Batch { clients: false, ..batch }).expect("they run");
+    let alone = batch::run(&Batch { clients: false, ..batch }).expect("they run");
     assert_eq!(done.fingerprint, alone.fingerprint, "who looks changes nothing");
 }
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use klog_model::cases::{self, Case, How, cases};
-use klog_model::fault::{Caught, Fault};
+use klog_model::cases::{self, Case, Coverage, cases};
+use klog_model::fault::{Detection, Fault};
 use klog_model::scripts::scripts;
 
 use crate::support::{files, read, root};
@@ -67,13 +67,13 @@ fn wrong_with(case: &Case) -> Vec<String> {
     check(said(title) && said(report), "title or report does not fit into a table");
     check(title.chars().count() <= LONGEST_TITLE, "a long title");
     match *how {
-        How::Fault(fault) => {
-            let seen = !matches!(fault.info().caught, Caught::Never(..));
+        Coverage::Fault(fault) => {
+            let seen = !matches!(fault.info().caught, Detection::Never(..));
             check(seen, "a fault that nothing notices shows nothing; name a test");
         }
-        How::Script(name) => check(is_script(name), &format!("no script {name}")),
-        How::Test(name) => check(is_test(name), &format!("no test {name}")),
-        How::NotHere { why, nearest } => {
+        Coverage::Script(name) => check(is_script(name), &format!("no script {name}")),
+        Coverage::Test(name) => check(is_test(name), &format!("no test {name}")),
+        Coverage::NotHere { why, nearest } => {
             check(said(why), "no reason");
             let is_case = cases().any(|other| other.code == nearest && other.code != *code);
             let known = Fault::by_name(nearest).is_some() || is_case || is_test(nearest);
@@ -107,25 +107,25 @@ fn a_case_that_says_nothing_true_is_found() {
     let case = |how| Case { code: "X0", title: "a title", report: "KAFKA-0", how };
     let test = "impl/src/log/tests/suite.rs::truncation_works_at_every_offset";
     let good = [
-        How::Fault(Fault::TruncateToHw),
-        How::Script("kip279-as-told"),
-        How::Test(test),
-        How::NotHere { why: "a reason", nearest: "truncate-to-hw" },
-        How::NotHere { why: "a reason", nearest: "B01" },
-        How::NotHere { why: "a reason", nearest: test },
+        Coverage::Fault(Fault::TruncateToHw),
+        Coverage::Script("kip279-as-told"),
+        Coverage::Test(test),
+        Coverage::NotHere { why: "a reason", nearest: "truncate-to-hw" },
+        Coverage::NotHere { why: "a reason", nearest: "B01" },
+        Coverage::NotHere { why: "a reason", nearest: test },
     ];
     for how in good {
         assert_eq!(wrong_with(&case(how)), [""; 0]);
     }
     let bad = [
-        How::Fault(Fault::KeepProgressOfNonIsr),
-        How::Script("kip279"),
-        How::Test("impl/src/log/tests/suite.rs::put"),
-        How::Test("impl/src/log/tests/suite.rs::truncation_works"),
-        How::Test("impl/src/log/tests/gone.rs::truncation_works_at_every_offset"),
-        How::Test("truncation_works_at_every_offset"),
-        How::NotHere { why: "", nearest: "B01" },
-        How::NotHere { why: "a reason", nearest: "X0" },
+        Coverage::Fault(Fault::KeepProgressOfNonIsr),
+        Coverage::Script("kip279"),
+        Coverage::Test("impl/src/log/tests/suite.rs::put"),
+        Coverage::Test("impl/src/log/tests/suite.rs::truncation_works"),
+        Coverage::Test("impl/src/log/tests/gone.rs::truncation_works_at_every_offset"),
+        Coverage::Test("truncation_works_at_every_offset"),
+        Coverage::NotHere { why: "", nearest: "B01" },
+        Coverage::NotHere { why: "a reason", nearest: "X0" },
     ];
     for how in bad {
         assert_eq!(wrong_with(&case(how)).len(), 1, "{how:?}");
@@ -142,7 +142,7 @@ fn a_case_that_says_nothing_true_is_found() {
 #[test]
 fn codes_are_unique_and_sorted() {
     let mut codes = BTreeSet::new();
-    for part in cases::PARTS {
+    for part in cases::CATEGORIES {
         let number = |case: &Case| case.code[1..].parse::<u32>().expect("a number");
         let numbers: Vec<u32> = part.cases.iter().map(number).collect();
         assert!(numbers.is_sorted(), "{}: {numbers:?}", part.title);
@@ -156,7 +156,7 @@ fn codes_are_unique_and_sorted() {
 fn every_fault_of_the_model_stands_in_the_table_or_says_where_it_comes_from() {
     for fault in Fault::ALL {
         let info = fault.info();
-        let is_it = |case: &Case| matches!(case.how, How::Fault(broken) if broken == *fault);
+        let is_it = |case: &Case| matches!(case.how, Coverage::Fault(broken) if broken == *fault);
         let mut codes = info.report.split(|c: char| !c.is_ascii_alphanumeric());
         let has_case = |code: &str| cases().any(|case| case.code == code);
         let is_code = |word: &&str| {

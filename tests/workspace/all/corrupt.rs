@@ -2,8 +2,8 @@
 
 use klog::disk::MemDisk;
 use klog_conform::core_set;
-use klog_conform::corrupt::{self, Noticed, reason, survey};
-use klog_conform::replay::{Doomed, Failure, Why, replay};
+use klog_conform::corrupt::{self, Detection, reason, survey};
+use klog_conform::replay::{Failure, FailureKind, StaleCheck, replay};
 use klog_trace::trace::{Bounds, Start};
 use klog_trace::{Acks, Action, Step, Trace, check_header};
 use serde::Serialize;
@@ -15,13 +15,13 @@ use crate::support::{NamedTrace, committed, conforming, run};
 fn one_place_off<T: Serialize + DeserializeOwned + PartialEq>(value: &T) -> Vec<T> {
     let whole = serde_json::to_value(value).expect("plain data");
     // Another shape is no value of the type, and the parser refuses it.
-    let changed = corrupt::one_place_off(&whole).into_iter();
+    let changed = corrupt::value_corruptions(&whole).into_iter();
     let changed = changed.filter_map(|off| serde_json::from_value(off.value).ok());
     changed.filter(|changed| changed != value).collect()
 }
 
 fn refused(trace: &Trace) -> Box<Failure> {
-    replay::<MemDisk>(trace, Doomed::Once).expect_err("a changed trace must be refused")
+    replay::<MemDisk>(trace, StaleCheck::Once).expect_err("a changed trace must be refused")
 }
 
 /// Every step of the trace changed by `change` in each way it gives; each must be refused in that
@@ -201,7 +201,7 @@ fn whatever_is_accepted_has_a_reason() {
         let found = survey(trace);
         for ((_, noticed), count) in found.counts {
             all += count;
-            refused += if noticed < Noticed::True { count } else { 0 };
+            refused += if noticed < Detection::True { count } else { 0 };
         }
         for ((place, change), noticed) in found.unnoticed.into_keys() {
             assert!(reason(&place, noticed).is_some(), "{name}: {place} {}", change.name());
@@ -219,7 +219,7 @@ fn traces_that_the_code_must_diverge_from_are_no_use() {
 }
 
 fn failure_of(trace: &Trace) -> Box<Failure> {
-    replay::<MemDisk>(trace, Doomed::Once).expect_err("must be refused")
+    replay::<MemDisk>(trace, StaleCheck::Once).expect_err("must be refused")
 }
 
 /// The steps of a trace with this action.
@@ -268,7 +268,7 @@ fn more_records_than_the_bounds_allow_are_refused() {
         for (left, &step) in (0..).zip(&steps) {
             trace.header.bounds.records = left;
             let failure = failure_of(&trace);
-            assert!(matches!(failure.why, Why::NotEnabled(_)), "{}", failure.headline());
+            assert!(matches!(failure.why, FailureKind::NotEnabled(_)), "{}", failure.headline());
             assert!(failure.step <= step, "{}", named.name);
             tried += 1;
         }

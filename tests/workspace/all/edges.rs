@@ -7,7 +7,7 @@ use klog_conform::class::Class;
 use klog_conform::core_set::{NAME, classes_of};
 use klog_conform::files;
 use klog_conform::graph::Graph;
-use klog_conform::script::{Scribe, sign};
+use klog_conform::script::{TraceBuilder, with_fingerprint};
 use klog_model::protocol::Protocol;
 use klog_model::scenario;
 use klog_model::system::System;
@@ -146,7 +146,10 @@ fn the_core_set_is_small_and_what_the_model_records() {
     for trace in covering {
         let system = System::new(Protocol::klog(), trace.header.bounds.clone());
         let actions = trace.steps.iter().map(|step| step.action);
-        assert_eq!(sign(Scribe::new(&system, NAME).write(actions, |_, _, _| {})), trace);
+        assert_eq!(
+            with_fingerprint(TraceBuilder::new(&system, NAME).build(actions, |_, _, _| {})),
+            trace
+        );
     }
 }
 

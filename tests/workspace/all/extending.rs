@@ -4,9 +4,11 @@ use std::fs;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use klog_conform::own::{Broker, Checked, Consumers, Input, NotSupported, Output, check, new_view};
+use klog_conform::own::{
+    Broker, CheckReport, ConsumerOffsets, Input, NotSupported, Output, check, new_view,
+};
 use klog_model::fault::Fault;
-use klog_model::node::{Event, NodeActor, Sends, node};
+use klog_model::node::{Event, NodeActor, Outbox, node};
 use klog_model::protocol::Protocol;
 use klog_model::record::{Purpose, record};
 use klog_model::rules::Rules;
@@ -71,7 +73,7 @@ impl Broker for Actor {
         if self.is == new_view(self.me) {
             actor.rules = Rules::correct();
         }
-        let mut sends = Sends::new();
+        let mut sends = Outbox::new();
         for (from, event) in events(self.me, input, actor.clock) {
             broker::on_event(&actor, self.me, &mut self.is, from, event, &mut sends);
         }
@@ -91,11 +93,11 @@ impl Broker for Actor {
         self.is.clone()
     }
 
-    fn consumers(&self) -> Option<Consumers> {
+    fn consumers(&self) -> Option<ConsumerOffsets> {
         let (rules, end) = (&self.rules.rules, self.is.log.len() as u8);
         let Role::Leader { epoch_start, .. } = self.is.role else { return None };
         let told = (rules.told_end)(self.is.hw, epoch_start);
-        Some(Consumers { readable: (rules.readable)(self.is.hw, end), end: told })
+        Some(ConsumerOffsets { readable: (rules.readable)(self.is.hw, end), end: told })
     }
 }
 
@@ -134,7 +136,7 @@ fn actor(bounds: &Bounds, faults: &[Fault]) -> NodeActor {
 }
 
 /// What is said of brokers that follow klog's rules but for these.
-fn check_actors(bounds: &Bounds, faults: &[Fault], threads: usize) -> Checked {
+fn check_actors(bounds: &Bounds, faults: &[Fault], threads: usize) -> CheckReport {
     let actor = Arc::new(actor(bounds, faults));
     check(bounds, threads, |me| Actor { me, rules: Arc::clone(&actor), is: new_view(me) })
 }

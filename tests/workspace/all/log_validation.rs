@@ -3,13 +3,14 @@
 use std::fs;
 use std::path::Path;
 
-use klog_conform::back::accept::{Judge, Verdict};
-use klog_conform::back::bounds;
-use klog_conform::back::corrupt::{Controls, Taken, UNEXPLAINED, control};
-use klog_conform::back::explore::{Guide, Seen, explore};
-use klog_conform::back::many::{self, Batch, Tally, bounds_of, joined, simulate};
-use klog_conform::back::recorder::Logs;
-use klog_conform::back::simulate::Simulation;
+use klog_conform::log_validation::batch;
+use klog_conform::log_validation::batch::{Batch, Tally, bounds_of, simulate};
+use klog_conform::log_validation::bounds;
+use klog_conform::log_validation::corrupt::{Controls, EditableLogs, UNEXPLAINED, control};
+use klog_conform::log_validation::coverage::{Coverage, Schedule, measure};
+use klog_conform::log_validation::logs::{Logs, parse_run};
+use klog_conform::log_validation::simulator::Simulation;
+use klog_conform::log_validation::validator::{Validator, Verdict};
 use klog_model::protocol::Protocol;
 use klog_model::system::System;
 use klog_trace::trace::{Bounds, Interleaving};
@@ -21,12 +22,12 @@ use crate::support::run;
 
 /// What the model says of these logs: nothing, or why it refuses them.
 fn judged(logs: &Logs) -> Option<String> {
-    let run = match joined("run", logs) {
+    let run = match parse_run("run", logs) {
         Ok(run) => run,
         Err(what) => return Some(what),
     };
     let system = System::new(Protocol::klog(), run.bounds().clone());
-    match Judge::new(&system).follow(&run, &mut |_, _, _| {}) {
+    match Validator::new(&system).validate(&run, &mut |_, _, _| {}) {
         Verdict::Allowed { .. } => None,
         Verdict::Refused(refusal) => Some(refusal.report(&run)),
         Verdict::Unreadable(what) => Some(what),
@@ -47,7 +48,7 @@ fn refused(logs: &Logs, expected: &str) {
 fn the_model_allows_what_the_real_cluster_does() {
     let bounds = bounds::all();
     let seeds = 1..1 + 4 * bounds.len() as u64;
-    let done = many::run(&Batch { seeds, steps: 500, bounds, threads: 2, clients: false })
+    let done = batch::run(&Batch { seeds, steps: 500, bounds, threads: 2, clients: false })
         .expect("they run");
     let Tally { runs, events, refused, .. } = done;
     let told: Vec<String> = refused.into_iter().map(|one| one.report).collect();
@@ -70,7 +71,7 @@ fn the_same_seed_writes_the_same_bytes() {
 fn a_run_with_one_thing_changed_is_refused() {
     let bounds = Bounds { interleaving: Interleaving::Full, ..bounds::usual() };
     let system = System::new(Protocol::klog(), bounds.clone());
-    let mut judge = Judge::new(&system);
+    let mut judge = Validator::new(&system);
     let (mut all, mut found) = (0, 0);
     for seed in 1..=3 {
         let logs = simulate(seed, &bounds, 60).expect("it runs").0;
@@ -102,13 +103,13 @@ fn each(value: &mut Value, name: &str, tell: fn(i64) -> i64) {
 /// All processes say the same wrong thing, so nothing but the rules tells.
 #[test]
 fn processes_that_agree_on_something_wrong_are_refused() {
-    let taken = Taken::apart(&logs(1, 300));
-    assert_eq!(judged(&taken.retold(|_| {})), None);
+    let taken = EditableLogs::parse(&logs(1, 300));
+    assert_eq!(judged(&taken.rewritten(|_| {})), None);
     let one_more = |n: i64| if n > 0 { n + 1 } else { n };
-    refused(&taken.retold(|value| each(value, "hw", one_more)), "hw: the model shows");
+    refused(&taken.rewritten(|value| each(value, "hw", one_more)), "hw: the model shows");
     let one_less = |n: i64| (n - 1).max(0);
-    refused(&taken.retold(|value| each(value, "hw", one_less)), "hw: the model shows");
-    refused(&taken.retold(|value| each(value, "epoch_start", |_| 0)), "the model shows");
+    refused(&taken.rewritten(|value| each(value, "hw", one_less)), "hw: the model shows");
+    refused(&taken.rewritten(|value| each(value, "epoch_start", |_| 0)), "the model shows");
 }
 
 /// A machine that loses records while its process only dies: the cluster really did that.
@@ -217,9 +218,9 @@ fn another_order_is_found_where_the_first_leads_nowhere() {
     for action in script {
         assert_eq!(run.take(action), Ok(true), "{action}");
     }
-    let run = joined("run", &run.finish()).expect("its logs fit together");
+    let run = parse_run("run", &run.finish()).expect("its logs fit together");
     let system = System::new(Protocol::klog(), bounds);
-    let verdict = Judge::new(&system).follow(&run, &mut |_, _, _| {});
+    let verdict = Validator::new(&system).validate(&run, &mut |_, _, _| {});
     assert!(matches!(verdict, Verdict::Allowed { searched: 1.., .. }), "{verdict:?}");
 }
 
@@ -287,9 +288,9 @@ fn a_rejection_reports_what_the_model_shows_and_allows() {
 
 #[test]
 fn a_guided_schedule_shows_more_classes_of_steps() {
-    let (mut blind, mut guided) = (Seen::default(), Seen::default());
-    for (guide, seen) in [(Guide::Chance, &mut blind), (Guide::Unseen, &mut guided)] {
-        explore(&bounds::usual(), guide, 1, 2_000, seen).expect("it runs");
+    let (mut blind, mut guided) = (Coverage::default(), Coverage::default());
+    for (guide, seen) in [(Schedule::Chance, &mut blind), (Schedule::Unseen, &mut guided)] {
+        measure(&bounds::usual(), guide, 1, 2_000, seen).expect("it runs");
     }
     assert_eq!(blind.steps, guided.steps);
     let (blind, guided) = (blind.classes.len(), guided.classes.len());

@@ -4,20 +4,20 @@
 use std::collections::BTreeSet;
 
 use klog::disk::{Disk, FsDisk, MemDisk};
-use klog::replica::epochs::EpochCache;
+use klog::replica::log_state::EpochCache;
 use klog::types::{Epoch, Offset};
-use klog_conform::adapter::{End, Storage, recover};
-use klog_conform::crash_points::{Looked, look};
-use klog_conform::exempt::{FIELDS, Fate};
-use klog_conform::replay::{Doomed, Replayed, Why, replay};
+use klog_conform::adapter::{CrashKind, Storage, recover};
+use klog_conform::crash_points::{CrashPointCounts, check};
+use klog_conform::exempt::{FIELDS, Treatment};
+use klog_conform::replay::{FailureKind, ReplaySummary, StaleCheck, replay};
 use klog_model::rules::Rules;
-use klog_trace::trace::{Discarded, Divergence};
+use klog_trace::trace::{DiscardedMessage, Divergence};
 use klog_trace::{Connection, EpochStart, Expect, Trace};
 
 use crate::support::{NamedTrace, committed, conforming, is_conform};
 
-fn replay_on<D: Storage>(NamedTrace { name, trace }: &NamedTrace) -> Replayed {
-    let done = replay::<D>(trace, Doomed::Once);
+fn replay_on<D: Storage>(NamedTrace { name, trace }: &NamedTrace) -> ReplaySummary {
+    let done = replay::<D>(trace, StaleCheck::Once);
     done.unwrap_or_else(|failure| panic!("{}", failure.report(name, D::NAME)))
 }
 
@@ -61,7 +61,7 @@ fn diverging() -> Vec<(NamedTrace, Divergence)> {
 fn exit_code(trace: &Trace, predicted: Divergence) -> u8 {
     let mut trace = trace.clone();
     trace.header.expect = Expect::Diverge(predicted);
-    replay::<MemDisk>(&trace, Doomed::Once).map_or_else(|failure| failure.exit_code(), |_| 0)
+    replay::<MemDisk>(&trace, StaleCheck::Once).map_or_else(|failure| failure.exit_code(), |_| 0)
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn another_node_field_or_value_is_rejected() {
 fn a_trace_of_a_fault_does_not_conform() {
     for (NamedTrace { name, mut trace }, predicted) in diverging() {
         trace.header.expect = Expect::Conform;
-        let failure = replay::<MemDisk>(&trace, Doomed::Once).expect_err("the code is correct");
+        let failure = replay::<MemDisk>(&trace, StaleCheck::Once).expect_err("the code is correct");
         assert_eq!((failure.step, failure.exit_code()), (predicted.step, 17), "{name}");
     }
 }
@@ -132,7 +132,7 @@ fn agreement_to_the_end_is_no_divergence() {
 fn a_stale_message_delivered_late_changes_nothing() {
     let mut tries = 0;
     for NamedTrace { name, trace } in committed() {
-        let done = replay::<MemDisk>(&trace, Doomed::InEveryStep);
+        let done = replay::<MemDisk>(&trace, StaleCheck::InEveryStep);
         let done = done.unwrap_or_else(|failure| panic!("{}", failure.report(&name, "memory")));
         tries += done.late_tries;
     }
@@ -157,10 +157,10 @@ fn a_message_that_matters_is_not_stale() {
         if touched || is_about(step.action, fetch.from, fetch.to) {
             continue;
         }
-        step.discarded.push(Discarded { connection: Connection::Open, envelope: fetch });
-        let failure = replay::<MemDisk>(&trace, Doomed::Once).expect_err("it matters");
+        step.discarded.push(DiscardedMessage { connection: Connection::Open, envelope: fetch });
+        let failure = replay::<MemDisk>(&trace, StaleCheck::Once).expect_err("it matters");
         assert!(
-            matches!(&failure.why, Why::Hidden(what) if what.contains("discarded as stale, but")),
+            matches!(&failure.why, FailureKind::Hidden(what) if what.contains("discarded as stale, but")),
             "{name}: {}",
             failure.headline()
         );
@@ -185,8 +185,8 @@ fn a_message_that_was_never_sent_cannot_be_discarded() {
     let NamedTrace { mut trace, .. } = conforming().next().expect("a trace");
     let mut envelope = trace.start.in_flight[0].clone();
     std::mem::swap(&mut envelope.from, &mut envelope.to);
-    trace.steps[0].discarded.push(Discarded { connection: Connection::Open, envelope });
-    let failure = replay::<MemDisk>(&trace, Doomed::Once).expect_err("there is none");
+    trace.steps[0].discarded.push(DiscardedMessage { connection: Connection::Open, envelope });
+    let failure = replay::<MemDisk>(&trace, StaleCheck::Once).expect_err("there is none");
     assert_eq!((failure.step, failure.exit_code()), (1, 18));
     assert!(failure.headline().contains("none can be discarded"));
 }
@@ -194,7 +194,7 @@ fn a_message_that_was_never_sent_cannot_be_discarded() {
 /// Whoever adds a field to this list says in `exempt.rs` why nobody needs to look at it.
 #[test]
 fn nothing_else_is_exempt() {
-    let exempt = FIELDS.iter().filter(|row| matches!(row.fate, Fate::Exempt(_)));
+    let exempt = FIELDS.iter().filter(|row| matches!(row.fate, Treatment::Exempt(_)));
     let names: Vec<_> = exempt.map(|row| (row.of, row.field)).collect();
     assert_eq!(
         names,
@@ -212,16 +212,17 @@ fn exemptions_are_unique_and_have_reasons() {
     let names: BTreeSet<_> = FIELDS.iter().map(|row| (row.of, row.field)).collect();
     assert_eq!(names.len(), FIELDS.len());
     for row in FIELDS {
-        let (Fate::Compared(said) | Fate::Checked(said) | Fate::Exempt(said)) = row.fate;
+        let (Treatment::Compared(said) | Treatment::Checked(said) | Treatment::Exempt(said)) =
+            row.fate;
         assert!(!said.is_empty(), "{row:?}");
     }
 }
 
 #[test]
 fn every_crash_point_of_every_trace_recovers_to_what_the_model_knows() {
-    let mut all = Looked::default();
+    let mut all = CrashPointCounts::default();
     for named in committed().iter().filter(|named| is_conform(&named.trace)) {
-        let looked = look(&named.trace).unwrap_or_else(|ended| panic!("{}: {ended}", named.name));
+        let looked = check(&named.trace).unwrap_or_else(|ended| panic!("{}: {ended}", named.name));
         all.moments += looked.moments;
         all.recoveries += looked.recoveries;
         all.nested += looked.nested;
@@ -238,7 +239,7 @@ fn a_torn_record_is_not_found_again() {
     assert!(whole.view.log.is_empty() && !whole.clean);
     disk.create(name).expect("a new name");
     disk.append(name, &[0; 70]).expect("it exists");
-    let torn = recover(End::Process.of(&disk), 1).expect("a torn tail is mended");
+    let torn = recover(CrashKind::Process.apply(&disk), 1).expect("a torn tail is mended");
     assert!(torn.view.log.is_empty() && torn.moments.len() > 1, "it is cut off the disk");
 }
 
@@ -270,7 +271,7 @@ fn code_and_model_give_the_same_end_of_every_epoch() {
         for (leo, asked) in (first..=MOST).flat_map(|leo| (0..=MOST).map(move |e| (leo, e))) {
             let model = (Rules::correct().epoch_end)(&cache, leo, asked);
             let model = model.map(|e| (Epoch(e.epoch.into()), Offset(e.offset.into())));
-            let code = real.answer_end_offset(Epoch(asked.into()), Offset(leo.into()));
+            let code = real.end_offset_for_peer(Epoch(asked.into()), Offset(leo.into()));
             assert_eq!(model, code, "epoch {asked} of {cache:?}, which ends at {leo}");
             told += u32::from(code.is_some());
             unknown += u32::from(code.is_none());

@@ -8,12 +8,12 @@ use std::num::NonZero;
 use std::thread::{available_parallelism, scope};
 
 use klog::disk::MemDisk;
-use klog_conform::chance::Stream;
-use klog_conform::replay::{Doomed, Failure, replay};
+use klog_conform::replay::{Failure, StaleCheck, replay};
+use klog_conform::rng::XorShift;
 use klog_model::fault::Fault;
 use klog_model::protocol::Protocol;
 use klog_model::record::{Purpose, record};
-use klog_model::row::Row as _;
+use klog_model::state::StateExt as _;
 use klog_model::system::{Outcome, System};
 use klog_trace::trace::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
 use klog_trace::{Acks, Action, Expect, Trace};
@@ -73,7 +73,7 @@ fn with_old_controllers() -> Vec<Bounds> {
 
 /// A walk that both protocols can take: up to the first step in which they can be told apart, or
 /// for one protocol to the end.
-fn walk(system: &System, stream: &mut Stream) -> Vec<Action> {
+fn walk(system: &System, stream: &mut XorShift) -> Vec<Action> {
     let correct = System::new(Protocol::klog(), system.bounds.clone());
     let (mut row, mut twin) = (system.initial(), correct.initial());
     let (mut path, mut enabled) = (Vec::new(), Vec::new());
@@ -128,12 +128,17 @@ fn told(trace: &Trace, seed: u64, failure: &Failure) -> String {
 }
 
 /// Walks of each of these bounds with each seed; returns steps replayed and how many diverged.
-fn replayed(protocol: &Protocol, all: Vec<Bounds>, seeds: u64, doomed: Doomed) -> (usize, usize) {
+fn replayed(
+    protocol: &Protocol,
+    all: Vec<Bounds>,
+    seeds: u64,
+    doomed: StaleCheck,
+) -> (usize, usize) {
     let (mut steps, mut diverged) = (0, 0);
     for bounds in all {
         let system = System::new(protocol.clone(), bounds);
         for seed in 1..=seeds {
-            let path = walk(&system, &mut Stream(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
+            let path = walk(&system, &mut XorShift(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
             let trace = recorded(&system, &path);
             let done = replay::<MemDisk>(&trace, doomed);
             let done = done.unwrap_or_else(|failure| panic!("{}", told(&trace, seed, &failure)));
@@ -146,21 +151,23 @@ fn replayed(protocol: &Protocol, all: Vec<Bounds>, seeds: u64, doomed: Doomed) -
 
 #[test]
 fn the_code_does_what_the_model_does_wherever_it_walks() {
-    let (steps, diverged) = replayed(&Protocol::klog(), all_bounds(), 200, Doomed::Once);
+    let (steps, diverged) = replayed(&Protocol::klog(), all_bounds(), 200, StaleCheck::Once);
     assert!(steps > 100_000, "{steps} steps");
     assert_eq!(diverged, 0);
 }
 
 #[test]
 fn an_old_controller_does_what_the_models_does() {
-    let (steps, diverged) = replayed(&Protocol::klog(), with_old_controllers(), 50, Doomed::Once);
+    let (steps, diverged) =
+        replayed(&Protocol::klog(), with_old_controllers(), 50, StaleCheck::Once);
     assert!(steps > 25_000, "{steps} steps");
     assert_eq!(diverged, 0);
 }
 
 #[test]
 fn what_the_model_drops_as_stale_never_matters_later() {
-    let (steps, _) = replayed(&Protocol::klog(), with_old_controllers(), 20, Doomed::InEveryStep);
+    let (steps, _) =
+        replayed(&Protocol::klog(), with_old_controllers(), 20, StaleCheck::InEveryStep);
     assert!(steps > 10_000, "{steps} steps");
 }
 
@@ -170,7 +177,7 @@ fn what_the_model_drops_as_stale_never_matters_later() {
 fn the_code_diverges_from_every_fault_exactly_as_predicted() {
     let diverged = |fault: Fault| {
         let protocol = Protocol::klog_with(&[fault]);
-        let shows = |all| replayed(&protocol, all, 25, Doomed::Once).1 > 0;
+        let shows = |all| replayed(&protocol, all, 25, StaleCheck::Once).1 > 0;
         // Deletions make what some faults need rarer.
         let undeleted = all_bounds().into_iter().map(|bounds| Bounds { deletions: 0, ..bounds });
         shows(all_bounds()) || shows(undeleted.collect())
@@ -198,7 +205,7 @@ fn the_code_diverges_from_every_fault_exactly_as_predicted() {
 fn a_walk_is_the_same_every_time() {
     for bounds in all_bounds() {
         let system = System::new(Protocol::klog(), bounds);
-        let texts = [(); 2].map(|()| recorded(&system, &walk(&system, &mut Stream(7))).to_text());
+        let texts = [(); 2].map(|()| recorded(&system, &walk(&system, &mut XorShift(7))).to_text());
         assert_eq!(texts[0], texts[1]);
         let trace = Trace::parse(&texts[0]).expect("a trace");
         assert_eq!(trace.header.expect, Expect::Conform);

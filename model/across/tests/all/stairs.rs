@@ -1,6 +1,6 @@
 //! A model with known counts: counters that go up one by one, within a bound on their sum.
 
-use levelwise::{Codec, Plain};
+use levelwise::{Codec, PackedSpace};
 use stateright::{Model, Property};
 
 /// Counters from 0 to `top`, whose sum is at most `sum`.
@@ -18,8 +18,8 @@ impl Stairs {
         Self { counters: 4, top: 4, sum: 13, trap: None }
     }
 
-    pub fn space(self) -> Plain<Self> {
-        Plain::new(self)
+    pub fn space(self) -> PackedSpace<Self> {
+        PackedSpace::new(self)
     }
 }
 

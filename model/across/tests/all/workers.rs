@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use levelwise::{Bound, Counts, Limits, Options, Plain, Until, Verdict};
+use levelwise::{Bound, Counts, Limits, Options, PackedSpace, Until, Verdict};
 use levelwise_timely::{Cluster, Outcome, SearchOptions, search};
 
 use crate::stairs::Stairs;
@@ -28,7 +28,7 @@ pub fn summary(outcome: &Outcome) -> Summary {
     }
 }
 
-pub fn engine_summary(space: &Plain<Stairs>, options: &SearchOptions) -> Summary {
+pub fn engine_summary(space: &PackedSpace<Stairs>, options: &SearchOptions) -> Summary {
     let SearchOptions { goals, until, limits } = options.clone();
     let options = Options { goals, until, limits, ..Options::default() };
     let outcome = levelwise::search(space, &options);

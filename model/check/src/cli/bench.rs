@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::process::Command;
 
-use klog_model::bench::{BENCHES, Bench, Case, Measured, Reference};
+use klog_model::bench::{BENCHES, Bench, Case, Measurement, Reference};
 use serde::Serialize;
 
 use super::args::{self, BenchFormat};
@@ -90,7 +90,7 @@ fn compare(bench: &Bench, runs: u8) -> Result<Comparison, UsageError> {
     })
 }
 
-fn one_run(case: Case) -> Result<Measured, UsageError> {
+fn one_run(case: Case) -> Result<Measurement, UsageError> {
     let failed = |what: String| format!("the run of {} failed: {what}", case.name());
     let program = std::env::current_exe().map_err(|e| failed(e.to_string()))?;
     let run = Command::new(program).args(["bench", "--case", &case.name()]).output();
@@ -100,12 +100,12 @@ fn one_run(case: Case) -> Result<Measured, UsageError> {
 }
 
 /// The run with the median time.
-fn median(mut runs: Vec<Measured>) -> Measured {
+fn median(mut runs: Vec<Measurement>) -> Measurement {
     runs.sort_by(|one, other| one.seconds.total_cmp(&other.seconds));
     runs[runs.len() / 2]
 }
 
-fn figures(run: Measured) -> Figures {
+fn figures(run: Measurement) -> Figures {
     Figures {
         unique: run.unique,
         generated: run.generated,

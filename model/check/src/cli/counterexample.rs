@@ -2,11 +2,11 @@
 
 use std::fmt::Write as _;
 
-use klog_model::report::{Report, Row, Within};
+use klog_model::report::{Report, Row, RunBounds};
 use klog_model::text;
 use klog_show::gist::gist;
-use klog_trace::property::{Reason, broken};
-use klog_trace::{Action, Step, Told};
+use klog_trace::property::{Reason, violations};
+use klog_trace::{Action, ClusterView, Step};
 
 use super::model_args::model_flags;
 use crate::explorer::link::StepCode;
@@ -41,14 +41,14 @@ fn navigator_and_path(
     run: &Report,
     path: &[Action],
 ) -> Option<(CachingNavigator<ModelSide>, Vec<StepCode>)> {
-    let Within::Scenario(bounds) = &run.bounds else { return None };
+    let RunBounds::Scenario(bounds) = &run.bounds else { return None };
     let side = ModelSide::new(&text::protocol(run), &run.scenario, bounds.clone()).ok()?;
     Some((CachingNavigator::new(side), path.iter().copied().map(StepCode::of).collect()))
 }
 
 /// The commands that open, record, replay and export the path of a result row.
 pub fn follow_up_commands(run: &Report, row: &Row) -> String {
-    let (Within::Scenario(bounds), Some(path)) = (&run.bounds, &row.path) else {
+    let (RunBounds::Scenario(bounds), Some(path)) = (&run.bounds, &row.path) else {
         return String::new();
     };
     let rules = text::protocol(run);
@@ -81,7 +81,7 @@ pub enum QuietSteps {
 
 /// Describes each step with its effects and the properties it violates. If a committed record is
 /// missing at the end, also tracks which brokers hold a copy.
-pub fn describe_steps(start: &Told, steps: &[Step], quiet: QuietSteps) -> String {
+pub fn describe_steps(start: &ClusterView, steps: &[Step], quiet: QuietSteps) -> String {
     let lost = lost(start, steps);
     let (mut text, mut view) = (String::new(), start.clone());
     let mut folded: Vec<&Step> = Vec::new();
@@ -127,7 +127,7 @@ fn fold(steps: &mut Vec<&Step>) -> String {
     line
 }
 
-pub fn final_view(start: &Told, steps: &[Step]) -> Told {
+pub fn final_view(start: &ClusterView, steps: &[Step]) -> ClusterView {
     steps.iter().fold(start.clone(), |view, step| view.after(step))
 }
 
@@ -139,8 +139,8 @@ struct LostRecord {
 }
 
 /// The record that is missing in the final state, if any.
-fn lost(start: &Told, steps: &[Step]) -> Option<LostRecord> {
-    broken(&final_view(start, steps)).find_map(|(_, reason)| match reason {
+fn lost(start: &ClusterView, steps: &[Step]) -> Option<LostRecord> {
+    violations(&final_view(start, steps)).find_map(|(_, reason)| match reason {
         Reason::Missing { offset, value, .. } | Reason::Incomplete { offset, value, .. } => {
             Some(LostRecord { offset, value })
         }
@@ -149,7 +149,7 @@ fn lost(start: &Told, steps: &[Step]) -> Option<LostRecord> {
 }
 
 impl LostRecord {
-    fn holders(self, view: &Told) -> Vec<String> {
+    fn holders(self, view: &ClusterView) -> Vec<String> {
         holders(view, self.offset.into(), self.value).map(|id| format!("b{id}")).collect()
     }
 

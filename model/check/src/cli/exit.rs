@@ -120,7 +120,7 @@ mod tests {
     use klog_model::protocol::Protocol;
     use klog_model::report::{Expectation, Job, run};
     use klog_model::scenario;
-    use klog_model::search::{Asked, Files, Limits};
+    use klog_model::search::{Checks, Files, Limits};
     use klog_trace::property::Witness;
 
     use super::*;
@@ -135,7 +135,7 @@ mod tests {
             protocol: Protocol::klog(),
             bounds: scenario.bounds,
             only: None,
-            asked: Asked::Safety,
+            asked: Checks::Safety,
             symmetry: false,
             expected: Some(expected),
         };

@@ -308,7 +308,7 @@ fn verdict(row: &Row) -> String {
 mod tests {
     use klog_model::report::{Job, run};
     use klog_model::scenario;
-    use klog_model::search::{Asked, Files, Limits};
+    use klog_model::search::{Checks, Files, Limits};
 
     use super::*;
 
@@ -319,7 +319,7 @@ mod tests {
             protocol: klog_model::protocol::Protocol::by_name("kafka-0.10").expect("a protocol"),
             bounds: scenario.bounds,
             only: Some("committed-survives"),
-            asked: Asked::Safety,
+            asked: Checks::Safety,
             symmetry: false,
             expected: None,
         };

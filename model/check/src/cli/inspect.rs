@@ -4,13 +4,13 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use klog_model::system::System;
-use klog_show::export::html::{Part, report};
+use klog_show::export::html::{AnnotatedTrace, report};
 use klog_show::export::{self, Format};
 use klog_show::lanes::lanes_text;
 use klog_show::predicate::Predicate;
 use klog_show::sequence;
 use klog_show::text::differences;
-use klog_trace::{Step, Told, Trace};
+use klog_trace::{ClusterView, Step, Trace};
 use stateright::Model as _;
 
 use super::args::{Compare, Explain, Explore, Export, Find, Show, ShowAs};
@@ -68,7 +68,7 @@ pub fn export(command: &Export) -> CommandResult {
 
 /// Annotates a trace with each step's alternatives and the point of no return. A trace recorded
 /// under custom rules cannot be replayed here and gets neither.
-fn report_section(trace: &Trace) -> Part<'_> {
+fn report_section(trace: &Trace) -> AnnotatedTrace<'_> {
     let Ok(navigator) = navigator_for(trace) else { return trace.into() };
     let path = StepCode::path(&trace.steps);
     let others = trace.steps.iter().enumerate().map(|(at, taken)| {
@@ -76,16 +76,16 @@ fn report_section(trace: &Trace) -> Part<'_> {
         next.filter(|step| step.action != taken.action).collect::<Vec<Step>>()
     });
     let others = others.collect();
-    Part {
+    AnnotatedTrace {
         trace,
         others,
-        mendable: Some(describe_recoverability(&navigator, &path, EXPORT_MAX_STATES)),
+        recoverability: Some(describe_recoverability(&navigator, &path, EXPORT_MAX_STATES)),
     }
 }
 
 pub fn explain(command: &Explain) -> CommandResult {
     let trace = read_trace(&command.trace)?;
-    let start = Told::at(&trace.start, trace.header.bounds.policy());
+    let start = ClusterView::at(&trace.start, trace.header.bounds.policy());
     let title = sequence::title(&trace);
     let recoverability = describe_recoverability(
         &navigator_for(&trace)?,
@@ -162,7 +162,7 @@ pub fn find(command: &Find) -> CommandResult {
 }
 
 /// Each step with its effects, then the final state.
-fn describe_path(title: &str, start: &Told, steps: &[Step]) -> String {
+fn describe_path(title: &str, start: &ClusterView, steps: &[Step]) -> String {
     let (path, end) = (describe_steps(start, steps, QuietSteps::List), final_view(start, steps));
     colourize(format!("{title}\n\n{path}\n{}", lanes_text(&end)))
 }

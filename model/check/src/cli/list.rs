@@ -2,13 +2,13 @@
 
 use std::fmt::Write as _;
 
-use klog_model::fault::{Caught, Fault};
+use klog_model::fault::{Detection, Fault};
 use klog_model::protocol::{LADDER, Protocol};
 use klog_model::rules::Rules;
 use klog_model::scenario::{self, Scenario, Suite};
 use klog_model::{cases, text};
 use klog_trace::Action;
-use klog_trace::progress::{Asks, PROGRESS, Progress};
+use klog_trace::progress::{PROGRESS, Progress, Requirement};
 use klog_trace::property::{Kind, PROPERTIES, Property, WITNESSES};
 
 use super::args::{List, ListFormat, Topic};
@@ -80,14 +80,14 @@ fn protocols() -> Vec<Entry> {
 fn fault(fault: Fault) -> Entry {
     let info = fault.info();
     let caught = match info.caught {
-        Caught::By(scenario, goal, steps) => {
+        Detection::By(scenario, goal, steps) => {
             format!("{} in {scenario}, {steps} steps", goal.row().0)
         }
-        Caught::With(other, scenario, goal, steps) => {
+        Detection::With(other, scenario, goal, steps) => {
             let (property, other) = (goal.row().0, other.info().name);
             format!("{property} in {scenario}, {steps} steps, together with {other}")
         }
-        Caught::Never(scenarios, why) => format!("nothing in {}: {why}", scenarios.join(", ")),
+        Detection::Never(scenarios, why) => format!("nothing in {}: {why}", scenarios.join(", ")),
     };
     Entry::new(info.name, info.sentence)
         .with("rule", info.rule)
@@ -108,13 +108,13 @@ fn properties() -> Vec<Entry> {
         let claim = "within the claim, while a member of the ISR or ELR is running, or was shut \
                      down cleanly, in its registered broker epoch";
         let settles = matches!(progress, Progress::CanSettle | Progress::NoFairLivelock);
-        let actions = match progress.asks() {
-            Asks::Possible => "reachable by",
-            Asks::Fair => "weakly fair to",
+        let actions = match progress.requirement() {
+            Requirement::Possible => "reachable by",
+            Requirement::Fair => "weakly fair to",
         };
         entry(id, description, Kind::Progress)
             .with("claimed", if settles { claim } else { "" })
-            .with(actions, &progress.by().join(", "))
+            .with(actions, &progress.action_kinds().join(", "))
     });
     let witnesses =
         WITNESSES.iter().map(|&(_, id, description)| entry(id, description, Kind::Witness));

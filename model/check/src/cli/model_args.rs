@@ -278,7 +278,7 @@ fn validate_clock(bounds: &Bounds) -> Result<(), UsageError> {
             ("an exact", "use --lag-checks 0, and --clock-jumps 1 to let time pass")
         }
     };
-    Err(format!("there are no {} with {clock} clock; {remedy}", budget.words()))
+    Err(format!("there are no {} with {clock} clock; {remedy}", budget.label()))
 }
 
 /// The flags of `check run` and `check explore` for these rules and bounds.
@@ -311,7 +311,7 @@ fn override_flags(from: &Bounds, to: &Bounds) -> String {
     names.dedup();
     let mut flags = String::new();
     if from_acks != to_acks {
-        flags.extend(to_acks.iter().map(|acks| format!(" --acks {}", acks.word())));
+        flags.extend(to_acks.iter().map(|acks| format!(" --acks {}", acks.as_str())));
     }
     for name in names.into_iter().filter(|name| *name != "acks") {
         let of = |fields: &serde_json::Map<String, Value>| {

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use klog_model::mutants::Mutant;
-use klog_model::mutants::judge::{Fate, SCENARIOS, STATES, Verdict, judge};
-use klog_model::mutants::page;
+use klog_model::mutants::evaluate::{Outcome, SCENARIOS, STATES, Verdict, evaluate};
 use klog_model::mutants::survivors::reason;
+use klog_model::mutants::{Mutant, page};
 use klog_model::rules::Rules;
 use klog_model::search::Limits;
 use serde_json::json;
@@ -65,7 +64,7 @@ fn check_all(mutants: &[Mutant], thread_count: Option<u16>, limits: &Limits) -> 
     let order: Vec<usize> = (0..mutants.len()).collect();
     parallel_map(threads(thread_count), WORKER, &order, |at| {
         let interrupted = || limits.interrupted.load(Ordering::Relaxed);
-        let verdict = (!interrupted()).then(|| judge(&mutants[at], &SCENARIOS, limits));
+        let verdict = (!interrupted()).then(|| evaluate(&mutants[at], &SCENARIOS, limits));
         // The verdict of an interrupted search means nothing.
         verdict.filter(|_| !interrupted())
     })
@@ -74,10 +73,10 @@ fn check_all(mutants: &[Mutant], thread_count: Option<u16>, limits: &Limits) -> 
 fn document(verdicts: &[Verdict], code: u8) -> String {
     let mutant = |v: &Verdict| {
         let (result, scenario, by) = match &v.fate {
-            Fate::Noticed(scenario, notice) => ("noticed", Some(scenario), Some(notice)),
-            Fate::Same => ("same", None, None),
-            Fate::NeverAsked => ("never-asked", None, None),
-            Fate::Survives { differs, .. } => ("survives", Some(&differs.0), None),
+            Outcome::Noticed(scenario, notice) => ("noticed", Some(scenario), Some(notice)),
+            Outcome::Same => ("same", None, None),
+            Outcome::NeverAsked => ("never-asked", None, None),
+            Outcome::Survives { differs, .. } => ("survives", Some(&differs.0), None),
         };
         let by = by.map(ToString::to_string);
         let reason = reason(&v.name);

@@ -4,8 +4,8 @@ use std::io::{IsTerminal, Write};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use klog_model::search::Watch;
-use klog_trace::usage::say;
+use klog_model::search::Observer;
+use klog_trace::usage::print_error;
 use levelwise::Progress;
 use serde::Serialize;
 
@@ -64,14 +64,14 @@ impl ProgressReporter {
     }
 
     /// The callback for one search.
-    pub fn watch(self: &Arc<Self>, scenario: &str) -> Watch {
+    pub fn watch(self: &Arc<Self>, scenario: &str) -> Observer {
         if self.mode == ShowProgress::None {
-            return Watch::default();
+            return Observer::default();
         }
         let (reporter, scenario) = (Arc::clone(self), scenario.to_owned());
         // A resumed search starts with the checkpoint's states, which must not count for the rate.
         let first = OnceLock::new();
-        Watch::by(move |now| {
+        Observer::by(move |now| {
             let (unique, seconds) = *first.get_or_init(|| (now.unique, now.seconds));
             let per_second = rate(now.unique - unique, now.seconds - seconds);
             reporter.update(&scenario, now, per_second);
@@ -111,7 +111,7 @@ impl ProgressReporter {
             draw(&format!("\x1b[K{line}\r"));
         } else {
             state.next = next_due(elapsed);
-            say(&match self.mode {
+            print_error(&match self.mode {
                 ShowProgress::Json => serde_json::to_string(&now).expect("plain figures"),
                 _ => format!("check: so far: {}", now.text()),
             });

@@ -6,7 +6,7 @@ use std::io;
 use std::io::Write as _;
 use std::path::Path;
 
-use klog_model::catalogue::{Recorded, Wanted, catalogue};
+use klog_model::catalogue::{Entry, TraceFile, catalogue};
 use klog_model::record::{Purpose, record};
 use klog_model::report::{Job, Report};
 use klog_model::system::System;
@@ -23,9 +23,9 @@ pub fn record_catalogue(command: &Record) -> CommandResult {
     let mut differing = 0;
     let mut text = String::new();
     let mut known = Vec::new();
-    let search = |entry: &Wanted| entry.record().ok_or_else(|| no_path(entry));
+    let search = |entry: &Entry| entry.record().ok_or_else(|| no_path(entry));
     for recorded in catalogue().iter().map(search) {
-        for Recorded { file, trace } in recorded? {
+        for TraceFile { file, trace } in recorded? {
             let file = command.to.join(file);
             let new = trace.to_text();
             let state = match fs::read(&file) {
@@ -101,7 +101,7 @@ fn write_new(file: &Path, text: &str) -> Result<(), UsageError> {
     }
 }
 
-fn no_path(entry: &Wanted) -> UsageError {
+fn no_path(entry: &Entry) -> UsageError {
     format!("{}: no path to {} in {}", entry.name, entry.row, entry.scenario)
 }
 

@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 
 use klog_model::protocol::Protocol;
 use klog_model::report::{Job, Report, run, run_twice};
-use klog_model::search::across::Met;
-use klog_model::search::{Asked, Engine, Files, Goal, Identity, Kept, Limits, Watch};
-use klog_trace::usage::say;
-use levelwise::Unusable;
-use levelwise_timely::{Hosts, Meeting, Team};
+use klog_model::search::across::Peers;
+use klog_model::search::{
+    CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer,
+};
+use klog_trace::usage::print_error;
+use levelwise::ResumeError;
+use levelwise_timely::{Cluster, ClusterConfig, Hosts};
 
 use super::args::{self, HostOptions, SearchOptions};
 use super::exit::{self, Criterion};
@@ -27,7 +29,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     validate_engine(&command.options)?;
     let (scenario, protocol, bounds) = command.model.resolve()?;
     let only = command.property.as_deref().map(goal).transpose()?.map(|goal| goal.row().0);
-    let asked = if command.progress { Asked::Progress } else { Asked::Safety };
+    let asked = if command.progress { Checks::Progress } else { Checks::Safety };
     validate_progress(command, only, asked)?;
     validate_symmetry(command, &protocol, only)?;
     let expected = klog_model::suite::expectation(scenario.name, &protocol, &bounds);
@@ -48,7 +50,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         if let Some(folder) = &command.record
             && let Err(error) = record::record_paths(&job, &mut report, folder)
         {
-            say(&format!("check: {error}"));
+            print_error(&format!("check: {error}"));
             exit = exit::INTERNAL;
         }
         let results = Results { runs: &[report], criterion: Criterion::Properties, exit };
@@ -58,7 +60,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
 
 /// Looks up a property or witness.
 pub fn goal(id: &str) -> Result<Goal, UsageError> {
-    let known = Goal::rows(Asked::Progress).map(|goal| goal.row().0);
+    let known = Goal::rows(Checks::Progress).map(|goal| goal.row().0);
     Goal::of(id).ok_or_else(|| unknown("property", id, known, "properties"))
 }
 
@@ -81,9 +83,9 @@ pub fn validate_engine(options: &SearchOptions) -> Result<(), UsageError> {
 fn validate_progress(
     command: &args::Run,
     only: Option<&str>,
-    asked: Asked,
+    asked: Checks,
 ) -> Result<(), UsageError> {
-    if !Goal::is_of_graph(only.and_then(Goal::of), asked) {
+    if !Goal::needs_graph(only.and_then(Goal::of), asked) {
         return Ok(());
     }
     let files = &command.files;
@@ -105,7 +107,7 @@ fn validate_symmetry(
     protocol: &Protocol,
     only: Option<&str>,
 ) -> Result<(), UsageError> {
-    let needs_graph = Goal::is_of_graph(only.and_then(Goal::of), Asked::Safety);
+    let needs_graph = Goal::needs_graph(only.and_then(Goal::of), Checks::Safety);
     match command.symmetry {
         true if !protocol.is_correct() => {
             let faults = protocol.fault_names();
@@ -143,7 +145,7 @@ pub fn search_files(
     if flags.spill.is_some() && options.memory_limit.is_none() {
         return Err("--spill requires --memory-limit".to_owned());
     }
-    let kept = kept.map(|(_, folder, resume)| Kept {
+    let kept = kept.map(|(_, folder, resume)| CheckpointConfig {
         folder: folder.clone(),
         identity: identity.clone(),
         resume,
@@ -166,8 +168,8 @@ pub fn limits(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> Limits 
             .max_seconds
             .map(|s| Instant::now() + Duration::from_secs(s.unsigned_abs())),
         interrupted: Arc::clone(interrupted),
-        met: Met::default(),
-        watch: Watch::default(),
+        met: Peers::default(),
+        watch: Observer::default(),
     }
 }
 
@@ -193,7 +195,7 @@ pub fn connect_hosts(
     let limit = |limit: Option<u64>| limit.map_or_else(|| "none".to_owned(), |n| n.to_string());
     let (depth, states) = (limit(limits.depth.map(u64::from)), limit(limits.states));
     let question = format!("{identity}, max depth {depth}, max states {states}");
-    let meeting = Meeting {
+    let meeting = ClusterConfig {
         hosts: &hosts,
         process,
         workers: threads(options.threads),
@@ -201,28 +203,28 @@ pub fn connect_hosts(
         wait: Duration::from_secs(flags.wait_seconds.into()),
         patience: PEER_TIMEOUT,
     };
-    let team = Team::meet(&meeting).map_err(|e| format!("{name}: {e}"))?;
+    let team = Cluster::connect(&meeting).map_err(|e| format!("{name}: {e}"))?;
     let processes = hosts.processes();
-    say(&format!("check: {processes} processes connected; starting the search"));
+    print_error(&format!("check: {processes} processes connected; starting the search"));
     limits.engine = Engine::Timely;
-    limits.met = Met::with(team);
+    limits.met = Peers::with(team);
     Ok(())
 }
 
 /// Renders the report of a search, or says in one line why it could not start.
 pub fn finish(
-    result: Result<Report, Unusable>,
+    result: Result<Report, ResumeError>,
     render: impl FnOnce(Report) -> (u8, String),
 ) -> CommandResult {
     match result {
         Ok(report) => {
             for error in report.disk.iter().chain(&report.trouble) {
-                say(&format!("check: {error}"));
+                print_error(&format!("check: {error}"));
             }
             Ok(render(report))
         }
-        Err(error @ Unusable::Interrupted { .. }) => {
-            say(&format!("check: {error}"));
+        Err(error @ ResumeError::Interrupted { .. }) => {
+            print_error(&format!("check: {error}"));
             Ok((exit::INTERRUPTED, String::new()))
         }
         Err(error) => Err(error.to_string()),

@@ -10,10 +10,10 @@ use std::sync::atomic::AtomicBool;
 
 use clap::Parser;
 use klog_model::report::{Job, Outcome, Report, run, run_twice};
-use klog_model::search::{Asked, Files, Goal, Limits};
+use klog_model::search::{Checks, Files, Goal, Limits};
 use klog_model::{suite, text};
 use klog_trace::property::Kind;
-use klog_trace::usage::{one_line, say};
+use klog_trace::usage::{one_line, print_error};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +26,7 @@ use super::run::{evaluate, goal, limits};
 use super::{CommandResult, UsageError};
 
 pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
-    let jobs: Vec<Job> = suite::suite().iter().map(suite::Expected::job).collect();
+    let jobs: Vec<Job> = suite::suite().iter().map(suite::SuiteRun::job).collect();
     // Start the largest first, so that it does not run alone at the end.
     let order: Vec<usize> = (0..jobs.len()).rev().collect();
     let reports = run_all(&jobs, &order, options, interrupted);
@@ -47,7 +47,7 @@ pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, Stri
         let report = Report { levels: row.levels, ..report };
         reporter.ended();
         // The suite takes long, so report each result as it arrives.
-        say(&format!("check: {}", text::brief(&report)));
+        print_error(&format!("check: {}", text::brief(&report)));
         reports.push(report);
     }
     evaluate(&reports, Criterion::Expectations, options.format)
@@ -112,7 +112,7 @@ fn job(row: &SuiteRow) -> Result<Job, UsageError> {
         protocol,
         bounds,
         only: goal.map(|goal: Goal| goal.row().0),
-        asked: Asked::Safety,
+        asked: Checks::Safety,
         symmetry: false,
         expected: None,
     })

@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use klog_trace::usage::say;
+use klog_trace::usage::print_error;
 use klog_trace::{Header, Trace};
 
 use super::UsageError;
@@ -29,7 +29,7 @@ pub fn read_trace(path: &Path) -> Result<Trace, UsageError> {
         return Err(format!("{}: {message}", path.display()));
     }
     if let Err(mismatch) = klog_trace::check_header(&trace) {
-        say(&format!("check: note: {}: {mismatch}", path.display()));
+        print_error(&format!("check: note: {}: {mismatch}", path.display()));
     }
     Ok(trace)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use klog_model::twin::async_isr::{self, AsyncIsr};
-use klog_model::twin::run::{Job, Published, run, run_twice};
+use klog_model::twin::run::{Job, Spec, run, run_twice};
 use klog_model::twin::{Constants, MODULES, Module, Property, Twin};
 
 use super::args::{self, Engine};
@@ -34,8 +34,8 @@ fn job(command: &args::Twin) -> Result<Job, UsageError> {
     let module = resolve_module(command)?;
     module.check().map_err(|out_of_range| out_of_range.to_string())?;
     let known: Vec<&'static str> = match module {
-        Published::Ladder(_) => Property::ALL.iter().map(|p| p.name()).collect(),
-        Published::AsyncIsr(_) => async_isr::Property::ALL.iter().map(|p| p.name()).collect(),
+        Spec::Ladder(_) => Property::ALL.iter().map(|p| p.name()).collect(),
+        Spec::AsyncIsr(_) => async_isr::Property::ALL.iter().map(|p| p.name()).collect(),
     };
     let only = match &command.property {
         None => None,
@@ -45,7 +45,7 @@ fn job(command: &args::Twin) -> Result<Job, UsageError> {
 }
 
 /// The module with its constants. Rejects the constants of other modules.
-fn resolve_module(command: &args::Twin) -> Result<Published, UsageError> {
+fn resolve_module(command: &args::Twin) -> Result<Spec, UsageError> {
     let (module, replicas) = (command.module.as_str(), command.replicas);
     let ladder_flags = [
         ("--log-size", command.log_size),
@@ -58,16 +58,16 @@ fn resolve_module(command: &args::Twin) -> Result<Published, UsageError> {
         let given = flags.iter().find(|flag| flag.1.is_some());
         given.map_or(Ok(()), |(flag, _)| Err(format!("{flag} is not for {module}; it has {valid}")))
     };
-    if module == Published::ASYNC_ISR {
+    if module == Spec::ASYNC_ISR {
         reject(&ladder_flags, "--replicas, --max-offset and --max-version")?;
         let guards = async_isr::Guard::ALL;
         let without = removed_guard(command, &guards, |guard| guard.name())?;
         let [max_offset, max_version] =
             [command.max_offset.unwrap_or(1), command.max_version.unwrap_or(2)];
-        return Ok(Published::AsyncIsr(AsyncIsr { replicas, max_offset, max_version, without }));
+        return Ok(Spec::AsyncIsr(AsyncIsr { replicas, max_offset, max_version, without }));
     }
     let Some(module) = Module::by_name(module) else {
-        let names = MODULES.iter().map(|m| m.name).chain([Published::ASYNC_ISR]);
+        let names = MODULES.iter().map(|m| m.name).chain([Spec::ASYNC_ISR]);
         let names = names.collect::<Vec<_>>().join(", ");
         return Err(format!("there is no module `{module}`; choose one of {names}"));
     };
@@ -76,7 +76,7 @@ fn resolve_module(command: &args::Twin) -> Result<Published, UsageError> {
     let without = removed_guard(command, module.guards, |guard| guard.name())?;
     let [log_size, max_records, max_leader_epoch] = ladder_flags.map(|flag| flag.1.unwrap_or(2));
     let constants = Constants { replicas, log_size, max_records, max_leader_epoch };
-    Ok(Published::Ladder(Twin { module, constants, without }))
+    Ok(Spec::Ladder(Twin { module, constants, without }))
 }
 
 fn removed_guard<G: Copy>(

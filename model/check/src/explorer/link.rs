@@ -9,7 +9,7 @@ use std::fmt;
 
 use klog_trace::action::CONTROLLER;
 use klog_trace::trace::fnv1a;
-use klog_trace::{Action, Connection, Step, Told, view};
+use klog_trace::{Action, ClusterView, Connection, Step, view};
 
 /// The URL-safe Base64 alphabet.
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -31,13 +31,13 @@ impl StepCode {
     }
 
     /// Identifies a state, for the `end` parameter of a link.
-    pub fn of_state(view: &Told) -> Self {
+    pub fn of_state(view: &ClusterView) -> Self {
         // `Debug` prints the names of structs. Saved links were made with these.
         let frozen_names = [
-            (type_name::<view::Flushing>(), "Flushing"),
-            (type_name::<view::Heard>(), "Heard"),
-            (type_name::<view::Progress>(), "Progress"),
-            (type_name::<view::Waiting>(), "Waiting"),
+            (type_name::<view::PendingFlush>(), "Flushing"),
+            (type_name::<view::FetchRecency>(), "Heard"),
+            (type_name::<view::FollowerState>(), "Progress"),
+            (type_name::<view::DelayedProduce>(), "Waiting"),
         ];
         let mut text = format!("{:?} {:?}", view.brokers, view.controller);
         for (path, frozen) in frozen_names {
@@ -98,7 +98,7 @@ fn link_key(action: Action) -> String {
     };
     match action {
         Action::Produce { broker, acks } => {
-            format!("client produces to b{broker}, acks={}", acks.word())
+            format!("client produces to b{broker}, acks={}", acks.as_str())
         }
         Action::DeliverFetch { from, to, connection } => {
             format!("b{from}'s fetch reaches b{to}{}", late(connection))

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use klog_trace::property::{PROPERTIES, Reason, Seen, WITNESSES, Witness, broken};
+use klog_trace::property::{PROPERTIES, Reason, Transition, WITNESSES, Witness, violations};
 use klog_trace::trace::{Bounds, Budget, Start};
-use klog_trace::{Action, Connection, Envelope, Step, Told, Trace};
+use klog_trace::{Action, ClusterView, Connection, Envelope, Step, Trace};
 
 use super::link::StepCode;
 use super::search::{Recoverability, Search, SearchResult, StateMap, map, recoverability};
@@ -65,14 +65,14 @@ pub trait Navigator: Send + Sync {
     fn next(&self, path: &[StepCode]) -> Vec<Successor>;
 
     /// Every state along the path, beginning with the initial one.
-    fn states(&self, path: &[StepCode]) -> Vec<Told>;
+    fn states(&self, path: &[StepCode]) -> Vec<ClusterView>;
 
     /// A shortest extension of the path to a state that satisfies the predicate.
     fn find(
         &self,
         path: &[StepCode],
         max_states: usize,
-        predicate: &dyn Fn(&Told) -> bool,
+        predicate: &dyn Fn(&ClusterView) -> bool,
     ) -> SearchResult;
 
     /// Finds the path's point of no return.
@@ -83,7 +83,7 @@ pub trait Navigator: Send + Sync {
         &self,
         path: &[StepCode],
         max_states: usize,
-        key: &dyn Fn(&Told) -> Vec<String>,
+        key: &dyn Fn(&ClusterView) -> Vec<String>,
     ) -> StateMap;
 
     /// The path as a trace.
@@ -94,7 +94,7 @@ pub trait Navigator: Send + Sync {
 #[derive(Clone, Debug)]
 pub struct Position {
     /// The brokers, the controller and the ghost state.
-    pub view: Told,
+    pub view: ClusterView,
     /// The messages in flight, oldest first on each connection.
     pub in_flight: Vec<(Connection, Envelope)>,
     /// The length of the path, including skipped steps.
@@ -102,7 +102,7 @@ pub struct Position {
     /// The last steps, oldest first.
     pub recent: Vec<ReplayedStep>,
     /// The state before `recent`.
-    pub before: Told,
+    pub before: ClusterView,
     /// The number of the first step that was not enabled, from 1.
     pub first_skipped: Option<usize>,
     /// How much of each budget the path has used.
@@ -147,7 +147,7 @@ pub struct CachingNavigator<S: Side> {
 /// A state, linked to the path that reached it.
 struct PathNode<T> {
     state: T,
-    view: Told,
+    view: ClusterView,
     /// The last step and the node before it; `None` for the initial state.
     parent: Option<(ReplayedStep, Arc<Self>)>,
     depth: usize,
@@ -193,7 +193,7 @@ impl<S: Side> CachingNavigator<S> {
         let known = (0..keys.len()).rev().find_map(|at| Some((at, cache.get(&keys[at])?.clone())));
         let (at, mut node) = known.unwrap_or_else(|| {
             let (state, start) = self.side.start();
-            let view = Told::at(&start, self.side.bounds().policy());
+            let view = ClusterView::at(&start, self.side.bounds().policy());
             let (spent, witnesses) = ([0; Budget::ALL.len()], BTreeSet::new());
             let node = PathNode {
                 state,
@@ -300,9 +300,9 @@ impl<S: Side> Navigator for CachingNavigator<S> {
         next.collect()
     }
 
-    fn states(&self, path: &[StepCode]) -> Vec<Told> {
+    fn states(&self, path: &[StepCode]) -> Vec<ClusterView> {
         let node = self.node(path);
-        let mut states: Vec<Told> = node.ancestors().map(|at| at.view.clone()).collect();
+        let mut states: Vec<ClusterView> = node.ancestors().map(|at| at.view.clone()).collect();
         states.reverse();
         states
     }
@@ -311,7 +311,7 @@ impl<S: Side> Navigator for CachingNavigator<S> {
         &self,
         path: &[StepCode],
         max_states: usize,
-        predicate: &dyn Fn(&Told) -> bool,
+        predicate: &dyn Fn(&ClusterView) -> bool,
     ) -> SearchResult {
         let node = self.node(path);
         Search::new(&self.side, max_states, predicate).from(&node.state, &node.view)
@@ -327,7 +327,7 @@ impl<S: Side> Navigator for CachingNavigator<S> {
         &self,
         path: &[StepCode],
         max_states: usize,
-        key: &dyn Fn(&Told) -> Vec<String>,
+        key: &dyn Fn(&ClusterView) -> Vec<String>,
     ) -> StateMap {
         let node = self.node(path);
         map(&self.side, (&node.state, &node.view), max_states, key)
@@ -343,7 +343,7 @@ impl<S: Side> Navigator for CachingNavigator<S> {
             })
             .collect();
         actions.reverse();
-        match broken(&node.view).next() {
+        match violations(&node.view).next() {
             Some((id, _)) => self.side.record(&actions, id, "violated"),
             None => self.side.record(&actions, PROPERTIES[0].1, "holds"),
         }
@@ -351,18 +351,22 @@ impl<S: Side> Navigator for CachingNavigator<S> {
 }
 
 /// The witnesses that a step shows.
-fn witnessed(before: &Told, after: &Told, step: &Step) -> impl Iterator<Item = Witness> {
+fn witnessed(
+    before: &ClusterView,
+    after: &ClusterView,
+    step: &Step,
+) -> impl Iterator<Item = Witness> {
     let sent: Vec<&Envelope> = step.sent.iter().collect();
     WITNESSES.map(|row| row.0).into_iter().filter(move |witness| {
         let (action, answers) = (&step.action, &step.answers[..]);
-        witness.seen(&Seen { before, action, after, sent: &sent, answers })
+        witness.occurs_in(&Transition { before, action, after, sent: &sent, answers })
     })
 }
 
 /// The properties that hold `before` and not `after`, each with its id and the reason.
-pub fn new_violations(before: &Told, after: &Told) -> Vec<(&'static str, Reason)> {
-    let known: Vec<&str> = broken(before).map(|(id, _)| id).collect();
-    broken(after).filter(|(id, _)| !known.contains(id)).collect()
+pub fn new_violations(before: &ClusterView, after: &ClusterView) -> Vec<(&'static str, Reason)> {
+    let known: Vec<&str> = violations(before).map(|(id, _)| id).collect();
+    violations(after).filter(|(id, _)| !known.contains(id)).collect()
 }
 
 /// One sentence on the path's point of no return, or on why it is unknown.
@@ -381,8 +385,8 @@ pub fn describe_recoverability(
 }
 
 /// The index of the first state in which the brokers or the controller differ.
-pub fn first_divergence(one: &[Told], other: &[Told]) -> Option<usize> {
-    let differ = |(one, other): (&Told, &Told)| {
+pub fn first_divergence(one: &[ClusterView], other: &[ClusterView]) -> Option<usize> {
+    let differ = |(one, other): (&ClusterView, &ClusterView)| {
         (&one.brokers, &one.controller) != (&other.brokers, &other.controller)
     };
     one.iter().zip(other).position(differ)

@@ -5,9 +5,9 @@
 use klog_show::gist::{self, gist};
 use klog_show::predicate::Watch;
 use klog_show::{lanes, text};
-use klog_trace::property::{PROPERTIES, broken};
+use klog_trace::property::{PROPERTIES, violations};
 use klog_trace::trace::{Bounds, Budget};
-use klog_trace::{Action, Connection, Told};
+use klog_trace::{Action, ClusterView, Connection};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::library::{Item, Library};
@@ -186,7 +186,7 @@ fn notices(page: &PageState) -> Markup {
 
 /// Which properties hold in the current state, and why the others do not.
 fn properties(here: &Position) -> Markup {
-    let results = PROPERTIES.map(|(property, id, claim)| (id, claim, property.judge(&here.view)));
+    let results = PROPERTIES.map(|(property, id, claim)| (id, claim, property.check(&here.view)));
     let violated = results.iter().filter(|(_, _, reason)| reason.is_some());
     html! {
         section.properties aria-label="properties" aria-live="polite" {
@@ -219,7 +219,7 @@ fn properties(here: &Position) -> Markup {
 fn map(page: &PageState) -> Markup {
     let default = || DEFAULT_MAP_KEY.map(|path| Watch::parse(path).expect("a path")).to_vec();
     let by = if page.watched.is_empty() { default() } else { page.watched.clone() };
-    let key = |view: &Told| by.iter().map(|watch| watch.value(view).to_string()).collect();
+    let key = |view: &ClusterView| by.iter().map(|watch| watch.value(view).to_string()).collect();
     let map = page.navigator.map(page.here(), MAX_STATES, &key);
     let states: usize = map.groups.iter().map(|group| group.states).sum();
     html! {
@@ -297,7 +297,7 @@ fn comparison(page: &PageState, other: &dyn Navigator, here: &Position) -> Marku
             div { h2 { (page.navigator.name()) } (nodes(here)) }
             div {
                 h2 { (other.name()) }
-                @for (id, reason) in broken(&there.view) {
+                @for (id, reason) in violations(&there.view) {
                     p.violated { strong { "✗ " (id) } ": " (reason) }
                 }
                 (nodes(&there))
@@ -380,7 +380,7 @@ fn budgets(page: &PageState, here: &Position) -> Markup {
             "Remaining budget: "
             @for (number, budget) in allowed.enumerate() {
                 @if number > 0 { ", " }
-                (remaining(budget)) " of " (bounds.budget(budget)) " " (budget.words())
+                (remaining(budget)) " of " (bounds.budget(budget)) " " (budget.label())
             }
             "."
         }
@@ -397,7 +397,7 @@ fn disabled_steps(bounds: &Bounds, here: &Position, next: &[Successor]) -> Marku
         let why = match (all, all > spent) {
             (0, _) => "a budget above zero".to_owned(),
             (_, true) => (*precondition).to_owned(),
-            (_, false) => format!("more {} than the {all} in the budget", budget.words()),
+            (_, false) => format!("more {} than the {all} in the budget", budget.label()),
         };
         (*name, why)
     });
@@ -500,7 +500,7 @@ fn history(page: &PageState, here: &Position) -> Markup {
 }
 
 /// The watched values after each recent step.
-fn watched(page: &PageState, states: &[(usize, Told)]) -> Markup {
+fn watched(page: &PageState, states: &[(usize, ClusterView)]) -> Markup {
     html! {
         @if !page.watched.is_empty() {
             div.watched tabindex="0" {

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use klog_show::predicate::{Predicate, Watch};
-use klog_trace::property::broken;
+use klog_trace::property::violations;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -153,7 +153,7 @@ impl PageState {
             None => {}
             Some("failing") => {
                 let states = self.navigator.states(&self.path);
-                match states.iter().position(|view| broken(view).next().is_some()) {
+                match states.iter().position(|view| violations(view).next().is_some()) {
                     Some(failing) => self.at = failing,
                     None => self.note = Some("no property is violated on this path".to_owned()),
                 }

@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use klog_model::bfs::Bfs;
 use klog_trace::action::Node;
-use klog_trace::progress::is_mended;
-use klog_trace::property::broken;
-use klog_trace::{Connection, Envelope, Message, Record, Told};
+use klog_trace::progress::is_recovered;
+use klog_trace::property::violations;
+use klog_trace::{ClusterView, Connection, Envelope, Message, Record};
 
 use super::link::StepCode;
 use super::navigator::Side;
@@ -39,7 +39,7 @@ struct Edge<'a, T> {
     /// The target state.
     to: usize,
     /// The target state, if this is its first visit.
-    new: Option<(&'a T, &'a Told)>,
+    new: Option<(&'a T, &'a ClusterView)>,
 }
 
 /// What the visitor wants the search to do next.
@@ -54,7 +54,7 @@ enum Control {
 /// already in `visited` are not expanded again.
 fn explore<S: Side>(
     side: &S,
-    (state, view): (&S::State, &Told),
+    (state, view): (&S::State, &ClusterView),
     visited: &mut Bfs<u64, StepCode>,
     mut visit: impl FnMut(&Edge<'_, S::State>) -> Control,
 ) {
@@ -98,23 +98,27 @@ pub enum SearchResult {
 pub(crate) struct Search<'a, S: Side> {
     side: &'a S,
     max_states: usize,
-    predicate: &'a dyn Fn(&Told) -> bool,
-    is_dead_end: &'a dyn Fn(&S::State, &Told) -> bool,
+    predicate: &'a dyn Fn(&ClusterView) -> bool,
+    is_dead_end: &'a dyn Fn(&S::State, &ClusterView) -> bool,
     visited: Bfs<u64, StepCode>,
 }
 
 impl<'a, S: Side> Search<'a, S> {
-    pub fn new(side: &'a S, max_states: usize, predicate: &'a dyn Fn(&Told) -> bool) -> Self {
+    pub fn new(
+        side: &'a S,
+        max_states: usize,
+        predicate: &'a dyn Fn(&ClusterView) -> bool,
+    ) -> Self {
         Self { side, max_states, predicate, is_dead_end: &|_, _| false, visited: Bfs::default() }
     }
 
     /// Skips the successors of states from which the predicate is known to be unreachable.
-    fn pruning(self, is_dead_end: &'a dyn Fn(&S::State, &Told) -> bool) -> Self {
+    fn pruning(self, is_dead_end: &'a dyn Fn(&S::State, &ClusterView) -> bool) -> Self {
         Self { is_dead_end, ..self }
     }
 
     /// Finds a shortest path to a matching state. State counts include earlier calls.
-    pub fn from(&mut self, state: &S::State, view: &Told) -> SearchResult {
+    pub fn from(&mut self, state: &S::State, view: &ClusterView) -> SearchResult {
         if (self.predicate)(view) {
             return SearchResult::Path(Vec::new());
         }
@@ -195,10 +199,10 @@ impl fmt::Display for Recoverability {
 pub(crate) fn recoverability<'a, S: Side + 'a>(
     side: &S,
     max_states: usize,
-    ancestors: impl Iterator<Item = (usize, &'a S::State, &'a Told)>,
+    ancestors: impl Iterator<Item = (usize, &'a S::State, &'a ClusterView)>,
 ) -> Recoverability {
-    let is_dead_end = |state: &S::State, view: &Told| is_lost(view, &side.in_flight(state));
-    let mut search = Search::new(side, max_states, &is_mended).pruning(&is_dead_end);
+    let is_dead_end = |state: &S::State, view: &ClusterView| is_lost(view, &side.in_flight(state));
+    let mut search = Search::new(side, max_states, &is_recovered).pruning(&is_dead_end);
     let mut explored = 0;
     for (at, state, view) in ancestors {
         match search.from(state, view) {
@@ -213,7 +217,7 @@ pub(crate) fn recoverability<'a, S: Side + 'a>(
 }
 
 /// Whether a committed record is in no log and no message, so that nothing can restore it.
-fn is_lost(view: &Told, in_flight: &[(Connection, Envelope)]) -> bool {
+fn is_lost(view: &ClusterView, in_flight: &[(Connection, Envelope)]) -> bool {
     let ghost = &view.ghost;
     let sent = |value| {
         in_flight.iter().any(|(_, envelope)| match &*envelope.message {
@@ -230,7 +234,7 @@ fn is_lost(view: &Told, in_flight: &[(Connection, Envelope)]) -> bool {
 }
 
 /// The brokers, running or not, that have this value at this offset.
-pub(crate) fn holders(view: &Told, offset: usize, value: u8) -> impl Iterator<Item = Node> {
+pub(crate) fn holders(view: &ClusterView, offset: usize, value: u8) -> impl Iterator<Item = Node> {
     let has = move |log: &[Record]| log.get(offset).is_some_and(|record| record.value == value);
     let brokers = (1..).zip(&view.brokers).filter(move |(_, broker)| has(&broker.log));
     brokers.map(|(id, _)| id)
@@ -261,21 +265,23 @@ pub struct Group {
 /// Groups the states reachable from `from` by `key`.
 pub(crate) fn map<S: Side>(
     side: &S,
-    from: (&S::State, &Told),
+    from: (&S::State, &ClusterView),
     max_states: usize,
-    key: &dyn Fn(&Told) -> Vec<String>,
+    key: &dyn Fn(&ClusterView) -> Vec<String>,
 ) -> StateMap {
     let (mut groups, mut numbers) = (Vec::<Group>::new(), BTreeMap::new());
     // The group of each state, by the state's number.
     let mut group_of = Vec::new();
-    let mut add = |view: &Told, path: &dyn Fn() -> Vec<StepCode>, groups: &mut Vec<Group>| {
+    let mut add = |view: &ClusterView,
+                   path: &dyn Fn() -> Vec<StepCode>,
+                   groups: &mut Vec<Group>| {
         let key = key(view);
         let number = *numbers.entry(key.clone()).or_insert(groups.len());
         if number == groups.len() {
             groups.push(Group { key, states: 0, violating: 0, path: path(), to: BTreeSet::new() });
         }
         groups[number].states += 1;
-        groups[number].violating += usize::from(broken(view).next().is_some());
+        groups[number].violating += usize::from(violations(view).next().is_some());
         number
     };
     group_of.push(add(from.1, &Vec::new, &mut groups));
@@ -319,18 +325,18 @@ mod tests {
             let bounds = by_name(scenario).expect("a scenario").bounds;
             let navigator =
                 CachingNavigator::new(ModelSide::new(rules, scenario, bounds).expect("rules"));
-            let lost = |view: &_| Property::CommittedSurvives.judge(view).is_some();
+            let lost = |view: &_| Property::CommittedSurvives.check(view).is_some();
             let SearchResult::Path(path) = navigator.find(&[], 1 << 20, &lost) else {
                 panic!("{rules} loses nothing in {scenario}")
             };
-            let found = |at| navigator.find(&path[..at], 1 << 20, &is_mended);
+            let found = |at| navigator.find(&path[..at], 1 << 20, &is_recovered);
             let all = (0..=path.len()).map(|at| matches!(found(at), SearchResult::Path(_)));
             let point = all.collect::<Vec<_>>().iter().rposition(|can| *can);
             let result = navigator.recoverability(&path, 1 << 20);
             assert_eq!(result.at(), point, "{rules} in {scenario}: {result}");
             if let Recoverability::Until { at, recovery, .. } = &result {
                 let end = navigator.follow(&[&path[..*at], recovery].concat(), 0);
-                assert!(end.first_skipped.is_none() && is_mended(&end.view), "{result}");
+                assert!(end.first_skipped.is_none() && is_recovered(&end.view), "{result}");
                 points += usize::from(*at < path.len());
             }
         }

@@ -4,7 +4,7 @@ use klog_model::record::{Purpose, record, start_of, step_of};
 use klog_model::system::System;
 use klog_show::{sequence, text};
 use klog_trace::property::{PROPERTIES, Property};
-use klog_trace::{Action, Told};
+use klog_trace::{Action, ClusterView};
 use stateright::{Model, Path};
 
 /// stateright checks the first safety property in the background while it serves.
@@ -36,7 +36,7 @@ impl Model for StockModel {
     fn properties(&self) -> Vec<stateright::Property<Self>> {
         const FIRST: (Property, &str, &str) = PROPERTIES[0];
         vec![stateright::Property::always(FIRST.1, |Self(system), row: &Vec<u32>| {
-            FIRST.0.judge(&system.view(&system.state(row))).is_none()
+            FIRST.0.check(&system.view(&system.state(row))).is_none()
         })]
     }
 
@@ -49,7 +49,7 @@ impl Model for StockModel {
         let before = self.0.state(before);
         let outcome = self.0.step(&before, action);
         let step = step_of(&self.0, 1, &before, action, &outcome);
-        let start = Told::at(&start_of(&self.0, &before), self.0.bounds.policy());
+        let start = ClusterView::at(&start_of(&self.0, &before), self.0.bounds.policy());
         Some(text::indented(&text::changes(&start, &step)))
     }
 

@@ -71,7 +71,7 @@ pub fn stories() -> Vec<StoryFile> {
 #[cfg(test)]
 mod tests {
     use klog_show::predicate::Predicate;
-    use klog_trace::Told;
+    use klog_trace::ClusterView;
 
     use super::stories;
     use crate::explorer::library::Library as _;
@@ -91,7 +91,7 @@ mod tests {
                 let expected = &step.responses;
                 assert!(expected.is_empty() || *expected == responses, "{context}: {responses:?}");
             }
-            let states: Vec<Told> = navigator.states(&story.path);
+            let states: Vec<ClusterView> = navigator.states(&story.path);
             for (number, (state, step)) in (1..).zip(states[1..].iter().zip(&file.steps)) {
                 assert!(!step.claims.is_empty(), "{}: step {number} claims nothing", story.name);
                 for claim in &step.claims {

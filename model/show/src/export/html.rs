@@ -23,17 +23,17 @@ nav a{margin-right:8px;color:var(--klog-hw)}
 ";
 
 /// One trace of a report, with annotations that only the model can compute.
-pub struct Part<'a> {
+pub struct AnnotatedTrace<'a> {
     pub trace: &'a Trace,
     /// By step: the other steps that were enabled instead. Empty if unknown.
     pub others: Vec<Vec<Step>>,
     /// A sentence that says up to which step recovery was still possible.
-    pub mendable: Option<String>,
+    pub recoverability: Option<String>,
 }
 
-impl<'a> From<&'a Trace> for Part<'a> {
+impl<'a> From<&'a Trace> for AnnotatedTrace<'a> {
     fn from(trace: &'a Trace) -> Self {
-        Self { trace, others: Vec::new(), mendable: None }
+        Self { trace, others: Vec::new(), recoverability: None }
     }
 }
 
@@ -43,7 +43,7 @@ pub fn write(trace: &Trace) -> String {
 }
 
 /// Writes a page with several traces.
-pub fn report(parts: &[Part<'_>]) -> String {
+pub fn report(parts: &[AnnotatedTrace<'_>]) -> String {
     let name = match parts {
         [part] => title(part.trace),
         _ => format!("{} traces", parts.len()),
@@ -78,7 +78,7 @@ fn id(number: usize, step: usize) -> String {
     format!("{trace}step-{step}")
 }
 
-fn trace_section(number: usize, part: &Part<'_>) -> Markup {
+fn trace_section(number: usize, part: &AnnotatedTrace<'_>) -> Markup {
     let trace = part.trace;
     let mut view = ClusterView::at(&trace.start, trace.header.bounds.policy());
     let steps = trace.steps.iter().enumerate().map(|(at, step)| {
@@ -100,7 +100,7 @@ fn trace_section(number: usize, part: &Part<'_>) -> Markup {
     let steps: Vec<_> = steps.collect();
     html! {
         h1 id=(id(number, 0)) { (title(trace)) }
-        @if let Some(mendable) = &part.mendable { p { (mendable) } }
+        @if let Some(recoverability) = &part.recoverability { p { (recoverability) } }
         nav aria-label="steps" {
             @for (step, is_broken, _) in &steps {
                 a href=(format!("#{}", id(number, *step))) { @if *is_broken { "✗" } (step) }

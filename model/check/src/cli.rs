@@ -10,6 +10,7 @@ mod traces;
 
 // Subcommands.
 mod bench;
+mod comparison;
 mod inspect;
 mod list;
 mod mutants;

@@ -268,6 +268,8 @@ pub enum Topic {
     Traces,
     /// Public bug reports, and how each is covered here.
     Cases,
+    /// Other public models of Kafka's replication, compared with this one.
+    Models,
 }
 
 #[derive(Debug, ClapArgs)]

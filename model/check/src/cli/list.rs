@@ -12,13 +12,15 @@ use klog_trace::progress::{PROGRESS, Progress, Requirement};
 use klog_trace::property::{Kind, PROPERTIES, Property, WITNESSES};
 
 use super::args::{List, ListFormat, Topic};
-use super::{CommandResult, exit, traces};
+use super::{CommandResult, comparison, exit, traces};
 
 pub fn list(command: &List) -> CommandResult {
     let entries = match command.topic {
         Topic::Protocols => protocols(),
         Topic::Faults => Fault::ALL.iter().copied().map(fault).collect(),
-        Topic::Rules => Rules::NAMES.iter().map(|name| Entry::new(name, "")).collect(),
+        Topic::Rules => {
+            Rules::NAMES.iter().zip(Rules::DOCS).map(|(name, doc)| Entry::new(name, doc)).collect()
+        }
         Topic::Properties => properties(),
         Topic::Actions => actions(),
         Topic::Scenarios => scenario::scenarios().iter().map(scenario).collect(),
@@ -26,6 +28,7 @@ pub fn list(command: &List) -> CommandResult {
             let files = traces::committed()?;
             files.iter().map(|file| Entry::new(&file.to_string_lossy(), "")).collect()
         }
+        Topic::Models => models(),
         Topic::Cases => return Ok((exit::OK, bug_reports(command.format))),
     };
     let text = match command.format {
@@ -156,9 +159,22 @@ fn scenario(scenario: &Scenario) -> Entry {
         .with("klog checked in", &suite)
 }
 
+fn models() -> Vec<Entry> {
+    let others = comparison::MODELS.iter().map(|model| {
+        Entry::new(model.repository, model.source)
+            .with("has", model.has)
+            .with("lacks", model.lacks)
+            .with("figures", model.figures)
+    });
+    others.chain([Entry::new("kaen-log", comparison::ONLY_HERE)]).collect()
+}
+
 fn bug_reports(format: ListFormat) -> String {
     match format {
-        ListFormat::Human => cases::cases().map(|case| case.line() + "\n").collect(),
+        ListFormat::Human => {
+            let legend = cases::LEGEND.lines().map(|line| format!("    {line}\n"));
+            cases::cases().map(|case| case.line() + "\n").chain(legend).collect()
+        }
         ListFormat::Markdown => cases::markdown(),
     }
 }

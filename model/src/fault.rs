@@ -499,7 +499,12 @@ impl Fault {
         !matches!(self, Self::ServeConsumerPastHw | Self::EndOffsetBelowEpochStart)
     }
 
-    /// Whether its state space is finite. Electing inactive leaders bumps the epochs forever.
+    /// Whether its state space can be infinite, because epochs grow without bound.
+    pub fn can_be_unbounded(self) -> bool {
+        matches!(self, Self::ElectInactiveLastLeader | Self::UncheckedPartitionEpoch)
+    }
+
+    /// Whether its state space is finite in the small scenarios of the tests.
     #[cfg(test)]
     pub(crate) fn is_finite(self) -> bool {
         self != Self::ElectInactiveLastLeader

@@ -84,12 +84,9 @@ pub fn find_known_bug<B: Broker>(
     Some(KnownBug { loss: find_violation(fresh, &system, threads), ..bug })
 }
 
-/// Controller faults under which epochs grow without bound, so that a walk would never end.
-const UNBOUNDED: [Fault; 2] = [Fault::ElectInactiveLastLeader, Fault::UncheckedPartitionEpoch];
-
 /// The candidates, each with name and description: single faults, then older Kafka versions.
 fn known_bugs() -> impl Iterator<Item = (&'static str, String, Protocol)> {
-    let faults = Fault::ALL.iter().filter(|fault| !UNBOUNDED.contains(fault)).map(|fault| {
+    let faults = Fault::ALL.iter().filter(|fault| !fault.can_be_unbounded()).map(|fault| {
         let info = fault.info();
         let what = format!("{} ({})", info.sentence, info.report);
         (info.name, what, Protocol::klog_with(&[*fault]))

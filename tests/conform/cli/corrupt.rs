@@ -69,26 +69,7 @@ pub fn run(args: &Args) -> u8 {
         return complain("all of these traces are expected to diverge; name a conforming one");
     }
     let found = survey_all(&traces);
-    let counted = |name, changes: &[Change]| {
-        let with = |noticed| -> u64 {
-            changes.iter().filter_map(|change| found.counts.get(&(*change, noticed))).sum()
-        };
-        let accepted = [Detection::True, Detection::Doomed, Detection::Idle, Detection::Never];
-        let accepted = accepted.map(with).iter().sum();
-        let true_as_well = with(Detection::True);
-        let rejected = [Detection::Read, Detection::Replayed, Detection::Claimed].map(with);
-        let [refused_when_read, refused_by_replay, refused_by_header] = rejected;
-        let changes = rejected.iter().sum::<u64>() + accepted;
-        Row {
-            change: name,
-            changes,
-            refused_when_read,
-            refused_by_replay,
-            refused_by_header,
-            accepted,
-            true_as_well,
-        }
-    };
+    let counted = |name, changes: &[Change]| row(&found, name, changes);
     let mut rows: Vec<Row> =
         Change::OF_FIELDS.map(|change| counted(change.name(), &[change])).into();
     rows.push(counted("all fields", &Change::OF_FIELDS));
@@ -121,6 +102,27 @@ pub fn run(args: &Args) -> u8 {
         exit,
     };
     exit_after_output(print(&document, args.format), exit)
+}
+
+fn row(found: &Survey, name: &'static str, changes: &[Change]) -> Row {
+    let with = |noticed| -> u64 {
+        changes.iter().filter_map(|change| found.counts.get(&(*change, noticed))).sum()
+    };
+    let accepted = [Detection::True, Detection::Doomed, Detection::Idle, Detection::Never];
+    let accepted = accepted.map(with).iter().sum();
+    let true_as_well = with(Detection::True);
+    let rejected = [Detection::Read, Detection::Replayed, Detection::Claimed].map(with);
+    let [refused_when_read, refused_by_replay, refused_by_header] = rejected;
+    let changes = rejected.iter().sum::<u64>() + accepted;
+    Row {
+        change: name,
+        changes,
+        refused_when_read,
+        refused_by_replay,
+        refused_by_header,
+        accepted,
+        true_as_well,
+    }
 }
 
 #[expect(clippy::cast_precision_loss, reason = "only for display")]

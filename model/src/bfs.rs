@@ -1,6 +1,6 @@
 //! Breadth-first exploration with a visitor.
 //!
-//! The engine ([`crate::search`]) stores a state as a row of words and judges properties. This is
+//! The engine ([`crate::search`]) stores a state as a row of words and checks properties. This is
 //! for a search that carries more along with each state (a real cluster, a client history), or that
 //! needs every edge. States are numbered in the order in which they are found, which is the same
 //! for any number of threads, so the first path to a state is a shortest one.

@@ -193,7 +193,8 @@ rules! {
     begins_anew: fn(leo: u8, leader_start: u8) -> Option<u8> = follower::full_truncation_offset,
 
     /// C1: whether a follower is caught up, given its LEO, the leader's, and its recent fetches.
-    caught_up: fn(leo: Option<u8>, leader: u8, heard: Option<FetchRecency>) -> bool = isr::caught_up,
+    caught_up: fn(leo: Option<u8>, leader: u8, heard: Option<FetchRecency>) -> bool =
+        isr::caught_up,
     /// B108: whether a recent fetch still counts as recent after the clock was set back.
     recent_after_setback: fn(was: bool) -> bool = isr::recent_after_setback,
     /// E1, B48: the follower's LEO in the ISR expansion check, given the tracked LEO `before` the

@@ -168,8 +168,8 @@ impl Cluster {
                 Outgoing::Frame { to: CLIENT, bytes, .. } => {
                     self.responses.extend(produce_result(&bytes));
                 }
-                Outgoing::Frame { to, way, bytes } => {
-                    self.links.entry((from, to)).or_default().push_back((way, bytes));
+                Outgoing::Frame { to, way: direction, bytes } => {
+                    self.links.entry((from, to)).or_default().push_back((direction, bytes));
                 }
                 Outgoing::Close { .. } => {}
             }
@@ -235,12 +235,12 @@ impl Cluster {
         &mut self,
         to: BrokerId,
         from: Peer,
-        way: Direction,
+        direction: Direction,
         frame: &[u8],
     ) -> Result<(), DemoError> {
         let mut result = Ok(());
         self.run(to, |node, now_ms, out| {
-            result = node.receive(from, way, frame, now_ms, out);
+            result = node.receive(from, direction, frame, now_ms, out);
         })?;
         Ok(result?)
     }
@@ -267,9 +267,9 @@ impl Cluster {
         Ok(fetch_result(&response))
     }
 
-    fn take(&mut self, from: Peer, to: Peer, way: Direction) -> Option<Vec<u8>> {
+    fn take(&mut self, from: Peer, to: Peer, direction: Direction) -> Option<Vec<u8>> {
         let link = self.links.get_mut(&(from, to))?;
-        let at = link.iter().position(|(sent, _)| *sent == way)?;
+        let at = link.iter().position(|(sent, _)| *sent == direction)?;
         link.remove(at).map(|(_, frame)| frame)
     }
 

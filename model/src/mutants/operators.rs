@@ -403,7 +403,9 @@ fields! { BrokerState { epoch: u8, state: Session, } }
 fields! { DelayedProduce { offset: u8, value: u8, epoch: u8, } }
 fields! { FetchRecency { caught_up: bool, previous: Option<u8>, } }
 fields! {
-    FollowerState { broker: Node, leo: Option<u8>, broker_epoch: Option<u8>, heard: Option<FetchRecency>, }
+    FollowerState {
+        broker: Node, leo: Option<u8>, broker_epoch: Option<u8>, heard: Option<FetchRecency>,
+    }
     fn owned(&self) -> Option<Box<dyn Any>> {
         Some(Box::new(*self))
     }

@@ -165,8 +165,9 @@ fn every_fault_of_the_model_stands_in_the_table_or_says_where_it_comes_from() {
         };
         let unknown = codes.clone().filter(is_code).find(|code| !has_case(code));
         assert_eq!(unknown, None, "{} names a case that is not there", info.name);
-        let told = codes.any(has_case) || ORIGINS.iter().any(|from| info.report.contains(from));
-        assert!(cases().any(is_it) || told, "{}: where does it come from?", info.name);
+        let has_source =
+            codes.any(has_case) || ORIGINS.iter().any(|from| info.report.contains(from));
+        assert!(cases().any(is_it) || has_source, "{}: where does it come from?", info.name);
     }
 }
 

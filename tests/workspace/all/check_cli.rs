@@ -129,8 +129,8 @@ fn a_panic_of_the_model_ends_with_70_and_one_line() {
     let arguments = ["run", "--scenario", "last-replica", "--fault", "elect-inactive-last-leader"];
     let (code, out, err) = check(&arguments);
     assert_eq!((code, err.lines().count()), (Some(70), 1), "{err}");
-    assert!(err.starts_with("check: panicked at ") && err.contains("endless"), "{err}");
-    assert!(out.contains("the model PANICKED: an epoch below 256"), "{out}");
+    assert!(err.starts_with("check: panicked at ") && err.contains("infinite"), "{err}");
+    assert!(out.contains("the model PANICKED: an epoch overflowed"), "{out}");
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn a_loss_ends_with_12_and_shows_its_counterexample() {
     assert_eq!((code, err.as_str()), (Some(12), ""), "{out}");
     assert!(out.contains("committed-survives is violated by:\n\n   1  "), "{out}");
     // Who has the lost record, where that changes; the failing step; and what can be done next.
-    for told in [
+    for text in [
         "\n        → 2 copies of value 1: b1, b2\n",
         "\n        → 1 copy of value 1: b1\n",
         "\n✗  9  b2 applies the next metadata record\n",
@@ -147,7 +147,7 @@ fn a_loss_ends_with_12_and_shows_its_counterexample() {
         "\n  open     check explore --scenario one-crash --protocol kafka-0.10\n",
         "\n  replay   conform replay out/one-crash-kafka-0.10-committed-survives.jsonl\n",
     ] {
-        assert!(out.contains(told), "no {told:?} in {out}");
+        assert!(out.contains(text), "no {text:?} in {out}");
     }
 }
 
@@ -518,8 +518,8 @@ fn a_trace_is_explained_compared_and_found_in_words() {
     assert_eq!(code, Some(0));
     assert!(out.contains("        b2's log is truncated to []\n"), "{out}");
     assert!(out.contains("        ✗ committed-survives: value 1 was committed"), "{out}");
-    let told = "traces/diverge/kip101-scenario-1-as-told.jsonl";
-    let (code, out, _) = check(&["compare", "kafka-0.10", "kafka-0.11", "--trace", told]);
+    let text = "traces/diverge/kip101-scenario-1-as-told.jsonl";
+    let (code, out, _) = check(&["compare", "kafka-0.10", "kafka-0.11", "--trace", text]);
     assert_eq!(code, Some(0));
     assert!(out.starts_with("kafka-0.10 and kafka-0.11 diverge at step 14, b2 applies"), "{out}");
     let same = |rules| check(&["compare", rules, rules, "--trace", file]).1;

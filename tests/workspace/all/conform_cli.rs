@@ -84,8 +84,8 @@ fn a_mismatch_says_where_and_how_it_came_there() {
     let values =
         format!("hw_checkpoint is {expected} in the trace and {} in the code", expected - 9);
     assert!(report[0].ends_with(&values), "{}", report[0]);
-    let told = report.iter().filter(|line| line.starts_with("  step ")).count();
-    assert_eq!(told, (at + 1).min(5), "the last steps of {last}: {}", ran.err);
+    let listed = report.iter().filter(|line| line.starts_with("  step ")).count();
+    assert_eq!(listed, (at + 1).min(5), "the last steps of {last}: {}", ran.err);
     let replay = "  replay: cargo run --bin conform -- replay x.jsonl --disk memory";
     assert!(report.contains(&replay), "{}", ran.err);
     // The trace was changed, and not the code: that does what the model does.
@@ -114,7 +114,7 @@ fn an_unreadable_trace_is_one_line_with_place_and_remedy() {
 fn a_trace_about_nobody_is_unreadable_too() {
     let mut trace = sample();
     trace.steps[1].action = Action::Crash { broker: 9 };
-    refused(&replay_text(&trace.to_text()), 2, "x.jsonl: line 4: b9 is none of", &["; mend"]);
+    refused(&replay_text(&trace.to_text()), 2, "x.jsonl: line 4: b9 is not one of", &["; fix"]);
     let mut trace = sample();
     trace.header.bounds.min_isr = 0;
     refused(&replay_text(&trace.to_text()), 2, "x.jsonl: line 1: ", &["; fix the header"]);

@@ -36,8 +36,8 @@ fn each_is_refused(named: &NamedTrace, change: impl Fn(&Step) -> Vec<Step>) -> u
             let failure = refused(&trace);
             let headline = failure.headline();
             assert_eq!(failure.step, step.step, "{}: {headline}", named.name);
-            let told = format!("line {}: step {} (", step.step + 2, step.step);
-            assert!(headline.starts_with(&told), "{headline}");
+            let expected = format!("line {}: step {} (", step.step + 2, step.step);
+            assert!(headline.starts_with(&expected), "{headline}");
             tried += 1;
         }
         trace.steps[at] = step.clone();
@@ -336,12 +336,17 @@ fn claim_of(trace: &mut Trace) -> Result<(), klog_trace::TraceError> {
 fn a_claim_that_the_lines_do_not_show_is_refused() {
     for named in committed() {
         let mut trace = named.trace;
-        let told = trace.header.verdict.clone();
+        let expected = trace.header.verdict.clone();
         for verdict in ["violated", "holds", "witnessed", "lost"] {
             trace.header.verdict = verdict.to_owned();
-            assert_eq!(claim_of(&mut trace).is_ok(), verdict == told, "{}: {verdict}", named.name);
+            assert_eq!(
+                claim_of(&mut trace).is_ok(),
+                verdict == expected,
+                "{}: {verdict}",
+                named.name
+            );
         }
-        trace.header.verdict = told;
+        trace.header.verdict = expected;
         // A shortest path shows what it shows in its last step only, if it is in the lines.
         let shown = klog_trace::progress::Progress::by_id(&trace.header.property).is_none();
         if shown && trace.header.verdict != "holds" && trace.header.scenario != "script" {

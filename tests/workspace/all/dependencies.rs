@@ -75,7 +75,7 @@ fn members(metadata: &Value) -> BTreeSet<String> {
 }
 
 /// What is wrong with the edges, one sentence each.
-fn judge(metadata: &Value) -> Vec<String> {
+fn forbidden_edges(metadata: &Value) -> Vec<String> {
     let members = members(metadata);
     let mut wrong = Vec::new();
     for (from, kind, to) in edges(metadata) {
@@ -96,7 +96,7 @@ fn judge(metadata: &Value) -> Vec<String> {
 #[test]
 fn model_and_code_meet_in_one_place() {
     let metadata = metadata();
-    assert_eq!(judge(&metadata), Vec::<String>::new());
+    assert_eq!(forbidden_edges(&metadata), Vec::<String>::new());
     let known: BTreeSet<String> = ALLOWED.iter().map(|row| row.0.to_owned()).collect();
     assert_eq!(members(&metadata), known, "a member without a row in ALLOWED, or one too many");
     let edges = edges(&metadata);
@@ -119,9 +119,9 @@ fn a_planted_edge_is_found() {
         let names = ["klog", "klog-trace", "klog-model", "klog-conform"];
         json!({"packages": names.map(package)})
     };
-    assert_eq!(judge(&with("klog-model", Value::Null, "klog-trace")).len(), 0);
-    assert_eq!(judge(&with("klog-conform", Value::Null, "klog-model")).len(), 0);
-    assert_eq!(judge(&with("klog", Value::Null, "serde")).len(), 0);
+    assert_eq!(forbidden_edges(&with("klog-model", Value::Null, "klog-trace")).len(), 0);
+    assert_eq!(forbidden_edges(&with("klog-conform", Value::Null, "klog-model")).len(), 0);
+    assert_eq!(forbidden_edges(&with("klog", Value::Null, "serde")).len(), 0);
     let forbidden = [
         ("klog", Value::Null, "klog-trace"),
         ("klog", json!("dev"), "klog-model"),
@@ -133,7 +133,7 @@ fn a_planted_edge_is_found() {
         ("klog-conform", json!("build"), "klog-model"),
     ];
     for (from, kind, to) in forbidden {
-        assert_eq!(judge(&with(from, kind, to)).len(), 1, "{from} -> {to}");
+        assert_eq!(forbidden_edges(&with(from, kind, to)).len(), 1, "{from} -> {to}");
     }
 }
 

@@ -96,8 +96,8 @@ impl Broker for Actor {
     fn consumers(&self) -> Option<ConsumerOffsets> {
         let (rules, end) = (&self.rules.rules, self.is.log.len() as u8);
         let Role::Leader { epoch_start, .. } = self.is.role else { return None };
-        let told = (rules.told_end)(self.is.hw, epoch_start);
-        Some(ConsumerOffsets { readable: (rules.readable)(self.is.hw, end), end: told })
+        let reported = (rules.told_end)(self.is.hw, epoch_start);
+        Some(ConsumerOffsets { readable: (rules.readable)(self.is.hw, end), end: reported })
     }
 }
 
@@ -176,10 +176,10 @@ fn a_known_fault_is_named_with_its_loss() {
     for (fault, scenario, loss) in lost {
         let bounds = scenario::by_name(scenario).expect("a scenario").bounds;
         let checked = check_actors(&bounds, &[fault], 2);
-        let mistake = checked.found.as_ref().and_then(|found| found.mistake.as_ref());
-        let mistake = mistake.unwrap_or_else(|| panic!("{fault:?} has no name: {checked}"));
-        assert_eq!((mistake.name, mistake.everywhere), (fault.info().name, true));
-        let found = mistake.loss.as_ref().map(|loss| (loss.property.id(), loss.way.len()));
+        let bug = checked.found.as_ref().and_then(|found| found.mistake.as_ref());
+        let bug = bug.unwrap_or_else(|| panic!("{fault:?} has no name: {checked}"));
+        assert_eq!((bug.name, bug.everywhere), (fault.info().name, true));
+        let found = bug.loss.as_ref().map(|loss| (loss.property.id(), loss.way.len()));
         assert_eq!(found, loss, "{fault:?}");
     }
 }
@@ -188,8 +188,8 @@ fn a_known_fault_is_named_with_its_loss() {
 fn the_result_is_the_same_for_any_number_of_threads() {
     let bounds = scenario::by_name("fast-failover").expect("a scenario").bounds;
     for faults in [&[][..], &[Fault::EpochLookupExact]] {
-        let told = [1, 3].map(|threads| check_actors(&bounds, faults, threads).to_string());
-        assert_eq!(told[0], told[1]);
+        let reported = [1, 3].map(|threads| check_actors(&bounds, faults, threads).to_string());
+        assert_eq!(reported[0], reported[1]);
     }
 }
 

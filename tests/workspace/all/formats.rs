@@ -283,13 +283,13 @@ fn the_file_of_junit_keeps_to_its_schema_and_counts_right() {
         assert_eq!((root.tag_name().name(), against_junit(root)), ("testsuites", vec![]));
         let suite = root.children().find(Node::is_element).expect("a suite");
         let count = |name: &str| suite.descendants().filter(|node| node.has_tag_name(name)).count();
-        let told: BTreeMap<&str, usize> = suite
+        let declared: BTreeMap<&str, usize> = suite
             .attributes()
             .filter_map(|attribute| Some((attribute.name(), attribute.value().parse().ok()?)))
             .collect();
-        assert_eq!(told["tests"], count("testcase"));
-        assert_eq!((told["failures"], told["errors"]), (count("failure"), count("error")));
-        assert_eq!(told["skipped"], count("skipped"));
+        assert_eq!(declared["tests"], count("testcase"));
+        assert_eq!((declared["failures"], declared["errors"]), (count("failure"), count("error")));
+        assert_eq!(declared["skipped"], count("skipped"));
         let mut there = vec!["failure", "skipped", "error"];
         there.retain(|name| count(name) > 0);
         assert_eq!(there, marks);

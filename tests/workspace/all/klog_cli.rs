@@ -136,8 +136,8 @@ fn committed_records_that_are_gone_are_reported() {
     fs::write(&segment, &good[..last]).expect("a segment");
     let ran = dump_log(&dir, &[]);
     assert_eq!((ran.code, ran.err.lines().count()), (Some(0), 1), "{}", ran.err);
-    let told = format!("checkpointed at {leo} and the log ends at {}, so committed", leo - 1);
-    assert!(ran.err.contains(&told), "{}", ran.err);
+    let expected = format!("checkpointed at {leo} and the log ends at {}, so committed", leo - 1);
+    assert!(ran.err.contains(&expected), "{}", ran.err);
 }
 
 #[test]
@@ -146,8 +146,8 @@ fn a_sound_batch_that_is_not_where_it_belongs_is_damage() {
     fs::rename(dir.join(SEGMENT), dir.join("00000000000000000003.log")).expect("a segment");
     let ran = dump_log(&dir, &[]);
     assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""));
-    let told = "at byte 0 expected a batch at offset 3, found offset 0 (in an intact batch)";
-    assert!(ran.err.contains(told), "{}", ran.err);
+    let expected = "at byte 0 expected a batch at offset 3, found offset 0 (in an intact batch)";
+    assert!(ran.err.contains(expected), "{}", ran.err);
 }
 
 #[cfg(unix)]

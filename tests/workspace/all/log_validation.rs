@@ -21,7 +21,7 @@ use tempfile::TempDir;
 use crate::support::run;
 
 /// What the model says of these logs: nothing, or why it refuses them.
-fn judged(logs: &Logs) -> Option<String> {
+fn rejection(logs: &Logs) -> Option<String> {
     let run = match parse_run("run", logs) {
         Ok(run) => run,
         Err(what) => return Some(what),
@@ -40,8 +40,8 @@ fn logs(seed: u64, steps: usize) -> Logs {
 }
 
 fn refused(logs: &Logs, expected: &str) {
-    let told = judged(logs).expect("it is refused");
-    assert!(told.contains(expected), "{told}");
+    let output = rejection(logs).expect("it is refused");
+    assert!(output.contains(expected), "{output}");
 }
 
 #[test]
@@ -51,8 +51,8 @@ fn the_model_allows_what_the_real_cluster_does() {
     let done = batch::run(&Batch { seeds, steps: 500, bounds, threads: 2, clients: false })
         .expect("they run");
     let Tally { runs, events, refused, .. } = done;
-    let told: Vec<String> = refused.into_iter().map(|one| one.report).collect();
-    assert_eq!(told, Vec::<String>::new());
+    let output: Vec<String> = refused.into_iter().map(|one| one.report).collect();
+    assert_eq!(output, Vec::<String>::new());
     assert!(runs == 56 && events > 25_000, "{runs} runs, {events} events");
 }
 
@@ -71,11 +71,11 @@ fn the_same_seed_writes_the_same_bytes() {
 fn a_run_with_one_thing_changed_is_refused() {
     let bounds = Bounds { interleaving: Interleaving::Full, ..bounds::usual() };
     let system = System::new(Protocol::klog(), bounds.clone());
-    let mut judge = Validator::new(&system);
+    let mut validator = Validator::new(&system);
     let (mut all, mut found) = (0, 0);
     for seed in 1..=3 {
         let logs = simulate(seed, &bounds, 60).expect("it runs").0;
-        let Controls { changes, unreadable, refused, allowed } = control(&mut judge, &logs);
+        let Controls { changes, unreadable, refused, allowed } = control(&mut validator, &logs);
         all += changes;
         found += unreadable + refused;
         let strange: Vec<_> = allowed.iter().filter(|one| one.1 == UNEXPLAINED).collect();
@@ -104,7 +104,7 @@ fn each(value: &mut Value, name: &str, tell: fn(i64) -> i64) {
 #[test]
 fn processes_that_agree_on_something_wrong_are_refused() {
     let taken = EditableLogs::parse(&logs(1, 300));
-    assert_eq!(judged(&taken.rewritten(|_| {})), None);
+    assert_eq!(rejection(&taken.rewritten(|_| {})), None);
     let one_more = |n: i64| if n > 0 { n + 1 } else { n };
     refused(&taken.rewritten(|value| each(value, "hw", one_more)), "hw: the model shows");
     let one_less = |n: i64| (n - 1).max(0);
@@ -117,7 +117,7 @@ fn processes_that_agree_on_something_wrong_are_refused() {
 fn a_crash_that_loses_records_is_refused() {
     let bounds = Bounds { power_losses: 20, crashes: 0, ..bounds::usual() };
     let logs = simulate(8, &bounds, 300).expect("it runs").0;
-    assert_eq!(judged(&logs), None);
+    assert_eq!(rejection(&logs), None);
     let (mut taken, mut lost) = (Vec::new(), false);
     for log in &logs {
         let line = |line: &str| {
@@ -142,7 +142,7 @@ fn a_crash_that_loses_records_is_refused() {
 fn a_session_that_ends_without_a_trace_is_refused() {
     let mut logs = logs(1, 300);
     let mut before = "";
-    let mut told = Vec::new();
+    let mut output = Vec::new();
     for line in logs[0].lines() {
         let shows = line.split_once(",\"shows\":").map_or("", |(_, shows)| shows);
         if line.contains("session-expired") && before != shows {
@@ -151,13 +151,13 @@ fn a_session_that_ends_without_a_trace_is_refused() {
                 r#"{{"took":{{"kind":"session-expired","broker":{}}}"#,
                 broker.expect("a number").0
             );
-            told.push(format!("{took},\"shows\":{before}"));
+            output.push(format!("{took},\"shows\":{before}"));
         } else {
-            told.push(line.to_owned());
+            output.push(line.to_owned());
         }
         before = shows;
     }
-    logs[0] = told.join("\n") + "\n";
+    logs[0] = output.join("\n") + "\n";
     refused(&logs, "the model shows");
 }
 
@@ -181,7 +181,7 @@ fn a_task_that_did_something_and_is_missing_is_refused() {
         }
     }
     assert!(missing.is_some() && events > 0);
-    assert!(judged(&logs).is_some());
+    assert!(rejection(&logs).is_some());
 }
 
 #[test]

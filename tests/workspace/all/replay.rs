@@ -160,7 +160,7 @@ fn a_message_that_matters_is_not_stale() {
         step.discarded.push(DiscardedMessage { connection: Connection::Open, envelope: fetch });
         let failure = replay::<MemDisk>(&trace, StaleCheck::Once).expect_err("it matters");
         assert!(
-            matches!(&failure.why, FailureKind::Hidden(what) if what.contains("discarded as stale, but")),
+            matches!(&failure.why, FailureKind::Hidden(what) if what.contains("as stale, but")),
             "{name}: {}",
             failure.headline()
         );
@@ -202,7 +202,7 @@ fn nothing_else_is_exempt() {
             ("Config", "lag_max_ms"),
             ("Config", "fetch_max_bytes"),
             ("LogState", "flushed"),
-            ("Waiting", "deadline_ms"),
+            ("DelayedProduce", "deadline_ms"),
         ]
     );
 }
@@ -222,10 +222,10 @@ fn exemptions_are_unique_and_have_reasons() {
 fn every_crash_point_of_every_trace_recovers_to_what_the_model_knows() {
     let mut all = CrashPointCounts::default();
     for named in committed().iter().filter(|named| is_conform(&named.trace)) {
-        let looked = check(&named.trace).unwrap_or_else(|ended| panic!("{}: {ended}", named.name));
-        all.moments += looked.moments;
-        all.recoveries += looked.recoveries;
-        all.nested += looked.nested;
+        let counts = check(&named.trace).unwrap_or_else(|ended| panic!("{}: {ended}", named.name));
+        all.moments += counts.moments;
+        all.recoveries += counts.recoveries;
+        all.nested += counts.nested;
     }
     assert!(all.moments > 5_000 && all.recoveries > 20_000 && all.nested > 10_000, "{all:?}");
 }
@@ -239,7 +239,7 @@ fn a_torn_record_is_not_found_again() {
     assert!(whole.view.log.is_empty() && !whole.clean);
     disk.create(name).expect("a new name");
     disk.append(name, &[0; 70]).expect("it exists");
-    let torn = recover(CrashKind::Process.apply(&disk), 1).expect("a torn tail is mended");
+    let torn = recover(CrashKind::Process.apply(&disk), 1).expect("a torn tail is repaired");
     assert!(torn.view.log.is_empty() && torn.moments.len() > 1, "it is cut off the disk");
 }
 
@@ -263,7 +263,7 @@ fn caches() -> Vec<Vec<EpochStart>> {
 /// No follower of `klog` sends OffsetForLeaderEpoch, so no trace shows this response.
 #[test]
 fn code_and_model_give_the_same_end_of_every_epoch() {
-    let (mut told, mut unknown) = (0, 0);
+    let (mut known, mut unknown) = (0, 0);
     for cache in caches() {
         let entries = cache.iter().map(|e| (Epoch(e.epoch.into()), Offset(e.offset.into())));
         let real = EpochCache::new(entries.collect());
@@ -273,9 +273,9 @@ fn code_and_model_give_the_same_end_of_every_epoch() {
             let model = model.map(|e| (Epoch(e.epoch.into()), Offset(e.offset.into())));
             let code = real.end_offset_for_peer(Epoch(asked.into()), Offset(leo.into()));
             assert_eq!(model, code, "epoch {asked} of {cache:?}, which ends at {leo}");
-            told += u32::from(code.is_some());
+            known += u32::from(code.is_some());
             unknown += u32::from(code.is_none());
         }
     }
-    assert!(told > 500 && unknown > 200, "{told} {unknown}");
+    assert!(known > 500 && unknown > 200, "{known} {unknown}");
 }

@@ -121,7 +121,7 @@ fn recorded(system: &System, path: &[Action]) -> Trace {
     Trace::parse(&text).expect("a trace reads back")
 }
 
-fn told(trace: &Trace, seed: u64, failure: &Failure) -> String {
+fn describe(trace: &Trace, seed: u64, failure: &Failure) -> String {
     let bounds = &trace.header.bounds;
     let faults = &trace.header.faults;
     format!("seed {seed}, {faults:?}, {bounds:?}\n{}", failure.report("walk", "memory"))
@@ -141,7 +141,8 @@ fn replayed(
             let path = walk(&system, &mut XorShift(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
             let trace = recorded(&system, &path);
             let done = replay::<MemDisk>(&trace, doomed);
-            let done = done.unwrap_or_else(|failure| panic!("{}", told(&trace, seed, &failure)));
+            let done =
+                done.unwrap_or_else(|failure| panic!("{}", describe(&trace, seed, &failure)));
             steps += done.steps;
             diverged += usize::from(done.parted.is_some());
         }

@@ -65,6 +65,6 @@ pub const MODELS: &[PublicModel] = &[
     },
 ];
 
-pub const ONLY_HERE: &str = "Found in none of them, and modelled here: a power loss that takes part of \
-    a log, an ISR change of unknown outcome, a change of min ISR, a deposed controller, and replay \
-    against real code. They were read in stored copies, and may have changed since.";
+pub const ONLY_HERE: &str = "Found in none of them, and modelled here: a power loss that takes \
+    part of a log, an ISR change of unknown outcome, a change of min ISR, a deposed controller, \
+    and replay against real code. They were read in stored copies, and may have changed since.";

@@ -22,7 +22,8 @@ use crate::disk::{AppendFile, DiskError, Quota};
 use crate::options::OptionsError;
 use crate::outcome::{Counts, Hit};
 use crate::predecessors::{Links, decode_link, encode_link};
-use crate::space::{Goal, GoalKind, Space};
+use crate::search::erased::DynSpace;
+use crate::space::{Goal, GoalKind};
 
 /// Where and how often a search saves its progress for [`crate::resume`].
 ///
@@ -545,7 +546,7 @@ fn goal(goal: &Goal) -> String {
 
 impl Header {
     /// `wanted` is the bit mask of the selected goals.
-    pub fn new<S: Space>(space: &S, wanted: u64, checkpoint: &Checkpoint) -> Self {
+    pub fn new(space: &dyn DynSpace, wanted: u64, checkpoint: &Checkpoint) -> Self {
         let mut lines = vec![
             ("identity", escape(&checkpoint.identity)),
             ("seed", hex(space.seed())),

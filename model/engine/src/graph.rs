@@ -26,6 +26,7 @@ use std::ops::Range;
 use crate::options::Options;
 use crate::outcome::{Hit, Outcome};
 use crate::replay::{Path, ReplayError, replay};
+use crate::search::erased::Erased;
 use crate::search::{Progress, run};
 use crate::space::{Goal, GoalKind, Sink, Space};
 use record::Recorder;
@@ -62,7 +63,7 @@ pub fn explore_graph_with_progress<S: Space>(
     let counted = goals.filter(|(_, goal)| goal.sort == GoalKind::Tally);
     let tallied = options.goals & counted.fold(0, |all, (n, _)| all | 1 << n);
     let mut recorder = Recorder::new(space, tallied);
-    let outcome = run(space, options, Some(&mut recorder), watch);
+    let outcome = run(&Erased(space), options, Some(&mut recorder), watch);
     let graph = recorder.finish(outcome.exhausted());
     (outcome, graph)
 }

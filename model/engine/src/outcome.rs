@@ -4,7 +4,7 @@ use std::any::Any;
 
 use crate::disk::DiskError;
 use crate::predecessors::Predecessors;
-use crate::space::{Goal, GoalKind, MemoStats, Space};
+use crate::space::{Goal, GoalKind, MemoStats};
 
 /// Coverage counters. They do not depend on the number of threads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,13 +22,6 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Zeroed counters, sized for a space.
-    pub(crate) fn zero<S: Space>(space: &S) -> Self {
-        let mut zero = Self::default();
-        zero.reset(space.kinds().len(), space.guards().len(), space.goals().len());
-        zero
-    }
-
     /// Zeroes all counters and resizes them.
     pub fn reset(&mut self, kinds: usize, guards: usize, goals: usize) {
         (self.generated, self.left_bounds) = (0, 0);

@@ -5,6 +5,7 @@
 //! in the order in which a single thread would have found them. So the first hit of a goal has a
 //! shortest path, and counts, hits and paths do not depend on the number of threads.
 
+pub(crate) mod erased;
 mod resume;
 mod store;
 pub(crate) mod workers;
@@ -21,6 +22,7 @@ use crate::predecessors::Predecessors;
 use crate::space::{Goal, GoalKind, MemoStats, Space};
 use crate::spill::Spiller;
 use crate::visited::OutOfMemory;
+use erased::{DynSpace, Erased};
 use store::{Frontiers, Stop, Store};
 use workers::{VisitConfig, WorkerPool};
 
@@ -54,12 +56,12 @@ pub fn search_with_progress<S: Space>(
     options: &Options,
     watch: &mut dyn FnMut(&Progress),
 ) -> Outcome {
-    run(space, options, None, watch)
+    run(&Erased(space), options, None, watch)
 }
 
 /// Searches, and records the graph if there is a recorder.
-pub(crate) fn run<'a, S: Space>(
-    space: &'a S,
+pub(crate) fn run<'a>(
+    space: &'a dyn DynSpace,
     options: &'a Options,
     graph: Option<&'a mut Recorder>,
     watch: &mut dyn FnMut(&Progress),
@@ -74,7 +76,7 @@ pub(crate) fn run<'a, S: Space>(
 }
 
 /// The outcome of a search that could not start, for lack of memory or a usable folder.
-fn empty_outcome<S: Space>(space: &S, stop: Stop) -> Outcome {
+fn empty_outcome(space: &dyn DynSpace, stop: Stop) -> Outcome {
     let (by, disk) = match stop {
         Stop::Bound(by) => (by, None),
         Stop::Disk(error) => (Bound::Disk, Some(error)),
@@ -83,7 +85,7 @@ fn empty_outcome<S: Space>(space: &S, stop: Stop) -> Outcome {
         verdict: Verdict::Bounded { by, left: 0 },
         unique: 0,
         depth: 0,
-        counts: Counts::zero(space),
+        counts: space.zero(),
         goals: space.goals().into_iter().map(|goal| (goal, None)).collect(),
         panic: None,
         disk,
@@ -96,10 +98,10 @@ fn empty_outcome<S: Space>(space: &S, stop: Stop) -> Outcome {
     }
 }
 
-struct Search<'a, S: Space> {
-    space: &'a S,
+struct Search<'a> {
+    space: &'a dyn DynSpace,
     options: &'a Options,
-    workers: WorkerPool<S>,
+    workers: WorkerPool<'a>,
     store: Store,
     goals: Vec<Goal>,
     hits: Vec<Option<Hit>>,
@@ -113,11 +115,11 @@ struct Search<'a, S: Space> {
     started: Instant,
 }
 
-impl<'a, S: Space> Search<'a, S> {
-    fn new(space: &'a S, options: &'a Options, may_spill: bool) -> Result<Self, Stop> {
+impl<'a> Search<'a> {
+    fn new(space: &'a dyn DynSpace, options: &'a Options, may_spill: bool) -> Result<Self, Stop> {
         let goals = space.goals();
         assert!(goals.len() <= 64, "a space has at most 64 goals");
-        let counts = Counts::zero(space);
+        let counts = space.zero();
         Ok(Self {
             space,
             options,
@@ -138,7 +140,7 @@ impl<'a, S: Space> Search<'a, S> {
     /// Prepares a search from the initial states. Recording a graph disables spilling and
     /// checkpoints.
     fn begin(
-        space: &'a S,
+        space: &'a dyn DynSpace,
         options: &'a Options,
         graph: Option<&'a mut Recorder>,
     ) -> Result<Self, Stop> {
@@ -154,7 +156,7 @@ impl<'a, S: Space> Search<'a, S> {
     /// Searches from the start.
     fn run(&mut self, watch: &mut dyn FnMut(&Progress)) -> Verdict {
         let mut frontier = Frontier::default();
-        let inserted = self.workers.start(self.space, &mut self.store.visited);
+        let inserted = self.workers.start(&mut self.store.visited);
         let started = self.collect(inserted, &mut frontier).and_then(|()| self.check_goals());
         let mut end = started.err().map(|stop| self.record_stop(stop));
         let closed = self.close_level(end.is_none() && frontier.len() > 0);
@@ -249,8 +251,7 @@ impl<'a, S: Space> Search<'a, S> {
             } else {
                 let mut slices = queue.slices(room);
                 slices.truncate(self.workers.blocks_per_batch());
-                let inserted =
-                    self.workers.round(self.space, &mut self.store.visited, &slices, config);
+                let inserted = self.workers.round(&mut self.store.visited, &slices, config);
                 queue.advance(slices.iter().map(|slice| slice.range.len()).sum());
                 self.collect(inserted, next)?;
             }
@@ -271,8 +272,8 @@ impl<'a, S: Space> Search<'a, S> {
         let loaded = queue.load(step)?;
         let slices = queue.slices(step);
         let count = slices.iter().map(|slice| slice.range.len()).sum();
-        self.workers.generate(self.space, &slices, config);
-        let pending = self.workers.emitted(self.space);
+        self.workers.generate(&slices, config);
+        let pending = self.workers.emitted(self.space.bytes());
         self.measure(queue.bytes() + next.bytes());
         let mut frontiers = Frontiers { queue, used: count, next };
         self.store.make_room(&pending, &mut frontiers, self.workers.pool())?;
@@ -392,7 +393,7 @@ impl<'a, S: Space> Search<'a, S> {
             bytes: self.bytes,
             spilled: self.store.spiller.as_ref().map_or(0, |it| it.dir.written()),
             resumed: self.resumed,
-            memo: self.workers.memo(self.space),
+            memo: self.workers.memo(),
             levels: self.store.levels,
         }
     }

@@ -3,6 +3,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use super::erased::{DynSpace, Erased};
 use super::store::{Frontiers, PendingStates, Stop};
 use super::{Progress, Search};
 use crate::checkpoint::{Checkpoint, CheckpointReader, CheckpointWriter, Header, ResumeError};
@@ -30,6 +31,14 @@ pub fn resume<S: Space>(space: &S, options: &Options) -> Result<Outcome, ResumeE
 /// Like [`resume`], and reports progress after every round.
 pub fn resume_with_progress<S: Space>(
     space: &S,
+    options: &Options,
+    watch: &mut dyn FnMut(&Progress),
+) -> Result<Outcome, ResumeError> {
+    resume_erased(&Erased(space), options, watch)
+}
+
+fn resume_erased(
+    space: &dyn DynSpace,
     options: &Options,
     watch: &mut dyn FnMut(&Progress),
 ) -> Result<Outcome, ResumeError> {
@@ -73,7 +82,7 @@ fn resume_error(stop: Stop, checkpoint: &Checkpoint) -> ResumeError {
     }
 }
 
-impl<S: Space> Search<'_, S> {
+impl Search<'_> {
     /// Loads a checkpoint and returns its frontier.
     fn restore(
         &mut self,
@@ -206,12 +215,11 @@ impl<S: Space> Search<'_, S> {
         &mut self,
         jobs: Vec<(&BlockSlice<'_>, Vec<u32>, Vec<SavedState>)>,
     ) -> Vec<Result<Block, Mismatch>> {
-        let space = self.space;
         self.workers.each(jobs, |worker, (slice, indices, wanted)| {
             pick(&wanted, |picker| {
                 for (n, index) in slice.range.clone().zip(indices) {
                     (picker.parent, picker.ordinal) = (index, 0);
-                    space.visit(worker, slice.block.row(n), picker);
+                    worker.pick_successors(slice.block.row(n), picker);
                     picker.close();
                 }
             })
@@ -228,10 +236,9 @@ impl<S: Space> Search<'_, S> {
         while let Some(wanted) = next()? {
             all.push(wanted);
         }
-        let space = self.space;
         let picked = self.workers.each(vec![all], |worker, all| {
             pick(&all, |picker| {
-                space.initial(worker, picker);
+                worker.pick_initial(picker);
                 picker.close();
             })
         });
@@ -349,7 +356,7 @@ struct Mismatch {
 }
 
 /// A sink that collects the rows of the wanted states and verifies their fingerprints.
-struct Picker<'a> {
+pub struct Picker<'a> {
     wanted: std::slice::Iter<'a, SavedState>,
     ordinal: u16,
     parent: u32,

@@ -11,6 +11,7 @@ use std::sync::Mutex;
 use rayon::prelude::*;
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
+use super::erased::{DynSpace, DynWorker};
 use super::store::PendingStates;
 use crate::frontier::{Block, BlockSlice};
 use crate::graph::record::{EdgeLog, EdgeTarget};
@@ -21,11 +22,11 @@ use crate::space::{Edits, MemoStats, Sink, Space};
 use crate::visited::{OutOfMemory, ReservedShard, SHARDS, Shard, VisitedSet, nonzero, shard_of};
 
 /// The threads with their per-thread state and buffers.
-pub struct WorkerPool<S: Space> {
+pub struct WorkerPool<'a> {
     /// `None` for one thread, which is the caller's.
     pool: Option<ThreadPool>,
     /// Each is allocated by its own thread, to avoid false sharing.
-    workers: Vec<Mutex<Box<S::Worker>>>,
+    workers: Vec<Mutex<Box<dyn DynWorker + 'a>>>,
     /// One for each block of a round; those at the end may be unused.
     chunks: Vec<Chunk>,
     used: usize,
@@ -33,13 +34,13 @@ pub struct WorkerPool<S: Space> {
     zero: Counts,
 }
 
-impl<S: Space> WorkerPool<S> {
+impl<'a> WorkerPool<'a> {
     /// Falls back to the calling thread if the pool cannot be created.
-    pub fn new(space: &S, options: &Options, zero: &Counts) -> Self {
+    pub fn new(space: &'a dyn DynSpace, options: &Options, zero: &Counts) -> Self {
         let threads = options.threads.clamp(1, MAX_THREADS);
         let pool = ThreadPoolBuilder::new().num_threads(threads).build();
         let pool = pool.ok().filter(|_| threads > 1);
-        let worker = || Mutex::new(Box::new(space.worker()));
+        let worker = || Mutex::new(space.worker());
         let workers = match &pool {
             Some(pool) => pool.broadcast(|_| worker()),
             None => vec![worker()],
@@ -48,10 +49,10 @@ impl<S: Space> WorkerPool<S> {
     }
 
     /// Generates and inserts the initial states.
-    pub fn start(&mut self, space: &S, visited: &mut VisitedSet) -> Result<(), OutOfMemory> {
+    pub fn start(&mut self, visited: &mut VisitedSet) -> Result<(), OutOfMemory> {
         self.use_chunks(1);
         let worker = self.workers[0].get_mut().expect("not poisoned");
-        self.chunks[0].start(space, worker);
+        worker.start(&mut self.chunks[0]);
         let mut shards: Vec<&mut Shard> = visited.shards_mut().collect();
         let inserted = self.chunks[0].insert_all(&mut shards);
         self.chunks[0].compact(None);
@@ -67,13 +68,13 @@ impl<S: Space> WorkerPool<S> {
     /// Visits these states and inserts their successors.
     pub fn round(
         &mut self,
-        space: &S,
+
         visited: &mut VisitedSet,
         slices: &[BlockSlice<'_>],
         config: VisitConfig,
     ) -> Result<(), OutOfMemory> {
         if self.pool.is_some() {
-            self.generate(space, slices, config);
+            self.generate(slices, config);
             return self.insert(visited, slices);
         }
         // Block by block, so that successors are still in the cache when they are inserted.
@@ -82,7 +83,7 @@ impl<S: Space> WorkerPool<S> {
         let mut shards: Vec<&mut Shard> = visited.shards_mut().collect();
         let mut inserted = Ok(());
         for (chunk, slice) in self.chunks.iter_mut().zip(slices) {
-            chunk.generate(space, worker, slice, config);
+            worker.generate(chunk, slice, config);
             inserted = inserted.and(chunk.insert_all(&mut shards));
             chunk.compact(Some(slice));
         }
@@ -90,20 +91,20 @@ impl<S: Space> WorkerPool<S> {
     }
 
     /// Visits these states and buffers their successors.
-    pub fn generate(&mut self, space: &S, slices: &[BlockSlice<'_>], config: VisitConfig) {
+    pub fn generate(&mut self, slices: &[BlockSlice<'_>], config: VisitConfig) {
         self.use_chunks(slices.len());
         let chunks = &mut self.chunks[..self.used];
         let Some(pool) = &self.pool else {
             let worker = self.workers[0].get_mut().expect("not poisoned");
             let each = chunks.iter_mut().zip(slices);
-            return each.for_each(|(chunk, slice)| chunk.generate(space, worker, slice, config));
+            return each.for_each(|(chunk, slice)| worker.generate(chunk, slice, config));
         };
         let workers = &self.workers;
         pool.install(|| {
             chunks.par_iter_mut().with_max_len(1).zip(slices).for_each(|(chunk, slice)| {
                 let me = rayon::current_thread_index().expect("a thread of the pool");
                 let mut worker = workers[me].lock().expect("not poisoned");
-                chunk.generate(space, &mut worker, slice, config);
+                worker.generate(chunk, slice, config);
             });
         });
     }
@@ -151,27 +152,27 @@ impl<S: Space> WorkerPool<S> {
     pub fn each<J: Send, R: Send>(
         &mut self,
         jobs: Vec<J>,
-        job: impl Fn(&mut S::Worker, J) -> R + Sync,
+        job: impl Fn(&mut dyn DynWorker, J) -> R + Sync,
     ) -> Vec<R> {
         let Some(pool) = &self.pool else {
             let worker = self.workers[0].get_mut().expect("not poisoned");
-            return jobs.into_iter().map(|it| job(worker, it)).collect();
+            return jobs.into_iter().map(|it| job(&mut **worker, it)).collect();
         };
         let workers = &self.workers;
         pool.install(|| {
             let jobs = jobs.into_par_iter().with_max_len(1);
             let done = jobs.map(|it| {
                 let me = rayon::current_thread_index().expect("a thread of the pool");
-                job(&mut workers[me].lock().expect("not poisoned"), it)
+                job(&mut **workers[me].lock().expect("not poisoned"), it)
             });
             done.collect()
         })
     }
 
     /// The size of the buffered successors.
-    pub fn emitted(&self, space: &S) -> PendingStates {
+    pub fn emitted(&self, space_bytes: u64) -> PendingStates {
         let mut pending =
-            PendingStates { buffers: self.bytes(), ..PendingStates::none(space.bytes()) };
+            PendingStates { buffers: self.bytes(), ..PendingStates::none(space_bytes) };
         for chunk in &self.chunks[..self.used] {
             pending.words += chunk.count_by_shard(&mut pending.shards);
         }
@@ -209,8 +210,9 @@ impl<S: Space> WorkerPool<S> {
         self.chunks.iter().map(Chunk::bytes).sum()
     }
 
-    pub fn memo(&self, space: &S) -> MemoStats {
-        let of = |worker: &Mutex<Box<S::Worker>>| space.memo(&worker.lock().expect("not poisoned"));
+    pub fn memo(&self) -> MemoStats {
+        let of =
+            |worker: &Mutex<Box<dyn DynWorker + 'a>>| worker.lock().expect("not poisoned").memo();
         self.workers.iter().map(of).fold(MemoStats::default(), MemoStats::plus)
     }
 }

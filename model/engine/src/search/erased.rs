@@ -1,0 +1,85 @@
+//! A [`Space`] behind a trait object, called once per block of states.
+//!
+//! Only the visit of a block is compiled for each model. Levels, threads, spilling and checkpoints
+//! are compiled once, in this crate.
+
+use super::resume::Picker;
+use super::workers::{Chunk, VisitConfig};
+use crate::frontier::BlockSlice;
+use crate::outcome::Counts;
+use crate::space::{Goal, MemoStats, Space};
+
+pub trait DynSpace: Sync {
+    fn worker(&self) -> Box<dyn DynWorker + '_>;
+    fn seed(&self) -> u64;
+    fn goals(&self) -> Vec<Goal>;
+    fn kinds(&self) -> Vec<String>;
+    fn guards(&self) -> Vec<String>;
+    fn bytes(&self) -> u64;
+    fn is_repeatable(&self) -> bool;
+
+    /// Counters of the right lengths, all zero.
+    fn zero(&self) -> Counts {
+        let mut zero = Counts::default();
+        zero.reset(self.kinds().len(), self.guards().len(), self.goals().len());
+        zero
+    }
+}
+
+/// A space with the state of one thread.
+pub trait DynWorker: Send {
+    fn start(&mut self, chunk: &mut Chunk);
+    fn generate(&mut self, chunk: &mut Chunk, slice: &BlockSlice<'_>, config: VisitConfig);
+    fn pick_initial(&mut self, picker: &mut Picker<'_>);
+    fn pick_successors(&mut self, row: &[u32], picker: &mut Picker<'_>);
+    fn memo(&self) -> MemoStats;
+}
+
+pub struct Erased<'a, S>(pub &'a S);
+
+impl<S: Space> DynSpace for Erased<'_, S> {
+    fn worker(&self) -> Box<dyn DynWorker + '_> {
+        Box::new(Worker { space: self.0, state: self.0.worker() })
+    }
+    fn seed(&self) -> u64 {
+        self.0.seed()
+    }
+    fn goals(&self) -> Vec<Goal> {
+        self.0.goals()
+    }
+    fn kinds(&self) -> Vec<String> {
+        self.0.kinds()
+    }
+    fn guards(&self) -> Vec<String> {
+        self.0.guards()
+    }
+    fn bytes(&self) -> u64 {
+        self.0.bytes()
+    }
+    fn is_repeatable(&self) -> bool {
+        self.0.is_repeatable()
+    }
+}
+
+struct Worker<'a, S: Space> {
+    space: &'a S,
+    state: S::Worker,
+}
+
+impl<S: Space> DynWorker for Worker<'_, S> {
+    fn start(&mut self, chunk: &mut Chunk) {
+        chunk.start(self.space, &mut self.state);
+    }
+    fn generate(&mut self, chunk: &mut Chunk, slice: &BlockSlice<'_>, config: VisitConfig) {
+        chunk.generate(self.space, &mut self.state, slice, config);
+    }
+    fn pick_initial(&mut self, picker: &mut Picker<'_>) {
+        self.space.initial(&mut self.state, picker);
+    }
+    fn pick_successors(&mut self, row: &[u32], picker: &mut Picker<'_>) {
+        self.space.visit(&mut self.state, row, picker);
+    }
+    fn memo(&self) -> MemoStats {
+        self.space.memo(&self.state)
+    }
+}

@@ -89,8 +89,8 @@ macro_rules! each_mutation {
 /// The mutants of one line of the list of rules.
 macro_rules! mutants_of {
     ($rule:ident: fn($($arg:ident: $kind:ty),*) -> $result:ty = $correct:path) => {{
-        use $crate::mutants::operators::{self, Selector, for_small};
-        use $crate::mutants::{DIFFERS, MAX_MUTATIONS, Mode, Mutant, each_mutation};
+        use $crate::mutants::operators::{self, Mutate, Selector, for_small};
+        use $crate::mutants::{DIFFERS, MAX_MUTATIONS, Mode, Mutant, each_mutation, first};
 
         // Not inlined, or every instantiation would hold a copy.
         #[inline(never)]
@@ -113,15 +113,25 @@ macro_rules! mutants_of {
         }
 
         fn probe<const MUTATION: usize>($($arg: $kind),*) -> $result {
+            compared(MUTATION, $($arg),*)
+        }
+
+        #[inline(never)]
+        fn compared(mutation: usize, $($arg: $kind),*) -> $result {
             let result = original($(Clone::clone(&$arg)),*);
-            assert!(mutated(MUTATION, $($arg),*) == result, "{DIFFERS}");
+            assert!(mutated(mutation, $($arg),*) == result, "{DIFFERS}");
             result
         }
 
         fn install(rules: &mut Rules, mutation: usize, mode: Mode) {
-            let table: [fn($($arg: $kind),*) -> $result; MAX_MUTATIONS] = match mode {
-                Mode::Mutant => each_mutation!(mutant),
-                Mode::Probe => each_mutation!(probe),
+            const COUNT: usize =
+                $(1 + <$kind as Mutate>::COUNT +)* <$result as Mutate>::COUNT;
+            // Only the functions that remain in a constant are compiled.
+            const TABLES: [[fn($($arg: $kind),*) -> $result; MAX_MUTATIONS]; 2] =
+                [first(COUNT, each_mutation!(mutant)), first(COUNT, each_mutation!(probe))];
+            let table = match mode {
+                Mode::Mutant => &TABLES[0],
+                Mode::Probe => &TABLES[1],
             };
             rules.$rule = table[mutation];
         }
@@ -144,6 +154,15 @@ macro_rules! mutants_of {
         names.extend(operators::names_at::<$result>("result").map(Some));
         Mutant::of_rule(stringify!($rule), names, install, equivalent)
     }};
+}
+
+/// Overwrites all but the first `count` entries with the very first.
+pub(crate) const fn first<T: Copy, const N: usize>(mut count: usize, mut table: [T; N]) -> [T; N] {
+    while count < N {
+        table[count] = table[0];
+        count += 1;
+    }
+    table
 }
 
 pub(crate) use {each_mutation, mutants_of};

@@ -270,8 +270,7 @@ impl Action {
     }
 }
 
-/// One sentence. The Explorer names steps by these sentences in its stories, and by their hashes
-/// in links, so rewording one affects both.
+/// One sentence.
 impl fmt::Display for Action {
     #[expect(clippy::too_many_lines, reason = "a table: one sentence after another")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

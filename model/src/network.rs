@@ -81,6 +81,13 @@ fn applied_by(broker: Node) -> u64 {
     u64::from_be_bytes([0, 0, 0, 2, 0, 0, 0, broker])
 }
 
+/// The sender and receiver of a queue; of a broker's metadata, that broker twice.
+#[inline]
+pub(crate) fn ends(queue: u64) -> (Node, Node) {
+    let [.., section, from, to, _, broker] = queue.to_be_bytes();
+    if section == 0 { (from, to) } else { (broker, broker) }
+}
+
 impl QueueItem {
     /// The key of its queue.
     pub fn queue(&self) -> u64 {

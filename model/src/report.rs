@@ -340,7 +340,7 @@ impl Report {
 pub enum Audit {
     /// Both found the same states, depth and lengths.
     Same,
-    /// They did not: there was a fingerprint collision, or the model is not deterministic.
+    /// They did not: a fingerprint collision, a wrong footprint, or a nondeterministic model.
     Differs,
     /// One of them was bounded, so they cannot be compared.
     Cut,
@@ -350,24 +350,25 @@ pub enum Audit {
 ///
 /// Fails if the search cannot start, which happens only with files.
 pub fn run(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
-    run_with_seed(job, limits, files, 0)
+    run_once(job, limits, files, false)
 }
 
-/// Runs a job under two fingerprint seeds, and compares the results.
+/// Runs a job again with other fingerprints and without memoized steps, and compares the results.
 pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
     let first = run(job, limits, files)?;
-    Ok(first.audited_by(&run_with_seed(job, limits, files, 1)?))
+    Ok(first.audited_by(&run_once(job, limits, files, true)?))
 }
 
-fn run_with_seed(
+fn run_once(
     job: &Job,
     limits: &Limits,
     files: &Files,
-    seed: u64,
+    is_audit: bool,
 ) -> Result<Report, ResumeError> {
     let started = Instant::now();
     let make = if job.symmetry { System::up_to_symmetry } else { System::with_seed };
-    let system = Arc::new(make(job.protocol.clone(), job.bounds.clone(), seed));
+    let system = make(job.protocol.clone(), job.bounds.clone(), is_audit.into());
+    let system = Arc::new(if is_audit { system.without_step_memo() } else { system });
     let only = job.only.and_then(Goal::of);
     let found = search_with(&system, only, job.asked, limits, files)?;
     let of = |goal: Goal| {

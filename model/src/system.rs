@@ -3,6 +3,7 @@
 //! [`Partition`] defines states and steps for the search engine. [`System`] takes the same steps
 //! one at a time, with a search's reductions; [`Walk`] takes them without.
 
+mod footprint;
 mod partition;
 mod step;
 
@@ -65,6 +66,13 @@ impl System {
     pub fn up_to_symmetry(protocol: Protocol, bounds: Bounds, seed: u64) -> Self {
         let partition = Partition::new(&protocol, &bounds).up_to_symmetry();
         Self::of(protocol, bounds, partition, seed)
+    }
+
+    /// The same system, whose searches execute every step: slower, and a check of the footprints.
+    #[must_use]
+    pub fn without_step_memo(self) -> Self {
+        let partition = Partition { memoizes_steps: false, ..self.space.system().clone() };
+        Self::of(self.protocol, self.bounds, partition, self.space.seed())
     }
 
     fn of(protocol: Protocol, bounds: Bounds, partition: Partition, seed: u64) -> Self {

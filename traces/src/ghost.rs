@@ -79,7 +79,26 @@ impl Ghost {
         new.filter_map(|offset| Some((offset as u8, at(self, offset)?))).collect()
     }
 
-    /// The ghost state after a step; `None` if it is unchanged.
+    /// Whether a step can change the ghost state. This depends only on the nodes that it changes.
+    pub fn is_affected_by<W: World>(
+        before: &W,
+        after: &W,
+        action: Action,
+        responses: &[ClientResponse],
+    ) -> bool {
+        let (old, new) = (&before.controller().image, &after.controller().image);
+        let affects = |n: Node| {
+            let (old, new) = (before.broker(n), after.broker(n));
+            !std::ptr::eq(old, new) && affects_ghost(old, new)
+        };
+        old.leader_epoch != new.leader_epoch
+            || shares_epoch(old, new)
+            || acknowledges_or_rejects(action, responses)
+            || after.nodes().any(affects)
+    }
+
+    /// The ghost state after a step; `None` if it is unchanged. Of a broker that the step neither
+    /// names nor changes it reads only the log and the delayed produces: searches memoize by those.
     pub fn after<W: World>(
         &self,
         before: &W,
@@ -87,21 +106,15 @@ impl Ghost {
         action: Action,
         responses: &[ClientResponse],
     ) -> Option<Self> {
-        let brokers = 1..=after.brokers();
-        let differs = |n: &Node| {
+        if !Self::is_affected_by(before, after, action, responses) {
+            return None;
+        }
+        let changed = |n: &Node| {
             let (old, new) = (before.broker(*n), after.broker(*n));
             !std::ptr::eq(old, new) && old != new
         };
-        let changed: u8 = brokers.clone().filter(differs).map(|n| 1 << (n - 1)).sum();
         let (old, new) = (&before.controller().image, &after.controller().image);
-        let elects = !std::ptr::eq(old, new) && old.leader_epoch != new.leader_epoch;
-        let shares = !std::ptr::eq(old, new) && shares_epoch(old, new);
-        let responds = !responses.is_empty() && acknowledges_or_rejects(action, responses);
-        let changed = |n: &Node| changed & 1 << (n - 1) != 0;
-        let is_relevant = |n: Node| changed(&n) && affects_ghost(before.broker(n), after.broker(n));
-        if !elects && !shares && !responds && !brokers.clone().any(is_relevant) {
-            return None;
-        }
+        let (elects, shares) = (old.leader_epoch != new.leader_epoch, shares_epoch(old, new));
         let mut ghost = self.clone();
         if let Action::PowerLoss { broker, keep } = action {
             ghost.power_lost(before.broker(broker), broker, keep);
@@ -113,7 +126,7 @@ impl Ghost {
         ghost.unclean |=
             elects && is_unclean(old, new, unclean_registration(before, action), after.policy());
         ghost.record_responses(before, after, action, responses);
-        for n in brokers.filter(changed) {
+        for n in after.nodes().filter(changed) {
             ghost.observe(after, n, before.broker(n));
         }
         ghost.track_holders(after);

@@ -19,13 +19,15 @@ pub struct Transition<'a, W> {
     pub answers: &'a [ClientResponse],
 }
 
-/// Defines [`Witness`] and [`WITNESSES`] from one entry per witness. `occurs` takes a
-/// [`Transition`].
+/// Defines [`Witness`] and [`WITNESSES`] from one entry per witness. An entry has one of two
+/// predicates. `occurs` takes a [`Transition`], and may depend only on the nodes that act in it, since
+/// searches memoize it by those. `reaches` takes the whole [`World`] after the step.
 macro_rules! witnesses {
     ($($name:ident {
         id: $id:literal,
         sentence: $sentence:literal,
-        occurs: |$step:ident| $occurs:expr,
+        $(occurs: |$step:ident| $occurs:expr,)?
+        $(reaches: |$world:ident| $reaches:expr,)?
     })+) => {
         /// A reachability goal on steps. The discriminant indexes [`WITNESSES`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -43,11 +45,35 @@ macro_rules! witnesses {
             pub fn occurs_in<W: World>(self, step: &Transition<'_, W>) -> bool {
                 match self {
                     $(Self::$name => {
-                        fn occurs<W: World>($step: &Transition<'_, W>) -> bool {
+                        $(fn occurs<W: World>($step: &Transition<'_, W>) -> bool {
                             $occurs
-                        }
+                        })?
+                        $(fn occurs<W: World>(step: &Transition<'_, W>) -> bool {
+                            let $world = step.after;
+                            $reaches
+                        })?
                         occurs(step)
                     })+
+                }
+            }
+
+            /// Whether it is a predicate on the state after a step; see [`Self::holds_in`].
+            pub const fn is_of_state(self) -> bool {
+                match self {
+                    $($(Self::$name => !stringify!($world).is_empty(),)?)+
+                    _ => false,
+                }
+            }
+
+            /// Whether it is a predicate on a state, and true of this one.
+            #[inline]
+            pub fn holds_in<W: World>(self, state: &W) -> bool {
+                match self {
+                    $($(Self::$name => {
+                        let $world = state;
+                        $reaches
+                    })?)+
+                    _ => false,
                 }
             }
         }
@@ -59,8 +85,7 @@ witnesses! {
         id: "lag-of-one-round",
         sentence: "a live follower holds a committed record and does not know that it is \
             committed",
-        occurs: |step| {
-            let world = step.after;
+        reaches: |world| {
             let committed = &world.ghost().committed;
             world.nodes().filter(|&b| world.is_up(b) && world.leads(b).is_none()).any(|b| {
                 let log = world.log(b).iter().enumerate();
@@ -160,11 +185,11 @@ witnesses! {
         id: "hw-frozen",
         sentence: "every ISR member has a record that stays uncommitted, because the ISR is under \
             min ISR",
-        occurs: |step| {
-            step.after.nodes().any(|broker| {
-                let view = step.after.broker(broker);
+        reaches: |world| {
+            world.nodes().any(|broker| {
+                let view = world.broker(broker);
                 let Role::Leader { isr, .. } = &view.role else { return false };
-                let min_isr = view.known_min_isr(step.after.brokers());
+                let min_isr = view.known_min_isr(world.brokers());
                 let under = min_isr.is_some_and(|min| isr.len() < min.into());
                 under && all_past_hw(view, |n| isr.contains(&n))
             })
@@ -208,7 +233,7 @@ witnesses! {
         sentence: "a leader is elected from the ELR",
         occurs: |step| {
             let (before, after) = (image(step.before), image(step.after));
-            after.leader.is_some_and(|leader| before.elr.contains(&leader))
+            after.leader.is_some_and(|leader| before.elr.contains(&leader)) && before != after
         },
     }
 
@@ -233,8 +258,7 @@ witnesses! {
     LastMemberStands {
         id: "last-member-stands",
         sentence: "a later leader has everything committed, and every other broker is dead",
-        occurs: |step| {
-            let world = step.after;
+        reaches: |world| {
             let image = image(world);
             let Some(leader) = image.leader.filter(|_| image.leader_epoch > 0) else {
                 return false;
@@ -257,12 +281,12 @@ witnesses! {
         id: "read-to-the-end",
         sentence: "consumers can read the leader's whole log, and it reports its log end as the \
             latest offset",
-        occurs: |step| {
-            step.after.nodes().any(|b| {
-                let end = step.after.log(b).len();
-                let reported = step.after.told_end(b).is_some_and(|at| usize::from(at) == end);
-                let read = usize::from(step.after.readable(b)) == end;
-                end > 0 && step.after.leads_now(b) && read && reported
+        reaches: |world| {
+            world.nodes().any(|b| {
+                let end = world.log(b).len();
+                let reported = world.told_end(b).is_some_and(|at| usize::from(at) == end);
+                let read = usize::from(world.readable(b)) == end;
+                end > 0 && world.leads_now(b) && read && reported
             })
         },
     }
@@ -395,15 +419,20 @@ fn fetch_response<W>(
     })
 }
 
-/// Whether a broker that is up throughout the step satisfies `predicate(before, after)`.
+/// Whether a broker that stays up and changes satisfies `predicate(before, after)`.
 fn any_live_broker<W: World>(
     step: &Transition<'_, W>,
     predicate: impl Fn(&BrokerView, &BrokerView) -> bool,
 ) -> bool {
     let (before, after) = (step.before, step.after);
-    after
-        .nodes()
-        .any(|b| before.is_up(b) && after.is_up(b) && predicate(before.broker(b), after.broker(b)))
+    after.nodes().any(|b| {
+        let (old, new) = (before.broker(b), after.broker(b));
+        !std::ptr::eq(old, new)
+            && before.is_up(b)
+            && after.is_up(b)
+            && predicate(old, new)
+            && old != new
+    })
 }
 
 /// Whether the step applies metadata at a broker that satisfies `predicate(before, after)`.

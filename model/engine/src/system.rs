@@ -4,6 +4,7 @@
 //! *world* (shared or ghost state), a few plain words, and the interned messages in flight. An
 //! actor's reaction to a message or event in a given local state is computed once per thread.
 
+mod footprints;
 mod state;
 mod step;
 mod transitions;
@@ -11,10 +12,12 @@ mod transitions;
 use std::hash::Hash;
 
 use crate::space::{Goal, MemoStats, Sink, Space};
+use footprints::{Context, StepMemo};
 use step::MemoTables;
 use transitions::{Expander, Visit};
 
 pub use crate::deprecated::system::*;
+pub use footprints::{Footprint, Summary};
 pub use state::{MessageRef, RowView, State, Store};
 pub use step::{Effect, Reaction, Step, Stimulus};
 
@@ -72,6 +75,36 @@ pub trait System: Sync + Sized {
     /// match [`Decomposable::all`], including the order.
     fn apart(&self) -> Option<&dyn Decomposable<Self>> {
         None
+    }
+
+    /// Opts in to memoizing whole steps by their [`Footprint`], for a system of at most 64 actors
+    /// that is not decomposable. [`Self::judge`] must then read only the actors and the world.
+    fn has_footprints(&self) -> bool {
+        false
+    }
+
+    /// What a choice depends on; `None` if it is executed every time.
+    fn footprint(&self, choice: Self::Choice) -> Option<Footprint> {
+        let _ = choice;
+        None
+    }
+
+    /// The one bit that stands for a [`MessageRef::key`] in [`Footprint::queues`].
+    fn queue_group(&self, key: u64) -> u64 {
+        let _ = key;
+        1
+    }
+
+    /// What a step may read of an actor outside its footprint.
+    fn summary(&self, local: &Self::Local) -> Summary {
+        let _ = local;
+        Summary::default()
+    }
+
+    /// Bit mask of the step goals that read all actors, but only of the successor. With footprints,
+    /// [`Self::judge`] evaluates them. They must be false in the initial state.
+    fn target_goals(&self) -> u64 {
+        0
     }
 
     /// Expands a choice to the action that paths show.
@@ -229,6 +262,7 @@ pub struct Actors<S: System> {
 pub struct Worker<S: System> {
     memos: MemoTables<S>,
     expander: Expander,
+    steps: StepMemo,
     scratch: S::Scratch,
     choices: Vec<S::Choice>,
     row: Vec<u32>,
@@ -306,6 +340,7 @@ impl<S: System> Space for Actors<S> {
         Worker {
             memos: MemoTables::new(self.system.actors()),
             expander: Expander::new(self.system.actors()),
+            steps: StepMemo::default(),
             scratch: self.system.scratch(),
             choices: Vec::new(),
             row: Vec::new(),
@@ -337,7 +372,7 @@ impl<S: System> Space for Actors<S> {
     }
 
     fn visit(&self, worker: &mut Worker<S>, row: &[u32], sink: &mut impl Sink<S::Action>) {
-        let Worker { memos, expander, scratch, choices, row: out } = worker;
+        let Worker { memos, expander, steps, scratch, choices, row: out } = worker;
         let (system, store) = (&self.system, &self.store);
         if let Some(decomposable) = system.apart() {
             return expander.visit(
@@ -347,6 +382,10 @@ impl<S: System> Space for Actors<S> {
             );
         }
         let before = self.state(row);
+        if system.has_footprints() {
+            let mut context = Context { system, memos, scratch, choices, before: &before, row };
+            return steps.visit(&mut context, sink);
+        }
         let step_goals = system.step_goals();
         let open = sink.open() & !step_goals;
         if open != 0 {
@@ -390,10 +429,11 @@ impl<S: System> Space for Actors<S> {
     }
 
     fn memo(&self, worker: &Worker<S>) -> MemoStats {
-        worker.memos.stats().plus(worker.expander.stats())
+        worker.memos.stats().plus(worker.expander.stats()).plus(worker.steps.stats())
     }
 }
 
+#[inline]
 fn each_bit(mut bits: u64, mut each: impl FnMut(usize)) {
     while bits != 0 {
         each(bits.trailing_zeros() as usize);

@@ -8,11 +8,14 @@ use klog_trace::property::{PROPERTIES, Transition, WITNESSES};
 use klog_trace::trace::Bounds;
 use klog_trace::{Action, ClientResponse, Envelope, Ghost, Message};
 use levelwise::Goal;
-use levelwise::system::{Effect, LocalUpdate, Start, Step, StepOutcome, Stimulus, System};
+use levelwise::system::{
+    Effect, Footprint, LocalUpdate, Start, Step, StepOutcome, Stimulus, Summary, System,
+};
 use smallvec::SmallVec;
 use stateright::actor::{Actor, Command, Out};
 
-use crate::network::{InFlight, QueueItem};
+use super::footprint;
+use crate::network::{self, InFlight, QueueItem};
 use crate::node::{Event, NodeActor, NodeState, Outbox, id, node};
 use crate::protocol::Protocol;
 use crate::state::{Budgets, State, StateExt as _, StateView};
@@ -25,6 +28,7 @@ pub struct Partition {
     pub(crate) actor: NodeActor,
     /// Whether each step canonicalizes its result.
     pub(crate) up_to_symmetry: bool,
+    pub(super) memoizes_steps: bool,
 }
 
 /// An event that is delivered immediately, without passing through the network.
@@ -79,6 +83,16 @@ const GUARDS: [(Request, i16, &str); 14] = [
     (Request::Produce, 20, "produce-20"),
 ];
 
+/// Bit mask of the witnesses that are predicates on a state.
+const STATE_WITNESSES: u64 = {
+    let (mut mask, mut n) = (0, 0);
+    while n < WITNESSES.len() {
+        mask |= (WITNESSES[n].0.is_of_state() as u64) << n;
+        n += 1;
+    }
+    mask
+};
+
 const _: () = assert!(Partition::FIRST_PROGRESS + PROGRESS.len() <= 64, "goals are bits of a u64");
 
 impl Partition {
@@ -87,12 +101,18 @@ impl Partition {
         let &Bounds { brokers, min_isr, clock, .. } = bounds;
         let (rules, policy) = (protocol.rules(), bounds.policy());
         let actor = NodeActor { rules, min_isr, policy, clock, brokers };
-        Self { bounds: bounds.clone(), actor, up_to_symmetry: false }
+        Self {
+            bounds: bounds.clone(),
+            actor,
+            up_to_symmetry: false,
+            memoizes_steps: brokers <= footprint::MAX_BROKERS,
+        }
     }
 
     #[must_use]
     pub(super) fn up_to_symmetry(self) -> Self {
-        Self { up_to_symmetry: true, ..self }
+        // Canonicalizing reads the whole state.
+        Self { up_to_symmetry: true, memoizes_steps: false, ..self }
     }
 
     /// A state as properties see it.
@@ -262,6 +282,25 @@ impl System for Partition {
         if *step.state == *step.before { StepOutcome::Stays } else { StepOutcome::Leads }
     }
 
+    fn has_footprints(&self) -> bool {
+        self.memoizes_steps
+    }
+
+    #[inline]
+    fn footprint(&self, action: Action) -> Option<Footprint> {
+        Some(self.footprint_of(action))
+    }
+
+    #[inline]
+    fn queue_group(&self, queue: u64) -> u64 {
+        let (from, to) = network::ends(queue);
+        footprint::link(from, to)
+    }
+
+    fn summary(&self, node: &NodeState) -> Summary {
+        footprint::summary(node)
+    }
+
     fn action(&self, _: &State<'_>, action: Action) -> Action {
         action
     }
@@ -295,6 +334,11 @@ impl System for Partition {
         ((1 << WITNESSES.len()) - 1) << Self::FIRST_WITNESS
     }
 
+    #[inline]
+    fn target_goals(&self) -> u64 {
+        STATE_WITNESSES << Self::FIRST_WITNESS
+    }
+
     fn scratch(&self) {}
 
     fn admits(&self, (): &mut (), state: &State<'_>) -> bool {
@@ -304,21 +348,10 @@ impl System for Partition {
 
     fn judge(&self, (): &mut (), state: &State<'_>, open: u64) -> u64 {
         let view = self.view(state);
-        let mut hits = 0;
-        for (n, (property, _, _)) in PROPERTIES.iter().enumerate() {
-            if open & 1 << n != 0 && property.check(&view).is_some() {
-                hits |= 1 << n;
-            }
-        }
-        if state.world().outside_claim() {
-            hits |= 1 << Self::OUTSIDE_CLAIM;
-        }
-        for (n, (progress, _, _)) in (Self::FIRST_PROGRESS..).zip(&PROGRESS) {
-            if open & 1 << n != 0 && progress.is_done(&view) {
-                hits |= 1 << n;
-            }
-        }
-        hits
+        hits(open, 0, &PROPERTIES, |row| row.0.check(&view).is_some())
+            | hits(open, Self::OUTSIDE_CLAIM, &[state.world()], |ghost| ghost.outside_claim())
+            | hits(open, Self::FIRST_WITNESS, &WITNESSES, |row| row.0.holds_in(&view))
+            | hits(open, Self::FIRST_PROGRESS, &PROGRESS, |row| row.0.is_done(&view))
     }
 
     fn judge_step(&self, (): &mut (), action: Action, step: &Step<'_, '_, Self>, open: u64) -> u64 {
@@ -328,12 +361,18 @@ impl System for Partition {
         let answers = &step.told.answers;
         let seen =
             Transition { before: &before, action: &action, after: &after, sent: &sent, answers };
-        let mut hits = 0;
-        for (n, (witness, _, _)) in (Self::FIRST_WITNESS..).zip(&WITNESSES) {
-            if open & 1 << n != 0 && witness.occurs_in(&seen) {
-                hits |= 1 << n;
-            }
-        }
-        hits
+        hits(open, Self::FIRST_WITNESS, &WITNESSES, |row| row.0.occurs_in(&seen))
     }
+}
+
+/// Bit mask of the open goals that are hit, among a table of them whose first has index `first`.
+#[inline]
+fn hits<T>(open: u64, first: usize, table: &[T], is_hit: impl Fn(&T) -> bool) -> u64 {
+    let (mut open, mut hits) = (open >> first & ((1 << table.len()) - 1), 0);
+    while open != 0 {
+        let n = open.trailing_zeros();
+        hits |= u64::from(is_hit(&table[n as usize])) << n;
+        open &= open - 1;
+    }
+    hits << first
 }

@@ -6,7 +6,7 @@ use klog_trace::action::{CONTROLLER, Connection, Node};
 use klog_trace::message::Kind;
 use klog_trace::trace::{Budget, Clock, Flush, Interleaving, Metadata};
 use klog_trace::view::{ProcessState, Session};
-use klog_trace::{Action, BrokerView, Envelope, World as _};
+use klog_trace::{Action, BrokerView, Envelope, Ghost, World as _};
 use levelwise::system::{Effect, Reaction, Step};
 
 use super::{LocalEvent, Partition};
@@ -267,6 +267,9 @@ impl Partition {
 
     /// Charges a perturbation to its budget.
     fn spend(step: &mut PartitionStep<'_, '_>, action: Action) {
+        if Budget::of(action).is_none() {
+            return;
+        }
         let mut budgets: Budgets = step.state.budgets();
         budgets.spend(action);
         for (n, word) in budgets.words().into_iter().enumerate() {
@@ -363,6 +366,7 @@ impl Partition {
                 Effect::Event(LocalEvent { peer, event }) => {
                     if let Event::Answer(response) = event {
                         step.told.answers.push(response);
+                        step.widen();
                     }
                     self.react(step, peer, me, event);
                 }
@@ -396,7 +400,11 @@ impl Partition {
 
     fn update_ghost(&self, step: &mut PartitionStep<'_, '_>, action: Action) {
         let (before, after) = (self.view(step.before), self.view(step.state));
+        if !Ghost::is_affected_by(&before, &after, action, &step.told.answers) {
+            return;
+        }
         let ghost = before.ghost().after(&before, &after, action, &step.told.answers);
+        step.widen();
         if let Some(ghost) = ghost {
             step.set_world(ghost);
         }

@@ -228,6 +228,23 @@ impl<'a, S: System> State<'a, S> {
         sum
     }
 
+    #[inline]
+    pub(super) fn local_fingerprint(&self, actor: usize) -> u64 {
+        self.locals[actor].mark
+    }
+
+    #[inline]
+    pub(super) fn world_fingerprint(&self) -> u64 {
+        self.world.mark
+    }
+
+    /// Copies actors and world only. The rest is invalid until the next step starts.
+    #[inline]
+    pub(super) fn copy_nodes_from(&mut self, other: &Self) {
+        self.locals.copy_from_slice(&other.locals);
+        (self.world, self.changed) = (other.world, true);
+    }
+
     /// How the sum changes if an actor's state does.
     pub(super) fn sum_with_local(&self, actor: usize, number: u32) -> u64 {
         let (old, new) = (self.locals[actor].mark, self.store.locals[actor].get(number).mark);

@@ -150,6 +150,7 @@ pub struct Step<'b, 'a, S: System> {
     pub told: S::Told,
     /// Present while the step is recorded for a delta.
     pub(super) record: Option<Box<StepRecord>>,
+    pub(super) widened: bool,
 }
 
 impl<'b, 'a, S: System> Step<'b, 'a, S> {
@@ -164,7 +165,22 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         if state.changed {
             state.clone_from(before);
         }
-        Self { system, memos, before, state, told: S::Told::default(), record: None }
+        Self {
+            system,
+            memos,
+            before,
+            state,
+            told: S::Told::default(),
+            record: None,
+            widened: false,
+        }
+    }
+
+    /// Declares that the rest of this step depends on the world and on every
+    /// [`Summary::wide`](super::Summary::wide). Whether it is called must not.
+    #[inline]
+    pub fn widen(&mut self) {
+        self.widened = true;
     }
 
     #[inline]

@@ -65,6 +65,9 @@ macro_rules! rules {
             /// Parallel to [`Self::NAMES`]: each rule's code and what it decides, on one line.
             pub const DOCS: &'static [&'static str] = &[$(concat!($($doc),+).trim_ascii()),*];
 
+            /// Parallel to [`Self::NAMES`]: the path of each correct function in this module.
+            pub const FUNCTIONS: &'static [&'static str] = &[$(stringify!($correct)),*];
+
             /// The rules of `klog`: nothing broken.
             pub const fn correct() -> Self {
                 Self { $($name: $correct,)* }

@@ -67,6 +67,21 @@ fn every_file_and_function_that_a_document_names_exists() {
     assert!(items > 50, "only {items} functions are named");
 }
 
+/// Faults, scenarios, properties and flags are words joined by hyphens.
+#[test]
+fn every_id_that_a_document_names_is_in_a_source() {
+    let sources = [".rs", ".java", ".toml", ".json"].into_iter().flat_map(files);
+    let sources = sources.map(|file| read(&file)).collect::<String>().replace('_', "-");
+    let is_id = |code: &str| code.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
+    for document in files(".md") {
+        for (line, code) in code_spans(&read(&document)) {
+            let known =
+                !is_id(code) || !code.contains('-') || sources.contains(code.trim_matches('-'));
+            assert!(known, "{document}:{line}: `{code}`");
+        }
+    }
+}
+
 #[test]
 fn a_name_that_is_gone_is_found() {
     let source = "pub fn advance_hw(\n) {}\nstruct Leader;\n";

@@ -16,7 +16,7 @@ Examples:
   check --suite deep                                large scenarios, up to an hour
   check run --scenario one-crash --protocol kafka-0.10
                                                     the shortest trace that loses a record
-  check run --scenario one-crash --fault truncate-to-hw --format json
+  check run --scenario fast-failover --fault truncate-to-hw --format json
   check run --brokers 3 --records 2 --moves 1 --crashes 1 --min-isr 2
   check run --scenario one-crash --protocol kafka-0.10 --record out
                                                     the same, saved for show and conform replay

@@ -18,9 +18,7 @@ pub fn list(command: &List) -> CommandResult {
     let entries = match command.topic {
         Topic::Protocols => protocols(),
         Topic::Faults => Fault::ALL.iter().copied().map(fault).collect(),
-        Topic::Rules => {
-            Rules::NAMES.iter().zip(Rules::DOCS).map(|(name, doc)| Entry::new(name, doc)).collect()
-        }
+        Topic::Rules => (0..Rules::NAMES.len()).map(rule).collect(),
         Topic::Properties => properties(),
         Topic::Actions => actions(),
         Topic::Scenarios => scenario::scenarios().iter().map(scenario).collect(),
@@ -96,6 +94,10 @@ fn fault(fault: Fault) -> Entry {
         .with("rule", info.rule)
         .with("source", info.report)
         .with("caught by", &caught)
+}
+
+fn rule(index: usize) -> Entry {
+    Entry::new(Rules::NAMES[index], Rules::DOCS[index]).with("function", Rules::FUNCTIONS[index])
 }
 
 fn properties() -> Vec<Entry> {

@@ -72,7 +72,7 @@ fn channel(from: Node, to: Node, connection: Connection, kind: Kind) -> u64 {
 }
 
 /// Broker 1's records come first, after all messages.
-fn records_of(broker: Node) -> u64 {
+pub(crate) fn records_of(broker: Node) -> u64 {
     u64::from_be_bytes([0, 0, 0, 1, 0, 0, 0, broker])
 }
 
@@ -81,11 +81,14 @@ fn applied_by(broker: Node) -> u64 {
     u64::from_be_bytes([0, 0, 0, 2, 0, 0, 0, broker])
 }
 
-/// The sender and receiver of a queue; of a broker's metadata, that broker twice.
+/// In place of a receiver: the queue of [`QueueItem::Applied`].
+pub(crate) const APPLIED: Node = 7;
+
+/// The sender and receiver of a queue; of a broker's metadata records, that broker twice.
 #[inline]
 pub(crate) fn ends(queue: u64) -> (Node, Node) {
     let [.., section, from, to, _, broker] = queue.to_be_bytes();
-    if section == 0 { (from, to) } else { (broker, broker) }
+    (if section == 0 { from } else { broker }, [to, broker, APPLIED][usize::from(section)])
 }
 
 impl QueueItem {

@@ -31,6 +31,7 @@ impl Budgets {
     }
 
     /// Whether this budget is not used up.
+    #[inline]
     pub fn has(&self, budget: Budget) -> bool {
         self.0[budget as usize] > 0
     }
@@ -52,6 +53,7 @@ impl Budgets {
     }
 
     /// Unpacks them from the words of a state.
+    #[inline]
     pub fn of_words(words: impl Fn(usize) -> u32) -> Self {
         let mut left = [0; Self::BYTES];
         for (n, bytes) in left.chunks_exact_mut(4).enumerate() {
@@ -92,13 +94,15 @@ pub trait StateExt<'a> {
 }
 
 impl<'a> StateExt<'a> for State<'a> {
+    #[inline]
     fn broker(&self, n: Node) -> &'a BrokerView {
         match self.local(n.into()) {
             NodeState::Broker(broker) => broker,
-            _ => unreachable!("{n} is a broker"),
+            _ => unreachable!("it is a broker"),
         }
     }
 
+    #[inline]
     fn controller(&self) -> &'a ControllerView {
         match self.local(0) {
             NodeState::Controller(controller) => controller,
@@ -106,6 +110,7 @@ impl<'a> StateExt<'a> for State<'a> {
         }
     }
 
+    #[inline]
     fn client(&self) -> &'a Client {
         match self.local(self.actors() - 1) {
             NodeState::Client(client) => client,
@@ -117,10 +122,12 @@ impl<'a> StateExt<'a> for State<'a> {
         self.world()
     }
 
+    #[inline]
     fn budgets(&self) -> Budgets {
         Budgets::of_words(|n| self.word(n))
     }
 
+    #[inline]
     fn is_reachable(&self, n: Node) -> bool {
         n == klog_trace::action::CONTROLLER || self.broker(n).life == ProcessState::Up
     }
@@ -130,8 +137,9 @@ impl<'a> StateExt<'a> for State<'a> {
         isr::may_propose(actor, broker) && !isr::laggards(actor, broker).is_empty()
     }
 
+    #[inline]
     fn has_metadata(&self, n: Node) -> bool {
-        self.broker(n).role != Role::None
+        !matches!(self.broker(n).role, Role::None)
     }
 
     fn last_published(&self, n: Node) -> Option<u8> {
@@ -158,9 +166,11 @@ impl World for StateView<'_, '_> {
     fn brokers(&self) -> Node {
         self.partition.bounds.brokers
     }
+    #[inline]
     fn broker(&self, broker: Node) -> &BrokerView {
         self.row.broker(broker)
     }
+    #[inline]
     fn controller(&self) -> &ControllerView {
         self.row.controller()
     }

@@ -126,7 +126,7 @@ impl Predecessors {
     /// Forgets the last complete level, which is empty.
     pub fn drop_last(&mut self) {
         let last = self.complete.pop();
-        debug_assert!(last.is_some_and(|last| last.len() == 0));
+        assert!(last.is_some_and(|last| last.len() == 0));
     }
 
     /// How many levels are complete.

@@ -187,7 +187,7 @@ impl Candidates {
         self.fingerprints.reserve(links.len());
         self.fingerprints.extend(fingerprints);
         self.links.append(links);
-        debug_assert_eq!(self.len(), self.links.len());
+        assert_eq!(self.len(), self.links.len());
     }
 
     /// Fingerprint and link of each.

@@ -78,7 +78,8 @@ pub trait System: Sync + Sized {
     }
 
     /// Opts in to memoizing whole steps by their [`Footprint`], for a system of at most 64 actors
-    /// that is not decomposable. [`Self::judge`] must then read only the actors and the world.
+    /// that is not decomposable. [`Self::judge`] must then read only the actors and the world, and
+    /// a step that changes nothing is a no-op.
     fn has_footprints(&self) -> bool {
         false
     }
@@ -99,6 +100,12 @@ pub trait System: Sync + Sized {
     fn summary(&self, local: &Self::Local) -> Summary {
         let _ = local;
         Summary::default()
+    }
+
+    /// Whether a message is dropped after [`Step::defer_discards`]. Reads only actors and world.
+    fn discards(&self, state: &State<'_, Self>, message: &Self::Message) -> bool {
+        let _ = (state, message);
+        false
     }
 
     /// Bit mask of the step goals that read all actors, but only of the successor. With footprints,
@@ -383,7 +390,9 @@ impl<S: System> Space for Actors<S> {
         }
         let before = self.state(row);
         if system.has_footprints() {
-            let mut context = Context { system, memos, scratch, choices, before: &before, row };
+            let after = &mut before.clone();
+            let mut context =
+                Context { system, memos, scratch, choices, before: &before, row, after, out };
             return steps.visit(&mut context, sink);
         }
         let step_goals = system.step_goals();

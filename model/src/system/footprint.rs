@@ -14,24 +14,20 @@ use levelwise::fingerprint::of_value;
 use levelwise::system::{Footprint, Summary};
 
 use super::Partition;
+use crate::network;
 use crate::node::NodeState;
 
-/// Queues are grouped in an 8 by 8 matrix of sender and receiver. A broker's metadata records are on
-/// the diagonal.
-pub(super) const MAX_BROKERS: Node = 7;
+/// Queues are grouped in an 8 by 8 matrix of sender and receiver; see [`network::ends`].
+pub(super) const MAX_BROKERS: Node = network::APPLIED - 1;
 const RECORDS: u64 = 0x8040_2010_0804_0201;
 
 pub(super) fn link(from: Node, to: Node) -> u64 {
     1 << (from * 8 + to)
 }
 
-fn sent_by(node: Node) -> u64 {
-    0xff << (node * 8) & !RECORDS
-}
-
-/// Every queue from or to a node, with its metadata records.
+/// Every queue from or to a node, with its metadata.
 fn touching(node: Node) -> u64 {
-    sent_by(node) | 0x0101_0101_0101_0101 << node
+    0xff << (node * 8) | 0x0101_0101_0101_0101 << node
 }
 
 impl Partition {
@@ -39,30 +35,31 @@ impl Partition {
     pub(super) fn footprint_of(&self, action: Action) -> Footprint {
         let node = |n: Node| 1 << n;
         let (controller, publishing) = (node(CONTROLLER), touching(CONTROLLER) | RECORDS);
+        let mut consumes = None;
         let (actors, queues) = match action {
-            // The follower may read an idle response, and the leader may propose.
+            // The follower may read an idle response.
             Action::DeliverFetch { from, to, .. } => {
-                (node(from) | node(to), link(from, to) | link(to, from) | link(to, CONTROLLER))
+                (node(from) | node(to), link(from, to) | link(to, from))
             }
             Action::DeliverFetchAnswer { from, to } => {
                 let reads_again = !(self.actor.rules.sends_what_was_read)();
-                (node(to) | u64::from(reads_again) << from, link(from, to) | link(to, from))
+                (node(to) | u64::from(reads_again) << from, link(from, to))
             }
-            Action::DeliverAlterPartitionAnswer { to } => {
-                (node(to), link(CONTROLLER, to) | link(to, CONTROLLER))
-            }
+            Action::DeliverAlterPartitionAnswer { to } => (node(to), link(CONTROLLER, to)),
             Action::Produce { broker, .. } => (node(broker) | node(self.bounds.brokers + 1), 0),
             Action::Verdict { broker }
             | Action::TimeOut { broker }
             | Action::Checkpoint { broker }
             | Action::Flush { broker }
-            | Action::DeleteRecords { broker, .. } => (node(broker), 0),
-            Action::LagCheck { broker }
+            | Action::DeleteRecords { broker, .. }
+            | Action::LagCheck { broker }
             | Action::Tick { broker }
             | Action::Resend { broker }
-            | Action::Truncate { broker } => (node(broker), sent_by(broker)),
-            // A newer leader epoch makes the broker's messages stale.
-            Action::ApplyMetadata { broker, .. } => (node(broker), touching(broker)),
+            | Action::Truncate { broker } => (node(broker), 0),
+            Action::ApplyMetadata { broker, records } => {
+                consumes = Some((network::records_of(broker), records.into()));
+                (node(broker), link(broker, network::APPLIED))
+            }
             // Whether a proposal on a broken connection is stale depends on the controller.
             Action::Crash { broker }
             | Action::PowerLoss { broker, .. }
@@ -89,7 +86,13 @@ impl Partition {
         };
         let mut packed = Packed(0);
         action.hash(&mut packed);
-        Footprint { choice: packed.0, actors, queues, words: Budget::of(action).is_some() }
+        Footprint {
+            choice: packed.0,
+            actors,
+            queues,
+            consumes,
+            words: Budget::of(action).is_some(),
+        }
     }
 }
 
@@ -141,6 +144,7 @@ mod tests {
     #[derive(Default)]
     struct Emitted {
         open: u64,
+        guards: [u32; 16],
         events: Vec<(&'static str, u64)>,
         rows: Vec<(u64, Vec<u32>)>,
     }
@@ -167,7 +171,7 @@ mod tests {
             self.events.push(("step goal", goal as u64));
         }
         fn refused(&mut self, guard: usize) {
-            self.events.push(("guard", guard as u64));
+            self.guards[guard] += 1;
         }
     }
 
@@ -188,6 +192,7 @@ mod tests {
             one.visit(&mut workers.0, &rows.0, &mut memoized);
             other.visit(&mut workers.1, &rows.1, &mut plain);
             assert_eq!(memoized.events, plain.events, "{:?} {bounds:?}", protocol.faults);
+            assert_eq!(memoized.guards, plain.guards);
             for ((fingerprint, row), (_, twin)) in memoized.rows.into_iter().zip(plain.rows) {
                 assert_eq!(one.fingerprint(&row), fingerprint, "the edits give that state");
                 if let Some(number) = at.discover((), fingerprint) {

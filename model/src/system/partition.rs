@@ -297,6 +297,11 @@ impl System for Partition {
         footprint::link(from, to)
     }
 
+    #[inline]
+    fn discards(&self, state: &State<'_>, item: &QueueItem) -> bool {
+        item.message().is_some_and(|message| self.is_stale(state, message))
+    }
+
     fn summary(&self, node: &NodeState) -> Summary {
         footprint::summary(node)
     }
@@ -346,6 +351,7 @@ impl System for Partition {
         limit == 0 || state.controller().image.leader_epoch < limit
     }
 
+    #[inline]
     fn judge(&self, (): &mut (), state: &State<'_>, open: u64) -> u64 {
         let view = self.view(state);
         hits(open, 0, &PROPERTIES, |row| row.0.check(&view).is_some())

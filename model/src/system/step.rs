@@ -187,6 +187,13 @@ impl Partition {
     /// Takes an enabled action, then drops stale messages.
     pub(super) fn take_step(&self, step: &mut PartitionStep<'_, '_>, action: Action) {
         self.step_keeping_stale(step, action);
+        // A newer leader epoch can make any of the broker's messages stale.
+        if let Action::ApplyMetadata { broker, .. } = action
+            && step.state.broker(broker).role.epoch() != step.before.broker(broker).role.epoch()
+            && step.defer_discards()
+        {
+            return;
+        }
         let stale = network::take_all(step, |state, flight| {
             flight.message().message().is_some_and(|m| self.is_stale(state, m))
         });

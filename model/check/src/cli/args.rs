@@ -391,8 +391,8 @@ pub struct SearchOptions {
     /// The search engine.
     #[arg(long, value_enum, default_value_t = Engine::Levelwise)]
     pub engine: Engine,
-    /// Detect fingerprint collisions by searching again with another hash seed (exit 70 if the
-    /// results differ).
+    /// Search again with another hash seed and without memoized steps (exit 70 if the results
+    /// differ).
     #[arg(long)]
     pub audit: bool,
 }

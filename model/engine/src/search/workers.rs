@@ -371,7 +371,7 @@ impl Chunk {
         from: usize,
         (owned, fresh): (&mut Vec<u32>, &mut Vec<u64>),
     ) -> Result<(), OutOfMemory> {
-        debug_assert!(from + shards.len() <= SHARDS);
+        assert!(from + shards.len() <= SHARDS);
         owned.clear();
         let mut more = [0; SHARDS];
         for (n, fingerprint) in (0..).zip(&self.fingerprints) {

@@ -3,24 +3,20 @@
 //! The first step with a given footprint is executed, and its difference to the predecessor is kept
 //! with the guards and goals that it hit. Every later one applies that difference to the row.
 
-use std::hash::{BuildHasherDefault, Hasher};
-
-use hashbrown::HashMap;
-use smallvec::SmallVec;
-
-use super::state::{fingerprint_of, message_term, word_term};
+use super::state::{QueueSum, fingerprint_of, word_term};
 use super::step::MemoTables;
 use super::{State, Step, StepOutcome, System, each_bit};
 use crate::fingerprint::mix;
-use crate::space::{Edits, MemoStats, Sink};
+use crate::memory::prefetch;
+use crate::space::{MemoStats, Sink};
 
 /// The part of a state that one choice depends on.
 ///
 /// The successor, whether it is within bounds, the guards and the step goals must be a function of
 /// this part and of every actor's [`Summary::narrow`]. If the step calls [`Step::widen`], they may
-/// also depend on the world and on every [`Summary::wide`]. A step that *writes* elsewhere is
-/// detected and not memoized. One that *reads* elsewhere makes the search wrong, so compare it with
-/// a search without footprints.
+/// also depend on the world and on every [`Summary::wide`]. A step may send to any queue. One that
+/// otherwise *writes* elsewhere is detected and not memoized. One that *reads* elsewhere makes the
+/// search wrong, so compare it with a search without footprints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Footprint {
     /// Identifies the choice, and thereby the other fields.
@@ -29,12 +25,11 @@ pub struct Footprint {
     pub actors: u64,
     /// Bit mask of the groups of [`System::queue_group`].
     pub queues: u64,
+    /// One more queue, and a number n: the step removes the first n messages, reads only the last of
+    /// them, and sends nothing to that queue.
+    pub consumes: Option<(u64, usize)>,
     /// Whether it includes the plain words.
     pub words: bool,
-}
-
-impl Footprint {
-    const NOTHING: Self = Self { choice: 0, actors: 0, queues: 0, words: false };
 }
 
 /// What a step may read of an actor outside its [`Footprint`], as numbers or hashes.
@@ -60,71 +55,100 @@ fn term_in(domain: usize, number: u64) -> Key {
     term(number ^ mix(domain as u64 + 1))
 }
 
-#[derive(Default)]
-struct KeyHasher(u64);
+/// A direct-mapped cache that grows with use, up to `MAX` slots. It compares 96 bits of a key.
+struct Cache<V, const MAX: usize> {
+    slots: Vec<Slot<V>>,
+    inserted: usize,
+}
 
-impl Hasher for KeyHasher {
-    #[inline]
-    fn finish(&self) -> u64 {
-        self.0
-    }
+#[derive(Clone, Copy, Default)]
+#[repr(align(32))]
+struct Slot<V> {
+    key: [u32; 3],
+    value: V,
+}
 
-    fn write(&mut self, _: &[u8]) {
-        unreachable!("a key is one u128");
-    }
-
-    #[inline]
-    fn write_u128(&mut self, key: u128) {
-        self.0 = key as u64;
+impl<V: Copy + Default, const MAX: usize> Default for Cache<V, MAX> {
+    fn default() -> Self {
+        Self { slots: vec![Slot::default(); 16], inserted: 0 }
     }
 }
 
-type Table<V> = HashMap<Key, V, BuildHasherDefault<KeyHasher>>;
+impl<V: Copy + Default, const MAX: usize> Cache<V, MAX> {
+    #[inline]
+    fn words(key: Key) -> [u32; 3] {
+        [key as u32, (key >> 32) as u32, (key >> 64) as u32]
+    }
 
-/// A full table is emptied. Together they take about 12 MiB a thread.
-const MAX_STEPS: usize = 7 << 14;
-const MAX_VERDICTS: usize = 7 << 13;
+    #[inline]
+    fn slot(&self, key: Key) -> &Slot<V> {
+        &self.slots[key as usize & (self.slots.len() - 1)]
+    }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Leads,
-    Stays,
-    Leaves,
-    /// The step is kept under its wide key.
-    Widened,
+    #[inline]
+    fn get(&self, key: Key) -> Option<&V> {
+        let slot = self.slot(key);
+        (slot.key == Self::words(key)).then_some(&slot.value)
+    }
+
+    fn insert(&mut self, key: Key, value: V) {
+        self.inserted += 1;
+        if self.inserted > self.slots.len() / 2 && self.slots.len() < MAX {
+            // Each entry is then in both slots that its key can map to.
+            self.slots.extend_from_within(..);
+        }
+        let at = key as usize & (self.slots.len() - 1);
+        self.slots[at] = Slot { key: Self::words(key), value };
+    }
 }
 
-/// The difference that a step makes.
-#[derive(Clone, Copy)]
+/// The difference that a step makes. With its key it has the size of a cache line.
+#[derive(Clone, Copy, Default)]
+#[repr(Rust, packed(4))]
 struct Delta {
-    kind: Kind,
-    /// What it adds to the sum behind the fingerprint.
+    /// What actors, world and words add to the sum behind the fingerprint.
     sum: u64,
     /// The step goals that it hits.
     hits: u64,
-    /// Where its edits are in [`StepMemo::edits`].
-    edits: (u32, u32),
-    /// How many of them, at the front, are [`Edit::Guard`].
-    guards: u32,
+    /// Bit mask of the guards that reject something.
+    guards: u16,
+    /// Bit mask of the removed messages, among those of the footprint.
+    removed: u16,
+    /// The new values of `sets` words of the row, then the messages sent, in the order of queues.
+    values: [u32; 6],
+    /// Where those words are in the row.
+    indices: [u8; 4],
+    sets: u8,
+    len: u8,
+    discards: bool,
+    /// The real delta is under the wide key.
+    widened: bool,
 }
 
-#[derive(Clone, Copy)]
-enum Edit {
-    Guard(u32),
-    /// An actor's state, the world or a word, by its index in the row.
-    Set(u32, u32),
-    /// Removes the n-th message of the footprint. These come last to first.
-    Remove(u32),
-    /// Appends a message to its queue. These come in the order of the queues.
-    Send(u32),
-}
+const _: () = assert!(size_of::<Slot<Delta>>() == 64);
 
-/// The terms of an actor's state.
-#[derive(Clone, Copy)]
-struct LocalTerms {
-    exact: Key,
-    narrow: Key,
-    wide: Key,
+impl Delta {
+    fn push(&mut self, value: u32) -> Option<()> {
+        *self.values.get_mut(usize::from(self.len))? = value;
+        self.len += 1;
+        Some(())
+    }
+
+    /// Notes a word of the row, if it changes. Fails if it may not, or there is no room.
+    fn set(&mut self, index: usize, (old, new): (u32, u32), may_change: bool) -> Option<()> {
+        if old != new {
+            let index = u8::try_from(index).ok().filter(|_| may_change)?;
+            *self.indices.get_mut(usize::from(self.sets))? = index;
+            self.sets += 1;
+            self.push(new)?;
+        }
+        Some(())
+    }
+
+    #[inline]
+    fn sets(&self) -> impl Iterator<Item = (usize, u32)> {
+        (0..usize::from(self.sets)).map(|n| (self.indices[n].into(), self.values[n]))
+    }
 }
 
 /// The terms of the visited state, from which keys are summed.
@@ -138,20 +162,30 @@ struct Terms {
     wide: Key,
     /// All actors and the world.
     nodes: Key,
+    /// The state's own sum, without its messages.
+    sum: u64,
 }
 
-/// One thread's memoized steps and verdicts.
+/// A choice's key, and the bit mask of the messages in its footprint.
+type Lookup = (Key, u64);
+
+/// After so many visits, goals that none of them asked for are no longer evaluated.
+const GOAL_WINDOW: u64 = 1 << 12;
+
+/// One thread's memoized steps and verdicts: 10 MiB at most.
 #[derive(Default)]
 pub(super) struct StepMemo {
-    steps: Table<Delta>,
-    edits: Vec<Edit>,
+    steps: Cache<Delta, { 1 << 17 }>,
     /// The state goals that are hit, by actors and world.
-    verdicts: Table<u64>,
-    /// The goals that both tables have evaluated.
+    verdicts: Cache<u64, { 1 << 16 }>,
+    /// The goals that every entry has evaluated, and those asked for in this window.
     goals: u64,
-    /// By actor, then by the number of its state.
-    local_terms: Vec<Vec<Option<LocalTerms>>>,
+    asked: u64,
+    visits: u64,
+    /// The narrow and the wide term by actor, then by the number of its state; 0 if unknown.
+    summaries: Vec<Vec<[Key; 2]>>,
     terms: Terms,
+    lookups: Vec<Option<Lookup>>,
     reused: u64,
 }
 
@@ -163,6 +197,9 @@ pub(super) struct Context<'w, 'a, S: System> {
     pub choices: &'w mut Vec<S::Choice>,
     pub before: &'w State<'a, S>,
     pub row: &'w [u32],
+    /// The successor, and its row.
+    pub after: &'w mut State<'a, S>,
+    pub out: &'w mut Vec<u32>,
 }
 
 impl StepMemo {
@@ -176,268 +213,255 @@ impl StepMemo {
         sink: &mut impl Sink<S::Action>,
     ) {
         let (system, before) = (at.system, at.before);
-        each_bit(self.begin(at, sink.open()), |goal| sink.hit(goal));
-        if !sink.expands() {
-            return;
-        }
-        at.choices.clear();
-        system.choices(before, &mut |choice| at.choices.push(choice));
-        let mut after = before.clone();
+        each_bit(self.begin(at, sink.open(), sink.expands()), |goal| sink.hit(goal));
         for n in 0..at.choices.len() {
-            let choice = at.choices[n];
-            let (delta, queues) = self.delta(at, &mut after, choice);
-            let edits = &self.edits[delta.edits.0 as usize..delta.edits.1 as usize];
-            let (guards, edits) = edits.split_at(delta.guards as usize);
+            let (choice, targets) = (at.choices[n], sink.open() & system.target_goals());
+            let (sum, hits) = if let Some((delta, messages)) = self.find(self.lookups[n]) {
+                each_bit(delta.guards.into(), |guard| sink.refused(guard));
+                let (sum, hits) = self.apply(at, (delta, messages), targets);
+                self.reused += 1;
+                (Some(sum), hits)
+            } else {
+                self.execute(at, n, targets, &mut |guard| sink.refused(guard))
+            };
             let (kind, action) = (system.kind(choice), || system.action(before, choice));
-            match delta.kind {
-                Kind::Leads => {
-                    let fingerprint = fingerprint_of(before.sum.wrapping_add(delta.sum));
-                    let edit = |to: &mut Edits<'_>| self.apply(at, (edits, queues), to);
-                    sink.edited(kind, fingerprint, (at.row, edit), action);
-                }
-                Kind::Stays => sink.stays(kind, action),
-                Kind::Leaves => sink.leaves(kind, action),
-                Kind::Widened => unreachable!("it only leads to another key"),
+            match sum {
+                None => sink.leaves(kind, action),
+                Some(sum) if sum == before.sum && at.out == at.row => sink.stays(kind, action),
+                Some(sum) => sink.step(kind, fingerprint_of(sum), at.out, action),
             }
-            for edit in guards {
-                if let Edit::Guard(guard) = *edit {
-                    sink.refused(guard as usize);
-                }
-            }
-            let mut hits = delta.hits & sink.open();
-            let open = sink.open() & system.target_goals();
-            if open != 0 && matches!(edits.first(), Some(Edit::Set(..))) {
-                hits |= check_target(at, &mut after, edits, open);
-            }
-            each_bit(hits, |goal| sink.hit_step(goal));
+            each_bit(hits & sink.open(), |goal| sink.hit_step(goal));
         }
     }
 
-    /// Sums up the visited state, and returns the open state goals that it hits.
-    fn begin<S: System>(&mut self, at: &mut Context<'_, '_, S>, open: u64) -> u64 {
-        let more_goals = open & !self.goals != 0;
-        self.goals |= open;
-        // Leave room for one state's steps, so that the table does not grow.
-        if more_goals || self.steps.len() + 512 > MAX_STEPS || self.edits.len() > 4 * MAX_STEPS {
-            self.steps.clear();
-            self.edits.clear();
+    /// Lists the choices with their keys, and returns the open state goals that are hit. All keys
+    /// are computed first, so that their slots are fetched from memory together.
+    fn begin<S: System>(&mut self, at: &mut Context<'_, '_, S>, open: u64, expands: bool) -> u64 {
+        if open & !self.goals != 0 {
+            (self.steps, self.verdicts) = Default::default();
+            self.goals |= open;
         }
-        if more_goals || self.verdicts.len() >= MAX_VERDICTS {
-            self.verdicts.clear();
+        (self.asked, self.visits) = (self.asked | open, self.visits + 1);
+        if self.visits.is_multiple_of(GOAL_WINDOW) {
+            self.goals = std::mem::take(&mut self.asked);
         }
         self.sum_up(at.system, at.before);
-        let goals = self.goals & !at.system.step_goals();
-        if open & goals == 0 {
-            return 0;
+        prefetch(self.verdicts.slot(self.terms.nodes));
+        at.choices.clear();
+        self.lookups.clear();
+        if expands {
+            at.system.choices(at.before, &mut |choice| at.choices.push(choice));
         }
-        let verdict = self.verdicts.entry(self.terms.nodes);
-        open & *verdict.or_insert_with(|| at.system.judge(at.scratch, at.before, goals))
+        for &choice in &*at.choices {
+            let lookup = self.lookup(at, choice);
+            if let Some((key, _)) = lookup {
+                let slot = self.steps.slot(key);
+                prefetch(&slot.key);
+                prefetch(&slot.value.widened);
+            }
+            self.lookups.push(lookup);
+        }
+        let goals = self.goals & !at.system.step_goals();
+        if let Some(hits) = self.verdicts.get(self.terms.nodes) {
+            return open & hits;
+        }
+        let hits = at.system.judge(at.scratch, at.before, goals);
+        self.verdicts.insert(self.terms.nodes, hits);
+        open & hits
     }
 
     fn sum_up<S: System>(&mut self, system: &S, state: &State<'_, S>) {
         let terms = &mut self.terms;
         let world = term(state.world_fingerprint());
-        (terms.narrow, terms.wide, terms.nodes) = (0, world, world);
-        terms.locals.clear();
-        self.local_terms.resize_with(state.actors(), Vec::new);
-        for (actor, known) in self.local_terms.iter_mut().enumerate() {
+        (terms.narrow, terms.wide, terms.nodes, terms.sum) = (0, world, world, state.sum);
+        terms.locals.resize(state.actors(), 0);
+        self.summaries.resize_with(state.actors(), Vec::new);
+        for (actor, (known, local)) in self.summaries.iter_mut().zip(&mut terms.locals).enumerate()
+        {
             let number = state.local_number(actor) as usize;
             if known.len() <= number {
-                known.resize(number + 1, None);
+                known.resize(number + 1, [0; 2]);
             }
-            let local = known[number].get_or_insert_with(|| {
+            if known[number][0] == 0 {
                 let Summary { narrow, wide } = system.summary(state.local(actor));
-                LocalTerms {
-                    exact: term(state.local_fingerprint(actor)),
-                    narrow: term_in(2 * actor + 1, narrow),
-                    wide: term_in(2 * actor + 2, wide),
-                }
-            });
-            terms.locals.push(local.exact);
-            terms.nodes = terms.nodes.wrapping_add(local.exact);
-            terms.narrow = terms.narrow.wrapping_add(local.narrow);
-            terms.wide = terms.wide.wrapping_add(local.wide);
+                known[number] = [term_in(2 * actor + 1, narrow), term_in(2 * actor + 2, wide)];
+            }
+            *local = term(state.local_fingerprint(actor));
+            terms.nodes = terms.nodes.wrapping_add(*local);
+            terms.narrow = terms.narrow.wrapping_add(known[number][0]);
+            terms.wide = terms.wide.wrapping_add(known[number][1]);
         }
         terms.messages.clear();
-        let (mut queue, mut ahead) = (None, 0);
+        let mut queues = QueueSum::default();
         terms.messages.extend(state.in_flight().iter().map(|message| {
             let key = message.key();
-            ahead = if queue.replace(key) == Some(key) { ahead + 1 } else { 0 };
-            (system.queue_group(key), term(message_term(message.fingerprint(), ahead)))
+            (system.queue_group(key), term(queues.add(key, message.fingerprint())))
         }));
+        terms.sum = terms.sum.wrapping_sub(queues.sum);
     }
 
-    /// A choice's delta, and the queues that its removals count in.
     #[inline]
-    fn delta<'a, S: System>(
-        &mut self,
-        at: &mut Context<'_, 'a, S>,
-        after: &mut State<'a, S>,
-        choice: S::Choice,
-    ) -> (Delta, u64) {
-        let Some(footprint) = at.system.footprint(choice) else {
-            return self.execute(at, after, choice, None);
-        };
-        let mut key = term_in(0, footprint.choice).wrapping_add(self.terms.narrow);
-        each_bit(footprint.actors, |actor| key = key.wrapping_add(self.terms.locals[actor]));
-        for &(group, message) in &self.terms.messages {
-            // No branch: it could not be predicted.
-            let mask = Key::from(group & footprint.queues != 0).wrapping_neg();
-            key = key.wrapping_add(message & mask);
+    fn lookup<S: System>(&self, at: &Context<'_, '_, S>, choice: S::Choice) -> Option<Lookup> {
+        let (terms, in_flight) = (&self.terms, at.before.in_flight());
+        let footprint = at.system.footprint(choice).filter(|_| in_flight.len() < 64)?;
+        let mut key = term_in(0, footprint.choice).wrapping_add(terms.narrow);
+        each_bit(footprint.actors, |actor| key = key.wrapping_add(terms.locals[actor]));
+        let groups = terms.messages.iter().rev().map(|(group, _)| group & footprint.queues);
+        let mut messages = groups.fold(0, |mask, group| mask << 1 | u64::from(group != 0));
+        each_bit(messages, |n| key = key.wrapping_add(terms.messages[n].1));
+        if let Some((queue, count)) = footprint.consumes {
+            let first = in_flight.iter().position(|message| message.key() == queue)?;
+            key = key.wrapping_add(terms.messages[first + count - 1].1);
+            messages |= ((1 << count) - 1) << first;
         }
         if footprint.words {
             let word = |n| term(word_term(n, at.before.word(n), 0));
             key = (0..at.system.words()).map(word).fold(key, Key::wrapping_add);
         }
-        let mut known = self.steps.get(&key);
-        if known.is_some_and(|delta| delta.kind == Kind::Widened) {
-            known = self.steps.get(&key.wrapping_add(self.terms.wide));
-        }
-        match known {
-            Some(delta) => {
-                self.reused += 1;
-                (*delta, footprint.queues)
-            }
-            None => self.execute(at, after, choice, Some((key, footprint))),
-        }
+        Some((key, messages))
     }
 
-    /// Takes the step, and memoizes it if it writes only within its footprint.
-    #[inline(never)]
-    fn execute<'a, S: System>(
-        &mut self,
-        at: &mut Context<'_, 'a, S>,
-        after: &mut State<'a, S>,
-        choice: S::Choice,
-        keyed: Option<(Key, Footprint)>,
-    ) -> (Delta, u64) {
-        let (system, before) = (at.system, at.before);
-        let mut step = Step::new(system, at.memos, before, after);
-        let kind = match system.take(&mut step, choice) {
-            StepOutcome::Leads if system.admits(at.scratch, step.state) => Kind::Leads,
-            StepOutcome::Leads => Kind::Leaves,
-            StepOutcome::Stays => Kind::Stays,
-        };
-        let goals = self.goals & system.step_goals() & !system.target_goals();
-        let hits = if goals == 0 { 0 } else { system.judge_step(at.scratch, choice, &step, goals) };
-        let first = self.edits.len();
-        system.refusals(&step, &mut |guard| self.edits.push(Edit::Guard(guard as u32)));
-        let guards = (self.edits.len() - first) as u32;
-        let written = self.push_edits(system, before, step.state);
-        let (sum, edits) =
-            (step.state.sum.wrapping_sub(before.sum), (first as u32, self.edits.len() as u32));
-        let delta = Delta { kind, sum, hits, edits, guards };
-        let is_within = |(_, footprint): &(Key, Footprint)| {
-            written.actors & !footprint.actors == 0
-                && written.queues & !footprint.queues == 0
-                && (footprint.words || !written.words)
-                && (step.widened || step.state.world_number() == before.world_number())
-        };
-        let Some((mut key, footprint)) = keyed.filter(is_within) else { return (delta, u64::MAX) };
-        for edit in &mut self.edits[first..] {
-            if let Edit::Remove(n) = edit {
-                let ahead = self.terms.messages[..*n as usize].iter();
-                *n = ahead.filter(|(group, _)| group & footprint.queues != 0).count() as u32;
-            }
+    #[inline]
+    fn find(&self, lookup: Option<Lookup>) -> Option<(&Delta, u64)> {
+        let (key, messages) = lookup?;
+        let mut delta = self.steps.get(key)?;
+        if delta.widened {
+            delta = self.steps.get(key.wrapping_add(self.terms.wide))?;
         }
-        if step.widened {
-            self.steps.insert(key, Delta { kind: Kind::Widened, ..delta });
-            key = key.wrapping_add(self.terms.wide);
-        }
-        self.steps.insert(key, delta);
-        (delta, footprint.queues)
+        Some((delta, messages))
     }
 
-    /// Appends the edits that turn one state into the other, and returns what they write.
-    fn push_edits<S: System>(
-        &mut self,
-        system: &S,
-        before: &State<'_, S>,
-        after: &State<'_, S>,
-    ) -> Footprint {
-        let (mut written, actors) = (Footprint::NOTHING, before.actors());
-        let mut set = |index: usize, old: u32, new: u32| {
-            if old != new {
-                self.edits.push(Edit::Set(index as u32, new));
-            }
-            old != new
-        };
-        for n in 0..actors {
-            written.actors |= u64::from(set(n, before.local_number(n), after.local_number(n))) << n;
-        }
-        set(actors, before.world_number(), after.world_number());
-        for n in 0..system.words() {
-            written.words |= set(actors + 1 + n, before.word(n), after.word(n));
-        }
-        // Of each queue the longest prefix that was there before stays, and the rest is sent.
-        let (mut new, mut sent) = (after.in_flight().iter().peekable(), SmallVec::<[_; 8]>::new());
-        let first = self.edits.len();
-        for (n, old) in before.in_flight().iter().enumerate() {
-            while let Some(message) = new.next_if(|message| message.key() < old.key()) {
-                sent.push(message);
-            }
-            if new.next_if(|message| *message == old).is_none() {
-                self.edits.push(Edit::Remove(n as u32));
-                written.queues |= system.queue_group(old.key());
-            }
-        }
-        self.edits[first..].reverse();
-        for message in sent.into_iter().chain(new) {
-            self.edits.push(Edit::Send(message.number()));
-            written.queues |= system.queue_group(message.key());
-        }
-        written
-    }
-
-    /// Translates a delta's edits to positions in the visited row.
+    /// Writes the successor's row. Returns its sum, and the goals that the step hits.
     #[inline]
     fn apply<S: System>(
         &self,
-        at: &Context<'_, '_, S>,
-        (edits, queues): (&[Edit], u64),
-        to: &mut Edits<'_>,
-    ) {
-        let in_flight = at.before.in_flight();
-        let first = at.row.len() - in_flight.len();
-        let (mut removed, mut sent) = (SmallVec::<[usize; 8]>::new(), 0);
-        for edit in edits {
-            match *edit {
-                Edit::Guard(_) => {}
-                Edit::Set(index, word) => to.set(index as usize, word),
-                Edit::Remove(n) => {
-                    let messages = self.terms.messages.iter().enumerate();
-                    let mut within = messages.filter(|(_, (group, _))| group & queues != 0);
-                    let (index, _) = within.nth(n as usize).expect("the key includes the message");
-                    to.remove(first + index);
-                    removed.push(index);
+        at: &mut Context<'_, '_, S>,
+        (delta, messages): (&Delta, u64),
+        targets: u64,
+    ) -> (u64, u64) {
+        let (before, mut hits) = (at.before, delta.hits);
+        let in_flight = before.in_flight();
+        let mut end = at.row.len() - in_flight.len();
+        let sends = &delta.values[delta.sets.into()..delta.len.into()];
+        at.out.clear();
+        at.out.extend_from_slice(at.row);
+        delta.sets().for_each(|(index, word)| at.out[index] = word);
+        if delta.discards || targets != 0 && delta.sets > 0 {
+            at.after.set_nodes(before, delta.sets());
+            hits |= at.system.judge(at.scratch, at.after, targets);
+        }
+        if delta.removed == 0 && sends.is_empty() && !delta.discards {
+            return (before.sum.wrapping_add(delta.sum), hits);
+        }
+        at.out.extend_from_slice(&delta.values);
+        let (out, mut queues) = (&mut at.out[..], QueueSum::default());
+        let (mut removed, mut bits) = (0, u64::from(delta.removed));
+        each_bit(messages, |n| (removed, bits) = (removed | (bits & 1) << n, bits >> 1));
+        let mut sends = sends.iter().map(|number| before.message_ref(*number));
+        let (mut kept, mut sent) = (!removed, sends.next());
+        // Merges the messages that are kept with those that are sent.
+        loop {
+            let message = match (in_flight.get(kept.trailing_zeros() as usize), sent) {
+                (Some(&old), new) if new.is_none_or(|new| old.key() <= new.key()) => {
+                    kept &= kept - 1;
+                    old
                 }
-                Edit::Send(number) => {
-                    let key = at.before.message_ref(number).key();
-                    let end = in_flight.iter().filter(|other| other.key() <= key).count();
-                    let gone = removed.iter().filter(|index| **index < end).count();
-                    to.insert(first + end - gone + sent, number);
-                    sent += 1;
+                (_, Some(new)) => {
+                    sent = sends.next();
+                    new
                 }
+                (_, None) => break,
+            };
+            if !(delta.discards && at.system.discards(at.after, message.message())) {
+                queues.add(message.key(), message.fingerprint());
+                out[end] = message.number();
+                end += 1;
             }
         }
+        at.out.truncate(end);
+        (self.terms.sum.wrapping_add(delta.sum).wrapping_add(queues.sum), hits)
     }
-}
 
-/// Evaluates goals on the actors and the world of a successor.
-fn check_target<'a, S: System>(
-    at: &mut Context<'_, 'a, S>,
-    after: &mut State<'a, S>,
-    edits: &[Edit],
-    open: u64,
-) -> u64 {
-    after.copy_nodes_from(at.before);
-    let actors = after.actors();
-    for edit in edits {
-        match *edit {
-            Edit::Set(n, local) if (n as usize) < actors => after.set_local(n as usize, local),
-            Edit::Set(n, world) if n as usize == actors => after.set_world(world),
-            _ => break,
+    /// Like [`Self::apply`], but takes the n-th choice and memoizes it. There is no sum if the
+    /// successor is out of bounds.
+    #[inline(never)]
+    fn execute<S: System>(
+        &mut self,
+        at: &mut Context<'_, '_, S>,
+        n: usize,
+        targets: u64,
+        reject: &mut dyn FnMut(usize),
+    ) -> (Option<u64>, u64) {
+        let (system, choice) = (at.system, at.choices[n]);
+        let mut step = Step::new(system, at.memos, at.before, at.after);
+        step.discards = Some(false);
+        if system.take(&mut step, choice) == StepOutcome::Stays {
+            step.state.clone_from(at.before);
         }
+        let goals = self.goals & system.step_goals() & !system.target_goals();
+        let hits = if goals == 0 { 0 } else { system.judge_step(at.scratch, choice, &step, goals) };
+        let mut guards = Some(0_u16);
+        system.refusals(&step, &mut |guard| {
+            reject(guard);
+            guards = guards
+                .filter(|mask| guard < 16 && mask >> guard & 1 == 0)
+                .map(|mask| mask | 1 << guard);
+        });
+        let (admitted, discards) =
+            (system.admits(at.scratch, step.state), step.discards == Some(true));
+        if let (true, Some(guards), Some((mut key, messages))) = (admitted, guards, self.lookups[n])
+            && let Some(delta) = self.difference(system, &step, choice, messages)
+        {
+            if step.widened {
+                self.steps.insert(key, Delta { widened: true, ..delta });
+                key = key.wrapping_add(self.terms.wide);
+            }
+            self.steps.insert(key, Delta { hits, guards, discards, ..delta });
+        }
+        for n in (0..if discards { at.after.in_flight().len() } else { 0 }).rev() {
+            if system.discards(at.after, at.after.in_flight()[n].message()) {
+                at.after.remove(n);
+            }
+        }
+        at.after.write(at.out);
+        (admitted.then_some(at.after.sum), hits | system.judge(at.scratch, at.after, targets))
     }
-    open & at.system.judge(at.scratch, after, open)
+
+    /// What a step has changed; `None` if that exceeds its footprint or a [`Delta`].
+    fn difference<S: System>(
+        &self,
+        system: &S,
+        step: &Step<'_, '_, S>,
+        choice: S::Choice,
+        messages: u64,
+    ) -> Option<Delta> {
+        let (before, after, footprint) = (step.before, &*step.state, system.footprint(choice)?);
+        let (mut delta, actors) = (Delta::default(), before.actors());
+        for n in 0..actors {
+            let numbers = (before.local_number(n), after.local_number(n));
+            delta.set(n, numbers, footprint.actors >> n & 1 != 0)?;
+        }
+        delta.set(actors, (before.world_number(), after.world_number()), step.widened)?;
+        for n in 0..system.words() {
+            delta.set(actors + 1 + n, (before.word(n), after.word(n)), footprint.words)?;
+        }
+        // Of each queue the longest prefix that was there before stays, and the rest is sent.
+        let mut new = after.in_flight().iter().peekable();
+        for (n, old) in before.in_flight().iter().enumerate() {
+            while let Some(message) = new.next_if(|message| message.key() < old.key()) {
+                delta.push(message.number())?;
+            }
+            if new.next_if(|message| *message == old).is_none() {
+                let position = (messages & ((1 << n) - 1)).count_ones();
+                delta.removed |= 1_u16.checked_shl(position).filter(|_| messages >> n & 1 != 0)?;
+            }
+        }
+        new.try_for_each(|message| delta.push(message.number()))?;
+        let mut queues = QueueSum::default();
+        for message in after.in_flight() {
+            queues.add(message.key(), message.fingerprint());
+        }
+        delta.sum = after.sum.wrapping_sub(queues.sum).wrapping_sub(self.terms.sum);
+        Some(delta)
+    }
 }

@@ -218,14 +218,11 @@ impl<'a, S: System> State<'a, S> {
         for (n, word) in self.words.iter().enumerate() {
             sum = sum.wrapping_add(word_term(n, *word, seed));
         }
-        let (mut queue, mut ahead) = (None, 0);
-        for message_ref in &self.in_flight {
-            let key = Some(message_ref.key());
-            ahead = if queue == key { ahead + 1 } else { 0 };
-            queue = key;
-            sum = sum.wrapping_add(message_term(message_ref.0.mark, ahead));
+        let mut queues = QueueSum::default();
+        for message in &self.in_flight {
+            queues.add(message.key(), message.fingerprint());
         }
-        sum
+        sum.wrapping_add(queues.sum)
     }
 
     #[inline]
@@ -238,11 +235,20 @@ impl<'a, S: System> State<'a, S> {
         self.world.mark
     }
 
-    /// Copies actors and world only. The rest is invalid until the next step starts.
+    /// Takes the actors and the world of `other`, with these words of its row replaced. The rest is
+    /// invalid until the next step starts.
     #[inline]
-    pub(super) fn copy_nodes_from(&mut self, other: &Self) {
-        self.locals.copy_from_slice(&other.locals);
+    pub(super) fn set_nodes(&mut self, other: &Self, words: impl Iterator<Item = (usize, u32)>) {
+        let locals = &mut self.locals[..];
+        locals.copy_from_slice(&other.locals);
         (self.world, self.changed) = (other.world, true);
+        for (index, number) in words {
+            if let Some(local) = locals.get_mut(index) {
+                *local = self.store.locals[index].get(number);
+            } else if index == locals.len() {
+                self.world = self.store.worlds.get(number);
+            }
+        }
     }
 
     /// How the sum changes if an actor's state does.
@@ -252,6 +258,7 @@ impl<'a, S: System> State<'a, S> {
     }
 
     /// A message by its number.
+    #[inline]
     pub(super) fn message_ref(&self, number: u32) -> MessageRef<'a, S::Message> {
         self.store.message_ref(number)
     }
@@ -402,6 +409,25 @@ pub(super) fn message_term(fingerprint: u64, ahead: usize) -> u64 {
     }
 }
 
+/// Sums the terms of messages, which are added queue by queue, oldest first.
+#[derive(Default)]
+pub(super) struct QueueSum {
+    pub sum: u64,
+    queue: u64,
+    length: usize,
+}
+
+impl QueueSum {
+    /// Returns the message's term.
+    #[inline]
+    pub fn add(&mut self, queue: u64, fingerprint: u64) -> u64 {
+        let ahead = if queue == self.queue { self.length } else { 0 };
+        let term = message_term(fingerprint, ahead);
+        *self = Self { sum: self.sum.wrapping_add(term), queue, length: ahead.wrapping_add(1) };
+        term
+    }
+}
+
 /// A view of a state's row that looks components up only on demand.
 pub struct RowView<'w, S: System> {
     pub(super) store: &'w Store<S>,
@@ -518,6 +544,7 @@ impl<S: System> Store<S> {
     }
 
     /// A message by its number.
+    #[inline]
     pub(super) fn message_ref(&self, number: u32) -> MessageRef<'_, S::Message> {
         MessageRef::of(self.messages.get(number))
     }

@@ -151,6 +151,8 @@ pub struct Step<'b, 'a, S: System> {
     /// Present while the step is recorded for a delta.
     pub(super) record: Option<Box<StepRecord>>,
     pub(super) widened: bool,
+    /// Present while the step is memoized by footprint: whether it defers its discards.
+    pub(super) discards: Option<bool>,
 }
 
 impl<'b, 'a, S: System> Step<'b, 'a, S> {
@@ -173,6 +175,7 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
             told: S::Told::default(),
             record: None,
             widened: false,
+            discards: None,
         }
     }
 
@@ -181,6 +184,14 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
     #[inline]
     pub fn widen(&mut self) {
         self.widened = true;
+    }
+
+    /// Leaves it to the search to drop what [`System::discards`] selects after this step, so that
+    /// those messages need not be in its footprint. If this returns false, the caller drops them.
+    #[inline]
+    pub fn defer_discards(&mut self) -> bool {
+        self.discards = self.discards.map(|_| true);
+        self.discards.is_some()
     }
 
     #[inline]

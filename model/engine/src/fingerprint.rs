@@ -25,39 +25,70 @@ pub const fn mix(x: u64) -> u64 {
 /// The fingerprint of a value, from its `Hash`. Unequal values collide if their `Hash` writes the
 /// same bytes; [`crate::intern`] distinguishes them.
 pub fn of_value<T: Hash + ?Sized>(value: &T, seed: u64) -> u64 {
-    let mut hasher = PortableHasher(SipHasher13::new_with_keys(seed, mix(!seed)));
+    let mut hasher = PortableHasher {
+        sip: SipHasher13::new_with_keys(seed, mix(!seed)),
+        buffer: [0; 128],
+        len: 0,
+    };
     value.hash(&mut hasher);
     hasher.finish()
 }
 
 /// Hashes integers with the same byte order and width on every platform.
-struct PortableHasher(SipHasher13);
+/// Buffers them, since a derived `Hash` writes a few bytes at a time.
+struct PortableHasher {
+    sip: SipHasher13,
+    buffer: [u8; 128],
+    len: usize,
+}
+
+impl PortableHasher {
+    #[cold]
+    fn flush_and_write(&mut self, bytes: &[u8]) {
+        self.sip.write(&self.buffer[..std::mem::take(&mut self.len)]);
+        self.sip.write(bytes);
+    }
+}
 
 impl Hasher for PortableHasher {
     fn finish(&self) -> u64 {
-        self.0.finish()
+        let mut sip = self.sip;
+        sip.write(&self.buffer[..self.len]);
+        sip.finish()
     }
 
+    #[inline]
     fn write(&mut self, bytes: &[u8]) {
-        self.0.write(bytes);
+        match self.buffer.get_mut(self.len..self.len + bytes.len()) {
+            Some(room) => {
+                room.copy_from_slice(bytes);
+                self.len += bytes.len();
+            }
+            None => self.flush_and_write(bytes),
+        }
     }
 
+    #[inline]
     fn write_u16(&mut self, n: u16) {
-        self.0.write(&n.to_le_bytes());
+        self.write(&n.to_le_bytes());
     }
 
+    #[inline]
     fn write_u32(&mut self, n: u32) {
-        self.0.write(&n.to_le_bytes());
+        self.write(&n.to_le_bytes());
     }
 
+    #[inline]
     fn write_u64(&mut self, n: u64) {
-        self.0.write(&n.to_le_bytes());
+        self.write(&n.to_le_bytes());
     }
 
+    #[inline]
     fn write_u128(&mut self, n: u128) {
-        self.0.write(&n.to_le_bytes());
+        self.write(&n.to_le_bytes());
     }
 
+    #[inline]
     fn write_usize(&mut self, n: usize) {
         self.write_u64(n as u64);
     }
@@ -84,6 +115,17 @@ mod tests {
         assert_eq!(mix(1), 0x5692_161d_100b_05e5);
         let stored = (of_words(&[1, 2, 3], 7), of_value(&("a", 5_usize), 7));
         assert_eq!(stored, (0xc009_064f_93b7_b194, 0x5f07_22a8_c46a_d052));
+    }
+
+    #[test]
+    fn buffering_changes_no_output() {
+        for len in 0..300_u16 {
+            let value: Vec<(u8, u16)> = (0..len).map(|n| (n as u8, n)).collect();
+            let mut sip = SipHasher13::new_with_keys(7, mix(!7));
+            sip.write(&u64::from(len).to_le_bytes());
+            (0..len).for_each(|n| sip.write(&[n as u8, n as u8, (n >> 8) as u8]));
+            assert_eq!(of_value(&value, 7), sip.finish());
+        }
     }
 
     #[test]

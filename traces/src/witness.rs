@@ -264,8 +264,8 @@ witnesses! {
                 return false;
             };
             let dead = |n: Node| n == leader || world.broker(n).life != ProcessState::Up;
-            let has_committed = world.ghost().committed.iter().any(Option::is_some);
-            has_committed && world.leads_now(leader) && world.nodes().all(dead)
+            let has_committed = || world.ghost().committed.iter().any(Option::is_some);
+            world.nodes().all(dead) && has_committed() && world.leads_now(leader)
         },
     }
 
@@ -283,10 +283,13 @@ witnesses! {
             latest offset",
         reaches: |world| {
             world.nodes().any(|b| {
+                if !world.leads_now(b) {
+                    return false;
+                }
                 let end = world.log(b).len();
                 let reported = world.told_end(b).is_some_and(|at| usize::from(at) == end);
                 let read = usize::from(world.readable(b)) == end;
-                end > 0 && world.leads_now(b) && read && reported
+                end > 0 && read && reported
             })
         },
     }

@@ -20,6 +20,7 @@ type PartitionStep<'b, 'a> = Step<'b, 'a, Partition>;
 impl Partition {
     /// Every enabled action, in a fixed order.
     pub(super) fn enabled(&self, state: &State<'_>, each: &mut impl FnMut(Action)) {
+        let budgets = state.budgets();
         deliveries(state).for_each(&mut *each);
         if state.controller().old.is_some() {
             // A proposal may reach the deposed controller; that matters only on an open connection.
@@ -31,7 +32,7 @@ impl Partition {
         for n in 1..=self.bounds.brokers {
             let broker = state.broker(n);
             if broker.life == ProcessState::Up {
-                self.enabled_up(state, n, broker, each);
+                self.enabled_up(state, budgets, n, broker, each);
             } else {
                 let registered = state.controller().image.registered(n).state;
                 if (self.actor.rules.may_register)(registered) {
@@ -39,7 +40,7 @@ impl Partition {
                 }
                 // A power loss after the process has ended keeps what was flushed.
                 if let Some(flushed) = flushed_after(broker) {
-                    self.enabled_power_losses(state, n, broker, flushed, each);
+                    self.enabled_power_losses(budgets, n, broker, flushed, each);
                 }
             }
         }
@@ -49,11 +50,11 @@ impl Partition {
     fn enabled_up(
         &self,
         state: &State<'_>,
+        budgets: Budgets,
         n: Node,
         broker: &BrokerView,
         each: &mut impl FnMut(Action),
     ) {
-        let budgets = state.budgets();
         let unread = network::unread(state, n).count() as u8;
         let unread = match self.bounds.metadata {
             Metadata::Coalesced => unread,
@@ -108,7 +109,7 @@ impl Partition {
         if budgets.has(Budget::Crashes) {
             each(Action::Crash { broker: n });
         }
-        self.enabled_power_losses(state, n, broker, 0, each);
+        self.enabled_power_losses(budgets, n, broker, 0, each);
         if budgets.has(Budget::Resets) {
             let others = (0..n).filter(|other| state.is_reachable(*other));
             let busy = others.filter(|other| network::is_busy(state, *other, n));
@@ -165,15 +166,16 @@ impl Partition {
     }
 
     /// One power loss per log prefix that may survive, of `least` records or more.
+    #[inline]
     fn enabled_power_losses(
         &self,
-        state: &State<'_>,
+        budgets: Budgets,
         n: Node,
         broker: &BrokerView,
         least: u8,
         each: &mut impl FnMut(Action),
     ) {
-        if state.budgets().has(Budget::PowerLosses) {
+        if budgets.has(Budget::PowerLosses) {
             let all = broker.log.len() as u8;
             let may_keep = |keep: &u8| match self.bounds.flush {
                 Flush::Any => true,

@@ -172,12 +172,12 @@ type Lookup = (Key, u64);
 /// After so many visits, goals that none of them asked for are no longer evaluated.
 const GOAL_WINDOW: u64 = 1 << 12;
 
-/// One thread's memoized steps and verdicts: 10 MiB at most.
+/// One thread's memoized steps and verdicts: 20 MiB at most.
 #[derive(Default)]
 pub(super) struct StepMemo {
-    steps: Cache<Delta, { 1 << 17 }>,
+    steps: Cache<Delta, { 1 << 18 }>,
     /// The state goals that are hit, by actors and world.
-    verdicts: Cache<u64, { 1 << 16 }>,
+    verdicts: Cache<u64, { 1 << 17 }>,
     /// The goals that every entry has evaluated, and those asked for in this window.
     goals: u64,
     asked: u64,

@@ -347,7 +347,7 @@ fn enabled_steps(page: &PageState, here: &Position) -> Markup {
                 @for next in &next {
                     @let code = StepCode::of(next.step.action);
                     li {
-                        button name="take" value=(code) data-on_path-path[on_path == Some(&code)] {
+                        button name="take" value=(code) data-on-path[on_path == Some(&code)] {
                             (next.step.action)
                             @for id in &next.violates { " " span.violated { "✗ " (id) } }
                             @for witness in &next.witnesses {

@@ -20,8 +20,8 @@ pub struct Transition<'a, W> {
 }
 
 /// Defines [`Witness`] and [`WITNESSES`] from one entry per witness. An entry has one of two
-/// predicates. `occurs` takes a [`Transition`], and may depend only on the nodes that act in it, since
-/// searches memoize it by those. `reaches` takes the whole [`World`] after the step.
+/// predicates. `occurs` takes a [`Transition`], and may depend only on the nodes that act in it,
+/// since searches memoize it by those. `reaches` takes the whole [`World`] after the step.
 macro_rules! witnesses {
     ($($name:ident {
         id: $id:literal,

@@ -25,8 +25,8 @@ pub struct Footprint {
     pub actors: u64,
     /// Bit mask of the groups of [`System::queue_group`].
     pub queues: u64,
-    /// One more queue, and a number n: the step removes the first n messages, reads only the last of
-    /// them, and sends nothing to that queue.
+    /// One more queue, and a number n: the step removes the first n messages, reads only the last
+    /// of them, and sends nothing to that queue.
     pub consumes: Option<(u64, usize)>,
     /// Whether it includes the plain words.
     pub words: bool,

@@ -61,11 +61,11 @@ fn the_report_says_why_a_fault_has_no_mutant() {
     }
 }
 
-/// Before KIP-101 followers truncated to the high watermark. In `fast-failover` that drops a
+/// Before KIP-101 followers truncated to the high watermark. In `shutdown` that loses a
 /// committed record.
 #[test]
 fn model_and_mutant_with_the_same_fault_agree_on_every_edge() {
-    for scenario in ["fast-failover", "one-crash"] {
+    for scenario in ["shutdown", "one-crash"] {
         let report = json(&format!("edges --scenario {scenario} --fault truncate-to-hw --in-both"));
         let run = &report["runs"][0];
         let edges = run["edges"]["executed"].as_u64().expect("a number");

@@ -166,12 +166,16 @@ impl Protocol {
         self.applied_to(Rules::correct())
     }
 
-    /// A replaced rule under which symmetry reduction may be unsound, if there is one.
-    pub fn asymmetric_rule(&self) -> Option<&'static str> {
+    /// The names of the rules that its faults and custom rules replace.
+    pub fn replaced_rules(&self) -> Vec<&'static str> {
         // Opaque, so that a copy of a function's address is equal to it.
         let correct = std::hint::black_box(Rules::correct());
-        let replaced = self.applied_to(correct).replaced_since(&correct);
-        replaced.into_iter().find(|rule| !crate::symmetry::REPLACEABLE.contains(rule))
+        self.applied_to(correct).replaced_since(&correct)
+    }
+
+    /// A replaced rule under which symmetry reduction may be unsound, if there is one.
+    pub fn asymmetric_rule(&self) -> Option<&'static str> {
+        self.replaced_rules().into_iter().find(|rule| !crate::symmetry::REPLACEABLE.contains(rule))
     }
 
     fn applied_to(&self, mut rules: Rules) -> Rules {

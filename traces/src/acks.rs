@@ -163,21 +163,22 @@ fn appended(before: &ClusterView, step: &Step) -> Option<Loss> {
     Some(Loss { value, offset, acks, acknowledged: false, readable: false, leader, step: 0 })
 }
 
-/// The records that the last current leader of this path lacks. One that was sent with acks=all
-/// counts only if it was acknowledged or readable.
-pub fn losses(start: &ClusterView, steps: &[Step]) -> Vec<Loss> {
-    let (mut view, mut records) = (start.clone(), Vec::new());
-    for step in steps {
-        records.extend(appended(&view, step));
-        view = view.after(step);
-        let leader = view.nodes().find(|n| view.leads_now(*n));
-        for record in &mut records {
+/// The records that were appended along a path, followed step by step.
+#[derive(Clone, Debug, Default)]
+pub struct Appended(Vec<Loss>);
+
+impl Appended {
+    /// Follows the step that leads from `before` to `after`.
+    pub fn advance(&mut self, before: &ClusterView, step: &Step, after: &ClusterView) {
+        self.0.extend(appended(before, step));
+        let leader = after.nodes().find(|n| after.leads_now(*n));
+        for record in &mut self.0 {
             let (value, at) = (record.value, usize::from(record.offset));
             record.acknowledged |= step.answers.iter().any(|it| (it.value, it.error) == (value, 0));
-            let has = |n| view.log(n).get(at).is_some_and(|it| it.value == value);
-            record.readable |= view.nodes().any(|n| has(n) && record.offset < view.hw(n));
+            let has = |n| after.log(n).get(at).is_some_and(|it| it.value == value);
+            record.readable |= after.nodes().any(|n| has(n) && record.offset < after.hw(n));
             let Some(leader) = leader else { continue };
-            let deleted = view.broker(leader).log_start.min(view.ghost.deleted);
+            let deleted = after.broker(leader).log_start.min(after.ghost.deleted);
             let counts = record.acknowledged || record.readable || record.acks == Acks::None;
             if has(leader) || record.readable && record.offset < deleted {
                 record.step = 0;
@@ -186,8 +187,28 @@ pub fn losses(start: &ClusterView, steps: &[Step]) -> Vec<Loss> {
             }
         }
     }
-    records.retain(|record| record.step > 0);
-    records
+
+    /// Every record, in the order of appending. One that is not missing has step 0.
+    pub fn records(&self) -> &[Loss] {
+        &self.0
+    }
+
+    /// The records that the last current leader lacks. One that was sent with acks=all counts only
+    /// if it was acknowledged or readable.
+    pub fn losses(&self) -> impl Iterator<Item = Loss> {
+        self.0.iter().copied().filter(|record| record.step > 0)
+    }
+}
+
+/// The [`Appended::losses`] at the end of this path.
+pub fn losses(start: &ClusterView, steps: &[Step]) -> Vec<Loss> {
+    let (mut view, mut records) = (start.clone(), Appended::default());
+    for step in steps {
+        let after = view.after(step);
+        records.advance(&view, step, &after);
+        view = after;
+    }
+    records.losses().collect()
 }
 
 /// The [`losses`] of a whole trace.

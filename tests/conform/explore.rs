@@ -10,14 +10,15 @@ use klog::disk::MemDisk;
 use klog_check::explorer::library::{Item, Library, NavigatorCache, Story};
 use klog_check::explorer::models::{ModelSide, Models};
 use klog_check::explorer::navigator::{Navigator, Side};
-use klog_trace::trace::{Bounds, Start};
+use klog_model::system::System;
+use klog_trace::trace::Start;
 use klog_trace::{Action, ClusterView, Connection, Envelope, Step, Trace};
 
 use crate::adapter::{AdapterError, Cluster};
 use crate::lockstep::discarded;
 
 /// The name of the real code in the protocol menu and in links.
-pub const CODE: &str = "replica.rs";
+pub const CODE: &str = klog_check::explorer::CODE;
 
 /// The real code within the bounds of a scenario.
 struct CodeSide(ModelSide);
@@ -37,8 +38,8 @@ impl Side for CodeSide {
         CODE
     }
 
-    fn bounds(&self) -> &Bounds {
-        self.0.bounds()
+    fn system(&self) -> &System {
+        self.0.system()
     }
 
     fn start(&self) -> (LockstepState, Start) {

@@ -1,65 +1,192 @@
-// Adds partial page updates and keyboard shortcuts. Every button submits a form, so the page also
-// works without this script.
-const keys = {
-  ArrowLeft: "back", h: "back", b: "back", ArrowRight: "forward", l: "forward",
-  ".": "failing", n: "recoverable", m: "map", c: "compare",
+// @ts-check
+// Adds playing, dragging, partial page updates and keyboard shortcuts. Every button submits a form,
+// so the page also works without this script.
+import { redraw } from "./motion.js";
+
+/** @type {Record<string, string>} */
+const KEYS = {
+  ArrowLeft: "back", h: "back", b: "back", ArrowRight: "forward", l: "forward", s: "loss",
+  p: "play", " ": "play", ".": "failing", n: "recoverable", m: "map", c: "compare",
 };
 
-async function show(address, remember) {
-  const response = await fetch(address.replace("/?", "/view?"));
-  if (!response.ok) return alert(await response.text());
-  const old = document.querySelector("main");
-  old.outerHTML = await response.text();
-  const now = document.querySelector("main").dataset.address;
-  if (remember) history.pushState(null, "", now);
+/** @param {string} selector */
+const one = (selector) => /** @type {HTMLInputElement} */ (document.querySelector(selector));
+const stage = () => /** @type {HTMLFormElement} */ (document.querySelector("form.stage"));
+
+/** The request whose answer is awaited. A newer one cancels it, and with it the server's search. */
+let pending = new AbortController();
+/** The timer of the next step while the path plays, else 0. */
+let timer = 0;
+
+/** @param {string} text */
+function say(text) {
+  one("#status").textContent = text;
+}
+
+/**
+ * Changes `old` to look like `now`. What stays keeps its focus, its drag and its open fold.
+ * @param {ChildNode} old
+ * @param {ChildNode} now
+ */
+function update(old, now) {
+  if (!(old instanceof Element && now instanceof Element) || old.tagName !== now.tagName) {
+    if (!old.isEqualNode(now)) old.replaceWith(now);
+    return;
+  }
+  if (old instanceof SVGElement) return redraw(old, now);
+  const wasSet = old.getAttribute("value");
+  for (const name of old.getAttributeNames()) {
+    if (name !== "open" && !now.hasAttribute(name)) old.removeAttribute(name);
+  }
+  for (const { name, value } of now.attributes) old.setAttribute(name, value);
+  if (old instanceof HTMLInputElement && !old.matches(":active")) {
+    if (old.type === "range" || wasSet !== old.defaultValue) old.value = old.defaultValue;
+  }
+  const [olds, nows] = [[...old.childNodes], [...now.childNodes]];
+  for (const [at, child] of nows.entries()) olds[at] ? update(olds[at], child) : old.append(child);
+  for (const child of olds.slice(nows.length)) child.remove();
+}
+
+/**
+ * Shows the state of a query. False if it failed, or a newer request took its place.
+ * @param {string} query
+ * @param {"pushState" | "replaceState"} remember
+ */
+async function show(query, remember) {
+  pending.abort();
+  pending = new AbortController();
+  const slow = setTimeout(say, 300, "Searching…");
+  try {
+    const response = await fetch(`/view?${query}`, { signal: pending.signal });
+    const text = await response.text();
+    say(response.ok ? "" : text);
+    if (!response.ok) return false;
+    const now = new DOMParser().parseFromString(text, "text/html").querySelector("main");
+    if (now) update(one("main"), now);
+  } catch (error) {
+    const isCancelled = error instanceof DOMException && error.name === "AbortError";
+    say(isCancelled ? "" : "The Explorer does not answer; start `check explore` again.");
+    return false;
+  } finally {
+    clearTimeout(slow);
+  }
+  history[remember](null, "", one("main").dataset.address);
+  begin();
+  return true;
+}
+
+/** @param {Record<string, string>} more */
+function fields(more) {
+  const entries = [...new FormData(stage())].map(([name, value]) => [name, String(value)]);
+  return String(new URLSearchParams({ ...Object.fromEntries(entries), ...more }));
+}
+
+/** Takes up a state that has just arrived. */
+function begin() {
+  document.title = one("main").dataset.title ?? document.title;
   choose(0);
+  if (one("main").hasAttribute("data-play")) play();
 }
 
-function steps() {
-  return [...document.querySelectorAll(".next li button")];
+/** Takes the next step once the sentence of this one has been read. */
+function play() {
+  const { valueAsNumber: at, max } = one("[name=to]");
+  clearTimeout(timer);
+  if (at >= Number(max)) return pause();
+  document.body.classList.add("playing");
+  const letters = at === 0 ? 20 : (one(".caption").textContent ?? "").length;
+  const mine = setTimeout(async () => {
+    const isShown = await show(fields({ go: String(at + 1) }), "replaceState");
+    if (timer === mine) isShown ? play() : pause();
+  }, Math.min(800 + 28 * letters, 5000));
+  timer = mine;
 }
 
-// Moves the selection, which Enter takes. It starts on the next step of the current path.
+function pause() {
+  clearTimeout(timer);
+  timer = 0;
+  document.body.classList.remove("playing");
+}
+
+/**
+ * Moves the selection, which Enter takes. It starts on the next step of the current path.
+ * @param {number} by
+ */
 function choose(by) {
-  const all = steps();
+  const all = [...document.querySelectorAll(".next li button")];
   if (!all.length) return;
   const known = all.findIndex((step) => step.classList.contains("chosen"));
   const first = Math.max(0, all.findIndex((step) => step.hasAttribute("data-on-path")));
   const at = known < 0 ? first : (known + by + all.length) % all.length;
-  all.forEach((step, i) => step.classList.toggle("chosen", i === at));
-  if (by) all[at].scrollIntoView({ block: "nearest" });
+  for (const step of all) step.classList.toggle("chosen", step === all[at]);
+  if (by) reveal(all[at]);
 }
 
-document.addEventListener("submit", (event) => {
-  if (!event.target.closest("main")) return;
+/** @param {Element} element */
+function reveal(element) {
+  element.closest("details")?.setAttribute("open", "");
+  element.scrollIntoView({ block: "nearest" });
+}
+
+addEventListener("submit", async (event) => {
+  if (event.target !== stage()) return say("Searching…");
   event.preventDefault();
-  const fields = new URLSearchParams(new FormData(event.target));
-  if (event.submitter?.name) fields.append(event.submitter.name, event.submitter.value);
-  show("/?" + fields, true);
+  pause();
+  const button = /** @type {HTMLButtonElement | null} */ (event.submitter);
+  const more = button?.name ? { [button.name]: button.value } : {};
+  if (button?.dataset.key === "loss") more.play = "on";
+  if (!(await show(fields(more), "pushState"))) return;
+  const result = one(".map") ?? one("pre.warning") ?? (more.play || more.compare ? one(".cluster") : null);
+  if (result) reveal(result);
 });
 
-document.addEventListener("keydown", (event) => {
-  if (event.ctrlKey || event.altKey || event.metaKey || /SELECT|INPUT/.test(event.target.tagName)) return;
-  const by = { ArrowDown: 1, j: 1, ArrowUp: -1, k: -1 }[event.key];
-  const help = document.querySelector("#keys");
-  if (by) choose(by);
-  else if (event.key === "Enter" && event.target === document.body) {
-    document.querySelector(".next .chosen")?.click();
-  } else if (event.key === "?") help.open = !help.open;
-  else if (event.key === "/") document.querySelector("[name=find]").focus();
-  else if (event.key === "y") navigator.clipboard?.writeText(location.href);
-  else if (keys[event.key]) document.querySelector(`[data-key=${keys[event.key]}]`)?.click();
+addEventListener("click", (event) => {
+  if (event.target !== one("[data-key=play]")) return;
+  const { value: at, max } = one("[name=to]");
+  if (timer) pause();
+  else show(fields(at === max ? { play: "on" } : { go: String(Number(at) + 1) }), "pushState").then((isShown) => isShown && play());
+});
+
+addEventListener("input", (event) => {
+  if (event.target !== one("[name=to]")) return;
+  pause();
+  show(fields({ go: one("[name=to]").value }), "replaceState");
+});
+
+addEventListener("change", async (event) => {
+  const field = /** @type {HTMLInputElement} */ (event.target);
+  // A story brings its own protocol, so there is nothing more to choose.
+  if (field.matches("#menus select:has([label=stories] :checked)")) field.form?.requestSubmit();
+  if (field.id !== "file" || !field.files?.length) return;
+  const response = await fetch("/open", { method: "POST", body: field.files[0] });
+  field.value = "";
+  response.ok ? location.assign(await response.text()) : say(await response.text());
+});
+
+addEventListener("keydown", (event) => {
+  const { key } = event;
+  const target = /** @type {HTMLElement} */ (event.target);
+  if (key === "Escape") one("#menus").removeAttribute("open");
+  if (!stage() || event.ctrlKey || event.altKey || event.metaKey) return;
+  const by = { ArrowDown: 1, j: 1, ArrowUp: -1, k: -1 }[key];
+  if (key === "Enter" && target.matches(".tool input")) one(`[name=${target.getAttribute("name")}] + button`).click();
+  else if (target.matches("select, input:not([type=range])")) return;
+  else if ((key === "Enter" || key === " ") && target.matches("a, button, summary")) return;
+  else if (by) choose(by);
+  else if (key === "Enter") one(".next .chosen")?.click();
+  else if (key === "?") one("#keys").toggleAttribute("open") && reveal(one("#keys dl"));
+  else if (key === "/") {
+    reveal(one("[name=find]"));
+    one("[name=find]").focus();
+  } else if (key === "y") navigator.clipboard?.writeText(location.href);
+  else if (KEYS[key]) one(`button[data-key=${KEYS[key]}]`).click();
   else return;
   event.preventDefault();
 });
 
-// Uploads a trace file. The server validates it.
-document.querySelector("#file").addEventListener("change", async (event) => {
-  const response = await fetch("/open", { method: "POST", body: event.target.files[0] });
-  event.target.value = "";
-  response.ok ? location.assign(await response.text()) : alert(await response.text());
+addEventListener("popstate", () => {
+  pause();
+  if (stage()) show(location.search.slice(1).replace("&play=on", ""), "replaceState");
 });
-
-addEventListener("change", (event) => event.target.name === "to" && event.target.form.requestSubmit());
-addEventListener("popstate", () => show(location.pathname + location.search, false));
-choose(0);
+addEventListener("pageshow", () => say(""));
+if (stage()) begin();

@@ -25,6 +25,12 @@ use settings::{Key, Settings};
 /// The default scale of the state limits.
 pub const MAX_STATES: u64 = 2_000_000;
 
+/// The default size of the largest sets.
+pub const DEFAULT_FAILURES: u8 = 3;
+
+/// How a [`scenario_name`] begins.
+pub const PREFIX: &str = "config.";
+
 pub type Watch<'a> = dyn Fn(&Failures) -> Observer + Sync + 'a;
 
 #[derive(Clone, Debug)]
@@ -90,6 +96,22 @@ impl Row {
 /// Whether a protocol has eligible leader replicas (KIP-966).
 pub fn has_elr(protocol: &Protocol) -> bool {
     !protocol.faults.contains(&Fault::LastReplicaStanding)
+}
+
+/// Names settings and failures in a link, such as `config.3.2.all.false.1.none.2-crashes`.
+pub fn scenario_name(settings: Settings, failures: &Failures) -> String {
+    format!("{PREFIX}{}.{}", Key::all().map(|key| settings.value(key)).join("."), failures.slug())
+}
+
+/// The inverse of [`scenario_name`].
+pub fn scenario(name: &str) -> Option<(Settings, Failures)> {
+    let (mut parts, mut settings) = (name.strip_prefix(PREFIX)?.splitn(7, '.'), Settings::DEFAULT);
+    for key in Key::all() {
+        settings.set(key, parts.next()?).ok()?;
+    }
+    let slug = parts.next().filter(|_| settings.min_isr <= settings.replicas)?;
+    let mut sets = (1..=DEFAULT_FAILURES.into()).flat_map(|size| Failures::all(size, settings));
+    Some((settings, sets.find(|set| set.slug() == slug)?))
 }
 
 /// `watch` gives the progress callback for a search of a set.

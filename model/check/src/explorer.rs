@@ -2,13 +2,14 @@
 //!
 //! A request arrives in [`serve`]. [`query`] resolves its parameters: it opens a scenario of the
 //! [`library`] (which [`models`] fills with the model and its [`stories`]) and decodes the path in
-//! the [`link`]. A [`navigator`] replays that path and can [`search`] from its end. [`page`]
-//! renders the result.
+//! the [`link`]. A [`navigator`] replays that path, can [`search`] from its end, and finds and
+//! explains a [`loss`]. [`page`] renders the result.
 //!
 //! The command line uses the same navigator to explain and compare traces.
 
 pub mod library;
 pub mod link;
+pub mod loss;
 pub mod models;
 pub mod navigator;
 pub mod page;
@@ -17,3 +18,6 @@ pub mod search;
 pub mod serve;
 pub mod stock;
 pub mod stories;
+
+/// The name of the real code, which `conform explore` adds to the protocols.
+pub const CODE: &str = "replica.rs";

@@ -42,12 +42,46 @@ pub(crate) enum Delivery {
     Metadata(usize),
 }
 
+/// The metadata records that brokers have yet to apply: the broker, and the step that published the
+/// record.
+#[derive(Clone, Debug, Default)]
+pub struct Unapplied(Vec<(Node, usize)>);
+
+impl Unapplied {
+    pub fn count(&self, broker: Node) -> usize {
+        self.0.iter().filter(|record| record.0 == broker).count()
+    }
+
+    /// Applies a step. If that applies metadata, returns the step that published the latest of it.
+    pub(crate) fn advance(&mut self, step: &Step) -> Option<usize> {
+        let mut newest = None;
+        if let Action::ApplyMetadata { broker, records } = step.action {
+            for _ in 0..records {
+                let at = self.0.iter().position(|(node, _)| *node == broker);
+                newest = at.map(|at| self.0.remove(at).1).or(newest);
+            }
+        }
+        self.0.retain(|(node, _)| Some(*node) != ended(step.action));
+        self.0.extend(step.published_to.iter().map(|node| (*node, step.step)));
+        newest
+    }
+}
+
+/// The broker whose process this action ends.
+fn ended(action: Action) -> Option<Node> {
+    match action {
+        Action::Crash { broker } | Action::PowerLoss { broker, .. } | Action::Stop { broker } => {
+            Some(broker)
+        }
+        _ => None,
+    }
+}
+
 /// The messages and metadata records in flight.
 pub(crate) struct InFlight {
     /// Oldest first.
     pub messages: Vec<PendingMessage>,
-    /// Unapplied metadata records: the broker, and the step that published the record.
-    records: Vec<(Node, usize)>,
+    records: Unapplied,
     /// Brokers whose process does not run.
     down: BTreeSet<Node>,
 }
@@ -57,18 +91,18 @@ impl InFlight {
         let sent = trace.start.in_flight.iter().cloned();
         let messages =
             sent.map(|envelope| PendingMessage { envelope, connection: Connection::Open, step: 0 });
-        Self { messages: messages.collect(), records: Vec::new(), down: BTreeSet::new() }
+        Self { messages: messages.collect(), records: Unapplied::default(), down: BTreeSet::new() }
     }
 
     /// Applies a step and returns what it receives.
     pub fn advance(&mut self, step: &Step) -> Delivery {
-        let read = self.read(step.action);
-        match step.action {
-            Action::Crash { broker }
-            | Action::PowerLoss { broker, .. }
-            | Action::Stop { broker } => self.disconnect(broker),
-            Action::Reset { one, other } => self.reset(one, other),
-            _ => {}
+        let applied = self.records.advance(step);
+        let read = applied.map_or_else(|| self.read(step.action), Delivery::Metadata);
+        if let Some(broker) = ended(step.action) {
+            self.disconnect(broker);
+        }
+        if let Action::Reset { one, other } = step.action {
+            self.reset(one, other);
         }
         for (&node, view) in &step.brokers {
             if view.life == ProcessState::Up {
@@ -90,20 +124,11 @@ impl InFlight {
                 self.messages.push(PendingMessage { envelope, connection, step: step.step });
             }
         }
-        self.records.extend(step.published_to.iter().map(|node| (*node, step.step)));
         step.discarded.iter().for_each(|discarded| self.discard(discarded));
         read
     }
 
     fn read(&mut self, action: Action) -> Delivery {
-        if let Action::ApplyMetadata { broker, records } = action {
-            let mut newest = None;
-            for _ in 0..records {
-                let at = self.records.iter().position(|(node, _)| *node == broker);
-                newest = at.map(|at| self.records.remove(at).1).or(newest);
-            }
-            return newest.map_or(Delivery::Nothing, Delivery::Metadata);
-        }
         let (to, channel) = route(action);
         let at = channel.and_then(|(from, connection, kind)| {
             self.messages.iter().position(|sent| sent.is_on(from, to, connection, kind))
@@ -114,7 +139,6 @@ impl InFlight {
     /// A broker's process ends. Its requests to live nodes may still be delivered. Messages to it
     /// are lost, except fetches, which are retried.
     fn disconnect(&mut self, broker: Node) {
-        self.records.retain(|(node, _)| *node != broker);
         let down = &self.down;
         self.messages.retain_mut(|sent| {
             let open = sent.connection == Connection::Open;

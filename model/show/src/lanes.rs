@@ -2,7 +2,7 @@
 //!
 //! This file has the text form and the labels. The SVG uses the same labels, so the two agree.
 
-mod svg;
+pub mod svg;
 
 use std::fmt::{self, Write as _};
 
@@ -13,13 +13,7 @@ use klog_trace::{BrokerView, ClusterView, Image, ProcessState, Record, Role, Wor
 
 use crate::text::session;
 
-/// Draws a state as an inline SVG, whose page also needs [`crate::palette::css`]. Its title is the
-/// first violation and its description is [`lanes_text`].
-pub fn lanes(cluster: &ClusterView) -> String {
-    svg::draw(cluster)
-}
-
-/// The content of [`lanes`] as plain text.
+/// Every node's state as plain text.
 pub fn lanes_text(cluster: &ClusterView) -> String {
     let mut text = String::new();
     for (property, reason) in violations(cluster) {
@@ -209,22 +203,30 @@ fn controllers(cluster: &ClusterView) -> Vec<(&'static str, Vec<String>)> {
 }
 
 fn image(image: &Image) -> Vec<String> {
-    let leader = match (image.leader, image.last_leader) {
-        (Some(leader), _) => format!("b{leader}"),
-        (None, Some(last)) => format!("none (last b{last})"),
-        (None, None) => "none".into(),
-    };
     let brokers = (1..)
         .zip(&image.brokers)
         .map(|(node, broker): (Node, _)| format!("b{node} {}", session(broker.state)));
-    let Image { leader_epoch, partition_epoch, min_isr, .. } = image;
+    let (leader, Image { leader_epoch, partition_epoch, .. }) = (leader_of(image), image);
     let mut lines = vec![
         format!("leader {leader}, leader epoch e{leader_epoch}, partition epoch {partition_epoch}"),
-        format!("ISR {}, ELR {}, min ISR {min_isr}", names(&image.isr), names(&image.elr)),
+        eligible(image),
         brokers.collect::<Vec<_>>().join(", "),
     ];
     lines.extend(image.assignment.iter().map(|it| format!("replicas {it}")));
     lines
+}
+
+fn leader_of(image: &Image) -> String {
+    match (image.leader, image.last_leader) {
+        (Some(leader), _) => format!("b{leader}"),
+        (None, Some(last)) => format!("none (last b{last})"),
+        (None, None) => "none".into(),
+    }
+}
+
+/// Who may be elected.
+fn eligible(image: &Image) -> String {
+    format!("ISR {}, ELR {}, min ISR {}", names(&image.isr), names(&image.elr), image.min_isr)
 }
 
 /// Joins with spaces; `none` if empty.
@@ -240,18 +242,17 @@ fn names(nodes: &[Node]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::scene::Scene;
     use crate::tests::{committed, read, states};
 
-    /// Every state of every committed trace, with the file it is from.
-    fn each_state(mut visit: impl FnMut(&str, &ClusterView)) {
+    /// Every scene of every committed trace, with the file it is from.
+    fn each_scene(mut visit: impl FnMut(&str, &Scene)) {
         for (name, trace) in committed() {
-            for cluster in states(&trace) {
-                visit(&name, &cluster);
-            }
+            Scene::along(&trace).for_each(|scene| visit(&name, &scene));
         }
     }
 
-    /// The texts of a drawing, in order, without its title, description and style.
+    /// The texts of a drawing, in order.
     fn labels(svg: &str) -> Vec<String> {
         let xml = roxmltree::Document::parse(svg).expect("well-formed XML");
         let texts = xml.descendants().filter(|node| node.has_tag_name("text"));
@@ -261,16 +262,19 @@ mod tests {
     #[test]
     fn svg_and_text_show_every_record_hw_and_leo() {
         let (mut count, mut largest) = (0, 0);
-        each_state(|file, cluster| {
-            let (svg, plain) = (lanes(cluster), lanes_text(cluster));
+        each_scene(|file, scene| {
+            let cluster = &scene.view;
+            let (svg, plain) = (svg::draw(scene), scene.text());
             let labels = labels(&svg);
             let mut drawn = labels.iter();
             let mut lines = plain.lines();
             for node in cluster.nodes() {
                 let view = cluster.broker(node);
                 let (role, runs) = (role(view), status(cluster, node));
-                for part in [format!("b{node}"), role.clone(), runs.to_owned()] {
-                    assert!(drawn.any(|text| *text == part), "{file}: {part} in {labels:?}");
+                for part in
+                    [format!("b{node}").as_str(), if cluster.is_up(node) { &role } else { runs }]
+                {
+                    assert!(drawn.any(|text| text == part), "{file}: {part} in {labels:?}");
                 }
                 let head = format!("b{node}: {role}, {runs}");
                 assert!(lines.any(|line| line == head), "{file}: no lane `{head}` in\n{plain}");
@@ -300,6 +304,9 @@ mod tests {
                 }
                 assert!(lines.any(|line| line.ends_with(&ends)), "{file}: {ends} in\n{plain}");
             }
+            for message in scene.underway() {
+                assert!(labels.contains(&message.label), "{file}: {} in {labels:?}", message.label);
+            }
             if cluster.brokers.len() == 2 && cluster.brokers.iter().all(|view| view.log.len() <= 3)
             {
                 largest = largest.max(svg.len());
@@ -311,59 +318,37 @@ mod tests {
     }
 
     #[test]
-    fn svg_and_text_mark_every_missing_committed_record() {
-        let mut count = 0;
-        each_state(|file, cluster| {
-            let offsets = 0..cluster.ghost.committed.len();
-            let gaps = |node| {
-                offsets.clone().filter(move |at| missing_value(cluster, node, *at).is_some())
-            };
-            let missing: usize = cluster.nodes().map(|node| gaps(node).count()).sum();
-            let sign = |text: &&str| *text == "✗" || text.starts_with("✗ no ");
-            let labels = labels(&lanes(cluster));
-            let drawn = labels.iter().map(String::as_str).filter(sign).count();
-            let lines = lanes_text(cluster).matches("✗ no ").count();
-            assert_eq!((drawn, lines), (missing, missing), "{file}: {labels:?}");
-            count += missing;
+    fn svg_and_text_mark_every_missing_committed_record_and_every_loss() {
+        let (mut count, mut lost) = (0, 0);
+        each_scene(|file, scene| {
+            let (cluster, svg) = (&scene.view, svg::draw(scene));
+            let mut missing = 0;
+            for node in cluster.nodes() {
+                let offsets = 0..cluster.ghost.committed.len();
+                for at in offsets.filter(|at| missing_value(cluster, node, *at).is_some()) {
+                    let is_marked = |how| svg.contains(&format!("data-key=\"{how}{node}.{at}\""));
+                    assert!(is_marked("missing") || is_marked("lost"), "{file}: {node}, {at}");
+                    missing += 1;
+                }
+            }
+            assert_eq!(scene.text().matches("✗ no ").count(), missing, "{file}");
+            let mut offsets: Vec<u8> = scene.history.losses().map(|it| it.0.offset).collect();
+            offsets.sort_unstable();
+            offsets.dedup();
+            assert_eq!(svg.matches("class=\"lost\"").count(), offsets.len(), "{file}: {svg}");
+            (count, lost) = (count + missing, lost + offsets.len());
         });
-        assert!(count > 100, "{count} missing records");
+        assert!(count > 100 && lost > 10, "{count} missing records, {lost} lost");
     }
 
     #[test]
     fn the_text_has_every_word_of_the_svg() {
-        each_state(|file, cluster| {
-            let plain = lanes_text(cluster);
-            for text in labels(&lanes(cluster)) {
-                for word in text.split([' ', ',']) {
-                    assert!(
-                        plain.contains(word),
-                        "{file}: `{word}` of `{text}` is not in\n{plain}"
-                    );
-                }
-            }
-        });
-    }
-
-    /// Assumes a typical monospaced font, whose characters are 0.602 em wide.
-    #[test]
-    fn no_text_is_cut_off() {
-        each_state(|file, cluster| {
-            let svg = lanes(cluster);
-            let xml = roxmltree::Document::parse(&svg).expect("well-formed XML");
-            let frame = xml.root_element().attribute("viewBox").expect("a frame");
-            let frame: Vec<usize> =
-                frame.split(' ').map(|n| n.parse().expect("a number")).collect();
-            for text in xml.descendants().filter(|node| node.has_tag_name("text")) {
-                let at = |name| text.attribute(name).and_then(|n| n.parse::<usize>().ok());
-                let (x, y) = (at("x").expect("a coordinate"), at("y").expect("a coordinate"));
-                let font_size = match text.attribute("class") {
-                    Some("n") => 12,
-                    Some("v") => 15,
-                    _ => 10,
-                };
-                let words = text.text().expect("letters");
-                let end = x + words.chars().count() * font_size * 602 / 1000;
-                assert!(end <= frame[2] && y < frame[3], "{file}: `{words}` ends at {end}, {y}");
+        each_scene(|file, scene| {
+            let plain = scene.text();
+            // An arrow is `from→to` there, and a leader's own ISR needs no verb.
+            let words = labels(&svg::draw(scene)).join(" ").replace("believes ISR", "ISR");
+            for word in words.split([' ', ',', '↑', '↓']) {
+                assert!(plain.contains(word), "{file}: `{word}` is not in\n{plain}");
             }
         });
     }
@@ -382,16 +367,10 @@ mod tests {
     #[test]
     fn each_colour_is_one_of_the_palette() {
         let css = crate::palette::css();
-        each_state(|file, cluster| {
-            let svg = lanes(cluster);
-            assert!(!svg.contains('#'), "{file}: a colour of its own in {svg}");
-            for used in svg.split("var(--klog-").skip(1) {
-                let name = used.split(')').next().expect("a first part");
-                assert!(
-                    css.contains(&format!("--klog-{name}:")),
-                    "{file}: no colour is called {name}"
-                );
-            }
-        });
+        assert!(!svg::STYLE.contains('#'), "a colour of its own");
+        for used in svg::STYLE.split("var(--klog-").skip(1) {
+            let name = used.split(')').next().expect("a first part");
+            assert!(css.contains(&format!("--klog-{name}:")), "no colour is called {name}");
+        }
     }
 }

@@ -6,11 +6,14 @@
 #![allow(missing_docs, reason = "an internal crate")]
 
 pub mod export;
+pub mod frames;
 pub mod gist;
+pub mod history;
 mod in_flight;
 pub mod lanes;
 pub mod palette;
 pub mod predicate;
+pub mod scene;
 pub mod sequence;
 #[cfg(test)]
 mod tests;

@@ -8,14 +8,17 @@ use std::fmt::Write as _;
 pub const EPOCHS: usize = 5;
 
 /// Name, colour on a light page, colour on a dark page. `e0` and on are the fills of records.
-const COLOURS: [(&str, &str, &str); 12] = [
+const COLOURS: [(&str, &str, &str); 15] = [
     ("page", "#ffffff", "#14171c"),
+    ("card", "#f4f6f9", "#1e232b"),
+    ("edge", "#d5dae1", "#39414c"),
     ("ink", "#15191f", "#eef1f5"),
     ("soft", "#57606a", "#a3adb8"),
     ("line", "#6e7781", "#8b95a1"),
     ("hatch", "#4d5762", "#aab4bf"),
     ("hw", "#0b4fb3", "#7db4ff"),
     ("bad", "#b3261e", "#ff8a80"),
+    ("good", "#11703a", "#62d68f"),
     ("e0", "#b5ceec", "#2e476c"),
     ("e1", "#fae4b8", "#685017"),
     ("e2", "#e3adf0", "#432e60"),
@@ -136,9 +139,11 @@ mod tests {
     fn text_has_enough_contrast() {
         for colour in themes() {
             let mut backgrounds: Vec<_> = (0..EPOCHS).map(|epoch| format!("e{epoch}")).collect();
-            for text in ["ink", "soft", "hw", "bad"] {
-                let got = contrast(colour(text), colour("page"));
-                assert!(got >= 4.5, "{text} on page: {got:.2}");
+            for text in ["ink", "soft", "hw", "bad", "good"] {
+                for background in ["page", "card"] {
+                    let got = contrast(colour(text), colour(background));
+                    assert!(got >= 4.5, "{text} on {background}: {got:.2}");
+                }
             }
             backgrounds.push("page".into());
             for background in backgrounds {

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 use crate::support::{binary, run};
 
 const FETCH: Action = Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open };
+const START: &str = "/?of=one-crash&rules=klog";
 const CRASH: Action = Action::Crash { broker: 1 };
 
 /// A running `explore` process, killed on drop.
@@ -18,8 +19,6 @@ struct Explorer {
     process: Child,
     /// Where it serves, such as `127.0.0.1:40123`.
     host: String,
-    /// The page whose URL it printed.
-    first: String,
 }
 
 impl Explorer {
@@ -33,8 +32,8 @@ impl Explorer {
         let out = process.stdout.take().expect("it is piped");
         BufReader::new(out).read_line(&mut line).expect("it says where it serves");
         let address = line.split_whitespace().find_map(|word| word.strip_prefix("http://"));
-        let (host, page) = address.expect("an address").split_once('/').expect("and a page");
-        Self { process, host: host.to_owned(), first: format!("/{page}") }
+        let (host, _) = address.expect("an address").split_once('/').expect("and a page");
+        Self { process, host: host.to_owned() }
     }
 
     /// Status and body of a page.
@@ -105,7 +104,7 @@ fn take(explorer: &Explorer, at: &str, action: Action) -> String {
 #[test]
 fn responses_stay_small_on_a_long_path() {
     let explorer = Explorer::start("check");
-    let mut at = explorer.first.clone();
+    let mut at = START.to_owned();
     for _ in 0..120 {
         at = take(&explorer, &at, FETCH);
     }
@@ -117,9 +116,9 @@ fn responses_stay_small_on_a_long_path() {
     let cold = Explorer::start("check").get(&at);
     assert!(cold.1.contains("step 120 of 120"));
     assert!(cold.1.len() <= 150_000, "a link has {} bytes", cold.1.len());
-    let assets = ["/page.css", "/page.js"].map(|name| explorer.get(name).1);
+    let assets = ["/page.css", "/page.js", "/motion.js"].map(|name| explorer.get(name).1);
     assert!(assets.iter().map(String::len).sum::<usize>() <= 150_000);
-    for text in assets.iter().chain([&cold.1]) {
+    for text in assets.iter().chain([&cold.1, &explorer.get("/").1]) {
         let elsewhere =
             text.matches("://").count() - text.matches("http://www.w3.org/2000/svg").count();
         assert_eq!(elsewhere, 0, "it fetches from elsewhere: {text}");
@@ -140,7 +139,7 @@ fn foreign_hosts_and_origins_are_rejected() {
 #[test]
 fn a_stale_or_damaged_link_is_reported() {
     let explorer = Explorer::start("check");
-    let at = take(&explorer, &explorer.first.clone(), CRASH);
+    let at = take(&explorer, START, CRASH);
     let whole = explorer.get(&at).1;
     assert!(!whole.contains("other bounds"), "{whole}");
     let path = between(&at, "way=", "&");
@@ -203,7 +202,7 @@ fn a_state_is_found_by_predicate() {
 #[test]
 fn responses_stay_small_for_an_imported_trace_of_thousands_of_steps() {
     let explorer = Explorer::start("check");
-    let fetch = take(&explorer, &explorer.first.clone(), FETCH);
+    let fetch = take(&explorer, START, FETCH);
     let path = between(&fetch, "way=", "&").repeat(5000);
     let long = explorer.get(&format!("/trace?of=one-crash&rules=klog&way={path}&at=5000"));
     assert_eq!((long.0, Trace::parse(&long.1).map(|trace| trace.steps.len())), (200, Ok(5000)));
@@ -254,4 +253,61 @@ fn find_go_and_watch_work_along_a_path() {
     assert!(page.contains(row), "{page}");
     let typo = story("watch=b1.hwm");
     assert!(typo.contains("did you mean"), "{typo}");
+}
+
+#[test]
+fn a_newly_chosen_story_brings_its_protocol_and_keeps_its_captions_to_its_own_steps() {
+    let explorer = Explorer::start("check");
+    let story = |more: &str| explorer.get(&format!("/view?of=kip101-scenario-1&{more}")).1;
+    let caption = "The leader, b1, appends the first record.";
+    let chosen = story("from=one-crash&rules=klog&at=1");
+    assert!(chosen.contains("rules=kafka-0.10") && chosen.contains(caption), "{chosen}");
+    let other_rules = story("from=kip101-scenario-1&rules=klog&at=1");
+    assert!(other_rules.contains("rules=klog") && !other_rules.contains(caption), "{other_rules}");
+    let aside = explorer.get(&take(&explorer, "/?of=kip101-scenario-1", CRASH)).1;
+    assert!(aside.contains("step 1 of 1 ") && !aside.contains(caption), "{aside}");
+}
+
+#[test]
+fn the_loss_is_searched_for_and_a_search_without_one_says_how_far_it_went() {
+    let explorer = Explorer::start("check");
+    let loss = |of: &str| explorer.get(&format!("/view?{of}&go=loss")).1;
+    let page = loss("of=one-crash&rules=kafka-0.10");
+    assert!(page.contains("step 9 of 9 ") && page.contains("Value 1 is lost"), "{page}");
+    assert!(page.contains("<code>cut_on_following: leo</code>"), "{page}");
+    let page = loss("of=fast-failover&rules=klog&play=on");
+    assert!(page.contains("(exhausted)") && !page.contains("data-play"), "{page}");
+    let page = loss("of=power-loss&rules=klog");
+    assert!(page.contains("No rule: klog loses it too."), "{page}");
+    let page = loss("of=one-crash&rules=kafka-0.10&rule=joins:+nonsense");
+    assert!(page.contains("step 0 of 0 ") && page.contains("nonsense"), "{page}");
+    let page = loss("of=one-crash&rules=klog&rule=raised:+hw+-+1");
+    assert!(page.contains("make it give a number"), "{page}");
+    assert!(loss("of=kip101-scenario-1").contains("step 17 of 17 "));
+    assert!(explorer.get("/view?of=kip101-scenario-1&go=shortest").1.contains("step 8 of 8 "));
+}
+
+#[test]
+fn a_configuration_gets_the_answer_of_the_command_and_a_link_for_each_loss() {
+    let explorer = Explorer::start("check");
+    let page = explorer.get("/config?replication.factor=2&acks=1").1;
+    let command = between(&page, "<code>check ", "</code>");
+    let printed = run("check", &command.split(' ').collect::<Vec<_>>()).out;
+    let answer = between(&page, "<ul class=\"answer\">", "</ul>");
+    let answer = answer.replace("<li>", "").replace("</li>", "");
+    assert_eq!(printed.lines().last(), Some(answer.as_str()));
+    // The links need nothing that only the first server knows.
+    let other = Explorer::start("check");
+    let links: Vec<&str> = page.split("<th><a href=\"").skip(1).collect();
+    assert_eq!(links.len(), printed.matches("  LOST").count());
+    for link in links {
+        let link = between(link, "/?", "&amp;play=on").replace("&amp;", "&");
+        let page = other.get(&format!("/?{link}&at=99")).1;
+        assert!(page.contains("Value 1 is lost") && !page.contains("was skipped"), "{link}");
+    }
+    for wrong in ["/config?acks=2", "/config?replication.factor=5", "/config?a=1", "/?of=config.9"]
+    {
+        let (status, message) = explorer.get(wrong);
+        assert_eq!((status, message.lines().count()), (404, 1), "{wrong}: {message}");
+    }
 }

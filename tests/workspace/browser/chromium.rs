@@ -174,13 +174,27 @@ impl Chromium {
         std::fs::read_to_string(file.path()).expect("a text")
     }
 
-    /// Saves a full-page screenshot at this viewport size.
-    pub fn screenshot(&mut self, path: &Path, width: u32, height: u32) {
+    /// Drags the mouse through these points of the window.
+    pub fn drag(&mut self, points: &[(f64, f64)], mut at_each: impl FnMut(&mut Self)) {
+        let mouse = |kind: &str, (x, y): (f64, f64)| json!({"type": kind, "x": x, "y": y, "button": "left"});
+        self.call("Input.dispatchMouseEvent", &mouse("mousePressed", points[0]));
+        for point in &points[1..] {
+            self.call("Input.dispatchMouseEvent", &mouse("mouseMoved", *point));
+            at_each(self);
+        }
+        self.call("Input.dispatchMouseEvent", &mouse("mouseReleased", points[points.len() - 1]));
+    }
+
+    pub fn resize(&mut self, width: u32, height: u32) {
         let size =
             json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
         self.call("Emulation.setDeviceMetricsOverride", &size);
-        let whole = json!({"captureBeyondViewport": true});
-        let screenshot = self.call("Page.captureScreenshot", &whole);
+    }
+
+    /// Saves the first screen at this viewport size.
+    pub fn screenshot(&mut self, path: &Path, width: u32, height: u32) {
+        self.resize(width, height);
+        let screenshot = self.call("Page.captureScreenshot", &json!({}));
         let file = File::create(path).expect("the picture can be written");
         let decode = Command::new("base64").arg("-d").stdin(Stdio::piped()).stdout(file).spawn();
         let mut decode = decode.expect("base64 of coreutils");

@@ -2,10 +2,12 @@
 //! `chromium`.
 
 mod chromium;
+mod drawings;
 mod exports;
 mod instructions;
 mod long_path;
 mod packages;
+mod playing;
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -46,8 +48,12 @@ impl Explorer {
 
     /// The story from its start, in a new browser.
     fn story(&self) -> Chromium {
+        self.page(STORY)
+    }
+
+    fn page(&self, page: &str) -> Chromium {
         let mut chromium = Chromium::start();
-        chromium.open(&format!("http://{}/{STORY}", self.host));
+        chromium.open(&format!("http://{}/{page}", self.host));
         chromium
     }
 }
@@ -63,7 +69,7 @@ impl Drop for Explorer {
 fn go(chromium: &mut Chromium, key: &str, step: usize) {
     chromium.press(key);
     let condition =
-        format!("document.querySelector('.toolbar').innerText.includes('step {step} of')");
+        format!("document.querySelector('.player').innerText.includes('step {step} of')");
     chromium.wait(&condition);
 }
 
@@ -116,7 +122,7 @@ fn text_fields_and_trace_upload_work() {
     chromium.press("/");
     chromium.call("Input.insertText", &json!({"text": "b2.hw = 1"}));
     chromium.press("Enter");
-    chromium.wait("document.querySelector('.toolbar').innerText.includes('step 4 of 4')");
+    chromium.wait("document.querySelector('.player').innerText.includes('step 4 of 4')");
     chromium.eval("document.querySelector('[name=watch]').focus()");
     chromium.call("Input.insertText", &json!({"text": "b2.hw, controller.isr"}));
     chromium.press("Enter");
@@ -130,15 +136,17 @@ fn text_fields_and_trace_upload_work() {
         "(async () => {{ const text = await (await fetch('/trace{STORY}&at=17')).text(); \
          const files = new DataTransfer(); files.items.add(new File([text], 'path.jsonl')); \
          const field = document.querySelector('#file'); field.files = files.files; \
-         field.dispatchEvent(new Event('change')); }})()"
+         field.dispatchEvent(new Event('change', {{bubbles: true}})); }})()"
     ));
     chromium.wait("location.search.startsWith('?of=trace-')");
-    chromium.wait("document.querySelector('.toolbar')?.innerText.includes('step 0 of 17')");
+    chromium.wait("document.querySelector('.player')?.innerText.includes('step 0 of 17')");
     go(&mut chromium, "n", 15);
     let note = chromium.text("document.querySelector('pre.warning').innerText");
     assert!(note.starts_with("step 16 is the point of no return"), "{note}");
     assert_eq!(chromium.violations(&explorer.host), Vec::<String>::new());
 }
+
+const UNFOLD: &str = "document.querySelectorAll('details').forEach(it => it.open = true)";
 
 /// Every enabled, visible control.
 const CONTROLS: &str = "[...document.querySelectorAll('a[href], button, select, summary, \
@@ -149,6 +157,7 @@ const CONTROLS: &str = "[...document.querySelectorAll('a[href], button, select, 
 fn tab_reaches_every_control_with_a_visible_focus() {
     let explorer = Explorer::start();
     let mut chromium = explorer.story();
+    chromium.eval(UNFOLD);
     let controls = chromium.eval(&format!("(window.left = new Set({CONTROLS})).size"));
     let controls = controls.as_u64().expect("a number");
     assert!(controls > 10, "only {controls} controls");
@@ -187,20 +196,23 @@ fn axe_finds_nothing_serious() {
     let explorer = Explorer::start();
     let mut chromium = explorer.story();
     for scheme in ["light", "dark"] {
-        for compared in [false, true] {
-            chromium.open(&format!("http://{}/{STORY}&go=failing", explorer.host));
+        for page in [
+            String::new(),
+            "config?replication.factor=1".to_owned(),
+            format!("{STORY}&go=failing"),
+            format!("{STORY}&go=loss&watch=b1.hw&map=on"),
+            format!("{STORY}&go=loss&with=klog"),
+        ] {
+            chromium.open(&format!("http://{}/{page}", explorer.host));
             emulate_media(&mut chromium, "", scheme);
-            if compared {
-                chromium.press("c");
-                chromium.wait("document.querySelector('.sides')");
-            }
+            chromium.eval(UNFOLD);
             chromium.eval(&format!("{axe};0"));
             let found = chromium.eval(
                 "axe.run().then(found => found.violations\
                  .filter(it => ['serious', 'critical'].includes(it.impact))\
                  .map(it => [it.id, it.help, ...it.nodes.map(node => node.html)]))",
             );
-            assert_eq!(found, json!([]), "{scheme}, compared: {compared}: {found:#}");
+            assert_eq!(found, json!([]), "{scheme}, /{page}: {found:#}");
         }
     }
 }
@@ -217,8 +229,7 @@ fn the_page_fits_on_every_screen() {
     let folder = target().join("screenshots");
     fs::create_dir_all(&folder).expect("a folder");
     let explorer = Explorer::start();
-    let mut chromium = explorer.story();
-    go(&mut chromium, ".", 14);
+    let mut chromium = explorer.page(&format!("{STORY}&go=loss"));
     let screenshot = |chromium: &mut Chromium, name: &str, width, height| {
         chromium.screenshot(&folder.join(name), width, height);
         let wide = chromium.eval("document.documentElement.scrollWidth");
@@ -233,5 +244,12 @@ fn the_page_fits_on_every_screen() {
     emulate_media(&mut chromium, "", "light");
     chromium.press("c");
     chromium.wait("document.querySelector('.sides')");
+    chromium.wait("document.getAnimations().length === 0");
     screenshot(&mut chromium, "comparison.png", 1280, 800);
+    screenshot(&mut chromium, "comparison-390.png", 390, 844);
+    for (name, page) in [("first", ""), ("config", "config?replication.factor=2&acks=1")] {
+        chromium.open(&format!("http://{}/{page}", explorer.host));
+        screenshot(&mut chromium, &format!("{name}.png"), 1280, 800);
+        screenshot(&mut chromium, &format!("{name}-390.png"), 390, 844);
+    }
 }

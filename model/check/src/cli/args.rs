@@ -306,7 +306,7 @@ pub struct Show {
 pub enum ShowAs {
     /// Each step and what it changes.
     Text,
-    /// A sequence diagram.
+    /// The decisive steps as pictures, side by side.
     Svg,
 }
 

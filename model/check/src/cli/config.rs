@@ -23,7 +23,7 @@ use super::record::{prepare, write_new};
 use super::{CommandResult, UsageError, exit};
 use crate::config::finding::SCENARIO;
 use crate::config::settings::{Key, Places, Settings, Sources};
-use crate::config::{Analysis, MAX_STATES, Question, analyse, has_elr, text};
+use crate::config::{Analysis, DEFAULT_FAILURES, MAX_STATES, Question, analyse, has_elr, text};
 use crate::names;
 
 const MAX_MIB: u64 = 16;
@@ -72,7 +72,8 @@ pub struct Args {
     #[arg(long, default_value = KAFKA)]
     protocol: String,
     /// Try every set of up to this many failures, and up to three power losses in any case.
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = in_range(1..=4))]
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_FAILURES)]
+    #[arg(value_parser = in_range(1..=4))]
     failures: u8,
     /// Scales the limit of each search. More states leave fewer rows bounded.
     #[arg(long, value_name = "N", default_value_t = MAX_STATES, value_parser = count)]
@@ -203,7 +204,7 @@ fn record_losses(
         let of_klog = of_klog.and_then(|finding| finding.path.as_ref());
         for (protocol, path) in [(protocol.clone(), row.loss()), (Protocol::klog(), of_klog)] {
             let Some(path) = path else { continue };
-            let name = row.failures.to_string().to_lowercase().replace(" +", "").replace(' ', "-");
+            let name = row.failures.slug();
             let file = folder.join(format!("{name}-{}.jsonl", protocol.name));
             let system = System::new(protocol, row.failures.bounds(analysis.settings));
             write_new(&file, &record(&system, &path.actions, &purpose).to_text())?;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use klog_model::system::System;
 use klog_show::export::html::{AnnotatedTrace, report};
 use klog_show::export::{self, Format};
+use klog_show::frames::frames;
 use klog_show::lanes::lanes_text;
 use klog_show::predicate::Predicate;
 use klog_show::sequence;
@@ -37,7 +38,7 @@ pub fn show(command: &Show) -> CommandResult {
     let trace = read_trace(&command.trace)?;
     let text = match command.show_as {
         ShowAs::Text => klog_show::text::trace(&trace),
-        ShowAs::Svg => sequence::sequence(&trace),
+        ShowAs::Svg => frames(&trace),
     };
     Ok((exit::OK, text))
 }
@@ -190,6 +191,7 @@ pub fn explore(command: &Explore) -> CommandResult {
     let models = Models::new(scenario.name, bounds);
     let page = match &command.trace {
         Some(file) => format!("?of={}", models.import(&read_trace(file)?)?),
+        None if is_default && command.model.scenario.is_none() => String::new(),
         None => {
             format!("?of={}&rules={}", scenario.name, percent_encode(&rules))
         }

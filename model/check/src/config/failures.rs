@@ -58,6 +58,11 @@ impl Failures {
         self.0.len()
     }
 
+    /// For file names and links.
+    pub fn slug(&self) -> String {
+        self.to_string().to_lowercase().replace(" +", "").replace(' ', "-")
+    }
+
     pub(super) fn count(&self, kind: Failure) -> u8 {
         self.0.iter().filter(|it| **it == kind).count() as u8
     }

@@ -1,5 +1,6 @@
 //! One question about one set of failures: the search, and the path to a loss.
 
+use klog_model::fault::Fault;
 use klog_model::protocol::Protocol;
 use klog_model::record::{split_enabled, start_of, step_of};
 use klog_model::report::{Job, run};
@@ -107,23 +108,41 @@ impl Path {
 
     /// The gaps of docs/findings.md that this loss needs or, if none, the other faults.
     pub(super) fn causes(&self, system: &System) -> Vec<&'static str> {
-        let gap = |report: &'static str| report.split(',').next().filter(|it| it.starts_with('X'));
-        let mut needed = system.protocol.faults.clone();
-        // Gaps go first, so that they are not blamed for what happens without them too.
-        needed.sort_by_key(|fault| gap(fault.info().report).is_none());
-        for fault in needed.clone() {
-            let mut fewer = system.protocol.faults.clone();
-            fewer.retain(|it| *it != fault && needed.contains(it));
-            let without = System::new(Protocol::klog_with(&fewer), system.bounds.clone());
-            if replay(&without, &self.actions).is_some() {
-                needed = fewer;
-            }
-        }
-        let mut gaps: Vec<_> = needed.iter().filter_map(|it| gap(it.info().report)).collect();
+        let needed = needed(system, &self.actions).faults;
+        let mut gaps: Vec<_> = needed.iter().copied().filter_map(gap).collect();
         gaps.sort_unstable();
         gaps.dedup();
         if gaps.is_empty() { needed.iter().map(|it| it.info().name).collect() } else { gaps }
     }
+}
+
+fn gap(fault: Fault) -> Option<&'static str> {
+    fault.info().report.split(',').next().filter(|it| it.starts_with('X'))
+}
+
+/// `klog` with those of the system's faults and own rules that these steps need to lose a record.
+pub fn needed(system: &System, actions: &[Action]) -> Protocol {
+    let loses = |protocol: &Protocol| {
+        replay(&System::new(protocol.clone(), system.bounds.clone()), actions).is_some()
+    };
+    if loses(&Protocol::klog()) {
+        return Protocol::klog();
+    }
+    let mut needed = Protocol { name: "klog".into(), ..system.protocol.clone() };
+    let mut faults = needed.faults.clone();
+    // Gaps go first, so that they are not blamed for what happens without them too.
+    faults.sort_by_key(|fault| gap(*fault).is_none());
+    for fault in faults {
+        let mut fewer = needed.clone();
+        fewer.faults.retain(|it| *it != fault);
+        needed = if loses(&fewer) { fewer } else { needed };
+    }
+    for at in (0..needed.own.len()).rev() {
+        let mut fewer = needed.clone();
+        fewer.own.remove(at);
+        needed = if loses(&fewer) { fewer } else { needed };
+    }
+    needed
 }
 
 fn is_relied_on(loss: Loss) -> bool {

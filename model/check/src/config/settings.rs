@@ -115,18 +115,35 @@ impl Settings {
         Ok(())
     }
 
-    /// For example `acks=all`.
-    pub fn show(self, key: Key) -> String {
-        let value = match key {
+    /// The value as [`Self::set`] takes it.
+    pub fn value(self, key: Key) -> String {
+        match key {
             Key::Replicas => self.replicas.to_string(),
             Key::MinIsr => self.min_isr.to_string(),
             Key::Acks => self.acks.as_str().to_owned(),
             Key::Unclean => self.unclean.to_string(),
             Key::Elr => u8::from(self.elr).to_string(),
-            Key::Flush if self.flushes => "1".to_owned(),
-            Key::Flush => return format!("{}>1", key.name()),
-        };
-        format!("{}={value}", key.name())
+            Key::Flush => if self.flushes { "1" } else { "none" }.to_owned(),
+        }
+    }
+
+    /// For example `acks=all`.
+    pub fn show(self, key: Key) -> String {
+        match key {
+            Key::Flush if !self.flushes => format!("{}>1", key.name()),
+            _ => format!("{}={}", key.name(), self.value(key)),
+        }
+    }
+}
+
+/// The replicas, the min ISR, the acks, and whatever else is not the default.
+impl fmt::Display for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let is_shown =
+            |key: &Key| *key <= Key::Acks || self.value(*key) != Self::DEFAULT.value(*key);
+        let shown: Vec<_> =
+            Key::all().into_iter().filter(is_shown).map(|it| self.show(it)).collect();
+        f.write_str(&shown.join(", "))
     }
 }
 

@@ -41,19 +41,29 @@ pub fn stories(analysis: &Analysis) -> String {
 }
 
 /// What the words of the table mean.
-pub fn legend() -> String {
+pub fn words() -> impl Iterator<Item = (&'static str, &'static str)> {
     let more = [
         ("bounded", "not every interleaving was searched: there may be a loss, or a shorter one"),
         ("orderly runs", "without races; `producers` is from these, with one follower for a lag"),
         ("STUCK", "no leader although every broker is back; it takes an operator"),
         ("X1, X2, X3", "narrow races of Kafka that the path needs (docs/findings.md)"),
     ];
-    let words = FAILURES.iter().map(|row| (row.1, row.3)).chain(more);
-    align(&words.map(|(word, what)| [word, what].map(String::from)).collect::<Vec<_>>(), &[])
+    FAILURES.iter().map(|row| (row.1, row.3)).chain(more)
 }
 
-/// Unless `all`, the larger sets in which nothing new happens are only counted.
+pub fn legend() -> String {
+    align(&words().map(|(word, what)| [word, what].map(String::from)).collect::<Vec<_>>(), &[])
+}
+
 pub fn table(analysis: &Analysis, all: bool) -> String {
+    let (shown, others) = shown(analysis, all);
+    let mut lines = vec![header(analysis).map(String::from)];
+    lines.extend(shown.into_iter().map(cells));
+    align(&lines, &[]) + &others.map(|others| format!("{others} (--all)\n")).unwrap_or_default()
+}
+
+/// The table's rows. Unless `all`, a phrase counts the larger sets in which nothing new happens.
+pub fn shown(analysis: &Analysis, all: bool) -> (Vec<&Row>, Option<String>) {
     let stalls_first = |row: &Row| {
         let subsets = analysis.rows.iter().filter(|it| it.failures.is_proper_subset(&row.failures));
         subsets.map(|it| it.producers).max() < Some(row.producers)
@@ -62,23 +72,19 @@ pub fn table(analysis: &Analysis, all: bool) -> String {
         all || row.loss().is_some() || row.failures.is_power_alone() || stalls_first(row)
     };
     let (shown, others): (Vec<&Row>, Vec<&Row>) = analysis.rows.iter().partition(is_shown);
-    let record = if analysis.settings.acks == Acks::None { "appended" } else { "acknowledged" };
-    let header = ["failures", record, "seen", "producers", "under klog", "search"];
-    let mut lines = vec![header.map(String::from)];
-    lines.extend(shown.into_iter().map(cells));
-    let mut text = align(&lines, &[]);
-    if !others.is_empty() {
-        let exhausted = others.iter().filter(|row| row.lost.is_safe()).count();
-        let (all, bounded) = (others.len(), others.len() - exhausted);
-        let _ = writeln!(
-            text,
-            "no loss found in {all} more sets: {exhausted} exhausted, {bounded} bounded (--all)"
-        );
-    }
-    text
+    let exhausted = others.iter().filter(|row| row.lost.is_safe()).count();
+    let (all, bounded) = (others.len(), others.len() - exhausted);
+    let others =
+        format!("no loss found in {all} more sets: {exhausted} exhausted, {bounded} bounded");
+    (shown, Some(others).filter(|_| all > 0))
 }
 
-fn cells(row: &Row) -> [String; 6] {
+pub fn header(analysis: &Analysis) -> [&'static str; 6] {
+    let record = if analysis.settings.acks == Acks::None { "appended" } else { "acknowledged" };
+    ["failures", record, "seen", "producers", "under klog", "search"]
+}
+
+pub fn cells(row: &Row) -> [String; 6] {
     let cell = |finding: &Finding, harm: &str| match finding.path {
         Some(_) => harm.to_owned(),
         None if finding.complete => "kept".to_owned(),

@@ -6,6 +6,7 @@ use klog_trace::Trace;
 
 use super::link::StepCode;
 use super::navigator::{CachingNavigator, Navigator, Side};
+use super::stories::Gap;
 use crate::rule::SLOTS;
 
 /// The content that the Explorer serves. Errors are messages for the user.
@@ -50,6 +51,9 @@ pub struct Story {
     pub path: Vec<StepCode>,
     /// One per step; empty for an imported trace.
     pub captions: Vec<String>,
+    /// The rule that would have saved the record that it loses.
+    pub saved_by: Option<String>,
+    pub gap: Option<Gap>,
 }
 
 /// One navigator per scenario and protocol, so that cached states outlive a request.

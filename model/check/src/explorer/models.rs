@@ -15,7 +15,8 @@ use klog_trace::{Action, Connection, Envelope, Step, Trace};
 use super::library::{Item, Library, NavigatorCache, Story};
 use super::link::StepCode;
 use super::navigator::{CachingNavigator, Navigator, Side};
-use super::stories::{StoryBounds, stories};
+use super::stories::{StoryBounds, StoryFile, stories};
+use crate::config::{self, finding};
 use crate::names;
 
 /// A protocol within the bounds of a scenario.
@@ -26,10 +27,6 @@ pub struct ModelSide {
 }
 
 impl ModelSide {
-    pub fn system(&self) -> &System {
-        &self.system
-    }
-
     /// `rules` is a protocol with optional faults, such as `klog+truncate-to-hw`.
     pub fn new(rules: &str, scenario: &str, bounds: Bounds) -> Result<Self, String> {
         let system = System::new(names::protocol(rules)?, bounds);
@@ -44,8 +41,8 @@ impl Side for ModelSide {
         &self.name
     }
 
-    fn bounds(&self) -> &Bounds {
-        &self.system.bounds
+    fn system(&self) -> &System {
+        &self.system
     }
 
     fn start(&self) -> (Vec<u32>, Start) {
@@ -127,9 +124,10 @@ impl Models {
             bounds.insert(story.name.to_owned(), own);
             let (path, captions) =
                 story.steps.into_iter().map(|s| (StepCode::of(s.action), s.say)).unzip();
-            let (name, title) = (story.name.to_owned(), story.title);
-            let (rules, compare_with) = (story.rules, story.compare_with);
-            all_stories.push(Arc::new(Story { name, title, rules, compare_with, path, captions }));
+            let StoryFile { name, title, rules, compare_with, saved_by, gap, .. } = story;
+            let name = name.to_owned();
+            let story = Story { name, title, rules, compare_with, path, captions, saved_by, gap };
+            all_stories.push(Arc::new(story));
         }
         // Override last, so that stories keep the scenario's original bounds.
         bounds.insert(scenario.to_owned(), first);
@@ -152,7 +150,8 @@ impl Models {
 
     /// The bounds of a scenario, story or imported trace.
     pub fn bounds(&self, scenario: &str) -> Result<Bounds, String> {
-        let known = self.bounds.get(scenario).cloned();
+        let of_config = || config::scenario(scenario).map(|(settings, set)| set.bounds(settings));
+        let known = self.bounds.get(scenario).cloned().or_else(of_config);
         known.or_else(|| self.imported(scenario, |import| import.bounds.clone())).ok_or_else(|| {
             if scenario.starts_with(IMPORT_PREFIX) {
                 return format!("`{scenario}` is no longer loaded; open its file again");
@@ -190,6 +189,8 @@ impl Library for Models {
             rules,
             path: StepCode::path(&trace.steps),
             captions: Vec::new(),
+            saved_by: None,
+            gap: None,
         };
         let mut imports = self.imports.lock().unwrap_or_else(PoisonError::into_inner);
         imports.retain(|import| import.story.name != name);
@@ -204,7 +205,9 @@ impl Library for Models {
     fn open(&self, scenario: &str, rules: &str) -> Result<Arc<dyn Navigator>, String> {
         let bounds = self.bounds(scenario)?;
         let name = self.imported(scenario, |import| import.scenario.clone());
-        let name = name.unwrap_or_else(|| scenario.to_owned());
+        let is_config = scenario.starts_with(config::PREFIX);
+        let name =
+            name.unwrap_or_else(|| if is_config { finding::SCENARIO } else { scenario }.into());
         self.opened.get_or_open(scenario, rules, || ModelSide::new(rules, &name, bounds))
     }
 }

@@ -1,13 +1,17 @@
 //! Replays paths on the model or the real code, and caches the states along them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use klog_model::system::System;
+use klog_show::history::History;
+use klog_show::scene::Scene;
 use klog_trace::property::{PROPERTIES, Reason, Transition, WITNESSES, Witness, violations};
 use klog_trace::trace::{Bounds, Budget, Start};
 use klog_trace::{Action, ClusterView, Connection, Envelope, Step, Trace};
 
 use super::link::StepCode;
+use super::loss::{Culprits, shortest_counterexample};
 use super::search::{Recoverability, Search, SearchResult, StateMap, map, recoverability};
 
 /// The cache of path nodes is cleared when it grows beyond this.
@@ -24,7 +28,12 @@ pub trait Side: Send + Sync {
     /// For example `klog`, `kafka-0.10` or `replica.rs`.
     fn name(&self) -> &str;
 
-    fn bounds(&self) -> &Bounds;
+    /// The model that this side is, or that it conforms to.
+    fn system(&self) -> &System;
+
+    fn bounds(&self) -> &Bounds {
+        &self.system().bounds
+    }
 
     /// The initial state.
     fn start(&self) -> (Self::State, Start);
@@ -75,6 +84,12 @@ pub trait Navigator: Send + Sync {
         predicate: &dyn Fn(&ClusterView) -> bool,
     ) -> SearchResult;
 
+    /// See [`shortest_counterexample`].
+    fn counterexample(&self) -> Result<SearchResult, String>;
+
+    /// What the first record that is lost at the end of the path owes its loss to.
+    fn culprits(&self, path: &[StepCode]) -> Culprits;
+
     /// Finds the path's point of no return.
     fn recoverability(&self, path: &[StepCode], max_states: usize) -> Recoverability;
 
@@ -93,10 +108,7 @@ pub trait Navigator: Send + Sync {
 /// The state at the end of a path, with the last steps that led to it.
 #[derive(Clone, Debug)]
 pub struct Position {
-    /// The brokers, the controller and the ghost state.
-    pub view: ClusterView,
-    /// The messages in flight, oldest first on each connection.
-    pub in_flight: Vec<(Connection, Envelope)>,
+    pub scene: Scene,
     /// The length of the path, including skipped steps.
     pub depth: usize,
     /// The last steps, oldest first.
@@ -107,6 +119,21 @@ pub struct Position {
     pub first_skipped: Option<usize>,
     /// How much of each budget the path has used.
     pub spent: [u8; Budget::ALL.len()],
+}
+
+impl Position {
+    /// The state before `recent`, and that after each of its steps.
+    pub fn states(&self) -> Vec<ClusterView> {
+        let mut states = vec![self.before.clone()];
+        for replayed in &self.recent {
+            let before = &states[states.len() - 1];
+            states.push(match replayed {
+                ReplayedStep::Taken(step) => before.after(step),
+                ReplayedStep::Skipped(_) => before.clone(),
+            });
+        }
+        states
+    }
 }
 
 /// The outcome of replaying one step of a path.
@@ -155,12 +182,26 @@ struct PathNode<T> {
     spent: [u8; Budget::ALL.len()],
     /// The witnesses seen along the path.
     witnesses: BTreeSet<Witness>,
+    history: History,
+    /// Found when first asked for, and shared by the nodes with the same first loss.
+    culprits: Arc<OnceLock<Culprits>>,
 }
 
 impl<T> PathNode<T> {
     /// This node and its predecessors, back to the initial state.
     fn ancestors(self: &Arc<Self>) -> impl Iterator<Item = &Arc<Self>> {
         std::iter::successors(Some(self), |at| at.parent.as_ref().map(|(_, before)| before))
+    }
+
+    /// The actions that were taken to get here.
+    fn actions(self: &Arc<Self>) -> Vec<Action> {
+        let taken = self.ancestors().filter_map(|at| match &at.parent {
+            Some((ReplayedStep::Taken(step), _)) => Some(step.action),
+            _ => None,
+        });
+        let mut actions: Vec<Action> = taken.collect();
+        actions.reverse();
+        actions
     }
 }
 
@@ -203,6 +244,8 @@ impl<S: Side> CachingNavigator<S> {
                 first_skipped: None,
                 spent,
                 witnesses,
+                history: History::default(),
+                culprits: Arc::default(),
             };
             (0, Arc::new(node))
         });
@@ -235,9 +278,16 @@ impl<S: Side> CachingNavigator<S> {
             first_skipped = first_skipped.or(Some(depth));
             (before.state.clone(), before.view.clone(), ReplayedStep::Skipped(code))
         };
+        let history = match &replayed {
+            ReplayedStep::Taken(step) => before.history.after(&before.view, step, &view),
+            ReplayedStep::Skipped(_) => before.history.clone(),
+        };
+        let is_same = first_loss(&history) == first_loss(&before.history);
         PathNode {
             state,
             view,
+            history,
+            culprits: if is_same { Arc::clone(&before.culprits) } else { Arc::default() },
             parent: Some((replayed, before)),
             depth,
             first_skipped,
@@ -268,8 +318,11 @@ impl<S: Side> Navigator for CachingNavigator<S> {
         last.reverse();
         let first = node.ancestors().nth(recent).expect("`recent` is at most the depth");
         Position {
-            view: node.view.clone(),
-            in_flight: self.side.in_flight(&node.state),
+            scene: Scene {
+                view: node.view.clone(),
+                in_flight: self.side.in_flight(&node.state),
+                history: node.history.clone(),
+            },
             depth: node.depth,
             recent: last,
             before: first.view.clone(),
@@ -317,6 +370,17 @@ impl<S: Side> Navigator for CachingNavigator<S> {
         Search::new(&self.side, max_states, predicate).from(&node.state, &node.view)
     }
 
+    fn counterexample(&self) -> Result<SearchResult, String> {
+        shortest_counterexample(self.side.system())
+    }
+
+    fn culprits(&self, path: &[StepCode]) -> Culprits {
+        let node = self.node(path);
+        let Some(step) = first_loss(&node.history) else { return Culprits::default() };
+        let find = || Culprits::of(self.side.system(), &self.node(&path[..step]).actions());
+        node.culprits.get_or_init(find).clone()
+    }
+
     fn recoverability(&self, path: &[StepCode], max_states: usize) -> Recoverability {
         let node = self.node(path);
         let ancestors = node.ancestors().map(|at| (at.depth, &at.state, &at.view));
@@ -335,19 +399,17 @@ impl<S: Side> Navigator for CachingNavigator<S> {
 
     fn record(&self, path: &[StepCode]) -> Trace {
         let node = self.node(path);
-        let mut actions: Vec<Action> = node
-            .ancestors()
-            .filter_map(|at| match &at.parent {
-                Some((ReplayedStep::Taken(step), _)) => Some(step.action),
-                _ => None,
-            })
-            .collect();
-        actions.reverse();
+        let actions = node.actions();
         match violations(&node.view).next() {
             Some((id, _)) => self.side.record(&actions, id, "violated"),
             None => self.side.record(&actions, PROPERTIES[0].1, "holds"),
         }
     }
+}
+
+/// The step that lost the oldest of the lost records.
+fn first_loss(history: &History) -> Option<usize> {
+    history.losses().next().map(|(loss, _)| loss.step)
 }
 
 /// The witnesses that a step shows.

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use klog_model::text::thousands;
 use klog_show::predicate::{Predicate, Watch};
 use klog_trace::property::violations;
 use klog_trace::usage::spelled;
@@ -14,14 +15,19 @@ use super::link::StepCode;
 use super::models::IMPORT_PREFIX;
 use super::navigator::Navigator;
 use super::search::SearchResult;
-use crate::names;
-use crate::rule::{Line, replaces};
+use crate::rule::{Line, caveat, replaces};
+use crate::{config, names};
 
 /// Limits each search of a page to a second or two.
 pub const MAX_STATES: usize = 50_000;
 
 /// A link that shares more steps than this with its story gives only their number (`own`).
 const MAX_STEPS_IN_URL: usize = 400;
+
+/// The placeholders of the text fields. An empty field means its placeholder.
+pub const FIND_EXAMPLE: &str = "not committed-survives";
+pub const WATCH_EXAMPLE: &str = "b1.hw, b1.leo, controller.isr";
+pub const RULE_EXAMPLE: &str = "joins: leo + 1 >= hw and eligible";
 
 /// The query parameters. Saved links depend on their names and values.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -31,8 +37,13 @@ pub struct Query {
     pub of: Option<String>,
     /// The protocol.
     pub rules: Option<String>,
-    /// A one-line rule to add to it.
+    /// What was open when the menu chose `of`. A newly chosen story brings its own protocol.
+    pub from: Option<String>,
+    /// A one-line rule to add to the protocol.
     pub rule: Option<String>,
+    /// If set, an empty `rule` means the example.
+    #[serde(rename = "try")]
+    pub try_rule: Option<String>,
     /// A second protocol to compare it with.
     pub with: Option<String>,
     /// The path begins with this many steps of the story.
@@ -46,17 +57,23 @@ pub struct Query {
     pub to: Option<usize>,
     /// Steps to take from the current position.
     pub take: Option<String>,
-    /// Jump to a step number, to the first violation (`failing`), or to the last state before the
-    /// point of no return (`mendable`).
+    /// Jump to a step number, to the first violation (`failing`), to the last state before the
+    /// point of no return (`mendable`), to the end of the shortest counterexample (`shortest`), or
+    /// to the loss of this path if it has one and else likewise (`loss`).
     pub go: Option<String>,
+    /// If set, play the path from its start.
+    pub play: Option<String>,
     /// A new value for `with`, or `off`.
     pub compare: Option<String>,
     /// A predicate: advance to the nearest state that satisfies it.
     pub find: Option<String>,
-    /// If set, `find` looks only along the current path.
+    /// Where `find` looks: anywhere (`any`), or else along the current path. If set, an empty
+    /// `find` means the example.
     pub along: Option<String>,
     /// Comma-separated expressions whose values are shown after each step.
     pub watch: Option<String>,
+    /// With `on`, an empty `watch` means the example; `off` clears it.
+    pub watching: Option<String>,
     /// If set, show the map of reachable states.
     pub map: Option<String>,
     /// A hash of the current state when the link was made, to detect a stale link.
@@ -84,6 +101,8 @@ pub struct PageState {
     /// A search result or parse error to show.
     pub note: Option<String>,
     pub show_map: bool,
+    /// Whether the page begins to play by itself.
+    pub plays: bool,
     pub watched: Vec<Watch>,
     /// The query parameters that have no visible form field.
     fields: Vec<(&'static str, String)>,
@@ -101,8 +120,9 @@ impl PageState {
         let of = respelled(library, of)?;
         let story = library.story(of);
         let default = story.as_ref().map_or(&library.rules()[0].name, |story| &story.rules);
-        let rules = non_empty(query.rules.as_ref()).unwrap_or(default);
-        let line = non_empty(query.rule.as_ref());
+        let is_new_story = story.is_some() && query.from.as_ref().is_some_and(|from| from != of);
+        let rules = non_empty(query.rules.as_ref()).filter(|_| !is_new_story).unwrap_or(default);
+        let line = non_empty(query.rule.as_ref()).or(query.try_rule.as_ref().map(|_| RULE_EXAMPLE));
         let own = line.map(|line| library.open(of, &with_line(rules, line)?));
         let (navigator, note) = match own {
             Some(Ok(navigator)) => (navigator, None),
@@ -133,20 +153,33 @@ impl PageState {
             rule_text: line.filter(|_| note.is_some()).unwrap_or_default().to_owned(),
             note,
             show_map: non_empty(query.map.as_ref()).is_some(),
+            plays: false,
             watched: Vec::new(),
             fields: Vec::new(),
             end: String::new(),
             is_stale_link: false,
         };
-        page.take(query)?;
-        page.go(query)?;
-        page.find(query);
-        page.watch(query);
-        page.fields = page.fields();
-        let view = page.navigator.follow(page.here(), 0).view;
-        page.end = StepCode::of_state(&view).to_string();
-        page.is_stale_link = non_empty(query.end.as_ref()).is_some_and(|saved| saved != page.end);
+        page.apply(query)?;
         Ok(page)
+    }
+
+    fn apply(&mut self, query: &Query) -> Result<(), String> {
+        self.take(query)?;
+        // A search without the rule that was refused would answer another question.
+        if self.rule_text.is_empty() {
+            self.go(query)?;
+        }
+        self.find(query);
+        self.watch(query);
+        self.plays = query.play.is_some() && self.note.is_none() && !self.path.is_empty();
+        if self.plays {
+            self.at = 0;
+        }
+        self.fields = self.fields();
+        let view = self.navigator.follow(self.here(), 0).scene.view;
+        self.end = StepCode::of_state(&view).to_string();
+        self.is_stale_link = non_empty(query.end.as_ref()).is_some_and(|saved| saved != self.end);
+        Ok(())
     }
 
     fn take(&mut self, query: &Query) -> Result<(), String> {
@@ -180,22 +213,57 @@ impl PageState {
                 let point = recoverability.at().filter(|at| *at < self.path.len());
                 self.at = point.unwrap_or(self.at);
             }
+            Some("loss") => {
+                let end = self.navigator.follow(&self.path, 0).scene;
+                match end.history.losses().next() {
+                    Some((loss, _)) => self.at = loss.step,
+                    None => self.go_to_shortest(),
+                }
+            }
+            Some("shortest") => self.go_to_shortest(),
             Some(number) => {
-                let number = number.parse::<usize>();
-                let number =
-                    number.map_err(|_| "`go` must be a number, `failing` or `mendable`")?;
-                self.at = number.min(self.path.len());
+                let wrong =
+                    |_| "`go` must be a number, `loss`, `shortest`, `failing` or `mendable`";
+                self.at = number.parse::<usize>().map_err(wrong)?.min(self.path.len());
             }
         }
         Ok(())
     }
 
+    fn go_to_shortest(&mut self) {
+        let states = |count: usize| thousands(count as u64);
+        let mut note = match self.navigator.counterexample() {
+            Ok(SearchResult::Path(path)) => return (self.at, self.path) = (path.len(), path),
+            Ok(SearchResult::Exhausted(all)) => format!(
+                "Nothing is lost, and no invariant is violated, in all {} states of this scenario \
+                 (exhausted).",
+                states(all)
+            ),
+            Ok(SearchResult::Bounded(explored)) => format!(
+                "No loss was found in the nearest {} states (bounded); `check run` searches \
+                 further.",
+                states(explored)
+            ),
+            Err(sentence) => return self.note = Some(sentence),
+        };
+        for line in names::parts(&self.rules).into_iter().filter_map(names::line_of) {
+            let rule = line.split(':').next().unwrap_or_default();
+            note.extend(caveat(rule).map(|caveat| format!(" Whatever `{rule}` says, {caveat}.")));
+        }
+        if self.rules == crate::explorer::CODE {
+            note += " This searched klog's model; `conform edges` compares the code with it.";
+        }
+        self.note = Some(note);
+    }
+
     /// Advances to a state that satisfies the predicate, or notes that there is none.
     fn find(&mut self, query: &Query) {
-        let Some(text) = non_empty(query.find.as_ref()) else { return };
+        let along = non_empty(query.along.as_ref());
+        let example = along.map(|_| FIND_EXAMPLE);
+        let Some(text) = non_empty(query.find.as_ref()).or(example) else { return };
         text.clone_into(&mut self.search_text);
         // Every button submits the search field; these ones do not mean a search.
-        let others = [&query.take, &query.go, &query.compare, &query.map];
+        let others = [&query.take, &query.go, &query.compare, &query.map, &query.watching];
         if others.into_iter().any(|other| non_empty(other.as_ref()).is_some()) {
             return;
         }
@@ -203,10 +271,12 @@ impl PageState {
             Ok(predicate) => predicate,
             Err(error) => return self.note = Some(error.to_string()),
         };
-        if non_empty(query.along.as_ref()).is_some() {
-            let states = self.navigator.states(&self.path);
-            let next = (self.at + 1..states.len()).find(|at| predicate.holds(&states[*at]));
-            match next {
+        let later = |page: &Self| {
+            let states = page.navigator.states(&page.path);
+            (page.at + 1..states.len()).find(|at| predicate.holds(&states[*at]))
+        };
+        if along.is_some_and(|along| along != "any") {
+            match later(self) {
                 Some(next) => self.at = next,
                 None => self.note = Some(format!("{text}: in no later state of this path")),
             }
@@ -224,15 +294,22 @@ impl PageState {
             SearchResult::Exhausted(all) => {
                 format!("{text}: false in all {all} reachable states")
             }
-            SearchResult::Bounded(explored) => format!(
-                "{text}: false in the nearest {explored} states; `check find` searches further"
-            ),
+            SearchResult::Bounded(explored) => {
+                let next = later(self);
+                self.at = next.unwrap_or(self.at);
+                let rest =
+                    next.map_or("`check find` searches further", |_| "true here, on this path");
+                format!("{text}: false in the nearest {explored} states; {rest}")
+            }
         });
     }
 
     fn watch(&mut self, query: &Query) {
-        let expressions =
-            non_empty(query.watch.as_ref()).unwrap_or_default().split(',').map(str::trim);
+        let text = match (query.watching.as_deref(), non_empty(query.watch.as_ref())) {
+            (Some("off"), _) | (None, None) => "",
+            (_, text) => text.unwrap_or(WATCH_EXAMPLE),
+        };
+        let expressions = text.split(',').map(str::trim);
         for expression in expressions.filter(|expression| !expression.is_empty()) {
             match Watch::parse_among(expression, self.navigator.bounds().brokers) {
                 Ok(watch) => self.watched.push(watch),
@@ -244,6 +321,28 @@ impl PageState {
     /// The path up to the current state.
     pub fn here(&self) -> &[StepCode] {
         &self.path[..self.at]
+    }
+
+    /// The story, if its captions apply: under its rules, and along its steps so far.
+    pub fn told(&self) -> Option<&Story> {
+        let story = self.story.as_deref().filter(|story| !story.captions.is_empty())?;
+        (story.rules == self.rules && story.path.starts_with(self.here())).then_some(story)
+    }
+
+    /// Whether the path is that of a story or trace, under its own rules.
+    pub fn is_story(&self) -> bool {
+        self.story.as_ref().is_some_and(|it| it.rules == self.rules && it.path == self.path)
+    }
+
+    /// What is open, in words.
+    pub fn heading(&self, library: &dyn Library) -> String {
+        let scenario = library.scenarios().iter().find(|item| item.name == self.of);
+        match (&self.story, scenario, config::scenario(&self.of)) {
+            (Some(story), ..) => story.title.clone(),
+            (_, Some(item), _) => format!("{}: {}", item.name, item.sentence),
+            (_, _, Some((settings, set))) => format!("{set}, with {settings}"),
+            _ => self.of.clone(),
+        }
     }
 
     pub fn title(&self) -> String {
@@ -298,6 +397,7 @@ fn respelled<'a>(library: &'a dyn Library, typed: &'a str) -> Result<&'a str, St
     let known = stories.chain(library.scenarios().iter().map(|item| item.name.as_str()));
     if known.clone().any(|name| name == typed)
         || typed.starts_with(IMPORT_PREFIX)
+        || typed.starts_with(config::PREFIX)
         || library.story(typed).is_some()
     {
         return Ok(typed);

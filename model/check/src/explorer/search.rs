@@ -30,6 +30,11 @@ pub(crate) fn with_cancellation<T>(cancelled: Arc<AtomicBool>, work: impl FnOnce
     result
 }
 
+/// The flag of the enclosing [`with_cancellation`].
+pub(crate) fn cancellation() -> Arc<AtomicBool> {
+    CANCELLED.with_borrow(Arc::clone)
+}
+
 /// A transition, as passed to the visitor of [`explore`].
 struct Edge<'a, T> {
     /// The source state. States are numbered in the order of discovery.
@@ -58,7 +63,7 @@ fn explore<S: Side>(
     visited: &mut Bfs<u64, StepCode>,
     mut visit: impl FnMut(&Edge<'_, S::State>) -> Control,
 ) {
-    let cancelled = CANCELLED.with_borrow(Arc::clone);
+    let cancelled = cancellation();
     visited.explore(
         (side.fingerprint(state), (state.clone(), view.clone())),
         |(state, view), at| {
@@ -336,7 +341,7 @@ mod tests {
             assert_eq!(result.at(), point, "{rules} in {scenario}: {result}");
             if let Recoverability::Until { at, recovery, .. } = &result {
                 let end = navigator.follow(&[&path[..*at], recovery].concat(), 0);
-                assert!(end.first_skipped.is_none() && is_recovered(&end.view), "{result}");
+                assert!(end.first_skipped.is_none() && is_recovered(&end.scene.view), "{result}");
                 points += usize::from(*at < path.len());
             }
         }
@@ -383,7 +388,7 @@ mod tests {
         assert!(map.groups.len() > 1);
         for group in &map.groups {
             let end = navigator.follow(&group.path, 0);
-            assert_eq!((end.first_skipped, key(&end.view)), (None, group.key.clone()));
+            assert_eq!((end.first_skipped, key(&end.scene.view)), (None, group.key.clone()));
             assert!(group.to.iter().all(|to| map.groups[*to] != *group));
         }
         assert!(navigator.map(&[], states - 1, &key).is_bounded);

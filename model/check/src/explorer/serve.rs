@@ -1,5 +1,6 @@
 //! The Explorer's HTTP server: the page, its assets, and trace upload and download.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,23 +9,27 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::rejection::BytesRejection;
-use axum::extract::{DefaultBodyLimit, Query as QueryParams, Request, State};
+use axum::extract::{DefaultBodyLimit, Query as QueryParams, RawQuery, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use klog_show::lanes::svg;
+use klog_show::palette;
 use klog_trace::Trace;
 use levelwise::panic_message;
 use tokio::net::TcpListener;
 
 use super::library::Library;
-use super::page::{document, fragment};
+use super::page::home::home;
+use super::page::{self, document, fragment};
 use super::query::{PageState, Query};
 use super::search::with_cancellation;
 use crate::refusal;
 
 const STYLE: &str = include_str!("../../assets/page.css");
 const SCRIPT: &str = include_str!("../../assets/page.js");
+const MOTION: &str = include_str!("../../assets/motion.js");
 
 /// The page loads nothing from elsewhere, and cannot be framed.
 const POLICY: &str = "default-src 'none'; style-src 'self' 'unsafe-inline'; script-src 'self'; \
@@ -85,21 +90,42 @@ fn router(library: Arc<dyn Library>, address: SocketAddr) -> Router {
     };
     Router::new()
         .route("/", get(page))
+        .route("/config", get(config))
         .route("/view", get(view))
         .route("/trace", get(trace))
         .route("/sequence.svg", get(sequence))
         .route("/open", post(open).layer(DefaultBodyLimit::max(MAX_TRACE_BYTES)))
-        .route("/page.css", asset("text/css; charset=utf-8", klog_show::palette::css() + STYLE))
+        .route("/page.css", asset("text/css; charset=utf-8", palette::css() + svg::STYLE + STYLE))
         .route("/page.js", asset("text/javascript; charset=utf-8", SCRIPT.to_owned()))
+        .route("/motion.js", asset("text/javascript; charset=utf-8", MOTION.to_owned()))
         .with_state(library)
         .layer(middleware::from_fn(move |request, next| guard(address, request, next)))
 }
 
 type SharedLibrary = State<Arc<dyn Library>>;
 
-/// The whole page.
-async fn page(library: SharedLibrary, QueryParams(query): QueryParams<Query>) -> Response {
-    run_blocking(library, move |library| Ok(html(document(library, &query)?.into_string()))).await
+/// The whole page; without a query, the first one.
+async fn page(
+    library: SharedLibrary,
+    RawQuery(raw): RawQuery,
+    QueryParams(query): QueryParams<Query>,
+) -> Response {
+    let render = move |library: &dyn Library| {
+        let is_first = raw.is_none_or(|raw| raw.is_empty());
+        let page = if is_first { home(library) } else { document(library, &query) };
+        Ok(html(page?.into_string()))
+    };
+    run_blocking(library, render).await
+}
+
+/// What a configuration can lose.
+async fn config(
+    library: SharedLibrary,
+    QueryParams(query): QueryParams<BTreeMap<String, String>>,
+) -> Response {
+    let render =
+        move |library: &dyn Library| Ok(html(page::config::config(library, &query)?.into_string()));
+    run_blocking(library, render).await
 }
 
 /// The part of the page that changes with each step.

@@ -7,7 +7,7 @@ use klog_trace::trace::Bounds;
 use serde::Deserialize;
 
 /// In menu order.
-const FILES: [(&str, &str); 11] = [
+const FILES: [(&str, &str); 17] = [
     ("lag-of-one-round", include_str!("../../stories/lag-of-one-round.json")),
     ("isr-shrink", include_str!("../../stories/isr-shrink.json")),
     ("maximal-isr", include_str!("../../stories/maximal-isr.json")),
@@ -19,6 +19,12 @@ const FILES: [(&str, &str); 11] = [
     ("there-and-back", include_str!("../../stories/there-and-back.json")),
     ("x1-skipped-epoch", include_str!("../../stories/x1-skipped-epoch.json")),
     ("x2-old-news", include_str!("../../stories/x2-old-news.json")),
+    ("x3-raised-minimum", include_str!("../../stories/x3-raised-minimum.json")),
+    ("x4-rejected-proposal", include_str!("../../stories/x4-rejected-proposal.json")),
+    ("x5-fenced-follower", include_str!("../../stories/x5-fenced-follower.json")),
+    ("x6-delayed-proposal", include_str!("../../stories/x6-delayed-proposal.json")),
+    ("x7-below-the-log-start", include_str!("../../stories/x7-below-the-log-start.json")),
+    ("x8-lowered-minimum", include_str!("../../stories/x8-lowered-minimum.json")),
 ];
 
 #[derive(Clone, Debug, Deserialize)]
@@ -32,9 +38,23 @@ pub struct StoryFile {
     pub rules: String,
     /// The protocol that makes the most instructive comparison.
     pub compare_with: String,
+    /// The rule that would have saved the record, if the story loses one.
+    pub saved_by: Option<String>,
+    pub gap: Option<Gap>,
     #[serde(flatten)]
     pub bounds: StoryBounds,
     pub steps: Vec<StoryStep>,
+}
+
+/// How the gap that a story tells was confirmed in Apache Kafka; see docs/findings.md.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Gap {
+    pub harm: String,
+    pub confirmed_on: String,
+    /// What was held open by hand.
+    pub held: String,
+    pub command: String,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -109,11 +129,42 @@ mod tests {
         let models = Models::new("one-crash", klog_trace::trace::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
             let other = models.open(&story.name, &story.compare_with).expect("it can be opened");
-            let end = other.follow(&story.path, 0).view;
+            let end = other.follow(&story.path, 0).scene.view;
             let last = file.steps.last().expect("a story has steps");
             for violation in last.claims.iter().filter(|claim| claim.starts_with("not ")) {
                 let predicate = Predicate::parse(violation).expect("a valid predicate");
                 assert!(!predicate.holds(&end), "{}: {violation} in {}", story.name, other.name());
+            }
+        }
+    }
+
+    #[test]
+    fn a_story_that_loses_by_a_rule_names_the_rule_that_does_not() {
+        let models = Models::new("one-crash", klog_trace::trace::Bounds::NOTHING);
+        for story in models.stories() {
+            let open = |rules: &str| models.open(&story.name, rules).expect("it can be opened");
+            let blames_a_rule = !open(&story.rules).culprits(&story.path).rules.is_empty();
+            assert_eq!(blames_a_rule, story.saved_by.is_some(), "{}", story.name);
+            let other = open(&story.compare_with).follow(&story.path, 0).scene.history;
+            assert!(!blames_a_rule || other.losses().next().is_none(), "{}", story.name);
+        }
+    }
+
+    /// A stall breaks no invariant, so its claims alone would also hold if nothing were wrong.
+    #[test]
+    fn each_gap_has_a_story_whose_loss_or_stall_is_due_to_that_gap() {
+        let models = Models::new("one-crash", klog_trace::trace::Bounds::NOTHING);
+        let gaps: Vec<_> = models.stories().iter().filter(|story| story.gap.is_some()).collect();
+        assert_eq!(gaps.len(), 8);
+        for (number, story) in (1..).zip(gaps) {
+            let open = |rules: &str| models.open(&story.name, rules).expect("it can be opened");
+            if story.saved_by.is_some() {
+                let faults = open(&story.rules).culprits(&story.path).faults;
+                let is_gap = |report: &str| report.starts_with(&format!("X{number},"));
+                assert!(faults.iter().any(|it| is_gap(it.info().report)), "X{number}: {faults:?}");
+            } else {
+                let hw = |rules: &str| open(rules).follow(&story.path, 0).scene.view.brokers[0].hw;
+                assert_eq!((hw(&story.rules), hw("klog")), (0, 1), "X{number}");
             }
         }
     }

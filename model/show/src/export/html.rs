@@ -1,12 +1,14 @@
-//! Traces as one self-contained HTML file: a sequence diagram per trace, and lanes per state.
+//! Traces as one self-contained HTML file: the decisive steps of each, then every step.
 
 use klog_trace::property::violations;
 use klog_trace::{ClusterView, Step, Trace};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
+use crate::frames::frames;
 use crate::gist::gist;
-use crate::lanes::lanes;
+use crate::lanes::svg;
 use crate::palette;
+use crate::scene::Scene;
 use crate::sequence::{sequence, title};
 
 const STYLE: &str = "
@@ -14,7 +16,9 @@ const STYLE: &str = "
 body{max-width:1000px;margin:0 auto;padding:16px;background:var(--klog-page);color:var(--klog-ink);
 font:15px/1.45 system-ui,sans-serif}
 h1{font-size:20px;margin-top:28px}h2{font-size:16px;margin:0}
-section{border-top:1px solid var(--klog-line);padding:12px 0}
+section{border-top:1px solid var(--klog-edge);padding:16px 0;
+display:flex;flex-wrap:wrap;gap:8px 24px}
+section>*{flex:1 1 340px;min-width:0}.frames{max-width:100%;height:auto}pre{overflow-x:auto}
 .bad{color:var(--klog-bad);font-weight:600}
 .sequence{overflow-x:auto}summary{cursor:pointer}
 small{display:block;color:var(--klog-soft)}
@@ -55,7 +59,7 @@ pub fn report(parts: &[AnnotatedTrace<'_>]) -> String {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (name) }
-                style { (PreEscaped(palette::css())) (PreEscaped(STYLE)) }
+                style { (PreEscaped(palette::css())) (PreEscaped(svg::STYLE)) (PreEscaped(STYLE)) }
             }
             body {
                 @if parts.len() > 1 {
@@ -80,33 +84,39 @@ fn id(number: usize, step: usize) -> String {
 
 fn trace_section(number: usize, part: &AnnotatedTrace<'_>) -> Markup {
     let trace = part.trace;
-    let mut view = ClusterView::at(&trace.start, trace.header.bounds.policy());
+    let scenes: Vec<Scene> = Scene::along(trace).collect();
     let steps = trace.steps.iter().enumerate().map(|(at, step)| {
-        let after = view.after(step);
-        let violations: Vec<_> = violations(&after).collect();
+        let (view, after) = (&scenes[at].view, &scenes[at + 1]);
+        let violations: Vec<_> = violations(&after.view).collect();
         let others = part.others.get(at).map_or(&[][..], |others| others);
         let markup = html! {
             section id=(id(number, step.step)) {
-                h2 { (step.step) ". " (step.action) }
-                ul { @for phrase in gist(&view, step) { li { (phrase) } } }
-                @for (id, reason) in &violations { p.bad { "✗ " (id) ": " (reason) } }
-                (PreEscaped(lanes(&after)))
-                (alternatives(&view, others))
+                div {
+                    h2 { (step.step) ". " (step.action) }
+                    ul { @for phrase in gist(view, step) { li { (phrase) } } }
+                    @for (id, reason) in &violations { p.bad { "✗ " (id) ": " (reason) } }
+                    details { summary { "as text" } pre { (after.text()) } }
+                    (alternatives(view, others))
+                }
+                div { (PreEscaped(svg::draw(after))) }
             }
         };
-        view = after;
         (step.step, !violations.is_empty(), markup)
     });
     let steps: Vec<_> = steps.collect();
     html! {
         h1 id=(id(number, 0)) { (title(trace)) }
+        (PreEscaped(frames(trace)))
         @if let Some(recoverability) = &part.recoverability { p { (recoverability) } }
         nav aria-label="steps" {
             @for (step, is_broken, _) in &steps {
                 a href=(format!("#{}", id(number, *step))) { @if *is_broken { "✗" } (step) }
             }
         }
-        div.sequence tabindex="0" { (PreEscaped(sequence(trace))) }
+        details {
+            summary { "as a sequence diagram" }
+            div.sequence tabindex="0" { (PreEscaped(sequence(trace))) }
+        }
         @for (_, _, markup) in &steps { (markup) }
     }
 }

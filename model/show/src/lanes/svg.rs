@@ -1,277 +1,478 @@
-//! Draws the lanes of a state as SVG.
+//! Draws a scene: the controller, a row for each broker's log, and the messages between them.
+//!
+//! The Explorer's script moves what has a `data-key` from one scene to the next. A message flies
+//! from the row in its `data-from` to that in its `data-to`.
 
+use std::cmp::Reverse;
 use std::fmt::Write as _;
 
-use klog_trace::action::Node;
+use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::property::violations;
-use klog_trace::{ClusterView, Record, World as _};
+use klog_trace::view::Session;
+use klog_trace::{ClusterView, ControllerView, ProcessState, Record, Role, World as _};
 
-use super::{controllers, hw, isr_sets, missing_value, no_violation, notes, role, status};
+use super::{eligible, hw, leader_of, missing_value, no_violation, role, status};
 use crate::palette::EPOCHS;
+use crate::scene::{Scene, Underway};
 use crate::sequence::escape;
-
-const MARGIN: usize = 8;
-/// Where text starts that follows a name in the margin.
-const INDENT: usize = MARGIN + 20;
-/// Where the offset columns start, right of the lane labels.
-const COLUMNS: usize = MARGIN + 86;
-const CELL_WIDTH: usize = 48;
-const CELL_HEIGHT: usize = 30;
-/// Small enough that the text stays readable on a phone.
-const MIN_WIDTH: usize = 310;
-/// The width of a character at font size 10, in hundredths of a unit.
-const CHAR_WIDTH: usize = 602;
+use crate::text::session;
 
 /// Colours come from [`crate::palette`]. `--f` is a cell's fill, also used to outline its text.
-const STYLE: &str = "\
-    .lanes{--f:var(--klog-page)}\
-    .lanes text{font:10px ui-monospace,monospace;fill:var(--klog-ink)}\
-    .lanes .n{font-weight:bold;font-size:12px}.lanes .s,.lanes .d{fill:var(--klog-soft)}\
-    .lanes .d{font-size:9px}.lanes .l{font-weight:bold}\
-    .lanes .v{font-size:15px;font-weight:bold}.lanes .x{font-weight:bold;fill:var(--klog-bad)}\
-    .lanes path{fill:none;stroke:var(--klog-line)}\
-    .lanes .k{fill:var(--f);stroke:var(--klog-ink);stroke-width:2.5}.lanes .u{fill:var(--f)}\
-    .lanes g text{stroke:var(--f);stroke-width:3px;paint-order:stroke}\
-    .lanes .g,.lanes .o{stroke-dasharray:3 3}.lanes .h{stroke:var(--klog-hatch)}\
-    .lanes .w{stroke:var(--klog-hw);stroke-width:3}.lanes .m{fill:var(--klog-hw);font-weight:bold}\
-    .lanes .b{stroke:var(--klog-bad);stroke-width:2.5}";
+pub const STYLE: &str = "\
+    .lanes text{font:10px system-ui,sans-serif;fill:var(--klog-ink)}\
+    .lanes path{fill:none}.lanes .mid{text-anchor:middle}.lanes .soft{fill:var(--klog-soft)}\
+    .lanes .name{font-size:15px;font-weight:700}.lanes .fact{font-size:11px}\
+    .lanes .strong{font-weight:700}.lanes .tiny{font-size:9px}\
+    .lanes .value{font-size:17px;font-weight:700}\
+    .lanes .row{fill:var(--klog-card);fill-opacity:.8;stroke:var(--klog-edge)}\
+    .lanes .down{fill:var(--klog-page);stroke:var(--klog-line);stroke-dasharray:4 3}\
+    .lanes .acts{stroke:var(--klog-ink);stroke-width:1.6}\
+    .lanes .chip{fill:var(--klog-page);stroke:var(--klog-line);stroke-width:.7}\
+    .lanes .leader rect{fill:var(--klog-ink);stroke:none}\
+    .lanes .leader text,.lanes .lost text{fill:var(--klog-page);font-weight:700}\
+    .lanes .record rect{fill:var(--f);stroke:var(--klog-line)}\
+    .lanes .below rect{stroke:var(--klog-ink);stroke-width:1.8}\
+    .lanes .record text{stroke:var(--f);stroke-width:3px;paint-order:stroke}\
+    .lanes .hatch{stroke:var(--klog-hatch);stroke-width:.5}\
+    .lanes .e0{--f:var(--klog-e0)}.lanes .e1{--f:var(--klog-e1)}.lanes .e2{--f:var(--klog-e2)}\
+    .lanes .e3{--f:var(--klog-e3)}.lanes .e4{--f:var(--klog-e4)}\
+    .lanes .empty rect{fill:none;stroke:var(--klog-line);stroke-dasharray:3 3;stroke-width:.7}\
+    .lanes .missing rect{fill:var(--klog-page);stroke:var(--klog-bad);stroke-dasharray:4 2;\
+    stroke-width:1.5}.lanes .missing text,.lanes .bad{fill:var(--klog-bad)}\
+    .lanes .lost rect{fill:var(--klog-bad)}\
+    .lanes .lost .halo{fill:none;stroke:var(--klog-bad);stroke-opacity:.35;stroke-width:4}\
+    .lanes .hw path{stroke:var(--klog-hw);stroke-width:3;stroke-linecap:round}\
+    .lanes .hw text{fill:var(--klog-hw);font-weight:700}\
+    .lanes .leo{fill:var(--klog-soft);stroke:var(--klog-card);stroke-width:3px;paint-order:stroke}\
+    .lanes .band{fill:var(--klog-good);fill-opacity:.1}\
+    .lanes .line{stroke:var(--klog-good);stroke-width:1.5}.lanes .good{fill:var(--klog-good)}\
+    .lanes .promise rect{fill:var(--klog-page);stroke:var(--klog-good);stroke-width:1.5}\
+    .lanes .wire{stroke:var(--klog-line);stroke-width:1.2}.lanes .tip{fill:var(--klog-line)}\
+    .lanes .message rect{fill:var(--klog-page);stroke:var(--klog-line);stroke-width:.8}\
+    .lanes .broken,.lanes .broken rect{stroke-dasharray:3 2}";
 
-pub fn draw(cluster: &ClusterView) -> String {
-    let ends = cluster.brokers.iter().map(|view| view.log.len().max(view.hw.into()));
-    let columns = ends.chain([cluster.ghost.committed.len()]).max().unwrap_or(0) + 1;
-    let mut canvas = Canvas::new(columns);
-    canvas.y += 16;
-    canvas.text("s", MARGIN, canvas.y, "offset");
-    for offset in 0..columns {
-        canvas.text("s", Canvas::x(offset) + CELL_WIDTH / 2 - 3, canvas.y, &offset.to_string());
+/// Where the offset columns start, right of a broker's name and role.
+const COLUMNS: usize = 128;
+const PITCH: usize = 48;
+const CELL: (usize, usize) = (40, 33);
+const ROW_HEIGHT: usize = 57;
+/// One line of messages.
+const MESSAGE_LINE: usize = 20;
+/// Between the wires of different brokers.
+const WIRE_SPACING: usize = 11;
+
+/// The elements of a drawing, without the `<svg>` around them.
+pub struct Picture {
+    pub body: String,
+    pub width: usize,
+    pub height: usize,
+    /// Its height with one line of messages between two rows.
+    usual_height: usize,
+}
+
+/// A scene as an inline SVG, whose page also needs [`STYLE`] and [`crate::palette::css`].
+pub fn draw(scene: &Scene) -> String {
+    let Picture { body, width, height, usual_height } = Picture::of(scene, 400);
+    let first = violations(&scene.view).next();
+    let verdict = first.map_or(no_violation(&scene.view).to_owned(), |it| format!("✗ {}", it.1));
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"lanes\" role=\"img\" \
+         aria-label=\"The cluster: {}\" viewBox=\"0 0 {width} {height}\" \
+         style=\"--shape:{width}/{usual_height}\">{body}</svg>",
+        escape(&verdict),
+    )
+}
+
+impl Picture {
+    /// Only long logs make it wider than `width`.
+    pub fn of(scene: &Scene, width: usize) -> Self {
+        let view = &scene.view;
+        let ends = view.brokers.iter().map(|it| it.log.len().max(it.hw.into()));
+        let lost = scene.history.losses().map(|it| usize::from(it.0.offset));
+        let columns = ends.chain(lost).chain([view.ghost.committed.len()]).max().unwrap_or(0) + 1;
+        let width = width.max(column(columns) + 32);
+        let mut canvas =
+            Canvas { scene, width, body: String::with_capacity(6000), rows: Vec::new() };
+        let mut y = canvas.controller();
+        let usual_height = y + view.brokers.len() * (ROW_HEIGHT + MESSAGE_LINE + 14) + 54;
+        let mut underway = scene.underway();
+        // Long wires run on the right, clear of the labels above them.
+        underway.sort_by_key(|it| Reverse(it.from.abs_diff(it.to)));
+        let mut messages = Vec::new();
+        for node in view.nodes() {
+            let above = underway.iter().filter(|it| it.from.max(it.to) == node);
+            y = canvas.place(above, y, &mut messages);
+            canvas.rows.push((y, y + ROW_HEIGHT));
+            y += ROW_HEIGHT;
+        }
+        for placed in &messages {
+            canvas.wire(placed);
+        }
+        view.nodes().for_each(|node| canvas.row(node));
+        let height = canvas.committed(canvas.rows[1].0 - 6, y + 9, columns);
+        view.nodes().for_each(|node| canvas.broker(node));
+        for placed in &messages {
+            canvas.message(placed);
+        }
+        Self { body: canvas.body, width, height, usual_height }
     }
-    canvas.y += 3;
-    committed(&mut canvas, cluster);
-    for node in cluster.nodes() {
-        lane(&mut canvas, cluster, node);
-    }
-    canvas.rule();
-    for node in cluster.nodes() {
-        details(&mut canvas, cluster, node);
-    }
-    canvas.rule();
-    for (name, lines) in controllers(cluster) {
-        canvas.y += 3;
-        canvas.paragraph("n", MARGIN, name);
-        for line in lines {
-            canvas.paragraph("", INDENT, &line);
+}
+
+/// The left edge of a column.
+fn column(offset: usize) -> usize {
+    COLUMNS + offset * PITCH
+}
+
+/// The width of a text in the widest of the usual fonts.
+fn measure(text: &str, size: usize) -> usize {
+    let tenths = |c: char| match c {
+        ' ' | ',' | '.' | ':' | ';' | '\'' | 'i' | 'l' | 'j' | 'I' => 33,
+        '[' | ']' | '(' | ')' | 't' | 'f' | 'r' | '-' => 42,
+        'm' | 'w' | '@' | 'W' | 'M' | '→' | '×' | '=' => 96,
+        'A'..='Z' => 74,
+        _ => 64,
+    };
+    text.chars().map(tenths).sum::<usize>() * size / 100
+}
+
+/// Breaks a text into lines of this width. A longer word is broken too.
+pub(crate) fn wrap(text: &str, width: usize, size: usize) -> Vec<String> {
+    let mut lines = vec![String::new()];
+    for word in text.split_inclusive([' ', '+']) {
+        let line = lines.last().expect("there is one");
+        if !line.is_empty() && measure(&format!("{line}{}", word.trim_end()), size) > width {
+            lines.push(String::new());
+        }
+        for c in word.chars() {
+            let line = lines.last_mut().expect("there is one");
+            line.push(c);
+            if c != ' ' && measure(line, size) > width {
+                line.pop();
+                lines.push(c.into());
+            }
         }
     }
-    let colours = (0..EPOCHS).map(|e| format!(".lanes .e{e}{{--f:var(--klog-e{e})}}"));
-    let style = STYLE.to_owned() + &colours.collect::<String>();
-    canvas.finish(&verdict(cluster), &super::lanes_text(cluster), &style)
+    lines.iter().map(|line| line.trim_end().to_owned()).collect()
 }
 
-/// The SVG's title, for screen readers: the first violation. The embedding page lists them all.
-fn verdict(cluster: &ClusterView) -> String {
-    let first = violations(cluster).next();
-    first.map_or(no_violation(cluster).to_owned(), |(_, reason)| format!("✗ {reason}"))
+/// A message's label, and where it stands.
+struct Placed<'a> {
+    message: &'a Underway,
+    x: usize,
+    y: usize,
+    width: usize,
 }
 
-fn committed(canvas: &mut Canvas, cluster: &ClusterView) {
-    canvas.text("n", MARGIN, canvas.y + 20, "committed");
-    for (offset, value) in cluster.ghost.committed.iter().enumerate() {
-        if let Some(value) = value {
-            canvas.cell("k", offset);
-            value_in(canvas, offset, *value);
-        }
-    }
-    if cluster.ghost.committed.is_empty() {
-        canvas.text("s", Canvas::x(0) + 7, canvas.y + 20, "none");
-    }
-    canvas.y += CELL_HEIGHT + 8;
-}
-
-fn value_in(canvas: &mut Canvas, column: usize, value: u8) {
-    canvas.text("v", Canvas::x(column) + 27, canvas.y + 21, &value.to_string());
-}
-
-fn lane(canvas: &mut Canvas, cluster: &ClusterView, node: Node) {
-    let view = cluster.broker(node);
-    canvas.text("n", MARGIN, canvas.y + 11, &format!("b{node}"));
-    canvas.text("", MARGIN, canvas.y + 23, &role(view));
-    let status = status(cluster, node);
-    canvas.text(if status == "up" { "" } else { "l" }, MARGIN, canvas.y + 35, status);
-    let (leo, hw) = (view.log.len(), hw(view));
-    for (offset, record) in view.log.iter().enumerate() {
-        cell(canvas, offset, *record, hw);
-    }
-    canvas.cell("g", leo);
-    canvas.text("s", Canvas::x(leo) + 7, canvas.y + 13, &format!("LEO {leo}"));
-    for offset in 0..cluster.ghost.committed.len() {
-        let Some(value) = missing_value(cluster, node, offset) else { continue };
-        if offset < leo {
-            canvas.cell("b", offset);
-            canvas.text("x", Canvas::x(offset) + 6, canvas.y + 12, "✗");
-        } else {
-            canvas.cell("b g", offset);
-            canvas.text("x", Canvas::x(offset) + 6, canvas.y + 24, &format!("✗ no {value}"));
-        }
-    }
-    if let Some(hw) = hw {
-        let (x, y) = (Canvas::x(hw), canvas.y);
-        canvas.path("w", &format!("M{x} {y}v{}", CELL_HEIGHT + 10));
-        canvas.text("m", x + 5, y + CELL_HEIGHT + 9, &format!("HW {hw}"));
-    }
-    canvas.y += CELL_HEIGHT + 15;
-}
-
-/// A broker's ISR sets and notes.
-fn details(canvas: &mut Canvas, cluster: &ClusterView, node: Node) {
-    let view = cluster.broker(node);
-    canvas.y += 4;
-    canvas.text("n", MARGIN, canvas.y + 14, &format!("b{node}"));
-    let isr_sets = isr_sets(view);
-    if !isr_sets.is_empty() {
-        canvas.y += 14;
-        let mut x = INDENT;
-        for (name, members) in isr_sets {
-            let chips: Vec<_> = members.iter().map(|m| (m.to_string(), m.pending)).collect();
-            x = canvas.chips(x, name, &chips) + 8;
-        }
-        canvas.y += 3;
-    }
-    for note in notes(cluster, node) {
-        canvas.paragraph("", INDENT, &note);
-    }
-}
-
-fn cell(canvas: &mut Canvas, offset: usize, record: Record, hw: Option<usize>) {
-    if record == Record::DELETED {
-        canvas.cell("g", offset);
-        canvas.text("d", Canvas::x(offset) + 5, canvas.y + 19, "deleted");
-        return;
-    }
-    canvas.open(&format!("e{}", usize::from(record.epoch) % EPOCHS));
-    canvas.cell(if hw.is_some_and(|hw| offset < hw) { "k" } else { "u" }, offset);
-    if hw.is_some_and(|hw| offset >= hw) {
-        canvas.hatch(offset);
-    }
-    canvas.text("", Canvas::x(offset) + 6, canvas.y + 21, &format!("e{}", record.epoch));
-    value_in(canvas, offset, record.value);
-    canvas.close();
-}
-
-/// An SVG that grows downwards.
-struct Canvas {
+struct Canvas<'a> {
+    scene: &'a Scene,
     body: String,
     width: usize,
-    /// The bottom of what has been drawn so far.
-    y: usize,
+    /// The top and bottom of each node's row, the controller's first.
+    rows: Vec<(usize, usize)>,
 }
 
-impl Canvas {
-    fn new(columns: usize) -> Self {
-        let width = MIN_WIDTH.max(COLUMNS + columns * CELL_WIDTH + MARGIN);
-        Self { body: String::new(), width, y: 2 }
-    }
-
-    /// The left edge of a column.
-    fn x(column: usize) -> usize {
-        COLUMNS + column * CELL_WIDTH
-    }
-
-    /// Text starting at `x`, wrapped at the right margin.
-    fn paragraph(&mut self, class: &str, x: usize, text: &str) {
-        let max_chars = (self.width - MARGIN - x) * 100 / CHAR_WIDTH;
-        let mut line = String::new();
-        for word in text.split(' ') {
-            if !line.is_empty() && line.chars().count() + 1 + word.chars().count() > max_chars {
-                self.line(class, x, &line);
-                line.clear();
-            }
-            if !line.is_empty() {
-                line.push(' ');
-            }
-            line += word;
+impl Canvas<'_> {
+    /// Returns its bottom.
+    fn controller(&mut self) -> usize {
+        let ControllerView { image, old, .. } = &self.scene.view.controller;
+        let mut lines = vec![format!("leader {}, epoch {}", leader_of(image), image.leader_epoch)];
+        let replicas = image.assignment.iter().map(|it| format!("replicas {it}"));
+        let replaced = old.iter().map(|_| "replaced controller up".to_owned());
+        for fact in [eligible(image)].into_iter().chain(replicas).chain(replaced) {
+            lines.extend(wrap(&fact, self.width - 24, 11));
         }
-        self.line(class, x, &line);
+        self.rows.push((2, 12 + 15 * lines.len()));
+        self.row(CONTROLLER);
+        self.text("fact strong", 11, 19, "controller");
+        for (number, line) in lines.iter().enumerate() {
+            self.text("fact", if number == 0 { 81 } else { 11 }, 19 + 15 * number, line);
+        }
+        self.rows[0].1
     }
 
-    fn line(&mut self, class: &str, x: usize, text: &str) {
-        self.y += 14;
-        self.text(class, x, self.y, text);
+    /// Lays out the messages between a broker and the nodes above it, from the right. Returns where
+    /// the broker's row begins.
+    fn place<'m>(
+        &self,
+        messages: impl Iterator<Item = &'m Underway>,
+        top: usize,
+        placed: &mut Vec<Placed<'m>>,
+    ) -> usize {
+        let below = self.scene.view.brokers.len() - self.rows.len();
+        let edge = self.width - 8 - WIRE_SPACING * below;
+        let (mut right, mut y, mut lines) = (edge, top + 9, 1);
+        for message in messages {
+            let width = (measure(&message.label, 10) + 24).min(edge - 4);
+            if right < width + 4 {
+                (right, y) = ((edge - 7 * lines).max(width + 4), y + MESSAGE_LINE);
+                lines += 1;
+            }
+            placed.push(Placed { message, x: right - width, y, width });
+            right -= width + 4;
+        }
+        y + MESSAGE_LINE + 5
     }
 
-    /// A thin line from edge to edge.
-    fn rule(&mut self) {
-        self.y += 9;
-        let (y, length) = (self.y, self.width - 2 * MARGIN);
-        self.path("r", &format!("M{MARGIN} {y}h{length}"));
-        self.y += 2;
+    /// An arrow from the sender's row to the receiver's, through the label's right end.
+    fn wire(&mut self, placed: &Placed<'_>) {
+        let Underway { from, to, is_broken, .. } = *placed.message;
+        let (sender, receiver) = (self.rows[usize::from(from)], self.rows[usize::from(to)]);
+        let (start, end, back) =
+            if from < to { (sender.1, receiver.0, -7) } else { (sender.0, receiver.1, 7) };
+        let (x, broken) = (placed.x + placed.width - 10, if is_broken { " broken" } else { "" });
+        let _ = write!(
+            self.body,
+            "<path class=\"wire{broken}\" d=\"M{x} {start}V{end}\"/>\
+             <polygon class=\"tip\" points=\"{x},{end} {},{tail} {},{tail}\"/>",
+            x - 4,
+            x + 4,
+            tail = end.saturating_add_signed(back),
+        );
     }
 
-    /// A piece of text; `y` is its base line.
+    fn message(&mut self, &Placed { message, x, y, width }: &Placed<'_>) {
+        let Underway { from, to, label, is_broken } = message;
+        let _ = write!(
+            self.body,
+            "<g class=\"message{}\" data-key=\"{from}{to}{}\" \
+             data-from=\"{from}\" data-to=\"{to}\">",
+            if *is_broken { " broken" } else { "" },
+            escape(label),
+        );
+        self.rect("", (x, y), (width, 16), 8);
+        self.text("", x + 7, y + 12, &wrap(label, width - 22, 10)[0]);
+        self.text("mid soft", x + width - 10, y + 12, if from < to { "↓" } else { "↑" });
+        self.close();
+    }
+
+    /// The background of a node.
+    fn row(&mut self, node: Node) {
+        let (top, bottom) = self.rows[usize::from(node)];
+        let down = if node != CONTROLLER && !self.scene.view.is_up(node) { " down" } else { "" };
+        let acts =
+            if self.scene.history.last.is_some_and(|it| it.1 == node) { " acts" } else { "" };
+        let (width, height) = (self.width - 4, bottom - top);
+        let _ = write!(
+            self.body,
+            "<rect class=\"row{down}{acts}\" data-node=\"{node}\" x=\"2\" y=\"{top}\" \
+             width=\"{width}\" height=\"{height}\" rx=\"8\"/>"
+        );
+    }
+
+    /// The committed records at `y`, and their line through all logs. Returns the picture's height.
+    fn committed(&mut self, top: usize, y: usize, columns: usize) -> usize {
+        let committed = &self.scene.view.ghost.committed;
+        let (end, bottom) = (column(committed.len()), y + 30);
+        self.rect("band", (COLUMNS, top), (end - COLUMNS, bottom - top), 0);
+        let line = format!("M{end} {top}V{bottom}");
+        let _ = write!(self.body, "<path class=\"line\" data-key=\"line\" d=\"{line}\"/>");
+        self.text("fact strong good", 11, y + 18, "committed");
+        for (offset, value) in committed.iter().enumerate() {
+            let Some(value) = value else { continue };
+            self.open("promise", &format!("c{offset}"));
+            self.rect("", (column(offset) + 4, y + 1), (CELL.0, 25), 5);
+            self.text("value mid", column(offset) + PITCH / 2, y + 20, &value.to_string());
+            self.close();
+        }
+        if committed.is_empty() {
+            self.text("soft", COLUMNS + 8, y + 18, "none");
+        }
+        self.text("soft", 11, bottom + 11, "offset");
+        for offset in 0..columns {
+            self.text("soft mid", column(offset) + PITCH / 2, bottom + 11, &offset.to_string());
+        }
+        bottom + 15
+    }
+
+    fn broker(&mut self, node: Node) {
+        let cluster = &self.scene.view;
+        let (view, y) = (cluster.broker(node), self.rows[usize::from(node)].0);
+        self.text("name", 11, y + 19, &format!("b{node}"));
+        if cluster.leads_now(node) {
+            self.open("leader", &format!("leads{node}"));
+            self.rect("", (37, y + 6), (measure(&role(view), 11) + 20, 16), 8);
+            self.text("fact", 44, y + 18, &role(view));
+            self.close();
+        } else if view.life == ProcessState::Up {
+            self.text("fact", 38, y + 18, &role(view));
+        } else {
+            self.text("fact strong", 38, y + 18, status(cluster, node));
+        }
+        let mut x = 11;
+        for chip in chips(cluster, node) {
+            let width = measure(chip, 9) + 8;
+            self.rect("chip", (x, y + 26), (width, 13), 4);
+            self.text("tiny mid", x + width / 2, y + 36, chip);
+            x += width + 3;
+        }
+        if let Some(belief) = belief(cluster, node) {
+            self.text("tiny strong", 11, y + 51, &belief);
+        }
+        self.log(node, y);
+    }
+
+    fn log(&mut self, node: Node, y: usize) {
+        let view = self.scene.view.broker(node);
+        let (leo, hw) = (view.log.len(), hw(view));
+        for (offset, record) in view.log.iter().enumerate() {
+            self.record(node, offset, *record, y + 7);
+        }
+        let marks = marks(self.scene, node);
+        if marks.iter().all(|mark| mark.offset != leo) {
+            self.open("empty", "");
+            self.rect("", (column(leo) + 4, y + 7), CELL, 5);
+            self.close();
+        }
+        let beside = if hw == Some(leo) { measure(&format!("HW {leo}  "), 10) + 2 } else { 0 };
+        self.text("leo", column(leo) + 5 + beside, y + 52, &format!("LEO {leo}"));
+        if let Some(hw) = hw {
+            self.open("hw", &format!("hw{node}"));
+            let _ = write!(self.body, "<path d=\"M{} {}v47\"/>", column(hw), y + 5);
+            self.text("", column(hw) + 5, y + 52, &format!("HW {hw}"));
+            self.close();
+        }
+        for mark in marks {
+            self.mark(node, &mark, y + 7, mark.offset < leo);
+        }
+    }
+
+    fn record(&mut self, node: Node, offset: usize, record: Record, y: usize) {
+        let x = column(offset) + 4;
+        if record == Record::DELETED {
+            self.open("empty", "");
+            self.rect("", (x, y), CELL, 5);
+            self.text("tiny soft mid", x + CELL.0 / 2, y + 20, "deleted");
+            return self.close();
+        }
+        let hw = hw(self.scene.view.broker(node));
+        let below = if hw.is_some_and(|hw| offset < hw) { " below" } else { "" };
+        let class = format!("record e{}{below}", usize::from(record.epoch) % EPOCHS);
+        self.open(&class, &format!("r{node}.{offset}.{}", record.value));
+        self.rect("", (x, y), CELL, 5);
+        if hw.is_some_and(|hw| offset >= hw) {
+            let lines = "m0 13l13-13m-13 25l25-25m-21 33l33-33m-21 33l24-24m-12 24l12-12";
+            let _ = write!(self.body, "<path class=\"hatch\" d=\"M{x} {y}{lines}\"/>");
+        }
+        self.text("tiny", x + 4, y + 11, &format!("e{}", record.epoch));
+        self.text("value mid", x + 25, y + 26, &record.value.to_string());
+        self.close();
+    }
+
+    /// Fills an empty cell, or tags one that another record has taken.
+    fn mark(&mut self, node: Node, mark: &Mark, y: usize, is_taken: bool) {
+        let Mark { offset, value, class, word } = *mark;
+        let x = column(offset) + 4;
+        self.open(class, &format!("{class}{node}.{offset}"));
+        if class == "lost" {
+            self.rect("halo", (x - 2, y - 2), (CELL.0 + 4, CELL.1 + 4), 7);
+        }
+        if is_taken {
+            self.rect("", (x - 2, y - 11), (CELL.0 + 4, 13), 4);
+            self.text("mid", x + CELL.0 / 2, y - 1, &format!("{word} {value}"));
+        } else {
+            self.rect("", (x, y), CELL, 5);
+            self.text("mid", x + CELL.0 / 2, y + 11, word);
+            self.text("value mid", x + CELL.0 / 2, y + 28, &value.to_string());
+        }
+        self.close();
+    }
+
+    /// `y` is the base line.
     fn text(&mut self, class: &str, x: usize, y: usize, text: &str) {
-        let class = if class.is_empty() { String::new() } else { format!(" class=\"{class}\"") };
-        let text = escape(text);
-        let _ = write!(self.body, "<text{class} x=\"{x}\" y=\"{y}\">{text}</text>");
+        self.tag("text", class);
+        let _ = write!(self.body, " x=\"{x}\" y=\"{y}\">{}</text>", escape(text));
     }
 
-    /// A line or a closed shape.
-    fn path(&mut self, class: &str, path: &str) {
-        let _ = write!(self.body, "<path class=\"{class}\" d=\"{path}\"/>");
+    fn rect(&mut self, class: &str, (x, y): (usize, usize), (w, h): (usize, usize), radius: u8) {
+        self.tag("rect", class);
+        let _ = write!(
+            self.body,
+            " x=\"{x}\" y=\"{y}\" width=\"{w}\" height=\"{h}\" rx=\"{radius}\"/>"
+        );
     }
 
-    /// The frame of a cell.
-    fn cell(&mut self, class: &str, column: usize) {
-        let (x, y, width, height) =
-            (Self::x(column) + 3, self.y + 2, CELL_WIDTH - 6, CELL_HEIGHT - 4);
-        self.path(class, &format!("M{x} {y}h{width}v{height}h-{width}z"));
-    }
-
-    /// Diagonal hatching over a cell.
-    fn hatch(&mut self, column: usize) {
-        let (x, y, width, height) =
-            (Self::x(column) + 3, self.y + 2, CELL_WIDTH - 6, CELL_HEIGHT - 4);
-        let mut path = String::new();
-        for at in (9..width + height).step_by(9) {
-            let (left, low) = (at.saturating_sub(height), at.min(height));
-            let length = at.min(width) - left;
-            let _ = write!(path, "M{} {}l{length}-{length}", x + left, y + low);
+    fn open(&mut self, class: &str, key: &str) {
+        self.tag("g", class);
+        if !key.is_empty() {
+            self.body.extend([" data-key=\"", key, "\""]);
         }
-        self.path("h", &path);
+        self.body.push('>');
     }
 
-    /// Draws the members of a set as boxed labels from `x` on; returns where they end.
-    fn chips(&mut self, x: usize, name: &str, chips: &[(String, bool)]) -> usize {
-        let length = |text: &str| text.chars().count() * CHAR_WIDTH / 100;
-        self.text("", x, self.y, name);
-        let mut x = x + length(name) + 8;
-        for (chip, open) in chips {
-            let (y, width) = (self.y - 11, length(chip) + 8);
-            self.path(if *open { "o" } else { "i" }, &format!("M{x} {y}h{width}v15h-{width}z"));
-            self.text("", x + 4, self.y, chip);
-            x += width + 4;
-        }
-        x
-    }
-
-    /// Opens a `<g>` element.
-    fn open(&mut self, class: &str) {
-        let _ = write!(self.body, "<g class=\"{class}\">");
-    }
-
-    /// Closes it.
     fn close(&mut self) {
         self.body += "</g>";
     }
 
-    fn finish(self, title: &str, description: &str, style: &str) -> String {
-        let Self { body, width, y } = self;
-        format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"lanes\" role=\"img\" \
-             viewBox=\"0 0 {width} {}\" width=\"100%\" style=\"max-width:{}px\">\
-             <title>{}</title><desc>{}</desc><style>{style}</style>{body}</svg>\n",
-            y + 10,
-            width * 5 / 3,
-            escape(title),
-            escape(description)
-        )
+    fn tag(&mut self, name: &str, class: &str) {
+        self.body.extend(["<", name]);
+        if !class.is_empty() {
+            self.body.extend([" class=\"", class, "\""]);
+        }
     }
+}
+
+/// A record that is not where it was, or where it should be.
+struct Mark {
+    offset: usize,
+    value: u8,
+    class: &'static str,
+    word: &'static str,
+}
+
+/// At most one for an offset: a loss, else a missing committed record, else what this step cut.
+fn marks(Scene { view, history, .. }: &Scene, node: Node) -> Vec<Mark> {
+    let leader = view.nodes().find(|it| view.leads_now(*it));
+    let lost = history.losses().filter(|(loss, _)| leader.unwrap_or(loss.leader) == node);
+    let lost = lost.map(|(loss, _)| (loss.offset.into(), loss.value, "lost", "lost"));
+    let cut =
+        |value: u8| history.fates().iter().find(|fate| fate.value == value)?.copy_on(node)?.cut();
+    let missing = (0..view.ghost.committed.len()).filter_map(|offset| {
+        let value = missing_value(view, node, offset)?;
+        Some((offset, value, "missing", if cut(value).is_some() { "cut" } else { "no" }))
+    });
+    let now = history.last.map(|last| last.0);
+    let just_cut = history.fates().iter().filter(|it| now.is_some() && cut(it.value) == now);
+    let just_cut = just_cut.map(|fate| (fate.offset.into(), fate.value, "missing", "cut"));
+    let mut marks: Vec<Mark> = Vec::new();
+    for (offset, value, class, word) in lost.chain(missing).chain(just_cut) {
+        if marks.iter().all(|mark| mark.offset != offset) {
+            marks.push(Mark { offset, value, class, word });
+        }
+    }
+    marks
+}
+
+/// What the controller says of a broker.
+fn chips(cluster: &ClusterView, node: Node) -> impl Iterator<Item = &'static str> {
+    let image = &cluster.controller.image;
+    let state = image.registered(node).state;
+    let is_stale = cluster.leads(node).is_some() && !cluster.leads_now(node);
+    let chips = [
+        (image.isr.contains(&node), "ISR"),
+        (image.elr.contains(&node), "ELR"),
+        (state != Session::Active, session(state)),
+        (is_stale, "stale"),
+    ];
+    chips.into_iter().filter_map(|(holds, chip)| holds.then_some(chip)).take(2)
+}
+
+/// Where a leader's knowledge departs from the truth: its own ISR, or more records on a follower
+/// than there are.
+fn belief(cluster: &ClusterView, node: Node) -> Option<String> {
+    let digits = |nodes: &mut dyn Iterator<Item = Node>| {
+        nodes.map(|node| node.to_string()).collect::<Vec<_>>().join(",")
+    };
+    if let Role::Leader { isr, pending, .. } = &cluster.broker(node).role {
+        return match pending {
+            Some(it) => Some(format!("proposed ISR {}", digits(&mut it.isr.iter().map(|it| it.0)))),
+            None if *isr == cluster.controller.image.isr => None,
+            None => Some(format!("believes ISR {}", digits(&mut isr.iter().copied()))),
+        };
+    }
+    cluster.nodes().find_map(|leader| {
+        let Role::Leader { followers, .. } = &cluster.broker(leader).role else { return None };
+        let leo = followers.iter().find(|it| it.broker == node)?.leo?;
+        (usize::from(leo) > cluster.log(node).len())
+            .then(|| format!("b{leader} believes LEO {leo}"))
+    })
 }

@@ -1,0 +1,91 @@
+//! The first page: the three questions, and the stories.
+
+use klog_show::lanes::svg;
+use maud::{Markup, PreEscaped, html};
+
+use super::{RULE_EXAMPLE, config, menus, shell};
+use crate::config::settings::Settings;
+use crate::explorer::library::{Library, Story};
+
+/// The story that introduces the page.
+const FIRST_LOSS: &str = "kip101-scenario-1";
+
+/// Where the example of a rule loses a record.
+const RULE_SCENARIO: &str = "isr-race";
+
+pub fn home(library: &dyn Library) -> Result<Markup, String> {
+    let story = library.story(FIRST_LOSS).ok_or("the first story is missing")?;
+    let end = library.open(&story.name, &story.rules)?.follow(&story.path, 0).scene;
+    let (gaps, others): (Vec<_>, Vec<_>) =
+        library.stories().iter().partition(|it| it.gap.is_some());
+    let body = html! {
+        main.home {
+            section.hero {
+                div {
+                    h1 { "See a loss happen" }
+                    p {
+                        "A client is told that its record is safe. Two crashes later the new "
+                        "leader does not have it. Watch it step by step, under the rules of Kafka "
+                        "0.10."
+                    }
+                    a.primary href={ "/?of=" (story.name) "&play=on" } { "▶ Show me the loss" }
+                }
+                (PreEscaped(svg::draw(&end)))
+            }
+            div.questions {
+                section {
+                    h2 { "What can my configuration lose?" }
+                    (config::form(Settings::DEFAULT))
+                }
+                section { h2 { "What does my own rule lose?" } (own_rule(library)) }
+            }
+            section {
+                h2 { "Gaps confirmed in Apache Kafka 4.4" }
+                p.quiet {
+                    "Each takes several events in a narrow order, which our programs force. How "
+                    "often that happens by chance is not known."
+                }
+                ul.stories { @for story in gaps { (card(story)) } }
+            }
+            section {
+                h2 { "How replication works, and how it went wrong" }
+                ul.stories { @for story in others { (card(story)) } }
+            }
+        }
+    };
+    Ok(shell("kaen-log", &html! { (menus::header(library, None)) (body) }))
+}
+
+fn own_rule(library: &dyn Library) -> Markup {
+    html! {
+        form.fields action="/" {
+            input type="hidden" name="rules" value="klog";
+            input type="hidden" name="go" value="loss";
+            input type="hidden" name="play" value="on";
+            p.quiet {
+                "Replace one decision of the protocol. The example lets a follower into the ISR "
+                "although it lacks one committed record."
+            }
+            label.wide { "rule" (menus::rule_field(RULE_EXAMPLE)) }
+            label {
+                "scenario" select name="of" { (menus::options(library.scenarios(), RULE_SCENARIO)) }
+            }
+            button name="try" value="on" { "Search every interleaving" }
+        }
+    }
+}
+
+fn card(story: &Story) -> Markup {
+    html! {
+        li { a href={ "/?of=" (story.name) } {
+            b { (story.title) }
+            small {
+                @if let Some(gap) = &story.gap {
+                    span.harm[gap.harm != "stall"] { (gap.harm) }
+                    " · confirmed on " (gap.confirmed_on)
+                } @else { (story.rules) }
+                " · " (story.path.len()) " steps"
+            }
+        } }
+    }
+}

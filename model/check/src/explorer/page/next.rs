@@ -1,0 +1,166 @@
+//! The steps that can be taken from a state, and what the others would require.
+
+use klog_show::gist::gist;
+use klog_trace::Action;
+use klog_trace::trace::{Bounds, Budget};
+use maud::{Markup, html};
+
+use crate::explorer::link::StepCode;
+use crate::explorer::navigator::{Position, Successor};
+use crate::explorer::query::PageState;
+
+/// A button for each enabled step, with its effects.
+pub fn enabled_steps(page: &PageState, here: &Position) -> Markup {
+    let next = page.navigator.next(page.here());
+    let on_path = page.path.get(page.at);
+    html! {
+        details.next {
+            summary { "Take another step (" (next.len()) ")" }
+            @if next.is_empty() { p { "No step is enabled within these bounds." } }
+            ol {
+                @for next in &next {
+                    @let code = StepCode::of(next.step.action);
+                    li {
+                        button name="take" value=(code) data-on-path[on_path == Some(&code)] {
+                            (next.step.action)
+                            @for id in &next.violates { " " span.violated { "✗ " (id) } }
+                            @for witness in &next.witnesses {
+                                " " span.quiet title=(witness.sentence()) { "◆ " (witness.id()) }
+                            }
+                        }
+                        @if let Some(step) = next.same_as {
+                            small {
+                                @if step == page.at { "changes nothing" }
+                                @else { "leads back to the state after step " (step) }
+                            }
+                        }
+                        small { (gist(&here.scene.view, &next.step).join("; ")) }
+                    }
+                }
+            }
+            (budgets(page, here))
+            (disabled_steps(page.navigator.bounds(), here, &next))
+        }
+    }
+}
+
+fn budgets(page: &PageState, here: &Position) -> Markup {
+    let bounds = page.navigator.bounds();
+    let allowed = Budget::ALL.into_iter().filter(|budget| bounds.budget(*budget) > 0);
+    let remaining =
+        |budget: Budget| bounds.budget(budget).saturating_sub(here.spent[budget as usize]);
+    html! {
+        p.quiet {
+            "Remaining budget: "
+            @for (number, budget) in allowed.enumerate() {
+                @if number > 0 { ", " }
+                (remaining(budget)) " of " (bounds.budget(budget)) " " (budget.label())
+            }
+            "."
+        }
+    }
+}
+
+/// Each kind of action that is not enabled, with what it requires.
+fn disabled_steps(bounds: &Bounds, here: &Position, next: &[Successor]) -> Markup {
+    let is_enabled = |kind: usize| next.iter().any(|next| next.step.action.kind_index() == kind);
+    let rows = PRECONDITIONS.iter().enumerate().filter(|(kind, _)| !is_enabled(*kind));
+    let rows = rows.map(|(_, (name, precondition, budget))| {
+        let Some(budget) = *budget else { return (*name, (*precondition).to_owned()) };
+        let (all, spent) = (bounds.budget(budget), here.spent[budget as usize]);
+        let why = match (all, all > spent) {
+            (0, _) => "a budget above zero".to_owned(),
+            (_, true) => (*precondition).to_owned(),
+            (_, false) => format!("more {} than the {all} in the budget", budget.label()),
+        };
+        (*name, why)
+    });
+    html! {
+        details {
+            summary { "disabled steps, and what each requires" }
+            dl { @for (name, why) in rows { dt { (name) } dd { (why) } } }
+        }
+    }
+}
+
+/// The label, precondition and budget of each kind of action, in the order of [`Action::KINDS`].
+const PRECONDITIONS: [(&str, &str, Option<Budget>); Action::KINDS.len()] = [
+    ("produce", "a broker that believes it leads, and a value that no client has sent yet", None),
+    ("fetch", "a fetch in flight to a running broker", None),
+    ("fetch response", "a response in flight to a running broker", None),
+    ("produce response", "a delayed produce whose record is committed or never can be", None),
+    ("metadata update", "a metadata record that a running broker has not applied", None),
+    (
+        "lag check",
+        "a leader with a follower in its ISR that it could drop",
+        Some(Budget::LagChecks),
+    ),
+    ("ISR proposal", "a proposal in flight to the controller", None),
+    ("ISR proposal response", "a response from the controller in flight", None),
+    ("crash", "a running broker", Some(Budget::Crashes)),
+    ("power loss", "a broker that may still lose unflushed data", Some(Budget::PowerLosses)),
+    ("restart", "a broker that is down and may register again", None),
+    ("fencing a dead broker", "a broker that is down and whose session has not expired", None),
+    ("unfencing", "a running broker that is fenced and has caught up with the metadata", None),
+    ("leadership move", "another active member of the ISR", Some(Budget::Moves)),
+    (
+        "checkpoint",
+        "a broker whose high watermark differs from its checkpoint",
+        Some(Budget::Checkpoints),
+    ),
+    ("fencing a running broker", "one whose session has not expired", Some(Budget::Fences)),
+    ("controlled shutdown", "a running broker that is active", Some(Budget::Shutdowns)),
+    ("stop", "a broker in controlled shutdown that no longer leads", None),
+    (
+        "connection reset",
+        "two running nodes with a message in flight between them",
+        Some(Budget::Resets),
+    ),
+    ("ISR proposal retry", "a leader whose proposal was lost", None),
+    ("min ISR change", "another valid value for min.insync.replicas", Some(Budget::MinIsrChanges)),
+    ("timeout", "a delayed produce that cannot complete yet", Some(Budget::Timeouts)),
+    ("truncation", "a follower that has learned where its log diverges", None),
+    ("ISR shrink task", "an exact clock, and a leader", None),
+    ("clock jump", "an exact clock", Some(Budget::ClockJumps)),
+    ("clock setback", "an exact clock", Some(Budget::ClockSetbacks)),
+    ("deletion", "a leader with committed records that it may delete", Some(Budget::Deletions)),
+    ("controller failover", "no stale controller still running", Some(Budget::ControllerFailovers)),
+    ("ISR proposal to a stale controller", "a stale controller, and a proposal in flight", None),
+    ("controller step-down", "a stale controller", None),
+    ("flush", "a running broker with records and no flush in progress", Some(Budget::Flushes)),
+    ("reassignment", "another set of brokers to move to", Some(Budget::Reassignments)),
+];
+
+#[cfg(test)]
+mod tests {
+    use klog_model::scenario::scenarios;
+
+    use super::*;
+    use crate::explorer::models::ModelSide;
+    use crate::explorer::navigator::{CachingNavigator, Navigator as _};
+
+    #[test]
+    fn each_precondition_names_the_budget_of_its_action() {
+        let mut seen = [false; PRECONDITIONS.len()];
+        for scenario in scenarios() {
+            let side = ModelSide::new("klog", scenario.name, scenario.bounds).expect("rules");
+            let navigator = CachingNavigator::new(side);
+            let mut path = Vec::new();
+            for _ in 0..30 {
+                let next = navigator.next(&path);
+                for action in next.iter().map(|next| next.step.action) {
+                    seen[action.kind_index()] = true;
+                    assert_eq!(
+                        PRECONDITIONS[action.kind_index()].2,
+                        Budget::of(action),
+                        "{action}"
+                    );
+                }
+                // Vary the choice with the depth, to reach many kinds.
+                let Some(chosen) = next.get(path.len() % next.len().max(1)) else { break };
+                path.push(StepCode::of(chosen.step.action));
+            }
+        }
+        assert!(seen.iter().filter(|seen| **seen).count() > 20, "{seen:?}");
+    }
+}

@@ -1,0 +1,175 @@
+//! What stays folded until it is wanted: find, watch, map, history and properties.
+
+use klog_show::gist::gist;
+use klog_show::predicate::Watch;
+use klog_trace::ClusterView;
+use klog_trace::property::{PROPERTIES, Reason};
+use maud::{Markup, html};
+
+use super::{FIND_EXAMPLE, WATCH_EXAMPLE};
+use crate::explorer::link::StepCode;
+use crate::explorer::navigator::{Position, ReplayedStep};
+use crate::explorer::query::{MAX_STATES, PageState};
+
+/// A longer path makes an unreadable sequence diagram.
+const MAX_DIAGRAM_STEPS: usize = 60;
+
+/// What the map groups states by if nothing is watched.
+const DEFAULT_MAP_KEY: [&str; 2] = ["controller.leader", "controller.isr"];
+
+const MAX_MAP_GROUPS: usize = 100;
+
+pub fn tools(page: &PageState, here: &Position, states: &[ClusterView]) -> Markup {
+    let is_in_use = page.show_map || !page.watched.is_empty() || !page.search_text.is_empty();
+    html! {
+        details #tools open[is_in_use] {
+            summary { "Find, watch, map, compare" }
+            div.tool {
+                input name="find" type="search" aria-label="find a state"
+                    placeholder=(FIND_EXAMPLE) value=(page.search_text);
+                button name="along" value="any" { "Find the nearest" }
+                button name="along" value="way" { "Next on this path" }
+            }
+            div.tool {
+                input name="watch" type="search" aria-label="watch values"
+                    placeholder=(WATCH_EXAMPLE) value=(page.watched_text());
+                button name="watching" value="on" { "Watch" }
+                @if !page.watched.is_empty() { button name="watching" value="off" { "Stop" } }
+            }
+            (watched(page, here.depth - here.recent.len(), states))
+            div.tool {
+                button name="go" value="failing" data-key="failing" { "First violation" }
+                button name="go" value="mendable" data-key="recoverable"
+                    title="The last state on this path from which the partition can fully recover" {
+                    "Point of no return"
+                }
+                button name="go" value="shortest" { "Shortest loss" }
+                button name="map" value="on" data-key="map" { "Map" }
+                @if page.with.is_some() {
+                    button name="compare" value="off" data-key="compare" { "Stop comparing" }
+                } @else {
+                    button name="compare" value=(page.compare_with) data-key="compare" {
+                        "Compare with " (page.compare_with)
+                    }
+                }
+                a href=(page.address().replace("/?", "/trace?")) download="trace.jsonl" {
+                    "Save as trace"
+                }
+            }
+            @if page.show_map { (map(page)) }
+        }
+    }
+}
+
+/// The watched values after each recent step.
+fn watched(page: &PageState, first: usize, states: &[ClusterView]) -> Markup {
+    html! {
+        @if !page.watched.is_empty() {
+            div.watched tabindex="0" {
+                table {
+                    tr { th { "after" } @for watch in &page.watched { th { (watch) } } }
+                    @for (step, view) in (first..).zip(states) {
+                        tr {
+                            th { (step) }
+                            @for watch in &page.watched { td { (watch.value(view)) } }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The reachable states as a table of groups, each with a button that goes to its nearest state.
+fn map(page: &PageState) -> Markup {
+    let default = || DEFAULT_MAP_KEY.map(|path| Watch::parse(path).expect("a path")).to_vec();
+    let by = if page.watched.is_empty() { default() } else { page.watched.clone() };
+    let key = |view: &ClusterView| by.iter().map(|watch| watch.value(view).to_string()).collect();
+    let map = page.navigator.map(page.here(), MAX_STATES, &key);
+    let states: usize = map.groups.iter().map(|group| group.states).sum();
+    html! {
+        section.map aria-label="map" {
+            h2 {
+                @if map.is_bounded { "The nearest " (states) " reachable states" }
+                @else { "All " (states) " reachable states, including this one" }
+                ", in " (map.groups.len()) " groups"
+            }
+            p.quiet {
+                "Grouped by the watched values. The last column lists the groups one step away."
+                @if map.groups.len() > MAX_MAP_GROUPS {
+                    " Only the nearest " (MAX_MAP_GROUPS) " are listed: watch fewer values."
+                }
+            }
+            div.watched tabindex="0" {
+                table {
+                    tr {
+                        th { "group" }
+                        @for watch in &by { th { (watch) } }
+                        th { "states" } th { "with a violation" } th { "leads to" }
+                    }
+                    @for (number, group) in (1..).zip(&map.groups).take(MAX_MAP_GROUPS) {
+                        tr {
+                            th { @if group.path.is_empty() { "1, here" } @else {
+                                button name="take" value=(StepCode::encode(&group.path))
+                                    aria-label={ "go to the nearest state of group " (number) } {
+                                    (number)
+                                }
+                            } }
+                            @for value in &group.key { td { (value) } }
+                            td { (group.states) }
+                            td { @if group.violating > 0 { "✗ " (group.violating) } }
+                            td {
+                                @for (at, to) in group.to.iter().enumerate() {
+                                    @if at > 0 { ", " }
+                                    (to + 1)
+                                }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The last steps, each with what it changed.
+pub fn history(page: &PageState, here: &Position, states: &[ClusterView]) -> Markup {
+    let first = here.depth - here.recent.len() + 1;
+    html! {
+        details.recent {
+            summary { "History" }
+            @if (1..=MAX_DIAGRAM_STEPS).contains(&page.at) {
+                a href=(page.address().replace("/?", "/sequence.svg?")) { "As a sequence diagram" }
+            }
+            @if first > 1 { p.quiet { (first - 1) " earlier steps" } }
+            ol start=(first) {
+                @for (replayed, before) in here.recent.iter().zip(states) {
+                    @match replayed {
+                        ReplayedStep::Taken(step) => li {
+                            (step.action) @for change in gist(before, step) { small { (change) } }
+                        },
+                        ReplayedStep::Skipped(_) => li { "skipped: not enabled" },
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Which properties hold in the current state, and why the others do not.
+pub fn properties(violated: &[(&str, Reason)]) -> Markup {
+    html! {
+        details.properties {
+            summary {
+                @if violated.is_empty() { "✓ All " (PROPERTIES.len()) " properties hold here" }
+                @else { (violated.len()) " of " (PROPERTIES.len()) " properties are violated here" }
+            }
+            dl {
+                @for (id, reason) in violated { dt.violated { "✗ " (id) } dd { (reason) } }
+                @for (_, id, claim) in PROPERTIES {
+                    @if violated.iter().all(|it| it.0 != id) { dt { "✓ " (id) } dd { (claim) } }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! A trace as one SVG: the pictures of its decisive steps, side by side.
+
+use std::fmt::Write as _;
+
+use klog_trace::Trace;
+use klog_trace::property::violations;
+
+use crate::gist::gist;
+use crate::lanes::svg::{Picture, STYLE, wrap};
+use crate::palette;
+use crate::scene::Scene;
+use crate::sequence::{escape, title};
+
+const FRAMES: usize = 3;
+/// Three of them are read without zooming in the column of a README.
+const FRAME_WIDTH: usize = 310;
+const MARGIN: usize = 14;
+const LINE: usize = 17;
+/// The font size of a frame's sentence.
+const SIZE: usize = 13;
+
+const FRAME_STYLE: &str = "\
+    .frames>rect{fill:var(--klog-page);stroke:var(--klog-edge)}\
+    .frames>text{font:13px system-ui,sans-serif;fill:var(--klog-ink)}\
+    .frames>.head{font-size:18px;font-weight:700}.frames>.committed{fill:var(--klog-good)}\
+    .frames>.cut,.frames>.lost,.frames>.violated{fill:var(--klog-bad)}\
+    .frames>.by{font-size:12px;fill:var(--klog-soft)}";
+
+struct Frame {
+    word: &'static str,
+    step: usize,
+    lines: Vec<String>,
+    picture: Picture,
+}
+
+/// A file of its own. It follows the reader's colour scheme, and has its own background, so that it
+/// is readable on a page of either.
+pub fn frames(trace: &Trace) -> String {
+    let scenes: Vec<Scene> = Scene::along(trace).collect();
+    let frames: Vec<Frame> = decisive_steps(&scenes)
+        .into_iter()
+        .map(|(step, word)| {
+            let picture = Picture::of(&scenes[step], FRAME_WIDTH);
+            let lines = wrap(&sentence(trace, &scenes, step), picture.width - 8, SIZE);
+            Frame { word, step, lines, picture }
+        })
+        .collect();
+    let top = MARGIN + 30 + LINE * frames.iter().map(|it| it.lines.len()).max().unwrap_or(0);
+    let (mut body, mut description, mut x) = (String::new(), String::new(), MARGIN);
+    let mut text = |class: &str, x: usize, y: usize, words: &str| {
+        let _ =
+            writeln!(body, "<text class=\"{class}\" x=\"{x}\" y=\"{y}\">{}</text>", escape(words));
+    };
+    let mut pictures = String::new();
+    for Frame { word, step, lines, picture } in &frames {
+        text(&format!("head {word}"), x + 4, MARGIN + 18, &format!("Step {step}: {word}"));
+        for (number, line) in lines.iter().enumerate() {
+            text("say", x + 4, MARGIN + 39 + number * LINE, line);
+        }
+        let shifted = format!("<g class=\"lanes\" transform=\"translate({x} {top})\">");
+        let _ = writeln!(pictures, "{shifted}{}</g>", picture.body);
+        let _ = write!(description, "Step {step}, {word}: {} ", lines.join(" "));
+        x += picture.width + MARGIN;
+    }
+    let mut y = top + frames.iter().map(|it| it.picture.height).max().unwrap_or(0) + 4;
+    let title = title(trace);
+    for line in wrap(&title, x - 2 * MARGIN - 8, 12) {
+        y += LINE;
+        text("by", MARGIN + 4, y, &line);
+    }
+    let (width, height) = (x, y + MARGIN);
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"frames\" role=\"img\" \
+         viewBox=\"0 0 {width} {height}\" width=\"{width}\" height=\"{height}\">\n\
+         <title>{}</title>\n<desc>{}</desc>\n<style>{}{FRAME_STYLE}{STYLE}</style>\n\
+         <rect x=\".5\" y=\".5\" width=\"{}\" height=\"{}\" rx=\"12\"/>\n{body}{pictures}</svg>\n",
+        escape(&title),
+        escape(description.trim_end()),
+        palette::css(),
+        width - 1,
+        height - 1,
+    )
+}
+
+/// Up to [`FRAMES`] steps in their order, each with one word.
+fn decisive_steps(scenes: &[Scene]) -> Vec<(usize, &'static str)> {
+    let last = scenes.len() - 1;
+    let history = &scenes[last].history;
+    let mut candidates = history.milestones();
+    if history.losses().next().is_none() {
+        let violated = scenes.iter().position(|it| violations(&it.view).next().is_some());
+        let first = violated.map(|step| (step, "violated")).into_iter().chain([(last, "end")]);
+        candidates.splice(0..0, first);
+    }
+    let mut chosen: Vec<(usize, &str)> = Vec::new();
+    for (step, word) in candidates.into_iter().chain([(0, "start")]) {
+        if chosen.len() < FRAMES && chosen.iter().all(|it| it.0 != step) {
+            chosen.push((step, word));
+        }
+    }
+    chosen.sort_unstable();
+    chosen
+}
+
+/// The step, and what it does.
+fn sentence(trace: &Trace, scenes: &[Scene], step: usize) -> String {
+    let Some(before) = step.checked_sub(1) else { return "The initial state.".to_owned() };
+    let (taken, scene) = (&trace.steps[before], &scenes[step]);
+    let lost =
+        scene.history.losses().find(|it| it.0.step == step).map(|(loss, fate)| {
+            format!("value {} is lost. {}", loss.value, fate.absence(loss.leader))
+        });
+    let is_new = violations(&scenes[before].view).next().is_none();
+    let violated = violations(&scene.view).next().filter(|_| is_new).map(|it| it.1.to_string());
+    let effects = gist(&scenes[before].view, taken);
+    let about_records = effects.iter().filter(|it| it.contains("log") || it.contains("value"));
+    let mut about_records: Vec<&str> = about_records.map(String::as_str).collect();
+    if about_records.is_empty() {
+        about_records.extend(violated.as_ref().or(effects.first()).map(String::as_str));
+    }
+    match lost {
+        Some(lost) => format!("{}: {lost}", taken.action),
+        None if about_records.is_empty() => format!("{}.", taken.action),
+        None => format!("{}: {}.", taken.action, about_records.join("; ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{committed, read};
+
+    fn headings(svg: &str) -> Vec<String> {
+        let xml = roxmltree::Document::parse(svg).expect("well-formed XML");
+        let is_head = |class: &str| class.starts_with("head");
+        let heads = xml.descendants().filter(|it| it.attribute("class").is_some_and(is_head));
+        heads.filter_map(|it| it.text().map(str::to_owned)).collect()
+    }
+
+    #[test]
+    fn a_loss_is_committed_cut_and_lost() {
+        let svg = frames(&read("diverge/kip101-scenario-1.jsonl"));
+        assert_eq!(headings(&svg), ["Step 4: committed", "Step 7: cut", "Step 9: lost"]);
+    }
+
+    #[test]
+    fn every_trace_shows_its_loss_or_else_its_end() {
+        for (name, trace) in committed() {
+            let losses = klog_trace::acks::losses_in(&trace);
+            let step = losses.first().map_or(trace.steps.len(), |loss| loss.step);
+            let headings = headings(&frames(&trace));
+            let is_shown = headings.iter().any(|it| it.starts_with(&format!("Step {step}: ")));
+            assert!(is_shown && headings.len() <= FRAMES, "{name}: {headings:?}");
+        }
+    }
+}

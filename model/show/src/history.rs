@@ -1,0 +1,228 @@
+//! What a path has done to each record: who wrote it, who held it, and where it went.
+//!
+//! A history grows step by step, and its size does not depend on the length of the path.
+
+use klog_trace::acks::{Appended, Loss};
+use klog_trace::action::Node;
+use klog_trace::{Action, ClusterView, Step, World as _};
+
+use crate::in_flight::{Unapplied, node_of};
+
+/// What a picture shows beyond the state itself.
+#[derive(Clone, Debug, Default)]
+pub struct History {
+    /// The number of the last step, and the node at which it happened.
+    pub last: Option<(usize, Node)>,
+    pub unapplied: Unapplied,
+    appended: Appended,
+    /// In the order of `appended`.
+    fates: Vec<Fate>,
+}
+
+/// The life of one record, by step numbers.
+#[derive(Clone, Debug)]
+pub struct Fate {
+    pub value: u8,
+    pub offset: u8,
+    /// The broker that appended it as leader, and its epoch.
+    pub leader: (Node, u8),
+    pub written: usize,
+    pub committed: Option<usize>,
+    pub acknowledged: Option<usize>,
+    /// Every broker that has held it, first holder first.
+    pub copies: Vec<Replica>,
+}
+
+/// One broker's copy of a record.
+#[derive(Clone, Copy, Debug)]
+pub struct Replica {
+    pub broker: Node,
+    /// The step that took it away, unless the broker has it now.
+    pub gone: Option<(usize, Removal)>,
+}
+
+/// How a record leaves a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Removal {
+    Truncated,
+    PowerLoss,
+    /// The log start moved past it.
+    Deleted,
+}
+
+impl History {
+    /// The history after the step that leads from `before` to `after`.
+    #[must_use]
+    pub fn after(&self, before: &ClusterView, step: &Step, after: &ClusterView) -> Self {
+        let mut next = self.clone();
+        next.last = Some((step.step, node_of(step.action)));
+        next.unapplied.advance(step);
+        next.appended.advance(before, step, after);
+        if let (Some(new), Action::Produce { broker, .. }) =
+            (next.appended.records().get(next.fates.len()), step.action)
+        {
+            next.fates.push(Fate {
+                value: new.value,
+                offset: new.offset,
+                leader: (broker, after.log(broker)[usize::from(new.offset)].epoch),
+                written: step.step,
+                committed: None,
+                acknowledged: None,
+                copies: Vec::new(),
+            });
+        }
+        for (fate, record) in next.fates.iter_mut().zip(next.appended.records()) {
+            fate.committed = fate.committed.or(record.readable.then_some(step.step));
+            fate.acknowledged = fate.acknowledged.or(record.acknowledged.then_some(step.step));
+            fate.follow_copies(step, after);
+        }
+        next
+    }
+
+    /// The lost records, oldest first.
+    pub fn losses(&self) -> impl Iterator<Item = (Loss, &Fate)> {
+        let all = self.appended.records().iter().copied().zip(&self.fates);
+        all.filter(|(record, _)| record.step > 0)
+    }
+
+    pub fn fates(&self) -> &[Fate] {
+        &self.fates
+    }
+
+    /// The steps that matter most for the first lost record or, without one, for the last record:
+    /// each with one word, the most telling first. A step may be listed twice.
+    pub fn milestones(&self) -> Vec<(usize, &'static str)> {
+        let loss = self.losses().next();
+        let Some(fate) = loss.map(|it| it.1).or(self.fates.last()) else { return Vec::new() };
+        let mut copies = fate.copies.iter().filter(|copy| copy.cut().is_some());
+        let of_leader = |copy: &&Replica| loss.is_some_and(|it| it.0.leader == copy.broker);
+        let cut = copies.clone().find(of_leader).or(copies.next()).and_then(Replica::cut);
+        let steps = [
+            (loss.map(|it| it.0.step), "lost"),
+            (fate.committed, "committed"),
+            (cut, "cut"),
+            (Some(fate.written), "written"),
+            (fate.acknowledged, "acknowledged"),
+        ];
+        steps.into_iter().filter_map(|(step, word)| Some((step?, word))).collect()
+    }
+}
+
+impl Fate {
+    fn follow_copies(&mut self, step: &Step, after: &ClusterView) {
+        for &broker in step.brokers.keys() {
+            let view = after.broker(broker);
+            let has = view.log.get(usize::from(self.offset)).is_some_and(|r| r.value == self.value);
+            let removal = match step.action {
+                Action::PowerLoss { .. } => Removal::PowerLoss,
+                _ if self.offset < view.log_start => Removal::Deleted,
+                _ => Removal::Truncated,
+            };
+            match self.copies.iter_mut().find(|copy| copy.broker == broker) {
+                Some(copy) if has => copy.gone = None,
+                Some(copy) => copy.gone = copy.gone.or(Some((step.step, removal))),
+                None if has => self.copies.push(Replica { broker, gone: None }),
+                None => {}
+            }
+        }
+    }
+
+    pub fn copy_on(&self, broker: Node) -> Option<&Replica> {
+        self.copies.iter().find(|copy| copy.broker == broker)
+    }
+
+    /// Who led when it was written, and what was promised.
+    pub fn origin(&self) -> String {
+        let Self { leader: (leader, epoch), written, .. } = self;
+        let promise = match (self.committed, self.acknowledged) {
+            (Some(one), Some(other)) if one == other => {
+                format!("; committed and acknowledged in step {one}")
+            }
+            (Some(one), Some(other)) => {
+                format!("; committed in step {one}, acknowledged in {other}")
+            }
+            (Some(step), None) => format!("; committed in step {step}"),
+            (None, Some(step)) => format!("; acknowledged in step {step}, never committed"),
+            (None, None) => "; never committed".to_owned(),
+        };
+        format!("In step {written}, to b{leader}, the leader of epoch {epoch}{promise}.")
+    }
+
+    /// Who had it, and who still does.
+    pub fn holders(&self) -> String {
+        let names = |copies: &mut dyn Iterator<Item = &Replica>| {
+            copies.map(|copy| format!("b{}", copy.broker)).collect::<Vec<_>>().join(" and ")
+        };
+        let ever = names(&mut self.copies.iter());
+        let only = if self.copies.len() == 1 { "Only " } else { "" };
+        match names(&mut self.copies.iter().filter(|copy| copy.gone.is_none())) {
+            still if still.is_empty() => format!("{only}{ever}. No copy is left."),
+            still => format!("{only}{ever}. It is still on {still}, but the leader's log counts."),
+        }
+    }
+
+    /// Why this leader lacks it.
+    pub fn absence(&self, leader: Node) -> String {
+        let how = match self.copy_on(leader).and_then(|copy| copy.gone) {
+            None => "it never received a copy".to_owned(),
+            Some((step, Removal::Truncated)) if Some(step) < self.committed => {
+                format!("it truncated its copy in step {step}, before the commit")
+            }
+            Some((step, Removal::Truncated)) => format!("it truncated its copy in step {step}"),
+            Some((step, Removal::PowerLoss)) => {
+                format!("a power loss took its copy in step {step}")
+            }
+            Some((step, Removal::Deleted)) => format!("it deleted its copy in step {step}"),
+        };
+        format!("b{leader} leads without it: {how}.")
+    }
+}
+
+impl Replica {
+    /// The step in which it was truncated or lost with the power.
+    pub fn cut(&self) -> Option<usize> {
+        self.gone.filter(|gone| gone.1 != Removal::Deleted).map(|gone| gone.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klog_trace::acks::losses_in;
+
+    use crate::scene::Scene;
+    use crate::tests::{committed, read};
+
+    #[test]
+    fn the_copies_are_those_in_the_logs_and_the_losses_those_of_the_trace() {
+        let mut count = 0;
+        for (name, trace) in committed() {
+            let scenes: Vec<Scene> = Scene::along(&trace).collect();
+            for Scene { view, history, .. } in &scenes {
+                for fate in history.fates() {
+                    for (node, broker) in (1..).zip(&view.brokers) {
+                        let record = broker.log.get(usize::from(fate.offset));
+                        let has = record.is_some_and(|it| it.value == fate.value);
+                        let said = fate.copy_on(node).is_some_and(|copy| copy.gone.is_none());
+                        assert_eq!(said, has, "{name}: b{node}, {fate:?}");
+                    }
+                }
+            }
+            let last = &scenes[scenes.len() - 1].history;
+            assert_eq!(last.losses().map(|it| it.0).collect::<Vec<_>>(), losses_in(&trace));
+            count += last.losses().count();
+        }
+        assert!(count > 10, "{count} losses");
+    }
+
+    #[test]
+    fn the_loss_of_kip_101_is_told() {
+        let trace = read("diverge/kip101-scenario-1.jsonl");
+        let history = Scene::along(&trace).last().expect("a state").history;
+        let (loss, fate) = history.losses().next().expect("a loss");
+        assert_eq!(fate.origin(), "In step 1, to b1, the leader of epoch 0; committed in step 4.");
+        assert_eq!(fate.holders(), "b1 and b2. It is still on b1, but the leader's log counts.");
+        let absence = "b2 leads without it: it truncated its copy in step 7.";
+        assert_eq!(fate.absence(loss.leader), absence);
+        assert_eq!(history.milestones()[..3], [(9, "lost"), (4, "committed"), (7, "cut")]);
+    }
+}

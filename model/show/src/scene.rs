@@ -1,0 +1,87 @@
+//! One moment of a path, with all that its picture shows.
+
+use std::fmt::Write as _;
+
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::{ClusterView, Connection, Envelope, Trace, World as _};
+
+use crate::history::History;
+use crate::in_flight::InFlight;
+use crate::lanes::lanes_text;
+use crate::text;
+
+#[derive(Clone, Debug)]
+pub struct Scene {
+    /// The brokers, the controller and the ghost state.
+    pub view: ClusterView,
+    /// Oldest first on each connection.
+    pub in_flight: Vec<(Connection, Envelope)>,
+    pub history: History,
+}
+
+/// A message in flight, or the metadata records that a broker has yet to apply.
+pub(crate) struct Underway {
+    pub from: Node,
+    pub to: Node,
+    pub label: String,
+    pub is_broken: bool,
+}
+
+impl Scene {
+    /// Every scene of a trace, the start first.
+    pub fn along(trace: &Trace) -> impl Iterator<Item = Self> {
+        let mut network = InFlight::at_start(trace);
+        let messages = |network: &InFlight| {
+            network.messages.iter().map(|it| (it.connection, it.envelope.clone())).collect()
+        };
+        let view = ClusterView::at(&trace.start, trace.header.bounds.policy());
+        let start = Self { view, in_flight: messages(&network), history: History::default() };
+        let mut steps = trace.steps.iter();
+        std::iter::successors(Some(start), move |before| {
+            let step = steps.next()?;
+            network.advance(step);
+            let view = before.view.after(step);
+            let history = before.history.after(&before.view, step, &view);
+            Some(Self { view, in_flight: messages(&network), history })
+        })
+    }
+
+    pub(crate) fn underway(&self) -> Vec<Underway> {
+        let metadata = self.view.nodes().filter_map(|to| {
+            let label = match self.history.unapplied.count(to) {
+                0 => return None,
+                1 => "metadata".to_owned(),
+                count => format!("metadata ×{count}"),
+            };
+            Some(Underway { from: CONTROLLER, to, label, is_broken: false })
+        });
+        let messages = self.in_flight.iter().map(|(connection, envelope)| Underway {
+            from: envelope.from,
+            to: envelope.to,
+            label: text::message(&envelope.message),
+            is_broken: *connection == Connection::Broken,
+        });
+        metadata.chain(messages).collect()
+    }
+
+    /// The picture as plain text, with the rest of each node's state.
+    pub fn text(&self) -> String {
+        let mut text = lanes_text(&self.view);
+        for Underway { from, to, label, is_broken } in self.underway() {
+            let (from, to) = (text::node(from), text::node(to));
+            let broken = if is_broken { " (its connection broke)" } else { "" };
+            let _ = writeln!(text, "in flight {from}→{to}: {label}{broken}");
+        }
+        for fate in self.history.fates() {
+            for copy in &fate.copies {
+                let Some(step) = copy.cut() else { continue };
+                let (value, broker) = (fate.value, copy.broker);
+                let _ = writeln!(text, "value {value} was cut from b{broker} in step {step}");
+            }
+        }
+        for (loss, _) in self.history.losses() {
+            let _ = writeln!(text, "lost in step {}: {loss}", loss.step);
+        }
+        text
+    }
+}

@@ -1,0 +1,66 @@
+//! Every drawing of every committed trace, measured by the browser with its real fonts.
+
+use std::fs;
+
+use klog_show::export::html::write;
+use klog_trace::Trace;
+use serde_json::json;
+
+use crate::chromium::Chromium;
+use crate::{emulate_media, target};
+
+/// What leaves its drawing's border or its box, and each text that covers another.
+const FLAWS: &str = "[...document.querySelectorAll('svg.lanes, svg.frames')].flatMap(svg => { \
+    const box = it => it.getBoundingClientRect(); \
+    const within = (a, b) => a.left >= b.left - 1 && a.right <= b.right + 1 && \
+      a.top >= b.top - 1 && a.bottom <= b.bottom + 1; \
+    const texts = [...svg.querySelectorAll('text')].map(it => [it, box(it)]); \
+    const covers = (a, b) => a.left < b.right - 1 && b.left < a.right - 1 && \
+      Math.abs(a.top + a.bottom - b.top - b.bottom) < Math.min(a.height, b.height); \
+    const frame = box(svg); \
+    const outside = [...svg.querySelectorAll('text, rect, path, polygon')] \
+      .filter(it => !within(box(it), frame)).map(it => it.outerHTML); \
+    const spilled = texts.filter(([it, a]) => { \
+      const own = it.parentNode.matches('.message, .leader') && \
+        it.parentNode.querySelector('rect'); \
+      return own && a.right > box(own).right; }).map(([it]) => it.outerHTML); \
+    const covered = texts.flatMap(([it, a], at) => texts.slice(0, at) \
+      .filter(([, b]) => covers(a, b)) \
+      .map(([other]) => `${it.textContent} over ${other.textContent}`)); \
+    return [...outside, ...spilled, ...covered]; })";
+
+#[test]
+fn nothing_leaves_its_border_and_no_text_covers_another() {
+    let root = target().join("..");
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut chromium = Chromium::start();
+    let mut drawings = 0;
+    for name in ["conform", "core", "diverge", "kafka"] {
+        let files = fs::read_dir(root.join("traces").join(name)).expect("a folder of traces");
+        let report = |file: std::io::Result<fs::DirEntry>| {
+            let bytes = fs::read(file.expect("a name").path()).expect("a file");
+            write(&Trace::from_bytes(&bytes).expect("a trace"))
+        };
+        let page = folder.path().join(format!("{name}.html"));
+        fs::write(&page, files.map(report).collect::<String>()).expect("written");
+        chromium.open(&format!("file://{}", page.display()));
+        chromium.resize(1280, 800);
+        assert_eq!(chromium.eval(&format!("[...new Set({FLAWS})]")), json!([]), "{name}");
+        drawings +=
+            chromium.eval("document.querySelectorAll('.lanes').length").as_u64().unwrap_or(0);
+    }
+    assert!(drawings > 3000, "{drawings} drawings");
+}
+
+/// A README shows it as an image, on a page whose colours need not be the system's.
+#[test]
+fn the_figure_of_the_readme_has_its_own_background_in_light_and_dark() {
+    let figure = target().join("../docs/img/kip101-scenario-1.svg");
+    let mut chromium = Chromium::start();
+    chromium.open(&format!("file://{}", figure.display()));
+    let fills = "['rect', '.say'].map(it => getComputedStyle(document.querySelector(it)).fill)";
+    emulate_media(&mut chromium, "", "light");
+    assert_eq!(chromium.eval(fills), json!(["rgb(255, 255, 255)", "rgb(21, 25, 31)"]));
+    emulate_media(&mut chromium, "", "dark");
+    assert_eq!(chromium.eval(fills), json!(["rgb(20, 23, 28)", "rgb(238, 241, 245)"]));
+}

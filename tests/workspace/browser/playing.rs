@@ -1,0 +1,165 @@
+//! What a newcomer does: asks one of the three questions, watches the loss, and reads why.
+
+use serde_json::json;
+
+use crate::chromium::Chromium;
+use crate::{Explorer, STORY, go};
+
+const SCENARIO: &str = "?of=one-crash&rules=kafka-0.10";
+const STEP: &str = "document.querySelector('[name=to]').valueAsNumber";
+
+/// Makes the page's pauses for reading thirty times shorter.
+const HURRY: &str = "{ const wait = setTimeout; \
+                     window.setTimeout = (go, ms, ...more) => wait(go, ms / 30, ...more); }";
+
+fn click(chromium: &mut Chromium, selector: &str) {
+    chromium.eval(&format!("document.querySelector('{selector}').click()"));
+}
+
+fn follow(chromium: &mut Chromium, selector: &str) {
+    chromium.eval_and_navigate(&format!("document.querySelector('{selector}').click()"));
+}
+
+/// Waits until the page has played to its end by itself, and returns the account of the loss.
+fn watch(chromium: &mut Chromium) -> String {
+    chromium.wait("document.querySelector('.account') && !document.querySelector('.playing')");
+    chromium.text("document.querySelector('.account').innerText")
+}
+
+#[test]
+fn each_question_of_the_first_page_ends_in_a_loss_that_plays_by_itself() {
+    let explorer = Explorer::start();
+    let mut chromium = explorer.page("");
+    chromium.call("Page.addScriptToEvaluateOnNewDocument", &json!({"source": HURRY}));
+    follow(&mut chromium, ".hero a");
+    assert!(watch(&mut chromium).contains("Truncation by leader epoch"));
+
+    follow(&mut chromium, ".brand");
+    chromium.eval("document.querySelector('.questions [name=rule]').value = ''");
+    follow(&mut chromium, ".questions [name=try]");
+    assert!(watch(&mut chromium).contains("Your rule joins: leo + 1 >= hw and eligible"));
+
+    follow(&mut chromium, ".brand");
+    chromium.eval("document.querySelector('[name=acks]').value = '1'");
+    chromium.eval("document.querySelector('[name=\"replication.factor\"]').value = '2'");
+    follow(&mut chromium, "[action=\"/config\"] button");
+    follow(&mut chromium, "table a");
+    assert!(watch(&mut chromium).contains("acks=all"));
+    assert_eq!(chromium.violations(&explorer.host), Vec::<String>::new());
+}
+
+#[test]
+fn the_shortest_loss_plays_step_by_step_and_can_be_paused() {
+    let explorer = Explorer::start();
+    let mut chromium = explorer.page(SCENARIO);
+    go(&mut chromium, "s", 1);
+    chromium.press("p");
+    chromium.eval("new Promise(go => setTimeout(go, 5500))");
+    let paused = chromium.eval(STEP).as_u64().expect("a step");
+    assert!(paused < 3, "it went on to step {paused}");
+
+    chromium.eval(HURRY);
+    chromium.eval(&format!(
+        "window.said = new Map(); new MutationObserver(() => \
+         said.set({STEP}, document.querySelector('.caption').innerText)).observe(\
+         document.querySelector('main'), {{subtree: true, childList: true}})"
+    ));
+    click(&mut chromium, ".player .primary");
+    assert!(watch(&mut chromium).contains("In step 9."));
+    assert_eq!(chromium.eval("[...said.keys()]"), json!([0, 1, 2, 3, 4, 5, 6, 7, 8, 9]));
+    assert!(chromium.text("said.get(7)").contains("b2's log is truncated"));
+}
+
+#[test]
+fn the_picture_follows_the_timeline_while_it_is_dragged() {
+    let explorer = Explorer::start();
+    let mut chromium = explorer.story();
+    let at = chromium.eval(
+        "(({x, y, width, height}) => [x + 8, y + height / 2, width - 16])\
+         (document.querySelector('[name=to]').getBoundingClientRect())",
+    );
+    let [x, y, width] = [0, 1, 2].map(|index| at[index].as_f64().expect("a number"));
+    let steps = [0_u8, 5, 17, 14];
+    let mut expected = steps[1..].iter();
+    chromium.drag(&steps.map(|step| (x + width * f64::from(step) / 17.0, y)), |chromium| {
+        let step = expected.next().expect("a step");
+        chromium.wait(&format!(
+            "document.querySelector('.under').innerText.startsWith('Step {step} ') && \
+             !!document.querySelector('.lanes .lost[data-key]') === ({step} === 17)"
+        ));
+    });
+    assert!(chromium.text("location.search").contains("&at=14&"));
+}
+
+#[test]
+fn messages_move_unless_motion_is_reduced() {
+    let explorer = Explorer::start();
+    for (preference, moving) in [("no-preference", json!(["1→2", "2→1"])), ("reduce", json!([]))]
+    {
+        let mut chromium = explorer.page(&format!("{STORY}&at=1"));
+        let features = json!([{"name": "prefers-reduced-motion", "value": preference}]);
+        chromium.call("Emulation.setEmulatedMedia", &json!({"features": features}));
+        // Frozen, so that a slow machine still finds them.
+        chromium.call("Animation.setPlaybackRate", &json!({"playbackRate": 0}));
+        go(&mut chromium, "ArrowRight", 2);
+        let found = chromium.eval(
+            "document.getAnimations().map(it => it.effect.target.dataset)\
+             .map(it => `${it.from}→${it.to}`).sort()",
+        );
+        assert_eq!(found, moving, "{preference}");
+    }
+}
+
+#[test]
+fn a_story_from_the_menu_brings_its_rules_and_empty_fields_mean_their_placeholders() {
+    let explorer = Explorer::start();
+    let mut chromium = explorer.page("?of=one-crash&rules=klog");
+    chromium.eval_and_navigate(
+        "{ const menu = document.querySelector('select[name=of]'); \
+         menu.value = 'kip101-scenario-1'; \
+         menu.dispatchEvent(new Event('change', {bubbles: true})); }",
+    );
+    assert!(chromium.text("document.querySelector('.under').innerText").ends_with("kafka-0.10"));
+
+    chromium.press("/");
+    go(&mut chromium, "Enter", 17);
+    chromium.wait("document.querySelector('.account')");
+    chromium.eval("document.querySelector('[name=watch]').focus()");
+    chromium.press("Enter");
+    chromium.wait("document.querySelector('.watched')?.innerText.includes('controller.isr')");
+    click(&mut chromium, "[name=watching][value=off]");
+    chromium.wait("!document.querySelector('.watched')");
+}
+
+/// The parts of the page that are not wholly on the first screen, above the player.
+const OUT_OF_SIGHT: &str = "(() => { \
+    const floor = document.querySelector('.player').getBoundingClientRect().top; \
+    const outside = (selector, top, bottom) => [...document.querySelectorAll(selector)] \
+      .filter(it => { const box = it.getBoundingClientRect(); \
+        return box.top < top || box.bottom > bottom || box.left < 0 || box.right > innerWidth; }); \
+    const buttons = [...document.querySelectorAll('.player button')]; \
+    return [...outside('.lanes, .account dd', 0, floor), \
+      ...outside('.player button, .player input', innerHeight - 120, innerHeight), \
+      ...buttons.filter(it => it.offsetHeight < 40 || it.scrollWidth > it.offsetWidth)] \
+      .map(it => it.outerHTML.slice(0, 80)); })()";
+
+#[test]
+fn every_loss_is_answered_on_the_first_screen_of_a_laptop_and_a_phone() {
+    let explorer = Explorer::start();
+    let mut chromium = explorer.page("");
+    let stories =
+        chromium.eval("[...document.querySelectorAll('.stories a')].map(it => it.search)");
+    let stories = stories.as_array().expect("links").iter().filter_map(|it| it.as_str());
+    let mut losses = 0;
+    for page in stories.map(|it| format!("{it}&at=99")).chain([format!("{SCENARIO}&go=loss")]) {
+        chromium.open(&format!("http://{}/{page}", explorer.host));
+        let answers = chromium.eval("document.querySelectorAll('.account dd:not(:empty)').length");
+        assert!(answers == 5 || answers == 0, "{page}: {answers} answers");
+        losses += usize::from(answers == 5);
+        for (width, height) in [(1280, 800), (390, 844)] {
+            chromium.resize(width, height);
+            assert_eq!(chromium.eval(OUT_OF_SIGHT), json!([]), "{page} at {width}");
+        }
+    }
+    assert!(losses >= 10, "{losses} losses");
+}

@@ -134,6 +134,12 @@ addEventListener("submit", async (event) => {
   pause();
   const button = /** @type {HTMLButtonElement | null} */ (event.submitter);
   const more = button?.name ? { [button.name]: button.value } : {};
+  const by = { back: -1, forward: 1 }[button?.dataset.key ?? ""];
+  if (by) {
+    // Counted on the timeline, so that presses add up while an answer is awaited.
+    one("[name=to]").stepUp(by);
+    more.go = one("[name=to]").value;
+  }
   if (button?.dataset.key === "loss") more.play = "on";
   if (!(await show(fields(more), "pushState"))) return;
   const result = one(".map") ?? one("pre.warning") ?? (more.play || more.compare ? one(".cluster") : null);

@@ -150,15 +150,20 @@ impl Fate {
 
     /// Who had it, and who still does.
     pub fn holders(&self) -> String {
-        let names = |copies: &mut dyn Iterator<Item = &Replica>| {
-            copies.map(|copy| format!("b{}", copy.broker)).collect::<Vec<_>>().join(" and ")
+        let held = |copy: &Replica| match copy.gone {
+            None => format!("b{} still has it", copy.broker),
+            Some((step, Removal::Deleted)) => {
+                format!("b{} until a client had it deleted, in step {step}", copy.broker)
+            }
+            Some((step, _)) => format!("b{} until step {step}", copy.broker),
         };
-        let ever = names(&mut self.copies.iter());
-        let only = if self.copies.len() == 1 { "Only " } else { "" };
-        match names(&mut self.copies.iter().filter(|copy| copy.gone.is_none())) {
-            still if still.is_empty() => format!("{only}{ever}. No copy is left."),
-            still => format!("{only}{ever}. It is still on {still}, but the leader's log counts."),
-        }
+        let copies: Vec<String> = self.copies.iter().map(held).collect();
+        let rest = match (&copies[..], self.copies.iter().any(|copy| copy.gone.is_none())) {
+            ([_], _) => " Nobody else ever had it.",
+            (_, false) => " No copy is left.",
+            (_, true) => "",
+        };
+        format!("{}.{rest}", copies.join("; "))
     }
 
     /// Why this leader lacks it.
@@ -220,7 +225,7 @@ mod tests {
         let history = Scene::along(&trace).last().expect("a state").history;
         let (loss, fate) = history.losses().next().expect("a loss");
         assert_eq!(fate.origin(), "In step 1, to b1, the leader of epoch 0; committed in step 4.");
-        assert_eq!(fate.holders(), "b1 and b2. It is still on b1, but the leader's log counts.");
+        assert_eq!(fate.holders(), "b1 still has it; b2 until step 7.");
         let absence = "b2 leads without it: it truncated its copy in step 7.";
         assert_eq!(fate.absence(loss.leader), absence);
         assert_eq!(history.milestones()[..3], [(9, "lost"), (4, "committed"), (7, "cut")]);

@@ -347,7 +347,7 @@ mod tests {
             let plain = scene.text();
             // An arrow is `from→to` there, and a leader's own ISR needs no verb.
             let words = labels(&svg::draw(scene)).join(" ").replace("believes ISR", "ISR");
-            for word in words.split([' ', ',', '↑', '↓']) {
+            for word in words.split([' ', ',', '{', '}', '↑', '↓']) {
                 assert!(plain.contains(word), "{file}: `{word}` is not in\n{plain}");
             }
         });

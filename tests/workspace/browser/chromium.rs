@@ -176,7 +176,7 @@ impl Chromium {
 
     /// Drags the mouse through these points of the window.
     pub fn drag(&mut self, points: &[(f64, f64)], mut at_each: impl FnMut(&mut Self)) {
-        let mouse = |kind: &str, (x, y): (f64, f64)| json!({"type": kind, "x": x, "y": y, "button": "left"});
+        let mouse = |kind, (x, y)| json!({"type": kind, "x": x, "y": y, "button": "left"});
         self.call("Input.dispatchMouseEvent", &mouse("mousePressed", points[0]));
         for point in &points[1..] {
             self.call("Input.dispatchMouseEvent", &mouse("mouseMoved", *point));

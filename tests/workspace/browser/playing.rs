@@ -89,6 +89,8 @@ fn the_picture_follows_the_timeline_while_it_is_dragged() {
         ));
     });
     assert!(chromium.text("location.search").contains("&at=14&"));
+    chromium.eval("for (const _ of Array(8)) document.querySelector('[data-key=back]').click()");
+    chromium.wait("location.search.includes('&at=6&')");
 }
 
 #[test]

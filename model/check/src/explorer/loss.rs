@@ -97,7 +97,12 @@ mod tests {
     fn the_loss_is_a_shortest_one_and_blames_its_own_fault() {
         let line = "joins: leo + 1 >= hw and eligible";
         for (rules, scenario, faults, lines) in [
-            ("kafka-0.10", "one-crash", &[Fault::TruncateToHw][..], &[][..]),
+            (
+                "kafka-0.10",
+                "one-crash",
+                &[Fault::TruncateToHw, Fault::ResumeEpochAfterRestart][..],
+                &[][..],
+            ),
             (&format!("klog+no-hw-after-revert+({line})"), "isr-race", &[], &[line]),
         ] {
             let navigator = open(rules, scenario);
@@ -115,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_loss_that_klog_has_too_blames_no_rule() {
-        let navigator = open("klog+no-hw-after-revert", "power-loss");
+        let navigator = open("klog+no-hw-after-revert", "unclean");
         let Ok(SearchResult::Path(path)) = navigator.counterexample() else { panic!("no loss") };
         assert!(navigator.follow(&path, 0).scene.view.ghost.outside_claim());
         assert_eq!(navigator.culprits(&path).rules, [""; 0]);

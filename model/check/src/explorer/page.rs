@@ -26,7 +26,7 @@ use super::query::{FIND_EXAMPLE, PageState, Query, RULE_EXAMPLE, WATCH_EXAMPLE};
 const HISTORY_STEPS: usize = 8;
 
 /// The least distance between two labels of the timeline, in percent of its length.
-const LABEL_DISTANCE: usize = 12;
+const LABEL_DISTANCE: usize = 16;
 
 /// The whole HTML document.
 pub fn document(library: &dyn Library, query: &Query) -> Result<Markup, String> {
@@ -80,7 +80,7 @@ pub fn fragment(page: &PageState) -> Markup {
                     (next::enabled_steps(page, &here))
                     (tools::tools(page, &here, &states))
                     (tools::history(page, &here, &states))
-                    (tools::properties(&violated))
+                    (tools::properties(&here.scene.view, &violated))
                     (twin(&here.scene))
                 }
             }
@@ -174,7 +174,7 @@ fn step(page: &PageState, here: &Position, states: &[ClusterView]) -> Markup {
     html! {
         div.step {
             p.under {
-                @if page.at == 0 { "Start" } @else { "Step " (page.at) }
+                @if page.at == 0 { "Start" } @else { "Step " (page.at) " of " (page.path.len()) }
                 " · under " b { (page.rules) }
             }
             @match (here.recent.last(), caption) {

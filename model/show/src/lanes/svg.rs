@@ -177,8 +177,12 @@ impl Canvas<'_> {
         let ControllerView { image, old, .. } = &self.scene.view.controller;
         let mut lines = vec![format!("leader {}, epoch {}", leader_of(image), image.leader_epoch)];
         let replicas = image.assignment.iter().map(|it| format!("replicas {it}"));
-        let replaced = old.iter().map(|_| "replaced controller up".to_owned());
-        for fact in [eligible(image)].into_iter().chain(replicas).chain(replaced) {
+        let replaced =
+            old.iter().map(|it| format!("replaced controller: leader {}", leader_of(it)));
+        // Protocols before KIP-966 have no ELR at all.
+        for fact in
+            [eligible(image).replace(" ELR none,", "")].into_iter().chain(replicas).chain(replaced)
+        {
             lines.extend(wrap(&fact, self.width - 24, 11));
         }
         self.rows.push((2, 12 + 15 * lines.len()));
@@ -460,7 +464,7 @@ fn chips(cluster: &ClusterView, node: Node) -> impl Iterator<Item = &'static str
 /// than there are.
 fn belief(cluster: &ClusterView, node: Node) -> Option<String> {
     let digits = |nodes: &mut dyn Iterator<Item = Node>| {
-        nodes.map(|node| node.to_string()).collect::<Vec<_>>().join(",")
+        format!("{{{}}}", nodes.map(|node| node.to_string()).collect::<Vec<_>>().join(","))
     };
     if let Role::Leader { isr, pending, .. } = &cluster.broker(node).role {
         return match pending {

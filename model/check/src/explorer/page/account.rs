@@ -5,7 +5,7 @@ use klog_model::rules::Rules;
 use klog_show::scene::Scene;
 use klog_trace::acks::Loss;
 use klog_trace::trace::{Elr, Unclean};
-use klog_trace::{Acks, ClusterView};
+use klog_trace::{Acks, ClusterView, World as _};
 use maud::{Markup, html};
 
 use crate::explorer::loss::Culprits;
@@ -22,14 +22,20 @@ pub fn account(page: &PageState, scene: &Scene) -> Markup {
     let culprits = page.navigator.culprits(page.here());
     let (why, remedy) = if culprits.rules.is_empty() {
         let (why, remedy) = by_settings(loss, &scene.view);
-        (html! { (why) }, html! { "No rule: klog loses it too. " (remedy) })
+        (
+            html! { (why) },
+            html! { "No rule: klog loses it too, with every rule in place. " (remedy) },
+        )
     } else {
         (by_rules(&culprits), remedy(page, &culprits))
     };
+    let leader = scene.view.broker(loss.leader);
+    let in_its_place = leader.records().find(|it| it.0 == usize::from(loss.offset)).map(|it| it.1);
     html! {
         section.account aria-label="the loss" {
             h2 {
                 "✗ Value " (loss.value) " is lost"
+                @if let Some(other) = in_its_place { ", " (other.value) " has its offset" }
                 @for (other, _) in losses { " " span.too { "(" (other.value) " too)" } }
             }
             dl {
@@ -77,7 +83,9 @@ fn remedy(page: &PageState, culprits: &Culprits) -> Markup {
             ". Under klog these steps lose nothing. "
         }
         @if page.with.is_none() {
-            button.link name="compare" value=(other) { "Compare with " (other) }
+            button.link name="compare" value=(other) {
+                "Compare with " (other) @if other == "klog" { ", our corrected protocol" }
+            }
         }
     }
 }
@@ -88,8 +96,9 @@ fn by_settings(loss: Loss, view: &ClusterView) -> (&'static str, &'static str) {
         let why = "Its producer did not wait for replication, and the leader changed first.";
         (why, "With acks=all it would not have counted as written.")
     } else if view.ghost.lost_too_much() {
-        let why = "Power failed, before the record was flushed, on as many brokers as the min ISR.";
-        (why, "It takes a higher min.insync.replicas, or flush.messages=1.")
+        let why = "Power failed before it was flushed, on as many brokers as the min ISR was when \
+                   it was committed.";
+        (why, "It takes a higher min ISR at that moment, or flush.messages=1.")
     } else if view.ghost.unclean && view.policy.unclean == Unclean::Allowed {
         let why = "No member of the ISR or ELR was available, so the election was unclean.";
         (why, "With unclean.leader.election.enable=false the controller waits longer.")

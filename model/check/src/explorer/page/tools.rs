@@ -3,7 +3,7 @@
 use klog_show::gist::gist;
 use klog_show::predicate::Watch;
 use klog_trace::ClusterView;
-use klog_trace::property::{PROPERTIES, Reason};
+use klog_trace::property::{PROPERTIES, Property, Reason};
 use maud::{Markup, html};
 
 use super::{FIND_EXAMPLE, WATCH_EXAMPLE};
@@ -157,17 +157,25 @@ pub fn history(page: &PageState, here: &Position, states: &[ClusterView]) -> Mar
 }
 
 /// Which properties hold in the current state, and why the others do not.
-pub fn properties(violated: &[(&str, Reason)]) -> Markup {
+pub fn properties(view: &ClusterView, violated: &[(&str, Reason)]) -> Markup {
+    let is_outside = view.ghost.outside_claim();
+    let is_skipped = |property: Property| is_outside && property.within_claim_only();
+    let (all, skipped) =
+        (PROPERTIES.len(), PROPERTIES.iter().filter(|it| is_skipped(it.0)).count());
     html! {
         details.properties {
             summary {
-                @if violated.is_empty() { "✓ All " (PROPERTIES.len()) " properties hold here" }
-                @else { (violated.len()) " of " (PROPERTIES.len()) " properties are violated here" }
+                @if !violated.is_empty() { (violated.len()) " of " (all) " properties violated" }
+                @else if is_outside { "Outside the claim: " (skipped) " properties do not apply" }
+                @else { "✓ All " (all) " properties hold here" }
             }
             dl {
                 @for (id, reason) in violated { dt.violated { "✗ " (id) } dd { (reason) } }
-                @for (_, id, claim) in PROPERTIES {
-                    @if violated.iter().all(|it| it.0 != id) { dt { "✓ " (id) } dd { (claim) } }
+                @for (property, id, claim) in PROPERTIES {
+                    @if is_skipped(property) { dt { "– " (id) } dd { "not promised here" } }
+                    @else if violated.iter().all(|it| it.0 != id) {
+                        dt { "✓ " (id) } dd { (claim) }
+                    }
                 }
             }
         }

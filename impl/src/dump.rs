@@ -1,15 +1,25 @@
 //! `klog dump-log`: the content of a partition's directory, as the next startup would find it.
 //!
-//! The directory is copied into memory and opened there, so real recovery runs and no file changes.
+//! The command is [`Printer`], which prints while it reads. [`read`] returns a whole [`Dump`]. Neither
+//! changes a file.
+
+mod entries;
+pub(crate) mod rows;
+mod stream;
+pub(crate) mod transactions;
+
+pub use crate::deprecated::dump::*;
+pub use stream::Printer;
 
 use std::fmt::Write as _;
+use std::ops::ControlFlow;
 use std::path::Path;
 
 use serde::Serialize;
 
-pub use crate::deprecated::dump::*;
-use crate::disk::{DiskError, copy_in_memory, files_in};
-use crate::log::{Log, LogConfig, LogError, checkpoint, is_own_file, is_segment};
+use crate::data::layout::Directory;
+use crate::disk::{DiskError, files_in};
+use crate::log::{LogConfig, LogError, Survey, Visitor, holds_records};
 use crate::types::Offset;
 
 /// Why a directory cannot be shown.
@@ -80,79 +90,94 @@ pub struct TornTail {
 
 /// Reads the directory of a partition.
 pub fn read(root: &Path) -> Result<Dump, DumpError> {
-    // Filter by name before reading: an unrelated directory may be huge.
-    let mut names = files_in(root)?;
-    if !names.iter().any(|name| is_segment(name)) {
-        return Err(DumpError::NoSegment(root.display().to_string()));
-    }
-    names.retain(|name| is_own_file(name));
-    let disk = copy_in_memory(root, &names)?;
-    let mut marks = checkpoint::read_offsets(&disk, checkpoint::HW_FILE)?;
-    // The log can be shown without that file; `Dump::notes` reports its damage.
-    for (partition, hw) in marks_of_data_directory(root).unwrap_or_default() {
-        let mark = marks.entry(partition).or_insert(hw);
-        *mark = hw.max(*mark);
-    }
-    let (log, recovery) = Log::open(disk, LogConfig::default())?;
-    let batches = log.layout()?.into_iter().map(|batch| Batch {
-        base: batch.header.base_offset.0,
-        last: batch.header.next_offset().0 - 1,
-        epoch: batch.header.leader_epoch.map_or(-1, |epoch| epoch.0),
-        records: batch.header.records,
-        file: batch.file.to_string(),
-        position: batch.position,
-        bytes: batch.header.bytes,
-    });
-    let mark = |((topic, partition), Offset(offset))| (topic, partition, offset);
-    Ok(Dump {
-        start: log.start().0,
-        leo: log.leo().0,
-        batches: batches.collect(),
-        epochs: log.epochs().iter().map(|entry| (entry.epoch.0, entry.start.0)).collect(),
-        high_watermarks: marks.into_iter().map(mark).collect(),
-        torn: recovery.cut.map(|cut| TornTail {
-            file: cut.file,
-            position: cut.position,
-            bytes: cut.bytes,
-            reason: cut.reason,
-        }),
-    })
+    let (directory, mut batches) = (directory(root)?, Vec::new());
+    let survey = survey(&directory, &mut |stored| {
+        batches.push(Batch::of(stored));
+        ControlFlow::Continue(())
+    })?;
+    Ok(Dump::of(&directory, &survey, batches))
 }
 
-/// Kafka keeps one checkpoint of high watermarks for all partitions, beside their directories.
-fn marks_of_data_directory(root: &Path) -> Result<checkpoint::Offsets, DumpError> {
-    // `.` has no name. Other paths stay as typed, since a partition may be a link to another disk.
-    let resolved = root.canonicalize().ok().filter(|_| root.file_name().is_none());
-    let root = resolved.as_deref().unwrap_or(root);
-    let Some(data) = root.parent().filter(|data| data.join(checkpoint::HW_FILE).is_file()) else {
-        return Ok(checkpoint::Offsets::new());
+/// Fails unless it has a segment.
+pub(crate) fn directory(root: &Path) -> Result<Directory, DumpError> {
+    if !files_in(root)?.iter().any(|name| holds_records(name)) {
+        return Err(DumpError::NoSegment(root.display().to_string()));
+    }
+    Ok(Directory::find(root)?)
+}
+
+/// Fails on damage, except at the very end of the log: [`notes`] tells of that.
+pub(crate) fn survey(directory: &Directory, visit: &mut Visitor<'_>) -> Result<Survey, DumpError> {
+    // No index is built, which would grow with the log.
+    let config = LogConfig { index_interval_bytes: u32::MAX, ..LogConfig::default() };
+    let mut survey = Survey::of(&directory.disk, &config, directory.checkpoints, visit)?;
+    let is_torn = survey.torn.is_some();
+    survey.damage.take_if(|_| !is_torn).map_or(Ok(survey), |damage| Err(damage.into()))
+}
+
+/// One line for each thing that the next start would change, or that is gone.
+pub(crate) fn notes(directory: &Directory, survey: &Survey) -> Vec<String> {
+    let path = directory.disk.root().display();
+    let chores = survey.chores().into_iter().map(|it| format!("{path}: at the next start, {it}"));
+    let torn = match &survey.damage {
+        Some(damage) => Some(damage.to_string()),
+        None => TornTail::of(survey).map(|torn| torn.line()),
     };
-    let disk = copy_in_memory(data, &[checkpoint::HW_FILE.to_owned()])?;
-    let mut marks = checkpoint::read_offsets(&disk, checkpoint::HW_FILE)?;
-    marks.retain(|(topic, partition), _| root.ends_with(format!("{topic}-{partition}")));
-    Ok(marks)
+    let unknown = directory.unknown.iter();
+    let unknown =
+        unknown.map(|error| format!("cannot tell whether committed records are gone: {error}"));
+    chores.chain(torn).chain(unknown).chain(survey.losses.iter().cloned()).collect()
 }
 
 impl Dump {
-    /// One-line warnings about a torn tail and about missing committed records.
+    fn of(directory: &Directory, survey: &Survey, batches: Vec<Batch>) -> Self {
+        let mark = |((topic, partition), Offset(offset))| (topic, partition, offset);
+        let epochs = survey.all_epochs().into_iter().filter(|entry| entry.start < survey.leo);
+        Self {
+            start: survey.start.0,
+            leo: survey.leo.max(survey.start).0,
+            batches,
+            epochs: epochs.map(|entry| (entry.epoch.0, entry.start.0)).collect(),
+            high_watermarks: directory.high_watermarks.clone().into_iter().map(mark).collect(),
+            torn: TornTail::of(survey),
+        }
+    }
+
+    /// One-line warnings about a torn tail and about missing committed records. It reads the
+    /// directory again.
     pub fn notes(&self, root: &Path) -> Vec<String> {
-        let mut notes: Vec<String> = self.torn.iter().map(TornTail::line).collect();
-        if let Err(error) = marks_of_data_directory(root) {
-            notes.push(format!("cannot tell whether committed records are gone: {error}"));
-        }
-        for (topic, partition, hw) in self.high_watermarks.iter().filter(|mark| mark.2 > self.leo) {
-            let (root, leo) = (root.display(), self.leo);
-            notes.push(format!(
-                "{root}: the high watermark of {topic}-{partition} was checkpointed at {hw} and \
-                 the log ends at {leo}, so committed records are gone; let the replica copy the \
-                 log from its leader, or restore the files from a backup"
-            ));
-        }
-        notes
+        let read = || {
+            let directory = directory(root)?;
+            Ok(notes(&directory, &survey(&directory, &mut |_| ControlFlow::Continue(()))?))
+        };
+        read().unwrap_or_else(|error: DumpError| vec![error.to_string()])
+    }
+
+    /// The lines after the table.
+    fn summary(&self) -> String {
+        let epochs = self.epochs.iter().map(|(epoch, start)| format!("{epoch} from {start}"));
+        let marks = self
+            .high_watermarks
+            .iter()
+            .map(|(t, p, hw)| format!("{}-{p} at {hw}", t.escape_debug()));
+        format!(
+            "log start {}, LEO {}\nleader epochs: {}\nhigh watermark as checkpointed: {}\n",
+            self.start,
+            self.leo,
+            join_or_none(&epochs.collect::<Vec<_>>()),
+            join_or_none(&marks.collect::<Vec<_>>())
+        )
     }
 }
 
 impl TornTail {
+    /// The zeros of a preallocated segment are none, unless records should be there.
+    fn of(survey: &Survey) -> Option<Self> {
+        let cut =
+            survey.torn.clone().filter(|_| !survey.is_preallocated || survey.damage.is_some())?;
+        Some(Self { file: cut.file, position: cut.position, bytes: cut.bytes, reason: cut.reason })
+    }
+
     fn line(&self) -> String {
         let Self { file, position, bytes, reason } = self;
         format!(
@@ -164,31 +189,14 @@ impl TornTail {
 
 /// The dump as a table.
 pub fn human(dump: &Dump) -> String {
-    let mut text = format!(
-        "{:<13}{:>7}{:>9}  {:<26}{:>10}{:>8}\n",
-        "offsets", "epoch", "records", "file", "byte", "bytes"
-    );
+    let mut text = Batch::heading() + "\n";
     for batch in &dump.batches {
-        let Batch { base, last, epoch, records, file, position, bytes } = batch;
-        let offsets = format!("{base}..{last}");
-        let _ = writeln!(
-            text,
-            "{offsets:<13}{epoch:>7}{records:>9}  {file:<26}{position:>10}{bytes:>8}"
-        );
+        let _ = writeln!(text, "{}", batch.columns());
     }
-    let _ = writeln!(text, "log start {}, LEO {}", dump.start, dump.leo);
-    let epochs = dump.epochs.iter().map(|(epoch, start)| format!("{epoch} from {start}"));
-    let _ = writeln!(text, "leader epochs: {}", join_or_none(&epochs.collect::<Vec<_>>()));
-    let marks = dump.high_watermarks.iter().map(|(t, p, hw)| format!("{t}-{p} at {hw}"));
-    let _ = writeln!(
-        text,
-        "high watermark as checkpointed: {}",
-        join_or_none(&marks.collect::<Vec<_>>())
-    );
-    text
+    text + &dump.summary()
 }
 
-fn join_or_none(parts: &[String]) -> String {
+pub(crate) fn join_or_none(parts: &[String]) -> String {
     if parts.is_empty() { "none".to_owned() } else { parts.join(", ") }
 }
 

@@ -2,11 +2,14 @@
 //!
 //! The core ([`replica`], [`controller`]) makes the decisions and touches no clock, file or socket.
 //! [`log`] stores records on a [`disk`], [`wire`] encodes Kafka's messages, and [`node`] connects
-//! them. [`demo`] and [`dump`] are the two commands of the `klog` binary.
+//! them. [`data`] is a broker's data folder. [`demo`], [`dump`] and [`compare`] are commands of the
+//! `klog` binary.
 //!
 //! Labels such as F5 or E1 name the rules in `docs/protocol.md`.
 
+pub mod compare;
 pub mod controller;
+pub mod data;
 pub mod demo;
 mod deprecated;
 pub mod disk;

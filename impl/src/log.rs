@@ -4,19 +4,26 @@
 //! after [`Log::flush`]; a truncation is durable when the call returns. Leader epochs are
 //! checkpointed before the records that carry them (G2), so recovery never misses one.
 //!
-//! This file has append, flush, read and truncate. [`Log::open`] is in `recovery.rs`; the formats
-//! are in [`batch`], `segment.rs` and [`checkpoint`].
+//! This file has append, flush, read and truncate. A start finds the segments (`files.rs`), reads
+//! them (`survey.rs`) and repairs them (`recovery.rs`); the formats are in [`batch`], `segment.rs` and
+//! [`checkpoint`].
 
 pub mod batch;
 pub mod checkpoint;
+mod files;
 mod recovery;
 mod segment;
+mod survey;
 #[cfg(test)]
 mod tests;
 
 pub use crate::deprecated::log::*;
-pub use checkpoint::{EpochStart, Intent};
+pub use checkpoint::{Checkpoints, EpochStart, Intent};
+pub(crate) use files::aborted;
 pub use recovery::{Recovery, TornTail};
+pub(crate) use segment::split_name;
+pub use segment::{Batches, StoredBatch};
+pub use survey::{Survey, Visitor};
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -31,17 +38,34 @@ use segment::{ENTRY_BYTES, Segment, SegmentReader};
 pub struct Log<D> {
     disk: D,
     config: LogConfig,
-    /// Non-empty, ordered and contiguous; the last is the active segment.
+    /// Non-empty and ordered, with gaps only where the log was compacted; the last is the active segment.
     segments: Vec<Segment>,
     /// At or after the base of the first segment.
     start: Offset,
     leo: Offset,
     flushed: Offset,
-    /// The offset that the background flush in progress will make durable.
-    flushing: Option<Offset>,
+    /// The background flushes in progress, oldest first: the number of each, and the offset that it
+    /// will make durable.
+    flushes: Vec<(u64, Offset)>,
+    flush_count: u64,
     /// As in the epoch checkpoint file.
     epochs: Vec<EpochStart>,
+    /// The most that the data folder's checkpoints may say of the log start, and of the recovery
+    /// point or high watermark. Going below either needs a note.
+    checkpointed_start: Offset,
+    checkpointed_end: Offset,
+    /// The time indexes, transaction indexes and producer snapshots that Kafka left.
+    companions: Vec<String>,
     health: Health,
+}
+
+/// A background flush in progress; see [`Log::start_flush`].
+#[derive(Debug, PartialEq, Eq)]
+#[must_use = "pass it to `finish_flush`"]
+pub struct Flush {
+    /// The file to sync.
+    pub file: Arc<str>,
+    number: u64,
 }
 
 /// Whether the log still accepts writes.
@@ -134,7 +158,7 @@ pub enum LogError {
         position: u64,
         error: BatchError,
     },
-    /// A batch to append does not begin at the log end offset; nothing was written (G1).
+    /// A batch to append begins below the log end offset, or a leader's above it; nothing was written (G1).
     #[error("batch rejected: the log ends at offset {expected}, the batch begins at {found}")]
     NotNext {
         /// LEO.
@@ -203,18 +227,20 @@ impl<D: Disk> Log<D> {
 
     /// A copy of this log on another disk, which must hold the same bytes.
     pub fn over<E: Disk>(&self, disk: E) -> Log<E> {
-        let Self { disk: _, config, segments, start, leo, flushed, flushing, epochs, health } =
-            self;
         Log {
             disk,
-            config: *config,
-            segments: segments.clone(),
-            start: *start,
-            leo: *leo,
-            flushed: *flushed,
-            flushing: *flushing,
-            epochs: epochs.clone(),
-            health: *health,
+            config: self.config,
+            segments: self.segments.clone(),
+            start: self.start,
+            leo: self.leo,
+            flushed: self.flushed,
+            flushes: self.flushes.clone(),
+            flush_count: self.flush_count,
+            epochs: self.epochs.clone(),
+            checkpointed_start: self.checkpointed_start,
+            checkpointed_end: self.checkpointed_end,
+            companions: self.companions.clone(),
+            health: self.health,
         }
     }
 
@@ -246,7 +272,7 @@ impl<D: Disk> Log<D> {
 
     /// Appends a producer's batch as the leader: validates it, stamps it with `base` and `epoch`,
     /// and writes it (A4, G1, G2). Returns the new LEO. `base` must be the LEO. The batch must have
-    /// a record for each offset; uncompressed records are validated too. A rejected batch writes
+    /// a well-formed record for each offset. A rejected batch writes
     /// nothing.
     pub fn append_leader(
         &mut self,
@@ -258,9 +284,24 @@ impl<D: Disk> Log<D> {
         if base != self.leo {
             return Err(LogError::NotNext { expected: self.leo, found: base });
         }
-        let header = check_produced(batch, base)
+        let (header, _) = batch::verify_produced(batch)
             .map_err(|error| LogError::BadBatch { position: 0, error })?;
-        let next = Offset(base.0 + u64::from(header.last_offset_delta) + 1);
+        self.append_verified(batch, header.records, epoch)
+    }
+
+    /// [`Self::append_leader`] at the LEO, for a batch that passed [`batch::verify_produced`].
+    pub(crate) fn append_verified(
+        &mut self,
+        batch: &[u8],
+        records: u32,
+        epoch: Epoch,
+    ) -> Result<Offset, LogError> {
+        self.check_writable()?;
+        let (base, next) = (self.leo, Offset(self.leo.0 + u64::from(records)));
+        if next.0 > i64::MAX as u64 {
+            let error = BatchError::Offsets { base: base.0 as i64, last_delta: records as i32 - 1 };
+            return Err(LogError::BadBatch { position: 0, error });
+        }
         check_epoch(Some(epoch), self.last_epoch())?;
         let mut stamped = batch.to_vec();
         batch::stamp(&mut stamped, base, epoch);
@@ -270,23 +311,39 @@ impl<D: Disk> Log<D> {
 
     /// Appends the leader's batches unchanged, as a follower, and returns the new LEO. Checksums,
     /// offsets and epochs are validated first (G1, G2, B111); if any batch is rejected, nothing is
-    /// written. `bytes` may be empty.
+    /// written. `bytes` may be empty. Offsets may be skipped, as a compacted leader does, and a batch
+    /// of magic 0 or 1 counts to the epoch before it.
     pub fn append_follower(&mut self, bytes: &[u8]) -> Result<Offset, LogError> {
         self.check_writable()?;
-        let mut batches = Vec::new();
+        let (mut batches, mut has_gap) = (Vec::new(), false);
         let (mut at, mut next, mut epoch) = (0, self.leo, self.last_epoch());
         while at < bytes.len() {
             let position = at as u64;
             let header = batch::verify(&bytes[at..])
                 .map_err(|error| LogError::BadBatch { position, error })?;
-            if header.base_offset != next {
-                return Err(LogError::NotNext { expected: next, found: header.base_offset });
+            let base = header.base_offset;
+            if base < next {
+                return Err(LogError::NotNext { expected: next, found: base });
             }
-            let found = check_epoch(header.leader_epoch, epoch)?;
-            let shape = BatchShape { base: next, next: header.next_offset(), epoch: found };
+            has_gap |= base > next;
+            let found = if batch::is_legacy(&bytes[at..]) {
+                self.epochs
+                    .iter()
+                    .rfind(|it| it.start <= base)
+                    .map(|it| it.epoch)
+                    .max(epoch)
+                    .unwrap_or_default()
+            } else {
+                check_epoch(header.leader_epoch, epoch)?
+            };
+            let shape = BatchShape { base, next: header.next_offset(), epoch: found };
             batches.push(PendingBatch { shape, bytes: header.bytes as usize });
             at += header.bytes as usize;
             (next, epoch) = (shape.next, Some(found));
+        }
+        if has_gap && self.disk.len(checkpoint::COMPACTED_FILE)?.is_none() {
+            let marked = self.disk.replace(checkpoint::COMPACTED_FILE, &[]).map_err(LogError::from);
+            self.fence_on_error(marked)?;
         }
         self.write(bytes, &batches)
     }
@@ -357,8 +414,9 @@ impl<D: Disk> Log<D> {
     ) -> Result<(), LogError> {
         while let Some(first) = batches.first() {
             if !self.fits(self.active().bytes, first) {
-                self.roll()?;
+                self.roll(first.shape.base)?;
             }
+            self.drop_time_index()?;
             let mut end = self.active().bytes + first.bytes as u64;
             let more = batches[1..].iter().take_while(|batch| {
                 let fits = self.fits(end, batch);
@@ -373,12 +431,13 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Whether the batch fits at byte `at` of the active segment. Any batch fits at byte 0, since
-    /// rolling an empty segment would create another with the same base (B87).
+    /// Whether the batch fits at byte `at` of the active segment. Any batch at the segment's base
+    /// fits, since rolling would create another segment with the same base (B87).
     fn fits(&self, at: u64, batch: &PendingBatch) -> bool {
-        let limit = self.config.segment_bytes.min(i32::MAX as u32);
-        let last = i32::try_from(batch.shape.next.0 - self.active().base.0 - 1);
-        at == 0 || (at + batch.bytes as u64 <= u64::from(limit) && last.is_ok())
+        let (limit, base) = (self.config.segment_bytes.min(i32::MAX as u32), self.active().base);
+        let has_room = at == 0 || at + batch.bytes as u64 <= u64::from(limit);
+        batch.shape.base == base
+            || has_room && i32::try_from(batch.shape.next.0 - base.0 - 1).is_ok()
     }
 
     fn write_run(&mut self, bytes: &[u8], run: &[PendingBatch]) -> Result<(), LogError> {
@@ -397,17 +456,18 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Starts a new segment at the LEO. The previous one is flushed first, so only the last segment
+    /// Starts a new segment at `base`, the new LEO. The previous one is flushed first, so only the last segment
     /// can have a torn tail; the directory is synced before anything is written (B76).
-    fn roll(&mut self) -> Result<(), LogError> {
+    fn roll(&mut self, base: Offset) -> Result<(), LogError> {
         let Self { disk, segments, .. } = self;
         let full = segments.last().expect("a log has a segment");
         disk.sync_file(&full.log_name)?;
         disk.sync_file(&full.index_name)?;
         self.flushed = self.leo;
-        let segment = Segment::create(&mut self.disk, self.leo)?;
+        let segment = Segment::create(&mut self.disk, base)?;
         self.disk.sync_dir()?;
         self.segments.push(segment);
+        (self.leo, self.flushed) = (base, base);
         Ok(())
     }
 
@@ -425,24 +485,39 @@ impl<D: Disk> Log<D> {
         Ok(self.flushed)
     }
 
-    /// Begins a background flush; the log stays writable. The caller syncs the returned file and
-    /// then calls [`end_flush`](Self::end_flush). Supersedes a flush that is still in progress.
-    pub fn begin_flush(&mut self) -> Result<Arc<str>, LogError> {
+    /// Begins a background flush; the log stays writable, and more may begin. The caller syncs its
+    /// file, and then calls [`finish_flush`](Self::finish_flush).
+    pub fn start_flush(&mut self) -> Result<Flush, LogError> {
         self.check_writable()?;
-        self.flushing = Some(self.leo);
-        Ok(self.active().log_name.clone())
+        self.flush_count += 1;
+        self.flushes.push((self.flush_count, self.leo));
+        Ok(Flush { file: self.active().log_name.clone(), number: self.flush_count })
     }
 
-    /// Completes the background flush, if any: what was written before it began and not truncated
-    /// since is durable. Returns the flushed offset.
-    pub fn end_flush(&mut self) -> Offset {
-        self.flushed = self.flushed.max(self.flushing.take().unwrap_or_default());
+    /// Completes this flush: what was written before it began and not truncated since is durable.
+    /// Returns the flushed offset.
+    #[expect(clippy::needless_pass_by_value, reason = "a flush ends once")]
+    pub fn finish_flush(&mut self, flush: Flush) -> Offset {
+        if let Some(at) = self.flushes.iter().position(|it| it.0 == flush.number) {
+            self.flushed = self.flushed.max(self.flushes.remove(at).1);
+        }
         self.flushed
     }
 
-    /// The offset up to which the background flush in progress covers the log.
+    /// [`start_flush`](Self::start_flush) for a caller that keeps only the file's name.
+    pub fn begin_flush(&mut self) -> Result<Arc<str>, LogError> {
+        Ok(self.start_flush()?.file)
+    }
+
+    /// Completes the oldest flush in progress, if any. Whichever has ended covers that much.
+    pub fn end_flush(&mut self) -> Offset {
+        let Some(&(number, _)) = self.flushes.first() else { return self.flushed };
+        self.finish_flush(Flush { file: self.active().log_name.clone(), number })
+    }
+
+    /// The offset up to which the latest background flush in progress covers the log.
     pub fn flushing(&self) -> Option<Offset> {
-        self.flushing
+        self.flushes.last().map(|flush| flush.1)
     }
 
     // ---- Read ----
@@ -513,7 +588,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Calls `visit` with each record of the batches that [`batches`](Self::batches) lists, and its
-    /// leader epoch, without copying. Fails on a compressed batch.
+    /// leader epoch. Only compressed records are copied.
     pub fn for_each_record(
         &self,
         from: Offset,
@@ -523,8 +598,8 @@ impl<D: Disk> Log<D> {
         let mut bad = None;
         self.visit(from, upto, |header, bytes| {
             let epoch = header.leader_epoch.unwrap_or_default();
-            let visited = batch::records(bytes)
-                .and_then(|mut records| records.try_for_each(|r| r.map(|r| visit(epoch, &r))));
+            let visited = batch::unpack(bytes, *header)
+                .and_then(|it| it.records().try_for_each(|r| r.map(|r| visit(epoch, &r))));
             match visited {
                 Ok(()) => ControlFlow::Continue(()),
                 Err(error) => {
@@ -614,7 +689,7 @@ impl<D: Disk> Log<D> {
     pub fn advance_start(&mut self, start: Offset) -> Result<(), LogError> {
         self.check_writable()?;
         assert!(self.start <= start && start <= self.leo, "{start} is outside the log");
-        let stored = checkpoint::write_log_start(&mut self.disk, start);
+        let stored = checkpoint::write_offset(&mut self.disk, checkpoint::START_FILE, start);
         self.fence_on_error(stored)?;
         self.start = start;
         Ok(())
@@ -644,11 +719,8 @@ impl<D: Disk> Log<D> {
     /// Durable like [`truncate_to`](Self::truncate_to).
     pub fn truncate_fully(&mut self, start_at: Offset) -> Result<Offset, LogError> {
         self.check_writable()?;
-        let restarted = checkpoint::write_intent(&mut self.disk, Intent::StartAt(start_at))
-            .and_then(|()| restart(&mut self.disk, self.segments.iter(), start_at));
-        let segment = self.fence_on_error(restarted)?;
-        self.segments = vec![segment];
-        (self.start, self.leo, self.flushed) = (start_at, start_at, start_at);
+        let restarted = self.restart(start_at);
+        self.fence_on_error(restarted)?;
         self.clamp_background_flush();
         self.store_epochs(&[])?;
         let done = checkpoint::remove_intent(&mut self.disk);
@@ -656,9 +728,23 @@ impl<D: Disk> Log<D> {
         Ok(self.leo)
     }
 
+    /// Replaces the segments with one empty segment.
+    fn restart(&mut self, start_at: Offset) -> Result<(), LogError> {
+        checkpoint::write_intent(&mut self.disk, Intent::StartAt(start_at))?;
+        self.note_truncation(start_at)?;
+        self.note_restart(start_at)?;
+        for name in std::mem::take(&mut self.companions) {
+            self.disk.remove(&name)?;
+        }
+        remove_all(&mut self.disk, self.segments.iter())?;
+        self.segments = vec![Segment::create(&mut self.disk, start_at)?];
+        (self.start, self.leo, self.flushed) = (start_at, start_at, start_at);
+        Ok(self.disk.sync_dir()?)
+    }
+
     /// A background flush must not be credited with records appended after a truncation.
     fn clamp_background_flush(&mut self) {
-        self.flushing = self.flushing.map(|upto| upto.min(self.leo));
+        self.flushes.iter_mut().for_each(|flush| flush.1 = flush.1.min(self.leo));
     }
 
     fn truncate_segments(&mut self, offset: Offset) -> Result<(), LogError> {
@@ -666,7 +752,9 @@ impl<D: Disk> Log<D> {
             return Ok(());
         }
         let keep = self.segment_of(offset);
-        let (position, leo) = self.boundary(keep, offset)?;
+        let (position, next_base) = self.boundary(keep, offset)?;
+        let leo = next_base.min(offset);
+        self.note_truncation(leo)?;
         let several = keep + 1 < self.segments.len();
         if several {
             checkpoint::write_intent(&mut self.disk, Intent::To(leo))?;
@@ -684,8 +772,102 @@ impl<D: Disk> Log<D> {
         // Earlier segments were flushed when they were rolled; this one was flushed just now.
         (self.leo, self.flushed) = (leo, leo);
         self.clamp_background_flush();
+        self.truncate_companions()?;
         if several {
             checkpoint::remove_intent(&mut self.disk)?;
+        }
+        // After a gap, only an empty segment can say where the log ends.
+        if self.end_of_batches()? < leo {
+            self.roll(leo)?;
+        }
+        Ok(())
+    }
+
+    /// The offset after the active segment's last batch, or its base.
+    fn end_of_batches(&self) -> Result<Offset, LogError> {
+        let segment = self.active();
+        let mut reader = SegmentReader::new(&self.disk, &segment.log_name, segment.bytes);
+        let (mut pos, mut end) = (first_byte(&mut reader, segment, self.leo)?, segment.base);
+        while pos < segment.bytes {
+            let header = self.header(&mut reader, segment, pos)?;
+            (pos, end) = (pos + header.bytes, header.next_offset());
+        }
+        Ok(end)
+    }
+
+    // ---- The data folder's checkpoints ----
+
+    /// Called before they are written with this high watermark. Returns the entries for this log.
+    pub(crate) fn before_checkpoint(&mut self, high_watermark: Offset) -> Checkpoints {
+        self.checkpointed_start = self.checkpointed_start.max(self.start);
+        self.checkpointed_end = self.checkpointed_end.max(self.flushed).max(high_watermark);
+        Checkpoints {
+            start: self.start,
+            recovery_point: self.flushed,
+            high_watermark,
+            cleaned: None,
+        }
+    }
+
+    /// Called once they are durable, and the notes therefore spare.
+    pub(crate) fn after_checkpoint(&mut self) -> Result<(), LogError> {
+        self.checkpointed_start = self.start;
+        // Until then a power loss may end the log below its start, which only the note excuses (D5).
+        let had_start = self.start <= self.flushed
+            && checkpoint::remove_if_there(&mut self.disk, checkpoint::START_FILE)?;
+        if checkpoint::remove_if_there(&mut self.disk, checkpoint::TRUNCATED_FILE)? || had_start {
+            self.disk.sync_dir()?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the next start from taking this truncation for a loss (D4, T6).
+    fn note_truncation(&mut self, to: Offset) -> Result<(), LogError> {
+        if to < self.checkpointed_end {
+            checkpoint::write_offset(&mut self.disk, checkpoint::TRUNCATED_FILE, to)?;
+            self.checkpointed_end = to;
+        }
+        Ok(())
+    }
+
+    /// Keeps the next start from using a log start from before this restart.
+    fn note_restart(&mut self, start: Offset) -> Result<(), LogError> {
+        if start < self.checkpointed_start {
+            return checkpoint::write_offset(&mut self.disk, checkpoint::START_FILE, start);
+        }
+        checkpoint::remove_if_there(&mut self.disk, checkpoint::START_FILE).map(drop)
+    }
+
+    // ---- What Kafka keeps beside the segments, in case it opens this log again ----
+
+    /// klog does not keep the time index of a segment that it changes, and a stale one would mislead.
+    fn drop_time_index(&mut self) -> Result<(), LogError> {
+        let stale = Some((self.active().base, files::TIME_INDEX));
+        if let Some(at) = self.companions.iter().position(|name| split_name(name) == stale) {
+            self.disk.remove(&self.companions.remove(at))?;
+        }
+        Ok(())
+    }
+
+    /// Removes what they say of offsets from the LEO on.
+    fn truncate_companions(&mut self) -> Result<(), LogError> {
+        self.drop_time_index()?;
+        let (active, leo) = (self.active().base, self.leo);
+        for name in std::mem::take(&mut self.companions) {
+            match split_name(&name) {
+                Some((offset, files::SNAPSHOT)) if offset <= leo => {}
+                Some((base, files::TRANSACTION_INDEX)) if base == active => {
+                    let bytes = self.disk.read_file(&name)?.unwrap_or_default();
+                    let kept = aborted(&bytes).take_while(|it| it[2] < leo.0 as i64).count();
+                    self.disk.truncate(&name, (kept * files::ABORTED_BYTES) as u64)?;
+                }
+                Some((base, suffix)) if base > active || suffix == files::SNAPSHOT => {
+                    self.disk.remove(&name)?;
+                    continue;
+                }
+                _ => {}
+            }
+            self.companions.push(name);
         }
         Ok(())
     }
@@ -733,6 +915,11 @@ impl Log<MemDisk> {
     }
 }
 
+/// Whether this file holds records of a log: a segment, also one that Kafka's cleaner is swapping in.
+pub fn holds_records(name: &str) -> bool {
+    is_segment(name.strip_suffix(".swap").unwrap_or(name))
+}
+
 /// Whether a file of this name is a segment of a log.
 pub fn is_segment(name: &str) -> bool {
     segment::base_of_log(name).is_some()
@@ -741,7 +928,9 @@ pub fn is_segment(name: &str) -> bool {
 /// Whether this file belongs to the log or its replica.
 pub fn is_own_file(name: &str) -> bool {
     let (epochs, hw) = (checkpoint::EPOCHS_FILE, checkpoint::HW_FILE);
-    let others = [epochs, hw, checkpoint::INTENT_FILE, checkpoint::START_FILE];
+    let (truncated, compacted) = (checkpoint::TRUNCATED_FILE, checkpoint::COMPACTED_FILE);
+    let others =
+        [epochs, hw, checkpoint::INTENT_FILE, checkpoint::START_FILE, truncated, compacted];
     is_segment(name) || segment::base_of_index(name).is_some() || others.contains(&name)
 }
 
@@ -771,29 +960,6 @@ fn check_epoch(found: Option<Epoch>, last: Option<Epoch>) -> Result<Epoch, LogEr
     }
 }
 
-/// A producer must send exactly one batch, with a record for each offset, that fits at `base`.
-fn check_produced(bytes: &[u8], base: Offset) -> Result<BatchHeader, BatchError> {
-    let header = batch::verify(bytes)?;
-    let (records, last_delta) = (header.records, header.last_offset_delta);
-    if bytes.len() as u64 > header.bytes {
-        return Err(BatchError::Trailing(bytes.len() as u64 - header.bytes));
-    }
-    if u64::from(records) != u64::from(last_delta) + 1 {
-        let offsets = i64::from(last_delta) + 1;
-        return Err(BatchError::Count { records: records as i32, offsets });
-    }
-    if base.0 + u64::from(records) > i64::MAX as u64 {
-        let (base, last_delta) = (base.0 as i64, last_delta as i32);
-        return Err(BatchError::Offsets { base, last_delta });
-    }
-    if header.compression() == 0 {
-        for record in batch::records(bytes)? {
-            record?;
-        }
-    }
-    Ok(header)
-}
-
 /// The position of a batch at or before the one that contains `offset`. The index is only a hint:
 /// an entry that does not match its batch is ignored.
 fn first_byte<D: Disk>(
@@ -820,17 +986,4 @@ fn remove_all<'a, D: Disk>(
         segment.remove(disk)?;
     }
     Ok(disk.sync_dir()?)
-}
-
-/// Replaces these segments with one empty segment.
-fn restart<'a, D: Disk>(
-    disk: &mut D,
-    segments: impl Iterator<Item = &'a Segment>,
-    start_at: Offset,
-) -> Result<Segment, LogError> {
-    checkpoint::remove_log_start(disk)?;
-    remove_all(disk, segments)?;
-    let segment = Segment::create(disk, start_at)?;
-    disk.sync_dir()?;
-    Ok(segment)
 }

@@ -1,20 +1,26 @@
 //! The binary `klog`.
 //!
-//! Exit codes: 0 done; 2 a wrong argument, or a log that cannot be read; 70 a claim of the demo did
-//! not hold; 74 a disk failed, or standard output could not be written.
+//! Exit codes: 0 done; 1 `compare` found records that the leader lacks;
+//! 2 a wrong argument, or a log that cannot be read; 70 a claim of the demo did not hold;
+//! 74 a disk failed, or standard output could not be written.
 
-use std::io::{self, Write};
+use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{Parser, Subcommand, ValueEnum};
+use klog::compare::{self, CompareError, Export};
+use klog::data::{DataError, LogDirs, Options, layout};
 use klog::demo::{self, DemoError, Settings};
-use klog::dump::{self, DumpError};
+use klog::disk::FsDisk;
+use klog::dump::Printer;
+use klog::log::LogError;
 
 /// Run without arguments, `klog` prints its help.
 const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
 
+const EXIT_LOSS: u8 = 1;
 const EXIT_USAGE: u8 = 2;
 const EXIT_CLAIM: u8 = 70;
 const EXIT_IO: u8 = 74;
@@ -39,18 +45,52 @@ enum Command {
         before_help = "Example: klog replica-demo --rounds 4 --min-isr 2 --now-ms 1700000000000"
     )]
     ReplicaDemo(ReplicaDemo),
-    /// Show the content of a partition's directory without changing it
-    #[command(before_help = "Example: klog dump-log logs/broker-1/orders-0")]
+    /// Show a partition, a data folder or a single file of klog or Kafka, without changing it
+    #[command(before_help = "Example: klog dump-log /var/lib/kafka/orders-0 --records")]
     DumpLog(DumpLog),
+    /// Show where the replicas of a partition diverge, and which records the leader lacks
+    #[command(before_help = "Example: klog compare b1/orders-0 b2/orders-0 --export lost.jsonl")]
+    Compare(Compare),
+    /// Do to a stopped broker's data folders what a start does: check every log, and mend it
+    #[command(before_help = "Example: klog recover /var/lib/kafka")]
+    Recover(Recover),
 }
 
 #[derive(clap::Args)]
 struct DumpLog {
-    /// The partition's directory
-    dir: PathBuf,
+    /// A partition's directory, a data folder, a segment, an index or a producer snapshot
+    #[arg(required = true, value_name = "PATH")]
+    paths: Vec<PathBuf>,
+    /// Show each record too, with its key, value and headers
+    #[arg(long, alias = "print-data-log", alias = "deep-iteration")]
+    records: bool,
+    /// Text for people, or a line of JSON for each partition or file
+    #[arg(long, value_enum, default_value_t = Format::Human)]
+    format: Format,
+}
+
+#[derive(clap::Args)]
+struct Compare {
+    /// The partition's directory on each broker
+    #[arg(required = true, num_args = 2.., value_name = "FOLDER")]
+    folders: Vec<PathBuf>,
+    /// Write the records that the leader lacks to a new file: X.log is a segment, X.jsonl has JSON
+    /// lines, and any other has lines of key, tab and value
+    #[arg(long, value_name = "FILE")]
+    export: Option<PathBuf>,
     /// Text for people, or one JSON document
     #[arg(long, value_enum, default_value_t = Format::Human)]
     format: Format,
+}
+
+#[derive(clap::Args)]
+struct Recover {
+    /// The broker's log.dirs
+    #[arg(required = true, value_name = "FOLDER")]
+    folders: Vec<PathBuf>,
+    /// Cut a log at its damage, although records that were acknowledged are lost by that
+    #[arg(long)]
+    accept_loss: bool,
 }
 
 #[derive(clap::Args)]
@@ -77,7 +117,7 @@ struct ReplicaDemo {
     dir: Option<PathBuf>,
 }
 
-#[derive(Clone, Copy, ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Format {
     Human,
     Json,
@@ -93,29 +133,34 @@ fn main() -> ExitCode {
         // Print the help or the version.
         Err(error) => error.exit(),
     };
+    let out = &mut BufWriter::with_capacity(1 << 16, io::stdout().lock());
     let result = match command {
-        Command::ReplicaDemo(arguments) => {
-            replica_demo(&arguments).map_err(|error| (exit_code(&error), error.to_string()))
-        }
-        Command::DumpLog(arguments) => {
-            dump_log(&arguments).map_err(|error| (EXIT_USAGE, error.to_string()))
-        }
+        Command::ReplicaDemo(arguments) => match replica_demo(&arguments) {
+            Ok(text) => out.write_all(text.as_bytes()).map(|()| 0),
+            Err(error) => Ok(fail(exit_code(&error), &error)),
+        },
+        Command::DumpLog(arguments) => dump_log(&arguments, out),
+        Command::Compare(arguments) => compare(&arguments, out),
+        Command::Recover(arguments) => recover(&arguments, out),
     };
-    let text = match result {
-        Ok(text) => text,
-        Err((code, error)) => {
-            print_error(&error);
-            return ExitCode::from(code);
-        }
-    };
-    match io::stdout().lock().write_all(text.as_bytes()) {
-        Ok(()) => ExitCode::SUCCESS,
+    ExitCode::from(match result.and_then(|code| out.flush().map(|()| code)) {
+        Ok(code) => code,
         // The reader closed the pipe, as `head` does.
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => 0,
         Err(error) => {
-            print_error(&format!("cannot write to standard output: {error}; free some space"));
-            ExitCode::from(EXIT_IO)
+            fail(EXIT_IO, &format!("cannot write to standard output: {error}; free some space"))
         }
+    })
+}
+
+fn fail(code: u8, error: &dyn std::fmt::Display) -> u8 {
+    print_error(&error.to_string());
+    code
+}
+
+fn print_notes(notes: &[String]) {
+    for note in notes {
+        print_error(&format!("note: {note}"));
     }
 }
 
@@ -148,15 +193,72 @@ fn replica_demo(arguments: &ReplicaDemo) -> Result<String, DemoError> {
 }
 
 /// A torn tail is not an error: a crash leaves one, and recovery truncates it.
-fn dump_log(arguments: &DumpLog) -> Result<String, DumpError> {
-    let dump = dump::read(&arguments.dir)?;
-    for note in dump.notes(&arguments.dir) {
-        print_error(&format!("note: {note}"));
+fn dump_log(arguments: &DumpLog, out: &mut dyn Write) -> io::Result<u8> {
+    let mut printer = Printer::new(out, arguments.format == Format::Json, arguments.records);
+    arguments.paths.iter().try_for_each(|path| printer.print(path))?;
+    let Printer { notes, errors, .. } = printer;
+    out.flush()?;
+    print_notes(&notes);
+    Ok(errors.iter().fold(0, |_, error| fail(EXIT_USAGE, error)))
+}
+
+fn compare(arguments: &Compare, out: &mut dyn Write) -> io::Result<u8> {
+    let run = || -> Result<_, CompareError> {
+        let mut export = arguments.export.as_deref().map(Export::to).transpose()?;
+        let comparison = compare::compare(&arguments.folders, export.as_mut())?;
+        Ok((comparison, export.map(Export::finish).transpose()?))
+    };
+    let (comparison, exported) = match run() {
+        Ok(both) => both,
+        Err(error) => return Ok(fail(EXIT_USAGE, &error)),
+    };
+    match (arguments.format, exported.zip(arguments.export.as_ref())) {
+        (Format::Json, _) => writeln!(out, "{}", serde_json::to_string(&comparison)?),
+        (Format::Human, None) => write!(out, "{comparison}"),
+        (Format::Human, Some((records, file))) => {
+            writeln!(out, "{comparison}Records exported to {}: {records}.", file.display())
+        }
+    }?;
+    out.flush()?;
+    print_notes(&comparison.notes);
+    Ok(if comparison.loses_records() { EXIT_LOSS } else { 0 })
+}
+
+/// A clean shutdown that the logs bear out stays one.
+fn recover(arguments: &Recover, out: &mut dyn Write) -> io::Result<u8> {
+    let is_data_folder = |path: &&PathBuf| {
+        let names = FsDisk::existing(path).directories().unwrap_or_default();
+        names.iter().any(|name| layout::parse_directory(name).is_some())
+            || path.join(layout::META_FILE).is_file()
+    };
+    if let Some(other) = arguments.folders.iter().find(|path| !is_data_folder(path)) {
+        let remedy = "name one of log.dirs, which has a directory such as orders-0";
+        return Ok(fail(EXIT_USAGE, &format!("{} is no data folder; {remedy}", other.display())));
     }
-    Ok(match arguments.format {
-        Format::Human => dump::human(&dump),
-        Format::Json => dump::json(&dump),
-    })
+    let options = Options { accept_loss: arguments.accept_loss, ..Options::default() };
+    let run = || -> Result<_, DataError> {
+        let (dirs, mut started) = LogDirs::open(&arguments.folders, &options)?;
+        if let Some(epoch) = started.clean_shutdown {
+            dirs.shut_down(&mut started.with_high_watermarks(), epoch)?;
+        }
+        Ok(started)
+    };
+    let started = match run() {
+        Ok(started) => started,
+        Err(error @ DataError::Log(LogError::Disk(_))) => return Ok(fail(EXIT_IO, &error)),
+        Err(error) => return Ok(fail(EXIT_USAGE, &error)),
+    };
+    for ((topic, partition), it) in &started.logs {
+        let (start, leo, hw) = (it.log.start(), it.log.leo(), it.high_watermark);
+        writeln!(out, "{topic}-{partition}: log start {start}, LEO {leo}, high watermark {hw}")?;
+    }
+    match started.clean_shutdown {
+        Some(epoch) => writeln!(out, "the shutdown was clean, in broker epoch {epoch}"),
+        None => writeln!(out, "the shutdown was unclean"),
+    }?;
+    out.flush()?;
+    print_notes(&started.notes);
+    Ok(0)
 }
 
 fn exit_code(error: &DemoError) -> u8 {

@@ -10,7 +10,9 @@
 //! step.
 //!
 //! To simulate a process crash, drop the node and reopen it on the same disk. A clean shutdown is
-//! [`Node::shut_down`], which the next incarnation detects with [`take_clean_shutdown`].
+//! [`Node::shut_down`], which the next incarnation detects with [`take_clean_shutdown`]. These keep
+//! the checkpoints in the partition's own directory. In a broker, [`crate::data::LogDirs`] keeps them
+//! for all partitions, and each node is made [`Node::with_log`].
 
 mod controller;
 mod error;
@@ -25,10 +27,13 @@ pub use error::NodeError;
 pub use handlers::InFlightRequest;
 
 use std::fmt;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::disk::{Disk, DiskError};
-use crate::log::{EpochStart, Log, LogConfig, LogError, Recovery, checkpoint};
+use crate::log::{
+    EpochStart, Flush, Log, LogConfig, LogError, Recovery, StoredBatch, Survey, checkpoint,
+};
 use crate::replica::io::{BatchShape, Effect, Input, LogShape, MetadataImage};
 use crate::replica::{self, Replica};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset};
@@ -101,8 +106,27 @@ pub struct NodeConfig {
 /// The previous incarnation's broker epoch if it shut down cleanly, otherwise `None` (D3). A
 /// starting broker calls this before it opens anything, and registers with the result (B1, B2). The
 /// marker is removed durably, so a crash during startup counts as an unclean shutdown.
+///
+/// The marker is believed only if the log bears it out: one that is torn, damaged or shorter than its
+/// checkpoints has lost records since.
 pub fn take_clean_shutdown<D: Disk>(disk: &mut D) -> Result<Option<BrokerEpoch>, NodeError> {
-    Ok(checkpoint::take_clean_shutdown(disk)?)
+    let is_whole = |disk: &D| {
+        let unseen = &mut |_: &StoredBatch<'_>| ControlFlow::Continue(());
+        let survey = Survey::of(disk, &LogConfig::default(), checkpoint::read_own(disk)?, unseen)?;
+        Ok::<_, LogError>(survey.is_whole())
+    };
+    let marker = checkpoint::read_clean_shutdown(disk)?.filter(|_| is_whole(disk).unwrap_or(false));
+    forget_shutdown(disk)?;
+    Ok(marker)
+}
+
+/// Durably removes the marker, and the recovery point that is valid only with it.
+fn forget_shutdown<D: Disk>(disk: &mut D) -> Result<(), LogError> {
+    checkpoint::take_clean_shutdown(disk)?;
+    if checkpoint::remove_if_there(disk, checkpoint::RECOVERY_POINT_FILE)? {
+        disk.sync_dir()?;
+    }
+    Ok(())
 }
 
 /// One broker, for one partition.
@@ -132,7 +156,10 @@ impl From<LogError> for WriteFailure {
 enum Payload<'a> {
     None,
     /// The validated batch of a produce request.
-    Produced(&'a [u8]),
+    Produced {
+        bytes: &'a [u8],
+        records: u32,
+    },
     /// The validated records of a fetch response.
     Fetched {
         bytes: &'a [u8],
@@ -145,15 +172,21 @@ impl<D: Disk> Node<D> {
     /// replica is idle until metadata arrives: a restart never resumes a leader epoch. A leftover
     /// clean-shutdown marker is removed first, because this incarnation may write (D3).
     pub fn open(mut disk: D, config: NodeConfig) -> Result<(Self, Recovery), NodeError> {
-        checkpoint::take_clean_shutdown(&mut disk)?;
+        forget_shutdown(&mut disk)?;
         let (log, recovery) = Log::open(disk, config.log)?;
         let mut checkpoints = checkpoint::read_offsets(log.disk(), checkpoint::HW_FILE)?;
         let hw = checkpoints.remove(&(config.topic.clone(), config.partition));
+        Ok((Self::with_log(log, config, hw), recovery))
+    }
+
+    /// A node over a recovered log, with its checkpointed high watermark. It is idle until metadata
+    /// arrives.
+    pub fn with_log(log: Log<D>, config: NodeConfig, hw: Option<Offset>) -> Self {
         let epochs = log.epochs().iter().map(|entry| (entry.epoch, entry.start));
         let shape = LogShape { start: log.start(), leo: log.leo(), epochs: epochs.collect() };
         let replica = Replica::restore(config.id, config.replica, shape, hw);
         let (requests, failure, effects) = (OpenRequests::default(), None, Vec::new());
-        Ok((Self { config, replica, log, requests, failure, effects }, recovery))
+        Self { config, replica, log, requests, failure, effects }
     }
 
     /// Applies a metadata update (M6).
@@ -208,40 +241,69 @@ impl<D: Disk> Node<D> {
         }
     }
 
-    /// Begins a background flush (D2): the caller syncs the file with the returned name while the
-    /// node keeps running, and passes the result to [`Node::end_flush`].
+    /// Begins a background flush (D2): the caller syncs its file while the node keeps running, and
+    /// passes the result to [`Node::finish_flush`].
+    pub fn start_flush(&mut self) -> Result<Flush, NodeError> {
+        Ok(self.log.start_flush()?)
+    }
+
+    /// Completes this background flush. A failed one counts as a failed write (D6).
+    pub fn finish_flush(
+        &mut self,
+        flush: Flush,
+        result: Result<(), DiskError>,
+        out: &mut Vec<Outgoing>,
+    ) {
+        let flushed = result.map(|()| self.log.finish_flush(flush));
+        self.on_flushed(flushed, out);
+    }
+
+    /// [`Node::start_flush`] for a caller that keeps only the file's name.
     pub fn begin_flush(&mut self) -> Result<Arc<str>, NodeError> {
         Ok(self.log.begin_flush()?)
     }
 
-    /// Completes the latest background flush. A failed one counts as a failed write (D6).
+    /// [`Node::finish_flush`] for the oldest flush in progress.
     pub fn end_flush(&mut self, result: Result<(), DiskError>, out: &mut Vec<Outgoing>) {
-        match result {
-            Ok(()) => {
-                let upto = self.log.end_flush();
-                self.step(Input::Flushed { upto }, Payload::None, out);
-            }
+        let flushed = result.map(|()| self.log.end_flush());
+        self.on_flushed(flushed, out);
+    }
+
+    fn on_flushed(&mut self, flushed: Result<Offset, DiskError>, out: &mut Vec<Outgoing>) {
+        match flushed {
+            Ok(upto) => self.step(Input::Flushed { upto }, Payload::None, out),
             Err(error) => self.append_failed(WriteFailure(error.to_string()), out),
         }
+    }
+
+    /// The log and its high watermark, as [`crate::data::LogDirs`] checkpoints them. Changing the log's
+    /// records breaks the node.
+    pub fn for_checkpoint(&mut self) -> (&mut Log<D>, Offset) {
+        (&mut self.log, self.replica.hw())
     }
 
     /// Writes the high watermark to Kafka's `replication-offset-checkpoint`, durably (D1). An
     /// error does no harm: the checkpoint is a hint.
     pub fn checkpoint_hw(&mut self) -> Result<(), NodeError> {
-        let partition = (self.config.topic.clone(), self.config.partition);
-        let offsets = checkpoint::Offsets::from([(partition, self.replica.hw())]);
-        Ok(checkpoint::write_offsets(self.log.disk_mut(), checkpoint::HW_FILE, &offsets)?)
+        self.checkpoint(checkpoint::HW_FILE, self.replica.hw())
     }
 
-    /// Shuts down cleanly (D3): flushes the log, checkpoints the high watermark, then writes the
+    fn checkpoint(&mut self, name: &str, offset: Offset) -> Result<(), NodeError> {
+        let partition = (self.config.topic.clone(), self.config.partition);
+        let offsets = checkpoint::Offsets::from([(partition, offset)]);
+        Ok(checkpoint::write_offsets(self.log.disk_mut(), name, &offsets)?)
+    }
+
+    /// Shuts down cleanly (D3): flushes the log, checkpoints it, then writes the
     /// clean-shutdown marker with this broker epoch. After an error the process must exit too, and
     /// the shutdown is unclean; even then the marker exists only if all before it is durable.
     pub fn shut_down(mut self) -> Result<D, NodeError> {
         if self.failure.is_some() {
             return Err(LogError::Fenced.into());
         }
-        self.log.flush()?;
+        let flushed = self.log.flush()?;
         self.checkpoint_hw()?;
+        self.checkpoint(checkpoint::RECOVERY_POINT_FILE, flushed)?;
         let epoch = self.config.replica.broker_epoch;
         checkpoint::write_clean_shutdown(self.log.disk_mut(), epoch)?;
         Ok(self.into_disk())
@@ -314,10 +376,11 @@ impl<D: Disk> Node<D> {
         epoch: Epoch,
         payload: Payload<'_>,
     ) -> Result<(), WriteFailure> {
-        let Payload::Produced(batch) = payload else {
+        let Payload::Produced { bytes, records } = payload else {
             unreachable!("the core appends in the step of the produce")
         };
-        self.log.append_leader(batch, base, epoch)?;
+        assert_eq!(base, self.log.leo(), "log end of core and log");
+        self.log.append_verified(bytes, records, epoch)?;
         Ok(())
     }
 

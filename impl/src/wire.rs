@@ -48,9 +48,9 @@ impl Api {
         self.spec().key
     }
 
-    /// The latest supported version, which is used unless another one is given.
+    /// The oldest supported version, which most peers speak. It is used unless another is given.
     pub fn version(self) -> i16 {
-        self.spec().max
+        self.spec().min
     }
 
     /// All supported versions.
@@ -107,7 +107,7 @@ pub struct RequestHeader<'a> {
     pub client_id: Option<&'a str>,
 }
 
-/// Appends one request frame to `out`, in the latest supported version.
+/// Appends one request frame to `out`, in the version of [`Api::version`].
 pub fn encode_request<'a, M: RequestMessage<'a>>(
     out: &mut Vec<u8>,
     correlation_id: CorrelationId,
@@ -165,7 +165,7 @@ fn read_request_header<'a>(reader: &mut Reader<'a>) -> Decoded<(RequestHeader<'a
     Ok((RequestHeader { api, correlation_id, client_id }, version))
 }
 
-/// Appends one response frame to `out`, in the latest supported version.
+/// Appends one response frame to `out`, in the version of [`Api::version`].
 pub fn encode_response<'a, M: ResponseMessage<'a>>(
     out: &mut Vec<u8>,
     correlation_id: CorrelationId,
@@ -223,7 +223,7 @@ pub struct Response<'a> {
 }
 
 impl<'a> Response<'a> {
-    /// Reads the body as the message `M`, in the latest supported version.
+    /// Reads the body as the message `M`, in the version of [`Api::version`].
     pub fn body<M: ResponseMessage<'a>>(mut self) -> Result<M, DecodeError> {
         self.body.message(M::NAME, M::API.encoding(M::API.version()))
     }

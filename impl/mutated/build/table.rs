@@ -132,7 +132,7 @@ rows! {
         "if $on { self.disk.truncate(&segment.log_name, segment.bytes)?; } $was";
 
     "flush-result-without-epoch" "log.rs"
-        "self.flushing = self.flushing.map(|upto| upto.min(self.leo));" =>
+        "self.flushes.iter_mut().for_each(|flush| flush.1 = flush.1.min(self.leo));" =>
         "if !$on { $was }";
 
     "start-over-out-of-range" "replica/follower.rs"

@@ -7,12 +7,14 @@ use std::path::{Path, PathBuf};
 
 use super::DemoError;
 use crate::controller::{Controller, ControllerInput, Elr};
+use crate::data::layout::Identity;
+use crate::data::{DataError, LogDirs, Options, Started};
 use crate::disk::FsDisk;
 use crate::log::LogConfig;
 use crate::log::batch::{self, NewRecord};
 use crate::node::{
-    ClientId, ControllerNode, ControllerOutput, Direction, Node, NodeConfig, Outgoing, Peer,
-    take_clean_shutdown,
+    ClientId, ControllerNode, ControllerOutput, Direction, Node, NodeConfig, NodeError, Outgoing,
+    Peer,
 };
 use crate::replica;
 use crate::replica::io::MetadataImage;
@@ -24,6 +26,7 @@ pub(super) const TOPIC: &str = "orders";
 /// The topic in Fetch and AlterPartition.
 const TOPIC_ID: TopicId = TopicId(*b"kaen-log demo id");
 const PARTITION: i32 = 0;
+const CLUSTER_ID: &str = "a2Flbi1sb2cgY2x1c3Rlcg";
 const CLIENT: Peer = Peer::Client(ClientId(0));
 
 /// The two brokers of most scenarios.
@@ -54,6 +57,7 @@ pub(super) struct Cluster {
     now_ms: i64,
     controller: ControllerNode,
     nodes: BTreeMap<BrokerId, Node<FsDisk>>,
+    folders: BTreeMap<BrokerId, LogDirs>,
     /// By sender and receiver.
     links: BTreeMap<(Peer, Peer), Link>,
     pub completion: Completion,
@@ -77,6 +81,7 @@ impl Cluster {
             now_ms,
             controller: ControllerNode::new(controller, TOPIC_ID, PARTITION),
             nodes: BTreeMap::new(),
+            folders: BTreeMap::new(),
             links: BTreeMap::new(),
             completion: Completion::AfterEachStep,
             responses: Vec::new(),
@@ -98,15 +103,37 @@ impl Cluster {
             replica: replica::Config::new(epoch),
             log: LogConfig::default(),
         };
-        let disk = FsDisk::open(self.dir_of(id))?;
-        let (node, _recovery) = Node::open(disk, config)?;
+        let (mut folder, mut started) = self.start(id)?;
+        let partition = (TOPIC.to_owned(), PARTITION);
+        let node = match started.logs.remove(&partition) {
+            Some(opened) => Node::with_log(opened.log, config, Some(opened.high_watermark)),
+            None => Node::with_log(
+                folder.create(&partition, TOPIC_ID).map_err(|e| self.refusal(e))?,
+                config,
+                None,
+            ),
+        };
         self.nodes.insert(id, node);
+        self.folders.insert(id, folder);
         Ok(())
     }
 
-    /// The directory of a broker's log.
-    pub fn dir_of(&self, id: BrokerId) -> PathBuf {
-        self.root.join(format!("broker-{id}")).join(format!("{TOPIC}-{PARTITION}"))
+    /// Opens the data folder of a broker that does not run.
+    pub fn start(&self, id: BrokerId) -> Result<(LogDirs, Started), DemoError> {
+        let identity = Some(Identity { cluster_id: CLUSTER_ID.to_owned(), node_id: id.0 });
+        let options = Options { identity, ..Options::default() };
+        LogDirs::open(&[self.root.join(format!("broker-{id}"))], &options)
+            .map_err(|e| self.refusal(e))
+    }
+
+    fn refusal(&self, error: DataError) -> DemoError {
+        match error {
+            DataError::Log(error) => NodeError::from(error).into(),
+            other => {
+                let (path, problem) = (self.root.clone(), other.to_string());
+                DemoError::Directory { path, problem, remedy: "name an empty directory" }
+            }
+        }
     }
 
     /// A running broker.
@@ -327,6 +354,7 @@ impl Cluster {
     /// Kills a broker's process. Its files stay; frames from and to it are lost.
     pub fn kill(&mut self, id: BrokerId) -> Result<(), DemoError> {
         self.nodes.remove(&id);
+        self.folders.remove(&id);
         let gone = Peer::Broker(id);
         self.links.retain(|(from, to), _| *from != gone && *to != gone);
         let peers: Vec<BrokerId> = self.nodes.keys().copied().collect();
@@ -341,8 +369,7 @@ impl Cluster {
     /// Restarts a killed broker, which registers with the clean shutdown marker on its disk, if
     /// any.
     pub fn register(&mut self, broker: BrokerId) -> Result<(), DemoError> {
-        let mut disk = FsDisk::open(self.dir_of(broker))?;
-        let clean_shutdown = take_clean_shutdown(&mut disk)?;
+        let clean_shutdown = self.start(broker)?.1.clean_shutdown;
         self.control(ControllerInput::Register { broker, clean_shutdown })
     }
 
@@ -356,8 +383,8 @@ impl Cluster {
 
     /// A broker writes its checkpoint of the high watermark.
     pub fn checkpoint(&mut self, id: BrokerId) -> Result<(), DemoError> {
-        if let Some(node) = self.nodes.get_mut(&id) {
-            node.checkpoint_hw()?;
+        if let Some((node, folder)) = self.nodes.get_mut(&id).zip(self.folders.get_mut(&id)) {
+            folder.checkpoint(&mut [node.for_checkpoint()]).map_err(NodeError::from)?;
         }
         Ok(())
     }
@@ -369,7 +396,7 @@ impl Cluster {
         log.for_each_record(log.start(), log.leo(), |_, record| {
             values.push(String::from_utf8_lossy(record.value.unwrap_or_default()).into_owned());
         })
-        .map_err(crate::node::NodeError::from)?;
+        .map_err(NodeError::from)?;
         Ok(values)
     }
 }

@@ -9,8 +9,7 @@ use super::report::{
 };
 use super::{Claims, DemoError};
 use crate::controller::ControllerInput;
-use crate::disk::{Disk, FsDisk};
-use crate::log::{Log, LogConfig, checkpoint};
+use crate::disk::Disk;
 use crate::node::NodeError;
 use crate::replica::follower::truncation_offset;
 use crate::replica::leader::{IsrGate, Verdict};
@@ -294,8 +293,7 @@ impl Kip101Run<'_> {
         self.cluster.checkpoint(TWO)?;
         self.cluster.kill(TWO)?;
         if restart == Restart::ByHighWatermark {
-            let dir = self.cluster.dir_of(TWO);
-            let leo = truncate_to_hw(FsDisk::open(dir)?)?;
+            let leo = truncate_to_hw(&self.cluster)?;
             self.claims.check("the wrong truncation drops the second record", &leo, &Offset(1))?;
         }
         self.cluster.resume(TWO)?;
@@ -363,12 +361,10 @@ impl Kip101Run<'_> {
 }
 
 /// The pre-KIP-101 truncation at startup. Returns the new LEO.
-fn truncate_to_hw(disk: FsDisk) -> Result<Offset, DemoError> {
-    let (mut log, _) = Log::open(disk, LogConfig::default()).map_err(NodeError::from)?;
-    let offsets =
-        checkpoint::read_offsets(log.disk(), checkpoint::HW_FILE).map_err(NodeError::from)?;
-    let hw = offsets.get(&(TOPIC.to_owned(), 0)).copied().unwrap_or_default();
-    Ok(log.truncate_to(hw).map_err(NodeError::from)?)
+fn truncate_to_hw(cluster: &Cluster) -> Result<Offset, DemoError> {
+    let (_folder, mut started) = cluster.start(TWO)?;
+    let opened = started.logs.get_mut(&(TOPIC.to_owned(), 0)).expect("the broker has run");
+    Ok(opened.log.truncate_to(opened.high_watermark).map_err(NodeError::from)?)
 }
 
 /// The floor lookup in the epoch cache.

@@ -17,6 +17,12 @@ pub struct FsDisk {
     files: BTreeMap<String, File>,
 }
 
+/// See [`FsDisk::lock`].
+#[derive(Debug)]
+pub struct Lock {
+    _file: File,
+}
+
 /// The clone shares the directory, but has its own file handles.
 impl Clone for FsDisk {
     fn clone(&self) -> Self {
@@ -33,6 +39,28 @@ impl FsDisk {
         let created = create_dir_durably(&root).and_then(|()| tempfile::tempfile_in(&root));
         created.map_err(|e| DiskError::new(DiskOp::OpenDirectory, root.clone(), e))?;
         Ok(Self { root, files: BTreeMap::new() })
+    }
+
+    /// For reading `root`, which is neither created nor checked, and may be read-only.
+    pub fn existing(root: impl Into<PathBuf>) -> Self {
+        Self { root: root.into(), files: BTreeMap::new() }
+    }
+
+    /// The sorted names of its directories.
+    pub fn directories(&self) -> Result<Vec<String>, DiskError> {
+        names_in(&self.root, |entry| Ok(entry.path().is_dir()))
+    }
+
+    /// Locks the file `name` against other processes, until the result is dropped. Java's locks and
+    /// Rust's do not see each other, so it takes both.
+    pub fn lock(&self, name: &str) -> Result<Lock, DiskError> {
+        let lock = || -> io::Result<File> {
+            let file = OpenOptions::new().create(true).append(true).open(self.path(name))?;
+            file.try_lock()?;
+            rustix::fs::fcntl_lock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
+            Ok(file)
+        };
+        lock().map(|file| Lock { _file: file }).map_err(self.fail(DiskOp::Open, name))
     }
 
     /// The path it was opened with.
@@ -154,16 +182,24 @@ impl Disk for FsDisk {
 
 /// The sorted names of the files in a directory. Read-only.
 pub fn files_in(root: &Path) -> Result<Vec<String>, DiskError> {
+    names_in(root, |entry| {
+        let kind = entry.file_type()?;
+        // Follow symlinks, and list dangling ones so that reading them fails.
+        Ok(kind.is_file() || kind.is_symlink() && !entry.path().is_dir())
+    })
+}
+
+/// Skips names that are not UTF-8.
+fn names_in(
+    root: &Path,
+    is_wanted: impl Fn(&fs::DirEntry) -> io::Result<bool>,
+) -> Result<Vec<String>, DiskError> {
     let fail = |e| DiskError::new(DiskOp::List, root.to_owned(), e);
     let mut names = Vec::new();
     for entry in fs::read_dir(root).map_err(fail)? {
         let entry = entry.map_err(fail)?;
-        let kind = entry.file_type().map_err(fail)?;
-        // Follow symlinks, and list dangling ones so that reading them fails.
-        let is_file = kind.is_file() || kind.is_symlink() && !entry.path().is_dir();
-        // Skip directories and names that are not UTF-8.
-        if let (true, Ok(name)) = (is_file, entry.file_name().into_string()) {
-            names.push(name);
+        if is_wanted(&entry).map_err(fail)? {
+            names.extend(entry.file_name().into_string());
         }
     }
     names.sort_unstable();

@@ -17,10 +17,17 @@
 //!      61  records                   ┘
 //! ```
 //!
-//! A client's batch passes through as bytes; it is never re-encoded.
+//! A client's batch passes through as bytes; it is never re-encoded. Kafka's cleaner may take any of
+//! a batch's records away, even all. The formats before this one are in `legacy.rs`.
 
+mod compression;
+mod legacy;
 #[cfg(test)]
 mod tests;
+
+pub use compression::{CODECS, MAX_UNPACKED_BYTES};
+
+use std::borrow::Cow;
 
 use crate::types::{Epoch, Offset};
 
@@ -31,6 +38,8 @@ const LENGTH_END: usize = 12;
 /// Where the checksummed part begins.
 const CRC_END: usize = 21;
 const MAGIC: i8 = 2;
+/// Every format has its version here.
+pub(super) const MAGIC_AT: usize = 16;
 
 /// What is wrong with the bytes of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
@@ -42,7 +51,7 @@ pub enum BatchError {
     /// The length field is smaller than a header.
     #[error("a batch length of at least 49, found {0}")]
     Length(i32),
-    /// Another format than version 2.
+    /// An unknown format, or an old one from a producer.
     #[error("magic 2, found {0}")]
     Magic(i8),
     /// The checksum does not match.
@@ -56,7 +65,7 @@ pub enum BatchError {
     /// The base offset or the last offset delta is negative, or their sum is too big.
     #[error("offsets that are not negative, found base {base} and last delta {last_delta}")]
     Offsets { base: i64, last_delta: i32 },
-    /// The record count is not between 1 and the number of offsets.
+    /// The record count does not fit the number of offsets.
     #[error("1 to {offsets} records, found {records}")]
     Count {
         /// The record count of the header.
@@ -75,7 +84,7 @@ pub enum BatchError {
     /// Extra bytes follow the last record, or follow a batch that should be the only one.
     #[error("the end, found {0} more bytes")]
     Trailing(u64),
-    /// The records are compressed and cannot be decoded.
+    /// The records are compressed; [`unpack`] decodes them.
     #[error("records without compression, found compression codec {0}")]
     Compressed(u8),
     /// A batch to build has no record, or is too big for its length field.
@@ -108,7 +117,7 @@ pub struct BatchHeader {
     pub producer_epoch: i16,
     /// −1 without idempotence.
     pub base_sequence: i32,
-    /// Number of records, at least 1.
+    /// Number of records; fewer than the offsets, or none, after compaction.
     pub records: u32,
 }
 
@@ -123,14 +132,44 @@ impl BatchHeader {
         (self.attributes & 7) as u8
     }
 
+    /// Whether the broker's time of the append stands for the timestamps of all its records.
+    pub fn has_append_time(&self) -> bool {
+        self.attributes & 0x08 != 0
+    }
+
+    /// Whether it is part of a transaction, or ends one.
+    pub fn is_transactional(&self) -> bool {
+        self.attributes & 0x10 != 0
+    }
+
+    /// Whether it holds markers that brokers write and consumers never get.
+    pub fn is_control(&self) -> bool {
+        self.attributes & 0x20 != 0
+    }
+
+    /// When the cleaner may remove its tombstones or its marker (KIP-534).
+    pub fn delete_horizon(&self) -> Option<i64> {
+        (self.attributes & 0x40 != 0).then_some(self.base_timestamp)
+    }
+
+    /// The producer's sequence number for this offset of the batch, or −1. It wraps to 0.
+    pub fn sequence(&self, offset: Offset) -> i32 {
+        let delta = (offset.0 - self.base_offset.0) as i32;
+        if self.base_sequence < 0 { -1 } else { self.base_sequence.wrapping_add(delta) & i32::MAX }
+    }
+
     /// Decodes the header at the front of `bytes`. The rest of the batch may be missing; the caller
-    /// checks that against [`bytes`](Self::bytes).
+    /// checks that against [`bytes`](Self::bytes). Of a compressed batch of magic 0 or 1, only
+    /// [`verify`] knows the base offset and the count.
     pub fn decode(bytes: &[u8]) -> Result<Self, BatchError> {
+        if is_legacy(bytes) {
+            return legacy::header(bytes);
+        }
         let Some(head) = bytes.first_chunk::<HEADER_BYTES>() else {
             let (have, need) = (bytes.len() as u64, HEADER_BYTES as u64);
             return Err(BatchError::Short { have, need });
         };
-        let magic = head[16] as i8;
+        let magic = head[MAGIC_AT] as i8;
         if magic != MAGIC {
             return Err(BatchError::Magic(magic));
         }
@@ -143,7 +182,7 @@ impl BatchHeader {
             return Err(BatchError::Offsets { base, last_delta });
         }
         let (records, offsets) = (i32_at(head, 57), i64::from(last_delta) + 1);
-        if records < 1 || i64::from(records) > offsets {
+        if records < 0 || i64::from(records) > offsets {
             return Err(BatchError::Count { records, offsets });
         }
         let epoch = i32_at(head, 12);
@@ -172,11 +211,70 @@ pub fn verify(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     if have < header.bytes {
         return Err(BatchError::Short { have, need: header.bytes });
     }
+    if is_legacy(bytes) {
+        return legacy::verify(&bytes[..header.bytes as usize], header);
+    }
     let computed = checksum(&bytes[CRC_END..header.bytes as usize]);
     if computed != header.crc {
         return Err(BatchError::Crc { stored: header.crc, computed });
     }
     Ok(header)
+}
+
+/// The format of a batch whose header was decoded: 0, 1 or 2.
+pub fn magic(batch: &[u8]) -> u8 {
+    batch[MAGIC_AT]
+}
+
+/// Whether these bytes begin a message of magic 0 or 1, which has no leader epoch.
+pub fn is_legacy(bytes: &[u8]) -> bool {
+    bytes.get(MAGIC_AT).is_some_and(|magic| *magic < MAGIC as u8)
+}
+
+/// Checks what a producer sent: exactly one batch of magic 2, with a well-formed record for each
+/// offset. Returns its header and its latest timestamp.
+pub fn verify_produced(bytes: &[u8]) -> Result<(BatchHeader, i64), BatchError> {
+    let header = verify(bytes)?;
+    if is_legacy(bytes) {
+        return Err(BatchError::Magic(magic(bytes) as i8));
+    }
+    if bytes.len() as u64 > header.bytes {
+        return Err(BatchError::Trailing(bytes.len() as u64 - header.bytes));
+    }
+    let offsets = i64::from(header.last_offset_delta) + 1;
+    if i64::from(header.records) != offsets {
+        return Err(BatchError::Count { records: header.records as i32, offsets });
+    }
+    let mut latest = i64::MIN;
+    for record in unpack(bytes, header)?.records() {
+        latest = latest.max(record?.timestamp);
+    }
+    Ok((header, latest))
+}
+
+/// Checks the checksum of a batch that is read piece by piece.
+pub(super) struct Digest {
+    digest: crc_fast::Digest,
+    /// Where the checksummed part begins.
+    pub from: u64,
+}
+
+impl Digest {
+    pub fn new(is_legacy: bool) -> Self {
+        use crc_fast::CrcAlgorithm::{Crc32Iscsi, Crc32IsoHdlc};
+        let (algorithm, from) =
+            if is_legacy { (Crc32IsoHdlc, MAGIC_AT) } else { (Crc32Iscsi, CRC_END) };
+        Self { digest: crc_fast::Digest::new(algorithm), from: from as u64 }
+    }
+
+    pub fn update(&mut self, bytes: &[u8]) {
+        self.digest.update(bytes);
+    }
+
+    pub fn mismatch(&self, stored: u32) -> Option<BatchError> {
+        let computed = self.digest.finalize() as u32;
+        (computed != stored).then_some(BatchError::Crc { stored, computed })
+    }
 }
 
 /// Writes the base offset and leader epoch into a validated batch. The checksum covers neither, so
@@ -211,7 +309,7 @@ fn i64_at(head: &[u8; HEADER_BYTES], at: usize) -> i64 {
 pub struct Record<'a> {
     /// Its offset in the log.
     pub offset: Offset,
-    /// Milliseconds, as the producer set it.
+    /// Milliseconds: the producer's, or the broker's under `LogAppendTime`; −1 with magic 0.
     pub timestamp: i64,
     /// `None` is Kafka's null.
     pub key: Option<&'a [u8]>,
@@ -219,6 +317,47 @@ pub struct Record<'a> {
     pub value: Option<&'a [u8]>,
     /// Headers in order; keys may repeat.
     pub headers: Headers<'a>,
+}
+
+/// The type of a control record that aborts a transaction.
+pub const ABORT: i16 = 0;
+/// The type of a control record that commits a transaction.
+pub const COMMIT: i16 = 1;
+
+impl Record<'_> {
+    /// The type in the key, if this record is of a control batch.
+    pub fn control_type(&self) -> Option<i16> {
+        Some(i16::from_be_bytes(*self.key?.get(2..)?.first_chunk()?))
+    }
+}
+
+/// The records of a batch of any codec and format.
+#[derive(Clone, Debug)]
+pub struct Unpacked<'a> {
+    header: BatchHeader,
+    bytes: Cow<'a, [u8]>,
+}
+
+/// Decompresses exactly one batch, with the header that [`verify`] gave for it. Fails if it holds
+/// more than [`MAX_UNPACKED_BYTES`].
+pub fn unpack(batch: &[u8], mut header: BatchHeader) -> Result<Unpacked<'_>, BatchError> {
+    let mut out = Vec::new();
+    if is_legacy(batch) {
+        header = legacy::convert(batch, legacy::header(batch)?, &mut out)?;
+    } else if header.compression() == 0 || header.records == 0 {
+        return Ok(Unpacked { header, bytes: Cow::Borrowed(&batch[HEADER_BYTES..]) });
+    } else {
+        compression::decompress(header.compression(), &batch[HEADER_BYTES..], &mut out)
+            .ok_or(BatchError::Record { index: 0, field: "compression" })?;
+    }
+    Ok(Unpacked { header, bytes: Cow::Owned(out) })
+}
+
+impl Unpacked<'_> {
+    /// In order.
+    pub fn records(&self) -> Records<'_> {
+        Records { header: self.header, index: 0, last_delta: None, bytes: &self.bytes }
+    }
 }
 
 /// One header of a record.
@@ -257,8 +396,8 @@ pub struct Records<'a> {
 }
 
 /// Decodes the records of a batch that passed [`verify`], without copying. Every count and length
-/// is checked against the remaining bytes. Fails if the batch is compressed or `bytes` is not
-/// exactly one batch.
+/// is checked against the remaining bytes. Fails if `bytes` is not exactly one batch, or if it is
+/// compressed or of an old format: [`unpack`] reads those.
 pub fn records(bytes: &[u8]) -> Result<Records<'_>, BatchError> {
     let header = BatchHeader::decode(bytes)?;
     let have = bytes.len() as u64;
@@ -269,6 +408,7 @@ pub fn records(bytes: &[u8]) -> Result<Records<'_>, BatchError> {
         return Err(BatchError::Trailing(have - header.bytes));
     }
     match header.compression() {
+        _ if is_legacy(bytes) => Err(BatchError::Magic(magic(bytes) as i8)),
         0 => {
             let bytes = &bytes[HEADER_BYTES..];
             Ok(Records { header, index: 0, last_delta: None, bytes })
@@ -317,7 +457,11 @@ impl<'a> Records<'a> {
         check_headers(headers.clone())?;
         Ok(Record {
             offset: Offset(self.header.base_offset.0 + u64::from(delta)),
-            timestamp: self.header.base_timestamp.wrapping_add(time_delta),
+            timestamp: if self.header.has_append_time() {
+                self.header.max_timestamp
+            } else {
+                self.header.base_timestamp.wrapping_add(time_delta)
+            },
             key,
             value,
             headers,

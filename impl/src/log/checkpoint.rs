@@ -61,6 +61,11 @@ pub const HW_FILE: &str = "replication-offset-checkpoint";
 /// Kafka's checkpoint of each partition's recovery point. Same layout, and also only a hint.
 pub const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
 
+/// Kafka's checkpoint of each partition's log start. Same layout.
+pub const LOG_START_FILE: &str = "log-start-offset-checkpoint";
+/// How far Kafka's cleaner has come in each compacted partition. Same layout; klog only reads it.
+pub const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
+
 const OFFSETS_REMEDY: &str = "nothing was changed; remove this file: its offsets are only hints";
 
 /// An offset for each partition, by topic name and partition number.
@@ -101,35 +106,87 @@ fn writable(topic: &str) -> bool {
     !topic.is_empty() && !topic.contains([' ', '\n', '\r'])
 }
 
-// ---- Log start ----
+// ---- What the data folder says of a log, and what the log has done since ----
 
-/// The log start offset, once it has moved above the first segment's base (G5, D5).
-///
-/// Kafka writes its `log-start-offset-checkpoint` periodically, so deleted records can reappear
-/// after a crash. This file is written before the log start moves.
+/// One partition's entries in the checkpoints of its data folder; 0 where there is none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Checkpoints {
+    /// From [`LOG_START_FILE`].
+    pub start: Offset,
+    /// From [`RECOVERY_POINT_FILE`]: everything below was flushed.
+    pub recovery_point: Offset,
+    /// From [`HW_FILE`]: everything below was committed.
+    pub high_watermark: Offset,
+    /// From [`CLEANER_FILE`].
+    pub cleaned: Option<Offset>,
+}
+
+impl Checkpoints {
+    /// The checkpoints of all partitions are written now and then. What a log must not forget until
+    /// then, it notes in its own directory.
+    pub(super) fn as_amended_in<D: Disk>(self, disk: &D) -> Result<Self, LogError> {
+        let mut end =
+            read_offset(disk, TRUNCATED_FILE, OFFSETS_REMEDY)?.unwrap_or(Offset(u64::MAX));
+        if let Some(Intent::To(offset)) = read_intent(disk)? {
+            end = end.min(offset);
+        }
+        Ok(Self {
+            start: read_offset(disk, START_FILE, START_REMEDY)?.unwrap_or(self.start),
+            recovery_point: self.recovery_point.min(end),
+            high_watermark: self.high_watermark.min(end),
+            cleaned: self.cleaned,
+        })
+    }
+}
+
+/// The checkpoints in a partition's own directory, where a node that stands alone keeps them.
+pub fn read_own<D: Disk>(disk: &D) -> Result<Checkpoints, LogError> {
+    let read = |name| read_offsets(disk, name).map(|it| it.into_values().max().unwrap_or_default());
+    let (recovery_point, high_watermark) = (read(RECOVERY_POINT_FILE)?, read(HW_FILE)?);
+    Ok(Checkpoints { recovery_point, high_watermark, ..Checkpoints::default() })
+}
+
+/// The log was truncated to this offset, below its checkpointed recovery point or high watermark.
+pub(super) const TRUNCATED_FILE: &str = "truncated-to";
+
+/// An empty file: gaps in this log are due to compaction. A follower writes it before its first gap.
+pub(super) const COMPACTED_FILE: &str = "compacted";
+
+/// The log start offset, from when it moves until [`LOG_START_FILE`] has it (G5, D5). It is written
+/// first, so that deleted records do not reappear after a crash, as they can in Kafka.
 pub(super) const START_FILE: &str = "log-start";
 
 const START_REMEDY: &str =
     "nothing was changed; remove this file, and records that were deleted can be read again";
 
-pub(super) fn read_log_start<D: Disk>(disk: &D) -> Result<Option<Offset>, LogError> {
-    let entries = read(disk, START_FILE, START_REMEDY, |words| match words {
+fn read_offset<D: Disk>(
+    disk: &D,
+    name: &str,
+    remedy: &'static str,
+) -> Result<Option<Offset>, LogError> {
+    let entries = read(disk, name, remedy, |words| match words {
         [start] => parse_number(start).map(Offset).ok_or("an offset"),
         _ => Err("an offset"),
     })?;
     Ok(entries.into_iter().next_back())
 }
 
-pub(super) fn write_log_start<D: Disk>(disk: &mut D, start: Offset) -> Result<(), LogError> {
-    write(disk, START_FILE, &[start.to_string()])
+/// Replaces [`START_FILE`] or [`TRUNCATED_FILE`].
+pub(super) fn write_offset<D: Disk>(
+    disk: &mut D,
+    name: &str,
+    offset: Offset,
+) -> Result<(), LogError> {
+    write(disk, name, &[offset.to_string()])
 }
 
-/// The caller syncs the directory.
-pub(super) fn remove_log_start<D: Disk>(disk: &mut D) -> Result<(), LogError> {
-    if disk.len(START_FILE)?.is_some() {
-        disk.remove(START_FILE)?;
+/// Whether there was such a file. The caller syncs the directory.
+pub(crate) fn remove_if_there<D: Disk>(disk: &mut D, name: &str) -> Result<bool, LogError> {
+    let is_there = disk.len(name)?.is_some();
+    if is_there {
+        disk.remove(name)?;
     }
-    Ok(())
+    Ok(is_there)
 }
 
 // ---- Truncation intent ----
@@ -202,15 +259,18 @@ pub fn write_clean_shutdown<D: Disk>(disk: &mut D, epoch: BrokerEpoch) -> Result
 }
 
 /// Reads [`SHUTDOWN_FILE`] and durably removes it (D3). `None`, meaning unclean, if it is missing
-/// or corrupt.
+/// or corrupt. It does not look at the log; [`crate::node::take_clean_shutdown`] does.
 pub fn take_clean_shutdown<D: Disk>(disk: &mut D) -> Result<Option<BrokerEpoch>, LogError> {
-    let Some(bytes) = disk.read_file(SHUTDOWN_FILE)? else {
-        return Ok(None);
-    };
-    let epoch = parse_clean_shutdown(&bytes);
-    disk.remove(SHUTDOWN_FILE)?;
-    disk.sync_dir()?;
+    let epoch = read_clean_shutdown(disk)?;
+    if remove_if_there(disk, SHUTDOWN_FILE)? {
+        disk.sync_dir()?;
+    }
     Ok(epoch)
+}
+
+/// The broker epoch in [`SHUTDOWN_FILE`]; `None` if it is missing or corrupt.
+pub fn read_clean_shutdown<D: Disk>(disk: &D) -> Result<Option<BrokerEpoch>, LogError> {
+    Ok(disk.read_file(SHUTDOWN_FILE)?.and_then(|bytes| parse_clean_shutdown(&bytes)))
 }
 
 fn parse_clean_shutdown(bytes: &[u8]) -> Option<BrokerEpoch> {
@@ -232,8 +292,12 @@ fn read<D: Disk, T>(
         return Ok(Vec::new());
     };
     let file = disk.path(name).display().to_string();
-    // The final newline does not start another line.
-    let text = bytes.strip_suffix(b"\n").unwrap_or(&bytes);
+    // As an editor, or Kafka on Windows, may have saved it.
+    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii_end();
+    // Kafka creates its checkpoints empty.
+    if bytes.is_empty() {
+        return Ok(Vec::new());
+    }
     let mut lines = Lines { file, rest: text.split(|b| *b == b'\n'), line: 0, remedy };
     lines.next("version 0", |words| matches!(words, ["0"]).then_some(()))?;
     let count: u64 = lines.next("a count of lines", |words| match words {
@@ -297,7 +361,7 @@ impl<'a> Lines<'a> {
 
     fn words(&self, line: &'a [u8], expected: &'static str) -> Result<Vec<&'a str>, LogError> {
         let text = std::str::from_utf8(line).map_err(|_| self.error(expected, line))?;
-        Ok(text.split(' ').collect())
+        Ok(text.split_ascii_whitespace().collect())
     }
 
     fn error(&self, expected: &'static str, line: &[u8]) -> LogError {

@@ -58,6 +58,27 @@ impl Segment {
         Self { base, bytes: 0, index: Vec::new(), log_name, index_name }
     }
 
+    /// A segment that is on the disk, with this after its names.
+    pub(super) fn found<D: Disk>(disk: &D, base: Offset, suffix: &str) -> Result<Self, LogError> {
+        let name = |kind| Arc::from(file_name(base, kind) + suffix);
+        Ok(Self { index_name: name(INDEX_SUFFIX), ..Self::named(disk, base, name(LOG_SUFFIX))? })
+    }
+
+    fn named<D: Disk>(disk: &D, base: Offset, log_name: Arc<str>) -> Result<Self, LogError> {
+        // The read reports a link that leads nowhere.
+        let bytes =
+            disk.len(&log_name)?.map_or_else(|| disk.read_at(&log_name, 0, 0).map(|_| 0), Ok)?;
+        Ok(Self { bytes, log_name, ..Self::at(base) })
+    }
+
+    /// Whether the index file has an entry at or past the end of the segment.
+    pub(super) fn index_reaches_beyond<D: Disk>(&self, disk: &D) -> Result<bool, LogError> {
+        let bytes = disk.read_file(&self.index_name)?.unwrap_or_default();
+        // Kafka preallocates an index with zeros.
+        let last = bytes.as_chunks().0.iter().rfind(|entry| **entry != [0; ENTRY_BYTES]);
+        Ok(last.is_some_and(|it| u64::from(IndexEntry::decode(*it).position) >= self.bytes))
+    }
+
     /// Creates the two empty files. The caller syncs the directory.
     pub(super) fn create<D: Disk>(disk: &mut D, base: Offset) -> Result<Self, LogError> {
         let segment = Self::at(base);
@@ -137,28 +158,105 @@ pub(super) fn base_of_index(name: &str) -> Option<Offset> {
 }
 
 fn base_of(name: &str, suffix: &str) -> Option<Offset> {
-    let digits = name.strip_suffix(suffix)?;
-    let plain = digits.len() == 20 && digits.bytes().all(|b| b.is_ascii_digit());
+    split_name(name).filter(|it| it.1 == suffix).map(|it| it.0)
+}
+
+/// The offset at the front of a file's name, and the rest of the name.
+pub(crate) fn split_name(name: &str) -> Option<(Offset, &str)> {
+    let (digits, rest) = name.split_at_checked(20)?;
     // An offset fits 63 bits.
-    let base = plain.then(|| digits.parse::<i64>().ok())??;
-    Some(Offset(base.cast_unsigned()))
+    let base = digits.bytes().all(|b| b.is_ascii_digit()).then(|| digits.parse::<i64>().ok())??;
+    Some((Offset(base.cast_unsigned()), rest))
+}
+
+/// A valid batch, and where it is stored.
+#[derive(Clone, Copy, Debug)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct StoredBatch<'a> {
+    pub file: &'a str,
+    pub position: u64,
+    pub header: BatchHeader,
+    pub bytes: &'a [u8],
+}
+
+/// Reads the batches of some segments, one at a time. Each segment ends at its first invalid batch.
+pub struct Batches<'a, D> {
+    disk: &'a D,
+    segments: std::vec::IntoIter<Segment>,
+    reader: Option<SegmentReader<'a, D>>,
+    position: u64,
+    /// The first invalid batch so far: its position, and what is wrong with it.
+    pub invalid: Option<(u64, BatchError)>,
+}
+
+impl<'a, D: Disk> Batches<'a, D> {
+    pub(super) fn of(disk: &'a D, segments: Vec<Segment>) -> Self {
+        Self { disk, segments: segments.into_iter(), reader: None, position: 0, invalid: None }
+    }
+
+    /// Those of one file, whatever its name.
+    pub fn in_file(disk: &'a D, name: &str) -> Result<Self, LogError> {
+        Ok(Self::of(disk, vec![Segment::named(disk, Offset(0), name.into())?]))
+    }
+
+    /// Those of a partition's directory, without a [`Survey`](super::Survey)'s checks.
+    pub fn in_directory(disk: &'a D) -> Result<Self, LogError> {
+        Ok(Self::of(disk, super::files::Files::list(disk, None)?.segments))
+    }
+
+    /// `None` at the end.
+    pub fn next_batch(&mut self) -> Result<Option<StoredBatch<'_>>, LogError> {
+        let header = loop {
+            if let Some(reader) = self.reader.as_mut().filter(|it| self.position < it.end) {
+                match reader.verified(self.position)? {
+                    Ok(header) => break header,
+                    Err(_) if reader.is_zero_from(self.position)? => {}
+                    Err(error) => self.invalid = self.invalid.or(Some((self.position, error))),
+                }
+            }
+            let Some(segment) = self.segments.next() else {
+                self.reader = None;
+                return Ok(None);
+            };
+            (self.reader, self.position) =
+                (Some(SegmentReader::sequential(self.disk, &segment)), 0);
+        };
+        let (reader, position) = (self.reader.as_mut().expect("it read the header"), self.position);
+        self.position += header.bytes;
+        reader.bytes(position, header.bytes)?;
+        let bytes = reader.loaded(position, header.bytes);
+        Ok(Some(StoredBatch { file: &reader.name, position, header, bytes }))
+    }
 }
 
 /// Bytes read from the disk at a time.
 const WINDOW: u64 = 64 * 1024;
+/// The same for a pass over a whole segment.
+const SEQUENTIAL_WINDOW: u64 = 512 * 1024;
+/// A longer batch is loaded only once its checksum has confirmed its length.
+const TRUSTED_LENGTH: u64 = 8 << 20;
 
 /// A buffered reader over the first `end` bytes of a segment file.
 pub(super) struct SegmentReader<'a, D> {
     disk: &'a D,
-    name: &'a str,
+    name: Arc<str>,
     end: u64,
     window: Cow<'a, [u8]>,
     window_at: u64,
+    window_bytes: u64,
 }
 
 impl<'a, D: Disk> SegmentReader<'a, D> {
-    pub(super) fn new(disk: &'a D, name: &'a str, end: u64) -> Self {
-        Self { disk, name, end, window: Cow::Borrowed(&[]), window_at: 0 }
+    pub(super) fn new(disk: &'a D, name: &Arc<str>, end: u64) -> Self {
+        let (name, window) = (Arc::clone(name), Cow::Borrowed(&[][..]));
+        Self { disk, name, end, window, window_at: 0, window_bytes: WINDOW }
+    }
+
+    pub(super) fn sequential(disk: &'a D, segment: &Segment) -> Self {
+        Self {
+            window_bytes: SEQUENTIAL_WINDOW,
+            ..Self::new(disk, &segment.log_name, segment.bytes)
+        }
     }
 
     /// Exactly `len` bytes at `pos`; the caller keeps within `end`.
@@ -166,12 +264,64 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         let inside =
             pos >= self.window_at && pos + len <= self.window_at + self.window.len() as u64;
         if !inside {
-            let want = len.max(WINDOW).min(self.end - pos);
-            self.window = self.disk.read_at(self.name, pos, want)?;
+            let want = len.max(self.window_bytes).min(self.end - pos);
+            // Freed first, so that the allocator hands the same memory back.
+            self.window = Cow::Borrowed(&[]);
+            self.window = self.disk.read_at(&self.name, pos, want)?;
             self.window_at = pos;
         }
-        let from = (pos - self.window_at) as usize;
-        Ok(&self.window[from..from + len as usize])
+        Ok(self.loaded(pos, len))
+    }
+
+    /// What [`Self::bytes`] has just returned.
+    fn loaded(&self, pos: u64, len: u64) -> &[u8] {
+        &self.window[(pos - self.window_at) as usize..][..len as usize]
+    }
+
+    /// Calls `each` with the bytes in `from..upto`, piece by piece, as long as it returns true.
+    fn all(
+        &mut self,
+        from: u64,
+        upto: u64,
+        mut each: impl FnMut(&[u8]) -> bool,
+    ) -> Result<bool, DiskError> {
+        for pos in (from..upto).step_by(self.window_bytes as usize) {
+            if !each(self.bytes(pos, self.window_bytes.min(upto - pos))?) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    pub(super) fn is_zero_from(&mut self, pos: u64) -> Result<bool, DiskError> {
+        self.all(pos, self.end, |bytes| bytes.iter().fold(0, |sum, byte| sum | byte) == 0)
+    }
+
+    /// The position of a valid batch after the invalid one at byte `bad` and offset `expected`. If
+    /// there is one, the defect is corruption rather than a torn tail.
+    pub(super) fn valid_batch_after(
+        &mut self,
+        bad: u64,
+        expected: Offset,
+    ) -> Result<Option<u64>, DiskError> {
+        let mut pos = bad + 1;
+        while pos < self.end {
+            // No batch has a length of zero. This also skips a preallocated tail quickly.
+            let ahead = self.bytes(pos, (self.end - pos).min(256))?;
+            let zeros = ahead.iter().take_while(|byte| **byte == 0).count() as u64;
+            if zeros >= 12 {
+                pos += zeros - 11;
+                continue;
+            }
+            // Records can look like a header, so that a checksum would be computed at every turn.
+            let is_near =
+                |it: BatchHeader| (1..1 << 31).contains(&it.base_offset.0.wrapping_sub(expected.0));
+            if BatchHeader::decode(ahead).is_ok_and(is_near) && self.verified(pos)?.is_ok() {
+                return Ok(Some(pos));
+            }
+            pos += 1;
+        }
+        Ok(None)
     }
 
     /// The header of the batch at `pos`, provided that the whole batch lies before `end`.
@@ -179,11 +329,20 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         &mut self,
         pos: u64,
     ) -> Result<Result<BatchHeader, BatchError>, DiskError> {
+        match self.head(pos)? {
+            // Its base offset is among the compressed messages.
+            Ok((header, true)) if header.compression() != 0 => self.verified(pos),
+            other => Ok(other.map(|it| it.0)),
+        }
+    }
+
+    /// The header by its own bytes alone, and whether it is of magic 0 or 1.
+    fn head(&mut self, pos: u64) -> Result<Result<(BatchHeader, bool), BatchError>, DiskError> {
         let have = self.end - pos;
         let head = self.bytes(pos, have.min(HEADER_BYTES as u64))?;
         Ok(BatchHeader::decode(head).and_then(|header| {
             if header.bytes <= have {
-                Ok(header)
+                Ok((header, batch::is_legacy(head)))
             } else {
                 Err(BatchError::Short { have, need: header.bytes })
             }
@@ -195,10 +354,21 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         &mut self,
         pos: u64,
     ) -> Result<Result<BatchHeader, BatchError>, DiskError> {
-        match self.header(pos)? {
-            Ok(header) => Ok(batch::verify(self.bytes(pos, header.bytes)?)),
-            Err(error) => Ok(Err(error)),
+        let (header, is_legacy) = match self.head(pos)? {
+            Ok(head) => head,
+            Err(error) => return Ok(Err(error)),
+        };
+        if header.bytes > TRUSTED_LENGTH {
+            let mut digest = batch::Digest::new(is_legacy);
+            self.all(pos + digest.from, pos + header.bytes, |bytes| {
+                digest.update(bytes);
+                true
+            })?;
+            if let Some(error) = digest.mismatch(header.crc) {
+                return Ok(Err(error));
+            }
         }
+        Ok(batch::verify(self.bytes(pos, header.bytes)?))
     }
 }
 

@@ -9,6 +9,7 @@
 mod faults;
 mod files;
 mod histories;
+mod kafka;
 mod recovery;
 mod suite;
 

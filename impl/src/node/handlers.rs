@@ -5,8 +5,8 @@
 //! To add a message, describe it in `wire/messages.rs`, then add an arm to `handle_request` and a
 //! section here.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::error::MAX_PARTITIONS;
 use super::{Direction, Node, NodeError, Outgoing, Payload, Peer, records};
@@ -52,7 +52,7 @@ impl InFlightRequest {
 pub(super) enum PendingResponse {
     Fetch { max_bytes: u32, rejected: Rejections<TopicId> },
     Produce { acks: i16, rejected: Rejections<String> },
-    ListOffsets { rejected: Rejections<String> },
+    ListOffsets { wants_leo: bool, rejected: Rejections<String> },
     OffsetForLeaderEpoch { rejected: Rejections<String> },
 }
 
@@ -66,6 +66,8 @@ pub(super) struct OpenRequests {
     next_correlation: i32,
     next_request: u64,
     sent: BTreeMap<CorrelationId, InFlightRequest>,
+    /// The fetches among them that were out of range, and now ask for the leader's log start.
+    asking_start: BTreeSet<CorrelationId>,
     pub received: BTreeMap<RequestId, (Requester, PendingResponse)>,
 }
 
@@ -79,6 +81,11 @@ impl OpenRequests {
                 return id;
             }
         }
+    }
+
+    fn remove_sent(&mut self, id: CorrelationId) -> Option<InFlightRequest> {
+        self.asking_start.remove(&id);
+        self.sent.remove(&id)
     }
 
     fn add_received(&mut self, from: Requester, pending: PendingResponse) -> RequestId {
@@ -183,16 +190,26 @@ impl<D: Disk> Node<D> {
         match self.requests.sent.get(&correlation_id).filter(|sent| sent.to() == peer) {
             None => Err(NodeError::Unasked { peer, correlation_id }),
             Some(&InFlightRequest::Fetch { to, request }) => {
-                let response = response.body().map_err(undecodable)?;
-                let partition = self.fetched_partition(response).map_err(incomplete)?;
-                self.requests.sent.remove(&correlation_id);
+                let has_asked = self.requests.asking_start.contains(&correlation_id);
+                let partition = if has_asked {
+                    self.listed_start(response.body().map_err(undecodable)?)
+                } else {
+                    self.fetched_partition(response.body().map_err(undecodable)?)
+                };
+                let partition = partition.map_err(incomplete)?;
+                self.requests.remove_sent(correlation_id);
+                let is_out_of_range = partition.error == ErrorCode::OffsetOutOfRange;
+                if is_out_of_range && partition.log_start_offset.is_none() && !has_asked {
+                    self.send_list_offsets(to, request, out);
+                    return Ok(());
+                }
                 self.handle_fetch_response(to, request, &partition, now_ms, out)
             }
             Some(InFlightRequest::AlterPartition(proposal)) => {
                 let proposal = proposal.clone();
                 let response = response.body().map_err(undecodable)?;
                 let answer = self.alter_partition_result(response).map_err(incomplete)?;
-                self.requests.sent.remove(&correlation_id);
+                self.requests.remove_sent(correlation_id);
                 let input = Input::AlterPartitionAnswer { now_ms, proposal, answer };
                 self.step(input, Payload::None, out);
                 Ok(())
@@ -204,11 +221,11 @@ impl<D: Disk> Node<D> {
         &mut self,
         sent: InFlightRequest,
         message: &impl wire::RequestMessage<'a>,
-    ) -> Outgoing {
-        let to = sent.to();
+    ) -> (CorrelationId, Outgoing) {
+        let (to, id) = (sent.to(), self.requests.add_sent(sent));
         let mut bytes = Vec::with_capacity(FRAME_CAPACITY);
-        wire::encode_request(&mut bytes, self.requests.add_sent(sent), None, message);
-        Outgoing::Frame { to, way: Direction::Request, bytes }
+        wire::encode_request(&mut bytes, id, None, message);
+        (id, Outgoing::Frame { to, way: Direction::Request, bytes })
     }
 
     // Fetch.
@@ -245,7 +262,7 @@ impl<D: Disk> Node<D> {
                 replica_epoch: fetch.broker_epoch,
             },
         };
-        out.push(self.request(InFlightRequest::Fetch { to, request: fetch }, &request));
+        out.push(self.request(InFlightRequest::Fetch { to, request: fetch }, &request).1);
     }
 
     fn handle_fetch(
@@ -257,7 +274,7 @@ impl<D: Disk> Node<D> {
     ) {
         // This node never creates a fetch session.
         if fetch.session_id != 0 {
-            let error = ErrorCode::InvalidRequest;
+            let error = ErrorCode::FetchSessionIdNotFound;
             return out.push(from.response(&wire::FetchResponse {
                 error,
                 ..self.fetch_response(None, &Vec::new())
@@ -356,7 +373,8 @@ impl<D: Disk> Node<D> {
         out: &mut Vec<Outgoing>,
     ) -> Result<(), NodeError> {
         let bytes = partition.records.unwrap_or_default();
-        let (spans, corruption) = match records::validate_fetched(bytes) {
+        let latest = self.replica.log().epochs.latest().unwrap_or_default();
+        let (spans, corruption) = match records::validate_fetched(bytes, latest) {
             Ok(spans) => (spans, None),
             Err(corruption) => (Vec::new(), Some(corruption)),
         };
@@ -388,23 +406,27 @@ impl<D: Disk> Node<D> {
         let (local, rejected) = self.split_by_name(produce.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|p| (topic.name, p.partition, p.records))
         }));
-        let batch = match local {
-            None => Err(None),
-            // Transactions are not supported.
-            Some(_) if transactional_id.is_some() => Err(Some(ErrorCode::InvalidRequest)),
-            Some(bytes) => records::validate_produced(bytes.unwrap_or_default()).map_err(Some),
+        let bytes = local.flatten().unwrap_or_default();
+        let records = match (local, transactional_id) {
+            (None, _) => Err(None),
+            (_, Some(_)) => Err(Some((ErrorCode::InvalidRequest, "klog has no transactions"))),
+            _ => records::validate_produced(bytes, self.config.log.segment_bytes, now_ms)
+                .map_err(Some),
         };
-        let (bytes, records) = match batch {
-            Ok(batch) => batch,
+        let records = match records {
+            Ok(records) => records,
             Err(_) if acks == 0 => return out.push(Outgoing::Close { to: from.peer }),
-            Err(error) => {
-                let local = error.map(|error| empty_produce_result(self.config.partition, error));
+            Err(rejection) => {
+                let local = rejection.map(|(error, message)| wire::ProducedPartition {
+                    error_message: Some(message),
+                    ..empty_produce_result(self.config.partition, error)
+                });
                 return out.push(self.produce_response(from, local, &rejected));
             }
         };
         let request = self.requests.add_received(from, PendingResponse::Produce { acks, rejected });
         let input = Input::Produce { now_ms, request, acks, records, timeout_ms };
-        self.step(input, Payload::Produced(bytes), out);
+        self.step(input, Payload::Produced { bytes, records }, out);
         if acks == 0 {
             self.requests.received.remove(&request);
         } else if self.failure.is_some() {
@@ -450,9 +472,41 @@ impl<D: Disk> Node<D> {
 
     // ListOffsets.
 
-    /// Serves only the two ends of the log, as it has no time index, and only to consumers: a
-    /// follower learns both from its fetches, and would truncate uncommitted records if it were
-    /// given the consumer's end.
+    /// OOR: Kafka rejects a fetch below its log start without saying where that is. The fetch stays
+    /// in flight until the leader has said so.
+    fn send_list_offsets(&mut self, to: BrokerId, fetch: FetchRequest, out: &mut Vec<Outgoing>) {
+        let name = self.config.topic.clone();
+        let partitions = vec![wire::ListPartition {
+            partition: self.config.partition,
+            current_leader_epoch: fetch.current_epoch,
+            timestamp: wire::EARLIEST_TIMESTAMP,
+        }];
+        let request = wire::ListOffsetsRequest {
+            replica_id: fetch.replica_id,
+            isolation_level: IsolationLevel::ReadUncommitted,
+            topics: vec![wire::ListTopic { name: &name, partitions }],
+        };
+        let (id, frame) = self.request(InFlightRequest::Fetch { to, request: fetch }, &request);
+        self.requests.asking_start.insert(id);
+        out.push(frame);
+    }
+
+    /// The response to the fetch that was out of range, now with the leader's log start.
+    fn listed_start(
+        &self,
+        response: wire::ListOffsetsResponse<'_>,
+    ) -> Result<wire::FetchedPartition<'static>, &'static str> {
+        let topics = response.topics.into_iter().filter(|topic| topic.name == self.config.topic);
+        let mut partitions = topics.flat_map(|topic| topic.partitions);
+        let listed =
+            partitions.find(|it| it.partition == self.config.partition).ok_or(MISSING_PARTITION)?;
+        let log_start_offset = listed.offset.filter(|_| listed.error == ErrorCode::None);
+        let empty = empty_fetch_result(listed.partition, ErrorCode::OffsetOutOfRange);
+        Ok(wire::FetchedPartition { log_start_offset, ..empty })
+    }
+
+    /// Serves only the two ends of the log, as it has no time index. For a follower the latest offset
+    /// is the log end: it would truncate uncommitted records if it were given the consumer's.
     fn handle_list_offsets(
         &mut self,
         from: Requester,
@@ -468,15 +522,20 @@ impl<D: Disk> Node<D> {
         let Some(partition) = local else {
             return out.push(self.list_offsets_response(from, None, &rejected));
         };
-        let spec = match (request.replica_id, partition.timestamp) {
-            (None, wire::LATEST_TIMESTAMP) => OffsetSpec::Latest,
-            (None, wire::EARLIEST_TIMESTAMP) => OffsetSpec::Earliest,
+        let wants_leo =
+            request.replica_id.is_some() && partition.timestamp == wire::LATEST_TIMESTAMP;
+        let spec = match partition.timestamp {
+            // The core checks the role and the epoch; the high watermark does not matter.
+            _ if wants_leo => OffsetSpec::Earliest,
+            wire::LATEST_TIMESTAMP => OffsetSpec::Latest,
+            wire::EARLIEST_TIMESTAMP => OffsetSpec::Earliest,
             _ => {
                 let local = empty_list_result(self.config.partition, ErrorCode::InvalidRequest);
                 return out.push(self.list_offsets_response(from, Some(local), &rejected));
             }
         };
-        let request = self.requests.add_received(from, PendingResponse::ListOffsets { rejected });
+        let request =
+            self.requests.add_received(from, PendingResponse::ListOffsets { wants_leo, rejected });
         let current_epoch = partition.current_leader_epoch;
         self.step(Input::ListOffset { request, current_epoch, wanted: spec }, Payload::None, out);
     }
@@ -489,10 +548,15 @@ impl<D: Disk> Node<D> {
         leader_epoch: Option<Epoch>,
         out: &mut Vec<Outgoing>,
     ) {
-        let Some((to, PendingResponse::ListOffsets { rejected })) =
+        let Some((to, PendingResponse::ListOffsets { wants_leo, rejected })) =
             self.requests.received.remove(&request)
         else {
             return;
+        };
+        let log = self.replica.log();
+        let (offset, leader_epoch) = match offset {
+            Some(_) if wants_leo => (Some(log.leo), log.epochs.latest()),
+            _ => (offset, leader_epoch),
         };
         let local = wire::ListedPartition {
             offset,
@@ -596,7 +660,7 @@ impl<D: Disk> Node<D> {
             broker_epoch: proposal.broker_epoch,
             topics: vec![topic],
         };
-        out.push(self.request(InFlightRequest::AlterPartition(proposal), &request));
+        out.push(self.request(InFlightRequest::AlterPartition(proposal), &request).1);
     }
 
     /// The controller's decision on the local partition, or what the response lacks.
@@ -630,7 +694,7 @@ impl<D: Disk> Node<D> {
     /// Reports that a request will get no response because its connection broke. Does nothing if no
     /// such request is in flight.
     pub fn request_lost(&mut self, id: CorrelationId, now_ms: i64, out: &mut Vec<Outgoing>) {
-        let input = match self.requests.sent.remove(&id) {
+        let input = match self.requests.remove_sent(id) {
             None => return,
             Some(InFlightRequest::Fetch { to: from, request }) => {
                 Input::FetchLost { from, request }
@@ -656,7 +720,7 @@ impl<D: Disk> Node<D> {
     /// Drops an in-flight request without notifying the core, which stopped waiting for it when the
     /// leader epoch changed. A response that still arrives is an error.
     pub fn forget(&mut self, id: CorrelationId) {
-        self.requests.sent.remove(&id);
+        self.requests.remove_sent(id);
     }
 
     /// The requests in flight, by correlation id.
@@ -671,8 +735,9 @@ impl<D: Disk> Node<D> {
 
     // A request may name any partitions, and a node has one.
 
-    /// Picks the local partition out of a request. Any other partition is rejected with `unknown`,
-    /// and a repeat of the local one with INVALID_REQUEST.
+    /// Picks the local partition out of a request. Another topic is rejected with `unknown`, another
+    /// partition with UNKNOWN_TOPIC_OR_PARTITION, and a repeat of the local one with
+    /// INVALID_REQUEST.
     fn split<'a, Topic: PartialEq + ToOwned + ?Sized + 'a, P>(
         &self,
         local_topic: &Topic,
@@ -681,8 +746,10 @@ impl<D: Disk> Node<D> {
     ) -> (Option<P>, Rejections<Topic::Owned>) {
         let (mut local, mut rejected) = (None, Vec::new());
         for (topic, index, partition) in partitions {
-            if topic != local_topic || index != self.config.partition {
+            if topic != local_topic {
                 rejected.push((topic.to_owned(), index, unknown));
+            } else if index != self.config.partition {
+                rejected.push((topic.to_owned(), index, ErrorCode::UnknownTopicOrPartition));
             } else if local.is_some() {
                 rejected.push((topic.to_owned(), index, ErrorCode::InvalidRequest));
             } else {

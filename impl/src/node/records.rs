@@ -1,14 +1,20 @@
 //! Validation of incoming record batches, before the core sees them (G1, B111).
 
-use crate::log::batch::{self, BatchError, BatchHeader};
+use crate::log::batch::{self, BatchError, CODECS};
 use crate::replica::io::BatchShape;
-use crate::types::ErrorCode;
+use crate::types::{Epoch, ErrorCode};
 
 /// Largest batch of a producer, in bytes: Kafka's default of `message.max.bytes`.
 const MAX_BATCH_BYTES: usize = 1_048_588;
 
-/// Attribute bits of a batch that is part of a transaction (bit 4) or a marker of one (bit 5).
-const TRANSACTION_BITS: i16 = 0x30;
+/// Kafka's default of `message.timestamp.after.max.ms`.
+const MAX_AHEAD_MS: i64 = 3_600_000;
+
+/// A clock below this, in 2001, does not count from 1970, and says nothing of a timestamp.
+const WALL_CLOCK_MS: i64 = 1_000_000_000_000;
+
+/// Why a batch is rejected: the error, and its message for the producer.
+pub(super) type Rejection = (ErrorCode, &'static str);
 
 /// A batch of a fetch response, at bytes `from..upto` of its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,52 +27,65 @@ pub(super) struct BatchSpan {
 /// The byte position of a corrupt batch, and what is wrong with it.
 pub(super) type Corruption = (u64, BatchError);
 
-/// Returns a producer's batch and its record count, or the error that rejects it.
-pub(super) fn validate_produced(bytes: &[u8]) -> Result<(&[u8], u32), ErrorCode> {
+/// Returns the record count of a producer's batch, or the error that Kafka rejects it with.
+pub(super) fn validate_produced(
+    bytes: &[u8],
+    segment_bytes: u32,
+    now_ms: i64,
+) -> Result<u32, Rejection> {
+    use ErrorCode::{CorruptMessage, InvalidRecord};
     if bytes.len() > MAX_BATCH_BYTES {
-        return Err(ErrorCode::InvalidRequest);
+        return Err((ErrorCode::MessageTooLarge, "the batch exceeds message.max.bytes"));
     }
-    let header = verify_single_batch(bytes).map_err(|_| ErrorCode::CorruptMessage)?;
-    // Only a broker writes control batches, and transactional ones need a coordinator.
-    if header.attributes & TRANSACTION_BITS != 0 {
-        return Err(ErrorCode::InvalidRequest);
-    }
-    Ok((bytes, header.records))
-}
-
-/// Checks for exactly one batch with one record per offset, and parses each uncompressed record.
-fn verify_single_batch(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
-    let header = batch::verify(bytes)?;
-    if bytes.len() as u64 > header.bytes {
-        return Err(BatchError::Trailing(bytes.len() as u64 - header.bytes));
-    }
-    let offsets = i64::from(header.last_offset_delta) + 1;
-    if i64::from(header.records) != offsets {
-        return Err(BatchError::Count { records: header.records as i32, offsets });
-    }
-    if header.compression() == 0 {
-        for record in batch::records(bytes)? {
-            record?;
+    let codec = batch::BatchHeader::decode(bytes).map_or(0, |header| header.compression());
+    let (header, latest) = batch::verify_produced(bytes).map_err(|error| match error {
+        _ if bytes.is_empty() => (InvalidRecord, "there is no batch"),
+        BatchError::Trailing(_) => (InvalidRecord, "there is more than one batch of records"),
+        BatchError::Count { .. } => (InvalidRecord, "the record count does not fit the offsets"),
+        BatchError::Magic(0 | 1) => (InvalidRecord, "only magic 2 can be produced"),
+        BatchError::Record { .. } if usize::from(codec) >= CODECS.len() => {
+            (InvalidRecord, "the codec is unknown")
         }
+        BatchError::Record { .. } => (InvalidRecord, "the records cannot be read"),
+        _ => (CorruptMessage, "the batch is cut off, or its checksum is wrong"),
+    })?;
+    if header.is_control() {
+        Err((InvalidRecord, "only a broker writes control batches"))
+    } else if header.producer_id >= 0 || header.is_transactional() {
+        Err((InvalidRecord, "klog keeps no producer ids; set enable.idempotence=false"))
+    } else if header.has_append_time() {
+        Err((ErrorCode::InvalidTimestamp, "only a broker sets LogAppendTime"))
+    } else if now_ms >= WALL_CLOCK_MS && latest > now_ms.saturating_add(MAX_AHEAD_MS) {
+        Err((ErrorCode::InvalidTimestamp, "a timestamp is more than an hour ahead"))
+    } else if bytes.len() as u64 > segment_bytes.into() {
+        Err((ErrorCode::RecordListTooLarge, "the batch exceeds segment.bytes"))
+    } else {
+        Ok(header.records)
     }
-    Ok(header)
 }
 
 /// The batches of a fetch response, with their checksums verified. A partial batch at the end is
-/// ignored, because a leader may end its records at any byte (KIP-74).
-pub(super) fn validate_fetched(bytes: &[u8]) -> Result<Vec<BatchSpan>, Corruption> {
+/// ignored, because a leader may end its records at any byte; but the first is always whole (KIP-74).
+///
+/// A batch of magic 0 or 1 counts to the epoch before it, which for the first is `epoch`.
+pub(super) fn validate_fetched(
+    bytes: &[u8],
+    mut epoch: Epoch,
+) -> Result<Vec<BatchSpan>, Corruption> {
     let mut spans = Vec::new();
     let mut from = 0;
     while from < bytes.len() {
         let position = from as u64;
         let header = match batch::verify(&bytes[from..]) {
             Ok(header) => header,
-            Err(BatchError::Short { .. }) => break,
+            Err(BatchError::Short { .. }) if from > 0 => break,
             Err(error) => return Err((position, error)),
         };
-        // Every batch in a leader's log has a leader epoch.
-        let no_epoch = BatchError::Offsets { base: header.base_offset.0 as i64, last_delta: -1 };
-        let epoch = header.leader_epoch.ok_or((position, no_epoch))?;
+        if !batch::is_legacy(&bytes[from..]) {
+            let no_epoch =
+                BatchError::Offsets { base: header.base_offset.0 as i64, last_delta: -1 };
+            epoch = header.leader_epoch.ok_or((position, no_epoch))?;
+        }
         let upto = from + header.bytes as usize;
         let shape = BatchShape { base: header.base_offset, next: header.next_offset(), epoch };
         spans.push(BatchSpan { shape, from, upto });

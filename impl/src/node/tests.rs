@@ -1,5 +1,7 @@
 //! Nodes on memory disks, with each frame delivered by the test.
 
+mod kafka;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
@@ -7,7 +9,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::disk::{AfterFault, Fault, FaultOn, FaultyDisk, MemDisk, Survival};
 use crate::log::EpochStart;
-use crate::log::batch::{self, BatchError, NewRecord};
+use crate::log::batch::{self, NewRecord};
 use crate::log::checkpoint::SHUTDOWN_FILE;
 use crate::replica::Role;
 use crate::replica::io::{BrokerImage, BrokerState, PartitionImage};
@@ -278,10 +280,11 @@ fn a_produce_response_has_a_result_per_partition() {
     let elsewhere =
         [("bills".to_owned(), 0, unknown, None), ("orders".to_owned(), 1, unknown, None)];
     assert_eq!(results, elsewhere);
-    for bad in [&torn[..], &two, &[]] {
+    let invalid = ErrorCode::InvalidRecord;
+    for (bad, error) in [(&torn[..], ErrorCode::CorruptMessage), (&two, invalid), (&[], invalid)] {
         let frame = produce_frame(1, &[("orders", 0, bad)]);
         let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
-        assert_eq!(produced_one(out), (ErrorCode::CorruptMessage, None));
+        assert_eq!(produced_one(out), (error, None));
         assert_eq!(pair[0].log().leo(), Offset(0));
     }
     let frame =
@@ -297,31 +300,6 @@ fn a_produce_response_has_a_result_per_partition() {
         ]
     );
     assert_eq!(pair[0].log().leo(), Offset(1));
-}
-
-#[test]
-fn oversize_and_transactional_batches_are_rejected() {
-    let (mut pair, _) = pair();
-    let big = batch(&"x".repeat(1_048_588));
-    let mut transactional = batch("x");
-    transactional[22] |= 0x10;
-    let mut marker = batch("x");
-    marker[22] |= 0x20;
-    for (bytes, resealed) in [(big, false), (transactional, true), (marker, true)] {
-        let mut bytes = bytes;
-        if resealed {
-            let Err(BatchError::Crc { computed, .. }) = batch::verify(&bytes) else { panic!() };
-            bytes[17..21].copy_from_slice(&computed.to_be_bytes());
-        }
-        batch::verify(&bytes).unwrap();
-        let frame = produce_frame(1, &[("orders", 0, &bytes)]);
-        let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
-        assert_eq!(produced_one(out), (ErrorCode::InvalidRequest, None));
-        assert_eq!(pair[0].log().leo(), Offset(0));
-    }
-    let frame = produce_frame(1, &[("orders", 0, &batch(&"x".repeat(1_048_000)))]);
-    let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
-    assert_eq!(produced_one(out), (ErrorCode::None, Some(Offset(0))));
 }
 
 #[test]
@@ -557,7 +535,7 @@ fn a_broker_rejects_alter_partition_and_fetch_sessions() {
     let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
     let response = wire::decode_response(&response).unwrap();
     let response: wire::FetchResponse<'_> = response.body().unwrap();
-    assert_eq!((response.error, response.session_id), (ErrorCode::InvalidRequest, 0));
+    assert_eq!((response.error, response.session_id), (ErrorCode::FetchSessionIdNotFound, 0));
     assert_eq!(pair[0], before);
 }
 
@@ -641,7 +619,8 @@ fn list_offsets_returns_the_ends_of_the_log_per_partition() {
     }
     // A follower would take a consumer's end for the end of the log.
     let latest = wire::LATEST_TIMESTAMP;
-    assert_eq!(listed(Some(BrokerId(2)), &[("orders", 0, latest)]), rejected);
+    let log_end = [("orders".to_owned(), 0, ErrorCode::None, Some((3, 0)))];
+    assert_eq!(listed(Some(BrokerId(2)), &[("orders", 0, latest)]), log_end);
     let unknown = ErrorCode::UnknownTopicOrPartition;
     let partitions = [("bills", 0, -1), ("orders", 0, -1), ("orders", 0, -2), ("orders", 7, 5)];
     let expected = [

@@ -103,9 +103,10 @@ impl Replica {
         }
     }
 
-    /// Q4a, Q4b, G1: the batches to append, or `None` if they are invalid. They must be contiguous
-    /// from the LEO, with non-decreasing epochs. Batches from an epoch above the follower's current
-    /// one are dropped (KAFKA-18723); it fetches them again in that epoch.
+    /// Q4a, Q4b, G1: the batches to append, or `None` if they are invalid. They must rise
+    /// from the LEO, with gaps where the leader's log is compacted, and with non-decreasing epochs.
+    /// Batches from an epoch above the follower's current one
+    /// are dropped (KAFKA-18723); it fetches them again in that epoch.
     ///
     /// One exception (G1): an empty log accepts a batch that straddles its start offset.
     fn validate_batches(
@@ -118,9 +119,9 @@ impl Replica {
         let (log, empty) = (&self.log, self.log.start == self.log.leo);
         let fits = |first: &BatchShape| {
             let straddles = empty && first.base < log.leo && log.leo < first.next;
-            first.base == log.leo || straddles
+            first.base >= log.leo || straddles
         };
-        let rising = |w: &[BatchShape]| w[0].next == w[1].base && w[0].epoch <= w[1].epoch;
+        let rising = |w: &[BatchShape]| w[0].next <= w[1].base && w[0].epoch <= w[1].epoch;
         let newest = log.epochs.latest().unwrap_or(Epoch(0));
         let valid = batches.first().is_none_or(|first| fits(first) && first.epoch >= newest)
             && batches.iter().all(|b| b.base < b.next && b.next.0 <= MAX_OFFSET)
@@ -137,7 +138,8 @@ impl Replica {
 /// * T5: the follower lacks the epoch: the end of its next smaller one. The leader's end offset
 ///   refers to records that the follower never had. The next fetch may diverge again, lower down.
 ///
-/// The response is never undefined (T1, T2), because every record in klog has an epoch.
+/// The response is never undefined (T1, T2), because every record in klog has an epoch: one of
+/// magic 0 or 1 counts to the epoch before it, or to epoch 0.
 pub fn truncation_offset(
     diverging: (Epoch, Offset),
     own_epochs: &EpochCache,

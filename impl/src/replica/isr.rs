@@ -146,11 +146,13 @@ pub struct JoinFloor {
 }
 
 /// E1: a follower is eligible for the ISR if its broker is active and the broker epoch of its last
-/// fetch matches the metadata (KIP-841, KIP-903).
+/// fetch matches the metadata (KIP-841, KIP-903). As in Kafka, a fetch without one passes.
 pub fn is_eligible(progress: &Progress, broker: Option<&BrokerImage>) -> bool {
-    let alive =
-        |b: &BrokerImage| b.state == BrokerState::Active && progress.broker_epoch == Some(b.epoch);
-    broker.is_some_and(alive)
+    let is_current = |b: &BrokerImage| match progress.broker_epoch {
+        Some(epoch) => epoch == b.epoch,
+        None => progress.leo.is_some(),
+    };
+    broker.is_some_and(|b| b.state == BrokerState::Active && is_current(b))
 }
 
 /// `min.insync.replicas`, capped at the replication factor (A3).

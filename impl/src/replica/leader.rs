@@ -108,7 +108,7 @@ impl Replica {
         };
         let readable = error == ErrorCode::None && diverging.is_none();
         if let (true, FetchPass::Arrival(now_ms), Some(follower)) =
-            (readable, pass, fetch.replica_id)
+            (readable, pass, follower_in(&fetch))
         {
             if self.has_stale_broker_epoch(follower, &fetch) {
                 return effects.push(fetch_error(request, ErrorCode::NotLeaderOrFollower));
@@ -130,7 +130,7 @@ impl Replica {
         if let Some(error) = self.check_leading(fetch.current_epoch) {
             return FetchCheck::Rejected(error);
         }
-        if let (Some(follower), Role::Leader(leader)) = (fetch.replica_id, &self.role)
+        if let (Some(follower), Role::Leader(leader)) = (follower_in(fetch), &self.role)
             && !leader.isr.followers.contains_key(&follower)
         {
             return FetchCheck::Rejected(if fetch.current_epoch.is_some() {
@@ -492,6 +492,11 @@ pub enum Isolation {
 /// makes no other distinction.
 pub fn isolation_of(replica_id: Option<BrokerId>) -> Isolation {
     if replica_id.is_some() { Isolation::LogEnd } else { Isolation::HighWatermark }
+}
+
+/// `None` for a consumer, also for the debugging one.
+fn follower_in(fetch: &FetchRequest) -> Option<BrokerId> {
+    fetch.replica_id.filter(|id| *id != BrokerId::DEBUGGER)
 }
 
 fn fetch_error(request: RequestId, error: ErrorCode) -> Effect {

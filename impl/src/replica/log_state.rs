@@ -65,7 +65,9 @@ impl LogState {
     ) {
         let mut change = CacheChange::Unchanged;
         for batch in &batches {
-            if self.epochs.assign(batch.epoch, batch.base) == CacheChange::Changed {
+            // T1: the first epoch covers the log start, even if compaction has left a gap there.
+            let start = if self.epochs.latest().is_some() { batch.base } else { self.start };
+            if self.epochs.assign(batch.epoch, start) == CacheChange::Changed {
                 change = CacheChange::Changed;
             }
             self.leo = batch.next;

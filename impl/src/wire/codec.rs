@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
 use super::MAX_FRAME_BYTES;
 use super::error::{DecodeError, Reason};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
@@ -409,15 +412,42 @@ impl<'a> Codec<'a> for ErrorCode {
 
     #[inline]
     fn read(reader: &mut Reader<'a>, field: &'static str, version: Version) -> Decoded<Self> {
-        let start = reader.at;
-        let code = i16::read(reader, field, version)?;
-        Self::from_code(code)
-            .ok_or_else(|| reader.error_at(field, start, Reason::UnknownErrorCode { code }))
+        // As in Kafka. One partition's error must not cost the whole response.
+        Ok(Self::from_code(i16::read(reader, field, version)?).unwrap_or(Self::UnknownServerError))
     }
 
     #[inline]
     fn write(value: &Self, out: &mut Vec<u8>, version: Version) {
         i16::write(&value.code(), out, version);
+    }
+}
+
+/// Encodes the `replica_id` of a fetch, which may be [`BrokerId::DEBUGGER`].
+pub struct FetcherId;
+
+impl<'a> Codec<'a, Option<BrokerId>> for FetcherId {
+    #[inline]
+    fn min_size(_: Version) -> usize {
+        4
+    }
+
+    #[inline]
+    fn read(
+        reader: &mut Reader<'a>,
+        field: &'static str,
+        version: Version,
+    ) -> Decoded<Option<BrokerId>> {
+        let start = reader.at;
+        match i32::read(reader, field, version)? {
+            -1 => Ok(None),
+            id @ -2.. => Ok(Some(BrokerId(id))),
+            id => Err(reader.out_of_range(field, start, id.into())),
+        }
+    }
+
+    #[inline]
+    fn write(value: &Option<BrokerId>, out: &mut Vec<u8>, version: Version) {
+        Option::<BrokerId>::write(value, out, version);
     }
 }
 
@@ -593,16 +623,17 @@ impl<'a, T: Codec<'a>> Codec<'a> for Vec<T> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicId(pub [u8; 16]);
 
+impl TopicId {
+    /// The inverse of its `Display`.
+    pub fn parse(text: &str) -> Option<Self> {
+        Some(Self(URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok()?))
+    }
+}
+
 impl fmt::Display for TopicId {
-    /// The usual form of a UUID.
+    /// As Kafka writes it: URL-safe Base64.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, byte) in self.0.iter().enumerate() {
-            if matches!(index, 4 | 6 | 8 | 10) {
-                f.write_str("-")?;
-            }
-            write!(f, "{byte:02x}")?;
-        }
-        Ok(())
+        f.write_str(&URL_SAFE_NO_PAD.encode(self.0))
     }
 }
 

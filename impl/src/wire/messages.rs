@@ -13,14 +13,15 @@
 //! | `error "error_code": ...` | Kafka's name where ours differs; decode errors report it |
 //! | `Option<T>` | a nullable string, bytes or array; a number where −1 means undefined |
 //! | `tagged { [15..] tag 1 ... }` | `"taggedVersions": "15+", "tag": 1` |
+//! | `unused { [10..] x: i32 = 0 }` | last fields that are dropped, and sent with this value |
 //!
 //! Fields are in wire order; those that no supported version has are left out. A field is encoded
 //! by the `Codec` of its type (see `codec.rs`), or by the one named after `as`. `partitions in`
 //! names the arrays that [`Request::partitions`] counts, if the request has any.
 
 use super::codec::{
-    Codec, Decoded, DivergingEpoch, EpochEnd, IsolationLevel, LeaderRecoveryState, Reader,
-    ReplicaId, TopicId, Version, write_tagged_field, write_varint,
+    Codec, Decoded, DivergingEpoch, EpochEnd, FetcherId, IsolationLevel, LeaderRecoveryState,
+    Reader, ReplicaId, TopicId, Version, write_tagged_field, write_varint,
 };
 use super::schema::{ApiSpec, ascending, codec, field_default, messages, structs};
 use super::{RequestMessage, ResponseMessage};
@@ -91,7 +92,7 @@ messages! {
     }
 
     /// Reads records (KIP-320, KIP-516, KIP-595, KIP-903).
-    api Fetch(key 1, versions 15..=15, flexible 12..) {
+    api Fetch(key 1, versions 15..=18, flexible 12..) {
         request FetchRequest<'a>, partitions in topics.partitions;
         response FetchResponse<'a>;
 
@@ -117,7 +118,7 @@ messages! {
         /// The follower that fetches; both fields are `None` for a consumer (KIP-903).
         #[derive(Copy, Default, PartialOrd, Ord, Hash)]
         struct ReplicaState {
-            [15..] replica_id: Option<BrokerId> = None,
+            [15..] replica_id: Option<BrokerId> as FetcherId = None,
             /// The follower's broker epoch, which fences its earlier incarnations (U1).
             [15..] replica_epoch: Option<BrokerEpoch> = None,
         }
@@ -139,6 +140,7 @@ messages! {
             /// The follower's own; `None` from a consumer.
             [5..] log_start_offset: Option<Offset> = None,
             [0..] partition_max_bytes: i32,
+            // Tags 0 and 1, of Kafka's metadata quorum (KIP-853, KIP-1166), are skipped.
         }
         /// Partitions to remove from a fetch session.
         struct ForgottenTopic {
@@ -192,7 +194,7 @@ messages! {
     }
 
     /// Looks up offsets (KIP-79, KIP-207, KIP-320).
-    api ListOffsets(key 2, versions 7..=7, flexible 6..) {
+    api ListOffsets(key 2, versions 7..=11, flexible 6..) {
         request ListOffsetsRequest<'a>, partitions in topics.partitions;
         response ListOffsetsResponse<'a>;
 
@@ -202,6 +204,8 @@ messages! {
             [0..] replica_id: Option<BrokerId> as ReplicaId,
             [2..] isolation_level: IsolationLevel = IsolationLevel::ReadUncommitted,
             [0..] topics: Vec<ListTopic<'a>>,
+        } unused {
+            [10..] timeout_ms: i32 = 30_000,
         }
         /// Kafka's `ListOffsetsTopic`.
         struct ListTopic<'a> {

@@ -120,6 +120,7 @@ macro_rules! structs {
             [$versions:pat] $field:ident $($label:literal)?: $ty:ty
                 $(as $codec:ty)? $(= $default:expr)?,
         )*}
+        $(unused {$([$u_versions:pat] $u_field:ident: $u_ty:ty = $u_value:expr,)*})?
         $(tagged {$(
             $(#[$t_doc:meta])*
             [$t_versions:pat] tag $tag:literal $t_field:ident: $t_ty:ty
@@ -151,7 +152,10 @@ macro_rules! structs {
                 tag_count $(+ match version.number {
                     $versions => <codec!($ty $(as $codec)?)>::min_size(version),
                     _ => 0,
-                })*
+                })* $($(+ match version.number {
+                    $u_versions => <$u_ty>::min_size(version),
+                    _ => 0,
+                })*)?
             }
 
             fn read(reader: &mut Reader<'a>, _: &'static str, version: Version) -> Decoded<Self> {
@@ -167,6 +171,9 @@ macro_rules! structs {
                     },)*
                     $($($t_field: $t_default,)*)?
                 };
+                $($(if matches!(version.number, $u_versions) {
+                    <$u_ty>::read(reader, stringify!($u_field), version)?;
+                })*)?
                 #[allow(unused_variables, reason = "most structs have no tagged field")]
                 reader.tagged_fields(version, |tag, reader| {
                     $($(if matches!((tag, version.number), ($tag, $t_versions)) {
@@ -185,6 +192,9 @@ macro_rules! structs {
                 $(if matches!(version.number, $versions) {
                     <codec!($ty $(as $codec)?)>::write(&value.$field, out, version);
                 })*
+                $($(if matches!(version.number, $u_versions) {
+                    <$u_ty>::write(&$u_value, out, version);
+                })*)?
                 if version.flexible {
                     // As in Kafka, a tagged field is sent only if it differs from its default.
                     $($(let $t_field =

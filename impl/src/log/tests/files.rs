@@ -36,8 +36,8 @@ fn epochs_are_written_as_kafka_writes_them() {
 
 #[test]
 fn a_damaged_epoch_file_is_an_error_that_names_the_line() {
-    let cases: [(&[u8], u64); 19] = [
-        (b"", 1),
+    let cases: [(&[u8], u64); 18] = [
+        (b"\n", 1),
         (b"1\n0\n", 1),
         (b"x\n0\n", 1),
         (b"0", 2),
@@ -48,7 +48,6 @@ fn a_damaged_epoch_file_is_an_error_that_names_the_line() {
         (b"0\n9223372036854775807\n0 0\n", 4),
         (b"0\n1\n0\n", 3),
         (b"0\n1\n0 0 0\n", 3),
-        (b"0\n1\n0  0\n", 3),
         (b"0\n1\n-1 0\n", 3),
         (b"0\n1\n2147483648 0\n", 3),
         (b"0\n1\n0 9223372036854775808\n", 3),
@@ -193,4 +192,13 @@ proptest::proptest! {
             assert_eq!(checkpoint::take_clean_shutdown(&mut disk).unwrap(), None);
         }
     }
+}
+
+#[test]
+fn a_checkpoint_reads_the_same_however_it_was_saved() {
+    let read = |text: &[u8]| checkpoint::read_epochs(&with(checkpoint::EPOCHS_FILE, text)).unwrap();
+    for text in ["0\r\n1\r\n3 5\r\n", "\u{feff}0\n1\n3 5", "0\n1\n3\t 5 \n\n"] {
+        assert_eq!(read(text.as_bytes()), read(b"0\n1\n3 5\n"), "{text:?}");
+    }
+    assert_eq!(read(b""), [], "as Kafka creates it");
 }

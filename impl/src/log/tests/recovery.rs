@@ -151,10 +151,10 @@ fn a_flipped_bit_in_the_last_batch_is_a_torn_tail_or_an_error() {
     let (mut disk, (), bounds) = four::<MemDisk>();
     let all = [0, 1, 2, 3, 4, 5, 6, 7];
     flip_each(&mut disk, bounds[3].1..bounds[4].1, &all, |disk, byte| {
-        // The checksum does not cover the base offset, and intact records are never truncated. A
-        // negative base offset makes the header invalid.
+        // The checksum covers neither base offset nor epoch, and intact records are never
+        // truncated. A negative base offset makes the header invalid.
         let negative = disk.read_at(FIRST_LOG, bounds[3].1, 1).unwrap()[0] >= 0x80;
-        if byte < bounds[3].1 + 8 && !negative {
+        if matches!(byte - bounds[3].1, 0..8 | 12..16) && !negative {
             let error = Log::open(disk.clone(), ONE_SEGMENT).unwrap_err();
             assert_eq!(corrupt_at(&error), bounds[3].1, "{error}");
             return;

@@ -127,7 +127,7 @@ fn a_rejected_batch_writes_nothing<D: TestDisk>() {
     let mut rejected = |bytes: &[u8]| log.append_follower(bytes).unwrap_err();
     let good = replicated(8, 2, &[9]);
     let two = |second: &[u8]| [good.as_slice(), second].concat();
-    for base in [0, 7, 9] {
+    for base in [0, 7] {
         let error = rejected(&replicated(base, 2, &[9]));
         assert!(
             matches!(error, LogError::NotNext { expected: Offset(8), found } if found.0 == base)

@@ -191,12 +191,18 @@ fn new_epochs_are_stored_before_their_records() {
 }
 
 #[test]
+fn the_gaps_of_a_compacted_leader_are_kept() {
+    let sent = [batch(3, 4, 0), batch(6, 8, 0)];
+    let (effects, at) = respond(&following(), good(9, &sent));
+    assert_eq!((effects, at), (vec![Effect::AppendReplicated { batches: sent.to_vec() }], (8, 8)));
+}
+
+#[test]
 fn invalid_batches_are_not_appended() {
     let w = following();
     for (why, batches) in [
-        ("a gap", vec![batch(3, 4, 0)]),
         ("an overlap", vec![batch(1, 3, 0)]),
-        ("a gap between two", vec![batch(2, 3, 0), batch(4, 5, 0)]),
+        ("an overlap of two", vec![batch(2, 4, 0), batch(3, 5, 0)]),
         ("an empty batch", vec![batch(2, 2, 0)]),
         ("a batch that ends before it begins", vec![batch(2, 1, 0)]),
         ("an offset beyond the wire", vec![batch(2, u64::MAX, 0)]),

@@ -90,7 +90,7 @@ fn a_follower_joins_exactly_under_the_conditions_of_e1() {
                     let brokers = broker.map(|state| (BrokerId(2), image(state)));
                     let brokers = brokers.into_iter().collect();
                     let floor = JoinFloor { hw: Offset(hw), epoch_start: Offset(start) };
-                    let may = stored == Some(2)
+                    let may = matches!(stored, None | Some(2))
                         && broker == Some(BrokerState::Active)
                         && leo >= hw
                         && leo >= start

@@ -250,22 +250,24 @@ fn an_error_names_the_message_the_field_and_the_byte() {
 #[test]
 fn a_future_version_and_an_unknown_request_are_rejected_by_name() {
     let good = fetch_frame(samples::minimal_fetch_partition());
-    for (at, key, version) in [(5, 2, 15), (7, 1, 16)] {
+    for (at, more, key, version) in [(5, 1, 2, 15), (7, 4, 1, 19)] {
         let mut frame = good.clone();
-        frame[at] += 1;
+        frame[at] += more;
         let error = decode_request(&frame).unwrap_err();
         assert_eq!(error.reason, Reason::UnsupportedApi { key, version });
     }
 }
 
 #[test]
-fn an_unknown_error_code_is_rejected() {
+fn an_error_code_of_a_later_kafka_costs_no_response() {
     let mut frame = response_frame(&samples::minimal_fetch_response());
     // After the length prefix, the header and the throttle time.
     let at = 4 + 5 + 4;
-    frame[at..at + 2].copy_from_slice(&9i16.to_be_bytes());
-    let error = decode_response(&frame).unwrap().body::<FetchResponse>().unwrap_err();
-    assert_eq!((error.position, error.reason), (at, Reason::UnknownErrorCode { code: 9 }));
+    for (sent, read) in [(9_i16, 9), (-1, -1), (109, 109), (999, -1), (i16::MIN, -1)] {
+        frame[at..at + 2].copy_from_slice(&sent.to_be_bytes());
+        let response = decode_response(&frame).unwrap().body::<FetchResponse>().unwrap();
+        assert_eq!(response.error.code(), read);
+    }
 }
 
 #[test]

@@ -1,0 +1,373 @@
+//! `klog compare`: where the replicas of a partition diverge, and which records only some have.
+//!
+//! The replica with the newest leader epoch counts as the leader. What it lacks, every follower cuts.
+
+mod export;
+mod report;
+
+pub use export::{Export, ExportError};
+
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+
+use serde::Serialize;
+
+use crate::data::layout::Directory;
+use crate::disk::FsDisk;
+use crate::dump::transactions::Transactions;
+use crate::dump::{self, DumpError};
+use crate::log::batch::{self, BatchHeader};
+use crate::log::{Batches, LogError, Survey};
+use crate::replica::follower::truncation_offset;
+use crate::replica::log_state::EpochCache;
+use crate::types::{Epoch, Offset};
+
+/// Why replicas cannot be compared.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum CompareError {
+    /// A log cannot be read.
+    #[error(transparent)]
+    Unreadable(#[from] DumpError),
+    /// The directories are no replicas of one partition.
+    #[error("{0}")]
+    Unrelated(String),
+    /// The records cannot be exported.
+    #[error(transparent)]
+    Export(#[from] ExportError),
+}
+
+impl From<LogError> for CompareError {
+    fn from(error: LogError) -> Self {
+        Self::Unreadable(error.into())
+    }
+}
+
+/// The result. Replicas are named by their position in the list.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Comparison {
+    /// Has the newest epoch and, among equals, the longest log.
+    pub leader: usize,
+    pub replicas: Vec<Summary>,
+    /// For each replica and each other that it might follow.
+    pub cuts: Vec<Cut>,
+    /// The records that not every replica has, by first offset.
+    pub ranges: Vec<Range>,
+    /// Torn tails and evidence of loss, one line each.
+    pub notes: Vec<String>,
+}
+
+/// One replica.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Summary {
+    pub path: String,
+    pub start: u64,
+    pub leo: u64,
+    /// As checkpointed, which is some seconds behind after a crash.
+    pub high_watermark: Option<u64>,
+    pub epochs: Vec<(i32, u64)>,
+}
+
+/// Where a follower's log would end once it has reconciled it with a leader's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Cut {
+    pub follower: usize,
+    pub leader: usize,
+    pub offset: u64,
+}
+
+/// Records of one epoch that the same replicas have, with the same fate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Range {
+    pub first: u64,
+    pub last: u64,
+    /// −1 with magic 0 or 1.
+    pub epoch: i32,
+    /// Without control records, which no consumer gets.
+    pub records: u64,
+    pub on: Vec<usize>,
+    pub fate: Fate,
+}
+
+/// What becomes of a record that not every replica has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Fate {
+    /// The leader lacks it, and it is below a holder's high watermark: consumers could read it.
+    Lost,
+    /// The leader lacks it, and no checkpoint says that it was committed.
+    Uncommitted,
+    /// The leader lacks it, and its transaction was aborted.
+    Aborted,
+    /// The leader has it, and a follower does not yet.
+    Unreplicated,
+}
+
+struct Replica {
+    directory: Directory,
+    survey: Survey,
+    epochs: EpochCache,
+}
+
+/// Compares the replicas in these directories, and writes what the leader lacks to `export`.
+pub fn compare(paths: &[PathBuf], export: Option<&mut Export>) -> Result<Comparison, CompareError> {
+    let replicas = paths.iter().map(|path| Replica::read(path)).collect::<Result<Vec<_>, _>>()?;
+    check_related(&replicas)?;
+    let rank = |at: &usize| (replicas[*at].epochs.latest(), replicas[*at].survey.leo);
+    let leader = (0..replicas.len()).rev().max_by_key(rank).unwrap_or(0);
+    let cuts: Vec<Vec<Offset>> = replicas
+        .iter()
+        .map(|it| replicas.iter().map(|other| it.cut_to_follow(other)).collect())
+        .collect();
+    let cursors = replicas.iter().map(Cursor::on).collect::<Result<_, _>>()?;
+    let mut merge =
+        Merge { replicas: &replicas, cuts: &cuts, leader, cursors, export, ranges: Vec::new() };
+    while merge.advance()? {}
+    let pairs = (0..cuts.len()).flat_map(|one| (0..cuts.len()).map(move |other| (one, other)));
+    let cut = |(follower, leader): (usize, usize)| Cut {
+        follower,
+        leader,
+        offset: cuts[follower][leader].0,
+    };
+    Ok(Comparison {
+        leader,
+        replicas: replicas.iter().map(Replica::summary).collect(),
+        cuts: pairs.filter(|pair| pair.0 != pair.1).map(cut).collect(),
+        ranges: merge.ranges,
+        notes: replicas.iter().flat_map(|it| dump::notes(&it.directory, &it.survey)).collect(),
+    })
+}
+
+impl Comparison {
+    /// Whether a replica has a record that the leader lacks.
+    pub fn loses_records(&self) -> bool {
+        self.ranges.iter().any(|range| range.fate != Fate::Unreplicated && range.records > 0)
+    }
+}
+
+fn check_related(replicas: &[Replica]) -> Result<(), CompareError> {
+    let identities = replicas.iter().map(|it| {
+        let path = it.directory.disk.root();
+        let name = path.file_name().and_then(|name| name.to_str());
+        let partition = name.and_then(crate::data::layout::parse_directory).map(|it| it.0.1);
+        (path.display(), it.directory.topic_id().ok().flatten(), partition)
+    });
+    let identities: Vec<_> = identities.collect();
+    for (at, (path, id, partition)) in identities.iter().enumerate() {
+        for (other, other_id, other_partition) in &identities[..at] {
+            let Some((id, other_id)) = id.zip(*other_id) else { continue };
+            let is_sibling = partition.zip(*other_partition).is_some_and(|it| it.0 != it.1);
+            if id != other_id || is_sibling {
+                let what = if is_sibling { "another partition" } else { "another topic id" };
+                return Err(CompareError::Unrelated(format!(
+                    "{path} has {what} than {other}; name replicas of one partition"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+impl Replica {
+    fn read(path: &std::path::Path) -> Result<Self, DumpError> {
+        let directory = dump::directory(path)?;
+        let survey = dump::survey(&directory, &mut |_| ControlFlow::Continue(()))?;
+        let entries = survey.all_epochs().into_iter().filter(|it| it.start <= survey.leo);
+        let mut epochs = EpochCache::default();
+        for entry in entries {
+            epochs.assign(entry.epoch, entry.start);
+        }
+        Ok(Self { directory, survey, epochs })
+    }
+
+    fn summary(&self) -> Summary {
+        let Survey { start, leo, checkpoints, .. } = self.survey;
+        let is_known = !self.directory.high_watermarks.is_empty();
+        Summary {
+            path: self.directory.disk.root().display().to_string(),
+            start: start.0,
+            leo: leo.0,
+            high_watermark: is_known.then_some(checkpoints.high_watermark.0),
+            epochs: self.epochs.entries().iter().map(|it| (it.0.0, it.1.0)).collect(),
+        }
+    }
+
+    /// The rounds of fetch and truncation (F5, T1 to T6), by the broker's own functions.
+    fn cut_to_follow(&self, leader: &Self) -> Offset {
+        let (mut own, mut leo) = (self.epochs.clone(), self.survey.leo);
+        let (mut theirs, their_leo) = (leader.epochs.clone(), leader.survey.leo);
+        // Its election would begin an epoch that neither has.
+        let newest = own.latest().max(theirs.latest()).map_or(0, |it| it.0.saturating_add(1));
+        theirs.assign(Epoch(newest), their_leo);
+        own.truncate_from_end(leo);
+        while let Some(last) = own.latest()
+            && let Some((epoch, end)) = theirs.end_offset_for_peer(last, their_leo)
+            && (epoch < last || end < leo)
+        {
+            let to = truncation_offset((epoch, end), &own, leo);
+            if to == leo {
+                break;
+            }
+            leo = to;
+            own.truncate_from_end(leo);
+        }
+        leo
+    }
+}
+
+/// What identifies a record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Entry {
+    offset: Offset,
+    epoch: Option<Epoch>,
+    /// Of its key and value.
+    checksum: u64,
+}
+
+/// Reads one replica's records from its log start on.
+struct Cursor<'a> {
+    start: Offset,
+    batches: Batches<'a, FsDisk>,
+    transactions: Transactions<'a>,
+    /// The current batch; `None` at the end.
+    header: Option<BatchHeader>,
+    bytes: Vec<u8>,
+    /// What is left of its records, once they are unpacked.
+    entries: Option<VecDeque<Entry>>,
+}
+
+impl<'a> Cursor<'a> {
+    fn on(Replica { directory, survey, .. }: &'a Replica) -> Result<Self, LogError> {
+        let mut cursor = Self {
+            start: survey.start,
+            batches: survey.batches(&directory.disk),
+            transactions: Transactions::in_batches(survey.batches(&directory.disk)),
+            header: None,
+            bytes: Vec::new(),
+            entries: None,
+        };
+        cursor.next_batch().map(|()| cursor)
+    }
+
+    fn next_batch(&mut self) -> Result<(), LogError> {
+        let stored = self.batches.next_batch()?;
+        (self.header, self.entries) = (stored.map(|it| it.header), None);
+        stored.map_or(&[][..], |it| it.bytes).clone_into(&mut self.bytes);
+        Ok(())
+    }
+
+    /// Drops the current record, and the batch after its last one.
+    fn next_record(&mut self) -> Result<(), LogError> {
+        let is_last =
+            self.entries.as_mut().is_some_and(|it| it.pop_front().is_some() && it.is_empty());
+        if is_last { self.next_batch() } else { Ok(()) }
+    }
+
+    fn peek(&mut self) -> Result<Option<Entry>, LogError> {
+        while let Some(header) = self.header {
+            if self.entries.is_none() {
+                let bad = |error| LogError::BadBatch { position: 0, error };
+                let unpacked = batch::unpack(&self.bytes, header).map_err(bad)?;
+                let records = unpacked.records().collect::<Result<Vec<_>, _>>().map_err(bad)?;
+                let sum = |blob: Option<&[u8]>| blob.map_or(1, crc_fast::crc32_iscsi);
+                let entry = |it: &batch::Record<'_>| Entry {
+                    offset: it.offset,
+                    epoch: header.leader_epoch,
+                    checksum: u64::from(sum(it.key)) << 32 | u64::from(sum(it.value)),
+                };
+                self.entries =
+                    Some(records.iter().filter(|it| it.offset >= self.start).map(entry).collect());
+            }
+            if let Some(entry) = self.entries.as_ref().and_then(VecDeque::front) {
+                return Ok(Some(*entry));
+            }
+            self.next_batch()?;
+        }
+        Ok(None)
+    }
+}
+
+/// Goes through all logs at once, offset by offset.
+struct Merge<'a> {
+    replicas: &'a [Replica],
+    /// By follower, then by leader.
+    cuts: &'a [Vec<Offset>],
+    leader: usize,
+    cursors: Vec<Cursor<'a>>,
+    export: Option<&'a mut Export>,
+    ranges: Vec<Range>,
+}
+
+impl Merge<'_> {
+    /// Takes the next offset, or a whole batch that all have. False at the end.
+    fn advance(&mut self) -> Result<bool, CompareError> {
+        let Some(first) = self.cursors.first() else { return Ok(false) };
+        let is_same = |it: &Cursor<'_>| it.entries.is_none() && it.bytes == first.bytes;
+        if first.header.is_some() && self.cursors.iter().all(is_same) {
+            self.cursors.iter_mut().try_for_each(Cursor::next_batch)?;
+            return Ok(true);
+        }
+        let mut heads = self.cursors.iter_mut().map(Cursor::peek).collect::<Result<Vec<_>, _>>()?;
+        let Some(offset) = heads.iter().flatten().map(|it| it.offset).min() else {
+            return Ok(false);
+        };
+        heads.iter_mut().for_each(|head| *head = head.filter(|it| it.offset == offset));
+        for (at, entry) in heads.iter().enumerate() {
+            if let Some(entry) = entry.filter(|_| !heads[..at].contains(entry)) {
+                self.judge(entry, &heads)?;
+            }
+        }
+        for (cursor, head) in self.cursors.iter_mut().zip(heads) {
+            head.map(|_| cursor.next_record()).transpose()?;
+        }
+        Ok(true)
+    }
+
+    /// `heads` is what each replica has at this record's offset.
+    fn judge(&mut self, entry: Entry, heads: &[Option<Entry>]) -> Result<(), CompareError> {
+        let on: Vec<usize> = (0..heads.len()).filter(|at| heads[*at] == Some(entry)).collect();
+        // Without a record there, a replica may have deleted it, or compacted what it agrees on.
+        let lacks = |at: usize| match heads[at] {
+            Some(other) => other != entry,
+            None => entry.offset >= self.replicas[at].survey.start.max(self.cuts[on[0]][at]),
+        };
+        let (is_dropped, is_anywhere_missing) = (lacks(self.leader), (0..heads.len()).any(lacks));
+        let holder = &mut self.cursors[on[0]];
+        let (true, Some(header)) = (is_anywhere_missing, holder.header) else { return Ok(()) };
+        let is_committed =
+            |at: &usize| entry.offset < self.replicas[*at].survey.checkpoints.high_watermark;
+        let fate = match is_dropped {
+            false => Fate::Unreplicated,
+            true if holder.transactions.outcome(&header)? == Some("aborted") => Fate::Aborted,
+            true if on.iter().any(is_committed) => Fate::Lost,
+            true => Fate::Uncommitted,
+        };
+        if let (Fate::Lost | Fate::Uncommitted, Some(export)) = (fate, &mut self.export) {
+            export.add(header, &holder.bytes, entry.offset, fate)?;
+        }
+        if header.is_control() {
+            return Ok(());
+        }
+        let (offset, epoch) = (entry.offset.0, entry.epoch.map_or(-1, |it| it.0));
+        // Each replica can have a range of its own under way.
+        let mut recent =
+            self.ranges.iter_mut().rev().filter(|it| it.on.iter().any(|at| on.contains(at)));
+        match recent.next().filter(|it| (it.epoch, &it.on, it.fate) == (epoch, &on, fate)) {
+            Some(range) => (range.last, range.records) = (offset, range.records + 1),
+            None => {
+                self.ranges.push(Range { first: offset, last: offset, epoch, records: 1, on, fate })
+            }
+        }
+        Ok(())
+    }
+}

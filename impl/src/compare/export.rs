@@ -1,0 +1,162 @@
+//! Writes the records that a leader lacks to a file, so that they can be produced again.
+
+use std::io::{self, BufWriter, Write as _};
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+use tempfile::NamedTempFile;
+
+use super::Fate;
+use crate::dump::rows::RecordRow;
+use crate::log::batch::{self, BatchHeader, Record};
+use crate::types::Offset;
+
+/// Why nothing was exported.
+#[derive(Debug, thiserror::Error)]
+#[error("--export {}: {problem}", path.display())]
+pub struct ExportError {
+    path: PathBuf,
+    problem: String,
+}
+
+/// A file that appears only once it is whole, and replaces no other.
+///
+/// Its name says its format. `.log` is a segment of the batches as they are. `.jsonl` has a line of
+/// JSON for each record. Any other has `key<TAB>value` lines, as Kafka's console producer reads them.
+#[derive(Debug)]
+pub struct Export {
+    path: PathBuf,
+    file: BufWriter<NamedTempFile>,
+    /// The batch that was added last.
+    last: Option<BatchHeader>,
+    /// The lines of the recent batches' records, by the batch. Each replica can be in another.
+    lines: Vec<(BatchHeader, Vec<(Offset, Result<Vec<u8>, String>)>)>,
+    records: u64,
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    #[serde(flatten)]
+    record: RecordRow<'a>,
+    epoch: i32,
+}
+
+impl Export {
+    /// Fails if the file exists, or its directory cannot be written.
+    pub fn to(path: &Path) -> Result<Self, ExportError> {
+        let fail = |problem: String| ExportError { path: path.to_owned(), problem };
+        if path.symlink_metadata().is_ok() {
+            return Err(fail("it exists; name a new file".to_owned()));
+        }
+        let parent =
+            path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let file = NamedTempFile::new_in(parent).map_err(|error| {
+            fail(format!("{}; name a file in a writable directory", error.kind()))
+        })?;
+        Ok(Self {
+            path: path.to_owned(),
+            file: BufWriter::new(file),
+            last: None,
+            lines: Vec::new(),
+            records: 0,
+        })
+    }
+
+    /// Puts the file in its place, and returns the number of records in it.
+    pub fn finish(self) -> Result<u64, ExportError> {
+        let Self { path, file, records, .. } = self;
+        let keep = || {
+            let file = file.into_inner().map_err(io::IntoInnerError::into_error)?;
+            file.as_file().sync_all()?;
+            file.persist_noclobber(&path).map(drop).map_err(|error| error.error)
+        };
+        let fail = |error: io::Error| format!("{error}; free some space, or name another file");
+        keep().map(|()| records).map_err(|error| ExportError { problem: fail(error), path })
+    }
+
+    /// Adds the record at `offset` of this batch.
+    pub(super) fn add(
+        &mut self,
+        header: BatchHeader,
+        bytes: &[u8],
+        offset: Offset,
+        fate: Fate,
+    ) -> Result<(), ExportError> {
+        self.records += u64::from(!header.is_control());
+        let added = if self.has_extension("log") {
+            self.add_batch(header, bytes)
+        } else if header.is_control() {
+            Ok(())
+        } else {
+            self.add_line(header, bytes, offset, fate)
+        };
+        added.map_err(|problem| ExportError { path: self.path.clone(), problem })
+    }
+
+    fn add_batch(&mut self, header: BatchHeader, bytes: &[u8]) -> Result<(), String> {
+        match self.last.replace(header) {
+            Some(last) if last == header => Ok(()),
+            Some(last) if header.base_offset < last.next_offset() => Err(format!(
+                "two replicas have different records at offset {}, which one segment cannot hold; name \
+                 a .jsonl file, or compare two at a time",
+                header.base_offset.max(last.base_offset)
+            )),
+            _ => self.write(bytes),
+        }
+    }
+
+    fn add_line(
+        &mut self,
+        header: BatchHeader,
+        bytes: &[u8],
+        offset: Offset,
+        fate: Fate,
+    ) -> Result<(), String> {
+        self.lines.retain(|it| it.0.next_offset() > offset);
+        if self.lines.iter().all(|it| it.0 != header) {
+            let unpacked = batch::unpack(bytes, header).map_err(|error| error.to_string())?;
+            let lines = unpacked.records().flatten().map(|it| (it.offset, self.line(&header, &it)));
+            self.lines.push((header, lines.collect()));
+        }
+        let (_, lines) = self.lines.iter().find(|it| it.0 == header).expect("it was just added");
+        let mut line = lines[lines.partition_point(|it| it.0 < offset)].1.clone()?;
+        if self.has_extension("jsonl") {
+            line.pop();
+            line.extend(format!(",\"committed\":{}}}", fate == Fate::Lost).bytes());
+        }
+        line.push(b'\n');
+        self.write(&line)
+    }
+
+    fn line(&self, header: &BatchHeader, record: &Record<'_>) -> Result<Vec<u8>, String> {
+        if self.has_extension("jsonl") {
+            let epoch = header.leader_epoch.map_or(-1, |epoch| epoch.0);
+            let line = Line { record: RecordRow::of(header, record), epoch };
+            return serde_json::to_vec(&line).map_err(|error| error.to_string());
+        }
+        let is_plain = |bytes: &&[u8], breaks: &[char]| {
+            str::from_utf8(bytes).is_ok_and(|it| !it.contains(breaks))
+        };
+        let has_headers = record.headers.clone().next().is_some();
+        let value = record.value.filter(|it| is_plain(it, &['\n', '\r']) && !has_headers);
+        match (record.key, value) {
+            (None, Some(value)) if !value.contains(&b'\t') => Ok(value.to_vec()),
+            (Some(key), Some(value)) if is_plain(&key, &['\n', '\r', '\t']) => {
+                Ok([key, b"\t", value].concat())
+            }
+            _ => Err(format!(
+                "the record at offset {} has headers, no value, or bytes that a line cannot hold; name a \
+                 .jsonl or a .log file",
+                record.offset
+            )),
+        }
+    }
+
+    fn has_extension(&self, extension: &str) -> bool {
+        self.path.extension().is_some_and(|it| it.eq_ignore_ascii_case(extension))
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<(), String> {
+        self.file.write_all(bytes).map_err(|error| format!("{error}; free some space"))
+    }
+}

@@ -1,0 +1,338 @@
+//! A broker's `log.dirs`, as Kafka has them: a start, the checkpoints, and a clean shutdown.
+//!
+//! [`layout`] reads a data folder. Every log is surveyed before any file is changed, so a start that
+//! refuses leaves all as it was.
+
+pub mod layout;
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+
+use crate::disk::{Disk as _, DiskError, FsDisk, Lock};
+use crate::log::checkpoint::{self, Offsets};
+use crate::log::{Checkpoints, Log, LogConfig, LogError, StoredBatch, Survey};
+use crate::types::{BrokerEpoch, Offset};
+use crate::wire::TopicId;
+use layout::{Directory, Identity, Purpose, TopicPartition, parse_directory};
+
+/// The name that Kafka locks.
+const LOCK_FILE: &str = ".lock";
+
+/// What a [`Node`](crate::node::Node) that stands alone keeps in its partition's directory.
+const INNER_FILES: [&str; 3] =
+    [checkpoint::SHUTDOWN_FILE, checkpoint::HW_FILE, checkpoint::RECOVERY_POINT_FILE];
+
+/// Why a broker cannot use its data folders.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum DataError {
+    /// A log or a checkpoint is damaged, or a disk failed.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// Another process has the folder.
+    #[error("{0}; stop the broker that uses this folder, or work on a copy")]
+    Locked(DiskError),
+    /// The folders do not belong together, or not to this broker.
+    #[error("{0}")]
+    Mismatch(String),
+}
+
+impl From<DiskError> for DataError {
+    fn from(error: DiskError) -> Self {
+        Self::Log(error.into())
+    }
+}
+
+/// How to start.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// A folder of another broker is refused, and a new one gets this identity.
+    pub identity: Option<Identity>,
+    /// For every log.
+    pub log: LogConfig,
+    /// Whether to cut a damaged log, although that removes what may have been acknowledged.
+    pub accept_loss: bool,
+}
+
+/// What a start has found.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Started {
+    /// The epoch of the last incarnation if it shut down cleanly and its logs bear that out (D3).
+    pub clean_shutdown: Option<BrokerEpoch>,
+    /// Each partition's log.
+    pub logs: BTreeMap<TopicPartition, Opened>,
+    /// What was cut, is gone, or was left alone, one line each.
+    pub notes: Vec<String>,
+}
+
+/// A recovered log.
+#[derive(Debug)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Opened {
+    pub log: Log<FsDisk>,
+    pub topic_id: Option<TopicId>,
+    /// As checkpointed, within the log.
+    pub high_watermark: Offset,
+}
+
+/// The data folders of a running broker, locked.
+#[derive(Debug)]
+pub struct LogDirs {
+    folders: Vec<Folder>,
+    config: LogConfig,
+}
+
+#[derive(Debug)]
+struct Folder {
+    root: FsDisk,
+    _lock: Lock,
+    checkpoints: BTreeMap<TopicPartition, Checkpoints>,
+}
+
+/// A log before its recovery.
+struct Surveyed {
+    disk: FsDisk,
+    topic_id: Option<TopicId>,
+    survey: Survey,
+}
+
+impl LogDirs {
+    /// Starts on these folders, and creates those that are missing. It reads every log in full.
+    pub fn open(paths: &[PathBuf], options: &Options) -> Result<(Self, Started), DataError> {
+        let mut dirs = Self { folders: Vec::new(), config: options.log };
+        let mut started =
+            Started { clean_shutdown: None, logs: BTreeMap::new(), notes: Vec::new() };
+        let (mut surveyed, mut markers) = (BTreeMap::new(), Vec::new());
+        let mut identity = options.identity.clone();
+        for path in paths {
+            let mut folder = Folder::open(path, &mut identity)?;
+            markers.push(folder.survey(options, &mut surveyed, &mut started.notes)?);
+            dirs.folders.push(folder);
+        }
+        let is_whole = surveyed.values().all(|it: &Surveyed| it.survey.is_whole());
+        let marker = markers.first().copied().flatten();
+        started.clean_shutdown =
+            marker.filter(|_| is_whole && markers.iter().all(|it| *it == marker));
+        if marker.is_some() && started.clean_shutdown.is_none() {
+            let note = "the start is unclean in spite of the marker of a clean shutdown";
+            started.notes.push(note.to_owned());
+        }
+
+        // Nothing has been changed so far. The markers go first (KAFKA-10471).
+        for folder in &mut dirs.folders {
+            checkpoint::take_clean_shutdown(&mut folder.root)?;
+            folder.identify(options.identity.as_ref())?;
+        }
+        for it in surveyed.values_mut() {
+            checkpoint::take_clean_shutdown(&mut it.disk)?;
+        }
+        for (partition, Surveyed { disk, topic_id, survey }) in surveyed {
+            let known = survey.checkpoints.high_watermark;
+            let (log, _) = Log::recover(disk, options.log, survey)?;
+            let high_watermark = known.clamp(log.start(), log.leo());
+            started.logs.insert(partition, Opened { log, topic_id, high_watermark });
+        }
+        dirs.checkpoint(&mut started.with_high_watermarks())?;
+        for disk in started.logs.values_mut().map(|it| it.log.disk_mut()) {
+            for name in INNER_FILES {
+                if checkpoint::remove_if_there(disk, name)? {
+                    disk.sync_dir()?;
+                }
+            }
+        }
+        Ok((dirs, started))
+    }
+
+    /// Creates an empty log, in the folder that has the fewest.
+    pub fn create(
+        &mut self,
+        partition: &TopicPartition,
+        id: TopicId,
+    ) -> Result<Log<FsDisk>, DataError> {
+        let name = format!("{}-{}", partition.0, partition.1);
+        let is_legal =
+            parse_directory(&name).is_some_and(|it| it == (partition.clone(), Purpose::Current));
+        let is_new = self.folders.iter().all(|it| !it.root.path(&name).exists());
+        let folder = self.folders.iter_mut().min_by_key(|it| it.checkpoints.len());
+        let Some(folder) = folder.filter(|_| is_legal && is_new) else {
+            let name = name.escape_debug();
+            return Err(DataError::Mismatch(format!(
+                "{name} exists or is no legal name; take another"
+            )));
+        };
+        let mut disk = FsDisk::open(folder.root.path(&name))?;
+        disk.replace(layout::PARTITION_FILE, format!("version: 0\ntopic_id: {id}").as_bytes())?;
+        folder.checkpoints.insert(partition.clone(), Checkpoints::default());
+        Ok(Log::open(disk, self.config)?.0)
+    }
+
+    /// Writes the log start, recovery point and high watermark of each of these logs. The entries of
+    /// other logs stay.
+    pub fn checkpoint(&mut self, logs: &mut [(&mut Log<FsDisk>, Offset)]) -> Result<(), LogError> {
+        for folder in &mut self.folders {
+            for (log, high_watermark) in &mut *logs {
+                if let Some(partition) = folder.partition_at(log.disk().root()) {
+                    folder.checkpoints.insert(partition, log.before_checkpoint(*high_watermark));
+                }
+            }
+            folder.write(checkpoint::LOG_START_FILE, |it| Some(it.start).filter(|it| it.0 > 0))?;
+            folder.write(checkpoint::RECOVERY_POINT_FILE, |it| Some(it.recovery_point))?;
+            folder.write(checkpoint::HW_FILE, |it| Some(it.high_watermark))?;
+        }
+        let is_ours = |log: &Log<FsDisk>| {
+            self.folders.iter().any(|folder| folder.partition_at(log.disk().root()).is_some())
+        };
+        logs.iter_mut().filter(|it| is_ours(it.0)).try_for_each(|it| it.0.after_checkpoint())
+    }
+
+    /// Flushes the logs, which must be all, checkpoints them, and then writes the marker of a clean
+    /// shutdown (D3).
+    pub fn shut_down(
+        mut self,
+        logs: &mut [(&mut Log<FsDisk>, Offset)],
+        epoch: BrokerEpoch,
+    ) -> Result<(), LogError> {
+        for (log, _) in &mut *logs {
+            log.flush()?;
+        }
+        self.checkpoint(logs)?;
+        let mut roots = self.folders.iter_mut().map(|folder| &mut folder.root);
+        roots.try_for_each(|root| checkpoint::write_clean_shutdown(root, epoch))
+    }
+}
+
+impl Started {
+    /// The logs as [`LogDirs::checkpoint`] and [`LogDirs::shut_down`] take them.
+    pub fn with_high_watermarks(&mut self) -> Vec<(&mut Log<FsDisk>, Offset)> {
+        self.logs.values_mut().map(|it| (&mut it.log, it.high_watermark)).collect()
+    }
+}
+
+impl Folder {
+    /// `identity` is what the folders so far have, or the broker.
+    fn open(path: &Path, identity: &mut Option<Identity>) -> Result<Self, DataError> {
+        let root = FsDisk::open(path)?;
+        let lock = root.lock(LOCK_FILE).map_err(DataError::Locked)?;
+        if let Some(own) = Identity::read(&root)? {
+            let expected = identity.get_or_insert_with(|| own.clone());
+            let is_same_cluster =
+                own.cluster_id.is_empty() || own.cluster_id == expected.cluster_id;
+            if own.node_id != expected.node_id || !is_same_cluster {
+                let show =
+                    |it: &Identity| format!("node {} of cluster {:?}", it.node_id, it.cluster_id);
+                let (file, own, expected) =
+                    (root.path(layout::META_FILE), show(&own), show(expected));
+                return Err(DataError::Mismatch(format!(
+                    "{}: it belongs to {own}, not to {expected}; name the folders of one broker",
+                    file.display()
+                )));
+            }
+        }
+        Ok(Self { checkpoints: layout::read_checkpoints(&root)?, root, _lock: lock })
+    }
+
+    /// Surveys its logs. Returns its marker of a clean shutdown, unless a whole log is gone.
+    fn survey(
+        &mut self,
+        options: &Options,
+        surveyed: &mut BTreeMap<TopicPartition, Surveyed>,
+        notes: &mut Vec<String>,
+    ) -> Result<Option<BrokerEpoch>, DataError> {
+        let (mut inner_markers, mut gone) = (Vec::new(), self.checkpoints.clone());
+        for name in self.root.directories()? {
+            let (path, parsed) = (self.root.path(&name), parse_directory(&name));
+            if let Some((partition, _)) = &parsed {
+                gone.remove(partition);
+            }
+            let Some((partition, Purpose::Current)) = parsed else {
+                notes.push(format!("{} is left alone", path.display()));
+                continue;
+            };
+            if let Some(other) = surveyed.get(&partition) {
+                let (one, other) = (path.display(), other.disk.root().display());
+                let remedy = "move the stale one away; `klog compare` tells them apart";
+                return Err(DataError::Mismatch(format!("{one} is also at {other}; {remedy}")));
+            }
+            let outer = self.checkpoints.get(&partition).map(|it| (partition.clone(), *it));
+            let directory = Directory::with(path, outer)?;
+            inner_markers.push(checkpoint::read_clean_shutdown(&directory.disk)?);
+            surveyed.insert(partition, Surveyed::of(directory, options, notes)?);
+        }
+        // Until `d1216bd` each directory had its own.
+        let inner = inner_markers.first().copied().flatten();
+        let inner = inner.filter(|_| inner_markers.iter().all(|it| *it == inner));
+        let mut marker = checkpoint::read_clean_shutdown(&self.root)?.or(inner);
+        for ((topic, partition), known) in gone {
+            // The other checkpoints can outlive a deleted topic.
+            if known.recovery_point > known.start {
+                let path = self.root.path(&format!("{topic}-{partition}"));
+                notes.push(format!(
+                    "{} is gone, and was flushed up to offset {}; unless it was deleted or moved, let \
+                     the replica copy the log from its leader",
+                    path.display(),
+                    known.recovery_point
+                ));
+                marker = None;
+            }
+            self.checkpoints.remove(&(topic, partition));
+        }
+        Ok(marker)
+    }
+
+    fn identify(&mut self, identity: Option<&Identity>) -> Result<(), LogError> {
+        if let (Some(Identity { cluster_id, node_id }), None) =
+            (identity, Identity::read(&self.root)?)
+        {
+            let text = format!("version=1\ncluster.id={cluster_id}\nnode.id={node_id}\n");
+            self.root.replace(layout::META_FILE, text.as_bytes())?;
+        }
+        Ok(())
+    }
+
+    fn partition_at(&self, path: &Path) -> Option<TopicPartition> {
+        let name = path.file_name()?.to_str().filter(|name| self.root.path(name) == path)?;
+        Some(parse_directory(name)?.0)
+    }
+
+    fn write(
+        &mut self,
+        name: &str,
+        of: fn(&Checkpoints) -> Option<Offset>,
+    ) -> Result<(), LogError> {
+        let entries = self.checkpoints.iter().filter_map(|it| Some((it.0.clone(), of(it.1)?)));
+        checkpoint::write_offsets(&mut self.root, name, &entries.collect::<Offsets>())
+    }
+}
+
+impl Surveyed {
+    fn of(
+        directory: Directory,
+        options: &Options,
+        notes: &mut Vec<String>,
+    ) -> Result<Self, LogError> {
+        let (topic_id, Directory { disk, checkpoints, .. }) = (directory.topic_id()?, directory);
+        let unseen = &mut |_: &StoredBatch<'_>| ControlFlow::Continue(());
+        let mut survey = Survey::of(&disk, &options.log, checkpoints, unseen)?;
+        if let Some(damage) = survey.damage.take_if(|_| !options.accept_loss) {
+            return Err(damage);
+        }
+        let (path, leo) = (disk.root().display(), survey.leo);
+        notes.extend(survey.chores().iter().map(|chore| format!("{path}: {chore}")));
+        match (&survey.damage, &survey.torn) {
+            (Some(LogError::Corrupt { file, position, .. }), _) => notes.push(format!(
+                "{file}: cut at byte {position}, so records from offset {leo} on are lost; the bytes \
+                 after it are kept in files that end in .cut"
+            )),
+            (_, Some(torn)) if !survey.is_preallocated => notes.push(format!(
+                "{}: from byte {} on, {} bytes were a torn tail ({}), and are truncated",
+                torn.file, torn.position, torn.bytes, torn.reason
+            )),
+            _ => {}
+        }
+        notes.extend(survey.losses.iter().cloned());
+        Ok(Self { disk, topic_id, survey })
+    }
+}

@@ -1,0 +1,172 @@
+//! A data folder as Kafka lays it out, for reading: its directories, checkpoints and identity.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use crate::disk::{Disk as _, FsDisk};
+use crate::log::checkpoint::{self, Offsets};
+use crate::log::{Checkpoints, LogError};
+use crate::types::Offset;
+use crate::wire::TopicId;
+
+/// Says which cluster and broker a data folder belongs to.
+pub const META_FILE: &str = "meta.properties";
+/// Says which topic id a partition's directory belongs to.
+pub const PARTITION_FILE: &str = "partition.metadata";
+
+/// The log of Kafka's controller quorum. It is no partition of a topic.
+const METADATA_TOPIC: &str = "__cluster_metadata";
+
+const RESTORE: &str = "nothing was changed; restore this file from a backup, or remove it";
+
+/// A topic's name and a partition's number.
+pub type TopicPartition = (String, i32);
+
+/// What a directory of a data folder is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// The replica that the broker serves.
+    Current,
+    /// A copy on its way to this folder from another of the same broker.
+    Future,
+    /// A replica that Kafka was about to delete, or has set aside as stray.
+    Abandoned,
+    /// Kafka's metadata log.
+    Metadata,
+}
+
+/// The partition and purpose in a name such as `orders-0` or `orders-0.5f0c…-delete`.
+pub fn parse_directory(name: &str) -> Option<(TopicPartition, Purpose)> {
+    let (name, purpose) = match name.rsplit_once('-')? {
+        (front, "future") => (front.rsplit_once('.')?.0, Purpose::Future),
+        (front, "delete" | "stray") => (front.rsplit_once('.')?.0, Purpose::Abandoned),
+        (METADATA_TOPIC, _) => (name, Purpose::Metadata),
+        _ => (name, Purpose::Current),
+    };
+    let (topic, number) = name.rsplit_once('-')?;
+    let partition = number.parse().ok().filter(|it: &i32| it.to_string() == number)?;
+    is_topic(topic).then(|| ((topic.to_owned(), partition), purpose))
+}
+
+/// Whether Kafka allows this name for a topic.
+pub fn is_topic(name: &str) -> bool {
+    let is_legal = |c: u8| c.is_ascii_alphanumeric() || b"._-".contains(&c);
+    (1..=249).contains(&name.len()) && name.bytes().all(is_legal) && !matches!(name, "." | "..")
+}
+
+/// The checkpoints at the root of a data folder, by partition.
+pub fn read_checkpoints(root: &FsDisk) -> Result<BTreeMap<TopicPartition, Checkpoints>, LogError> {
+    let mut all = BTreeMap::<_, Checkpoints>::new();
+    let mut read = |name, set: fn(&mut Checkpoints, Offset)| {
+        for (partition, offset) in checkpoint::read_offsets(root, name)? {
+            set(all.entry(partition).or_default(), offset);
+        }
+        Ok::<_, LogError>(())
+    };
+    read(checkpoint::LOG_START_FILE, |it, offset| it.start = offset)?;
+    read(checkpoint::RECOVERY_POINT_FILE, |it, offset| it.recovery_point = offset)?;
+    read(checkpoint::HW_FILE, |it, offset| it.high_watermark = offset)?;
+    read(checkpoint::CLEANER_FILE, |it, offset| it.cleaned = Some(offset))?;
+    Ok(all)
+}
+
+/// A partition's directory, with what the data folder around it says of it.
+#[derive(Debug)]
+pub struct Directory {
+    /// Its files.
+    pub disk: FsDisk,
+    /// From the data folder, and from the directory itself, where a [`Node`](crate::node::Node) that
+    /// stands alone keeps them.
+    pub checkpoints: Checkpoints,
+    /// The high watermarks among them.
+    pub high_watermarks: Offsets,
+    /// Why the data folder's checkpoints could not be read.
+    pub unknown: Option<LogError>,
+}
+
+impl Directory {
+    /// Reads the checkpoints in and beside the directory at `path`.
+    pub fn find(path: &Path) -> Result<Self, LogError> {
+        // `.` has no name. Other paths stay as typed, since a partition may be a link to another disk.
+        let resolved = path.canonicalize().ok().filter(|_| path.file_name().is_none());
+        let named = resolved.as_deref().unwrap_or(path);
+        let name = named.file_name().and_then(|name| name.to_str()).and_then(parse_directory);
+        let Some((partition, Purpose::Current | Purpose::Future)) = name else {
+            return Self::with(path.into(), None);
+        };
+        match read_checkpoints(&FsDisk::existing(named.parent().unwrap_or(named))) {
+            Ok(mut all) => Self::with(path.into(), all.remove_entry(&partition)),
+            Err(error) => Ok(Self { unknown: Some(error), ..Self::with(path.into(), None)? }),
+        }
+    }
+
+    /// `outer` is its entry in the data folder's checkpoints.
+    pub fn with(
+        path: PathBuf,
+        outer: Option<(TopicPartition, Checkpoints)>,
+    ) -> Result<Self, LogError> {
+        let disk = FsDisk::existing(path);
+        let mut high_watermarks = checkpoint::read_offsets(&disk, checkpoint::HW_FILE)?;
+        let mut checkpoints = checkpoint::read_own(&disk)?;
+        if let Some((partition, outer)) = outer {
+            checkpoints = Checkpoints {
+                recovery_point: outer.recovery_point.max(checkpoints.recovery_point),
+                high_watermark: outer.high_watermark.max(checkpoints.high_watermark),
+                ..outer
+            };
+            high_watermarks.insert(partition, checkpoints.high_watermark);
+        }
+        Ok(Self { disk, checkpoints, high_watermarks, unknown: None })
+    }
+
+    /// From [`PARTITION_FILE`]. Kafka before 2.8 wrote none.
+    pub fn topic_id(&self) -> Result<Option<TopicId>, LogError> {
+        let Some(lines) = read_properties(&self.disk, PARTITION_FILE)? else { return Ok(None) };
+        let id = lines.get("topic_id").and_then(|(_, id)| TopicId::parse(id));
+        let line = lines.get("topic_id").map_or(2, |it| it.0);
+        id.map(Some)
+            .ok_or_else(|| malformed(&self.disk, PARTITION_FILE, line, "`topic_id: ` and an id"))
+    }
+}
+
+/// A cluster's id and a broker's.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Identity {
+    pub cluster_id: String,
+    pub node_id: i32,
+}
+
+impl Identity {
+    /// From [`META_FILE`], if there is one.
+    pub fn read(root: &FsDisk) -> Result<Option<Self>, LogError> {
+        let Some(lines) = read_properties(root, META_FILE)? else { return Ok(None) };
+        // With ZooKeeper it was a broker's id, and a cluster's only once it had connected.
+        let node = lines.get("node.id").or(lines.get("broker.id"));
+        let wrong =
+            || malformed(root, META_FILE, node.map_or(1, |it| it.0), "`node.id=` and a number");
+        let node_id = node.and_then(|it| it.1.parse().ok()).ok_or_else(wrong)?;
+        let cluster_id = lines.get("cluster.id").map(|it| it.1.clone()).unwrap_or_default();
+        Ok(Some(Self { cluster_id, node_id }))
+    }
+}
+
+/// The line number and value of each key.
+type Properties = BTreeMap<String, (u64, String)>;
+
+/// `None` if the file is missing or empty, as a crash can leave it.
+fn read_properties(disk: &FsDisk, name: &str) -> Result<Option<Properties>, LogError> {
+    let bytes = disk.read_file(name)?.unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines());
+    let pairs = lines.filter_map(|(number, line)| {
+        let (key, value) = line.split_once(['=', ':'])?;
+        Some((key.trim().to_owned(), (number, value.trim().to_owned())))
+    });
+    Ok(Some(pairs.collect()).filter(|_| !bytes.is_empty()))
+}
+
+fn malformed(disk: &FsDisk, name: &str, line: u64, expected: &'static str) -> LogError {
+    let (file, found) = (disk.path(name).display().to_string(), "none".to_owned());
+    LogError::CorruptText { file, line, expected, found, remedy: RESTORE }
+}

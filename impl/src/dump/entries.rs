@@ -1,0 +1,82 @@
+//! The entries of the files that Kafka keeps beside a segment: its three indexes, and the snapshot of
+//! its producers.
+
+use crate::log::{aborted, split_name};
+
+/// The names of a file's fields, and their values in each entry.
+pub struct Table {
+    pub fields: &'static [&'static str],
+    pub rows: Vec<Vec<i64>>,
+}
+
+/// Whether [`read`] knows a file of this name.
+pub fn is_table(name: &str) -> bool {
+    matches!(kind(name), Some((_, ".index" | ".timeindex" | ".txnindex" | ".snapshot")))
+}
+
+fn kind(name: &str) -> Option<(i64, &str)> {
+    let (base, suffix) = split_name(name)?;
+    // Also while the cleaner renames it.
+    let end = suffix.get(1..)?.find('.').map_or(suffix.len(), |at| at + 1);
+    Some((base.0 as i64, &suffix[..end]))
+}
+
+/// The error is what was expected of the bytes.
+pub fn read(name: &str, bytes: &[u8]) -> Result<Table, &'static str> {
+    let (base, suffix) = kind(name).ok_or("a name that begins with an offset")?;
+    let index = |widths, offset: usize| -> Result<_, &str> {
+        let mut rows = split(bytes, widths)?;
+        rows.iter_mut().for_each(|row| row[offset] = row[offset].wrapping_add(base));
+        Ok(rows)
+    };
+    let (fields, rows): (&[&str], _) = match suffix {
+        ".index" => (&["offset", "position"], index(&[4, 4], 0)?),
+        ".timeindex" => (&["timestamp", "offset"], index(&[8, 4], 1)?),
+        ".txnindex" => {
+            split(bytes, &[2, 8, 8, 8, 8])?;
+            let fields = &["producer_id", "first_offset", "last_offset", "last_stable_offset"];
+            (fields, aborted(bytes).map(Vec::from).collect())
+        }
+        _ => (PRODUCER_FIELDS, producers(bytes)?),
+    };
+    Ok(Table { fields, rows })
+}
+
+const PRODUCER_FIELDS: &[&str] = &[
+    "producer_id",
+    "producer_epoch",
+    "last_sequence",
+    "last_offset",
+    "offset_delta",
+    "timestamp",
+    "coordinator_epoch",
+    "transaction_first_offset",
+];
+
+/// A version, a CRC-32C of the rest, a count, and the entries.
+fn producers(bytes: &[u8]) -> Result<Vec<Vec<i64>>, &'static str> {
+    let (head, entries) = bytes.split_at_checked(10).ok_or("a header of 10 bytes")?;
+    if head[..2] != [0, 1] || head[2..6] != crc_fast::crc32_iscsi(&bytes[6..]).to_be_bytes() {
+        return Err("version 1 and a matching checksum");
+    }
+    split(entries, &[8, 2, 4, 8, 4, 8, 4, 8])
+}
+
+/// Entries of big-endian numbers of these widths, without the zeros of a preallocated end.
+fn split(bytes: &[u8], widths: &[usize]) -> Result<Vec<Vec<i64>>, &'static str> {
+    let entries = bytes.chunks_exact(widths.iter().sum());
+    if entries.remainder().iter().any(|byte| *byte != 0) {
+        return Err("whole entries");
+    }
+    let row = |mut entry: &[u8]| {
+        let number = |width: &usize| {
+            let field = entry.split_off(..*width).expect("an entry has all its fields");
+            field
+                .iter()
+                .fold(i64::from(field[0] as i8) >> 8, |sum, byte| sum << 8 | i64::from(*byte))
+        };
+        widths.iter().map(number).collect()
+    };
+    let last = entries.clone().rposition(|entry| entry.iter().any(|byte| *byte != 0));
+    Ok(entries.take(last.map_or(0, |at| at + 1)).map(row).collect())
+}

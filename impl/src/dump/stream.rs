@@ -1,0 +1,233 @@
+//! Prints a file, a partition or a data folder while it is read.
+
+use std::io::{self, Write};
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::rows::{BatchRow, RecordRow};
+use super::transactions::Transactions;
+use super::{Dump, DumpError, entries, notes, survey};
+use crate::data::layout::{Directory, Identity, parse_directory};
+use crate::disk::{Disk as _, FsDisk, files_in};
+use crate::log::{Batches, LogError, StoredBatch, batch, holds_records};
+
+/// Kafka's indexes have 10 MiB at most, by default.
+const MAX_TABLE_BYTES: u64 = 64 << 20;
+
+/// Prints what is at a path. Each partition or file is one document, and one line as JSON.
+pub struct Printer<'a> {
+    out: &'a mut dyn Write,
+    is_json: bool,
+    with_records: bool,
+    /// The path of the document, until its beginning has been printed.
+    unopened: Option<String>,
+    /// Warnings, one line each.
+    pub notes: Vec<String>,
+    /// What could not be shown in full. The other partitions of a data folder still are.
+    pub errors: Vec<DumpError>,
+}
+
+/// Why printing stops.
+enum Stop {
+    Input(DumpError),
+    Output(io::Error),
+}
+
+impl<E: Into<DumpError>> From<E> for Stop {
+    fn from(error: E) -> Self {
+        Self::Input(error.into())
+    }
+}
+
+impl<'a> Printer<'a> {
+    /// With `with_records`, each batch is followed by its records.
+    pub fn new(out: &'a mut dyn Write, is_json: bool, with_records: bool) -> Self {
+        Self { out, is_json, with_records, unopened: None, notes: Vec::new(), errors: Vec::new() }
+    }
+
+    /// Fails only if the output does.
+    pub fn print(&mut self, path: &Path) -> io::Result<()> {
+        self.unopened = Some(path.display().to_string());
+        let printed = if path.is_file() { self.file(path) } else { self.directory(path) };
+        match printed {
+            Err(Stop::Input(error)) => {
+                if self.is_json && self.unopened.is_none() {
+                    writeln!(self.out, "],\"error\":{}}}", json!(error.to_string()))?;
+                }
+                self.errors.push(error);
+                Ok(())
+            }
+            Err(Stop::Output(error)) => Err(error),
+            Ok(()) => Ok(()),
+        }
+    }
+
+    fn directory(&mut self, path: &Path) -> Result<(), Stop> {
+        if files_in(path)?.iter().any(|name| holds_records(name)) {
+            return self.partition(path);
+        }
+        let root = FsDisk::existing(path);
+        let mut names = root.directories()?;
+        names.retain(|name| parse_directory(name).is_some());
+        if names.is_empty() {
+            return Err(DumpError::NoSegment(path.display().to_string()).into());
+        }
+        names.sort_by_key(|name| parse_directory(name).map(|it| it.0));
+        if let (false, Ok(Some(Identity { cluster_id, node_id }))) =
+            (self.is_json, Identity::read(&root))
+        {
+            self.line(format_args!("node {node_id} of cluster {}\n", cluster_id.escape_debug()))?;
+        }
+        for name in names {
+            let path = root.path(&name);
+            if !self.is_json {
+                let id = Directory::with(path.clone(), None).and_then(|it| it.topic_id());
+                let id = id.ok().flatten().map(|id| format!(", topic id {id}")).unwrap_or_default();
+                self.line(format_args!("== {}{id}", name.escape_debug()))?;
+            }
+            self.print(&path).map_err(Stop::Output)?;
+        }
+        Ok(())
+    }
+
+    fn partition(&mut self, path: &Path) -> Result<(), Stop> {
+        let directory = Directory::find(path)?;
+        let mut transactions = Transactions::in_batches(Batches::in_directory(&directory.disk)?);
+        let mut printed = Ok(());
+        let surveyed = survey(&directory, &mut |stored| {
+            printed = self.batch(stored, &mut transactions);
+            if printed.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        printed?;
+        let survey = surveyed?;
+        let (dump, notes) = (Dump::of(&directory, &survey, Vec::new()), notes(&directory, &survey));
+        if self.is_json {
+            let Dump { start, leo, epochs, high_watermarks, torn, .. } = dump;
+            let (known, id) = (survey.checkpoints, directory.topic_id().ok().flatten());
+            self.close(&json!({
+                "start": start, "leo": leo, "epochs": epochs, "high_watermarks": high_watermarks,
+                "recovery_point": known.recovery_point.0, "topic_id": id.map(|id| id.to_string()),
+                "torn": torn, "notes": notes,
+            }))?;
+        } else {
+            self.open(&BatchRow::heading())?;
+            self.line(format_args!("{}", dump.summary().trim_end()))?;
+        }
+        self.notes.extend(notes);
+        Ok(())
+    }
+
+    fn file(&mut self, path: &Path) -> Result<(), Stop> {
+        let disk = FsDisk::existing(path.parent().unwrap_or(path));
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let corrupt = |position, expected: &str, found: &str, remedy| {
+            let (file, expected, found) =
+                (path.display().to_string(), expected.into(), found.into());
+            LogError::Corrupt { file, position, expected, found, remedy }
+        };
+        if entries::is_table(&name) {
+            let remedy = "a broker rebuilds this file if it is removed";
+            if disk.len(&name)? > Some(MAX_TABLE_BYTES) {
+                return Err(corrupt(MAX_TABLE_BYTES, "the end", "more", remedy).into());
+            }
+            let table = entries::read(&name, &disk.read_file(&name)?.unwrap_or_default());
+            return self.table(path, &table.map_err(|it| corrupt(0, it, "other bytes", remedy))?);
+        }
+        let mut transactions = Transactions::in_batches(Batches::in_file(&disk, &name)?);
+        let mut batches = Batches::in_file(&disk, &name)?;
+        while let Some(stored) = batches.next_batch()? {
+            self.batch(&stored, &mut transactions)?;
+        }
+        if let Some((position, error)) = batches.invalid {
+            let text = error.to_string();
+            let (expected, found) = text.split_once(", found ").unwrap_or((&text, "less"));
+            let remedy = "name a segment or an index; or name the directory of a partition, to learn \
+                          whether this is a torn tail";
+            return Err(corrupt(position, expected, found, remedy).into());
+        }
+        if self.is_json {
+            self.close(&json!({"notes": []}))
+        } else {
+            self.open(&BatchRow::heading())
+        }
+    }
+
+    fn table(&mut self, path: &Path, table: &entries::Table) -> Result<(), Stop> {
+        let named = |row: &'_ Vec<i64>| table.fields.iter().zip(row.clone()).collect::<Vec<_>>();
+        if !self.is_json {
+            let line =
+                |row| named(row).iter().map(|it| format!("{} {}", it.0, it.1)).collect::<Vec<_>>();
+            return table
+                .rows
+                .iter()
+                .try_for_each(|row| self.line(format_args!("{}", line(row).join(", "))));
+        }
+        let entry = |row| named(row).into_iter().map(|it| (*it.0, it.1)).collect::<Value>();
+        let entries: Vec<Value> = table.rows.iter().map(entry).collect();
+        self.line(format_args!(
+            "{}",
+            json!({"path": path.display().to_string(), "entries": entries})
+        ))
+    }
+
+    fn batch(&mut self, stored: &StoredBatch<'_>, of: &mut Transactions<'_>) -> Result<(), Stop> {
+        let row = BatchRow::of(stored, of.outcome(&stored.header)?);
+        let unpacked =
+            self.with_records.then(|| batch::unpack(stored.bytes, stored.header)).transpose();
+        let unreadable = |error: batch::BatchError| LogError::Corrupt {
+            file: stored.file.to_owned(),
+            position: stored.position,
+            expected: "records".to_owned(),
+            found: format!("none that can be read (wanted {error})"),
+            remedy: "its checksum is right, so it was written that way; leave out --records",
+        };
+        let unpacked = unpacked.map_err(unreadable)?;
+        let records = || unpacked.iter().flat_map(batch::Unpacked::records);
+        records().try_for_each(|record| record.map(drop)).map_err(unreadable)?;
+        let records = records().flatten().map(|record| RecordRow::of(&stored.header, &record));
+        let is_first = self.unopened.is_some();
+        if is_first {
+            self.open(&BatchRow::heading())?;
+        }
+        let write = || -> io::Result<()> {
+            if !self.is_json {
+                writeln!(self.out, "{row}")?;
+                return records.into_iter().try_for_each(|record| writeln!(self.out, "{record}"));
+            }
+            let (comma, row) = (if is_first { "" } else { "," }, serde_json::to_string(&row)?);
+            if !self.with_records {
+                return write!(self.out, "{comma}{row}");
+            }
+            write!(self.out, "{comma}{},\"contents\":[", &row[..row.len() - 1])?;
+            for (number, record) in records.enumerate() {
+                self.out.write_all(if number == 0 { b"" } else { b"," })?;
+                serde_json::to_writer(&mut *self.out, &record)?;
+            }
+            self.out.write_all(b"]}")
+        };
+        write().map_err(Stop::Output)
+    }
+
+    /// Prints the beginning of the document, unless that is done.
+    fn open(&mut self, heading: &str) -> Result<(), Stop> {
+        match (self.unopened.take(), self.is_json) {
+            (None, _) => Ok(()),
+            (Some(_), false) => self.line(format_args!("{heading}")),
+            (Some(path), true) => {
+                write!(self.out, "{{\"path\":{},\"batches\":[", json!(path)).map_err(Stop::Output)
+            }
+        }
+    }
+
+    /// Ends a JSON document with the members of this object.
+    fn close(&mut self, rest: &Value) -> Result<(), Stop> {
+        self.open("")?;
+        self.line(format_args!("],{}", &rest.to_string()[1..]))
+    }
+
+    fn line(&mut self, text: std::fmt::Arguments<'_>) -> Result<(), Stop> {
+        writeln!(self.out, "{text}").map_err(Stop::Output)
+    }
+}

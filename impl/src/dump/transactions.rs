@@ -1,0 +1,64 @@
+//! How the transaction of a batch ends, by the markers in the log.
+
+use std::collections::BTreeMap;
+
+use crate::disk::FsDisk;
+use crate::log::batch::{self, BatchHeader};
+use crate::log::{Batches, LogError};
+use crate::types::Offset;
+
+/// A marker comes after its batches, so the first question takes a pass over the log. What is kept of
+/// that is one entry for each producer and each aborted transaction.
+pub struct Transactions<'a> {
+    unread: Option<Batches<'a, FsDisk>>,
+    producers: BTreeMap<i64, Producer>,
+}
+
+#[derive(Default)]
+struct Producer {
+    /// The offset after its last marker.
+    decided: Offset,
+    /// From after the marker before, to the marker that aborts.
+    aborted: Vec<(Offset, Offset)>,
+}
+
+impl<'a> Transactions<'a> {
+    pub fn in_batches(batches: Batches<'a, FsDisk>) -> Self {
+        Self { unread: Some(batches), producers: BTreeMap::new() }
+    }
+
+    /// `committed`, `aborted` or `open`; `None` if the batch is of no transaction. A marker that the
+    /// cleaner has emptied counts as a commit: by then it has removed what was aborted.
+    pub fn outcome(&mut self, header: &BatchHeader) -> Result<Option<&'static str>, LogError> {
+        if !header.is_transactional() {
+            return Ok(None);
+        }
+        if let Some(batches) = self.unread.take() {
+            self.read(batches)?;
+        }
+        let at = header.base_offset;
+        let Some(producer) = self.producers.get(&header.producer_id).filter(|it| at < it.decided)
+        else {
+            return Ok(Some("open"));
+        };
+        let next = producer.aborted.get(producer.aborted.partition_point(|it| it.1 < at));
+        Ok(Some(if next.is_some_and(|it| it.0 <= at) { "aborted" } else { "committed" }))
+    }
+
+    fn read(&mut self, mut batches: Batches<'_, FsDisk>) -> Result<(), LogError> {
+        while let Some(stored) = batches.next_batch()? {
+            let header = stored.header;
+            if !(header.is_control() && header.is_transactional()) {
+                continue;
+            }
+            let unpacked = batch::unpack(stored.bytes, header).ok();
+            let kind = unpacked.and_then(|it| it.records().next()?.ok()?.control_type());
+            let producer = self.producers.entry(header.producer_id).or_default();
+            if kind == Some(batch::ABORT) {
+                producer.aborted.push((producer.decided, header.base_offset));
+            }
+            producer.decided = header.next_offset();
+        }
+        Ok(())
+    }
+}

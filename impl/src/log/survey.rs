@@ -1,0 +1,497 @@
+//! Reads a log as a start would, and changes nothing: what counts, what is torn, what is damaged.
+//!
+//! A start (`recovery.rs`), `klog dump-log` and `klog compare` all begin here, so they agree.
+
+use std::ops::ControlFlow;
+
+use super::batch::{self, BatchHeader};
+use super::checkpoint::{self, Checkpoints, EpochStart, Intent};
+use super::files::Files;
+use super::segment::{Batches, IndexEntry, Segment, SegmentReader, StoredBatch};
+use super::{LogConfig, LogError, TornTail, assign};
+use crate::disk::Disk;
+use crate::types::{Epoch, Offset};
+
+const CORRUPT: &str = "nothing was changed; previously valid data is corrupt: `klog recover \
+     --accept-loss` cuts the log here; or else move this directory away and let the replica copy the \
+     log from its leader, or restore the file from a backup";
+const GAP: &str = "nothing was changed; if the topic is compacted, create an empty file `compacted` \
+     in this directory. Otherwise records are gone: `klog recover --accept-loss` cuts the log here; \
+     or else move this directory away and let the replica copy the log from its leader, or restore \
+     the file from a backup";
+const EPOCH: &str = "nothing was changed; if the batch is right, remove leader-epoch-checkpoint. \
+     Otherwise `klog recover --accept-loss` cuts the log here; or else move this directory away and \
+     let the replica copy the log from its leader, or restore the file from a backup";
+const START: &str = "nothing was changed; correct log-start-offset-checkpoint, or `klog recover \
+     --accept-loss` drops these records";
+
+/// Receives each valid batch, in order. After a break the survey is meaningless.
+pub type Visitor<'a> = dyn FnMut(&StoredBatch<'_>) -> ControlFlow<()> + 'a;
+
+/// What a log's files hold.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Survey {
+    /// Log start offset.
+    pub start: Offset,
+    /// Log end offset; that of the damage, if there is any.
+    pub leo: Offset,
+    /// Where each leader epoch begins, as checkpointed. The last may have no records.
+    pub epochs: Vec<EpochStart>,
+    /// Invalid bytes at the end of the last segment, with no valid batch after them.
+    pub torn: Option<TornTail>,
+    /// Whether those are zeros, as Kafka's `preallocate=true` leaves them.
+    pub is_preallocated: bool,
+    /// Why a start refuses, unless it is told to accept a loss.
+    pub damage: Option<LogError>,
+    /// Evidence that records are gone, one line each. It makes a start unclean.
+    pub losses: Vec<String>,
+    /// The checkpoints, lowered by what the log has done since they were written.
+    pub checkpoints: Checkpoints,
+    /// Those that the survey was given.
+    pub(super) outer: Checkpoints,
+    pub(super) files: Files,
+    /// One for each segment up to the damage.
+    pub(super) scans: Vec<Scan>,
+    /// The epochs of the batches that were read.
+    pub(super) scanned: Vec<EpochStart>,
+    pub(super) intent: Option<Intent>,
+}
+
+/// The valid front of a segment.
+#[derive(Clone, Debug)]
+pub(super) struct Scan {
+    /// Offset after the last valid batch.
+    pub next: Offset,
+    pub bytes: u64,
+    /// The index that those batches should have.
+    pub index: Vec<IndexEntry>,
+}
+
+/// Where a log stops being valid.
+#[derive(Clone)]
+struct Defect {
+    segment: usize,
+    position: u64,
+    /// The end of the valid records before it.
+    next: Offset,
+    expected: String,
+    found: String,
+    /// Given if the bytes are intact, so that no crash explains the defect.
+    remedy: Option<&'static str>,
+}
+
+impl Survey {
+    /// Fails if a file cannot be read, or a checkpoint is malformed. Its memory does not depend on
+    /// the size of the log, apart from the index that `config` asks for.
+    pub fn of<D: Disk>(
+        disk: &D,
+        config: &LogConfig,
+        outer: Checkpoints,
+        visit: &mut Visitor<'_>,
+    ) -> Result<Self, LogError> {
+        let intent = checkpoint::read_intent(disk)?;
+        let files = Files::list(disk, intent)?;
+        let mut checkpoints = outer.as_amended_in(disk)?;
+        checkpoints.recovery_point = checkpoints.recovery_point.max(config.recovery_point);
+        let mut epochs = checkpoint::read_epochs(disk)?;
+        if let Some(Intent::StartAt(start)) = intent {
+            (checkpoints, epochs) = (Checkpoints { start, ..Checkpoints::default() }, Vec::new());
+        }
+        let start = checkpoints.start.max(files.segments.first().map_or(Offset(0), |it| it.base));
+        let mut scanner = Scanner {
+            disk,
+            config,
+            files: &files,
+            epochs: &epochs,
+            start,
+            end: if let Some(Intent::To(end)) = intent { end } else { Offset(u64::MAX) },
+            scanned: Vec::new(),
+            gaps: Gaps::new(checkpoints.cleaned, disk.len(checkpoint::COMPACTED_FILE)?.is_some()),
+        };
+        let (scans, defect) = scanner.all(checkpoints.recovery_point, visit)?;
+        let (leo, scanned) = (scans.last().map_or(start, |scan| scan.next), scanner.scanned);
+        let (torn, is_preallocated, damage, losses) = (None, false, None, Vec::new());
+        let mut survey = Self {
+            start,
+            leo,
+            epochs,
+            torn,
+            is_preallocated,
+            damage,
+            losses,
+            checkpoints,
+            outer,
+            files,
+            scans,
+            scanned,
+            intent,
+        };
+        if let Some(defect) = defect {
+            survey.judge(disk, defect)?;
+        }
+        survey.weigh_evidence(disk);
+        Ok(survey)
+    }
+
+    /// Whether the log is as a clean shutdown leaves it: nothing to cut, and nothing to report.
+    pub fn is_whole(&self) -> bool {
+        let is_flushed = [Offset(0), self.leo].contains(&self.checkpoints.recovery_point);
+        is_flushed && self.torn.is_none() && self.damage.is_none() && self.losses.is_empty()
+    }
+
+    /// What a start does to files that Kafka's cleaner or a crash left, one line each.
+    pub fn chores(&self) -> Vec<String> {
+        let Files { obsolete, swaps, .. } = &self.files;
+        let swapped = swaps.iter().filter(|it| super::is_segment(&it.1));
+        let swapped = swapped.map(|it| format!("{} replaces the segments that it covers", it.0));
+        let dropped = obsolete.iter().filter(|name| name.contains(".log"));
+        swapped.chain(dropped.map(|name| format!("{name} is obsolete"))).collect()
+    }
+
+    /// The valid batches, up to the damage.
+    pub fn batches<'a, D: Disk>(&self, disk: &'a D) -> Batches<'a, D> {
+        let valid =
+            |(segment, scan): (&Segment, &Scan)| Segment { bytes: scan.bytes, ..segment.clone() };
+        Batches::of(disk, self.files.segments.iter().zip(&self.scans).map(valid).collect())
+    }
+
+    /// Where each leader epoch begins. Records below the first stored entry get that of their
+    /// batch, and those without one get epoch 0.
+    pub fn all_epochs(&self) -> Vec<EpochStart> {
+        let first = self.epochs.first();
+        let is_earlier = |it: &&EpochStart| {
+            first.is_none_or(|first| {
+                self.start < first.start && it.start < first.start && it.epoch < first.epoch
+            })
+        };
+        let mut all: Vec<_> = self.scanned.iter().filter(is_earlier).copied().collect();
+        all.extend(&self.epochs);
+        all.drain(..all.partition_point(|it| it.start <= self.start).saturating_sub(1));
+        match all.first_mut() {
+            Some(first) => first.start = self.start,
+            None if self.start < self.leo => {
+                all.push(EpochStart { epoch: Epoch(0), start: self.start })
+            }
+            None => {}
+        }
+        all
+    }
+
+    /// A defect is a torn tail only if it is at the end of the log and no intact batch (B80, B89).
+    /// Even then a start must not cut what was flushed or committed.
+    fn judge<D: Disk>(&mut self, disk: &D, defect: Defect) -> Result<(), LogError> {
+        let Defect { position, next, expected, found, remedy, .. } = defect;
+        let segment = &self.files.segments[defect.segment];
+        let file = disk.path(&segment.log_name).display().to_string();
+        let mut reader = SegmentReader::sequential(disk, segment);
+        let is_last = defect.segment + 1 == self.files.segments.len();
+        let is_zero = remedy.is_none() && reader.is_zero_from(position)?;
+        let Checkpoints { recovery_point, high_watermark, .. } = self.checkpoints;
+        let why = if remedy.is_some() {
+            String::new()
+        } else if !is_last {
+            " (and later segments)".to_owned()
+        } else if !is_zero && let Some(at) = reader.valid_batch_after(position, next)? {
+            format!(" (and a valid batch after it at byte {at})")
+        } else {
+            let (bytes, reason) =
+                (segment.bytes - position, format!("expected {expected}, found {found}"));
+            self.torn =
+                Some(TornTail { file: file.clone(), offset: next, position, bytes, reason });
+            self.is_preallocated = is_zero;
+            if next < recovery_point {
+                format!(" (below the recovery point {recovery_point})")
+            } else if next < high_watermark {
+                format!(" (below the high watermark {high_watermark})")
+            } else {
+                return Ok(());
+            }
+        };
+        let (found, remedy) = (found + &why, remedy.unwrap_or(CORRUPT));
+        self.damage = Some(LogError::Corrupt { file, position, expected, found, remedy });
+        Ok(())
+    }
+
+    fn weigh_evidence<D: Disk>(&mut self, disk: &D) {
+        let Checkpoints { start, recovery_point, high_watermark, .. } = self.checkpoints;
+        let (leo, directory) = (self.leo, disk.path(""));
+        let directory = directory.components().as_path().display().to_string();
+        let first = self.files.segments.first();
+        let remedy =
+            "let the replica copy the log from its leader, or restore the files from a backup";
+        let ends_below = [
+            (high_watermark, "high watermark", "committed"),
+            (recovery_point, "recovery point", "flushed"),
+        ];
+        if let Some((offset, name, how)) = ends_below.into_iter().find(|it| it.0 > leo.max(start)) {
+            self.losses.push(format!(
+                "{directory}: the {name} was checkpointed at {offset} and the log ends at {leo}, so \
+                 {how} records are gone; {remedy}"
+            ));
+        }
+        let is_at_front = |base| first.is_some_and(|it| base < it.base && start < it.base);
+        let is_at_end = |base, bytes| base >= leo && bytes > 0 && self.losses.is_empty();
+        let orphan =
+            self.files.orphans.iter().find(|it| is_at_front(it.0) || is_at_end(it.0, it.1));
+        if let Some((base, _)) = orphan {
+            let file = disk.path(&Segment::at(*base).log_name);
+            self.losses.push(format!("{} is gone, and its index is not; {remedy}", file.display()));
+        }
+        // D5 allows this for a log start that klog itself has stored.
+        let is_own = disk.len(checkpoint::START_FILE).is_ok_and(|it| it.is_some());
+        let is_foreign = !is_own && self.scans.iter().any(|scan| scan.bytes > 0);
+        if let (true, None, Some(last)) =
+            (leo < start && is_foreign, &self.damage, self.scans.last())
+        {
+            let segment = &self.files.segments[self.scans.len() - 1];
+            self.damage = Some(LogError::Corrupt {
+                file: disk.path(&segment.log_name).display().to_string(),
+                position: last.bytes,
+                expected: format!("records up to the log start {start}"),
+                found: format!("the end, at offset {leo}"),
+                remedy: START,
+            });
+        }
+    }
+}
+
+/// Tells the gaps that compaction leaves from those of a lost file or a wrong base offset, which the
+/// checksum does not cover.
+struct Gaps {
+    /// Kafka's cleaner has been up to here, if it has been at this log.
+    cleaned: Option<Offset>,
+    /// A gap that begins below this is explained.
+    explained: Offset,
+    /// The first that is not.
+    suspect: Option<Defect>,
+    /// Whether the last batch came after a gap in its segment. The next one confirms its offset.
+    is_unconfirmed: bool,
+}
+
+impl Gaps {
+    fn new(cleaned: Option<Offset>, is_marked: bool) -> Self {
+        let explained = if is_marked { Offset(u64::MAX) } else { cleaned.unwrap_or_default() };
+        Self { cleaned, explained, suspect: None, is_unconfirmed: false }
+    }
+
+    fn found(&mut self, gap: impl FnOnce() -> Defect, from: Offset) {
+        if from >= self.explained && self.suspect.is_none() {
+            self.suspect = Some(gap());
+        }
+    }
+
+    /// The segment that ends at `end` was cleaned. If the cleaner's checkpoint is missing, as on a
+    /// follower or a copy, nothing says where cleaning has stopped.
+    fn is_compacted(&mut self, end: Offset) {
+        self.explained = self.explained.max(self.cleaned.map_or(Offset(u64::MAX), |_| end));
+        self.suspect = None;
+    }
+}
+
+struct Scanner<'a, D> {
+    disk: &'a D,
+    config: &'a LogConfig,
+    files: &'a Files,
+    /// As stored.
+    epochs: &'a [EpochStart],
+    start: Offset,
+    /// Where an interrupted truncation ends the log.
+    end: Offset,
+    scanned: Vec<EpochStart>,
+    gaps: Gaps,
+}
+
+impl<D: Disk> Scanner<'_, D> {
+    /// The scans up to the first defect. The visitor also gets the batches of later segments.
+    fn all(
+        &mut self,
+        recovery_point: Offset,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(Vec<Scan>, Option<Defect>), LogError> {
+        let (segments, mut scans) = (&self.files.segments, Vec::new());
+        let mut defect = None;
+        while scans.len() < segments.len() && defect.is_none() {
+            let number = scans.len();
+            let (scan, bad) = match self.trusted(number)? {
+                Some(scan) => (scan, None),
+                None => self.segment(number, visit)?,
+            };
+            defect = self.boundary(number, &scan, bad)?;
+            scans.push(scan);
+        }
+        let mut later = Batches::of(self.disk, segments[scans.len()..].to_vec());
+        while later.next_batch()?.is_some_and(|batch| visit(&batch).is_continue()) {}
+        // A recovery point at the log end vouches for the offset of the last batch.
+        let is_flushed = scans.last().is_some_and(|scan| scan.next == recovery_point);
+        if self.gaps.is_unconfirmed && is_flushed && defect.is_none() {
+            self.gaps.is_compacted(recovery_point);
+        }
+        let Some(first) = self.gaps.suspect.take().or(defect) else { return Ok((scans, None)) };
+        scans.truncate(first.segment + 1);
+        let scan = &mut scans[first.segment];
+        scan.index.retain(|entry| u64::from(entry.position) < first.position);
+        (scan.next, scan.bytes) = (first.next, first.position);
+        Ok((scans, Some(first)))
+    }
+
+    /// Checks that the next segment goes on where this one ends. `bad` is the defect within it.
+    fn boundary(
+        &mut self,
+        number: usize,
+        scan: &Scan,
+        bad: Option<Defect>,
+    ) -> Result<Option<Defect>, LogError> {
+        let segment = &self.files.segments[number];
+        let Some(next) = self.files.segments.get(number + 1) else { return Ok(bad) };
+        if scan.next == next.base {
+            // Kafka trims a preallocated segment when it rolls, and a crash can come first.
+            let is_zero = SegmentReader::sequential(self.disk, segment).is_zero_from(scan.bytes)?;
+            return Ok(bad.filter(|_| !is_zero));
+        }
+        let gap = |remedy| Defect {
+            segment: number,
+            position: scan.bytes,
+            next: scan.next,
+            expected: format!("a batch at offset {}", scan.next),
+            found: format!("the end, and the next segment at offset {}", next.base),
+            remedy: Some(remedy),
+        };
+        if bad.is_some() || scan.next > next.base {
+            return Ok(bad.or(Some(gap(CORRUPT))));
+        }
+        if next.base <= self.start {
+            return Ok(None);
+        }
+        // An index tells of what is missing, whether the topic is compacted or not.
+        let is_missing = self.files.orphans.iter().any(|it| (scan.next..next.base).contains(&it.0));
+        if is_missing || segment.index_reaches_beyond(self.disk)? {
+            return Ok(Some(gap(CORRUPT)));
+        }
+        self.gaps.found(|| gap(GAP), scan.next);
+        Ok(None)
+    }
+
+    /// Validates each batch up to the first invalid one: header, length, checksum, offsets and
+    /// epoch (D4).
+    fn segment(
+        &mut self,
+        number: usize,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(Scan, Option<Defect>), LogError> {
+        let segment = &self.files.segments[number];
+        let end = self.files.segments.get(number + 1).map_or(u64::MAX, |next| next.base.0 + 1);
+        let mut reader = SegmentReader::sequential(self.disk, segment);
+        let (mut built, mut next) = (Segment::at(segment.base), segment.base);
+        let mut defect = None;
+        while built.bytes < segment.bytes && next < self.end {
+            let position = built.bytes;
+            let at = |(expected, found), remedy| Defect {
+                segment: number,
+                position,
+                next,
+                expected,
+                found,
+                remedy,
+            };
+            let header = match reader.verified(position)? {
+                Ok(header) if header.next_offset() > self.end => break,
+                Ok(header) => header,
+                Err(error) => {
+                    let text = error.to_string();
+                    let (expected, found) = text.split_once(", found ").unwrap_or((&text, "less"));
+                    defect = Some(at((expected.to_owned(), found.to_owned()), None));
+                    break;
+                }
+            };
+            let bytes = reader.bytes(position, header.bytes)?;
+            let base = header.base_offset;
+            let offsets = || {
+                (format!("a batch at offset {next}"), format!("offset {base} (in an intact batch)"))
+            };
+            defect = if base < next {
+                Some(at(offsets(), Some(CORRUPT)))
+            } else {
+                self.check_epoch(&header, bytes).map(|wrong| at(wrong, Some(EPOCH)))
+            };
+            if defect.is_some() {
+                break;
+            }
+            if self.gaps.is_unconfirmed || header.records <= header.last_offset_delta {
+                self.gaps.is_compacted(Offset(end));
+            }
+            self.gaps.is_unconfirmed = base > next;
+            if base > next && base > self.start {
+                self.gaps.found(|| at(offsets(), Some(GAP)), next);
+            }
+            next = header.next_offset();
+            built.index.extend(built.entry_for(position, next, self.config.index_interval_bytes));
+            built.bytes += header.bytes;
+            if visit(&StoredBatch { file: &segment.log_name, position, header, bytes }).is_break() {
+                self.end = Offset(0);
+            }
+        }
+        Ok((Scan { next, bytes: built.bytes, index: built.index }, defect))
+    }
+
+    /// The checksum does not cover the leader epoch. It must match the checkpoint, which is written
+    /// before the records, or at least not decrease. Deleted records impose no bound: they may be
+    /// from newer epochs that an unclean election discarded. Returns what was expected and found.
+    fn check_epoch(&mut self, header: &BatchHeader, bytes: &[u8]) -> Option<(String, String)> {
+        let (base, found) = (header.base_offset, header.leader_epoch);
+        if batch::is_legacy(bytes) {
+            let first = EpochStart { epoch: Epoch(0), start: base };
+            self.scanned.extend(self.scanned.is_empty().then_some(first));
+            return None;
+        }
+        let after = self.epochs.partition_point(|entry| entry.start <= base);
+        let known = after.checked_sub(1).map(|i| self.epochs[i].epoch);
+        let last = self.scanned.last().filter(|_| base > self.start).map(|entry| entry.epoch);
+        let good = found.filter(|epoch| {
+            known.is_none_or(|known| known == *epoch) && last.is_none_or(|last| last <= *epoch)
+        });
+        if let Some(epoch) = good {
+            assign(&mut self.scanned, EpochStart { epoch, start: base });
+            return None;
+        }
+        let show = |epoch: Option<Epoch>| epoch.map_or("none".to_owned(), |e| e.to_string());
+        let expected = match known {
+            Some(epoch) => format!("leader epoch {epoch}"),
+            None => format!("a leader epoch of {} or later", last.unwrap_or_default()),
+        };
+        Some((expected, format!("leader epoch {}", show(found))))
+    }
+
+    /// A segment below the configured recovery point, by its index and its last headers. `None` on
+    /// any doubt, which calls for a full scan; so does an epoch checkpoint that does not cover it.
+    fn trusted(&self, number: usize) -> Result<Option<Scan>, LogError> {
+        let (segment, point) = (&self.files.segments[number], self.config.recovery_point);
+        let is_covered = self.epochs.first().is_some_and(|first| first.start <= self.start);
+        if segment.base >= point || !is_covered {
+            return Ok(None);
+        }
+        let Some(index) = segment.read_index(self.disk)? else {
+            return Ok(None);
+        };
+        let mut reader = SegmentReader::new(self.disk, &segment.log_name, segment.bytes);
+        let mut expected = index.last().map(|entry| segment.base.0 + u64::from(entry.last) + 1);
+        let mut bytes = index.last().map_or(0, |entry| u64::from(entry.position));
+        let mut next = if bytes == 0 { Some(segment.base) } else { None };
+        while bytes < segment.bytes {
+            let Ok(header) = reader.header(bytes)? else {
+                return Ok(None);
+            };
+            let fits = next.is_none_or(|next| next == header.base_offset);
+            let indexed = expected.take().is_none_or(|end| end == header.next_offset().0);
+            if !fits || !indexed {
+                return Ok(None);
+            }
+            next = Some(header.next_offset());
+            bytes += header.bytes;
+        }
+        let follows = self.files.segments.get(number + 1).map(|it| it.base);
+        let next = next
+            .filter(|next| *next <= point.min(self.end) && follows.is_none_or(|it| it == *next));
+        Ok(next.map(|next| Scan { next, bytes, index }))
+    }
+}

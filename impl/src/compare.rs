@@ -1,6 +1,7 @@
 //! `klog compare`: where the replicas of a partition diverge, and which records only some have.
 //!
-//! The replica with the newest leader epoch counts as the leader. What it lacks, every follower cuts.
+//! The replica with the newest leader epoch counts as the leader. What it lacks, every follower
+//! cuts.
 
 mod export;
 mod report;
@@ -321,7 +322,9 @@ impl Merge<'_> {
         let Some(offset) = heads.iter().flatten().map(|it| it.offset).min() else {
             return Ok(false);
         };
-        heads.iter_mut().for_each(|head| *head = head.filter(|it| it.offset == offset));
+        for head in &mut heads {
+            *head = head.filter(|it| it.offset == offset);
+        }
         for (at, entry) in heads.iter().enumerate() {
             if let Some(entry) = entry.filter(|_| !heads[..at].contains(entry)) {
                 self.judge(entry, &heads)?;
@@ -365,7 +368,14 @@ impl Merge<'_> {
         match recent.next().filter(|it| (it.epoch, &it.on, it.fate) == (epoch, &on, fate)) {
             Some(range) => (range.last, range.records) = (offset, range.records + 1),
             None => {
-                self.ranges.push(Range { first: offset, last: offset, epoch, records: 1, on, fate })
+                self.ranges.push(Range {
+                    first: offset,
+                    last: offset,
+                    epoch,
+                    records: 1,
+                    on,
+                    fate,
+                });
             }
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! A broker's `log.dirs`, as Kafka has them: a start, the checkpoints, and a clean shutdown.
 //!
-//! [`layout`] reads a data folder. Every log is surveyed before any file is changed, so a start that
-//! refuses leaves all as it was.
+//! [`layout`] reads a data folder. Every log is surveyed before any file is changed, so a start
+//! that refuses leaves all as it was.
 
 pub mod layout;
 
@@ -169,8 +169,8 @@ impl LogDirs {
         Ok(Log::open(disk, self.config)?.0)
     }
 
-    /// Writes the log start, recovery point and high watermark of each of these logs. The entries of
-    /// other logs stay.
+    /// Writes the log start, recovery point and high watermark of each of these logs. The entries
+    /// of other logs stay.
     pub fn checkpoint(&mut self, logs: &mut [(&mut Log<FsDisk>, Offset)]) -> Result<(), LogError> {
         for folder in &mut self.folders {
             for (log, high_watermark) in &mut *logs {
@@ -270,8 +270,8 @@ impl Folder {
             if known.recovery_point > known.start {
                 let path = self.root.path(&format!("{topic}-{partition}"));
                 notes.push(format!(
-                    "{} is gone, and was flushed up to offset {}; unless it was deleted or moved, let \
-                     the replica copy the log from its leader",
+                    "{} is gone, and was flushed up to offset {}; unless it was deleted or moved, \
+                     let the replica copy the log from its leader",
                     path.display(),
                     known.recovery_point
                 ));
@@ -323,8 +323,8 @@ impl Surveyed {
         notes.extend(survey.chores().iter().map(|chore| format!("{path}: {chore}")));
         match (&survey.damage, &survey.torn) {
             (Some(LogError::Corrupt { file, position, .. }), _) => notes.push(format!(
-                "{file}: cut at byte {position}, so records from offset {leo} on are lost; the bytes \
-                 after it are kept in files that end in .cut"
+                "{file}: cut at byte {position}, so records from offset {leo} on are lost; the \
+                 bytes after it are kept in files that end in .cut"
             )),
             (_, Some(torn)) if !survey.is_preallocated => notes.push(format!(
                 "{}: from byte {} on, {} bytes were a torn tail ({}), and are truncated",

@@ -1,7 +1,7 @@
 //! `klog dump-log`: the content of a partition's directory, as the next startup would find it.
 //!
-//! The command is [`Printer`], which prints while it reads. [`read`] returns a whole [`Dump`]. Neither
-//! changes a file.
+//! The command is [`Printer`], which prints while it reads. [`read`] returns a whole [`Dump`].
+//! Neither changes a file.
 
 mod entries;
 pub(crate) mod rows;

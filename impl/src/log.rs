@@ -5,8 +5,8 @@
 //! checkpointed before the records that carry them (G2), so recovery never misses one.
 //!
 //! This file has append, flush, read and truncate. A start finds the segments (`files.rs`), reads
-//! them (`survey.rs`) and repairs them (`recovery.rs`); the formats are in [`batch`], `segment.rs` and
-//! [`checkpoint`].
+//! them (`survey.rs`) and repairs them (`recovery.rs`); the formats are in [`batch`], `segment.rs`
+//! and [`checkpoint`].
 
 pub mod batch;
 pub mod checkpoint;
@@ -38,7 +38,8 @@ use segment::{ENTRY_BYTES, Segment, SegmentReader};
 pub struct Log<D> {
     disk: D,
     config: LogConfig,
-    /// Non-empty and ordered, with gaps only where the log was compacted; the last is the active segment.
+    /// Non-empty and ordered, with gaps only where the log was compacted; the last is the active
+    /// segment.
     segments: Vec<Segment>,
     /// At or after the base of the first segment.
     start: Offset,
@@ -158,7 +159,8 @@ pub enum LogError {
         position: u64,
         error: BatchError,
     },
-    /// A batch to append begins below the log end offset, or a leader's above it; nothing was written (G1).
+    /// A batch to append begins below the log end offset, or a leader's above it; nothing was
+    /// written (G1).
     #[error("batch rejected: the log ends at offset {expected}, the batch begins at {found}")]
     NotNext {
         /// LEO.
@@ -311,11 +313,11 @@ impl<D: Disk> Log<D> {
 
     /// Appends the leader's batches unchanged, as a follower, and returns the new LEO. Checksums,
     /// offsets and epochs are validated first (G1, G2, B111); if any batch is rejected, nothing is
-    /// written. `bytes` may be empty. Offsets may be skipped, as a compacted leader does, and a batch
-    /// of magic 0 or 1 counts to the epoch before it.
+    /// written. `bytes` may be empty. Offsets may be skipped, as a compacted leader does, and a
+    /// batch of magic 0 or 1 counts to the epoch before it.
     pub fn append_follower(&mut self, bytes: &[u8]) -> Result<Offset, LogError> {
         self.check_writable()?;
-        let (mut batches, mut has_gap) = (Vec::new(), false);
+        let (mut batches, mut gap_end) = (Vec::new(), None);
         let (mut at, mut next, mut epoch) = (0, self.leo, self.last_epoch());
         while at < bytes.len() {
             let position = at as u64;
@@ -325,7 +327,7 @@ impl<D: Disk> Log<D> {
             if base < next {
                 return Err(LogError::NotNext { expected: next, found: base });
             }
-            has_gap |= base > next;
+            gap_end = if base > next { Some(base) } else { gap_end };
             let found = if batch::is_legacy(&bytes[at..]) {
                 self.epochs
                     .iter()
@@ -341,8 +343,8 @@ impl<D: Disk> Log<D> {
             at += header.bytes as usize;
             (next, epoch) = (shape.next, Some(found));
         }
-        if has_gap && self.disk.len(checkpoint::COMPACTED_FILE)?.is_none() {
-            let marked = self.disk.replace(checkpoint::COMPACTED_FILE, &[]).map_err(LogError::from);
+        if let Some(end) = gap_end {
+            let marked = checkpoint::note_gap(&mut self.disk, end);
             self.fence_on_error(marked)?;
         }
         self.write(bytes, &batches)
@@ -414,7 +416,9 @@ impl<D: Disk> Log<D> {
     ) -> Result<(), LogError> {
         while let Some(first) = batches.first() {
             if !self.fits(self.active().bytes, first) {
-                self.roll(first.shape.base)?;
+                // A gap goes into the new segment, where it cannot be taken for a lost file.
+                let is_near = i32::try_from(first.shape.next.0 - self.leo.0 - 1).is_ok();
+                self.roll(if is_near { self.leo } else { first.shape.base })?;
             }
             self.drop_time_index()?;
             let mut end = self.active().bytes + first.bytes as u64;
@@ -456,9 +460,12 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Starts a new segment at `base`, the new LEO. The previous one is flushed first, so only the last segment
-    /// can have a torn tail; the directory is synced before anything is written (B76).
+    /// Starts a new segment at `base`, the new LEO. The previous one is flushed first, so only the
+    /// last segment can have a torn tail; the directory is synced before anything is written (B76).
     fn roll(&mut self, base: Offset) -> Result<(), LogError> {
+        if base > self.leo {
+            self.disk.replace(checkpoint::COMPACTED_FILE, &[])?;
+        }
         let Self { disk, segments, .. } = self;
         let full = segments.last().expect("a log has a segment");
         disk.sync_file(&full.log_name)?;
@@ -777,7 +784,8 @@ impl<D: Disk> Log<D> {
             checkpoint::remove_intent(&mut self.disk)?;
         }
         // After a gap, only an empty segment can say where the log ends.
-        if self.end_of_batches()? < leo {
+        self.leo = self.end_of_batches()?;
+        if self.leo < leo {
             self.roll(leo)?;
         }
         Ok(())
@@ -812,7 +820,8 @@ impl<D: Disk> Log<D> {
     /// Called once they are durable, and the notes therefore spare.
     pub(crate) fn after_checkpoint(&mut self) -> Result<(), LogError> {
         self.checkpointed_start = self.start;
-        // Until then a power loss may end the log below its start, which only the note excuses (D5).
+        // Until then a power loss may end the log below its start, which only the note excuses
+        // (D5).
         let had_start = self.start <= self.flushed
             && checkpoint::remove_if_there(&mut self.disk, checkpoint::START_FILE)?;
         if checkpoint::remove_if_there(&mut self.disk, checkpoint::TRUNCATED_FILE)? || had_start {
@@ -840,7 +849,8 @@ impl<D: Disk> Log<D> {
 
     // ---- What Kafka keeps beside the segments, in case it opens this log again ----
 
-    /// klog does not keep the time index of a segment that it changes, and a stale one would mislead.
+    /// klog does not keep the time index of a segment that it changes, and a stale one would
+    /// mislead.
     fn drop_time_index(&mut self) -> Result<(), LogError> {
         let stale = Some((self.active().base, files::TIME_INDEX));
         if let Some(at) = self.companions.iter().position(|name| split_name(name) == stale) {
@@ -915,9 +925,10 @@ impl Log<MemDisk> {
     }
 }
 
-/// Whether this file holds records of a log: a segment, also one that Kafka's cleaner is swapping in.
+/// Whether this file holds records of a log: a segment, also one that Kafka's cleaner is swapping
+/// in.
 pub fn holds_records(name: &str) -> bool {
-    is_segment(name.strip_suffix(".swap").unwrap_or(name))
+    is_segment(name.strip_suffix(files::SWAP).unwrap_or(name))
 }
 
 /// Whether a file of this name is a segment of a log.

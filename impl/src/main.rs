@@ -15,7 +15,7 @@ use klog::data::{DataError, LogDirs, Options, layout};
 use klog::demo::{self, DemoError, Settings};
 use klog::disk::FsDisk;
 use klog::dump::Printer;
-use klog::log::LogError;
+use klog::log::{LogError, checkpoint};
 
 /// Run without arguments, `klog` prints its help.
 const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
@@ -229,7 +229,7 @@ fn recover(arguments: &Recover, out: &mut dyn Write) -> io::Result<u8> {
     let is_data_folder = |path: &&PathBuf| {
         let names = FsDisk::existing(path).directories().unwrap_or_default();
         names.iter().any(|name| layout::parse_directory(name).is_some())
-            || path.join(layout::META_FILE).is_file()
+            || [layout::META_FILE, checkpoint::HW_FILE].iter().any(|name| path.join(name).is_file())
     };
     if let Some(other) = arguments.folders.iter().find(|path| !is_data_folder(path)) {
         let remedy = "name one of log.dirs, which has a directory such as orders-0";

@@ -11,8 +11,8 @@
 //!
 //! To simulate a process crash, drop the node and reopen it on the same disk. A clean shutdown is
 //! [`Node::shut_down`], which the next incarnation detects with [`take_clean_shutdown`]. These keep
-//! the checkpoints in the partition's own directory. In a broker, [`crate::data::LogDirs`] keeps them
-//! for all partitions, and each node is made [`Node::with_log`].
+//! the checkpoints in the partition's own directory. In a broker, [`crate::data::LogDirs`] keeps
+//! them for all partitions, and each node is made [`Node::with_log`].
 
 mod controller;
 mod error;
@@ -107,8 +107,8 @@ pub struct NodeConfig {
 /// starting broker calls this before it opens anything, and registers with the result (B1, B2). The
 /// marker is removed durably, so a crash during startup counts as an unclean shutdown.
 ///
-/// The marker is believed only if the log bears it out: one that is torn, damaged or shorter than its
-/// checkpoints has lost records since.
+/// The marker is believed only if the log bears it out: one that is torn, damaged or shorter than
+/// its checkpoints has lost records since.
 pub fn take_clean_shutdown<D: Disk>(disk: &mut D) -> Result<Option<BrokerEpoch>, NodeError> {
     let is_whole = |disk: &D| {
         let unseen = &mut |_: &StoredBatch<'_>| ControlFlow::Continue(());
@@ -276,8 +276,8 @@ impl<D: Disk> Node<D> {
         }
     }
 
-    /// The log and its high watermark, as [`crate::data::LogDirs`] checkpoints them. Changing the log's
-    /// records breaks the node.
+    /// The log and its high watermark, as [`crate::data::LogDirs`] checkpoints them. Changing the
+    /// log's records breaks the node.
     pub fn for_checkpoint(&mut self) -> (&mut Log<D>, Offset) {
         (&mut self.log, self.replica.hw())
     }

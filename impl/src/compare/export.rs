@@ -22,7 +22,8 @@ pub struct ExportError {
 /// A file that appears only once it is whole, and replaces no other.
 ///
 /// Its name says its format. `.log` is a segment of the batches as they are. `.jsonl` has a line of
-/// JSON for each record. Any other has `key<TAB>value` lines, as Kafka's console producer reads them.
+/// JSON for each record. Any other has `key<TAB>value` lines, as Kafka's console producer reads
+/// them.
 #[derive(Debug)]
 pub struct Export {
     path: PathBuf,
@@ -30,9 +31,12 @@ pub struct Export {
     /// The batch that was added last.
     last: Option<BatchHeader>,
     /// The lines of the recent batches' records, by the batch. Each replica can be in another.
-    lines: Vec<(BatchHeader, Vec<(Offset, Result<Vec<u8>, String>)>)>,
+    lines: Vec<(BatchHeader, Vec<Formatted>)>,
     records: u64,
 }
+
+/// A record's line, or why it has none.
+type Formatted = (Offset, Result<Vec<u8>, String>);
 
 #[derive(Serialize)]
 struct Line<'a> {
@@ -97,8 +101,8 @@ impl Export {
         match self.last.replace(header) {
             Some(last) if last == header => Ok(()),
             Some(last) if header.base_offset < last.next_offset() => Err(format!(
-                "two replicas have different records at offset {}, which one segment cannot hold; name \
-                 a .jsonl file, or compare two at a time",
+                "two replicas have different records at offset {}, which one segment cannot hold; \
+                 name a .jsonl file, or compare two at a time",
                 header.base_offset.max(last.base_offset)
             )),
             _ => self.write(bytes),
@@ -145,8 +149,8 @@ impl Export {
                 Ok([key, b"\t", value].concat())
             }
             _ => Err(format!(
-                "the record at offset {} has headers, no value, or bytes that a line cannot hold; name a \
-                 .jsonl or a .log file",
+                "the record at offset {} has headers, no value, or bytes that a line cannot hold; \
+                 name a .jsonl or a .log file",
                 record.offset
             )),
         }

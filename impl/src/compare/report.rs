@@ -74,8 +74,8 @@ impl Comparison {
         if uncommitted > 0 {
             writeln!(
                 f,
-                "Others that it lacks: {uncommitted}. After a crash the checkpointed high watermark is \
-                 some seconds old, so consumers may have read these too."
+                "Others that it lacks: {uncommitted}. After a crash the checkpointed high \
+                 watermark is some seconds old, so consumers may have read these too."
             )?;
         }
         Ok(())

@@ -75,8 +75,8 @@ pub fn read_checkpoints(root: &FsDisk) -> Result<BTreeMap<TopicPartition, Checkp
 pub struct Directory {
     /// Its files.
     pub disk: FsDisk,
-    /// From the data folder, and from the directory itself, where a [`Node`](crate::node::Node) that
-    /// stands alone keeps them.
+    /// From the data folder, and from the directory itself, where a [`Node`](crate::node::Node)
+    /// that stands alone keeps them.
     pub checkpoints: Checkpoints,
     /// The high watermarks among them.
     pub high_watermarks: Offsets,
@@ -87,7 +87,8 @@ pub struct Directory {
 impl Directory {
     /// Reads the checkpoints in and beside the directory at `path`.
     pub fn find(path: &Path) -> Result<Self, LogError> {
-        // `.` has no name. Other paths stay as typed, since a partition may be a link to another disk.
+        // `.` has no name. Other paths stay as typed, since a partition may be a link to another
+        // disk.
         let resolved = path.canonicalize().ok().filter(|_| path.file_name().is_none());
         let named = resolved.as_deref().unwrap_or(path);
         let name = named.file_name().and_then(|name| name.to_str()).and_then(parse_directory);

@@ -1,5 +1,5 @@
-//! The entries of the files that Kafka keeps beside a segment: its three indexes, and the snapshot of
-//! its producers.
+//! The entries of the files that Kafka keeps beside a segment: its three indexes, and the snapshot
+//! of its producers.
 
 use crate::log::{aborted, split_name};
 
@@ -26,7 +26,9 @@ pub fn read(name: &str, bytes: &[u8]) -> Result<Table, &'static str> {
     let (base, suffix) = kind(name).ok_or("a name that begins with an offset")?;
     let index = |widths, offset: usize| -> Result<_, &str> {
         let mut rows = split(bytes, widths)?;
-        rows.iter_mut().for_each(|row| row[offset] = row[offset].wrapping_add(base));
+        for row in &mut rows {
+            row[offset] = row[offset].wrapping_add(base);
+        }
         Ok(rows)
     };
     let (fields, rows): (&[&str], _) = match suffix {

@@ -143,8 +143,8 @@ impl<'a> Printer<'a> {
         if let Some((position, error)) = batches.invalid {
             let text = error.to_string();
             let (expected, found) = text.split_once(", found ").unwrap_or((&text, "less"));
-            let remedy = "name a segment or an index; or name the directory of a partition, to learn \
-                          whether this is a torn tail";
+            let remedy = "name a segment or an index; or name the directory of a partition, to \
+                          learn whether this is a torn tail";
             return Err(corrupt(position, expected, found, remedy).into());
         }
         if self.is_json {

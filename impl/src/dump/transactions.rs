@@ -7,8 +7,8 @@ use crate::log::batch::{self, BatchHeader};
 use crate::log::{Batches, LogError};
 use crate::types::Offset;
 
-/// A marker comes after its batches, so the first question takes a pass over the log. What is kept of
-/// that is one entry for each producer and each aborted transaction.
+/// A marker comes after its batches, so the first question takes a pass over the log. What is kept
+/// of that is one entry for each producer and each aborted transaction.
 pub struct Transactions<'a> {
     unread: Option<Batches<'a, FsDisk>>,
     producers: BTreeMap<i64, Producer>,
@@ -27,8 +27,8 @@ impl<'a> Transactions<'a> {
         Self { unread: Some(batches), producers: BTreeMap::new() }
     }
 
-    /// `committed`, `aborted` or `open`; `None` if the batch is of no transaction. A marker that the
-    /// cleaner has emptied counts as a commit: by then it has removed what was aborted.
+    /// `committed`, `aborted` or `open`; `None` if the batch is of no transaction. A marker that
+    /// the cleaner has emptied counts as a commit: by then it has removed what was aborted.
     pub fn outcome(&mut self, header: &BatchHeader) -> Result<Option<&'static str>, LogError> {
         if !header.is_transactional() {
             return Ok(None);

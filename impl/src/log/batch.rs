@@ -17,8 +17,8 @@
 //!      61  records                   ┘
 //! ```
 //!
-//! A client's batch passes through as bytes; it is never re-encoded. Kafka's cleaner may take any of
-//! a batch's records away, even all. The formats before this one are in `legacy.rs`.
+//! A client's batch passes through as bytes; it is never re-encoded. Kafka's cleaner may take any
+//! of a batch's records away, even all. The formats before this one are in `legacy.rs`.
 
 mod compression;
 mod legacy;

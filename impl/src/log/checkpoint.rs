@@ -130,11 +130,12 @@ impl Checkpoints {
         if let Some(Intent::To(offset)) = read_intent(disk)? {
             end = end.min(offset);
         }
+        let is_any_gap = disk.len(COMPACTED_FILE)? == Some(0);
         Ok(Self {
             start: read_offset(disk, START_FILE, START_REMEDY)?.unwrap_or(self.start),
             recovery_point: self.recovery_point.min(end),
             high_watermark: self.high_watermark.min(end),
-            cleaned: self.cleaned,
+            cleaned: if is_any_gap { Some(Offset(u64::MAX)) } else { self.cleaned },
         })
     }
 }
@@ -146,10 +147,13 @@ pub fn read_own<D: Disk>(disk: &D) -> Result<Checkpoints, LogError> {
     Ok(Checkpoints { recovery_point, high_watermark, ..Checkpoints::default() })
 }
 
+const COMPACTED_REMEDY: &str = "nothing was changed; empty this file";
+
 /// The log was truncated to this offset, below its checkpointed recovery point or high watermark.
 pub(super) const TRUNCATED_FILE: &str = "truncated-to";
 
-/// An empty file: gaps in this log are due to compaction. A follower writes it before its first gap.
+/// Gaps within a segment that begin below this offset are due to compaction; a follower writes it
+/// before it appends one. If the file is empty, so is any gap, also between segments.
 pub(super) const COMPACTED_FILE: &str = "compacted";
 
 /// The log start offset, from when it moves until [`LOG_START_FILE`] has it (G5, D5). It is written
@@ -171,13 +175,26 @@ fn read_offset<D: Disk>(
     Ok(entries.into_iter().next_back())
 }
 
-/// Replaces [`START_FILE`] or [`TRUNCATED_FILE`].
+/// Replaces a file of one offset.
 pub(super) fn write_offset<D: Disk>(
     disk: &mut D,
     name: &str,
     offset: Offset,
 ) -> Result<(), LogError> {
     write(disk, name, &[offset.to_string()])
+}
+
+/// The offset in [`COMPACTED_FILE`].
+pub(super) fn read_compacted<D: Disk>(disk: &D) -> Result<Option<Offset>, LogError> {
+    read_offset(disk, COMPACTED_FILE, COMPACTED_REMEDY)
+}
+
+/// Raises [`COMPACTED_FILE`] to the end of a gap within a segment.
+pub(super) fn note_gap<D: Disk>(disk: &mut D, end: Offset) -> Result<(), LogError> {
+    if disk.len(COMPACTED_FILE)? != Some(0) && read_compacted(disk)? < Some(end) {
+        write_offset(disk, COMPACTED_FILE, end)?;
+    }
+    Ok(())
 }
 
 /// Whether there was such a file. The caller syncs the directory.

@@ -9,7 +9,7 @@ use super::segment::{Batches, Segment, base_of_index, base_of_log, split_name};
 use crate::disk::{Disk, TMP_SUFFIX};
 use crate::types::Offset;
 
-const SWAP: &str = ".swap";
+pub(super) const SWAP: &str = ".swap";
 const CLEANED: &str = ".cleaned";
 const DELETED: &str = ".deleted";
 

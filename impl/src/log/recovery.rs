@@ -6,6 +6,7 @@
 use std::ops::ControlFlow;
 
 use super::checkpoint::{self, Checkpoints, EpochStart, Intent};
+use super::files::SWAP;
 use super::segment::{Segment, StoredBatch};
 use super::survey::Survey;
 use super::{Health, Log, LogConfig, LogError};
@@ -144,7 +145,7 @@ fn tidy<D: Disk>(
     for name in &files.obsolete {
         disk.remove(name)?;
         // An unfinished swap must be gone before the `.cleaned` file that marks it as such.
-        if name.ends_with(".swap") {
+        if name.ends_with(SWAP) {
             disk.sync_dir()?;
         }
     }

@@ -71,12 +71,24 @@ impl Segment {
         Ok(Self { bytes, log_name, ..Self::at(base) })
     }
 
-    /// Whether the index file has an entry at or past the end of the segment.
-    pub(super) fn index_reaches_beyond<D: Disk>(&self, disk: &D) -> Result<bool, LogError> {
-        let bytes = disk.read_file(&self.index_name)?.unwrap_or_default();
-        // Kafka preallocates an index with zeros.
-        let last = bytes.as_chunks().0.iter().rfind(|entry| **entry != [0; ENTRY_BYTES]);
-        Ok(last.is_some_and(|it| u64::from(IndexEntry::decode(*it).position) >= self.bytes))
+    /// Whether its offset index or Kafka's time index has an entry at or above this offset.
+    pub(super) fn is_indexed_from<D: Disk>(
+        &self,
+        disk: &D,
+        offset: Offset,
+    ) -> Result<bool, LogError> {
+        let time_index = self.index_name.replace(INDEX_SUFFIX, super::files::TIME_INDEX);
+        for (name, width, at) in [(&*self.index_name, ENTRY_BYTES, 0), (&time_index, 12, 8)] {
+            let bytes = disk.read_file(name)?.unwrap_or_default();
+            // Kafka preallocates an index with zeros.
+            let last = bytes.chunks_exact(width).rfind(|entry| entry.iter().any(|byte| *byte != 0));
+            let relative =
+                last.and_then(|entry| entry[at..].first_chunk().copied()).map(u32::from_be_bytes);
+            if relative.is_some_and(|it| self.base.0 + u64::from(it) >= offset.0) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Creates the two empty files. The caller syncs the directory.

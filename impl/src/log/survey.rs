@@ -13,15 +13,15 @@ use crate::disk::Disk;
 use crate::types::{Epoch, Offset};
 
 const CORRUPT: &str = "nothing was changed; previously valid data is corrupt: `klog recover \
-     --accept-loss` cuts the log here; or else move this directory away and let the replica copy the \
-     log from its leader, or restore the file from a backup";
-const GAP: &str = "nothing was changed; if the topic is compacted, create an empty file `compacted` \
-     in this directory. Otherwise records are gone: `klog recover --accept-loss` cuts the log here; \
-     or else move this directory away and let the replica copy the log from its leader, or restore \
-     the file from a backup";
+     --accept-loss` cuts the log here; or else move this directory away and let the replica copy \
+     the log from its leader, or restore the file from a backup";
+const GAP: &str = "nothing was changed; if the topic is compacted, create an empty file \
+     `compacted` in this directory. Otherwise records are gone: `klog recover --accept-loss` cuts \
+     the log here; or else move this directory away and let the replica copy the log from its \
+     leader, or restore the file from a backup";
 const EPOCH: &str = "nothing was changed; if the batch is right, remove leader-epoch-checkpoint. \
-     Otherwise `klog recover --accept-loss` cuts the log here; or else move this directory away and \
-     let the replica copy the log from its leader, or restore the file from a backup";
+     Otherwise `klog recover --accept-loss` cuts the log here; or else move this directory away \
+     and let the replica copy the log from its leader, or restore the file from a backup";
 const START: &str = "nothing was changed; correct log-start-offset-checkpoint, or `klog recover \
      --accept-loss` drops these records";
 
@@ -107,10 +107,11 @@ impl Survey {
             start,
             end: if let Some(Intent::To(end)) = intent { end } else { Offset(u64::MAX) },
             scanned: Vec::new(),
-            gaps: Gaps::new(checkpoints.cleaned, disk.len(checkpoint::COMPACTED_FILE)?.is_some()),
+            gaps: Gaps::new(checkpoints.cleaned, checkpoint::read_compacted(disk)?),
         };
         let (scans, defect) = scanner.all(checkpoints.recovery_point, visit)?;
-        let (leo, scanned) = (scans.last().map_or(start, |scan| scan.next), scanner.scanned);
+        let leo = scans.last().map_or(start, |scan| scan.next);
+        let Scanner { scanned: seen, .. } = scanner;
         let (torn, is_preallocated, damage, losses) = (None, false, None, Vec::new());
         let mut survey = Self {
             start,
@@ -124,7 +125,7 @@ impl Survey {
             outer,
             files,
             scans,
-            scanned,
+            scanned: seen,
             intent,
         };
         if let Some(defect) = defect {
@@ -140,13 +141,15 @@ impl Survey {
         is_flushed && self.torn.is_none() && self.damage.is_none() && self.losses.is_empty()
     }
 
-    /// What a start does to files that Kafka's cleaner or a crash left, one line each.
+    /// What a start does about a swap of Kafka's cleaner, one line each.
     pub fn chores(&self) -> Vec<String> {
         let Files { obsolete, swaps, .. } = &self.files;
         let swapped = swaps.iter().filter(|it| super::is_segment(&it.1));
         let swapped = swapped.map(|it| format!("{} replaces the segments that it covers", it.0));
-        let dropped = obsolete.iter().filter(|name| name.contains(".log"));
-        swapped.chain(dropped.map(|name| format!("{name} is obsolete"))).collect()
+        let dropped = obsolete.iter().filter(|name| name.ends_with(".log.swap"));
+        swapped
+            .chain(dropped.map(|name| format!("{name} is dropped, as its swap had not begun")))
+            .collect()
     }
 
     /// The valid batches, up to the damage.
@@ -171,7 +174,7 @@ impl Survey {
         match all.first_mut() {
             Some(first) => first.start = self.start,
             None if self.start < self.leo => {
-                all.push(EpochStart { epoch: Epoch(0), start: self.start })
+                all.push(EpochStart { epoch: Epoch(0), start: self.start });
             }
             None => {}
         }
@@ -226,8 +229,8 @@ impl Survey {
         ];
         if let Some((offset, name, how)) = ends_below.into_iter().find(|it| it.0 > leo.max(start)) {
             self.losses.push(format!(
-                "{directory}: the {name} was checkpointed at {offset} and the log ends at {leo}, so \
-                 {how} records are gone; {remedy}"
+                "{directory}: the {name} was checkpointed at {offset} and the log ends at {leo}, \
+                 so {how} records are gone; {remedy}"
             ));
         }
         let is_at_front = |base| first.is_some_and(|it| base < it.base && start < it.base);
@@ -256,11 +259,14 @@ impl Survey {
     }
 }
 
-/// Tells the gaps that compaction leaves from those of a lost file or a wrong base offset, which the
-/// checksum does not cover.
+/// Tells the gaps that compaction leaves from those of a lost file or a wrong base offset, which
+/// the checksum does not cover.
 struct Gaps {
-    /// Kafka's cleaner has been up to here, if it has been at this log.
+    /// Compaction has come this far, if a checkpoint says so.
     cleaned: Option<Offset>,
+    /// Up to here klog has copied gaps from a leader. They lie within segments, and show no
+    /// cleaner.
+    followed: Option<Offset>,
     /// A gap that begins below this is explained.
     explained: Offset,
     /// The first that is not.
@@ -270,9 +276,9 @@ struct Gaps {
 }
 
 impl Gaps {
-    fn new(cleaned: Option<Offset>, is_marked: bool) -> Self {
-        let explained = if is_marked { Offset(u64::MAX) } else { cleaned.unwrap_or_default() };
-        Self { cleaned, explained, suspect: None, is_unconfirmed: false }
+    fn new(cleaned: Option<Offset>, followed: Option<Offset>) -> Self {
+        let explained = cleaned.unwrap_or_default();
+        Self { cleaned, followed, explained, suspect: None, is_unconfirmed: false }
     }
 
     fn found(&mut self, gap: impl FnOnce() -> Defect, from: Offset) {
@@ -281,10 +287,11 @@ impl Gaps {
         }
     }
 
-    /// The segment that ends at `end` was cleaned. If the cleaner's checkpoint is missing, as on a
-    /// follower or a copy, nothing says where cleaning has stopped.
+    /// The log was cleaned at least up to `end`. If no checkpoint tells of that, as on Kafka's
+    /// follower or on a copy, nothing says where cleaning has stopped.
     fn is_compacted(&mut self, end: Offset) {
-        self.explained = self.explained.max(self.cleaned.map_or(Offset(u64::MAX), |_| end));
+        self.explained =
+            self.explained.max(self.cleaned.or(self.followed).map_or(Offset(u64::MAX), |_| end));
         self.suspect = None;
     }
 }
@@ -365,7 +372,7 @@ impl<D: Disk> Scanner<'_, D> {
         }
         // An index tells of what is missing, whether the topic is compacted or not.
         let is_missing = self.files.orphans.iter().any(|it| (scan.next..next.base).contains(&it.0));
-        if is_missing || segment.index_reaches_beyond(self.disk)? {
+        if is_missing || segment.is_indexed_from(self.disk, scan.next)? {
             return Ok(Some(gap(CORRUPT)));
         }
         self.gaps.found(|| gap(GAP), scan.next);
@@ -380,7 +387,7 @@ impl<D: Disk> Scanner<'_, D> {
         visit: &mut Visitor<'_>,
     ) -> Result<(Scan, Option<Defect>), LogError> {
         let segment = &self.files.segments[number];
-        let end = self.files.segments.get(number + 1).map_or(u64::MAX, |next| next.base.0 + 1);
+        let end = self.files.segments.get(number + 1).map(|next| Offset(next.base.0 + 1));
         let mut reader = SegmentReader::sequential(self.disk, segment);
         let (mut built, mut next) = (Segment::at(segment.base), segment.base);
         let mut defect = None;
@@ -417,11 +424,14 @@ impl<D: Disk> Scanner<'_, D> {
             if defect.is_some() {
                 break;
             }
-            if self.gaps.is_unconfirmed || header.records <= header.last_offset_delta {
-                self.gaps.is_compacted(Offset(end));
+            let is_thinned =
+                header.records <= header.last_offset_delta && self.gaps.followed.is_none();
+            if self.gaps.is_unconfirmed || is_thinned {
+                // The cleaner takes whole segments.
+                self.gaps.is_compacted(end.unwrap_or(base));
             }
-            self.gaps.is_unconfirmed = base > next;
-            if base > next && base > self.start {
+            self.gaps.is_unconfirmed = base > next && Some(base) > self.gaps.followed;
+            if self.gaps.is_unconfirmed && base > self.start {
                 self.gaps.found(|| at(offsets(), Some(GAP)), next);
             }
             next = header.next_offset();

@@ -505,8 +505,9 @@ impl<D: Disk> Node<D> {
         Ok(wire::FetchedPartition { log_start_offset, ..empty })
     }
 
-    /// Serves only the two ends of the log, as it has no time index. For a follower the latest offset
-    /// is the log end: it would truncate uncommitted records if it were given the consumer's.
+    /// Serves only the two ends of the log, as it has no time index. For a follower the latest
+    /// offset is the log end: it would truncate uncommitted records if it were given the
+    /// consumer's.
     fn handle_list_offsets(
         &mut self,
         from: Requester,
@@ -735,8 +736,8 @@ impl<D: Disk> Node<D> {
 
     // A request may name any partitions, and a node has one.
 
-    /// Picks the local partition out of a request. Another topic is rejected with `unknown`, another
-    /// partition with UNKNOWN_TOPIC_OR_PARTITION, and a repeat of the local one with
+    /// Picks the local partition out of a request. Another topic is rejected with `unknown`,
+    /// another partition with UNKNOWN_TOPIC_OR_PARTITION, and a repeat of the local one with
     /// INVALID_REQUEST.
     fn split<'a, Topic: PartialEq + ToOwned + ?Sized + 'a, P>(
         &self,

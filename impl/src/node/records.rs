@@ -65,7 +65,8 @@ pub(super) fn validate_produced(
 }
 
 /// The batches of a fetch response, with their checksums verified. A partial batch at the end is
-/// ignored, because a leader may end its records at any byte; but the first is always whole (KIP-74).
+/// ignored, because a leader may end its records at any byte; but the first is always whole
+/// (KIP-74).
 ///
 /// A batch of magic 0 or 1 counts to the epoch before it, which for the first is `epoch`.
 pub(super) fn validate_fetched(

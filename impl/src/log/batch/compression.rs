@@ -38,7 +38,8 @@ pub(super) fn decompress(codec: u8, mut bytes: &[u8], out: &mut Vec<u8>) -> Opti
     }
 }
 
-/// With magic 0, Kafka computed the checksum of an lz4 frame's header over the wrong bytes (KIP-57).
+/// With magic 0, Kafka computed the checksum of an lz4 frame's header over the wrong bytes
+/// (KIP-57).
 pub(super) fn with_lz4_checksum(frame: &[u8]) -> Option<Vec<u8>> {
     let has_content_size = frame.get(4)? & 0x08 != 0;
     let end = if has_content_size { 14 } else { 6 };

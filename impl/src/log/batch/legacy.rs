@@ -75,7 +75,8 @@ pub(super) fn convert(
             .ok_or(bad("compression"))?;
         rest = &inner;
     }
-    // Inner offsets are absolute with magic 0 and relative with magic 1; only their distances count.
+    // Inner offsets are absolute with magic 0 and relative with magic 1; only their distances
+    // count.
     let (mut first, mut last, mut records) = (None, 0, 0);
     while !rest.is_empty() {
         let is_legacy = rest.get(MAGIC_AT).is_some_and(|magic| *magic < 2);

@@ -144,8 +144,8 @@ fn preallocated_segments_and_indexes_are_trimmed() {
     assert_eq!(log.disk().len(FIRST_LOG).unwrap(), Some(segment(&[0, 1]).len() as u64));
 }
 
-/// The directory after each step of the cleaner, which merges the segments at 0 and 2. From the step
-/// on at which the last `.cleaned` is gone, the cleaned log counts.
+/// The directory after each step of the cleaner, which merges the segments at 0 and 2. From the
+/// step on at which the last `.cleaned` is gone, the cleaned log counts.
 fn cleaning() -> Vec<(MemDisk, Vec<u64>)> {
     const KINDS: [&str; 3] = [".log", ".index", ".timeindex"];
     let files = |base, suffix: &str, offsets: &[u64]| {

@@ -133,8 +133,8 @@ fn a_rejected_batch_writes_nothing<D: TestDisk>() {
             matches!(error, LogError::NotNext { expected: Offset(8), found } if found.0 == base)
         );
     }
-    let gap = rejected(&two(&replicated(10, 2, &[9])));
-    assert!(matches!(gap, LogError::NotNext { expected: Offset(9), .. }));
+    let overlap = rejected(&two(&replicated(8, 2, &[9])));
+    assert!(matches!(overlap, LogError::NotNext { expected: Offset(9), .. }));
     for older in [1, -1] {
         let error = rejected(&replicated(8, older, &[9]));
         assert!(matches!(error, LogError::EpochWentBack { .. }), "{error}");

@@ -1,0 +1,79 @@
+//! How fast, and in how much memory, `klog dump-log` reads a large folder, beside a plain read of
+//! the same files: `cargo bench -p klog --bench read -- [GB] [BATCH_BYTES]`. Linux only.
+//!
+//! The page cache is emptied of the files before each pass, and the two take turns.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use klog::dump::Printer;
+use klog::log::batch::{NewRecord, build, stamp};
+use klog::types::{Epoch, Offset};
+
+const SEGMENT_BYTES: u64 = 1 << 30;
+const RECORD_BYTES: usize = 100;
+const ROUNDS: usize = 3;
+
+fn main() -> io::Result<()> {
+    let mut numbers = std::env::args().filter_map(|argument| argument.parse::<u64>().ok());
+    let (gigabytes, batch_bytes) = (numbers.next().unwrap_or(10), numbers.next().unwrap_or(16_384));
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+    let (files, bytes) = write(folder.path(), gigabytes * 1_000_000_000, batch_bytes as usize)?;
+    for _ in 0..ROUNDS {
+        let mut buffer = vec![0; 1 << 20];
+        let disk = cold(&files, bytes, || {
+            files.iter().try_for_each(|path| {
+                let mut file = File::open(path)?;
+                while file.read(&mut buffer)? > 0 {}
+                Ok(())
+            })
+        })?;
+        let dump = cold(&files, bytes, || {
+            let mut out = io::BufWriter::new(File::create("/dev/null")?);
+            let mut printer = Printer::new(&mut out, false, false);
+            printer.print(folder.path())?;
+            assert!(printer.errors.is_empty() && printer.notes.is_empty(), "{:?}", printer.errors);
+            Ok(())
+        })?;
+        println!("plain read {disk:.0} MB/s, dump-log {dump:.0} MB/s, ratio {:.2}", dump / disk);
+    }
+    let status = fs::read_to_string("/proc/self/status")?;
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap_or("unknown");
+    println!("{bytes} bytes in batches of {batch_bytes}; peak memory of all this: {}", peak.trim());
+    Ok(())
+}
+
+/// Returns the segments and their size.
+fn write(folder: &Path, at_least: u64, batch_bytes: usize) -> io::Result<(Vec<PathBuf>, u64)> {
+    let value: Vec<u8> = (0..RECORD_BYTES).map(|at| (at * 131) as u8).collect();
+    let record = NewRecord { value: Some(&value), ..NewRecord::default() };
+    let records = (batch_bytes / (RECORD_BYTES + 9)).max(1);
+    let mut batch = build(&vec![record; records]).map_err(io::Error::other)?;
+    let (mut files, mut bytes, mut offset) = (Vec::new(), 0, 0);
+    while bytes < at_least {
+        let path = folder.join(format!("{offset:020}.log"));
+        let (mut file, end) = (io::BufWriter::new(File::create(&path)?), bytes + SEGMENT_BYTES);
+        while bytes < end.min(at_least) {
+            stamp(&mut batch, Offset(offset), Epoch(0));
+            io::Write::write_all(&mut file, &batch)?;
+            (bytes, offset) = (bytes + batch.len() as u64, offset + records as u64);
+        }
+        file.into_inner()?.sync_all()?;
+        files.push(path);
+    }
+    Ok((files, bytes))
+}
+
+/// The speed of `pass`, in MB/s.
+#[expect(clippy::cast_precision_loss, reason = "a rate")]
+fn cold(files: &[PathBuf], bytes: u64, pass: impl FnOnce() -> io::Result<()>) -> io::Result<f64> {
+    #[cfg(target_os = "linux")]
+    for path in files {
+        rustix::fs::fadvise(File::open(path)?, 0, None, rustix::fs::Advice::DontNeed)?;
+    }
+    let began = Instant::now();
+    pass()?;
+    Ok(bytes as f64 / 1e6 / began.elapsed().as_secs_f64())
+}

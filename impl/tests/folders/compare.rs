@@ -1,0 +1,127 @@
+//! `klog compare` on replicas that have diverged, lag, or are compacted differently.
+
+use serde_json::{Value, json};
+use tempfile::{TempDir, tempdir};
+
+use super::dump::{marker, transactional};
+use super::*;
+
+/// The data folders `a`, `b` and so on, each with these batches and this high watermark.
+fn replicas(logs: &[(&[Vec<u8>], u64)]) -> TempDir {
+    let folder = tempdir().unwrap();
+    for (name, (batches, high_watermark)) in ["a", "b", "c"].iter().zip(logs) {
+        let (mut dirs, mut log) = create(&folder.path().join(name));
+        log.append_follower(&batches.concat()).unwrap();
+        dirs.checkpoint(&mut [(&mut log, Offset(*high_watermark))]).unwrap();
+    }
+    folder
+}
+
+/// The exit code, each range as first, last, holders and fate, and each cut.
+fn compared(folder: &TempDir, names: &str) -> (i32, Value, Value) {
+    let paths: String =
+        names.chars().flat_map(|name| [name.to_string(), "/orders-0 ".into()]).collect();
+    let (code, out, err) = klog(folder.path(), &format!("compare {paths}--format json"));
+    let all: Value = serde_json::from_str(&out).expect(&err);
+    let list = |name: &str, of: fn(&Value) -> Value| {
+        all[name].as_array().unwrap().iter().map(of).collect()
+    };
+    let range = |it: &Value| json!([it["first"], it["last"], it["on"], it["fate"]]);
+    (code, list("ranges", range), list("cuts", |it| it["offset"].clone()))
+}
+
+fn after_an_unclean_election() -> TempDir {
+    let old = [batch_at(0, 0, 2), batch_at(2, 0, 2), batch_at(4, 0, 2)];
+    replicas(&[(&old, 5), (&[batch_at(0, 0, 2), batch_at(2, 2, 3)], 5)])
+}
+
+#[test]
+fn what_the_new_leader_lacks_is_lost_up_to_the_old_high_watermark() {
+    let folder = after_an_unclean_election();
+    let before = files(folder.path());
+    let ranges =
+        json!([[2, 4, [0], "lost"], [2, 4, [1], "unreplicated"], [5, 5, [0], "uncommitted"]]);
+    assert_eq!(compared(&folder, "ab"), (1, ranges, json!([2, 2])));
+    let out = klog(folder.path(), "compare b/orders-0 a/orders-0").1;
+    assert!(out.contains("#2 following #1 cuts 2..5, from its epoch 0 on"), "{out}");
+    assert!(out.contains("Committed records that the leader lacks: 3."), "{out}");
+    assert_eq!(files(folder.path()), before);
+}
+
+#[test]
+fn the_export_has_those_records_and_replaces_no_file() {
+    let folder = after_an_unclean_election();
+    let export = |name: &str| {
+        let (code, _, err) =
+            klog(folder.path(), &format!("compare a/orders-0 b/orders-0 --export {name}"));
+        (code, err, fs::read(folder.path().join(name)).unwrap())
+    };
+    assert_eq!(export("x.log").2, [batch_at(2, 0, 2), batch_at(4, 0, 2)].concat());
+    assert_eq!(export("x.txt").2, b"k\te0:2\nk\te0:3\nk\te0:4\nk\te0:5\n");
+    let lines = String::from_utf8(export("x.jsonl").2).unwrap();
+    let line = |line| {
+        serde_json::from_str::<Value>(line).map(|it| json!([it["value"], it["committed"]])).unwrap()
+    };
+    let expected = json!([["e0:2", true], ["e0:3", true], ["e0:4", true], ["e0:5", false]]);
+    assert_eq!(lines.lines().map(line).collect::<Value>(), expected);
+    let (code, err, kept) = export("x.jsonl");
+    assert!(code == 2 && err.contains("it exists") && kept == lines.as_bytes(), "{err}");
+}
+
+#[test]
+fn a_record_that_no_line_can_hold_is_not_exported_as_one() {
+    let mut two_lines =
+        batch::build(&[NewRecord { value: Some(b"a\nb"), ..NewRecord::default() }]).unwrap();
+    batch::stamp(&mut two_lines, Offset(0), Epoch(0));
+    let folder = replicas(&[(&[two_lines], 1), (&[batch_at(0, 1, 1)], 1)]);
+    let (code, _, err) = klog(folder.path(), "compare a/orders-0 b/orders-0 --export x.txt");
+    assert!(code == 2 && err.contains(".jsonl") && !folder.path().join("x.txt").exists(), "{err}");
+}
+
+#[test]
+fn lag_and_compaction_lose_nothing() {
+    let all = [0, 2, 4, 6].map(|base| batch_at(base, 0, 2));
+    let compacted = [batch_at(3, 0, 1), all[2].clone(), all[3].clone()];
+    let folder = replicas(&[(&compacted, 8), (&all[..3], 6), (&all, 8)]);
+    let ranges = json!([[6, 7, [0, 2], "unreplicated"]]);
+    assert_eq!(compared(&folder, "abc"), (0, ranges, json!([6, 8, 6, 6, 8, 6])));
+}
+
+/// KIP-279: one round of truncation is not enough.
+#[test]
+fn epochs_that_alternate_are_cut_back_to_the_common_one() {
+    let (one, other) = ([(0, 0), (1, 1), (2, 3)], [(0, 0), (1, 2), (2, 4)]);
+    let [one, other] = [one, other].map(|log| log.map(|(base, epoch)| batch_at(base, epoch, 1)));
+    assert_eq!(compared(&replicas(&[(&one, 1), (&other, 1)]), "ab").2, json!([1, 1]));
+}
+
+#[test]
+fn other_bytes_in_the_same_epoch_are_found_although_no_follower_would_cut_them() {
+    let other = changed(batch_at(0, 0, 2), |it| *it.iter_mut().nth_back(1).unwrap() = b'x');
+    let (code, ranges, cuts) =
+        compared(&replicas(&[(&[batch_at(0, 0, 2)], 2), (&[other], 2)]), "ab");
+    assert_eq!((code, cuts), (1, json!([2, 2])));
+    assert_eq!(ranges, json!([[1, 1, [0], "unreplicated"], [1, 1, [1], "lost"]]));
+}
+
+#[test]
+fn markers_and_aborted_records_are_not_lost() {
+    let old = [
+        transactional(0, 0, 1),
+        marker(1, 0, 1, false),
+        transactional(2, 0, 1),
+        marker(3, 0, 1, true),
+    ];
+    let folder = replicas(&[(&old, 4), (&[batch_at(0, 1, 1)], 1)]);
+    let ranges = json!([[0, 0, [0], "aborted"], [0, 0, [1], "unreplicated"], [2, 2, [0], "lost"]]);
+    assert_eq!(compared(&folder, "ab").1, ranges);
+}
+
+#[test]
+fn replicas_of_different_topics_are_refused() {
+    let folder = after_an_unclean_election();
+    let other = "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ";
+    fs::write(folder.path().join("b/orders-0/partition.metadata"), other).unwrap();
+    let (code, _, err) = klog(folder.path(), "compare a/orders-0 b/orders-0");
+    assert!(code == 2 && err.contains("another topic id"), "{err}");
+}

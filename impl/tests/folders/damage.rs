@@ -1,0 +1,98 @@
+//! A thousand seeded damages: each is mended or refused, and none loses a record in silence.
+
+use proptest::prelude::Rng as _;
+use proptest::test_runner::{RngAlgorithm, TestRng};
+use tempfile::tempdir;
+
+use super::*;
+
+const HIGH_WATERMARK: u64 = 30;
+
+type Files = BTreeMap<PathBuf, Vec<u8>>;
+
+/// A folder with three epochs and a log start within a batch. Its last records are not committed.
+fn original(is_compacted: bool, is_clean: bool) -> Files {
+    let folder = tempdir().unwrap();
+    let (mut dirs, mut log) = create(folder.path());
+    while log.leo().0 < 40 {
+        let base =
+            log.leo().0 + if is_compacted && log.leo().0 < 20 { log.leo().0 % 3 + 1 } else { 0 };
+        log.append_follower(&batch_at(base, (base / 14) as i32, 2)).unwrap();
+    }
+    log.advance_start(Offset(3)).unwrap();
+    let logs = &mut [(&mut log, Offset(HIGH_WATERMARK))];
+    if is_clean { dirs.shut_down(logs, EPOCH) } else { dirs.checkpoint(logs) }.unwrap();
+    files(folder.path())
+}
+
+/// Cuts, flips, zeroes or removes one file. Half of all damages hit a segment.
+fn damage(files: &mut Files, rng: &mut TestRng) -> String {
+    let mut below = |bound: usize| rng.next_u64() as usize % bound.max(1);
+    let any = below(2) == 0;
+    let names: Vec<_> =
+        files.keys().filter(|it| any || it.extension().is_some_and(|it| it == "log")).collect();
+    let name = names[below(names.len())].clone();
+    let bytes = files.get_mut(&name).unwrap();
+    let (at, kind) = (below(bytes.len()), if bytes.is_empty() { 3 } else { below(4) });
+    match kind {
+        0 => bytes.truncate(at),
+        1 => bytes[at] ^= 1 << below(8),
+        2 => bytes.iter_mut().skip(at).take(1 + below(200)).for_each(|byte| *byte = 0),
+        _ => drop(files.remove(&name)),
+    }
+    format!("{} {} at {at}", name.display(), ["cut", "flipped", "zeroed", "missing"][kind])
+}
+
+fn read(files: &Files, accept_loss: bool) -> Result<Started, (String, Files)> {
+    let folder = tempdir().unwrap();
+    write(folder.path(), files);
+    let opened = LogDirs::open(&[folder.path().into()], &Options { accept_loss, ..options() });
+    // The logs keep their files open.
+    opened.map(|it| it.1).map_err(|error| (error.to_string(), super::files(folder.path())))
+}
+
+#[test]
+fn no_damage_loses_an_acknowledged_record_in_silence() {
+    let mut rng = TestRng::from_seed(RngAlgorithm::ChaCha, &[26; 32]);
+    let mut outcomes = BTreeMap::<&str, u32>::new();
+    for kind in 0..4 {
+        let good = original(kind & 1 != 0, kind & 2 != 0);
+        let all = records(&read(&good, false).unwrap().logs[&orders()].log);
+        for _ in 0..250 {
+            let mut bad = good.clone();
+            let what = format!("folder {kind}: {}", damage(&mut bad, &mut rng));
+            let (started, outcome) = match read(&bad, false) {
+                Ok(started) => (started, "opened"),
+                Err((error, after)) => {
+                    assert!(after == bad, "{what}: a refusal has changed a file");
+                    let has_place = error.contains(": at byte ") || error.contains(": in line ");
+                    assert!(
+                        has_place && error.contains("nothing was changed; "),
+                        "{what}: {error}"
+                    );
+                    if !error.contains("--accept-loss") {
+                        *outcomes.entry("refused: a checkpoint").or_default() += 1;
+                        continue;
+                    }
+                    (read(&bad, true).unwrap(), "refused: a log")
+                }
+            };
+            let log = &started.logs[&orders()].log;
+            let left = records(log);
+            let is_gone = all.iter().any(|it| it.0 < HIGH_WATERMARK && !left.contains(it));
+            let is_told = !started.notes.is_empty() && started.clean_shutdown.is_none();
+            // A higher number in this checkpoint is a deletion like any other, for Kafka too.
+            let is_deletion = what.contains("log-start") && what.contains("flipped");
+            assert!(is_told || !is_gone || is_deletion, "{what}: {:?}", started.notes);
+            assert!(
+                left.iter().all(|it| it.0 < 3 || all.contains(it)),
+                "{what}: a record has changed"
+            );
+            let outcome =
+                if outcome == "opened" && is_gone { "opened, with a loss" } else { outcome };
+            *outcomes.entry(outcome).or_default() += 1;
+        }
+    }
+    println!("{outcomes:?}");
+    assert!(outcomes.len() == 4 && outcomes.values().all(|count| *count > 10), "{outcomes:?}");
+}

@@ -1,0 +1,106 @@
+//! `klog dump-log` on what klog itself never writes: transactions, append times, Kafka's indexes.
+
+use serde_json::{Value, json};
+use tempfile::tempdir;
+
+use super::*;
+
+fn of_producer(bytes: Vec<u8>, id: u8, attributes: u8) -> Vec<u8> {
+    changed(bytes, |it| {
+        it[22] |= attributes;
+        it[43..53].fill(0);
+        it[50] = id;
+    })
+}
+
+pub fn transactional(base: u64, epoch: i32, producer: u8) -> Vec<u8> {
+    of_producer(batch_at(base, epoch, 1), producer, 0x10)
+}
+
+pub fn marker(base: u64, epoch: i32, producer: u8, commits: bool) -> Vec<u8> {
+    let (key, value) = ([0, 0, 0, commits.into()], [0, 0, 0, 0, 0, 9]);
+    let record = NewRecord { key: Some(&key), value: Some(&value), ..NewRecord::default() };
+    let mut bytes = of_producer(batch::build(&[record]).unwrap(), producer, 0x30);
+    batch::stamp(&mut bytes, Offset(base), Epoch(epoch));
+    bytes
+}
+
+fn dump(name: &str, bytes: &[u8], flags: &str) -> (i32, String, String) {
+    let folder = tempdir().unwrap();
+    fs::write(folder.path().join(name), bytes).unwrap();
+    klog(folder.path(), &format!("dump-log {flags}"))
+}
+
+#[test]
+fn each_batch_of_a_transaction_says_how_that_ends() {
+    let (data, end) =
+        (|at, id| transactional(at, 0, id), |at, id, commits| marker(at, 0, id, commits));
+    let log = [
+        data(0, 1),
+        data(1, 2),
+        end(2, 1, false),
+        data(3, 1),
+        end(4, 2, true),
+        end(5, 1, true),
+        data(6, 2),
+    ];
+    for path in [".", FIRST_LOG] {
+        let (_, out, _) =
+            dump(FIRST_LOG, &log.concat(), &format!("{path} --records --format json"));
+        let batches = serde_json::from_str::<Value>(&out).unwrap()["batches"].take();
+        let outcomes: Value =
+            batches.as_array().unwrap().iter().map(|it| it["transaction"].clone()).collect();
+        let [no, yes] = ["aborted", "committed"];
+        assert_eq!(outcomes, json!([no, yes, no, yes, yes, yes, "open"]));
+        assert_eq!(
+            (&batches[2]["control"], &batches[2]["contents"][0]["marker"]),
+            (&json!(true), &json!("ABORT"))
+        );
+    }
+    assert!(
+        dump(FIRST_LOG, &log.concat(), ". --records").1.contains("ABORT by coordinator epoch 9")
+    );
+}
+
+#[test]
+fn a_record_has_the_append_time_and_its_bytes_stay_text() {
+    let record =
+        NewRecord { key: Some(b"\xff"), value: Some(b"\x1b[2J\n\""), timestamp: 5, headers: &[] };
+    let mut bytes = changed(batch::build(&[record]).unwrap(), |it| (it[22], it[42]) = (0x08, 77));
+    batch::stamp(&mut bytes, Offset(0), Epoch(0));
+    let out = dump(FIRST_LOG, &bytes, ". --records").1;
+    assert!(out.contains(r#"| 0 at 77, key (1) "\xff", value (6) "\u{1b}[2J\n\"""#), "{out}");
+    let out: Value =
+        serde_json::from_str(&dump(FIRST_LOG, &bytes, ". --records --format json").1).unwrap();
+    let record = &out["batches"][0]["contents"][0];
+    assert_eq!(
+        (&record["key"], &record["value"]),
+        (&json!({"base64": "/w=="}), &json!("\x1b[2J\n\""))
+    );
+}
+
+#[test]
+fn a_preallocated_index_has_only_its_entries() {
+    let name = "00000000000000000100.index";
+    let out = dump(name, &[&[0, 0, 0, 5, 0, 0, 1, 0][..], &[0; 800]].concat(), name).1;
+    assert_eq!(out, "offset 105, position 256\n");
+}
+
+#[test]
+fn damage_ends_a_document_that_still_parses_and_spares_the_other_partitions() {
+    let folder = tempdir().unwrap();
+    let good = [0, 2, 4].map(|base| batch_at(base, 0, 2));
+    let mut bad = good.concat();
+    bad[good[0].len() + 70] ^= 1;
+    let logs = [("a-0", bad), ("b-0", good.concat())];
+    write(
+        folder.path(),
+        &logs.map(|(name, bytes)| (Path::new(name).join(FIRST_LOG), bytes)).into(),
+    );
+    let before = files(folder.path());
+    let (code, out, err) = klog(folder.path(), "dump-log . --format json");
+    let lines: Vec<Value> = out.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert_eq!((code, err.lines().count(), files(folder.path())), (2, 1, before), "{err}");
+    assert!(lines[0]["error"].is_string() && lines[0]["batches"].as_array().unwrap().len() == 1);
+    assert_eq!(lines[1]["leo"], 6);
+}

@@ -1,0 +1,106 @@
+//! Data folders on real files: starts, damage, and the commands that read them. The folders are
+//! klog's own; `tests/kafka` has those that Kafka writes.
+
+mod compare;
+mod damage;
+mod dump;
+mod start;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use klog::data::layout::TopicPartition;
+use klog::data::{DataError, LogDirs, Options, Started};
+use klog::disk::FsDisk;
+use klog::log::batch::{self, NewRecord};
+use klog::log::{Log, LogConfig};
+use klog::types::{BrokerEpoch, Epoch, Offset};
+use klog::wire::TopicId;
+
+const FIRST_LOG: &str = "00000000000000000000.log";
+const EPOCH: BrokerEpoch = BrokerEpoch(42);
+
+fn orders() -> TopicPartition {
+    ("orders".to_owned(), 0)
+}
+
+/// Segments of a few batches.
+fn options() -> Options {
+    let log = LogConfig { segment_bytes: 400, index_interval_bytes: 100, ..LogConfig::default() };
+    Options { log, ..Options::default() }
+}
+
+fn start(folder: &Path) -> Result<(LogDirs, Started), DataError> {
+    LogDirs::open(&[folder.to_owned()], &options())
+}
+
+fn create(folder: &Path) -> (LogDirs, Log<FsDisk>) {
+    let (mut dirs, _) = start(folder).unwrap();
+    let log = dirs.create(&orders(), TopicId([7; 16])).unwrap();
+    (dirs, log)
+}
+
+/// A batch at `base`, whose records have the key `k` and their epoch and offset as value.
+fn batch_at(base: u64, epoch: i32, records: u64) -> Vec<u8> {
+    let values: Vec<String> = (base..base + records).map(|at| format!("e{epoch}:{at}")).collect();
+    let record = |value| NewRecord { key: Some(b"k"), value: Some(value), ..NewRecord::default() };
+    let records: Vec<_> = values.iter().map(|value| record(value.as_bytes())).collect();
+    let mut bytes = batch::build(&records).unwrap();
+    batch::stamp(&mut bytes, Offset(base), Epoch(epoch));
+    bytes
+}
+
+/// Appends batches of two records.
+fn append(log: &mut Log<FsDisk>, epoch: i32, batches: u64) {
+    for _ in 0..batches {
+        log.append_follower(&batch_at(log.leo().0, epoch, 2)).unwrap();
+    }
+}
+
+/// A batch after this change, with its checksum made right again.
+fn changed(mut bytes: Vec<u8>, change: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+    change(&mut bytes);
+    let crc = crc_fast::crc32_iscsi(&bytes[21..]);
+    bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+    bytes
+}
+
+/// Offset and value of what a consumer can read up to the log end.
+fn records(log: &Log<FsDisk>) -> Vec<(u64, Vec<u8>)> {
+    let mut all = Vec::new();
+    let add = |_, it: &batch::Record<'_>| all.push((it.offset.0, it.value.unwrap().to_vec()));
+    log.for_each_record(log.start(), log.leo(), add).unwrap();
+    all.retain(|record| record.0 >= log.start().0);
+    all
+}
+
+/// Every file below a folder, by its relative path.
+fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut all = BTreeMap::new();
+    for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
+        let name = PathBuf::from(entry.file_name());
+        if entry.path().is_dir() {
+            all.extend(files(&entry.path()).into_iter().map(|it| (name.join(it.0), it.1)));
+        } else if name != Path::new(".lock") {
+            all.insert(name, fs::read(entry.path()).unwrap());
+        }
+    }
+    all
+}
+
+fn write(folder: &Path, files: &BTreeMap<PathBuf, Vec<u8>>) {
+    for (name, bytes) in files {
+        fs::create_dir_all(folder.join(name).parent().unwrap()).unwrap();
+        fs::write(folder.join(name), bytes).unwrap();
+    }
+}
+
+/// Exit code, standard output and standard error of `klog`, run in this folder.
+fn klog(folder: &Path, arguments: &str) -> (i32, String, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_klog"));
+    let output = command.current_dir(folder).args(arguments.split(' ')).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+}

@@ -1,0 +1,209 @@
+//! A start on a data folder: Kafka's layout, the migration, and what makes it unclean or refuse.
+
+use klog::data::layout::Identity;
+use tempfile::tempdir;
+
+use super::*;
+
+type Damage<'a> = &'a dyn Fn(&Path);
+type Change = fn(&mut Log<FsDisk>);
+
+/// Ten records, of which eight are committed, after a clean shutdown.
+fn stopped(folder: &Path) {
+    let (dirs, mut log) = create(folder);
+    append(&mut log, 0, 5);
+    dirs.shut_down(&mut [(&mut log, Offset(8))], EPOCH).unwrap();
+}
+
+fn last_segment(folder: &Path) -> PathBuf {
+    let is_segment = |name: &PathBuf| name.extension().is_some_and(|it| it == "log");
+    folder.join(files(folder).into_keys().rfind(is_segment).unwrap())
+}
+
+fn shorten(file: &Path, by: usize) {
+    let bytes = fs::read(file).unwrap();
+    fs::write(file, &bytes[..bytes.len() - by]).unwrap();
+}
+
+#[test]
+fn a_clean_shutdown_leaves_kafkas_layout_and_nothing_else() {
+    let folder = tempdir().unwrap();
+    let identity = Some(Identity { cluster_id: "c".into(), node_id: 3 });
+    let (mut dirs, _) =
+        LogDirs::open(&[folder.path().into()], &Options { identity, ..options() }).unwrap();
+    let mut log = dirs.create(&orders(), TopicId([0; 16])).unwrap();
+    append(&mut log, 0, 2);
+    log.advance_start(Offset(1)).unwrap();
+    dirs.shut_down(&mut [(&mut log, Offset(3))], EPOCH).unwrap();
+    let mut all = files(folder.path());
+    all.retain(|name, _| !name.to_str().unwrap().contains("0000"));
+    let all: Vec<_> =
+        all.iter().map(|it| (it.0.to_str().unwrap(), str::from_utf8(it.1).unwrap())).collect();
+    assert_eq!(
+        all,
+        [
+            (".kafka_cleanshutdown", "{\"version\":0,\"brokerEpoch\":42}"),
+            ("log-start-offset-checkpoint", "0\n1\norders 0 1\n"),
+            ("meta.properties", "version=1\ncluster.id=c\nnode.id=3\n"),
+            ("orders-0/leader-epoch-checkpoint", "0\n1\n0 0\n"),
+            ("orders-0/partition.metadata", "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAA"),
+            ("recovery-point-offset-checkpoint", "0\n1\norders 0 4\n"),
+            ("replication-offset-checkpoint", "0\n1\norders 0 3\n"),
+        ]
+    );
+    let (dirs, started) = start(folder.path()).unwrap();
+    let opened = &started.logs[&orders()];
+    assert_eq!((started.clean_shutdown, &started.notes), (Some(EPOCH), &Vec::new()));
+    assert_eq!((opened.log.start().0, opened.high_watermark.0), (1, 3));
+    drop(dirs);
+    assert_eq!(start(folder.path()).unwrap().1.clean_shutdown, None, "that one has crashed");
+}
+
+/// `tests/released` was written by the library at `d1216bd`.
+#[test]
+fn a_released_folder_opens_whole_and_moves_its_checkpoints_to_the_root() {
+    let released = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released"));
+    let expected: Vec<_> = (3..12).map(|at| (at, format!("v{at}").into_bytes())).collect();
+    let folder = tempdir().unwrap();
+    write(folder.path(), &released);
+    let alone = Log::open(FsDisk::open(folder.path().join("orders-0")).unwrap(), options().log);
+    assert_eq!(records(&alone.unwrap().0), expected);
+
+    write(folder.path(), &released);
+    let (_, out, err) = klog(folder.path(), "recover .");
+    let said = "orders-0: log start 3, LEO 12, high watermark 10\nthe shutdown was clean, in \
+        broker epoch 42\n";
+    assert_eq!((out.as_str(), err.as_str()), (said, ""));
+    let inner: Vec<_> = files(&folder.path().join("orders-0")).into_keys().collect();
+    assert_eq!(inner.len(), 5, "two segments with their indexes, and the epochs: {inner:?}");
+    let (_, started) = start(folder.path()).unwrap();
+    let opened = &started.logs[&orders()];
+    assert_eq!((records(&opened.log), opened.high_watermark), (expected, Offset(10)));
+    assert_eq!((opened.log.epochs().len(), started.clean_shutdown), (2, Some(EPOCH)));
+}
+
+#[test]
+fn evidence_of_a_loss_makes_a_start_unclean_in_spite_of_the_marker() {
+    let last_batch = batch_at(8, 0, 2).len();
+    let damages: [(&str, Damage<'_>); 4] = [
+        ("flushed records are gone", &|it| shorten(&last_segment(it), last_batch)),
+        ("a torn tail", &|it| {
+            let segment = last_segment(it);
+            fs::write(&segment, [fs::read(&segment).unwrap(), vec![7; 30]].concat()).unwrap();
+        }),
+        ("and its index is not", &|it| {
+            fs::remove_file(it.join("orders-0").join(FIRST_LOG)).unwrap();
+        }),
+        ("orders-0 is gone", &|it| fs::remove_dir_all(it.join("orders-0")).unwrap()),
+    ];
+    for (note, damage) in damages {
+        let folder = tempdir().unwrap();
+        stopped(folder.path());
+        damage(folder.path());
+        let (code, out, err) = klog(folder.path(), "recover .");
+        assert!(code == 0 && out.ends_with("was unclean\n") && err.contains(note), "{note}: {err}");
+        assert!(!folder.path().join(".kafka_cleanshutdown").exists());
+    }
+}
+
+#[test]
+fn a_start_refuses_to_cut_what_was_acknowledged_until_it_is_told_to() {
+    let folder = tempdir().unwrap();
+    let (mut dirs, mut log) = create(folder.path());
+    append(&mut log, 0, 5);
+    dirs.checkpoint(&mut [(&mut log, Offset(10))]).unwrap();
+    drop(dirs);
+    shorten(&last_segment(folder.path()), 3);
+    let before = files(folder.path());
+    let (code, _, err) = klog(folder.path(), "recover .");
+    assert!(
+        code == 2 && err.contains("below the high watermark 10") && err.contains("--accept-loss")
+    );
+    assert_eq!((err.lines().count(), files(folder.path())), (1, before));
+
+    let (code, out, err) = klog(folder.path(), "recover . --accept-loss");
+    assert!(
+        code == 0 && out.contains("LEO 8,") && err.contains("from offset 8 on are lost"),
+        "{err}"
+    );
+    let kept = fs::read(last_segment(folder.path()).with_extension("log.cut")).unwrap();
+    assert!(batch_at(8, 0, 2).starts_with(&kept) && kept.len() + 3 == batch_at(8, 0, 2).len());
+    assert_eq!(klog(folder.path(), "recover .").2, "");
+}
+
+#[test]
+fn what_a_log_does_between_two_checkpoints_survives_a_crash_and_is_no_loss() {
+    let changes: [(Change, (u64, u64)); 4] = [
+        (|log| log.advance_start(Offset(7)).unwrap(), (7, 10)),
+        (|log| drop(log.truncate_to(Offset(6))), (4, 6)),
+        (|log| drop(log.truncate_fully(Offset(2))), (2, 2)),
+        (|log| drop(log.truncate_fully(Offset(50))), (50, 50)),
+    ];
+    for (change, (first, end)) in changes {
+        let folder = tempdir().unwrap();
+        let (mut dirs, mut log) = create(folder.path());
+        append(&mut log, 0, 5);
+        log.advance_start(Offset(4)).and_then(|()| log.flush()).unwrap();
+        dirs.checkpoint(&mut [(&mut log, Offset(10))]).unwrap();
+        change(&mut log);
+        append(&mut log, 1, 2);
+        drop(dirs);
+        shorten(&last_segment(folder.path()), 3);
+        let (_, started) = start(folder.path()).unwrap();
+        let log = &started.logs[&orders()].log;
+        assert_eq!(
+            (log.start().0, log.leo().0, started.notes.len()),
+            (first, end + 2, 1),
+            "{:?}",
+            started.notes
+        );
+    }
+}
+
+#[test]
+fn a_log_start_beyond_the_records_empties_no_log() {
+    let folder = tempdir().unwrap();
+    stopped(folder.path());
+    fs::write(folder.path().join("log-start-offset-checkpoint"), "0\n1\norders 0 99\n").unwrap();
+    let error = start(folder.path()).unwrap_err().to_string();
+    assert!(error.contains("correct log-start-offset-checkpoint"), "{error}");
+}
+
+#[test]
+fn directories_that_are_no_current_replica_are_left_alone() {
+    let folder = tempdir().unwrap();
+    stopped(folder.path());
+    let others = ["a-0.5f0c-delete", "b-0.5f0c-future", "__cluster_metadata-0", "lost+found"];
+    let junk = others.map(|name| (Path::new(name).join(FIRST_LOG), b"junk".to_vec())).into();
+    write(folder.path(), &junk);
+    let (_, started) = start(folder.path()).unwrap();
+    assert_eq!(
+        (started.logs.len(), started.notes.len(), started.clean_shutdown),
+        (1, 4, Some(EPOCH))
+    );
+    assert!(junk.iter().all(|(name, bytes)| files(folder.path())[name] == *bytes));
+}
+
+#[test]
+fn folders_that_are_in_use_or_do_not_belong_together_are_refused() {
+    let folder = tempdir().unwrap();
+    let [one, two] = ["one", "two"].map(|name| folder.path().join(name));
+    stopped(&one);
+    stopped(&two);
+    let refusal = |arguments| {
+        let (code, _, err) = klog(folder.path(), arguments);
+        assert_eq!((code, err.lines().count()), (2, 1), "{err}");
+        err
+    };
+    assert!(refusal("recover one two").contains("is also at"));
+    assert!(refusal("recover one/orders-0").contains("is no data folder"));
+    assert!(refusal("recover three").contains("is no data folder"));
+    fs::write(one.join("meta.properties"), "#\r\nnode.id=1\r\ncluster.id=c\r\n").unwrap();
+    fs::write(two.join("meta.properties"), "broker.id=2\n").unwrap();
+    assert!(refusal("recover one two").contains("it belongs to node 2"));
+    let (mut running, _) = start(&one).unwrap();
+    assert!(refusal("recover one").contains("stop the broker"));
+    for name in ["orders", "../x", "", "__cluster_metadata"] {
+        assert!(running.create(&(name.to_owned(), 0), TopicId([1; 16])).is_err(), "{name}");
+    }
+}

@@ -6,20 +6,20 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 
 /** Waits for conditions, so that no step rests on a guess of how long the one before takes. */
-final class Await {
+public final class Await {
   private static final Duration PATIENCE = Duration.ofSeconds(90);
   private static final long POLL_MS = 25;
 
   private Await() {}
 
   /** Returns once the condition holds; {@code what} completes "waited for". */
-  static void until(String what, Callable<Boolean> condition) throws Exception {
+  public static void until(String what, Callable<Boolean> condition) throws Exception {
     if (!within(PATIENCE, condition)) {
       throw new NotSetUp("waited " + PATIENCE.toSeconds() + " s for " + what);
     }
   }
 
-  static <T> T result(String what, Future<T> future) throws Exception {
+  public static <T> T result(String what, Future<T> future) throws Exception {
     until(what, future::isDone);
     try {
       return future.get();

@@ -64,8 +64,11 @@ final class Cluster {
     }
     String clusterId = Uuid.randomUuid().toString();
     List<Node> nodes = Stream.concat(Stream.of(controller), brokers.stream()).toList();
+    Map<String, Integer> byName = new HashMap<>();
+    settings.forEach(setting -> byName.put(setting.name(), setting.value()));
     for (Node node : nodes) {
-      node.format(clusterId, controller, settings);
+      node.configure(controller, byName);
+      node.format(clusterId);
       node.start();
     }
     String release = controller.awaitLog("start", "Kafka version: (\\S+)\\s").group(1);

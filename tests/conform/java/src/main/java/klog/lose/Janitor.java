@@ -13,7 +13,7 @@ import java.util.concurrent.Callable;
 import java.util.stream.Collectors;
 
 /** Starts processes, and sees to it that neither they nor the temporary folder outlive the run. */
-final class Janitor {
+public final class Janitor {
   // No shutdown hook runs after SIGKILL, and a paused broker cannot notice that its parent is gone.
   // So a shell stands by. Each line names the processes alive; its input ends when this JVM does.
   private static final String WATCHDOG =
@@ -32,7 +32,7 @@ final class Janitor {
   private final Process watchdog;
   private final PrintStream toWatchdog;
 
-  Janitor(Optional<Path> keep) throws IOException {
+  public Janitor(Optional<Path> keep) throws IOException {
     folder =
         keep.isPresent()
             ? Files.createDirectories(keep.get())

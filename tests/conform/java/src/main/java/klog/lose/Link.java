@@ -11,7 +11,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Stream;
 
 /** One connection through a relay: its frames pass unchanged and in order. */
-final class Link {
+public final class Link {
   private final Node node;
   private final Socket client;
   private final Socket server = new Socket();
@@ -83,14 +83,14 @@ final class Link {
     }
   }
 
-  static byte[] readFrame(Socket from) throws IOException {
+  public static byte[] readFrame(Socket from) throws IOException {
     DataInputStream in = new DataInputStream(from.getInputStream());
     byte[] frame = new byte[in.readInt()];
     in.readFully(frame);
     return frame;
   }
 
-  static void writeFrame(Socket to, byte[] frame) throws IOException {
+  public static void writeFrame(Socket to, byte[] frame) throws IOException {
     ByteBuffer sized = ByteBuffer.allocate(Integer.BYTES + frame.length);
     to.getOutputStream().write(sized.putInt(frame.length).put(frame).array());
   }

@@ -12,6 +12,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Properties;
 import java.util.regex.MatchResult;
 import java.util.regex.Matcher;
@@ -19,8 +20,8 @@ import java.util.regex.Pattern;
 import kafka.tools.StorageTool;
 
 /** One stock Kafka process, broker or controller: its files, its signals, and what it logs. */
-final class Node {
-  static final int CONTROLLER_ID = 100;
+public final class Node {
+  public static final int CONTROLLER_ID = 100;
 
   // Four short-lived JVMs have to start quickly on a small machine.
   private static final List<String> JVM_OPTIONS =
@@ -42,19 +43,20 @@ final class Node {
   private final int id;
   private final Janitor janitor;
   private final ServerSocket reservation;
+  private final ServerSocket secondReservation = Wire.freePort();
   private final int relayPort;
   private Process process;
   private boolean paused;
   private int logPosition;
 
-  Node(int id, Janitor janitor, Wire wire) throws IOException {
+  public Node(int id, Janitor janitor, Wire wire) throws IOException {
     this.id = id;
     this.janitor = janitor;
     reservation = Wire.freePort();
     relayPort = wire.relayTo(this, reservation.getLocalPort());
   }
 
-  int id() {
+  public int id() {
     return id;
   }
 
@@ -63,38 +65,55 @@ final class Node {
     return relayPort;
   }
 
-  String address() {
+  public String address() {
     return Wire.HOST + ":" + relayPort;
   }
 
-  /** Writes the configuration and formats the storage, as {@code kafka-storage.sh} does. */
-  void format(String clusterId, Node controller, List<Gap.Setting> settings) throws Exception {
-    String listener = this == controller ? "CONTROLLER://" : "PLAINTEXT://";
+  /** The port of this node's controller, if it is one. */
+  public int controllerPort() {
+    return id == CONTROLLER_ID ? relayPort : secondReservation.getLocalPort();
+  }
+
+  /** Writes the configuration. A broker that is its own controller plays both roles. */
+  public void configure(Node controller, Map<String, ?> settings) throws Exception {
+    String listener = id == CONTROLLER_ID ? "CONTROLLER://" : "PLAINTEXT://";
+    String quorum = Wire.HOST + ":" + controller.controllerPort();
+    boolean both = this == controller && id != CONTROLLER_ID;
+    String own = listener + Wire.HOST + ":" + reservation.getLocalPort();
     Properties config = new Properties();
     config.put("node.id", Integer.toString(id));
-    config.put("process.roles", this == controller ? "controller" : "broker");
-    config.put("listeners", listener + Wire.HOST + ":" + reservation.getLocalPort());
+    config.put(
+        "process.roles", both ? "broker,controller" : this == controller ? "controller" : "broker");
+    config.put("listeners", both ? own + ",CONTROLLER://" + quorum : own);
     config.put("advertised.listeners", listener + address());
     config.put("controller.listener.names", "CONTROLLER");
-    config.put("controller.quorum.voters", controller.id + "@" + controller.address());
+    config.put("controller.quorum.voters", controller.id + "@" + quorum);
     config.put("log.dirs", file("-data").toString());
-    settings.forEach(setting -> config.put(setting.name(), Integer.toString(setting.value())));
-    if (janitor.guard(() -> runStorageTool(clusterId, config)) != 0) {
+    settings.forEach((name, value) -> config.put(name, value.toString()));
+    janitor.guard(
+        () -> {
+          try (OutputStream out = Files.newOutputStream(file(".properties"))) {
+            config.store(out, null);
+          }
+          return Files.writeString(file(".log"), "");
+        });
+  }
+
+  /** Formats the configured storage, as {@code kafka-storage.sh} does. */
+  public void format(String clusterId) throws Exception {
+    if (janitor.guard(() -> runStorageTool(clusterId)) != 0) {
       throw new NotSetUp("the storage of " + this + " could not be formatted");
     }
   }
 
-  private int runStorageTool(String clusterId, Properties config) throws IOException {
-    try (OutputStream out = Files.newOutputStream(file(".properties"))) {
-      config.store(out, null);
-    }
+  private int runStorageTool(String clusterId) throws IOException {
     String[] arguments = {"format", "--cluster-id=" + clusterId, "--config=" + file(".properties")};
     try (PrintStream log = new PrintStream(file(".log").toFile(), UTF_8)) {
       return StorageTool.execute(arguments, log);
     }
   }
 
-  void start() throws Exception {
+  public void start() throws Exception {
     List<String> command = new ArrayList<>();
     command.add(Path.of(System.getProperty("java.home"), "bin", "java").toString());
     command.addAll(JVM_OPTIONS);
@@ -103,6 +122,7 @@ final class Node {
     command.addAll(List.of("kafka.Kafka", file(".properties").toString()));
     skipLog();
     reservation.close();
+    secondReservation.close();
     process =
         janitor.start(
             new ProcessBuilder(command)
@@ -111,7 +131,7 @@ final class Node {
   }
 
   /** Sends a signal, named without "SIG". Java itself has no way to send STOP and CONT. */
-  void signal(String name) throws Exception {
+  public void signal(String name) throws Exception {
     ProcessBuilder kill = new ProcessBuilder("sh", "-c", "kill -s " + name + " " + process.pid());
     if (!process.isAlive() || kill.start().waitFor() != 0) {
       throw new NotSetUp(this + " ended before it could be sent SIG" + name);
@@ -123,7 +143,7 @@ final class Node {
     return paused;
   }
 
-  void awaitExit() throws Exception {
+  public void awaitExit() throws Exception {
     Await.until(this + " to exit", () -> !process.isAlive());
   }
 
@@ -133,7 +153,7 @@ final class Node {
   }
 
   /** Waits for a line after the one last waited for; {@code what} completes "for b1 to". */
-  MatchResult awaitLog(String what, String regex) throws Exception {
+  public MatchResult awaitLog(String what, String regex) throws Exception {
     Matcher matcher = Pattern.compile(regex).matcher("");
     Await.until(
         this + " to " + what,
@@ -187,7 +207,8 @@ final class Node {
     return Files.readString(segment, ISO_8859_1).contains(value);
   }
 
-  private Path file(String suffix) {
+  /** Its ".log", its ".properties", or its "-data" folder. */
+  public Path file(String suffix) {
     return janitor.folder().resolve((id == CONTROLLER_ID ? "controller" : "b" + id) + suffix);
   }
 

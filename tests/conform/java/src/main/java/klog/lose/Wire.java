@@ -10,11 +10,14 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Predicate;
 
 /** The network: a relay before each node, which can delay a message but never changes one. */
-final class Wire {
-  static final String HOST = "127.0.0.1";
+public final class Wire {
+  public static final String HOST = "127.0.0.1";
 
   private final List<Hold> holds = new CopyOnWriteArrayList<>();
   private final Set<Link> links = ConcurrentHashMap.newKeySet();
+
+  /** A network without relays yet. */
+  public Wire() {}
 
   static ServerSocket freePort() throws IOException {
     return new ServerSocket(0, 0, InetAddress.getByName(HOST));

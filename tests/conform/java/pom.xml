@@ -63,6 +63,11 @@
           <version>${kafka.version}</version>
         </dependency>
         <dependency>
+          <groupId>org.apache.kafka</groupId>
+          <artifactId>kafka-tools-api</artifactId>
+          <version>${kafka.version}</version>
+        </dependency>
+        <dependency>
           <groupId>com.fasterxml.jackson.core</groupId>
           <artifactId>jackson-databind</artifactId>
           <version>2.21.7</version>
@@ -71,6 +76,23 @@
           <groupId>com.yammer.metrics</groupId>
           <artifactId>metrics-core</artifactId>
           <version>2.2.0</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <!-- DumpLogSegments, which is all that the tests of `klog` run of Kafka's tools. -->
+    <profile>
+      <id>tools</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.kafka</groupId>
+          <artifactId>kafka-tools</artifactId>
+          <version>${kafka.version}</version>
+          <exclusions>
+            <exclusion>
+              <groupId>*</groupId>
+              <artifactId>*</artifactId>
+            </exclusion>
+          </exclusions>
         </dependency>
       </dependencies>
     </profile>

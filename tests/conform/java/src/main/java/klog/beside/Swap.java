@@ -1,0 +1,109 @@
+package klog.beside;
+
+import java.nio.channels.FileChannel;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.nio.file.StandardOpenOption;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.stream.IntStream;
+import klog.lose.NotSetUp;
+import org.apache.kafka.clients.producer.Producer;
+import org.apache.kafka.common.TopicPartition;
+
+/**
+ * A cleaner's swap, interrupted at each of its steps: one partition for each.
+ *
+ * <p>A real cleaner merges three segments into one. Until the old files are removed the folder has
+ * all files of before and after, so that the last renames can be taken back.
+ */
+final class Swap {
+  private static final String TOPIC = "compact-swap";
+  private static final int OLD_SEGMENTS = 3;
+  private static final Duration SEGMENT = Duration.ofMinutes(5);
+
+  /** In the order in which a segment renames its files. */
+  private static final List<String> KINDS = List.of(".log", ".index", ".timeindex", ".txnindex");
+
+  /** The new segment's four files twice; the old ones' ten; two producer snapshots. */
+  private static final int RENAMES = 4 + 10 + 4 + 2;
+
+  /** One before the first rename, one after each, and one with half of the new segment. */
+  private static final int PARTITIONS = RENAMES + 2;
+
+  private record Rename(String from, String to) {}
+
+  private Swap() {}
+
+  /** Fills the partitions alike, and has each cleaned once. */
+  static void clean(Topics topics, Producers producers) throws Exception {
+    topics.create(TOPIC, PARTITIONS, Topics.DENSE_INDEX + "segment.ms=" + SEGMENT.toMillis());
+    List<TopicPartition> all =
+        IntStream.range(0, PARTITIONS).mapToObj(it -> new TopicPartition(TOPIC, it)).toList();
+    Producer<byte[], byte[]> plain = producers.idempotent("lz4");
+    Producer<byte[], byte[]> aborting = producers.transactional("swap", "none");
+    long now = System.currentTimeMillis();
+    for (int segment = 0; segment <= OLD_SEGMENTS; segment++) {
+      // A segment rolls by the times of its records.
+      long time = now + 2 * segment * SEGMENT.toMillis();
+      producers.batch(plain, Producers.BATCH, time, all);
+      if (segment == 1) {
+        aborting.beginTransaction();
+        producers.batch(aborting, Producers.BATCH, time, all);
+        aborting.abortTransaction();
+        topics.awaitMarkers();
+      }
+      producers.batch(plain, Producers.BATCH, time, all);
+      producers.batch(plain, Producers.BATCH, time, all);
+    }
+    topics.set(TOPIC, Topics.COMPACT);
+    for (TopicPartition each : all) {
+      topics.awaitCleaned(TOPIC, each.partition());
+    }
+  }
+
+  /** In a stopped broker's data folder, leaves partition n as it was after n renames. */
+  static void interrupt(Path data) throws Exception {
+    for (int partition = 0; partition < PARTITIONS; partition++) {
+      Path folder = data.resolve(TOPIC + "-" + partition);
+      List<Rename> renames = renames(folder);
+      boolean halfWritten = partition > RENAMES;
+      for (int last = RENAMES - 1; last >= (halfWritten ? 0 : partition); last--) {
+        Rename rename = renames.get(last);
+        Files.move(folder.resolve(rename.to()), folder.resolve(rename.from()));
+      }
+      if (halfWritten) {
+        Path cleaned = folder.resolve(renames.get(0).from());
+        try (FileChannel file = FileChannel.open(cleaned, StandardOpenOption.WRITE)) {
+          file.truncate(file.size() / 2);
+        }
+      }
+    }
+  }
+
+  /** What LocalLog.replaceSegments has done in this folder, and its caller after it. */
+  private static List<Rename> renames(Path folder) throws Exception {
+    String merged = "0".repeat(20);
+    List<Rename> renames = new ArrayList<>();
+    KINDS.forEach(
+        kind -> renames.add(new Rename(merged + kind + ".cleaned", merged + kind + ".swap")));
+    for (String old : Topics.names(folder, "\\d+\\.log\\.deleted")) {
+      for (String kind : KINDS) {
+        String name = old.replace(".log.deleted", kind);
+        if (Files.exists(folder.resolve(name + ".deleted"))) {
+          renames.add(new Rename(name, name + ".deleted"));
+        }
+      }
+    }
+    KINDS.forEach(kind -> renames.add(new Rename(merged + kind + ".swap", merged + kind)));
+    for (String snapshot : Topics.names(folder, "\\d+\\.snapshot\\.deleted")) {
+      renames.add(new Rename(snapshot.replace(".deleted", ""), snapshot));
+    }
+    if (renames.size() != RENAMES) {
+      throw new NotSetUp(
+          "the cleaner left other files than expected: " + Topics.names(folder, ".*"));
+    }
+    return renames;
+  }
+}

@@ -1,0 +1,131 @@
+//! Runs the `klog` binary, and puts its JSON in the form in which Kafka's answers come.
+
+use std::fmt::Write;
+use std::path::Path;
+use std::process::{Command, Output};
+
+use serde_json::{Value, json};
+
+pub fn klog(command: &str, paths: &[&Path], options: &[&str]) -> Output {
+    let mut klog = Command::new(env!("CARGO_BIN_EXE_klog"));
+    klog.arg(command).args(paths).args(options).output().unwrap()
+}
+
+/// What a command printed, or how it failed.
+pub fn printed(output: Output) -> Result<String, String> {
+    if output.status.success() {
+        return Ok(String::from_utf8(output.stdout).unwrap());
+    }
+    Err(format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim()))
+}
+
+/// The lines of `klog dump-log`.
+pub fn dump_all(path: &Path) -> Result<Vec<Value>, String> {
+    let lines = printed(klog("dump-log", &[path], &["--records", "--format", "json"]))?;
+    Ok(lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect())
+}
+
+/// `klog dump-log` of a partition or a file.
+pub fn dump(path: &Path) -> Result<Value, String> {
+    let [line] = dump_all(path)?.try_into().map_err(|_| "not one line of JSON")?;
+    Ok(line)
+}
+
+pub fn list(array: &Value) -> &[Value] {
+    array.as_array().unwrap_or_else(|| panic!("{array} is no list"))
+}
+
+pub fn number(value: &Value) -> i64 {
+    value.as_i64().unwrap_or_else(|| panic!("{value} is no number"))
+}
+
+/// A key or value of klog's as `klog.beside.Hex` writes it.
+pub fn hex(data: &Value) -> Value {
+    let bytes = match data {
+        Value::Null => return Value::Null,
+        Value::String(text) => text.clone().into_bytes(),
+        _ => from_base64(data["base64"].as_str().unwrap()),
+    };
+    let digits = bytes.iter().fold(String::from("x"), |mut digits, byte| {
+        write!(digits, "{byte:02x}").unwrap();
+        digits
+    });
+    digits.into()
+}
+
+pub fn from_hex(digits: &str) -> Vec<u8> {
+    let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
+    (0..digits.len()).step_by(2).map(byte).collect()
+}
+
+fn from_base64(text: &str) -> Vec<u8> {
+    const DIGITS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    let digits = text.trim_end_matches('=').chars().map(|digit| DIGITS.find(digit).unwrap());
+    let bits = digits.flat_map(|it| (0..6).rev().map(move |bit| it >> bit & 1)).collect::<Vec<_>>();
+    bits.chunks_exact(8).map(|byte| byte.iter().fold(0, |sum, &bit| sum << 1 | bit as u8)).collect()
+}
+
+/// A record of klog's with the fields that a consumer has of the record itself.
+pub fn record(record: &Value) -> Value {
+    let headers = list(&record["headers"]).iter().map(|it| json!([it["key"], hex(&it["value"])]));
+    json!({
+        "offset": record["offset"], "timestamp": record["timestamp"],
+        "key": hex(&record["key"]), "value": hex(&record["value"]),
+        "headers": headers.collect::<Vec<_>>(),
+    })
+}
+
+/// What a consumer must get of a dumped partition, as `klog.beside.Consumed` describes it.
+pub fn consumable(dump: &Value, isolation: &str) -> Value {
+    let committed_only = isolation == "read_committed";
+    let (start, batches) = (number(&dump["start"]), list(&dump["batches"]));
+    let open = batches.iter().find(|batch| committed_only && batch["transaction"] == "open");
+    let end = open.map_or(number(&dump["leo"]), |batch| number(&batch["base"]).max(start));
+    let mut records = Vec::new();
+    for batch in batches {
+        if batch["control"] == true || committed_only && batch["transaction"] == "aborted" {
+            continue;
+        }
+        for mut it in list(&batch["contents"]).iter().map(record) {
+            it["epoch"] = batch["epoch"].clone();
+            it["timestamp_type"] = batch["timestamp_type"].clone();
+            records.push(it);
+        }
+    }
+    records.retain(|it| (start..end).contains(&number(&it["offset"])));
+    json!({"start": start, "end": end, "records": records})
+}
+
+/// The first place at which klog's value lacks or contradicts something of Kafka's.
+pub fn difference(kafka: &Value, klog: &Value) -> Option<String> {
+    let short = |value: &Value| value.to_string().chars().take(300).collect::<String>();
+    match (kafka, klog) {
+        (Value::Object(fields), Value::Object(ours)) => fields.iter().find_map(|(name, value)| {
+            let found = match ours.get(name) {
+                Some(ours) => difference(value, ours)?,
+                None => format!(": Kafka {}, klog nothing", short(value)),
+            };
+            Some(format!(".{name}{found}"))
+        }),
+        (Value::Array(theirs), Value::Array(ours)) => {
+            let mut pairs = theirs.iter().zip(ours).enumerate();
+            let within = pairs.find_map(|(i, (a, b))| Some(format!("[{i}]{}", difference(a, b)?)));
+            within.or_else(|| {
+                let more = short(theirs.get(ours.len()).or(ours.get(theirs.len()))?);
+                Some(format!(": Kafka has {}, klog {}; next {more}", theirs.len(), ours.len()))
+            })
+        }
+        _ => (kafka != klog).then(|| format!(": Kafka {}, klog {}", short(kafka), short(klog))),
+    }
+}
+
+#[test]
+fn a_difference_is_found_at_any_depth() {
+    let kafka = json!({"batches": [{"base": 1, "key": null}]});
+    let found = |batches| difference(&kafka, &json!({"batches": batches}));
+    assert_eq!(found(json!([{"base": 1, "key": null, "more": 2}])), None);
+    assert_eq!(found(json!([{"base": 2}])).unwrap(), ".batches[0].base: Kafka 1, klog 2");
+    assert!(found(json!([{"base": 1}])).is_some());
+    assert!(found(json!([])).is_some());
+    assert!(found(json!([{"base": 1, "key": null}, {}])).is_some());
+}

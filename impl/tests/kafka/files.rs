@@ -1,0 +1,66 @@
+//! Folders on disk, read without klog.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+pub fn emptied(folder: PathBuf) -> PathBuf {
+    let _ = fs::remove_dir_all(&folder);
+    fs::create_dir_all(&folder).unwrap();
+    folder
+}
+
+/// The names in a folder, in order.
+pub fn names(folder: &Path) -> Vec<String> {
+    let name = |entry: fs::DirEntry| entry.file_name().into_string().unwrap();
+    let mut names = fs::read_dir(folder).unwrap().map(|it| name(it.unwrap())).collect::<Vec<_>>();
+    names.sort();
+    names
+}
+
+/// The names in a folder that have this extension, in order.
+pub fn with_extension(folder: &Path, extension: &str) -> Vec<String> {
+    let has_it = |name: &String| Path::new(name).extension().is_some_and(|it| it == extension);
+    names(folder).into_iter().filter(has_it).collect()
+}
+
+pub fn copy(from: &Path, to: &Path) {
+    if from.is_dir() {
+        fs::create_dir(to).unwrap();
+        for name in names(from) {
+            copy(&from.join(&name), &to.join(&name));
+        }
+    } else {
+        fs::copy(from, to).unwrap();
+    }
+}
+
+/// Every file and folder at or below `path`, with the time of its last change and its bytes.
+pub fn state(path: &Path) -> BTreeMap<PathBuf, (SystemTime, Vec<u8>)> {
+    let changed = fs::metadata(path).unwrap().modified().unwrap();
+    if !path.is_dir() {
+        return BTreeMap::from([(path.to_owned(), (changed, fs::read(path).unwrap()))]);
+    }
+    let below = names(path).into_iter().flat_map(|name| state(&path.join(name)));
+    below.chain([(path.to_owned(), (changed, Vec::new()))]).collect()
+}
+
+/// The bytes of each batch in a partition's segments, by its last offset. For magic 2 only.
+pub fn batches(partition: &Path) -> Vec<(u64, Vec<u8>)> {
+    let mut batches = Vec::new();
+    for name in with_extension(partition, "log") {
+        let segment = fs::read(partition.join(name)).unwrap();
+        let mut rest = &segment[..];
+        while !rest.is_empty() {
+            let number = |at: usize, bytes: usize| {
+                rest[at..at + bytes].iter().fold(0, |sum, &byte| sum << 8 | u64::from(byte))
+            };
+            let (base, length, last_delta) = (number(0, 8), number(8, 4), number(23, 4));
+            let (batch, after) = rest.split_at(12 + length as usize);
+            batches.push((base + last_delta, batch.to_vec()));
+            rest = after;
+        }
+    }
+    batches
+}

@@ -1,0 +1,345 @@
+//! Data folders that a real broker wrote: klog reads in them what Kafka reads, and a start of klog
+//! leaves in them all that Kafka serves.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use crate::binary::{self, consumable, difference, list, number};
+use crate::dump_log_segments as tool;
+use crate::files;
+use crate::java::{self, Kafka};
+
+const METADATA: &str = "__cluster_metadata-0";
+const OLDER: &str = "4.0.2";
+
+/// What the folders of every release must hold, by Kafka's own account of them.
+const KINDS: [&str; 24] = [
+    "codec none, magic 2",
+    "codec gzip, magic 2",
+    "codec snappy, magic 2",
+    "codec lz4, magic 2",
+    "codec zstd, magic 2",
+    "LogAppendTime",
+    "CreateTime",
+    "an empty batch",
+    "a gap in a batch",
+    "a gap between batches",
+    "a delete horizon",
+    "a null key",
+    "a null value",
+    "headers",
+    "an idempotent producer",
+    "ABORT",
+    "COMMIT",
+    "an open transaction",
+    "three epochs",
+    "a start in a batch",
+    "a start in a segment",
+    "a deleted topic",
+    "a pending swap",
+    "a preallocated segment",
+];
+
+#[test]
+#[ignore = "needs Java"]
+fn the_folders_of_the_latest_release_are_read_as_kafka_reads_them() {
+    let Some(mut kafka) = Kafka::start("folders-latest", java::LATEST) else { return };
+    let [clean, killed, snapshotted] =
+        ["clean", "killed", "snapshotted"].map(|name| vacant(java::LATEST, name));
+    kafka.ask(&json!(["begin snapshots"]));
+    kafka.ask(&json!(["write", clean, killed, true]));
+    let mut tallies = vec![check(&mut kafka, &clean), check(&mut kafka, &killed)];
+    kafka.ask(&json!(["end snapshots", snapshotted]));
+    tallies.push(check(&mut kafka, &snapshotted));
+
+    let codecs = ["none", "gzip", "snappy", "lz4"];
+    let old = codecs.iter().flat_map(|codec| [0, 1].map(|it| format!("codec {codec}, magic {it}")));
+    let more: Vec<_> = old.chain(["a metadata log without its start".to_owned()]).collect();
+    conclude(&tallies, &more);
+}
+
+#[test]
+#[ignore = "needs Java"]
+fn the_folders_of_an_older_release_are_read_as_kafka_reads_them() {
+    let Some(mut kafka) = Kafka::start("folders-older", OLDER) else { return };
+    let [clean, killed] = ["clean", "killed"].map(|name| vacant(OLDER, name));
+    kafka.ask(&json!(["write", clean, killed, false]));
+    conclude(&[check(&mut kafka, &clean), check(&mut kafka, &killed)], &[]);
+}
+
+/// The place where a data folder is kept, cleared of the last run's.
+fn vacant(release: &str, name: &str) -> PathBuf {
+    let folder = files::emptied(java::build_dir().join(format!("folders/{release}-{name}")));
+    fs::remove_dir(&folder).unwrap();
+    folder
+}
+
+fn check(kafka: &mut Kafka, data: &Path) -> Tally {
+    let mut check = Check { kafka, data, tally: Tally::default() };
+    check.run();
+    let Tally { partitions, batches, records, consumed, files, entries, .. } = check.tally;
+    println!(
+        "{}: {partitions} partition folders, {batches} batches, {records} records ({consumed} \
+         consumed), {files} single files with {entries} entries; {} differences",
+        data.file_name().unwrap().display(),
+        check.tally.differences.len()
+    );
+    check.tally
+}
+
+/// No difference, and that in folders which hold all that they should.
+fn conclude(tallies: &[Tally], more_kinds: &[String]) {
+    let mut failures: Vec<_> = tallies.iter().flat_map(|it| it.differences.clone()).collect();
+    for kind in KINDS.into_iter().chain(more_kinds.iter().map(String::as_str)) {
+        if !tallies.iter().any(|it| it.kinds.contains(kind)) {
+            failures.push(format!("no folder that was compared has {kind}"));
+        }
+    }
+    assert!(failures.is_empty(), "in target/kafka/folders:\n{}", failures.join("\n"));
+    assert!(tallies.iter().map(|it| it.partitions).sum::<usize>() >= 20);
+}
+
+#[derive(Default)]
+struct Tally {
+    partitions: usize,
+    batches: usize,
+    records: usize,
+    consumed: usize,
+    files: usize,
+    entries: usize,
+    kinds: BTreeSet<String>,
+    differences: Vec<String>,
+}
+
+/// klog's dump of each partition, by the name of its folder.
+type Dumps = BTreeMap<String, Value>;
+
+/// The checks of one data folder. Kafka only ever gets a copy of it.
+struct Check<'a> {
+    kafka: &'a mut Kafka,
+    data: &'a Path,
+    tally: Tally,
+}
+
+impl Check<'_> {
+    fn run(&mut self) {
+        let before = files::state(self.data);
+        let name = self.data.file_name().unwrap().display();
+        let [copy, recovered] =
+            ["served", "recovered"].map(|it| self.kafka.folder.join(format!("{name}-{it}")));
+        files::copy(self.data, &copy);
+        files::copy(self.data, &recovered);
+
+        // What a pending swap means is for a broker to say; the tool sees its result.
+        let (swapping, plain): (Vec<_>, Vec<_>) =
+            partitions(self.data).into_iter().partition(|it| has_pending_swap(&copy.join(it)));
+        let mut printed = BTreeMap::new();
+        for partition in plain {
+            let files = self.kafka.ask(&json!(["dump", copy.join(&partition)]));
+            self.single_files(&partition, &files);
+            printed.insert(partition, files);
+        }
+        let served = self.kafka.ask(&json!(["serve", copy]));
+        for partition in swapping {
+            printed
+                .insert(partition.clone(), self.kafka.ask(&json!(["dump", copy.join(partition)])));
+        }
+
+        let dumps = self.dump_each(self.data);
+        for (partition, dump) in &dumps {
+            self.partition(partition, dump, &printed[partition], &served);
+        }
+        self.whole_folder(&dumps);
+        self.recovery(&recovered, &dumps, &served);
+        let after = files::state(self.data);
+        for path in before.keys().chain(after.keys()).filter(|it| before.get(*it) != after.get(*it))
+        {
+            self.note(&path.display().to_string(), "changed by reading");
+        }
+    }
+
+    fn note(&mut self, place: &str, what: &str) {
+        let data = self.data.file_name().unwrap().display();
+        self.tally.differences.push(format!("{data}/{place}: {what}"));
+    }
+
+    fn compare(&mut self, place: &str, what: &str, kafka: &Value, klog: &Value) {
+        if let Some(found) = difference(kafka, klog) {
+            self.note(place, &format!("{what}{found}"));
+        }
+    }
+
+    fn accept<T>(&mut self, place: &str, result: Result<T, String>) -> Option<T> {
+        result.map_err(|error| self.note(place, &format!("refused with {error}"))).ok()
+    }
+
+    fn dump_each(&mut self, data: &Path) -> Dumps {
+        let dump = |name: String| {
+            let mut dump = self.accept(&name, binary::dump(&data.join(&name)))?;
+            name_as_swapped(&mut dump);
+            Some((name, dump))
+        };
+        partitions(data).into_iter().filter_map(dump).collect()
+    }
+
+    fn single_files(&mut self, partition: &str, printed: &Value) {
+        for (file, text) in printed.as_object().unwrap() {
+            let (place, text) = (format!("{partition}/{file}"), text.as_str().unwrap());
+            let Some(dump) = self.accept(&place, binary::dump(&self.data.join(&place))) else {
+                continue;
+            };
+            if is_segment(file) {
+                let batches = tool::batches(file, text).into();
+                self.compare(&place, "batches", &batches, &tool::batches_of_klog(&dump));
+            } else if let Some(entries) = tool::entries(file, text) {
+                self.tally.entries += entries.len();
+                self.compare(&place, "entries", &entries.into(), &dump["entries"]);
+            } else {
+                println!("{place}: not compared, as DumpLogSegments fails on it");
+                continue;
+            }
+            self.tally.files += 1;
+        }
+    }
+
+    fn partition(&mut self, name: &str, dump: &Value, printed: &Value, served: &Value) {
+        let segments = printed.as_object().unwrap().iter().filter(|(file, _)| is_segment(file));
+        let batches = segments.flat_map(|(file, text)| tool::batches(file, text.as_str().unwrap()));
+        let batches = batches.collect::<Value>();
+        self.compare(name, "batches", &batches, &tool::batches_of_klog(dump));
+        self.compare(name, "torn", &Value::Null, &dump["torn"]);
+        if served["read_uncommitted"].get(name).is_some() {
+            for (isolation, all) in served.as_object().unwrap() {
+                self.compare(name, isolation, &all[name], &consumable(dump, isolation));
+            }
+            self.tally.consumed += list(&served["read_uncommitted"][name]["records"]).len();
+        } else {
+            // No consumer can read these two, and no checkpoint has their start.
+            assert!(is_deleted(name) || name == METADATA, "{name} is not served");
+            let leo = number(&list(&batches).last().unwrap()["last"]) + 1;
+            self.compare(name, "", &json!({"start": batches[0]["base"], "leo": leo}), dump);
+        }
+        self.tally.partitions += 1;
+        self.tally.batches += list(&batches).len();
+        self.tally.records += list(&batches).iter().flat_map(|it| list(&it["contents"])).count();
+        self.tally.kinds.extend(list(&batches).iter().flat_map(kinds_of_batch));
+        self.tally.kinds.extend(kinds_of_log(name, list(&batches), served));
+        self.tally.kinds.extend(kinds_of_folder(&self.data.join(name), printed));
+    }
+
+    /// The dump of the data folder is that of its partitions; it may pass over deleted topics.
+    fn whole_folder(&mut self, dumps: &Dumps) {
+        let Some(mut lines) = self.accept("", binary::dump_all(self.data)) else { return };
+        lines.iter_mut().for_each(name_as_swapped);
+        for (name, dump) in dumps {
+            match lines.iter().filter(|line| line["path"] == dump["path"]).collect::<Vec<_>>()[..] {
+                [line] if line == dump => {}
+                [] if is_deleted(name) => {}
+                _ => self.note(name, "not once and the same in the dump of the data folder"),
+            }
+        }
+    }
+
+    fn recovery(&mut self, copy: &Path, dumps: &Dumps, served: &Value) {
+        self.accept("recover", binary::printed(binary::klog("recover", &[copy], &[])));
+        let after = self.dump_each(copy);
+        for (name, dump) in dumps {
+            match after.get(name) {
+                None if is_deleted(name) => {}
+                None => self.note(name, "gone or refused after `klog recover`"),
+                Some(after) => {
+                    for field in ["batches", "start", "leo"] {
+                        let what = format!("before (\"Kafka\") and after `klog recover`, {field}");
+                        self.compare(name, &what, &dump[field], &after[field]);
+                    }
+                }
+            }
+        }
+        let again = self.kafka.ask(&json!(["serve", copy]));
+        for (isolation, all) in served.as_object().unwrap() {
+            for (name, read) in all.as_object().unwrap() {
+                let what = format!("served after `klog recover`, {isolation}");
+                self.compare(name, &what, read, &again[isolation][name]);
+            }
+        }
+    }
+}
+
+/// klog names the file in which a batch is now; Kafka's tool sees it after the swap has renamed it.
+fn name_as_swapped(dump: &mut Value) {
+    let folder = PathBuf::from(dump["path"].as_str().unwrap());
+    for batch in dump["batches"].as_array_mut().unwrap() {
+        let file = batch["file"].as_str().unwrap();
+        assert!(folder.join(file).is_file(), "no {file} in {}", folder.display());
+        batch["file"] = file.trim_end_matches(".swap").into();
+    }
+}
+
+fn partitions(data: &Path) -> Vec<String> {
+    files::names(data).into_iter().filter(|name| data.join(name).is_dir()).collect()
+}
+
+fn is_segment(file: &str) -> bool {
+    Path::new(file).extension().is_some_and(|it| it == "log")
+}
+
+fn is_deleted(partition: &str) -> bool {
+    partition.ends_with("-delete")
+}
+
+fn has_pending_swap(folder: &Path) -> bool {
+    ["swap", "cleaned"].iter().any(|it| !files::with_extension(folder, it).is_empty())
+}
+
+fn present<const N: usize>(kinds: [(&str, bool); N]) -> Vec<String> {
+    kinds.into_iter().filter(|kind| kind.1).map(|kind| kind.0.to_owned()).collect()
+}
+
+fn kinds_of_batch(batch: &Value) -> Vec<String> {
+    let any = |field, value: Value| list(&batch["contents"]).iter().any(|it| it[field] == value);
+    let (records, span) =
+        (number(&batch["records"]), number(&batch["last"]) - number(&batch["base"]) + 1);
+    let format = format!("codec {}, magic {}", batch["codec"].as_str().unwrap(), batch["magic"]);
+    let has_producer = batch["producer_id"].as_i64() >= Some(0);
+    present([
+        (&format, true),
+        (batch["timestamp_type"].as_str().unwrap(), true),
+        ("an empty batch", records == 0),
+        ("a gap in a batch", batch["magic"] == 2 && 0 < records && records < span),
+        ("a delete horizon", !batch["delete_horizon"].is_null()),
+        ("a null key", any("key_size", json!(-1))),
+        ("a null value", any("value_size", json!(-1))),
+        ("headers", any("header_keys", json!("[twice,twice,null,empty]"))),
+        ("an idempotent producer", has_producer && batch["transactional"] == false),
+        ("ABORT", any("marker", json!("ABORT"))),
+        ("COMMIT", any("marker", json!("COMMIT"))),
+    ])
+}
+
+fn kinds_of_log(name: &str, batches: &[Value], served: &Value) -> Vec<String> {
+    let (all, committed) = (&served["read_uncommitted"][name], &served["read_committed"][name]);
+    let start = all["start"].as_i64().unwrap_or(0);
+    let bounds =
+        batches.iter().map(|it| (number(&it["base"]), number(&it["last"]))).collect::<Vec<_>>();
+    let epochs = batches.iter().filter_map(|it| it["epoch"].as_i64()).collect::<BTreeSet<_>>();
+    let is_v2 = batches.iter().all(|it| it["magic"] == 2);
+    present([
+        ("a gap between batches", is_v2 && bounds.windows(2).any(|it| it[0].1 + 1 < it[1].0)),
+        ("an open transaction", all["end"] != committed["end"]),
+        ("three epochs", epochs.len() >= 3),
+        ("a start in a batch", bounds.iter().any(|&(base, last)| base < start && start <= last)),
+        ("a start in a segment", bounds.iter().any(|&(_, last)| last < start)),
+        ("a deleted topic", is_deleted(name)),
+        ("a metadata log without its start", name == METADATA && bounds[0].0 > 0),
+    ])
+}
+
+fn kinds_of_folder(folder: &Path, printed: &Value) -> Vec<String> {
+    present([
+        ("a pending swap", has_pending_swap(folder)),
+        ("a preallocated segment", printed.to_string().contains("Found record size 0")),
+    ])
+}

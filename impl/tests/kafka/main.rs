@@ -1,0 +1,13 @@
+//! klog beside stock Apache Kafka, started by `klog.beside` in `tests/conform/java`.
+//!
+//! `cargo test -p klog --test kafka -- --ignored --nocapture` runs them and prints the counts. The
+//! folders that Kafka wrote stay in `target/kafka/folders`, its logs in `target/kafka/beside`.
+
+mod binary;
+mod dump_log_segments;
+mod election;
+mod files;
+mod folders;
+mod java;
+mod server;
+mod wire;

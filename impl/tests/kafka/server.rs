@@ -1,0 +1,125 @@
+//! The sockets around a klog [`Node`], on loopback.
+
+#![expect(clippy::disallowed_methods, reason = "a real broker is waited for in real time")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use klog::disk::FsDisk;
+use klog::node::{ClientId, Direction, Node, Outgoing, Peer};
+
+/// A node answers at once, so that two idle brokers would keep a core busy without a pause.
+pub fn pause() {
+    thread::sleep(Duration::from_millis(10));
+}
+
+/// A node with its connections, and what passed over them.
+pub struct State {
+    pub node: Node<FsDisk>,
+    /// The API key and version of each request that came.
+    pub received: BTreeSet<(i16, i16)>,
+    /// The same of each request that went.
+    pub sent: BTreeSet<(i16, i16)>,
+    /// What the node said of frames that it did not accept.
+    pub errors: BTreeSet<String>,
+    addresses: BTreeMap<Peer, String>,
+    connections: BTreeMap<Peer, TcpStream>,
+    started: Instant,
+}
+
+#[derive(Clone)]
+pub struct Server(Arc<Mutex<State>>);
+
+impl Server {
+    pub fn start(
+        node: Node<FsDisk>,
+        listener: TcpListener,
+        addresses: BTreeMap<Peer, String>,
+    ) -> Self {
+        let server = Self(Arc::new(Mutex::new(State {
+            node,
+            received: BTreeSet::new(),
+            sent: BTreeSet::new(),
+            errors: BTreeSet::new(),
+            addresses,
+            connections: BTreeMap::new(),
+            started: Instant::now(),
+        })));
+        let accepting = server.clone();
+        thread::spawn(move || {
+            for (id, stream) in (0..).zip(listener.incoming()) {
+                let peer = Peer::Client(ClientId(id));
+                accepting.connect(&mut accepting.state(), peer, stream.unwrap());
+            }
+        });
+        server
+    }
+
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("the node has panicked")
+    }
+
+    /// Takes a step of the node, and sends what comes of it.
+    pub fn step(&self, step: impl FnOnce(&mut State, i64, &mut Vec<Outgoing>)) {
+        let (mut state, mut out) = (self.state(), Vec::new());
+        let now_ms = state.started.elapsed().as_millis() as i64;
+        step(&mut state, now_ms, &mut out);
+        state.node.complete_produces(now_ms, &mut out);
+        for outgoing in out {
+            let Outgoing::Frame { to, way, bytes } = outgoing else { panic!("{outgoing:?}") };
+            if way == Direction::Request {
+                state.sent.insert(api(&bytes));
+                if !state.connections.contains_key(&to) {
+                    let stream = TcpStream::connect(&state.addresses[&to]).unwrap();
+                    self.connect(&mut state, to, stream);
+                }
+            }
+            // A connection that has ended shows as a story that does not go on.
+            let _ = state.connections.get(&to).map(|mut stream| stream.write_all(&bytes));
+        }
+    }
+
+    fn connect(&self, state: &mut State, peer: Peer, mut stream: TcpStream) {
+        stream.set_nodelay(true).unwrap();
+        state.connections.insert(peer, stream.try_clone().unwrap());
+        let server = self.clone();
+        thread::spawn(move || {
+            while let Ok(frame) = read_frame(&mut stream) {
+                pause();
+                server.receive(peer, &frame);
+            }
+        });
+    }
+
+    fn receive(&self, from: Peer, frame: &[u8]) {
+        self.step(|state, now_ms, out| {
+            let mut way = Direction::Response;
+            if matches!(from, Peer::Client(_)) {
+                way = Direction::Request;
+                state.received.insert(api(frame));
+            }
+            if let Err(error) = state.node.receive(from, way, frame, now_ms, out) {
+                state.errors.insert(error.to_string());
+            }
+        });
+    }
+}
+
+fn api(request: &[u8]) -> (i16, i16) {
+    let field = |at: usize| i16::from_be_bytes([request[at], request[at + 1]]);
+    (field(4), field(6))
+}
+
+/// A frame with its length prefix.
+pub fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut prefix = [0; 4];
+    stream.read_exact(&mut prefix)?;
+    let mut frame = prefix.to_vec();
+    frame.resize(4 + u32::from_be_bytes(prefix) as usize, 0);
+    stream.read_exact(&mut frame[4..])?;
+    Ok(frame)
+}

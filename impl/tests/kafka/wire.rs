@@ -1,0 +1,245 @@
+//! A klog node replicates with a stock broker, under a stock controller, in both directions.
+//!
+//! Each topic is moved from Kafka to klog and back by real reassignments: klog follows, joins the
+//! ISR and is elected; Kafka drops its replica, and then copies it anew from klog.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use klog::disk::FsDisk;
+use klog::log::LogConfig;
+use klog::log::batch::{self, NewRecord};
+use klog::node::{Node, NodeConfig, Peer};
+use klog::replica::Config;
+use klog::replica::io::{BrokerImage, BrokerState, MetadataImage, PartitionImage};
+use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
+use klog::wire::{self, Api, CorrelationId, TopicId};
+use serde_json::{Value, json};
+
+use crate::binary::{from_hex, list, number};
+use crate::files;
+use crate::java::{self, Kafka};
+use crate::server::{self, Server};
+
+const KAFKA: i32 = 1;
+const PATIENCE: Duration = Duration::from_secs(30);
+
+#[test]
+#[ignore = "needs Java"]
+fn klog_follows_a_kafka_leader_and_kafka_follows_a_klog_leader() {
+    let Some(mut kafka) = Kafka::start("wire", java::LATEST) else { return };
+    let cluster = kafka.ask(&json!(["lead"]));
+    let (mut received, mut sent) = (BTreeSet::new(), BTreeSet::new());
+    let topics = ["codecs", "compacted", "starts-later", "starts-in-a-batch", "transactions"];
+    // A node has one partition, so each topic gets a broker id of its own.
+    for (id, topic) in (KAFKA + 1..).zip(topics) {
+        let start = check_shape(&cluster, topic);
+        let mut story = Story::begin(&mut kafka, &cluster, id, topic);
+        let copied = story.klog_follows(start);
+        let copied_back = story.kafka_follows(start);
+        println!("{topic}: from offset {start}, klog copied {copied} batches, Kafka {copied_back}");
+
+        let state = story.server.state();
+        let asks_offsets = |apis: &BTreeSet<_>| apis.iter().any(is(Api::ListOffsets));
+        assert_eq!(asks_offsets(&state.sent), start > 0, "{topic}: klog sent {:?}", state.sent);
+        assert_eq!(asks_offsets(&state.received), start > 0, "{topic}: got {:?}", state.received);
+        received.extend(&state.received);
+        sent.extend(&state.sent);
+    }
+    for api in [Api::Fetch, Api::ListOffsets, Api::OffsetForLeaderEpoch, Api::AlterPartition] {
+        let versions = |apis: &BTreeSet<_>| {
+            apis.iter().filter(|it| is(api)(it)).map(|(_, version)| *version).collect::<Vec<_>>()
+        };
+        println!(
+            "{api:?}: Kafka sent versions {:?}, klog {:?}",
+            versions(&received),
+            versions(&sent)
+        );
+    }
+}
+
+/// Checks that Kafka's log is what the topic's name says, and returns its start.
+fn check_shape(cluster: &Value, topic: &str) -> u64 {
+    let partition = format!("{topic}-0");
+    let consumed = &cluster["partitions"][&partition];
+    let start = number(&consumed["start"]) as u64;
+    let batches = files::batches(&Path::new(cluster["data"].as_str().unwrap()).join(partition));
+    let base = |batch: &[u8]| u64::from_be_bytes(batch[..8].try_into().unwrap());
+    let has_gap = batches.windows(2).any(|pair| pair[0].0 + 1 < base(&pair[1].1));
+    let starts_within = batches.iter().any(|(last, it)| base(it) < start && start <= *last);
+    let codecs: BTreeSet<u8> = batches.iter().map(|(_, batch)| batch[22] & 7).collect();
+    assert_eq!(start > 0, topic.starts_with("starts"), "{topic}");
+    assert_eq!(starts_within, topic == "starts-in-a-batch", "{topic}");
+    assert_eq!(has_gap, topic == "compacted", "{topic}");
+    assert!(topic != "codecs" || codecs.len() == 5, "{codecs:?}");
+    start
+}
+
+fn is(api: Api) -> impl Fn(&(i16, i16)) -> bool {
+    move |(key, _)| *key == api.key()
+}
+
+/// One topic, with Kafka's replica of it and klog's.
+struct Story<'a> {
+    kafka: &'a mut Kafka,
+    id: i32,
+    topic: &'a str,
+    server: Server,
+    address: SocketAddr,
+    kafkas_folder: PathBuf,
+    klogs_folder: PathBuf,
+}
+
+impl<'a> Story<'a> {
+    fn begin(kafka: &'a mut Kafka, cluster: &Value, id: i32, topic: &'a str) -> Self {
+        let text = |name: &str| cluster[name].as_str().unwrap().to_owned();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let epoch = number(&kafka.ask(&json!(["register", id, address.port()])));
+        let topic_id = from_hex(kafka.ask(&json!(["image", topic]))["topic_id"].as_str().unwrap());
+        let config = NodeConfig {
+            id: BrokerId(id),
+            topic: topic.to_owned(),
+            topic_id: TopicId(topic_id.try_into().unwrap()),
+            partition: 0,
+            // Less than a segment of Kafka's, so that its answers end within a batch.
+            replica: Config { fetch_max_bytes: 1000, ..Config::new(BrokerEpoch(epoch)) },
+            // As the topic has it at Kafka.
+            log: LogConfig { segment_bytes: 2000, ..LogConfig::default() },
+        };
+        let partition = format!("{topic}-0");
+        let klogs_folder = files::emptied(kafka.folder.join(format!("klog-{id}/{partition}")));
+        let (node, _) = Node::open(FsDisk::open(&klogs_folder).unwrap(), config).unwrap();
+        let addresses = BTreeMap::from([
+            (Peer::Broker(BrokerId(KAFKA)), text("broker")),
+            (Peer::Controller, text("controller")),
+        ]);
+        let server = Server::start(node, listener, addresses);
+        let kafkas_folder = Path::new(&text("data")).join(partition);
+        Self { kafka, id, topic, server, address, kafkas_folder, klogs_folder }
+    }
+
+    /// Returns the number of batches that are alike.
+    fn klog_follows(&mut self, start: u64) -> usize {
+        self.assign(&[KAFKA, self.id], "Kafka to take klog into the ISR");
+        // With klog in the ISR, the acknowledgement waits for klog's fetch.
+        self.kafka.ask(&json!(["produce", self.topic]));
+        self.await_isr(&[KAFKA, self.id], "klog to be in the ISR still");
+        assert_eq!(self.server.state().node.log().start(), Offset(start), "{}", self.topic);
+        self.assert_copied(&self.kafkas_folder, &self.klogs_folder, start)
+    }
+
+    fn kafka_follows(&mut self, start: u64) -> usize {
+        self.assign(&[self.id], "klog to be elected");
+        let folder = self.kafkas_folder.clone();
+        self.until("Kafka to drop its replica", |_| !folder.exists());
+        self.produce();
+        self.assign(&[self.id, KAFKA], "klog to take Kafka into the ISR");
+        self.produce();
+        self.await_isr(&[self.id, KAFKA], "Kafka to be in the ISR still");
+        self.assert_copied(&self.klogs_folder, &self.kafkas_folder, start)
+    }
+
+    /// The follower has the leader's batches from the one with the log start, and no others.
+    fn assert_copied(&self, leader: &Path, follower: &Path, start: u64) -> usize {
+        let (mut wanted, copied) = (files::batches(leader), files::batches(follower));
+        wanted.retain(|batch| batch.0 >= start);
+        let lasts = |batches: &[(u64, _)]| batches.iter().map(|batch| batch.0).collect::<Vec<_>>();
+        assert_eq!(lasts(&copied), lasts(&wanted), "the batches in {}", follower.display());
+        assert!(copied == wanted, "other bytes in {}", follower.display());
+        assert_eq!(self.server.state().node.log().leo().0, wanted.last().unwrap().0 + 1);
+        copied.len()
+    }
+
+    fn assign(&mut self, replicas: &[i32], what: &str) {
+        self.kafka.ask(&json!(["assign", self.topic, replicas]));
+        self.await_isr(replicas, what);
+    }
+
+    fn await_isr(&mut self, replicas: &[i32], what: &str) {
+        let ids = replicas.iter().copied().map(BrokerId).collect::<Vec<_>>();
+        self.until(what, |it| {
+            it.replicas == ids
+                && it.leader == Some(ids[0])
+                && it.isr == BTreeSet::from_iter(ids.clone())
+        });
+    }
+
+    /// Feeds the node the controller's metadata until the condition holds.
+    fn until(&mut self, what: &str, condition: impl Fn(&PartitionImage) -> bool) {
+        let began = Instant::now();
+        loop {
+            let image = image(&self.kafka.ask(&json!(["image", self.topic])));
+            self.server.step(|state, now_ms, out| {
+                state.node.metadata(image.clone(), now_ms, out);
+                state.node.tick(now_ms, out);
+            });
+            let state = self.server.state();
+            let (node, topic) = (&state.node, self.topic);
+            assert!(state.errors.is_empty(), "{topic}, waiting for {what}: {:?}", state.errors);
+            assert_eq!(node.failure(), None, "{topic}, waiting for {what}");
+            if condition(&image.partition) {
+                return;
+            }
+            assert!(
+                began.elapsed() < PATIENCE,
+                "{topic}: waited in vain for {what}; {:?}, klog has {:?}, sent {:?} and got {:?}",
+                image.partition,
+                node.replica().log(),
+                state.sent,
+                state.received
+            );
+            drop(state);
+            server::pause();
+        }
+    }
+
+    /// Writes a record to klog with acks=all, and waits for the acknowledgement.
+    fn produce(&self) {
+        let record = NewRecord { key: Some(b"klog"), value: Some(b"led"), ..NewRecord::default() };
+        // A time of this log, so that Kafka's retention has no reason to delete.
+        let newest = files::batches(&self.klogs_folder).pop().unwrap().1;
+        let timestamp = i64::from_be_bytes(newest[35..43].try_into().unwrap());
+        let records = batch::build(&[NewRecord { timestamp, ..record }]).unwrap();
+        let partitions = vec![wire::ProducePartition { partition: 0, records: Some(&records) }];
+        let request = wire::ProduceRequest {
+            transactional_id: None,
+            acks: -1,
+            timeout_ms: 30_000,
+            topics: vec![wire::ProduceTopic { name: self.topic, partitions }],
+        };
+        let mut frame = Vec::new();
+        wire::encode_request(&mut frame, CorrelationId(0), None, &request);
+        let mut stream = TcpStream::connect(self.address).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.write_all(&frame).unwrap();
+        let frame = server::read_frame(&mut stream).expect("an acknowledgement");
+        let response: wire::ProduceResponse =
+            wire::decode_response(&frame).unwrap().body().unwrap();
+        assert_eq!(response.topics[0].partitions[0].error, ErrorCode::None, "{}", self.topic);
+    }
+}
+
+fn image(image: &Value) -> MetadataImage {
+    let id = |value: &Value| BrokerId(number(value) as i32);
+    let broker = |(id, it): (&String, &Value)| {
+        let state = if it["fenced"] == true { BrokerState::Fenced } else { BrokerState::Active };
+        let epoch = BrokerEpoch(number(&it["epoch"]));
+        (BrokerId(id.parse().unwrap()), BrokerImage { epoch, state })
+    };
+    let partition = PartitionImage {
+        leader: Some(id(&image["leader"])).filter(|leader| leader.0 >= 0),
+        leader_epoch: Epoch(number(&image["leader_epoch"]) as i32),
+        partition_epoch: PartitionEpoch(number(&image["partition_epoch"]) as i32),
+        replicas: list(&image["replicas"]).iter().map(id).collect(),
+        isr: list(&image["isr"]).iter().map(id).collect(),
+        elr: BTreeSet::new(),
+        last_leader: None,
+        min_isr: 1,
+    };
+    let brokers = image["brokers"].as_object().unwrap().iter().map(broker).collect();
+    MetadataImage { partition, brokers }
+}

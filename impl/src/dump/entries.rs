@@ -5,8 +5,19 @@ use crate::log::{aborted, split_name};
 
 /// The names of a file's fields, and their values in each entry.
 pub struct Table {
-    pub fields: &'static [&'static str],
-    pub rows: Vec<Vec<i64>>,
+    fields: &'static [&'static str],
+    rows: Vec<Vec<i64>>,
+}
+
+impl Table {
+    /// Each entry's values by name. A producer without an open transaction has none for that.
+    pub fn entries(&self) -> impl Iterator<Item = impl Iterator<Item = (&str, Option<i64>)>> {
+        self.rows.iter().map(|row| {
+            self.fields.iter().zip(row).map(|(&name, &value)| {
+                (name, Some(value).filter(|_| (name, value) != (OPEN_TRANSACTION, -1)))
+            })
+        })
+    }
 }
 
 /// Whether [`read`] knows a file of this name.
@@ -44,6 +55,7 @@ pub fn read(name: &str, bytes: &[u8]) -> Result<Table, &'static str> {
     Ok(Table { fields, rows })
 }
 
+const OPEN_TRANSACTION: &str = "transaction_first_offset";
 const PRODUCER_FIELDS: &[&str] = &[
     "producer_id",
     "producer_epoch",
@@ -52,7 +64,7 @@ const PRODUCER_FIELDS: &[&str] = &[
     "offset_delta",
     "timestamp",
     "coordinator_epoch",
-    "transaction_first_offset",
+    OPEN_TRANSACTION,
 ];
 
 /// A version, a CRC-32C of the rest, a count, and the entries.

@@ -155,17 +155,13 @@ impl<'a> Printer<'a> {
     }
 
     fn table(&mut self, path: &Path, table: &entries::Table) -> Result<(), Stop> {
-        let named = |row: &'_ Vec<i64>| table.fields.iter().zip(row.clone()).collect::<Vec<_>>();
         if !self.is_json {
-            let line =
-                |row| named(row).iter().map(|it| format!("{} {}", it.0, it.1)).collect::<Vec<_>>();
-            return table
-                .rows
-                .iter()
-                .try_for_each(|row| self.line(format_args!("{}", line(row).join(", "))));
+            return table.entries().try_for_each(|entry| {
+                let fields = entry.filter_map(|(name, value)| Some(format!("{name} {}", value?)));
+                self.line(format_args!("{}", fields.collect::<Vec<_>>().join(", ")))
+            });
         }
-        let entry = |row| named(row).into_iter().map(|it| (*it.0, it.1)).collect::<Value>();
-        let entries: Vec<Value> = table.rows.iter().map(entry).collect();
+        let entries: Vec<Value> = table.entries().map(Iterator::collect).collect();
         self.line(format_args!(
             "{}",
             json!({"path": path.display().to_string(), "entries": entries})

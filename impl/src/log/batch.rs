@@ -34,7 +34,7 @@ use crate::types::{Epoch, Offset};
 /// Bytes of a batch before its first record.
 pub const HEADER_BYTES: usize = 61;
 /// Bytes before the part that the length field counts.
-const LENGTH_END: usize = 12;
+pub(super) const LENGTH_END: usize = 12;
 /// Where the checksummed part begins.
 const CRC_END: usize = 21;
 const MAGIC: i8 = 2;

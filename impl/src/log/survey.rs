@@ -160,16 +160,18 @@ impl Survey {
     }
 
     /// Where each leader epoch begins. Records below the first stored entry get that of their
-    /// batch, and those without one get epoch 0.
+    /// batch, and those without one get epoch 0. Kafka moves that entry up to a new log start at
+    /// once, and checkpoints the start later.
     pub fn all_epochs(&self) -> Vec<EpochStart> {
         let first = self.epochs.first();
         let is_earlier = |it: &&EpochStart| {
             first.is_none_or(|first| {
-                self.start < first.start && it.start < first.start && it.epoch < first.epoch
+                self.start < first.start && it.start < first.start && it.epoch <= first.epoch
             })
         };
         let mut all: Vec<_> = self.scanned.iter().filter(is_earlier).copied().collect();
         all.extend(&self.epochs);
+        all.dedup_by_key(|it| it.epoch);
         all.drain(..all.partition_point(|it| it.start <= self.start).saturating_sub(1));
         match all.first_mut() {
             Some(first) => first.start = self.start,
@@ -202,7 +204,8 @@ impl Survey {
                 (segment.bytes - position, format!("expected {expected}, found {found}"));
             self.torn =
                 Some(TornTail { file: file.clone(), offset: next, position, bytes, reason });
-            self.is_preallocated = is_zero;
+            // A batch can begin with zeros too, up to the last byte of its length.
+            self.is_preallocated = is_zero && bytes >= batch::LENGTH_END as u64;
             if next < recovery_point {
                 format!(" (below the recovery point {recovery_point})")
             } else if next < high_watermark {

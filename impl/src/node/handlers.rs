@@ -316,6 +316,8 @@ impl<D: Disk> Node<D> {
         else {
             return;
         };
+        // A follower of Kafka's appends the answer as one, and fails if that exceeds a segment.
+        let max_bytes = max_bytes.min(self.config.log.segment_bytes);
         let records =
             result.read.map(|read| self.log.read(read.from, read.upto, max_bytes)).transpose();
         let local = match &records {

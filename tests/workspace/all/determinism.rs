@@ -60,6 +60,7 @@ const EXEMPT: &[(&str, Impurity, &str)] = &[
         Impurity::File,
         "is the disk of real files, the only one who touches them",
     ),
+    ("impl/src/compare/export.rs", Impurity::File, "writes the file that --export names"),
     ("impl/src/demo", Impurity::File, "decides nothing: it makes the folder of its logs"),
     ("impl/src/main.rs", Impurity::Process, "ends the process with a code"),
     ("model/src/search.rs", Impurity::Clock, "hands a search its --max-seconds"),

@@ -173,7 +173,7 @@ fn what_is_no_log_is_refused_with_2() {
     fs::write(&file, "mine\n").expect("a file");
     for (path, words) in [
         (folder.path().join("missing"), "cannot list "),
-        (file.clone(), "cannot list "),
+        (file.clone(), "name a segment or an index"),
         (folder.path().to_owned(), "name the directory of a partition"),
     ] {
         let ran = dump_log(&path, &[]);

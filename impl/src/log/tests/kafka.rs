@@ -220,3 +220,11 @@ fn kafkas_own_files_stay_until_they_would_mislead_it() {
     assert_eq!((has(&log, 0, ".snapshot"), has(&log, 3, ".snapshot")), (Some(1), None));
     assert_eq!((has(&log, 0, ".txnindex"), has(&log, 0, ".timeindex")), (Some(34), None));
 }
+
+#[test]
+fn epochs_that_were_trimmed_to_a_start_which_was_never_checkpointed_are_rebuilt() {
+    let batches = [replicated(0, 2, &[0, 1]), replicated(2, 4, &[2]), replicated(3, 4, &[3])];
+    let trimmed = ("leader-epoch-checkpoint".into(), b"0\n1\n4 3\n".to_vec());
+    let (log, _) = open(with(&[(name(0, ".log"), batches.concat()), trimmed]), SMALL);
+    assert_eq!(open(log.into_disk(), SMALL).0.epochs(), epochs(&[(2, 0), (4, 2)]));
+}

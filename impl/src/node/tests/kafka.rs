@@ -58,7 +58,7 @@ fn a_batch_is_rejected_with_the_code_that_kafka_gives() {
 }
 
 #[test]
-fn a_batch_larger_than_a_segment_is_rejected() {
+fn neither_a_batch_nor_the_answer_to_a_fetch_is_larger_than_a_segment() {
     let log = LogConfig { segment_bytes: 100, ..LogConfig::default() };
     let (mut leader, _) =
         Node::open(FaultyDisk::default(), NodeConfig { log, ..config(1) }).unwrap();
@@ -66,6 +66,14 @@ fn a_batch_larger_than_a_segment_is_rejected() {
     assert_eq!(produced_one(produce(&mut leader, 1, &"x".repeat(32))).0, ErrorCode::None);
     let refused = produced_one(produce(&mut leader, 1, &"x".repeat(33)));
     assert_eq!(refused.0, ErrorCode::RecordListTooLarge);
+
+    produce(&mut leader, 1, "y");
+    let (_, fetch) = pair();
+    let out = receive(&mut leader, Peer::Broker(BrokerId(2)), Direction::Request, &fetch);
+    let frame = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+    let (_, response): (_, wire::FetchResponse<'_>) =
+        wire::decode_versioned_response(&frame, 15).unwrap();
+    assert_eq!(response.topics[0].partitions[0].records.map(<[u8]>::len), Some(100));
 }
 
 const LEADER: Peer = Peer::Broker(BrokerId(1));

@@ -1,14 +1,12 @@
 //! A thousand seeded damages: each is mended or refused, and none loses a record in silence.
 
-use proptest::prelude::Rng as _;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use tempfile::tempdir;
 
 use super::*;
+use crate::injury::{Files, damage};
 
 const HIGH_WATERMARK: u64 = 30;
-
-type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 /// A folder with three epochs and a log start within a batch. Its last records are not committed.
 fn original(is_compacted: bool, is_clean: bool) -> Files {
@@ -23,24 +21,6 @@ fn original(is_compacted: bool, is_clean: bool) -> Files {
     let logs = &mut [(&mut log, Offset(HIGH_WATERMARK))];
     if is_clean { dirs.shut_down(logs, EPOCH) } else { dirs.checkpoint(logs) }.unwrap();
     files(folder.path())
-}
-
-/// Cuts, flips, zeroes or removes one file. Half of all damages hit a segment.
-fn damage(files: &mut Files, rng: &mut TestRng) -> String {
-    let mut below = |bound: usize| rng.next_u64() as usize % bound.max(1);
-    let any = below(2) == 0;
-    let names: Vec<_> =
-        files.keys().filter(|it| any || it.extension().is_some_and(|it| it == "log")).collect();
-    let name = names[below(names.len())].clone();
-    let bytes = files.get_mut(&name).unwrap();
-    let (at, kind) = (below(bytes.len()), if bytes.is_empty() { 3 } else { below(4) });
-    match kind {
-        0 => bytes.truncate(at),
-        1 => bytes[at] ^= 1 << below(8),
-        2 => bytes.iter_mut().skip(at).take(1 + below(200)).for_each(|byte| *byte = 0),
-        _ => drop(files.remove(&name)),
-    }
-    format!("{} {} at {at}", name.display(), ["cut", "flipped", "zeroed", "missing"][kind])
 }
 
 fn read(files: &Files, accept_loss: bool) -> Result<Started, (String, Files)> {

@@ -4,6 +4,7 @@
 mod compare;
 mod damage;
 mod dump;
+mod injury;
 mod start;
 
 use std::collections::BTreeMap;

@@ -36,6 +36,13 @@ pub fn copy(from: &Path, to: &Path) {
     }
 }
 
+/// Replaces the files of a partition with those of another. It keeps its topic id.
+pub fn adopt(from: &Path, to: &Path) {
+    let movable = |folder| names(folder).into_iter().filter(|it| it != "partition.metadata");
+    movable(to).for_each(|name| fs::remove_file(to.join(name)).unwrap());
+    movable(from).for_each(|name| copy(&from.join(&name), &to.join(name)));
+}
+
 /// Every file and folder at or below `path`, with the time of its last change and its bytes.
 pub fn state(path: &Path) -> BTreeMap<PathBuf, (SystemTime, Vec<u8>)> {
     let changed = fs::metadata(path).unwrap().modified().unwrap();

@@ -70,6 +70,21 @@ fn the_folders_of_an_older_release_are_read_as_kafka_reads_them() {
     conclude(&[check(&mut kafka, &clean), check(&mut kafka, &killed)], &[]);
 }
 
+/// `KLOG_PARTITIONS` names a folder of partitions from anywhere. A broker adopts copies of them.
+#[test]
+#[ignore = "needs Java"]
+fn given_partitions_are_read_as_kafka_reads_them() {
+    let Some(given) = std::env::var_os("KLOG_PARTITIONS").map(PathBuf::from) else { return };
+    let Some(mut kafka) = Kafka::start("folders-given", java::LATEST) else { return };
+    let (data, names) = (vacant(java::LATEST, "given"), partitions(&given));
+    kafka.ask(&json!(["blank", data, names.len()]));
+    for (number, name) in names.iter().enumerate() {
+        println!("blank-{number} is {name}");
+        files::adopt(&given.join(name), &data.join(format!("blank-{number}")));
+    }
+    assert_eq!(check(&mut kafka, &data).differences.join("\n"), "");
+}
+
 /// The place where a data folder is kept, cleared of the last run's.
 fn vacant(release: &str, name: &str) -> PathBuf {
     let folder = files::emptied(java::build_dir().join(format!("folders/{release}-{name}")));

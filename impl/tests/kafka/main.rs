@@ -4,10 +4,13 @@
 //! folders that Kafka wrote stay in `target/kafka/folders`, its logs in `target/kafka/beside`.
 
 mod binary;
+mod damage;
 mod dump_log_segments;
 mod election;
 mod files;
 mod folders;
+#[path = "../folders/injury.rs"]
+mod injury;
 mod java;
 mod server;
 mod wire;

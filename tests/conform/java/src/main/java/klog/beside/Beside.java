@@ -56,6 +56,7 @@ public final class Beside {
       }
       case "begin snapshots" -> snapshotted = new Snapshotted(servers);
       case "end snapshots" -> snapshotted.moveTo(Path.of(first));
+      case "blank" -> Blank.write(servers, Path.of(first), second.asInt());
       case "dump" -> {
         return Dump.of(Path.of(first));
       }

@@ -1,0 +1,27 @@
+//! One seeded damage to a set of files.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use proptest::prelude::Rng as _;
+use proptest::test_runner::TestRng;
+
+pub type Files = BTreeMap<PathBuf, Vec<u8>>;
+
+/// Cuts, flips, zeroes or removes one file. Half of all damages hit a segment.
+pub fn damage(files: &mut Files, rng: &mut TestRng) -> String {
+    let mut below = |bound: usize| rng.next_u64() as usize % bound.max(1);
+    let any = below(2) == 0;
+    let names: Vec<_> =
+        files.keys().filter(|it| any || it.extension().is_some_and(|it| it == "log")).collect();
+    let name = names[below(names.len())].clone();
+    let bytes = files.get_mut(&name).unwrap();
+    let (at, kind) = (below(bytes.len()), if bytes.is_empty() { 3 } else { below(4) });
+    match kind {
+        0 => bytes.truncate(at),
+        1 => bytes[at] ^= 1 << below(8),
+        2 => bytes.iter_mut().skip(at).take(1 + below(200)).for_each(|byte| *byte = 0),
+        _ => drop(files.remove(&name)),
+    }
+    format!("{} {} at {at}", name.display(), ["cut", "flipped", "zeroed", "missing"][kind])
+}

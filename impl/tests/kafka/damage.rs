@@ -1,0 +1,110 @@
+//! A thousand seeded damages to a partition that Kafka wrote, each recovered by klog and by a real
+//! broker. The checkpoints are left whole, as one bad line stops a broker with all its partitions;
+//! `tests/folders` damages those.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use proptest::test_runner::{RngAlgorithm, TestRng};
+use serde_json::{Value, json};
+
+use crate::binary::{self, consumable, difference};
+use crate::files;
+use crate::injury::{Files, damage};
+use crate::java::{self, Kafka};
+
+const DAMAGES: usize = 1000;
+/// Of 150 records, so that a torn tail can lie on either side.
+const HIGH_WATERMARK: u64 = 130;
+
+/// What `klog recover` did, and what a consumer could read afterwards.
+struct Recovered {
+    refusal: Option<String>,
+    said: String,
+    log: Value,
+}
+
+fn recover(partition: &Path, data: &Path) -> Recovered {
+    let copy = files::emptied(data.to_owned()).join("sample-0");
+    files::copy(partition, &copy);
+    let checkpoint = format!("0\n1\nsample 0 {HIGH_WATERMARK}\n");
+    fs::write(data.join("replication-offset-checkpoint"), checkpoint).unwrap();
+    let before = files::state(&copy);
+    let mut output = binary::klog("recover", &[data], &[]);
+    let refusal = binary::printed(output.clone()).err();
+    if refusal.is_some() {
+        assert!(files::state(&copy) == before, "a refusal has changed a file: {refusal:?}");
+        output = binary::klog("recover", &[data], &["--accept-loss"]);
+    }
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    Recovered { refusal, said, log: consumable(&binary::dump(&copy).unwrap(), "read_uncommitted") }
+}
+
+fn damage_in(partition: &Path, rng: &mut TestRng) -> String {
+    let mut names = files::names(partition);
+    names.retain(|name| name.starts_with('0'));
+    let read = |name: &String| (name.into(), fs::read(partition.join(name)).unwrap());
+    let mut all: Files = names.iter().map(read).collect();
+    names.iter().for_each(|name| fs::remove_file(partition.join(name)).unwrap());
+    let what = damage(&mut all, rng);
+    all.iter().for_each(|(name, bytes)| fs::write(partition.join(name), bytes).unwrap());
+    what
+}
+
+#[test]
+#[ignore = "needs Java"]
+fn a_damage_is_mended_as_kafka_mends_it_or_refused() {
+    let Some(mut kafka) = Kafka::start("damage", java::LATEST) else { return };
+    let [data, scratch] = ["data", "scratch"].map(|name| kafka.folder.join(name));
+    kafka.ask(&json!(["blank", data, DAMAGES]));
+    fs::remove_file(data.join(".kafka_cleanshutdown")).unwrap();
+    let sample = data.join("sample-0");
+    let whole = recover(&sample, &scratch).log;
+
+    let mut rng = TestRng::from_seed(RngAlgorithm::ChaCha, &[26; 32]);
+    let mut cases = Vec::new();
+    for name in (0..DAMAGES).map(|number| format!("blank-{number}")) {
+        let partition = data.join(&name);
+        files::adopt(&sample, &partition);
+        let what = format!("{name}, {}", damage_in(&partition, &mut rng));
+        let klog = recover(&partition, &scratch);
+        // Kafka does not check these two fields, and what it serves then can stall a consumer.
+        let is_unchecked = klog.refusal.as_ref().is_some_and(|why| {
+            why.contains("(in an intact batch)") || why.contains("found leader epoch")
+        });
+        if is_unchecked {
+            files::adopt(&sample, &partition);
+        }
+        cases.push((name, what, klog, is_unchecked));
+    }
+
+    let served = kafka.ask(&json!(["serve", data]))["read_uncommitted"].take();
+    let (mut outcomes, mut failures) = (BTreeMap::<&str, usize>::new(), Vec::new());
+    let committed = |log: &Value| {
+        let records = binary::list(&log["records"]).iter();
+        records.filter(|it| it["offset"].as_u64() < Some(HIGH_WATERMARK)).count()
+    };
+    for (name, what, Recovered { refusal, said, log }, is_unchecked) in cases {
+        let has_remedy = |why: &str| why.contains(": at byte ") && why.contains("--accept-loss");
+        let outcome = match (refusal.as_deref(), difference(&served[&name], &log)) {
+            (None, None) if committed(&log) == committed(&whole) => Ok("mended as by Kafka"),
+            (None, None) if said.contains(" gone") => Ok("mended as by Kafka, with a warning"),
+            (None, None) => Err(format!("a silent loss: {said}")),
+            (Some(why), _) if !has_remedy(why) => Err(format!("no place or no remedy: {why}")),
+            (Some(_), _) if is_unchecked => Ok("refused: a wrong offset or epoch"),
+            (Some(_), None) => Ok("refused, and with --accept-loss cut as by Kafka"),
+            (Some(why), _) if why.contains("found the end, and the next segment at") => {
+                Ok("refused: a hole, around which Kafka serves")
+            }
+            (_, Some(found)) => Err(found),
+        };
+        match outcome {
+            Ok(outcome) => *outcomes.entry(outcome).or_default() += 1,
+            Err(failure) => failures.push(format!("{what}: {failure}")),
+        }
+    }
+    println!("{outcomes:#?}");
+    assert_eq!(failures.join("\n"), "");
+    assert_eq!(outcomes.len(), 5);
+}

@@ -22,7 +22,7 @@ fn main() -> io::Result<()> {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let (files, bytes) = write(folder.path(), gigabytes * 1_000_000_000, batch_bytes as usize)?;
     for _ in 0..ROUNDS {
-        let mut buffer = vec![0; 1 << 20];
+        let mut buffer = vec![0; 512 << 10];
         let disk = cold(&files, bytes, || {
             files.iter().try_for_each(|path| {
                 let mut file = File::open(path)?;

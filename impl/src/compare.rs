@@ -14,8 +14,8 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use crate::data::layout::Directory;
-use crate::disk::FsDisk;
+use crate::data::layout::{Directory, parse_directory};
+use crate::disk::{FsDisk, named_twice};
 use crate::dump::transactions::Transactions;
 use crate::dump::{self, DumpError};
 use crate::log::batch::{self, BatchHeader};
@@ -97,6 +97,8 @@ pub struct Range {
     pub records: u64,
     pub on: Vec<usize>,
     pub fate: Fate,
+    /// Their transaction has no marker on the holder, so `read_committed` has hidden them.
+    pub in_open_transaction: bool,
 }
 
 /// What becomes of a record that not every replica has.
@@ -123,7 +125,15 @@ struct Replica {
 /// Compares the replicas in these directories, and writes what the leader lacks to `export`.
 pub fn compare(paths: &[PathBuf], export: Option<&mut Export>) -> Result<Comparison, CompareError> {
     let replicas = paths.iter().map(|path| Replica::read(path)).collect::<Result<Vec<_>, _>>()?;
-    check_related(&replicas)?;
+    if let Some(path) = named_twice(paths) {
+        let remedy = "name the partition's directory on each broker";
+        return Err(CompareError::Unrelated(format!(
+            "{} is named twice; {remedy}",
+            path.display()
+        )));
+    }
+    let mut notes = check_related(&replicas)?;
+    notes.extend(replicas.iter().flat_map(|it| dump::notes(&it.directory, &it.survey)));
     let rank = |at: &usize| (replicas[*at].epochs.latest(), replicas[*at].survey.leo);
     let leader = (0..replicas.len()).rev().max_by_key(rank).unwrap_or(0);
     let cuts: Vec<Vec<Offset>> = replicas
@@ -145,7 +155,7 @@ pub fn compare(paths: &[PathBuf], export: Option<&mut Export>) -> Result<Compari
         replicas: replicas.iter().map(Replica::summary).collect(),
         cuts: pairs.filter(|pair| pair.0 != pair.1).map(cut).collect(),
         ranges: merge.ranges,
-        notes: replicas.iter().flat_map(|it| dump::notes(&it.directory, &it.survey)).collect(),
+        notes,
     })
 }
 
@@ -156,27 +166,34 @@ impl Comparison {
     }
 }
 
-fn check_related(replicas: &[Replica]) -> Result<(), CompareError> {
+/// Returns its doubts. Names alone refuse nothing, since copies get any.
+fn check_related(replicas: &[Replica]) -> Result<Vec<String>, CompareError> {
     let identities = replicas.iter().map(|it| {
         let path = it.directory.disk.root();
-        let name = path.file_name().and_then(|name| name.to_str());
-        let partition = name.and_then(crate::data::layout::parse_directory).map(|it| it.0.1);
-        (path.display(), it.directory.topic_id().ok().flatten(), partition)
+        let name = path.file_name().and_then(|name| name.to_str()).and_then(parse_directory);
+        (path.display(), it.directory.topic_id().ok().flatten(), name.map(|it| it.0))
     });
-    let identities: Vec<_> = identities.collect();
-    for (at, (path, id, partition)) in identities.iter().enumerate() {
-        for (other, other_id, other_partition) in &identities[..at] {
-            let Some((id, other_id)) = id.zip(*other_id) else { continue };
-            let is_sibling = partition.zip(*other_partition).is_some_and(|it| it.0 != it.1);
-            if id != other_id || is_sibling {
-                let what = if is_sibling { "another partition" } else { "another topic id" };
-                return Err(CompareError::Unrelated(format!(
-                    "{path} has {what} than {other}; name replicas of one partition"
-                )));
-            }
+    let (identities, mut doubts): (Vec<_>, _) = (identities.collect(), Vec::new());
+    for (at, (path, id, name)) in identities.iter().enumerate() {
+        for (other, other_id, other_name) in &identities[..at] {
+            let what = match (id.zip(*other_id), name.as_ref().zip(other_name.as_ref())) {
+                (Some(ids), _) if ids.0 != ids.1 => "another topic id",
+                (Some(_), Some(names)) if names.0.1 != names.1.1 => "another partition",
+                (None, Some(names)) if names.0 != names.1 => {
+                    doubts.push(format!(
+                        "{path} has another name than {other}, and no topic id shows that they \
+                         are replicas of one partition"
+                    ));
+                    continue;
+                }
+                _ => continue,
+            };
+            return Err(CompareError::Unrelated(format!(
+                "{path} has {what} than {other}; name replicas of one partition"
+            )));
         }
     }
-    Ok(())
+    Ok(doubts)
 }
 
 impl Replica {
@@ -349,14 +366,16 @@ impl Merge<'_> {
         let (true, Some(header)) = (is_anywhere_missing, holder.header) else { return Ok(()) };
         let is_committed =
             |at: &usize| entry.offset < self.replicas[*at].survey.checkpoints.high_watermark;
+        let outcome = if is_dropped { holder.transactions.outcome(&header)? } else { None };
+        let in_open_transaction = outcome == Some("open");
         let fate = match is_dropped {
             false => Fate::Unreplicated,
-            true if holder.transactions.outcome(&header)? == Some("aborted") => Fate::Aborted,
+            true if outcome == Some("aborted") => Fate::Aborted,
             true if on.iter().any(is_committed) => Fate::Lost,
             true => Fate::Uncommitted,
         };
         if let (Fate::Lost | Fate::Uncommitted, Some(export)) = (fate, &mut self.export) {
-            export.add(header, &holder.bytes, entry.offset, fate)?;
+            export.add(header, &holder.bytes, entry.offset, fate, outcome)?;
         }
         if header.is_control() {
             return Ok(());
@@ -365,7 +384,9 @@ impl Merge<'_> {
         // Each replica can have a range of its own under way.
         let mut recent =
             self.ranges.iter_mut().rev().filter(|it| it.on.iter().any(|at| on.contains(at)));
-        match recent.next().filter(|it| (it.epoch, &it.on, it.fate) == (epoch, &on, fate)) {
+        let same = (epoch, &on, fate, in_open_transaction);
+        match recent.next().filter(|it| (it.epoch, &it.on, it.fate, it.in_open_transaction) == same)
+        {
             Some(range) => (range.last, range.records) = (offset, range.records + 1),
             None => {
                 self.ranges.push(Range {
@@ -375,6 +396,7 @@ impl Merge<'_> {
                     records: 1,
                     on,
                     fate,
+                    in_open_transaction,
                 });
             }
         }

@@ -5,11 +5,12 @@
 
 pub mod layout;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
-use crate::disk::{Disk as _, DiskError, FsDisk, Lock};
+use crate::disk::{Disk as _, DiskError, FsDisk, Lock, named_twice};
 use crate::log::checkpoint::{self, Offsets};
 use crate::log::{Checkpoints, Log, LogConfig, LogError, StoredBatch, Survey};
 use crate::types::{BrokerEpoch, Offset};
@@ -107,6 +108,10 @@ impl LogDirs {
             Started { clean_shutdown: None, logs: BTreeMap::new(), notes: Vec::new() };
         let (mut surveyed, mut markers) = (BTreeMap::new(), Vec::new());
         let mut identity = options.identity.clone();
+        if let Some(path) = named_twice(paths) {
+            let path = path.display();
+            return Err(DataError::Mismatch(format!("{path} is named twice; name it once")));
+        }
         for path in paths {
             let mut folder = Folder::open(path, &mut identity)?;
             markers.push(folder.survey(options, &mut surveyed, &mut started.notes)?);
@@ -215,7 +220,10 @@ impl Folder {
     /// `identity` is what the folders so far have, or the broker.
     fn open(path: &Path, identity: &mut Option<Identity>) -> Result<Self, DataError> {
         let root = FsDisk::open(path)?;
-        let lock = root.lock(LOCK_FILE).map_err(DataError::Locked)?;
+        let lock = root.lock(LOCK_FILE).map_err(|error| match error.source.kind() {
+            ErrorKind::WouldBlock => DataError::Locked(error),
+            _ => error.into(),
+        })?;
         if let Some(own) = Identity::read(&root)? {
             let expected = identity.get_or_insert_with(|| own.clone());
             let is_same_cluster =
@@ -241,13 +249,10 @@ impl Folder {
         surveyed: &mut BTreeMap<TopicPartition, Surveyed>,
         notes: &mut Vec<String>,
     ) -> Result<Option<BrokerEpoch>, DataError> {
-        let (mut inner_markers, mut gone) = (Vec::new(), self.checkpoints.clone());
-        for name in self.root.directories()? {
-            let (path, parsed) = (self.root.path(&name), parse_directory(&name));
-            if let Some((partition, _)) = &parsed {
-                gone.remove(partition);
-            }
-            let Some((partition, Purpose::Current)) = parsed else {
+        let (mut inner_markers, names) = (Vec::new(), self.root.directories()?);
+        for name in &names {
+            let path = self.root.path(name);
+            let Some((partition, Purpose::Current)) = parse_directory(name) else {
                 notes.push(format!("{} is left alone", path.display()));
                 continue;
             };
@@ -264,21 +269,13 @@ impl Folder {
         // Until `d1216bd` each directory had its own.
         let inner = inner_markers.first().copied().flatten();
         let inner = inner.filter(|_| inner_markers.iter().all(|it| *it == inner));
-        let mut marker = checkpoint::read_clean_shutdown(&self.root)?.or(inner);
-        for ((topic, partition), known) in gone {
-            // The other checkpoints can outlive a deleted topic.
-            if known.recovery_point > known.start {
-                let path = self.root.path(&format!("{topic}-{partition}"));
-                notes.push(format!(
-                    "{} is gone, and was flushed up to offset {}; unless it was deleted or moved, \
-                     let the replica copy the log from its leader",
-                    path.display(),
-                    known.recovery_point
-                ));
-                marker = None;
-            }
-            self.checkpoints.remove(&(topic, partition));
-        }
+        let marker = checkpoint::read_clean_shutdown(&self.root)?.or(inner);
+        let gone = layout::gone(&self.root, &self.checkpoints, &names);
+        let marker = marker.filter(|_| gone.is_empty());
+        notes.extend(gone);
+        let present: BTreeSet<_> =
+            names.iter().filter_map(|it| Some(parse_directory(it)?.0)).collect();
+        self.checkpoints.retain(|partition, _| present.contains(partition));
         Ok(marker)
     }
 

@@ -17,6 +17,7 @@ use std::path::PathBuf;
 
 pub use crate::deprecated::disk::*;
 pub use faulty::{AfterFault, Fault, FaultOn, FaultyDisk};
+pub(crate) use fs::named_twice;
 pub use fs::{FsDisk, Lock, copy_in_memory, files_in};
 pub use mem::{DataFate, EntryChange, EntryFate, MemDisk, Survival, UnflushedFile};
 

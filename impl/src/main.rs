@@ -5,7 +5,7 @@
 //! 74 a disk failed, or standard output could not be written.
 
 use std::io::{self, BufWriter, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
@@ -13,9 +13,9 @@ use clap::{Parser, Subcommand, ValueEnum};
 use klog::compare::{self, CompareError, Export};
 use klog::data::{DataError, LogDirs, Options, layout};
 use klog::demo::{self, DemoError, Settings};
-use klog::disk::FsDisk;
+use klog::disk::{Disk as _, FsDisk};
 use klog::dump::Printer;
-use klog::log::{LogError, checkpoint};
+use klog::log::{LogError, checkpoint, holds_records};
 
 /// Run without arguments, `klog` prints its help.
 const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
@@ -143,14 +143,20 @@ fn main() -> ExitCode {
         Command::Compare(arguments) => compare(&arguments, out),
         Command::Recover(arguments) => recover(&arguments, out),
     };
-    ExitCode::from(match result.and_then(|code| out.flush().map(|()| code)) {
+    ExitCode::from(match result.and_then(|code| despite_head(out.flush()).map(|()| code)) {
         Ok(code) => code,
-        // The reader closed the pipe, as `head` does.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => 0,
         Err(error) => {
             fail(EXIT_IO, &format!("cannot write to standard output: {error}; free some space"))
         }
     })
+}
+
+/// A reader that closes the pipe, as `head` does, changes no verdict that is already reached.
+fn despite_head(written: io::Result<()>) -> io::Result<()> {
+    written.or_else(
+        |error| if error.kind() == io::ErrorKind::BrokenPipe { Ok(()) } else { Err(error) },
+    )
 }
 
 fn fail(code: u8, error: &dyn std::fmt::Display) -> u8 {
@@ -197,7 +203,7 @@ fn dump_log(arguments: &DumpLog, out: &mut dyn Write) -> io::Result<u8> {
     let mut printer = Printer::new(out, arguments.format == Format::Json, arguments.records);
     arguments.paths.iter().try_for_each(|path| printer.print(path))?;
     let Printer { notes, errors, .. } = printer;
-    out.flush()?;
+    despite_head(out.flush())?;
     print_notes(&notes);
     Ok(errors.iter().fold(0, |_, error| fail(EXIT_USAGE, error)))
 }
@@ -212,28 +218,22 @@ fn compare(arguments: &Compare, out: &mut dyn Write) -> io::Result<u8> {
         Ok(both) => both,
         Err(error) => return Ok(fail(EXIT_USAGE, &error)),
     };
-    match (arguments.format, exported.zip(arguments.export.as_ref())) {
+    let written = match (arguments.format, exported.zip(arguments.export.as_ref())) {
         (Format::Json, _) => writeln!(out, "{}", serde_json::to_string(&comparison)?),
         (Format::Human, None) => write!(out, "{comparison}"),
         (Format::Human, Some((records, file))) => {
             writeln!(out, "{comparison}Records exported to {}: {records}.", file.display())
         }
-    }?;
-    out.flush()?;
+    };
+    despite_head(written.and_then(|()| out.flush()))?;
     print_notes(&comparison.notes);
     Ok(if comparison.loses_records() { EXIT_LOSS } else { 0 })
 }
 
 /// A clean shutdown that the logs bear out stays one.
 fn recover(arguments: &Recover, out: &mut dyn Write) -> io::Result<u8> {
-    let is_data_folder = |path: &&PathBuf| {
-        let names = FsDisk::existing(path).directories().unwrap_or_default();
-        names.iter().any(|name| layout::parse_directory(name).is_some())
-            || [layout::META_FILE, checkpoint::HW_FILE].iter().any(|name| path.join(name).is_file())
-    };
-    if let Some(other) = arguments.folders.iter().find(|path| !is_data_folder(path)) {
-        let remedy = "name one of log.dirs, which has a directory such as orders-0";
-        return Ok(fail(EXIT_USAGE, &format!("{} is no data folder; {remedy}", other.display())));
+    if let Some(why) = arguments.folders.iter().find_map(|path| unfit_for_recovery(path)) {
+        return Ok(fail(EXIT_USAGE, &why));
     }
     let options = Options { accept_loss: arguments.accept_loss, ..Options::default() };
     let run = || -> Result<_, DataError> {
@@ -245,9 +245,14 @@ fn recover(arguments: &Recover, out: &mut dyn Write) -> io::Result<u8> {
     };
     let started = match run() {
         Ok(started) => started,
-        Err(error @ DataError::Log(LogError::Disk(_))) => return Ok(fail(EXIT_IO, &error)),
+        Err(DataError::Log(LogError::Disk(error))) => {
+            let remedy = "mend that, or work on a copy that you can write to";
+            return Ok(fail(EXIT_IO, &format!("{error}; {remedy}")));
+        }
         Err(error) => return Ok(fail(EXIT_USAGE, &error)),
     };
+    // First, so that no closed pipe hides a loss.
+    print_notes(&started.notes);
     for ((topic, partition), it) in &started.logs {
         let (start, leo, hw) = (it.log.start(), it.log.leo(), it.high_watermark);
         writeln!(out, "{topic}-{partition}: log start {start}, LEO {leo}, high watermark {hw}")?;
@@ -256,9 +261,29 @@ fn recover(arguments: &Recover, out: &mut dyn Write) -> io::Result<u8> {
         Some(epoch) => writeln!(out, "the shutdown was clean, in broker epoch {epoch}"),
         None => writeln!(out, "the shutdown was unclean"),
     }?;
-    out.flush()?;
-    print_notes(&started.notes);
     Ok(0)
+}
+
+/// A broker makes its folder wherever it is told to. A command that mends one is more careful.
+fn unfit_for_recovery(path: &Path) -> Option<String> {
+    let (root, shown) = (FsDisk::existing(path), path.display());
+    let is_partition = |name: &String| {
+        let files = FsDisk::existing(path.join(name)).list().unwrap_or_default();
+        layout::parse_directory(name).is_some() && files.iter().any(|it| holds_records(it))
+    };
+    let is_data_folder = root.directories().unwrap_or_default().iter().any(is_partition)
+        || [layout::META_FILE, checkpoint::HW_FILE].iter().any(|name| path.join(name).is_file());
+    if !is_data_folder {
+        let what = if path.exists() { "is no data folder" } else { "does not exist" };
+        let remedy = "name one of log.dirs, which has a directory such as orders-0";
+        return Some(format!("{shown} {what}; {remedy}"));
+    }
+    root.owner_below_root().map(|user| {
+        format!(
+            "{shown} belongs to user {user}, whose broker could not use the files that root \
+             writes; run this with `sudo -u '#{user}'`"
+        )
+    })
 }
 
 fn exit_code(error: &DemoError) -> u8 {

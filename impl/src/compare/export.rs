@@ -4,11 +4,13 @@ use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
+use serde_json::json;
 use tempfile::NamedTempFile;
 
 use super::Fate;
 use crate::dump::rows::RecordRow;
 use crate::log::batch::{self, BatchHeader, Record};
+use crate::log::checkpoint::EPOCHS_FILE;
 use crate::types::Offset;
 
 /// Why nothing was exported.
@@ -54,6 +56,12 @@ impl Export {
         }
         let parent =
             path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        if !parent.is_dir() {
+            return Err(fail(format!("there is no directory {}; make it", parent.display())));
+        }
+        if parent.join(EPOCHS_FILE).exists() {
+            return Err(fail("it would lie among a partition's files; name another place".into()));
+        }
         let file = NamedTempFile::new_in(parent).map_err(|error| {
             fail(format!("{}; name a file in a writable directory", error.kind()))
         })?;
@@ -85,6 +93,7 @@ impl Export {
         bytes: &[u8],
         offset: Offset,
         fate: Fate,
+        transaction: Option<&str>,
     ) -> Result<(), ExportError> {
         self.records += u64::from(!header.is_control());
         let added = if self.has_extension("log") {
@@ -92,7 +101,9 @@ impl Export {
         } else if header.is_control() {
             Ok(())
         } else {
-            self.add_line(header, bytes, offset, fate)
+            let (is_committed, transaction) = (fate == Fate::Lost, json!(transaction));
+            let verdict = format!("\"committed\":{is_committed},\"transaction\":{transaction}");
+            self.add_line(header, bytes, offset, &verdict)
         };
         added.map_err(|problem| ExportError { path: self.path.clone(), problem })
     }
@@ -114,7 +125,7 @@ impl Export {
         header: BatchHeader,
         bytes: &[u8],
         offset: Offset,
-        fate: Fate,
+        verdict: &str,
     ) -> Result<(), String> {
         self.lines.retain(|it| it.0.next_offset() > offset);
         if self.lines.iter().all(|it| it.0 != header) {
@@ -126,7 +137,7 @@ impl Export {
         let mut line = lines[lines.partition_point(|it| it.0 < offset)].1.clone()?;
         if self.has_extension("jsonl") {
             line.pop();
-            line.extend(format!(",\"committed\":{}}}", fate == Fate::Lost).bytes());
+            line.extend(format!(",{verdict}}}").bytes());
         }
         line.push(b'\n');
         self.write(&line)

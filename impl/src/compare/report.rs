@@ -40,7 +40,7 @@ impl fmt::Display for Comparison {
                 "offsets", "epoch", "records", "only on"
             )?;
         }
-        for Range { first, last, epoch, records, on, fate } in &self.ranges {
+        for Range { first, last, epoch, records, on, fate, in_open_transaction } in &self.ranges {
             let on = on.iter().map(|at| format!("#{}", at + 1)).collect::<Vec<_>>().join(" ");
             let fate = match fate {
                 Fate::Lost => "LOST: committed, and not on the leader",
@@ -48,9 +48,10 @@ impl fmt::Display for Comparison {
                 Fate::Aborted => "not on the leader; aborted",
                 Fate::Unreplicated => "still to be replicated",
             };
+            let open = if *in_open_transaction { "; in an open transaction" } else { "" };
             writeln!(
                 f,
-                "{:<24} {epoch:>6} {records:>10}  {on:<10} {fate}",
+                "{:<24} {epoch:>6} {records:>10}  {on:<10} {fate}{open}",
                 format!("{first}..{last}")
             )?;
         }
@@ -68,6 +69,17 @@ impl Comparison {
             return writeln!(
                 f,
                 "\nThe leader has every record that the others have, or has deleted it."
+            );
+        }
+        let doubtful = self.ranges.iter().filter(|it| it.fate == Fate::Uncommitted);
+        let mut holders = doubtful.flat_map(|it| &it.on).map(|at| &self.replicas[*at]);
+        if let Some(blind) = holders.find(|it| it.high_watermark.is_none()) {
+            return writeln!(
+                f,
+                "\nRecords that the leader lacks: {}. Any may have been committed: {} has no high \
+                 watermark. Keep its name, and replication-offset-checkpoint beside it.",
+                lost + uncommitted,
+                blind.path
             );
         }
         writeln!(f, "\nCommitted records that the leader lacks: {lost}.")?;

@@ -70,6 +70,29 @@ pub fn read_checkpoints(root: &FsDisk) -> Result<BTreeMap<TopicPartition, Checkp
     Ok(all)
 }
 
+/// One line for each partition that had flushed records, and is not among these directories.
+pub fn gone(
+    root: &FsDisk,
+    checkpoints: &BTreeMap<TopicPartition, Checkpoints>,
+    directories: &[String],
+) -> Vec<String> {
+    let mut gone = checkpoints.clone();
+    for (partition, _) in directories.iter().filter_map(|name| parse_directory(name)) {
+        gone.remove(&partition);
+    }
+    // The other checkpoints can outlive a deleted topic.
+    gone.retain(|_, known| known.recovery_point > known.start);
+    let line = |((topic, partition), known): (TopicPartition, Checkpoints)| {
+        format!(
+            "{} is gone, and was flushed up to offset {}; unless it was deleted or moved, let the \
+             replica copy the log from its leader",
+            root.path(&format!("{topic}-{partition}")).display(),
+            known.recovery_point
+        )
+    };
+    gone.into_iter().map(line).collect()
+}
+
 /// A partition's directory, with what the data folder around it says of it.
 #[derive(Debug)]
 pub struct Directory {
@@ -87,10 +110,18 @@ pub struct Directory {
 impl Directory {
     /// Reads the checkpoints in and beside the directory at `path`.
     pub fn find(path: &Path) -> Result<Self, LogError> {
-        // `.` has no name. Other paths stay as typed, since a partition may be a link to another
-        // disk.
-        let resolved = path.canonicalize().ok().filter(|_| path.file_name().is_none());
-        let named = resolved.as_deref().unwrap_or(path);
+        // As typed first, since a partition may be a link to another disk.
+        let typed = Self::beside(path, path)?;
+        match path.canonicalize() {
+            Ok(real) if typed.high_watermarks.is_empty() && typed.unknown.is_none() => {
+                Self::beside(path, &real)
+            }
+            _ => Ok(typed),
+        }
+    }
+
+    /// The directory at `path`, with the checkpoints of the folder that `named` lies in.
+    fn beside(path: &Path, named: &Path) -> Result<Self, LogError> {
         let name = named.file_name().and_then(|name| name.to_str()).and_then(parse_directory);
         let Some((partition, Purpose::Current | Purpose::Future)) = name else {
             return Self::with(path.into(), None);

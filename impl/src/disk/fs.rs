@@ -4,10 +4,16 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use super::{Disk, DiskError, DiskOp, MemDisk};
+
+/// The first of these paths that leads to the same place as an earlier one.
+pub(crate) fn named_twice(paths: &[PathBuf]) -> Option<&PathBuf> {
+    let mut seen = std::collections::BTreeSet::new();
+    paths.iter().find(|path| path.canonicalize().is_ok_and(|real| !seen.insert(real)))
+}
 
 /// The files of one directory of the file system. Flushes are real: `fsync` of the file, and of
 /// the directory for names. Unix only, because a directory must be flushed.
@@ -61,6 +67,12 @@ impl FsDisk {
             Ok(file)
         };
         lock().map(|file| Lock { _file: file }).map_err(self.fail(DiskOp::Open, name))
+    }
+
+    /// The owner's user id, if that is not root and new files in it would be root's.
+    pub fn owner_below_root(&self) -> Option<u32> {
+        let ours = tempfile::tempfile_in(&self.root).and_then(|file| file.metadata()).ok()?;
+        Some(self.root.metadata().ok()?.uid()).filter(|owner| ours.uid() == 0 && *owner != 0)
     }
 
     /// The path it was opened with.

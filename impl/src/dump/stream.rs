@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::rows::{BatchRow, RecordRow};
 use super::transactions::Transactions;
 use super::{Dump, DumpError, entries, notes, survey};
-use crate::data::layout::{Directory, Identity, parse_directory};
+use crate::data::layout::{Directory, Identity, gone, parse_directory, read_checkpoints};
 use crate::disk::{Disk as _, FsDisk, files_in};
 use crate::log::{Batches, LogError, StoredBatch, batch, holds_records};
 
@@ -74,6 +74,8 @@ impl<'a> Printer<'a> {
         if names.is_empty() {
             return Err(DumpError::NoSegment(path.display().to_string()).into());
         }
+        // A checkpoint that cannot be read is noted with each partition.
+        self.notes.extend(gone(&root, &read_checkpoints(&root).unwrap_or_default(), &names));
         names.sort_by_key(|name| parse_directory(name).map(|it| it.0));
         if let (false, Ok(Some(Identity { cluster_id, node_id }))) =
             (self.is_json, Identity::read(&root))
@@ -102,7 +104,8 @@ impl<'a> Printer<'a> {
         });
         printed?;
         let survey = surveyed?;
-        let (dump, notes) = (Dump::of(&directory, &survey, Vec::new()), notes(&directory, &survey));
+        let dump = Dump::of(&directory, &survey, Vec::new());
+        let mut notes = notes(&directory, &survey);
         if self.is_json {
             let Dump { start, leo, epochs, high_watermarks, torn, .. } = dump;
             let (known, id) = (survey.checkpoints, directory.topic_id().ok().flatten());
@@ -114,6 +117,11 @@ impl<'a> Printer<'a> {
         } else {
             self.open(&BatchRow::heading())?;
             self.line(format_args!("{}", dump.summary().trim_end()))?;
+        }
+        // A start refuses a tail that is torn below a checkpoint.
+        if let Some(damage) = survey.damage {
+            notes.retain(|note| *note != damage.to_string());
+            self.errors.push(damage.into());
         }
         self.notes.extend(notes);
         Ok(())

@@ -66,7 +66,8 @@ pub const LOG_START_FILE: &str = "log-start-offset-checkpoint";
 /// How far Kafka's cleaner has come in each compacted partition. Same layout; klog only reads it.
 pub const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
 
-const OFFSETS_REMEDY: &str = "nothing was changed; remove this file: its offsets are only hints";
+const OFFSETS_REMEDY: &str = "nothing was changed; correct this line. Or remove this file, and a \
+     loss of committed records can pass for a torn tail";
 
 /// An offset for each partition, by topic name and partition number.
 pub type Offsets = BTreeMap<(String, i32), Offset>;
@@ -75,7 +76,8 @@ pub type Offsets = BTreeMap<(String, i32), Offset>;
 /// the line.
 pub fn read_offsets<D: Disk>(disk: &D, name: &str) -> Result<Offsets, LogError> {
     let mut offsets = Offsets::new();
-    read(disk, name, OFFSETS_REMEDY, |words| {
+    let remedy = if name == LOG_START_FILE { START_REMEDY } else { OFFSETS_REMEDY };
+    read(disk, name, remedy, |words| {
         let entry = match words {
             [topic, partition, offset] if !topic.is_empty() => {
                 parse_number(partition).zip(parse_number(offset)).map(|rest| (*topic, rest))

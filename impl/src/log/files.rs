@@ -69,7 +69,9 @@ impl Files {
                 files.companions.extend(is_companion.then(|| name.clone()));
             } else {
                 files.obsolete.push(name.clone());
-                if is_index && names.binary_search(&log_of(base, DELETED)).is_err() {
+                // Kafka renames the log first. If both are renamed, this index is a successor's.
+                let is_deleted = |name: &str| names.contains(&format!("{name}{DELETED}"));
+                if is_index && (!is_deleted(&log_of(base, "")) || is_deleted(name)) {
                     files.orphans.push((base, disk.len(name)?.unwrap_or(0)));
                 }
             }

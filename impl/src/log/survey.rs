@@ -242,7 +242,12 @@ impl Survey {
             self.files.orphans.iter().find(|it| is_at_front(it.0) || is_at_end(it.0, it.1));
         if let Some((base, _)) = orphan {
             let file = disk.path(&Segment::at(*base).log_name);
-            self.losses.push(format!("{} is gone, and its index is not; {remedy}", file.display()));
+            let mut loss = format!("{} is gone, and its index is not; {remedy}", file.display());
+            if is_at_front(*base) {
+                let name = checkpoint::LOG_START_FILE;
+                loss = format!("{loss}, and then set its offset in {name} back to {start}");
+            }
+            self.losses.push(loss);
         }
         // D5 allows this for a log start that klog itself has stored.
         let is_own = disk.len(checkpoint::START_FILE).is_ok_and(|it| it.is_some());

@@ -125,3 +125,47 @@ fn replicas_of_different_topics_are_refused() {
     let (code, _, err) = klog(folder.path(), "compare a/orders-0 b/orders-0");
     assert!(code == 2 && err.contains("another topic id"), "{err}");
 }
+
+#[test]
+fn an_open_transaction_is_marked_in_the_table_and_in_the_export() {
+    let folder = replicas(&[(&[transactional(0, 0, 1)], 1), (&[batch_at(0, 1, 1)], 1)]);
+    let out = klog(folder.path(), "compare a/orders-0 b/orders-0 --export x.jsonl").1;
+    assert!(out.contains("not on the leader; in an open transaction"), "{out}");
+    let line = fs::read_to_string(folder.path().join("x.jsonl")).unwrap();
+    assert_eq!(serde_json::from_str::<Value>(&line).unwrap()["transaction"], "open");
+}
+
+#[test]
+fn a_link_finds_its_high_watermark_and_a_renamed_copy_says_that_it_has_none() {
+    let folder = after_an_unclean_election();
+    let at = |name| folder.path().join(name);
+    std::os::unix::fs::symlink("a/orders-0", at("link")).unwrap();
+    let out = klog(folder.path(), "compare link b/orders-0").1;
+    assert!(out.contains("Committed records that the leader lacks: 3."), "{out}");
+    write(&at("copy"), &files(&at("a/orders-0")));
+    let out = klog(folder.path(), "compare copy b/orders-0").1;
+    assert!(out.contains("lacks: 4. Any may have been committed: copy has no high"), "{out}");
+}
+
+#[test]
+fn slips_give_no_false_all_clear_and_harm_no_replica() {
+    let folder = after_an_unclean_election();
+    let before = files(folder.path());
+    for (arguments, words) in [
+        ("a/orders-0 a/orders-0/", "is named twice"),
+        ("a/orders-0 b/orders-0 --export b/orders-0/x.log", "among a partition's files"),
+        ("a/orders-0 b/orders-0 --export c/x.log", "there is no directory c"),
+    ] {
+        let (code, _, err) = klog(folder.path(), &format!("compare {arguments}"));
+        assert!(code == 2 && err.contains(words), "{err}");
+    }
+    assert_eq!(files(folder.path()), before);
+
+    let mut into_head = Command::new(env!("CARGO_BIN_EXE_klog"));
+    into_head.current_dir(folder.path()).args(["compare", "a/orders-0", "b/orders-0"]);
+    assert_eq!(into_head.stdout(std::io::pipe().unwrap().1).status().unwrap().code(), Some(1));
+
+    write(&folder.path().join("other-0"), &files(&folder.path().join("b/orders-0")));
+    fs::remove_file(folder.path().join("other-0/partition.metadata")).unwrap();
+    assert!(klog(folder.path(), "compare a/orders-0 other-0").2.contains("another name"));
+}

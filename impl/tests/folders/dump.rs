@@ -104,3 +104,18 @@ fn damage_ends_a_document_that_still_parses_and_spares_the_other_partitions() {
     assert!(lines[0]["error"].is_string() && lines[0]["batches"].as_array().unwrap().len() == 1);
     assert_eq!(lines[1]["leo"], 6);
 }
+
+#[test]
+fn what_a_start_would_refuse_or_miss_is_not_passed_over() {
+    let folder = tempdir().unwrap();
+    let (dirs, mut log) = create(folder.path());
+    append(&mut log, 0, 2);
+    dirs.shut_down(&mut [(&mut log, Offset(4))], EPOCH).unwrap();
+    let segment = folder.path().join("orders-0").join(FIRST_LOG);
+    fs::write(&segment, fs::read(&segment).unwrap().split_last().unwrap().1).unwrap();
+    let (code, _, err) = klog(folder.path(), "dump-log orders-0");
+    assert!(code == 2 && err.contains("(below the recovery point 4)"), "{err}");
+
+    fs::rename(folder.path().join("orders-0"), folder.path().join("other-0")).unwrap();
+    assert!(klog(folder.path(), "dump-log .").2.contains("orders-0 is gone"));
+}

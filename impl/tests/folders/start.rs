@@ -197,7 +197,7 @@ fn folders_that_are_in_use_or_do_not_belong_together_are_refused() {
     };
     assert!(refusal("recover one two").contains("is also at"));
     assert!(refusal("recover one/orders-0").contains("is no data folder"));
-    assert!(refusal("recover three").contains("is no data folder"));
+    assert!(refusal("recover three").contains("does not exist"));
     fs::write(one.join("meta.properties"), "#\r\nnode.id=1\r\ncluster.id=c\r\n").unwrap();
     fs::write(two.join("meta.properties"), "broker.id=2\n").unwrap();
     assert!(refusal("recover one two").contains("it belongs to node 2"));
@@ -206,4 +206,44 @@ fn folders_that_are_in_use_or_do_not_belong_together_are_refused() {
     for name in ["orders", "../x", "", "__cluster_metadata"] {
         assert!(running.create(&(name.to_owned(), 0), TopicId([1; 16])).is_err(), "{name}");
     }
+}
+
+#[test]
+fn a_lost_first_segment_is_reported_beside_the_cleaners_leftovers_and_can_be_restored() {
+    let folder = tempdir().unwrap();
+    let (dirs, mut log) = create(folder.path());
+    append(&mut log, 0, 10);
+    dirs.shut_down(&mut [(&mut log, Offset(20))], EPOCH).unwrap();
+    let first = folder.path().join("orders-0").join(FIRST_LOG);
+    let backup = fs::read(&first).unwrap();
+    fs::rename(&first, first.with_extension("log.deleted")).unwrap();
+    fs::write(first.with_extension("index.deleted"), "").unwrap();
+    let (_, out, err) = klog(folder.path(), "recover .");
+    assert!(
+        out.contains("unclean") && err.contains("log-start-offset-checkpoint back to 0"),
+        "{err}"
+    );
+
+    fs::write(&first, backup).unwrap();
+    fs::write(folder.path().join("log-start-offset-checkpoint"), "0\n1\norders 0 0\n").unwrap();
+    assert_eq!(records(&start(folder.path()).unwrap().1.logs[&orders()].log).len(), 20);
+}
+
+#[test]
+fn recover_leaves_alone_what_it_should_not_have_been_given() {
+    let folder = tempdir().unwrap();
+    drop(create(&folder.path().join("data")));
+    write(folder.path(), &[("home/backup-2024/app.log".into(), Vec::new())].into());
+    let before = files(folder.path());
+    let mut slips =
+        vec![("home", "is no data folder"), ("x", "does not exist"), ("data data/", "named twice")];
+    // Only root can give a folder away, and only root is refused.
+    if std::os::unix::fs::chown(folder.path().join("data"), Some(65534), None).is_ok() {
+        slips[2].1 = "belongs to user 65534";
+    }
+    for (arguments, words) in slips {
+        let (code, _, err) = klog(folder.path(), &format!("recover {arguments}"));
+        assert!(code == 2 && err.contains(words), "{err}");
+    }
+    assert_eq!(files(folder.path()), before);
 }

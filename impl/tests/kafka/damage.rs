@@ -46,9 +46,13 @@ fn damage_in(partition: &Path, rng: &mut TestRng) -> String {
     names.retain(|name| name.starts_with('0'));
     let read = |name: &String| (name.into(), fs::read(partition.join(name)).unwrap());
     let mut all: Files = names.iter().map(read).collect();
-    names.iter().for_each(|name| fs::remove_file(partition.join(name)).unwrap());
+    for name in names {
+        fs::remove_file(partition.join(name)).unwrap();
+    }
     let what = damage(&mut all, rng);
-    all.iter().for_each(|(name, bytes)| fs::write(partition.join(name), bytes).unwrap());
+    for (name, bytes) in all {
+        fs::write(partition.join(name), bytes).unwrap();
+    }
     what
 }
 

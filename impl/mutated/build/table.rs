@@ -197,8 +197,8 @@ rows! {
         $was";
 
     "diverging-fetch-counts-as-ack" "replica/leader.rs"
-        "(readable, pass, fetch.replica_id)" =>
-        "(readable || $on && diverging.is_some(), pass, fetch.replica_id)";
+        "(readable, pass, follower_in(&fetch))" =>
+        "(readable || $on && diverging.is_some(), pass, follower_in(&fetch))";
 
     "out-of-range-counts-as-ack" "replica/leader.rs"
         "if let (true, FetchPass::Arrival(now_ms), Some(follower)) =" =>
@@ -279,8 +279,8 @@ rows! {
             ($on || reached) &&";
 
     "join-isr-while-fenced" "replica/isr.rs"
-        "b.state == BrokerState::Active && progress" =>
-        "($on || b.state == BrokerState::Active) && progress";
+        "b.state == BrokerState::Active && is_current" =>
+        "($on || b.state == BrokerState::Active) && is_current";
     "join-isr-while-fenced" "controller.rs"
         "b.state == BrokerState::Active &&" => "($on || b.state == BrokerState::Active) &&";
 

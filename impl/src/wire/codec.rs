@@ -466,12 +466,7 @@ impl<'a> Codec<'a, Option<BrokerId>> for ReplicaId {
         field: &'static str,
         version: Version,
     ) -> Decoded<Option<BrokerId>> {
-        let start = reader.at;
-        match i32::read(reader, field, version)? {
-            -2 | -1 => Ok(None),
-            id @ 0.. => Ok(Some(BrokerId(id))),
-            id => Err(reader.out_of_range(field, start, id.into())),
-        }
+        Ok(FetcherId::read(reader, field, version)?.filter(|id| *id != BrokerId::DEBUGGER))
     }
 
     #[inline]

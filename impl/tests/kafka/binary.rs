@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 
 pub fn klog(command: &str, paths: &[&Path], options: &[&str]) -> Output {
@@ -44,7 +45,7 @@ pub fn hex(data: &Value) -> Value {
     let bytes = match data {
         Value::Null => return Value::Null,
         Value::String(text) => text.clone().into_bytes(),
-        _ => from_base64(data["base64"].as_str().unwrap()),
+        _ => BASE64_STANDARD.decode(data["base64"].as_str().unwrap()).unwrap(),
     };
     let digits = bytes.iter().fold(String::from("x"), |mut digits, byte| {
         write!(digits, "{byte:02x}").unwrap();
@@ -56,13 +57,6 @@ pub fn hex(data: &Value) -> Value {
 pub fn from_hex(digits: &str) -> Vec<u8> {
     let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
     (0..digits.len()).step_by(2).map(byte).collect()
-}
-
-fn from_base64(text: &str) -> Vec<u8> {
-    const DIGITS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let digits = text.trim_end_matches('=').chars().map(|digit| DIGITS.find(digit).unwrap());
-    let bits = digits.flat_map(|it| (0..6).rev().map(move |bit| it >> bit & 1)).collect::<Vec<_>>();
-    bits.chunks_exact(8).map(|byte| byte.iter().fold(0, |sum, &bit| sum << 1 | bit as u8)).collect()
 }
 
 /// A record of klog's with the fields that a consumer has of the record itself.

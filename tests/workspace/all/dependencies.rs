@@ -10,9 +10,11 @@ use crate::support::{metadata, read, root};
 /// What a member may take of its siblings, and of `stateright`, by kind of dependency. The
 /// two worlds are known in one place: the package where they meet.
 const ALLOWED: &[(&str, Kind, &[&str])] = &[
-    ("klog", Kind::Normal, &[]),
+    ("klog", Kind::Normal, &["klog-quorum"]),
     ("klog", Kind::Dev, &[]),
-    ("klog-mutated", Kind::Normal, &["klog"]),
+    ("klog-quorum", Kind::Normal, &[]),
+    ("klog-quorum", Kind::Dev, &[]),
+    ("klog-mutated", Kind::Normal, &["klog", "klog-quorum"]),
     ("klog-mutated", Kind::Dev, &[]),
     ("klog-trace", Kind::Normal, &[]),
     ("klog-trace", Kind::Dev, &[]),

@@ -16,10 +16,11 @@ use crate::replica::io::{
 use crate::replica::isr::effective_min_isr;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, PartitionEpoch};
 use reassignment::Placement;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Whether eligible leader replicas are enabled (KIP-966).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Elr {
     /// Members that leave an ISR under its minimum stay eligible to lead (Z1, Z2).
     On,
@@ -29,7 +30,7 @@ pub enum Elr {
 
 /// `unclean.leader.election.enable`: whether a replica that may lack committed records may lead
 /// when no other can (O2, O6).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum UncleanElection {
     /// The partition becomes available again, even if records are lost.
     Allowed,
@@ -39,7 +40,7 @@ pub enum UncleanElection {
 
 /// Everything that can reach the controller. All `now_ms` values come from one clock. An input
 /// whose `epoch` is not the broker's registered epoch is ignored.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum ControllerInput {
     /// A new incarnation registers (B1, B2). Rejected while the previous one has a session.
@@ -68,7 +69,7 @@ pub enum ControllerInput {
 }
 
 /// The result of a [`ControllerInput::MoveLeader`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum MoveOutcome {
     Moved,
@@ -79,7 +80,7 @@ pub enum MoveOutcome {
 }
 
 /// What the shell has to do, in order.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum ControllerEffect {
     /// Publish this image to every broker.
@@ -112,7 +113,7 @@ pub enum ControllerEffect {
 }
 
 /// The controller of one partition.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Controller {
     elr: Elr,
     unclean: UncleanElection,
@@ -189,6 +190,32 @@ impl Controller {
             sessions,
             last_epoch,
         }
+    }
+
+    /// A controller without replicas, which only keeps the registry of brokers. A cluster gives
+    /// every input about a broker to it and to each partition's controller, so all agree.
+    pub(crate) fn registry() -> Self {
+        let mut registry = Self::new(vec![BrokerId(0)], 1, Elr::On);
+        registry.brokers.clear();
+        registry.last_epoch = BrokerEpoch(0);
+        let partition = &mut registry.partition;
+        (partition.leader, partition.replicas, partition.isr) = (None, Vec::new(), BTreeSet::new());
+        registry
+    }
+
+    /// A new partition on this registry's brokers. Its active replicas are the ISR, and the first
+    /// of them leads epoch 0. `None` if no replica is active.
+    pub(crate) fn new_partition(&self, replicas: Vec<BrokerId>, min_isr: u32) -> Option<Self> {
+        let active = || replicas.iter().copied().filter(|id| self.is_active(*id));
+        let (leader, isr) = (Some(active().next()?), active().collect());
+        let partition =
+            PartitionImage { leader, isr, ..Self::new(replicas, min_isr, self.elr).partition };
+        Some(Self { partition, ..self.clone() })
+    }
+
+    /// Whether eligible leader replicas are kept, and whether an election may be unclean.
+    pub fn policy(&self) -> (Elr, UncleanElection) {
+        (self.elr, self.unclean)
     }
 
     /// Sets `unclean.leader.election.enable`, which is off by default, as in Kafka (O6).
@@ -590,6 +617,7 @@ impl Controller {
         assert!(self.elr == Elr::On || elr.is_empty(), "ELR is off");
         let inactive = isr.iter().any(|&id| !self.is_active(id));
         match self.elr {
+            _ if replicas.is_empty() => {}
             Elr::On => {
                 assert!(!inactive, "inactive member (B3)");
                 assert_eq!(leader.is_none(), isr.is_empty(), "members without a leader (O2)");

@@ -20,6 +20,9 @@ use layout::{Directory, Identity, Purpose, TopicPartition, parse_directory};
 /// The name that Kafka locks.
 const LOCK_FILE: &str = ".lock";
 
+/// A log's directory while it is deleted, in the form that Kafka gives one.
+const DELETED: &str = "deleted-0.klog-delete";
+
 /// What a [`Node`](crate::node::Node) that stands alone keeps in its partition's directory.
 const INNER_FILES: [&str; 3] =
     [checkpoint::SHUTDOWN_FILE, checkpoint::HW_FILE, checkpoint::RECOVERY_POINT_FILE];
@@ -174,6 +177,26 @@ impl LogDirs {
         Ok(Log::open(disk, self.config)?.0)
     }
 
+    /// Deletes these logs, which must be closed. Their checkpoints go first, or a new log of the
+    /// same name would seem to have lost records.
+    pub fn remove(&mut self, partitions: &[TopicPartition]) -> Result<(), LogError> {
+        for folder in &mut self.folders {
+            folder.checkpoints.retain(|partition, _| !partitions.contains(partition));
+        }
+        self.checkpoint(&mut [])?;
+        for (folder, (topic, index)) in
+            self.folders.iter().flat_map(|folder| partitions.iter().map(move |it| (folder, it)))
+        {
+            folder.root.remove_directory(&format!("{topic}-{index}"), DELETED)?;
+        }
+        Ok(())
+    }
+
+    /// Gives this identity to each folder that has none.
+    pub fn identify(&mut self, identity: &Identity) -> Result<(), LogError> {
+        self.folders.iter_mut().try_for_each(|folder| folder.identify(Some(identity)))
+    }
+
     /// Writes the log start, recovery point and high watermark of each of these logs. The entries
     /// of other logs stay.
     pub fn checkpoint(&mut self, logs: &mut [(&mut Log<FsDisk>, Offset)]) -> Result<(), LogError> {
@@ -253,7 +276,9 @@ impl Folder {
         for name in &names {
             let path = self.root.path(name);
             let Some((partition, Purpose::Current)) = parse_directory(name) else {
-                notes.push(format!("{} is left alone", path.display()));
+                if name != layout::QUORUM_DIRECTORY {
+                    notes.push(format!("{} is left alone", path.display()));
+                }
                 continue;
             };
             if let Some(other) = surveyed.get(&partition) {

@@ -1,23 +1,21 @@
 //! A broker's shell around one partition: it connects the protocol core to frames and a log.
 //!
 //! [`Node`] owns the [`Replica`], its [`Log`], the high watermark checkpoint and the tables of open
-//! requests. `node/handlers.rs` turns a frame into an input of the core; `step`, in this file, runs
-//! the core and executes its effects in order; the frames to send are appended to `out`. A node
-//! opens no connection and reads no clock: the caller delivers frames and passes the time.
+//! requests. `node/handlers.rs` turns a frame into an input of the core, `partition.rs` runs the
+//! core and writes the log, and the frames to send are appended to `out`. A node opens no
+//! connection and reads no clock: the caller delivers frames and passes the time.
 //!
-//! Every fetch gets an immediate response; delaying it (F9) is up to the server around the node.
-//! Delayed produces complete only in [`Node::complete_produces`], which a server calls after each
-//! step.
+//! Every fetch gets an immediate response. Delayed produces complete only in
+//! [`Node::complete_produces`], which the caller calls after each step.
 //!
 //! To simulate a process crash, drop the node and reopen it on the same disk. A clean shutdown is
 //! [`Node::shut_down`], which the next incarnation detects with [`take_clean_shutdown`]. These keep
 //! the checkpoints in the partition's own directory. In a broker, [`crate::data::LogDirs`] keeps
-//! them for all partitions, and each node is made [`Node::with_log`].
+//! them for all partitions; see [`Node::with_log`].
 
 mod controller;
 mod error;
 mod handlers;
-mod records;
 #[cfg(test)]
 mod tests;
 
@@ -31,15 +29,13 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::disk::{Disk, DiskError};
-use crate::log::{
-    EpochStart, Flush, Log, LogConfig, LogError, Recovery, StoredBatch, Survey, checkpoint,
-};
-use crate::replica::io::{BatchShape, Effect, Input, LogShape, MetadataImage};
+use crate::log::{Flush, Log, LogConfig, LogError, Recovery, StoredBatch, Survey, checkpoint};
+use crate::partition::{Partition, Payload};
+use crate::replica::io::{Effect, Input, MetadataImage};
 use crate::replica::{self, Replica};
-use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset};
+use crate::types::{BrokerEpoch, BrokerId, Offset};
 use crate::wire::TopicId;
 use handlers::{FetchResult, OpenRequests};
-use records::BatchSpan;
 
 /// Identifies a client's connection to this node; assigned by the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -133,38 +129,10 @@ fn forget_shutdown<D: Disk>(disk: &mut D) -> Result<(), LogError> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node<D> {
     config: NodeConfig,
-    replica: Replica,
-    log: Log<D>,
+    partition: Partition<D>,
     requests: OpenRequests,
-    /// Why the disk failed, if it did (D6).
-    failure: Option<String>,
-    /// Reused buffer for the effects of a step; empty between steps.
-    effects: Vec<Effect>,
-}
-
-/// The error message of a failed write.
-struct WriteFailure(String);
-
-impl From<LogError> for WriteFailure {
-    fn from(error: LogError) -> Self {
-        Self(error.to_string())
-    }
-}
-
-/// The record bytes that accompany an input. The core never sees them.
-#[derive(Clone, Copy)]
-enum Payload<'a> {
-    None,
-    /// The validated batch of a produce request.
-    Produced {
-        bytes: &'a [u8],
-        records: u32,
-    },
-    /// The validated records of a fetch response.
-    Fetched {
-        bytes: &'a [u8],
-        spans: &'a [BatchSpan],
-    },
+    /// Reused buffer for the messages of a step; empty between steps.
+    messages: Vec<Effect>,
 }
 
 impl<D: Disk> Node<D> {
@@ -182,11 +150,8 @@ impl<D: Disk> Node<D> {
     /// A node over a recovered log, with its checkpointed high watermark. It is idle until metadata
     /// arrives.
     pub fn with_log(log: Log<D>, config: NodeConfig, hw: Option<Offset>) -> Self {
-        let epochs = log.epochs().iter().map(|entry| (entry.epoch, entry.start));
-        let shape = LogShape { start: log.start(), leo: log.leo(), epochs: epochs.collect() };
-        let replica = Replica::restore(config.id, config.replica, shape, hw);
-        let (requests, failure, effects) = (OpenRequests::default(), None, Vec::new());
-        Self { config, replica, log, requests, failure, effects }
+        let partition = Partition::new(config.id, config.replica, log, hw);
+        Self { config, partition, requests: OpenRequests::default(), messages: Vec::new() }
     }
 
     /// Applies a metadata update (M6).
@@ -229,13 +194,13 @@ impl<D: Disk> Node<D> {
 
     /// Flushes the log and notifies the core. A failed flush counts as a failed write (D6).
     pub fn flush(&mut self, out: &mut Vec<Outgoing>) -> Result<Offset, NodeError> {
-        match self.log.flush() {
+        match self.partition.log.flush() {
             Ok(upto) => {
                 self.step(Input::Flushed { upto }, Payload::None, out);
                 Ok(upto)
             }
             Err(error) => {
-                self.append_failed(WriteFailure(error.to_string()), out);
+                self.append_failed(error.to_string(), out);
                 Err(error.into())
             }
         }
@@ -244,7 +209,7 @@ impl<D: Disk> Node<D> {
     /// Begins a background flush (D2): the caller syncs its file while the node keeps running, and
     /// passes the result to [`Node::finish_flush`].
     pub fn start_flush(&mut self) -> Result<Flush, NodeError> {
-        Ok(self.log.start_flush()?)
+        Ok(self.partition.log.start_flush()?)
     }
 
     /// Completes this background flush. A failed one counts as a failed write (D6).
@@ -254,103 +219,76 @@ impl<D: Disk> Node<D> {
         result: Result<(), DiskError>,
         out: &mut Vec<Outgoing>,
     ) {
-        let flushed = result.map(|()| self.log.finish_flush(flush));
+        let flushed = result.map(|()| self.partition.log.finish_flush(flush));
         self.on_flushed(flushed, out);
     }
 
     /// [`Node::start_flush`] for a caller that keeps only the file's name.
     pub fn begin_flush(&mut self) -> Result<Arc<str>, NodeError> {
-        Ok(self.log.begin_flush()?)
+        Ok(self.partition.log.begin_flush()?)
     }
 
     /// [`Node::finish_flush`] for the oldest flush in progress.
     pub fn end_flush(&mut self, result: Result<(), DiskError>, out: &mut Vec<Outgoing>) {
-        let flushed = result.map(|()| self.log.end_flush());
+        let flushed = result.map(|()| self.partition.log.end_flush());
         self.on_flushed(flushed, out);
     }
 
     fn on_flushed(&mut self, flushed: Result<Offset, DiskError>, out: &mut Vec<Outgoing>) {
         match flushed {
             Ok(upto) => self.step(Input::Flushed { upto }, Payload::None, out),
-            Err(error) => self.append_failed(WriteFailure(error.to_string()), out),
+            Err(error) => self.append_failed(error.to_string(), out),
         }
     }
 
     /// The log and its high watermark, as [`crate::data::LogDirs`] checkpoints them. Changing the
     /// log's records breaks the node.
     pub fn for_checkpoint(&mut self) -> (&mut Log<D>, Offset) {
-        (&mut self.log, self.replica.hw())
+        (&mut self.partition.log, self.partition.replica.hw())
     }
 
     /// Writes the high watermark to Kafka's `replication-offset-checkpoint`, durably (D1). An
     /// error does no harm: the checkpoint is a hint.
     pub fn checkpoint_hw(&mut self) -> Result<(), NodeError> {
-        self.checkpoint(checkpoint::HW_FILE, self.replica.hw())
+        self.checkpoint(checkpoint::HW_FILE, self.partition.replica.hw())
     }
 
     fn checkpoint(&mut self, name: &str, offset: Offset) -> Result<(), NodeError> {
         let partition = (self.config.topic.clone(), self.config.partition);
         let offsets = checkpoint::Offsets::from([(partition, offset)]);
-        Ok(checkpoint::write_offsets(self.log.disk_mut(), name, &offsets)?)
+        Ok(checkpoint::write_offsets(self.partition.log.disk_mut(), name, &offsets)?)
     }
 
     /// Shuts down cleanly (D3): flushes the log, checkpoints it, then writes the
     /// clean-shutdown marker with this broker epoch. After an error the process must exit too, and
     /// the shutdown is unclean; even then the marker exists only if all before it is durable.
     pub fn shut_down(mut self) -> Result<D, NodeError> {
-        if self.failure.is_some() {
+        if self.partition.failure.is_some() {
             return Err(LogError::Fenced.into());
         }
-        let flushed = self.log.flush()?;
+        let flushed = self.partition.log.flush()?;
         self.checkpoint_hw()?;
         self.checkpoint(checkpoint::RECOVERY_POINT_FILE, flushed)?;
         let epoch = self.config.replica.broker_epoch;
-        checkpoint::write_clean_shutdown(self.log.disk_mut(), epoch)?;
+        checkpoint::write_clean_shutdown(self.partition.log.disk_mut(), epoch)?;
         Ok(self.into_disk())
     }
 
-    /// Runs one step of the core and executes its effects in order. After a failed write the
-    /// remaining effects are dropped and the core is notified (D6).
+    /// Runs one step of the partition, and sends its messages.
     fn step(&mut self, input: Input, payload: Payload<'_>, out: &mut Vec<Outgoing>) {
-        let mut effects = std::mem::take(&mut self.effects);
-        self.replica.step(input, &mut effects);
-        let done = effects.drain(..).try_for_each(|effect| self.execute(effect, payload, out));
-        self.effects = effects;
-        match done {
-            Ok(()) => self.assert_log_matches_core(),
-            Err(failure) => self.append_failed(failure, out),
-        }
+        let mut messages = std::mem::take(&mut self.messages);
+        self.partition.step(input, payload, None, &mut messages);
+        messages.drain(..).for_each(|message| self.send(message, out));
+        self.messages = messages;
     }
 
-    /// Notifies the core that the log no longer matches its state. Nothing is written after this.
-    fn append_failed(&mut self, failure: WriteFailure, out: &mut Vec<Outgoing>) {
-        self.failure.get_or_insert(failure.0);
-        let mut effects = Vec::new();
-        self.replica.step(Input::AppendFailed, &mut effects);
-        for effect in effects {
-            // A failed replica only sends responses; a write, were there one, is dropped.
-            let _ = self.execute(effect, Payload::None, out);
-        }
+    fn append_failed(&mut self, failure: String, out: &mut Vec<Outgoing>) {
+        self.partition.failure.get_or_insert(failure);
+        self.step(Input::AppendFailed, Payload::None, out);
     }
 
-    fn execute(
-        &mut self,
-        effect: Effect,
-        payload: Payload<'_>,
-        out: &mut Vec<Outgoing>,
-    ) -> Result<(), WriteFailure> {
-        match effect {
-            Effect::Append { request: _, base, epoch } => self.append(base, epoch, payload)?,
-            Effect::AppendReplicated { batches } => self.append_replicated(&batches, payload)?,
-            Effect::Truncate { to } => self.truncate(to)?,
-            Effect::TruncateFully { start_at } => {
-                self.log.truncate_fully(start_at)?;
-            }
-            Effect::AdvanceLogStart { to } => self.log.advance_start(to)?,
-            Effect::StoreEpochs { entries, when: _ } => {
-                let start = |&(epoch, start)| EpochStart { epoch, start };
-                self.log.store_epochs(&entries.iter().map(start).collect::<Vec<_>>())?;
-            }
+    fn send(&mut self, message: Effect, out: &mut Vec<Outgoing>) {
+        match message {
             Effect::SendFetch { to, fetch } => self.send_fetch(to, fetch, out),
             Effect::SendAlterPartition(proposal) => self.send_alter_partition(proposal, out),
             Effect::AnswerFetch { request, error, hw, log_start, diverging, read } => {
@@ -366,64 +304,8 @@ impl<D: Disk> Node<D> {
             Effect::AnswerListOffset { request, error, offset, epoch } => {
                 self.respond_to_list_offsets(request, error, offset, epoch, out);
             }
+            write => unreachable!("the partition has carried out {write:?}"),
         }
-        Ok(())
-    }
-
-    fn append(
-        &mut self,
-        base: Offset,
-        epoch: Epoch,
-        payload: Payload<'_>,
-    ) -> Result<(), WriteFailure> {
-        let Payload::Produced { bytes, records } = payload else {
-            unreachable!("the core appends in the step of the produce")
-        };
-        assert_eq!(base, self.log.leo(), "log end of core and log");
-        self.log.append_verified(bytes, records, epoch)?;
-        Ok(())
-    }
-
-    fn append_replicated(
-        &mut self,
-        batches: &[BatchShape],
-        payload: Payload<'_>,
-    ) -> Result<(), WriteFailure> {
-        let Payload::Fetched { bytes, spans } = payload else {
-            unreachable!("the core replicates in the step of the fetch response")
-        };
-        let selected = records::bytes_of(batches, spans, bytes);
-        self.log.append_follower(selected.expect("the core selects among the fetched batches"))?;
-        Ok(())
-    }
-
-    /// Truncation removes whole batches, and logs diverge only at batch boundaries. An offset
-    /// inside a batch leaves the log shorter than the core expects, which is a failure.
-    fn truncate(&mut self, to: Offset) -> Result<(), WriteFailure> {
-        let leo = self.log.truncate_to(to)?;
-        if leo == to {
-            return Ok(());
-        }
-        Err(WriteFailure(format!(
-            "asked to truncate to {to}, within a batch; the log ends at {leo}"
-        )))
-    }
-
-    /// Core and log agree after every step, or one of them is wrong about what is stored.
-    fn assert_log_matches_core(&self) {
-        if self.failure.is_some() {
-            return;
-        }
-        let (core, log) = (self.replica.log(), &self.log);
-        let bounds = (log.start(), log.leo());
-        assert_eq!((core.start, core.leo), bounds, "log start and end of core and log");
-        let epochs = core.epochs.entries().iter().copied();
-        assert!(
-            epochs.eq(log.epochs().iter().map(|entry| (entry.epoch, entry.start))),
-            "epochs of core {:?} and log {:?}",
-            core.epochs.entries(),
-            log.epochs()
-        );
     }
 
     /// The settings it was opened with.
@@ -433,39 +315,34 @@ impl<D: Disk> Node<D> {
 
     /// The protocol core, for inspection.
     pub fn replica(&self) -> &Replica {
-        &self.replica
+        &self.partition.replica
     }
 
     /// The stored log, for inspection.
     pub fn log(&self) -> &Log<D> {
-        &self.log
+        &self.partition.log
     }
 
     /// The disk, for tests that arm a fault.
     pub fn disk_mut(&mut self) -> &mut D {
-        self.log.disk_mut()
+        self.partition.log.disk_mut()
     }
 
     /// A copy of this node on another disk, which must hold the same bytes.
     pub fn with_disk<E: Disk>(&self, disk: E) -> Node<E> {
-        let Self { config, replica, log, requests, failure, effects: _ } = self;
-        Node {
-            config: config.clone(),
-            replica: replica.clone(),
-            log: log.over(disk),
-            requests: requests.clone(),
-            failure: failure.clone(),
-            effects: Vec::new(),
-        }
+        let Self { config, partition: Partition { replica, log, failure }, requests, .. } = self;
+        let partition =
+            Partition { replica: replica.clone(), log: log.over(disk), failure: failure.clone() };
+        Node { config: config.clone(), partition, requests: requests.clone(), messages: Vec::new() }
     }
 
     /// Closes the node without a flush, as a crash of the process does.
     pub fn into_disk(self) -> D {
-        self.log.into_disk()
+        self.partition.log.into_disk()
     }
 
     /// The first disk error; `None` while the disk is healthy (D6).
     pub fn failure(&self) -> Option<&str> {
-        self.failure.as_deref()
+        self.partition.failure.as_deref()
     }
 }

@@ -2,10 +2,11 @@
 
 use super::{Controller, ControllerEffect, Election};
 use crate::types::BrokerId;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The reassignment in progress; both sets are empty if there is none.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Reassignment {
     /// The replicas that the partition did not have when it began.
     pub adding: BTreeSet<BrokerId>,

@@ -13,6 +13,8 @@ use crate::wire::TopicId;
 pub const META_FILE: &str = "meta.properties";
 /// Says which topic id a partition's directory belongs to.
 pub const PARTITION_FILE: &str = "partition.metadata";
+/// Where a broker of klog keeps its copy of the metadata log.
+pub const QUORUM_DIRECTORY: &str = "__klog_quorum";
 
 /// The log of Kafka's controller quorum. It is no partition of a topic.
 const METADATA_TOPIC: &str = "__cluster_metadata";

@@ -57,6 +57,21 @@ impl FsDisk {
         names_in(&self.root, |entry| Ok(entry.path().is_dir()))
     }
 
+    /// Removes a directory if it is there. It is first renamed to `aside`, durably, so that a crash
+    /// leaves no part of it under its name.
+    pub fn remove_directory(&self, name: &str, aside: &str) -> Result<(), DiskError> {
+        let (path, aside) = (self.path(name), self.path(aside));
+        let remove = || {
+            if aside.exists() {
+                fs::remove_dir_all(&aside)?;
+            }
+            fs::rename(&path, &aside)?;
+            File::open(&self.root)?.sync_all()?;
+            fs::remove_dir_all(&aside)
+        };
+        if path.exists() { remove().map_err(self.fail(DiskOp::Remove, name)) } else { Ok(()) }
+    }
+
     /// Locks the file `name` against other processes, until the result is dropped. Java's locks and
     /// Rust's do not see each other, so it takes both.
     pub fn lock(&self, name: &str) -> Result<Lock, DiskError> {

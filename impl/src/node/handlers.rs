@@ -9,8 +9,9 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::error::MAX_PARTITIONS;
-use super::{Direction, Node, NodeError, Outgoing, Payload, Peer, records};
+use super::{Direction, Node, NodeError, Outgoing, Peer};
 use crate::disk::Disk;
+use crate::partition::{Payload, records};
 use crate::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, FetchRequest, FetchResponse, Input, OffsetSpec,
     ReadRange, RequestId,
@@ -23,6 +24,10 @@ const FETCH_WAIT_MS: i32 = 500;
 
 /// The limit on records in a fetch response: Kafka's `replica.fetch.response.max.bytes`.
 const MAX_RECORD_BYTES: i32 = 10 * 1024 * 1024;
+
+/// A node has one clock. Below this, in 2001, it does not count from 1970, and says nothing of a
+/// record's timestamp.
+const WALL_CLOCK_MS: i64 = 1_000_000_000_000;
 
 /// Enough for a frame about one partition, without records.
 const FRAME_CAPACITY: usize = 112;
@@ -318,8 +323,10 @@ impl<D: Disk> Node<D> {
         };
         // A follower of Kafka's appends the answer as one, and fails if that exceeds a segment.
         let max_bytes = max_bytes.min(self.config.log.segment_bytes);
-        let records =
-            result.read.map(|read| self.log.read(read.from, read.upto, max_bytes)).transpose();
+        let records = result
+            .read
+            .map(|read| self.partition.log.read(read.from, read.upto, max_bytes))
+            .transpose();
         let local = match &records {
             Ok(records) => wire::FetchedPartition {
                 high_watermark: result.hw,
@@ -331,7 +338,7 @@ impl<D: Disk> Node<D> {
                 ..empty_fetch_result(self.config.partition, result.error)
             },
             Err(error) => {
-                self.failure.get_or_insert_with(|| error.to_string());
+                self.partition.failure.get_or_insert_with(|| error.to_string());
                 empty_fetch_result(self.config.partition, ErrorCode::KafkaStorageError)
             }
         };
@@ -375,7 +382,7 @@ impl<D: Disk> Node<D> {
         out: &mut Vec<Outgoing>,
     ) -> Result<(), NodeError> {
         let bytes = partition.records.unwrap_or_default();
-        let latest = self.replica.log().epochs.latest().unwrap_or_default();
+        let latest = self.partition.replica.log().epochs.latest().unwrap_or_default();
         let (spans, corruption) = match records::validate_fetched(bytes, latest) {
             Ok(spans) => (spans, None),
             Err(corruption) => (Vec::new(), Some(corruption)),
@@ -412,8 +419,11 @@ impl<D: Disk> Node<D> {
         let records = match (local, transactional_id) {
             (None, _) => Err(None),
             (_, Some(_)) => Err(Some((ErrorCode::InvalidRequest, "klog has no transactions"))),
-            _ => records::validate_produced(bytes, self.config.log.segment_bytes, now_ms)
-                .map_err(Some),
+            _ => {
+                let wall_ms = Some(now_ms).filter(|now_ms| *now_ms >= WALL_CLOCK_MS);
+                records::validate_produced(bytes, self.config.log.segment_bytes, wall_ms)
+                    .map_err(Some)
+            }
         };
         let records = match records {
             Ok(records) => records,
@@ -431,7 +441,7 @@ impl<D: Disk> Node<D> {
         self.step(input, Payload::Produced { bytes, records }, out);
         if acks == 0 {
             self.requests.received.remove(&request);
-        } else if self.failure.is_some() {
+        } else if self.partition.failure.is_some() {
             // The failed write dropped the core's response.
             self.respond_to_produce(request, ErrorCode::KafkaStorageError, None, out);
         }
@@ -454,7 +464,7 @@ impl<D: Disk> Node<D> {
         }
         let local = wire::ProducedPartition {
             base_offset,
-            log_start_offset: base_offset.map(|_| self.replica.log().start),
+            log_start_offset: base_offset.map(|_| self.partition.replica.log().start),
             ..empty_produce_result(self.config.partition, error)
         };
         out.push(self.produce_response(to, Some(local), &rejected));
@@ -556,7 +566,7 @@ impl<D: Disk> Node<D> {
         else {
             return;
         };
-        let log = self.replica.log();
+        let log = self.partition.replica.log();
         let (offset, leader_epoch) = match offset {
             Some(_) if wants_leo => (Some(log.leo), log.epochs.latest()),
             _ => (offset, leader_epoch),

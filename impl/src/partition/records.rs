@@ -10,28 +10,25 @@ const MAX_BATCH_BYTES: usize = 1_048_588;
 /// Kafka's default of `message.timestamp.after.max.ms`.
 const MAX_AHEAD_MS: i64 = 3_600_000;
 
-/// A clock below this, in 2001, does not count from 1970, and says nothing of a timestamp.
-const WALL_CLOCK_MS: i64 = 1_000_000_000_000;
-
 /// Why a batch is rejected: the error, and its message for the producer.
-pub(super) type Rejection = (ErrorCode, &'static str);
+pub type Rejection = (ErrorCode, &'static str);
 
 /// A batch of a fetch response, at bytes `from..upto` of its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct BatchSpan {
+pub struct BatchSpan {
     pub shape: BatchShape,
     from: usize,
     upto: usize,
 }
 
 /// The byte position of a corrupt batch, and what is wrong with it.
-pub(super) type Corruption = (u64, BatchError);
+pub type Corruption = (u64, BatchError);
 
 /// Returns the record count of a producer's batch, or the error that Kafka rejects it with.
-pub(super) fn validate_produced(
+pub fn validate_produced(
     bytes: &[u8],
     segment_bytes: u32,
-    now_ms: i64,
+    wall_ms: Option<i64>,
 ) -> Result<u32, Rejection> {
     use ErrorCode::{CorruptMessage, InvalidRecord};
     if bytes.len() > MAX_BATCH_BYTES {
@@ -55,7 +52,7 @@ pub(super) fn validate_produced(
         Err((InvalidRecord, "klog keeps no producer ids; set enable.idempotence=false"))
     } else if header.has_append_time() {
         Err((ErrorCode::InvalidTimestamp, "only a broker sets LogAppendTime"))
-    } else if now_ms >= WALL_CLOCK_MS && latest > now_ms.saturating_add(MAX_AHEAD_MS) {
+    } else if wall_ms.is_some_and(|now| latest > now.saturating_add(MAX_AHEAD_MS)) {
         Err((ErrorCode::InvalidTimestamp, "a timestamp is more than an hour ahead"))
     } else if bytes.len() as u64 > segment_bytes.into() {
         Err((ErrorCode::RecordListTooLarge, "the batch exceeds segment.bytes"))
@@ -69,10 +66,7 @@ pub(super) fn validate_produced(
 /// (KIP-74).
 ///
 /// A batch of magic 0 or 1 counts to the epoch before it, which for the first is `epoch`.
-pub(super) fn validate_fetched(
-    bytes: &[u8],
-    mut epoch: Epoch,
-) -> Result<Vec<BatchSpan>, Corruption> {
+pub fn validate_fetched(bytes: &[u8], mut epoch: Epoch) -> Result<Vec<BatchSpan>, Corruption> {
     let mut spans = Vec::new();
     let mut from = 0;
     while from < bytes.len() {
@@ -96,7 +90,7 @@ pub(super) fn validate_fetched(
 }
 
 /// The bytes of the selected batches; `None` unless they are consecutive in `bytes`.
-pub(super) fn bytes_of<'a>(
+pub fn bytes_of<'a>(
     selected: &[BatchShape],
     spans: &[BatchSpan],
     bytes: &'a [u8],

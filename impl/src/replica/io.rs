@@ -7,10 +7,11 @@
 
 pub use crate::deprecated::replica_io::*;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Everything that can happen to a replica. All `now_ms` values come from one clock.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Input {
     /// A metadata update. Images arrive in order; the shell may skip some.
@@ -87,7 +88,7 @@ pub enum Input {
 }
 
 /// What the shell has to do, in order.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Effect {
     /// Append the records of this produce at `base`, stamped with `epoch`.
@@ -152,11 +153,11 @@ pub enum Effect {
 
 /// Pairs a request with its response. The shell assigns it and does not reuse it while the request
 /// is outstanding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId(pub u64);
 
 /// The shape of a log after recovery, without its records.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LogShape {
     /// Log start offset.
     pub start: Offset,
@@ -167,7 +168,7 @@ pub struct LogShape {
 }
 
 /// A fetch from a follower or a consumer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct FetchRequest {
     /// The follower, or `None` for a consumer (−1 on the wire).
     pub replica_id: Option<BrokerId>,
@@ -186,7 +187,7 @@ pub struct FetchRequest {
 }
 
 /// The shape of one record batch: `base..next`, all of one epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BatchShape {
     /// Offset of the first record.
     pub base: Offset,
@@ -197,7 +198,7 @@ pub struct BatchShape {
 }
 
 /// A leader's response to a follower's fetch.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct FetchResponse {
     /// With an error, only `log_start` is meaningful.
     pub error: ErrorCode,
@@ -213,7 +214,7 @@ pub struct FetchResponse {
 }
 
 /// A proposal: an ISR change that a leader requests (P1). A retry is identical to the original.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct AlterPartitionRequest {
     /// The requesting leader.
@@ -228,7 +229,7 @@ pub struct AlterPartitionRequest {
 }
 
 /// The result of an AlterPartition request.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum AlterPartitionResponse {
     /// Applied; the fields are the partition's state after the change (R1).
@@ -246,7 +247,7 @@ pub enum AlterPartitionResponse {
 
 /// The records to read for a response: whole batches in `from..upto`, limited by the request's
 /// `max_bytes` but at least one batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ReadRange {
     /// First offset.
     pub from: Offset,
@@ -255,7 +256,7 @@ pub struct ReadRange {
 }
 
 /// The offset that a ListOffsets request looks up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum OffsetSpec {
     /// The first that can be read: the log start.
     Earliest,
@@ -264,7 +265,7 @@ pub enum OffsetSpec {
 }
 
 /// When an epoch file must be on disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum StoreWhen {
     /// Written, flushed and renamed before the next effect.
     BeforeNext,
@@ -273,7 +274,7 @@ pub enum StoreWhen {
 }
 
 /// One coalesced image of the metadata: the final state after any number of records (M6).
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct MetadataImage {
     pub partition: PartitionImage,
@@ -282,7 +283,7 @@ pub struct MetadataImage {
 }
 
 /// The partition's registration in the metadata.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PartitionImage {
     /// The leader, or `None` while there is none.
     pub leader: Option<BrokerId>,
@@ -305,7 +306,7 @@ pub struct PartitionImage {
 }
 
 /// A broker's registration in the metadata.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct BrokerImage {
     /// Its latest incarnation.
@@ -314,7 +315,7 @@ pub struct BrokerImage {
 }
 
 /// A broker's registration state at the controller.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum BrokerState {
     /// Registered and serving: may join an ISR and may lead.
     Active,

@@ -1,9 +1,11 @@
 //! Kafka's error codes.
 
+use serde::{Deserialize, Serialize};
+
 macro_rules! error_codes {
     ($($(#[$doc:meta])* $name:ident = $code:literal,)*) => {
         /// Every error code of Kafka 4.4, under Kafka's names.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[repr(i16)]
         #[expect(missing_docs, reason = "the names say it")]
         pub enum ErrorCode {

@@ -632,6 +632,19 @@ impl fmt::Display for TopicId {
     }
 }
 
+impl serde::Serialize for TopicId {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> serde::Deserialize<'de> for TopicId {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        Self::parse(&text).ok_or_else(|| serde::de::Error::custom("expected a topic id"))
+    }
+}
+
 impl<'a> Codec<'a> for TopicId {
     #[inline]
     fn min_size(_: Version) -> usize {

@@ -1,0 +1,175 @@
+//! One replica with its log: it runs the core and carries out its writes, in order.
+//!
+//! What is left of a step are messages, which a [`Node`](crate::node::Node) or the
+//! [`server`](crate::server) sends.
+
+pub mod records;
+
+use crate::disk::Disk;
+use crate::log::{EpochStart, Log, LogError};
+use crate::replica::io::{BatchShape, Effect, Input, LogShape};
+use crate::replica::{self, Replica};
+use crate::types::{BrokerId, Epoch, Offset};
+use crate::witness::Watch;
+use records::BatchSpan;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Partition<D> {
+    pub replica: Replica,
+    pub log: Log<D>,
+    /// Why the disk failed, if it did (D6).
+    pub failure: Option<String>,
+}
+
+/// The error message of a failed write.
+struct WriteFailure(String);
+
+impl From<LogError> for WriteFailure {
+    fn from(error: LogError) -> Self {
+        Self(error.to_string())
+    }
+}
+
+/// The record bytes that accompany an input. The core never sees them.
+#[derive(Clone, Copy)]
+pub enum Payload<'a> {
+    None,
+    /// The validated batch of a produce request.
+    Produced {
+        bytes: &'a [u8],
+        records: u32,
+    },
+    /// The validated records of a fetch response.
+    Fetched {
+        bytes: &'a [u8],
+        spans: &'a [BatchSpan],
+    },
+}
+
+impl<D: Disk> Partition<D> {
+    /// Over a recovered log, with its checkpointed high watermark. It is idle until metadata
+    /// arrives.
+    pub fn new(id: BrokerId, config: replica::Config, log: Log<D>, hw: Option<Offset>) -> Self {
+        let epochs = log.epochs().iter().map(|entry| (entry.epoch, entry.start));
+        let shape = LogShape { start: log.start(), leo: log.leo(), epochs: epochs.collect() };
+        Self { replica: Replica::restore(id, config, shape, hw), log, failure: None }
+    }
+
+    /// Runs one step of the core, and appends its messages. After a failed write the remaining
+    /// effects are dropped and the core is notified (D6).
+    pub fn step(
+        &mut self,
+        input: Input,
+        payload: Payload<'_>,
+        watch: Option<Watch<'_>>,
+        messages: &mut Vec<Effect>,
+    ) {
+        let (mut at, seen) = (messages.len(), watch.map(|watch| (watch, input.clone())));
+        self.replica.step(input, messages);
+        if let Some((watch, input)) = seen {
+            watch.step(&input, payload.bytes(), &messages[at..], &self.replica);
+        }
+        while let Some(effect) = messages.get(at) {
+            match self.write(effect, payload) {
+                Ok(true) => drop(messages.remove(at)),
+                Ok(false) => at += 1,
+                Err(WriteFailure(why)) => {
+                    messages.truncate(at);
+                    self.failure.get_or_insert(why);
+                    // A failed replica only sends responses.
+                    return self.step(Input::AppendFailed, Payload::None, watch, messages);
+                }
+            }
+        }
+        self.assert_log_matches_core();
+    }
+
+    /// Carries out the effect if it is a write, and returns whether it is.
+    fn write(&mut self, effect: &Effect, payload: Payload<'_>) -> Result<bool, WriteFailure> {
+        match *effect {
+            Effect::Append { request: _, base, epoch } => self.append(base, epoch, payload)?,
+            Effect::AppendReplicated { ref batches } => self.append_replicated(batches, payload)?,
+            Effect::Truncate { to } => self.truncate(to)?,
+            Effect::TruncateFully { start_at } => {
+                self.log.truncate_fully(start_at)?;
+            }
+            Effect::AdvanceLogStart { to } => self.log.advance_start(to)?,
+            Effect::StoreEpochs { ref entries, when: _ } => {
+                let start = |&(epoch, start)| EpochStart { epoch, start };
+                self.log.store_epochs(&entries.iter().map(start).collect::<Vec<_>>())?;
+            }
+            Effect::SendFetch { .. }
+            | Effect::SendAlterPartition(_)
+            | Effect::AnswerFetch { .. }
+            | Effect::AnswerProduce { .. }
+            | Effect::AnswerEndOffset { .. }
+            | Effect::AnswerListOffset { .. } => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    fn append(
+        &mut self,
+        base: Offset,
+        epoch: Epoch,
+        payload: Payload<'_>,
+    ) -> Result<(), WriteFailure> {
+        let Payload::Produced { bytes, records } = payload else {
+            unreachable!("the core appends in the step of the produce")
+        };
+        assert_eq!(base, self.log.leo(), "log end of core and log");
+        self.log.append_verified(bytes, records, epoch)?;
+        Ok(())
+    }
+
+    fn append_replicated(
+        &mut self,
+        batches: &[BatchShape],
+        payload: Payload<'_>,
+    ) -> Result<(), WriteFailure> {
+        let Payload::Fetched { bytes, spans } = payload else {
+            unreachable!("the core replicates in the step of the fetch response")
+        };
+        let selected = records::bytes_of(batches, spans, bytes);
+        self.log.append_follower(selected.expect("the core selects among the fetched batches"))?;
+        Ok(())
+    }
+
+    /// Truncation removes whole batches, and logs diverge only at batch boundaries. An offset
+    /// inside a batch leaves the log shorter than the core expects, which is a failure.
+    fn truncate(&mut self, to: Offset) -> Result<(), WriteFailure> {
+        let leo = self.log.truncate_to(to)?;
+        if leo == to {
+            return Ok(());
+        }
+        Err(WriteFailure(format!(
+            "asked to truncate to {to}, within a batch; the log ends at {leo}"
+        )))
+    }
+
+    /// Core and log agree after every step, or one of them is wrong about what is stored.
+    fn assert_log_matches_core(&self) {
+        if self.failure.is_some() {
+            return;
+        }
+        let (core, log) = (self.replica.log(), &self.log);
+        let bounds = (log.start(), log.leo());
+        assert_eq!((core.start, core.leo), bounds, "log start and end of core and log");
+        let epochs = core.epochs.entries().iter().copied();
+        assert!(
+            epochs.eq(log.epochs().iter().map(|entry| (entry.epoch, entry.start))),
+            "epochs of core {:?} and log {:?}",
+            core.epochs.entries(),
+            log.epochs()
+        );
+    }
+}
+
+impl<'a> Payload<'a> {
+    fn bytes(self) -> &'a [u8] {
+        match self {
+            Self::None => &[],
+            Self::Produced { bytes, .. } | Self::Fetched { bytes, .. } => bytes,
+        }
+    }
+}

@@ -1,0 +1,474 @@
+//! The cluster's metadata: one registry of brokers, the topics, and a controller for each partition.
+//!
+//! The quorum replicates [`Command`]s, and every broker applies the committed ones to its own copy.
+//! Applying is pure, so all copies agree, and nothing is told before it is committed (K1).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::settings::{Endpoint, TopicConfig};
+use crate::controller::{Controller, ControllerEffect, ControllerInput, MoveOutcome};
+use crate::data::layout::is_topic;
+use crate::replica::io::{AlterPartitionRequest, AlterPartitionResponse, BrokerImage, BrokerState};
+use crate::types::{BrokerEpoch, BrokerId, ErrorCode};
+use crate::wire::TopicId;
+use crate::witness::{PartitionId, Witness};
+
+/// The most partitions of all topics together.
+pub const MAX_PARTITIONS: usize = 10_000;
+
+/// An entry of the metadata log. A proposer may repeat one whose outcome it does not know.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Command {
+    /// Names the cluster; only the first counts. `nonce` begins the id of each of its topics.
+    Found {
+        cluster_id: String,
+        nonce: [u8; 8],
+    },
+    /// B1, B2. `incarnation` tells a retry from a restart.
+    Register {
+        broker: BrokerId,
+        incarnation: u64,
+        endpoint: Endpoint,
+        clean_shutdown: Option<BrokerEpoch>,
+    },
+    /// B3: this incarnation's session has ended.
+    Fence {
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+    },
+    /// B4.
+    Unfence {
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+    },
+    /// B5.
+    ShutDown {
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+    },
+    /// The proposals of one leader.
+    AlterPartitions(Vec<(PartitionId, AlterPartitionRequest)>),
+    CreateTopic {
+        name: String,
+        placement: Placement,
+        config: TopicConfig,
+    },
+    /// Adds partitions to a topic that has `from` of them.
+    AddPartitions {
+        topic: TopicId,
+        from: usize,
+        placement: Placement,
+    },
+    DeleteTopic {
+        topic: TopicId,
+    },
+    /// Sets these of a topic's settings, by name, or none if one is wrong.
+    Configure {
+        topic: TopicId,
+        values: Vec<(String, String)>,
+    },
+    MoveLeader {
+        partition: PartitionId,
+        to: BrokerId,
+    },
+}
+
+/// Where new partitions go.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Placement {
+    /// Spread evenly over the brokers.
+    Spread { partitions: i32, replication_factor: i16 },
+    /// The replicas of each, preferred leader first.
+    Assigned(Vec<Vec<BrokerId>>),
+}
+
+/// What a command has done.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Reply {
+    Done,
+    Registered(BrokerEpoch),
+    /// One for each proposal.
+    Altered(Vec<AlterPartitionResponse>),
+    Created(TopicId),
+    Moved(MoveOutcome),
+}
+
+/// Why a command has done nothing, as a client is told.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{message}")]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Refusal {
+    pub error: ErrorCode,
+    pub message: String,
+}
+
+/// The state after a prefix of the metadata log. A copy is cheap.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Metadata {
+    /// Of the last command that was applied.
+    pub index: u64,
+    /// Empty until the cluster is founded.
+    pub cluster_id: String,
+    nonce: [u8; 8],
+    registry: Controller,
+    /// Each broker's incarnation and advertised listener.
+    listeners: BTreeMap<BrokerId, (u64, Endpoint)>,
+    topics: BTreeMap<TopicId, Arc<Topic>>,
+    names: BTreeMap<Arc<str>, TopicId>,
+}
+
+/// A topic, with the controller of each partition by index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Topic {
+    pub id: TopicId,
+    pub name: Arc<str>,
+    pub config: TopicConfig,
+    pub partitions: Vec<Controller>,
+}
+
+impl Default for Metadata {
+    fn default() -> Self {
+        Self {
+            index: 0,
+            cluster_id: String::new(),
+            nonce: [0; 8],
+            registry: Controller::registry(),
+            listeners: BTreeMap::new(),
+            topics: BTreeMap::new(),
+            names: BTreeMap::new(),
+        }
+    }
+}
+
+fn refuse<T>(error: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
+    Err(Refusal { error, message: message.into() })
+}
+
+impl Metadata {
+    /// Every registered broker.
+    pub fn brokers(&self) -> &BTreeMap<BrokerId, BrokerImage> {
+        self.registry.brokers()
+    }
+
+    /// A broker's advertised listener.
+    pub fn endpoint(&self, broker: BrokerId) -> Option<&Endpoint> {
+        self.listeners.get(&broker).map(|listener| &listener.1)
+    }
+
+    /// Every topic, by name.
+    pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.names.values().map(|id| &self.topics[id])
+    }
+
+    /// The topic with this id.
+    pub fn topic(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.topics.get(&id)
+    }
+
+    /// The topic with this name.
+    pub fn topic_named(&self, name: &str) -> Option<&Arc<Topic>> {
+        self.topic(*self.names.get(name)?)
+    }
+
+    /// Whether this cluster had a topic with this id, and has deleted it.
+    pub fn has_deleted(&self, id: TopicId) -> bool {
+        id.0[..8] == self.nonce && id <= self.topic_id() && !self.topics.contains_key(&id)
+    }
+
+    /// The id of a topic that the current command creates.
+    fn topic_id(&self) -> TopicId {
+        let id = u128::from(u64::from_be_bytes(self.nonce)) << 64 | u128::from(self.index);
+        TopicId(id.to_be_bytes())
+    }
+
+    /// Applies the command at this index.
+    pub fn apply(
+        &mut self,
+        index: u64,
+        command: Command,
+        witness: Option<&Witness>,
+    ) -> Result<Reply, Refusal> {
+        self.index = index;
+        match command {
+            Command::Found { cluster_id, nonce } if self.cluster_id.is_empty() => {
+                (self.cluster_id, self.nonce) = (cluster_id, nonce);
+            }
+            Command::Register { broker, incarnation, endpoint, clean_shutdown } => {
+                return self.register(broker, (incarnation, endpoint), clean_shutdown, witness);
+            }
+            Command::Fence { broker, epoch } if self.is(broker, epoch, |it| it != FENCED) => {
+                self.tell_all(&ControllerInput::SessionExpired { broker }, witness);
+            }
+            Command::Unfence { broker, epoch } if self.is(broker, epoch, |it| it == FENCED) => {
+                self.tell_all(&ControllerInput::Unfence { broker, epoch }, witness);
+            }
+            Command::ShutDown { broker, epoch } if self.is(broker, epoch, |it| it == ACTIVE) => {
+                self.tell_all(&ControllerInput::ShutDown { broker, epoch }, witness);
+            }
+            Command::Found { .. }
+            | Command::Fence { .. }
+            | Command::Unfence { .. }
+            | Command::ShutDown { .. } => {}
+            Command::AlterPartitions(proposals) => {
+                let alter = |(id, request)| self.alter_partition(id, request, witness);
+                return Ok(Reply::Altered(proposals.into_iter().map(alter).collect()));
+            }
+            Command::CreateTopic { name, placement, config } => {
+                return self.create_topic(&name, placement, config, witness);
+            }
+            Command::AddPartitions { topic, from, placement } => {
+                self.add_partitions(topic, from, placement, witness)?;
+            }
+            Command::DeleteTopic { topic } => {
+                let name = self.existing(topic)?.name.clone();
+                self.names.remove(&name);
+                self.topics.remove(&topic);
+            }
+            Command::Configure { topic, values } => self.configure(topic, &values, witness)?,
+            Command::MoveLeader { partition, to } => {
+                return match self.tell(partition, &ControllerInput::MoveLeader { to }, witness) {
+                    Some(ControllerEffect::AnswerMoveLeader { outcome, .. }) => {
+                        Ok(Reply::Moved(outcome))
+                    }
+                    _ => refuse(ErrorCode::UnknownTopicOrPartition, "there is no such partition"),
+                };
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    // ---- Brokers and leaders ----
+
+    /// Whether this incarnation is the registered one, and in such a state.
+    pub fn is(&self, broker: BrokerId, epoch: BrokerEpoch, state: fn(BrokerState) -> bool) -> bool {
+        self.brokers().get(&broker).is_some_and(|it| it.epoch == epoch && state(it.state))
+    }
+
+    fn register(
+        &mut self,
+        broker: BrokerId,
+        listener: (u64, Endpoint),
+        clean_shutdown: Option<BrokerEpoch>,
+        witness: Option<&Witness>,
+    ) -> Result<Reply, Refusal> {
+        if self.listeners.get(&broker) != Some(&listener) {
+            let before = self.registry.last_broker_epoch();
+            self.tell_all(&ControllerInput::Register { broker, clean_shutdown }, witness);
+            if self.registry.last_broker_epoch() == before {
+                let message = "its previous incarnation still has a session";
+                return refuse(ErrorCode::DuplicateBrokerRegistration, message);
+            }
+            self.listeners.insert(broker, listener);
+        }
+        Ok(Reply::Registered(self.brokers()[&broker].epoch))
+    }
+
+    fn alter_partition(
+        &mut self,
+        id: PartitionId,
+        request: AlterPartitionRequest,
+        witness: Option<&Witness>,
+    ) -> AlterPartitionResponse {
+        let input = ControllerInput::AlterPartition { from: request.broker, request };
+        match self.tell(id, &input, witness) {
+            Some(ControllerEffect::AnswerAlterPartition { answer, .. }) => answer,
+            _ => AlterPartitionResponse::Refused(ErrorCode::UnknownTopicId),
+        }
+    }
+
+    /// Gives an input about a broker to the registry and to every partition.
+    fn tell_all(&mut self, input: &ControllerInput, witness: Option<&Witness>) {
+        self.registry.step(input.clone(), &mut Vec::new());
+        let ids: Vec<_> = self.topics.values().flat_map(|topic| topic.partition_ids()).collect();
+        for id in ids {
+            self.tell(id, input, witness);
+        }
+    }
+
+    /// Gives an input to a partition's controller. Returns its last effect, which is its response.
+    fn tell(
+        &mut self,
+        id: PartitionId,
+        input: &ControllerInput,
+        witness: Option<&Witness>,
+    ) -> Option<ControllerEffect> {
+        let topic = Arc::make_mut(self.topics.get_mut(&id.0)?);
+        let controller = topic.partitions.get_mut(usize::try_from(id.1).ok()?)?;
+        let mut effects = Vec::new();
+        controller.step(input.clone(), &mut effects);
+        if let Some(witness) = witness {
+            witness.of(id).decided(self.index, input, &effects, controller);
+        }
+        effects.pop()
+    }
+
+    // ---- Topics ----
+
+    fn existing(&mut self, id: TopicId) -> Result<&mut Topic, Refusal> {
+        match self.topics.get_mut(&id) {
+            Some(topic) => Ok(Arc::make_mut(topic)),
+            None => refuse(ErrorCode::UnknownTopicId, format!("there is no topic with id {id}")),
+        }
+    }
+
+    fn create_topic(
+        &mut self,
+        name: &str,
+        placement: Placement,
+        config: TopicConfig,
+        witness: Option<&Witness>,
+    ) -> Result<Reply, Refusal> {
+        if !is_topic(name) || name == "__cluster_metadata" {
+            let message = "a topic's name has 1 to 249 letters, digits, `.`, `_` or `-`";
+            return refuse(ErrorCode::InvalidTopicException, message);
+        }
+        if self.names.contains_key(name) {
+            return refuse(ErrorCode::TopicAlreadyExists, format!("topic {name} already exists"));
+        }
+        let (id, name) = (self.topic_id(), Arc::<str>::from(name));
+        let partitions = self.new_partitions((id, 0), placement, config, witness)?;
+        self.names.insert(name.clone(), id);
+        self.topics.insert(id, Arc::new(Topic { id, name, config, partitions }));
+        Ok(Reply::Created(id))
+    }
+
+    fn add_partitions(
+        &mut self,
+        id: TopicId,
+        from: usize,
+        placement: Placement,
+        witness: Option<&Witness>,
+    ) -> Result<(), Refusal> {
+        let topic = self.existing(id)?;
+        let (count, config) = (topic.partitions.len(), topic.config);
+        if count != from {
+            return refuse(ErrorCode::InvalidPartitions, format!("it has {count} partitions now"));
+        }
+        let added = self.new_partitions((id, count as i32), placement, config, witness)?;
+        self.existing(id)?.partitions.extend(added);
+        Ok(())
+    }
+
+    fn new_partitions(
+        &self,
+        (topic, first): PartitionId,
+        placement: Placement,
+        config: TopicConfig,
+        witness: Option<&Witness>,
+    ) -> Result<Vec<Controller>, Refusal> {
+        let mut partitions = Vec::new();
+        for replicas in self.place(placement)? {
+            let Some(controller) = self.registry.new_partition(replicas, config.min_isr) else {
+                let message = "no replica of a partition is on a running broker";
+                return refuse(ErrorCode::InvalidReplicaAssignment, message);
+            };
+            partitions.push(controller.with_unclean_election(config.unclean));
+        }
+        if let Some(witness) = witness {
+            for (index, controller) in (first..).zip(&partitions) {
+                witness.of((topic, index)).created(self.index, controller);
+            }
+        }
+        Ok(partitions)
+    }
+
+    /// The replicas of each new partition.
+    fn place(&self, placement: Placement) -> Result<Vec<Vec<BrokerId>>, Refusal> {
+        let present: usize = self.topics.values().map(|topic| topic.partitions.len()).sum();
+        let count = match &placement {
+            Placement::Spread { partitions, .. } => usize::try_from(*partitions).unwrap_or(0),
+            Placement::Assigned(all) => all.len(),
+        };
+        if count == 0 || present + count > MAX_PARTITIONS {
+            let room = MAX_PARTITIONS - present;
+            let message = format!("ask for 1 to {room} partitions; a cluster has {MAX_PARTITIONS}");
+            return refuse(ErrorCode::InvalidPartitions, message);
+        }
+        let brokers = self.brokers().len();
+        match placement {
+            Placement::Spread { replication_factor, .. } => {
+                let factor = usize::try_from(replication_factor).unwrap_or(0);
+                if !(1..=brokers).contains(&factor) {
+                    let message = format!(
+                        "replication factor {replication_factor} with {brokers} brokers; ask for 1 \
+                         to {brokers}"
+                    );
+                    return refuse(ErrorCode::InvalidReplicationFactor, message);
+                }
+                Ok((present..present + count).map(|nth| self.spread(nth, factor)).collect())
+            }
+            Placement::Assigned(all) => {
+                let is_valid = |replicas: &Vec<BrokerId>| {
+                    let known = replicas.iter().filter(|id| self.brokers().contains_key(id));
+                    let size = known.collect::<BTreeSet<_>>().len();
+                    size > 0 && size == replicas.len() && size == all[0].len()
+                };
+                if !all.iter().all(is_valid) {
+                    let message = "name as many registered brokers for each partition, each once";
+                    return refuse(ErrorCode::InvalidReplicaAssignment, message);
+                }
+                Ok(all)
+            }
+        }
+    }
+
+    /// The replicas of the cluster's `nth` partition. Leaders take turns, and so do each leader's
+    /// successors, so that a failover spreads its load. Brokers that are down come last.
+    fn spread(&self, nth: usize, factor: usize) -> Vec<BrokerId> {
+        let (mut up, down): (Vec<BrokerId>, Vec<BrokerId>) =
+            self.brokers().keys().partition(|id| self.brokers()[id].state == ACTIVE);
+        if let count @ 2.. = up.len() {
+            up.rotate_left(nth % count);
+            up[1..].rotate_left(nth / count % (count - 1));
+        }
+        up.into_iter().chain(down).take(factor).collect()
+    }
+
+    fn configure(
+        &mut self,
+        id: TopicId,
+        values: &[(String, String)],
+        witness: Option<&Witness>,
+    ) -> Result<(), Refusal> {
+        let topic = self.existing(id)?;
+        let mut config = topic.config;
+        for (name, value) in values {
+            config.set(name, value).or_else(|why| refuse(ErrorCode::InvalidConfig, why))?;
+        }
+        let before = std::mem::replace(&mut topic.config, config);
+        for controller in &mut topic.partitions {
+            *controller = controller.clone().with_unclean_election(config.unclean);
+        }
+        if config.min_isr != before.min_isr {
+            for id in topic.partition_ids() {
+                self.tell(id, &ControllerInput::ChangeMinIsr { min_isr: config.min_isr }, witness);
+            }
+        }
+        Ok(())
+    }
+}
+
+const ACTIVE: BrokerState = BrokerState::Active;
+const FENCED: BrokerState = BrokerState::Fenced;
+
+impl Topic {
+    /// The controller of the partition with this index.
+    pub fn partition(&self, index: i32) -> Option<&Controller> {
+        self.partitions.get(usize::try_from(index).ok()?)
+    }
+
+    /// Its partitions.
+    pub fn partition_ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        let id = self.id;
+        (0..self.partitions.len() as i32).map(move |index| (id, index))
+    }
+}

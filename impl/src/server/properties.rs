@@ -1,0 +1,66 @@
+//! Files of Java properties, as people save them.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
+const MAX_BYTES: u64 = 1 << 20;
+
+/// The text of a file in UTF-8, UTF-16 or Latin-1, or one line that says why there is none.
+pub fn read(path: &Path) -> Result<String, String> {
+    let (mut bytes, shown) = (Vec::new(), path.display());
+    File::open(path)
+        .and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes))
+        .map_err(|error| format!("cannot read {shown}: {error}; name a file of settings"))?;
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
+        String::from_utf16_lossy(&units)
+    };
+    let text = match bytes[..] {
+        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, _, ..] => utf16(u16::from_be_bytes),
+        _ => String::from_utf8(bytes.clone())
+            .unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect()),
+    };
+    if bytes.len() as u64 > MAX_BYTES || text.contains('\0') {
+        return Err(format!("{shown} is not text of at most 1 MiB; name a file of settings"));
+    }
+    Ok(text)
+}
+
+/// The line, name and value of each property.
+pub fn parse(text: &str) -> Vec<(usize, String, String)> {
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let mut lines = (1..).zip(text.split(['\n', '\r']).map(str::trim));
+    let mut properties = Vec::new();
+    while let Some((number, line)) = lines.next() {
+        if line.is_empty() || line.starts_with(['#', '!']) {
+            continue;
+        }
+        let mut line = line.to_owned();
+        while line.chars().rev().take_while(|c| *c == '\\').count() % 2 == 1 {
+            line.pop();
+            line.push_str(lines.next().map_or("", |next| next.1));
+        }
+        let end = line.find(|c: char| c == '=' || c == ':' || c.is_whitespace());
+        let (name, rest) = line.split_at(end.unwrap_or(line.len()));
+        let rest = rest.trim_start();
+        let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim();
+        properties.push((number, name.to_owned(), unescaped(value)));
+    }
+    properties
+}
+
+/// Java writes a backslash before `:` and `=`, and `\u00e4` for what is not ASCII.
+fn unescaped(mut rest: &str) -> String {
+    let mut text = String::new();
+    while let Some((before, after)) = rest.split_once('\\') {
+        text.push_str(before);
+        let hex = after.strip_prefix('u').and_then(|it| it.get(..4));
+        let coded = hex.and_then(|it| char::from_u32(u32::from_str_radix(it, 16).ok()?));
+        let Some(escaped) = coded.or(after.chars().next()) else { return text };
+        text.push(escaped);
+        rest = &after[if coded.is_some() { 5 } else { escaped.len_utf8() }..];
+    }
+    text + rest
+}

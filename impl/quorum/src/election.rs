@@ -1,0 +1,120 @@
+//! Elections that need not wait for the timeout: at a start, at the leader's death, at a shutdown.
+//!
+//! All of this decides only when a voter stands. Who wins is left to Raft, and if this fails,
+//! openraft's timer is still there.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::Fatal;
+use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::type_config::alias::InstantOf;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use crate::lock;
+use crate::types::{Types, Vote};
+use crate::voter::{Voter, unknown};
+use crate::wire::Failed;
+
+/// Voters stand in the order of their ids, this far apart.
+const TURN: Duration = Duration::from_millis(15);
+/// How long a voter that shuts down waits for its successor.
+const HAND_OVER: Duration = Duration::from_millis(500);
+
+/// Two voters whose pre-votes cross would both stand and split the vote, so the higher id gives
+/// way. It does so once in a term, lest a voter that cannot win hold the others back.
+#[derive(Default)]
+pub struct Precedence(Mutex<Option<(u64, Instant)>>);
+
+impl Precedence {
+    fn give(&self, term: u64) {
+        let mut given = lock(&self.0);
+        if given.is_none_or(|(last, _)| last < term) {
+            *given = Some((term, Instant::now()));
+        }
+    }
+
+    pub fn is_given(&self) -> bool {
+        lock(&self.0).is_some_and(|(_, since)| since.elapsed() < 4 * TURN)
+    }
+}
+
+/// Stands at the start, and whenever the leader's port refuses.
+pub async fn stand_early(voter: Arc<Voter>, refusal: Arc<Notify>) -> Result<(), Fatal<Types>> {
+    stand(&voter, contact(&voter).await?).await?;
+    loop {
+        refusal.notified().await;
+        let last @ (vote, _) = contact(&voter).await?;
+        if vote.committed && voter.is_refused(vote.leader_id.voted_for) {
+            end_lease(&voter, vote).await?;
+            stand(&voter, last).await?;
+        }
+    }
+}
+
+/// It changes when a leader is heard of, and when this voter stands or votes.
+type Contact = (Vote, Option<InstantOf<Types>>);
+
+async fn contact(voter: &Voter) -> Result<Contact, Fatal<Types>> {
+    voter.raft.with_raft_state(|state| (*state.vote_ref(), state.vote_last_modified())).await
+}
+
+/// Asks for pre-votes in its turn, until there is news. They cannot depose a healthy leader.
+async fn stand(voter: &Voter, last: Contact) -> Result<(), Fatal<Types>> {
+    let rank = voter.ids.range(..voter.id).filter(|&&id| !voter.is_refused(id)).count();
+    // The first waits a little too, for the others to notice what it has noticed.
+    sleep(TURN / 5 + TURN * rank as u32).await;
+    while contact(voter).await? == last {
+        voter.raft.trigger().elect(true).await?;
+        sleep(TURN * voter.ids.len() as u32).await;
+    }
+    Ok(())
+}
+
+/// A follower grants no vote while its leader's lease lasts. openraft ends a lease early only for
+/// a transfer, and one to the leader itself has no other effect.
+async fn end_lease(voter: &Voter, leader: Vote) -> Result<(), Fatal<Types>> {
+    let transfer = TransferLeaderRequest::new(leader, leader.leader_id.voted_for, None);
+    voter.raft.handle_transfer_leader(transfer).await.map(drop)
+}
+
+/// Answers a pre-vote.
+pub async fn pre_vote(
+    voter: &Voter,
+    from: u64,
+    request: VoteRequest<Types>,
+) -> Result<VoteResponse<Types>, Failed> {
+    let (vote, _) = contact(voter).await.map_err(unknown)?;
+    let term = request.vote.leader_id.term;
+    // A leader that stands has been restarted.
+    if vote.committed && vote.leader_id.voted_for == from && vote.leader_id.term < term {
+        end_lease(voter, vote).await.map_err(unknown)?;
+    }
+    let response = voter.raft.pre_vote(request).await.map_err(unknown)?;
+    if response.vote_granted && from < voter.id {
+        voter.network.precedence.give(term);
+    }
+    Ok(response)
+}
+
+/// If this voter leads, has the best follower stand, and stays to vote for it.
+pub async fn hand_over(voter: &Voter) {
+    let metrics = voter.metrics.borrow_watched().clone();
+    let (Some(matched), Some(answered)) = (metrics.replication, metrics.heartbeat) else {
+        return;
+    };
+    let followers = voter.network.peers.keys().filter(|&&id| !voter.is_refused(id));
+    let Some(&successor) = followers.max_by_key(|id| (matched.get(id), answered.get(id))) else {
+        return;
+    };
+    let transfer = async {
+        voter.raft.trigger().transfer_leader(successor).await?;
+        while voter.leader().is_none_or(|id| id == voter.id) && !voter.is_refused(successor) {
+            sleep(Duration::from_millis(1)).await;
+        }
+        Ok::<_, Fatal<Types>>(())
+    };
+    let _ = tokio::time::timeout(HAND_OVER, transfer).await;
+}

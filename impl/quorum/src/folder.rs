@@ -1,0 +1,169 @@
+//! A voter's files, `lock`, `log` and `snapshot`, as checked records.
+//!
+//! A file is the line [`FORMAT`] and records. A record is its body's length (8 bytes), the body's
+//! CRC-32C, a checksum of these two and of the record's position, and the body. A file is born
+//! whole with its first record, and each further record is flushed before the next is written. So
+//! only the last record can be torn, and never the first.
+
+use std::fmt::Display;
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use crc_fast::crc32_iscsi as crc32c;
+
+use crate::types::invalid;
+
+pub const LOG: &str = "log";
+pub const SNAPSHOT: &str = "snapshot";
+const MAGIC: &str = "klog-quorum ";
+const FORMAT: &str = "klog-quorum 1\n";
+const HEADER: usize = 16;
+
+/// The folder, locked for as long as this lives.
+pub struct Folder {
+    path: PathBuf,
+    lock: File,
+}
+
+impl Folder {
+    pub fn open(path: &Path) -> io::Result<Self> {
+        let path = std::path::absolute(path).map_err(at(path))?;
+        create(&path).map_err(at(&path))?;
+        let lock = File::create(path.join("lock")).map_err(at(&path))?;
+        match lock.try_lock() {
+            Ok(()) => Ok(Self { path, lock }),
+            Err(TryLockError::Error(error)) => Err(at(&path)(error)),
+            Err(TryLockError::WouldBlock) => Err(at(&path)(io::Error::new(
+                io::ErrorKind::ResourceBusy,
+                "another process uses this folder; stop it, or give each voter its own folder",
+            ))),
+        }
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Hands each record's body to `take`, cuts a torn tail, and says whether the file exists.
+    pub fn recover(
+        &self,
+        name: &str,
+        mut take: impl FnMut(&[u8]) -> io::Result<()>,
+    ) -> io::Result<bool> {
+        let path = self.path.join(name);
+        let bytes = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+            read => read.map_err(at(&path))?,
+        };
+        let damaged = |position, why: &dyn Display| {
+            self.unusable(name, &format!("damaged at byte {position} ({why})"))
+        };
+        if !bytes.starts_with(MAGIC.as_bytes()) {
+            return Err(damaged(0, &"not a file of a quorum"));
+        } else if !bytes.starts_with(FORMAT.as_bytes()) {
+            let why = "its format is not version 1; start the release that wrote it";
+            return Err(at(&path)(invalid(why)));
+        }
+        let mut position = FORMAT.len();
+        while let Some(body) = record_at(&bytes, position) {
+            take(body).map_err(|why| damaged(position, &why))?;
+            position += HEADER + body.len();
+        }
+        if position == FORMAT.len() || !is_tail(&bytes, position) {
+            return Err(damaged(position, &"wrong checksum"));
+        }
+        // A killed process may have written what it never flushed, and now it will be relied on.
+        let cut = File::options().write(true).open(&path).and_then(|file| {
+            file.set_len(position as u64)?;
+            file.sync_all()?;
+            sync_folder(&self.path)
+        });
+        cut.map(|()| true).map_err(at(&path))
+    }
+
+    /// The refusal of a file that cannot be recovered.
+    pub fn unusable(&self, name: &str, why: &str) -> io::Error {
+        at(&self.path.join(name))(invalid(format!(
+            "{why}; move this voter's folder away and start it while the other voters have a \
+             leader, to copy their state"
+        )))
+    }
+
+    /// Replaces a file, atomically and durably, with one of a single record.
+    pub fn replace(&self, name: &str, body: &[u8]) -> io::Result<()> {
+        let (path, new) = (self.path.join(name), self.path.join(format!("{name}.new")));
+        let replaced = File::create(&new).and_then(|mut file| {
+            file.write_all(&[FORMAT.as_bytes(), &header(FORMAT.len(), body)].concat())?;
+            file.write_all(body)?;
+            file.sync_all()?;
+            fs::rename(&new, &path)?;
+            sync_folder(&self.path)
+        });
+        replaced.map_err(at(&path))
+    }
+
+    /// Appends a record to the log, durably.
+    pub fn append(&self, body: &[u8]) -> io::Result<()> {
+        let path = self.path.join(LOG);
+        let appended = File::options().append(true).open(&path).and_then(|mut file| {
+            let position = file.metadata()?.len() as usize;
+            file.write_all(&[&header(position, body), body].concat())?;
+            file.sync_data()
+        });
+        appended.map_err(at(&path))
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        // Closing would not do while a child between fork and exec shares the descriptor.
+        let _ = self.lock.unlock();
+    }
+}
+
+fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
+fn create(folder: &Path) -> io::Result<()> {
+    let missing = folder.ancestors().take_while(|path| !path.exists()).count();
+    fs::create_dir_all(folder)?;
+    folder.ancestors().skip(1).take(missing).try_for_each(sync_folder)
+}
+
+fn sync_folder(folder: &Path) -> io::Result<()> {
+    File::open(folder)?.sync_all()
+}
+
+/// With the position in it, a record that a command quotes is not taken for one of the file.
+fn header_crc(position: usize, fields: &[u8]) -> [u8; 4] {
+    (crc32c(fields) ^ position as u32).to_be_bytes()
+}
+
+fn header(position: usize, body: &[u8]) -> Vec<u8> {
+    let mut header = (body.len() as u64).to_be_bytes().to_vec();
+    header.extend(crc32c(body).to_be_bytes());
+    header.extend(header_crc(position, &header));
+    header
+}
+
+/// Where the record ends, if a sound header is at this position.
+fn record_end(bytes: &[u8], position: usize) -> Option<usize> {
+    let (fields, crc) = bytes.get(position..position + HEADER)?.split_at(HEADER - 4);
+    let length = u64::from_be_bytes(*fields.first_chunk()?) as usize;
+    (crc == header_crc(position, fields)).then(|| length.saturating_add(position + HEADER))
+}
+
+fn record_at(bytes: &[u8], position: usize) -> Option<&[u8]> {
+    let body = bytes.get(position + HEADER..record_end(bytes, position)?)?;
+    (bytes[position..position + HEADER] == header(position, body)).then_some(body)
+}
+
+/// Whether nothing was written after the unsound record at this position.
+fn is_tail(bytes: &[u8], position: usize) -> bool {
+    match record_end(bytes, position) {
+        Some(end) => end >= bytes.len(),
+        None => (position + 1..bytes.len()).all(|later| record_at(bytes, later).is_none()),
+    }
+}

@@ -1,0 +1,233 @@
+//! The vote and the entries: in memory for reading, and as a journal of changes in the file `log`.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::fmt::Debug;
+use std::io;
+use std::ops::{Bound, RangeBounds};
+use std::sync::{Arc, Mutex};
+
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{EntryPayload, LogIdOptionExt, LogState, RaftLogReader};
+
+use crate::folder::{Folder, LOG, SNAPSHOT};
+use crate::lock;
+use crate::types::{self, Entry, LogId, Reader, Types, Vote, invalid, put, put_entry};
+use crate::writer::{Write, Writer};
+
+// The kinds of change. A record holds one or more.
+const IDENTITY: u64 = 0;
+const VOTE: u64 = 1;
+const ENTRY: u64 = 2;
+const TRUNCATE: u64 = 3;
+const PURGE: u64 = 4;
+
+/// An AppendEntries ends with the entry that passes this many bytes.
+const APPEND_BYTES: usize = 1 << 20;
+
+#[derive(Default)]
+pub struct Log {
+    id: u64,
+    voters: BTreeSet<u64>,
+    vote: Option<Vote>,
+    purged: Option<LogId>,
+    entries: VecDeque<Entry>,
+}
+
+impl Log {
+    /// Reads the log, or begins one. `snapshot` is the last entry in the stored snapshot.
+    pub fn recover(
+        folder: &Folder,
+        id: u64,
+        voters: &BTreeSet<u64>,
+        snapshot: Option<LogId>,
+    ) -> io::Result<Self> {
+        let mut log = Self { id, voters: voters.clone(), ..Self::default() };
+        if !folder.recover(LOG, |body| log.replay(Reader(body)))? {
+            if snapshot.is_some() {
+                return Err(folder.unusable(LOG, "missing"));
+            }
+            // Every voter begins with the same entry, so none has to go first, and none has to
+            // know whether the others have formed the quorum already.
+            let payload = EntryPayload::Membership(types::membership(voters.clone()));
+            log.entries.push_back(Entry { log_id: types::log_id(0, 0), payload });
+            folder.replace(LOG, &log.whole())?;
+        }
+        if (log.id, &log.voters) != (id, voters) {
+            return Err(invalid(format!(
+                "{}: it belongs to voter {} of {:?}, not to voter {id} of {voters:?}; the ids of \
+                 a quorum cannot change, so set them as they were",
+                folder.path().display(),
+                log.id,
+                log.voters,
+            )));
+        }
+        if log.purged > snapshot {
+            return Err(folder.unusable(SNAPSHOT, "missing, or older than the start of the log"));
+        }
+        Ok(log)
+    }
+
+    fn replay(&mut self, mut changes: Reader) -> io::Result<()> {
+        while !changes.0.is_empty() {
+            match changes.number()? {
+                IDENTITY => (self.id, self.voters) = (changes.number()?, changes.ids()?),
+                VOTE => {
+                    let mut vote = Vote::new(changes.number()?, changes.number()?);
+                    vote.committed = changes.number()? != 0;
+                    self.vote = Some(vote);
+                }
+                ENTRY => self.push(changes.entry()?)?,
+                TRUNCATE => self.truncate(changes.number()?),
+                PURGE => self.purge(changes.log_id()?),
+                kind => return Err(invalid(format!("a change of the unknown kind {kind}"))),
+            }
+        }
+        Ok(())
+    }
+
+    /// The changes that lead from nothing to this log.
+    fn whole(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        put(&mut out, &[IDENTITY, self.id]);
+        types::put_ids(&mut out, &self.voters.iter().copied().collect::<Vec<_>>());
+        if let Some(vote) = &self.vote {
+            put_vote(&mut out, vote);
+        }
+        if let Some(purged) = self.purged {
+            put(&mut out, &[PURGE]);
+            types::put_log_id(&mut out, purged);
+        }
+        for entry in &self.entries {
+            put(&mut out, &[ENTRY]);
+            put_entry(&mut out, entry);
+        }
+        out
+    }
+
+    fn last(&self) -> Option<LogId> {
+        self.entries.back().map(|entry| entry.log_id).or(self.purged)
+    }
+
+    /// How many of the kept entries are before this index.
+    fn before(&self, index: u64) -> usize {
+        (index.saturating_sub(self.purged.next_index()) as usize).min(self.entries.len())
+    }
+
+    fn push(&mut self, entry: Entry) -> io::Result<()> {
+        let (index, next) = (entry.log_id.index, self.last().next_index());
+        if index != next {
+            return Err(invalid(format!("entry {index} is where entry {next} belongs")));
+        }
+        self.entries.push_back(entry);
+        Ok(())
+    }
+
+    fn truncate(&mut self, from: u64) {
+        self.entries.truncate(self.before(from));
+    }
+
+    fn purge(&mut self, last: LogId) {
+        self.entries.drain(..self.before(last.index + 1));
+        self.purged = Some(last);
+    }
+}
+
+fn put_vote(out: &mut Vec<u8>, vote: &Vote) {
+    put(out, &[VOTE, vote.leader_id.term, vote.leader_id.voted_for, vote.committed.into()]);
+}
+
+/// The log as openraft uses it.
+#[derive(Clone)]
+pub struct LogStore {
+    log: Arc<Mutex<Log>>,
+    writer: Writer,
+}
+
+impl LogStore {
+    pub fn new(log: Log, writer: Writer) -> Self {
+        Self { log: Arc::new(Mutex::new(log)), writer }
+    }
+
+    /// About the bytes that the kept entries take.
+    pub fn size(&self) -> usize {
+        lock(&self.log).entries.iter().map(types::size).sum()
+    }
+}
+
+impl RaftLogReader<Types> for LogStore {
+    async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<Entry>>
+    where
+        R: RangeBounds<u64> + Clone + Debug + Send,
+    {
+        let log = lock(&self.log);
+        let start = match range.start_bound() {
+            Bound::Included(&index) => index,
+            Bound::Excluded(&index) => index + 1,
+            Bound::Unbounded => 0,
+        };
+        let entries = log.entries.range(log.before(start)..);
+        Ok(entries.take_while(|entry| range.contains(&entry.log_id.index)).cloned().collect())
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let mut entries = self.try_get_log_entries(start..end).await?;
+        let mut bytes = 0;
+        entries.retain(|entry| {
+            let has_room = bytes < APPEND_BYTES;
+            bytes += types::size(entry);
+            has_room
+        });
+        Ok(entries)
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(lock(&self.log).vote)
+    }
+}
+
+impl RaftLogStorage<Types> for LogStore {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
+        let log = lock(&self.log);
+        Ok(LogState { last_purged_log_id: log.purged, last_log_id: log.last() })
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        let mut change = Vec::new();
+        put_vote(&mut change, vote);
+        lock(&self.log).vote = Some(*vote);
+        self.writer.write(Write::Append(change)).await
+    }
+
+    async fn append<I>(&mut self, entries: I, flushed: IOFlushed<Types>) -> io::Result<()>
+    where
+        I: IntoIterator<Item = Entry> + Send,
+        I::IntoIter: Send,
+    {
+        let mut changes = Vec::new();
+        for entry in entries {
+            put(&mut changes, &[ENTRY]);
+            put_entry(&mut changes, &entry);
+            lock(&self.log).push(entry)?;
+        }
+        self.writer.submit(Write::Append(changes), Box::new(|result| flushed.io_completed(result)))
+    }
+
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let mut change = Vec::new();
+        put(&mut change, &[TRUNCATE, last.next_index()]);
+        lock(&self.log).truncate(last.next_index());
+        self.writer.write(Write::Append(change)).await
+    }
+
+    async fn purge(&mut self, last: LogId) -> io::Result<()> {
+        lock(&self.log).purge(last);
+        let whole = lock(&self.log).whole();
+        self.writer.write(Write::Replace(LOG, whole)).await
+    }
+}

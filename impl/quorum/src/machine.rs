@@ -1,0 +1,167 @@
+//! The caller's state machine as openraft uses it, and its snapshot.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::panic::{self, AssertUnwindSafe};
+use std::sync::{Arc, Mutex};
+
+use futures_util::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::type_config::alias::{SnapshotMetaOf, StoredMembershipOf};
+use openraft::{EntryPayload, RaftSnapshotBuilder};
+
+use crate::folder::{Folder, SNAPSHOT};
+use crate::types::{self, LogId, Reader, Snapshot, Types};
+use crate::writer::{Failure, Write, Writer};
+use crate::{StateMachine, lock};
+
+/// A snapshot: the state after an entry.
+#[derive(Clone)]
+pub struct Image {
+    pub last: LogId,
+    state: Arc<[u8]>,
+}
+
+impl Image {
+    pub fn recover(folder: &Folder) -> io::Result<Option<Self>> {
+        let mut image = None;
+        folder.recover(SNAPSHOT, |body| {
+            let mut body = Reader(body);
+            image = Some(Self { last: body.log_id()?, state: body.bytes()?.into() });
+            Ok(())
+        })?;
+        Ok(image)
+    }
+}
+
+#[derive(Clone)]
+pub struct Machine {
+    state: Arc<Mutex<State>>,
+    /// It never changes: it is entry 0 of every log.
+    membership: StoredMembershipOf<Types>,
+    writer: Writer,
+    failure: Failure,
+}
+
+struct State {
+    machine: Box<dyn StateMachine>,
+    applied: Option<LogId>,
+    image: Option<Image>,
+}
+
+impl Machine {
+    /// Restores the machine from the image, if there is one.
+    pub fn new(
+        mut machine: Box<dyn StateMachine>,
+        image: Option<Image>,
+        voters: BTreeSet<u64>,
+        writer: Writer,
+        failure: Failure,
+    ) -> io::Result<Self> {
+        if let Some(image) = &image {
+            machine.restore(&image.state)?;
+        }
+        let applied = image.as_ref().map(|image| image.last);
+        let (first, voters) = (types::log_id(0, 0), types::membership(voters));
+        Ok(Self {
+            state: Arc::new(Mutex::new(State { machine, applied, image })),
+            membership: StoredMembershipOf::<Types>::new(Some(first), voters),
+            writer,
+            failure,
+        })
+    }
+
+    /// Calls the caller's code. Its error or panic stops the voter, and it is not called again.
+    fn call<T>(
+        &self,
+        what: impl FnOnce() -> String,
+        call: impl FnOnce(&mut dyn StateMachine) -> io::Result<T>,
+    ) -> io::Result<T> {
+        if let Some(why) = self.failure.get() {
+            return Err(io::Error::other(why.clone()));
+        }
+        let machine = &mut *lock(&self.state).machine;
+        let result = panic::catch_unwind(AssertUnwindSafe(|| call(machine)));
+        result.unwrap_or_else(|_| Err(io::Error::other("it panicked"))).inspect_err(|error| {
+            self.failure.get_or_init(|| format!("the state machine cannot {}: {error}", what()));
+        })
+    }
+
+    fn snapshot(&self, image: Image) -> Snapshot {
+        let (last_log_id, last_membership) = (Some(image.last), self.membership.clone());
+        let meta = SnapshotMetaOf::<Types> { last_log_id, last_membership };
+        Snapshot { meta, snapshot: image.state }
+    }
+
+    /// The caller has not yielded since the machine was in this state, so images stay in order.
+    async fn store(&self, image: Image) -> io::Result<()> {
+        let mut body = Vec::new();
+        types::put_log_id(&mut body, image.last);
+        types::put_bytes(&mut body, &image.state);
+        lock(&self.state).image = Some(image);
+        self.writer.write(Write::Replace(SNAPSHOT, body)).await
+    }
+}
+
+impl RaftSnapshotBuilder<Types> for Machine {
+    type SnapshotData = Arc<[u8]>;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        let last = lock(&self.state).applied.ok_or_else(|| types::invalid("nothing is applied"))?;
+        let state = self.call(|| "take a snapshot".into(), |machine| Ok(machine.snapshot()))?;
+        let image = Image { last, state: state.into() };
+        self.store(image.clone()).await?;
+        Ok(self.snapshot(image))
+    }
+}
+
+impl RaftStateMachine<Types> for Machine {
+    type SnapshotData = Arc<[u8]>;
+    type SnapshotBuilder = Self;
+
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembershipOf<Types>)> {
+        let applied = lock(&self.state).applied;
+        Ok((applied, applied.map(|_| self.membership.clone()).unwrap_or_default()))
+    }
+
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    where
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
+    {
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let index = entry.log_id.index;
+            let reply = match &entry.payload {
+                EntryPayload::Normal(command) => self.call(
+                    || format!("apply command {index}"),
+                    |machine| machine.apply(index, &command.0),
+                )?,
+                EntryPayload::Blank | EntryPayload::Membership(_) => Vec::new(),
+            };
+            lock(&self.state).applied = Some(entry.log_id);
+            if let Some(responder) = responder {
+                responder.send(reply);
+            }
+        }
+        Ok(())
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMetaOf<Types>,
+        state: Arc<[u8]>,
+    ) -> io::Result<()> {
+        let last = meta.last_log_id.ok_or_else(|| types::invalid("a snapshot of no entry"))?;
+        self.call(|| "restore the leader's snapshot".into(), |machine| machine.restore(&state))?;
+        lock(&self.state).applied = Some(last);
+        self.store(Image { last, state }).await
+    }
+
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        let image = lock(&self.state).image.clone();
+        Ok(image.map(|image| self.snapshot(image)))
+    }
+}

@@ -1,0 +1,147 @@
+//! Another voter as this one reaches it: its connections, and whether anything listens there.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::lock;
+use crate::wire::{self, Answer, Failed, Hello, Request, Response};
+
+/// The pause between two tries to reach a voter.
+pub const RETRY: Duration = Duration::from_millis(20);
+/// How many proposals are forwarded at once, each on its own connection.
+const FORWARDED: usize = 32;
+
+pub struct Peer {
+    address: String,
+    hello: Hello,
+    /// How long a connection may take.
+    patience: Duration,
+    /// Connections that are free, and since when.
+    idle: Mutex<Vec<(TcpStream, Instant)>>,
+    is_refused: AtomicBool,
+    /// Why the last connection failed, if it did.
+    problem: Mutex<Option<String>>,
+    pub forwarding: Semaphore,
+}
+
+impl Peer {
+    pub fn new(address: String, hello: Hello, patience: Duration) -> Self {
+        Self {
+            address,
+            hello,
+            patience,
+            idle: Mutex::default(),
+            is_refused: AtomicBool::new(false),
+            problem: Mutex::default(),
+            forwarding: Semaphore::new(FORWARDED),
+        }
+    }
+
+    pub fn is_refused(&self) -> bool {
+        self.is_refused.load(Relaxed)
+    }
+
+    /// It has been heard of, which is newer than a refusal.
+    pub fn lives(&self) {
+        self.is_refused.store(false, Relaxed);
+    }
+
+    pub fn problem(&self) -> Option<String> {
+        lock(&self.problem).clone()
+    }
+
+    /// Asks and waits for the answer; the caller bounds the time. If it gives up, the connection
+    /// is dropped with the future, so a late answer is never taken for another's.
+    pub async fn call(&self, request: &Request, bytes: &[u8]) -> Answer {
+        let mut stream = match self.take_idle() {
+            Some(stream) => stream,
+            None => self.connect().await.map_err(|error| Failed::Undone(self.describe(&error)))?,
+        };
+        let answer = exchange(&mut stream, request, bytes).await;
+        let answer = answer.map_err(|error| Failed::Unknown(self.describe(&error)))?;
+        lock(&self.idle).push((stream, Instant::now()));
+        match answer {
+            (Response::Failed(failed), _) => Err(failed),
+            answer => Ok(answer),
+        }
+    }
+
+    /// Holds a connection open for ever, to learn at once of the end of the voter's process.
+    pub async fn watch(self: Arc<Self>, refusal: Arc<Notify>) {
+        loop {
+            let next_try = Instant::now() + RETRY;
+            match self.connect().await {
+                Ok(stream) => self.hold(stream).await,
+                // A dying process may close its port after its connections: look again at once.
+                Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {
+                    drop(self.connect().await);
+                }
+                Err(_) => {}
+            }
+            // What broke this connection has probably broken those too.
+            lock(&self.idle).clear();
+            if self.is_refused() {
+                refusal.notify_one();
+            }
+            sleep_until(next_try).await;
+        }
+    }
+
+    async fn hold(&self, mut stream: TcpStream) {
+        let pause = self.patience.min(wire::IDLE / 2);
+        while timeout(pause, wire::closed(&stream)).await.is_err() {
+            let pong = timeout(self.patience, exchange(&mut stream, &Request::Ping, &[])).await;
+            if !matches!(pong, Ok(Ok(_))) {
+                return;
+            }
+        }
+    }
+
+    /// A command that is sent on a closed connection could not be sent again, so look first.
+    fn take_idle(&self) -> Option<TcpStream> {
+        let mut idle = lock(&self.idle);
+        idle.retain(|(stream, since)| {
+            let is_quiet = |error: io::Error| error.kind() == io::ErrorKind::WouldBlock;
+            since.elapsed() < wire::IDLE / 2 && stream.try_read(&mut [0]).is_err_and(is_quiet)
+        });
+        idle.pop().map(|(stream, _)| stream)
+    }
+
+    async fn connect(&self) -> io::Result<TcpStream> {
+        let greeted = timeout(self.patience, self.greet()).await;
+        let greeted = greeted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        let error = greeted.as_ref().err();
+        let is_refused = error.is_some_and(|e| e.kind() == io::ErrorKind::ConnectionRefused);
+        self.is_refused.store(is_refused, Relaxed);
+        *lock(&self.problem) = error.map(|error| self.describe(error));
+        greeted
+    }
+
+    async fn greet(&self) -> io::Result<TcpStream> {
+        let mut stream = TcpStream::connect(&self.address).await?;
+        stream.set_nodelay(true)?;
+        wire::send(&mut stream, &self.hello, &[]).await?;
+        let (welcome, _): (Result<(), String>, _) =
+            wire::receive(&mut stream, wire::HELLO_BYTES).await?;
+        welcome.map(|()| stream).map_err(io::Error::other)
+    }
+
+    fn describe(&self, error: &io::Error) -> String {
+        format!("voter {} at {}: {error}", self.hello.to, self.address)
+    }
+}
+
+async fn exchange(
+    stream: &mut TcpStream,
+    request: &Request,
+    bytes: &[u8],
+) -> io::Result<(Response, Vec<u8>)> {
+    wire::send(stream, request, bytes).await?;
+    wire::receive(stream, wire::FRAME_BYTES).await
+}

@@ -1,0 +1,134 @@
+//! The voter's port: who may connect, and the answer to each request.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::LogIdOptionExt;
+use openraft::raft::AppendEntriesRequest;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::task::{self, JoinHandle};
+use tokio::time::{sleep, timeout};
+
+use crate::election;
+use crate::peer::RETRY;
+use crate::types::{Entry, LogId, Reader, Snapshot, invalid};
+use crate::voter::{Voter, unknown};
+use crate::wire::{self, Answer, Hello, Request, Response};
+
+/// Connections that have not said hello. One more closes the oldest, so they keep no voter out.
+const STRANGERS: usize = 64;
+const HELLO_TIME: Duration = Duration::from_secs(5);
+/// Connections that have said hello, for each other voter.
+const CONNECTIONS: usize = 128;
+
+pub async fn listen(listener: TcpListener, voter: Arc<Voter>) {
+    let places = Arc::new(Semaphore::new(CONNECTIONS * voter.network.peers.len()));
+    let mut strangers = VecDeque::<JoinHandle<_>>::new();
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            // Out of descriptors, probably, and that may pass.
+            sleep(RETRY).await;
+            continue;
+        };
+        strangers.retain(|stranger| !stranger.is_finished());
+        if strangers.len() == STRANGERS
+            && let Some(oldest) = strangers.pop_front()
+        {
+            oldest.abort();
+        }
+        let greeting = greet(stream, voter.clone(), places.clone());
+        strangers.push_back(task::spawn(timeout(HELLO_TIME, greeting)));
+        task::yield_now().await;
+    }
+}
+
+async fn greet(mut stream: TcpStream, voter: Arc<Voter>, places: Arc<Semaphore>) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    let (hello, _): (Hello, _) = wire::receive(&mut stream, wire::HELLO_BYTES).await?;
+    let place = check(&voter, &hello)
+        .and_then(|()| places.try_acquire_owned().map_err(|_| "too many connections".into()));
+    wire::send(&mut stream, &place.as_ref().map(|_| ()), &[]).await?;
+    if let Ok(place) = place {
+        voter.network.peers[&hello.from].lives();
+        task::spawn(async move {
+            // A voter that has just started need not wait to learn who leads.
+            let _ = voter.raft.trigger().heartbeat().await;
+            while serve(&mut stream, &voter, hello.from).await.is_ok() {}
+            drop(place);
+        });
+    }
+    Ok(())
+}
+
+fn check(voter: &Voter, hello: &Hello) -> Result<(), String> {
+    let Hello { version, from, to, voters } = hello;
+    if *version != wire::VERSION {
+        Err(format!("it speaks version {}, not {version}; run one release", wire::VERSION))
+    } else if (*to, voters) != (voter.id, &voter.ids) {
+        let (id, ids) = (voter.id, &voter.ids);
+        Err(format!("it is voter {id} of {ids:?}, not {to} of {voters:?}; correct the voters"))
+    } else if !voter.network.peers.contains_key(from) {
+        Err(format!("{from} is none of its other voters; give each voter its own id"))
+    } else {
+        Ok(())
+    }
+}
+
+/// Serves one request.
+async fn serve(stream: &mut TcpStream, voter: &Voter, from: u64) -> io::Result<()> {
+    let (request, bytes) = timeout(wire::IDLE, wire::receive(stream, wire::FRAME_BYTES)).await??;
+    let answer = tokio::select! {
+        biased;
+        // What was given up while this process stood still is not begun.
+        () = wire::closed(stream) => return Err(io::ErrorKind::UnexpectedEof.into()),
+        answer = timeout(wire::IDLE, answer(voter, from, &request, &bytes)) => answer?,
+    };
+    let (response, bytes) = answer.unwrap_or_else(|failed| (Response::Failed(failed), Vec::new()));
+    timeout(wire::IDLE, wire::send(stream, &response, &bytes)).await?
+}
+
+/// Answers a voter, which may be this one.
+pub async fn answer(voter: &Voter, from: u64, request: &Request, bytes: &[u8]) -> Answer {
+    let raft = &voter.raft;
+    let response = match request {
+        &Request::Append { vote, previous, committed } => {
+            let entries = entries(previous, Reader(bytes)).map_err(unknown)?;
+            let (prev_log_id, leader_commit) = (previous, committed);
+            let append = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit };
+            Response::Append(raft.append_entries(append).await.map_err(unknown)?)
+        }
+        Request::PreVote(request) => {
+            Response::Vote(election::pre_vote(voter, from, request.clone()).await?)
+        }
+        Request::Vote(request) => {
+            Response::Vote(raft.vote(request.clone()).await.map_err(unknown)?)
+        }
+        Request::Snapshot(vote, meta) => {
+            let snapshot = Snapshot { meta: meta.clone(), snapshot: bytes.into() };
+            Response::Snapshot(raft.install_full_snapshot(*vote, snapshot).await.map_err(unknown)?)
+        }
+        Request::Transfer(request) => {
+            Response::Transfer(raft.handle_transfer_leader(request.clone()).await.map_err(unknown)?)
+        }
+        Request::Propose => return voter.append(bytes).await,
+        Request::Heartbeat => voter.hear(from).map(|()| Response::Done)?,
+        Request::Ping => Response::Done,
+    };
+    Ok((response, Vec::new()))
+}
+
+fn entries(mut previous: Option<LogId>, mut bytes: Reader) -> io::Result<Vec<Entry>> {
+    let mut entries = Vec::new();
+    while !bytes.0.is_empty() {
+        let entry = bytes.entry()?;
+        if entry.log_id.index != previous.next_index() || Some(entry.log_id) < previous {
+            return Err(invalid("the entries are out of order"));
+        }
+        previous = Some(entry.log_id);
+        entries.push(entry);
+    }
+    Ok(entries)
+}

@@ -1,0 +1,136 @@
+//! The types that openraft is given, and a log entry as bytes, on disk and on the wire.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::io;
+use std::sync::Arc;
+
+use openraft::impls::EmptyNode;
+use openraft::type_config::alias;
+use openraft::vote::leader_id_std;
+use openraft::{EntryPayload, Membership};
+use serde::{Deserialize, Serialize};
+
+openraft::declare_raft_types!(
+    /// Raft as published, with one leader in a term. Addresses are no part of the membership.
+    pub Types:
+        D = Command,
+        R = Vec<u8>,
+        NodeId = u64,
+        Node = EmptyNode,
+        LeaderId = leader_id_std::LeaderId<u64, u64>,
+);
+
+pub type Raft = openraft::Raft<Types, crate::machine::Machine>;
+pub type Entry = alias::EntryOf<Types>;
+pub type LogId = alias::LogIdOf<Types>;
+pub type Vote = alias::VoteOf<Types>;
+pub type Snapshot = alias::SnapshotOf<Types, Arc<[u8]>>;
+
+/// openraft asks for serde, but a command travels only by [`put_entry`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Command(pub Arc<[u8]>);
+
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.0.len())
+    }
+}
+
+const BLANK: u64 = 0;
+const COMMAND: u64 = 1;
+const MEMBERSHIP: u64 = 2;
+
+pub fn log_id(term: u64, index: u64) -> LogId {
+    LogId::new(leader_id_std::CommittedLeaderId::new(term), index)
+}
+
+pub fn membership(voters: BTreeSet<u64>) -> Membership<u64, EmptyNode> {
+    Membership::new_with_defaults(vec![voters], [])
+}
+
+/// About the bytes that an entry takes.
+pub fn size(entry: &Entry) -> usize {
+    match &entry.payload {
+        EntryPayload::Normal(command) => 32 + command.0.len(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 32,
+    }
+}
+
+pub fn put(out: &mut Vec<u8>, numbers: &[u64]) {
+    for number in numbers {
+        out.extend_from_slice(&number.to_be_bytes());
+    }
+}
+
+pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    put(out, &[bytes.len() as u64]);
+    out.extend_from_slice(bytes);
+}
+
+pub fn put_ids(out: &mut Vec<u8>, ids: &[u64]) {
+    put(out, &[ids.len() as u64]);
+    put(out, ids);
+}
+
+pub fn put_log_id(out: &mut Vec<u8>, id: LogId) {
+    put(out, &[id.leader_id.term, id.index]);
+}
+
+pub fn put_entry(out: &mut Vec<u8>, entry: &Entry) {
+    put_log_id(out, entry.log_id);
+    match &entry.payload {
+        EntryPayload::Blank => put(out, &[BLANK]),
+        EntryPayload::Normal(command) => {
+            put(out, &[COMMAND]);
+            put_bytes(out, &command.0);
+        }
+        EntryPayload::Membership(membership) => {
+            put(out, &[MEMBERSHIP]);
+            put_ids(out, &membership.voter_ids().collect::<Vec<_>>());
+        }
+    }
+}
+
+pub fn invalid(why: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why.into())
+}
+
+/// The bytes that are still to be read of what the `put` functions wrote.
+pub struct Reader<'a>(pub &'a [u8]);
+
+impl<'a> Reader<'a> {
+    pub fn number(&mut self) -> io::Result<u64> {
+        let (number, rest) = self.0.split_first_chunk().ok_or_else(ends_early)?;
+        self.0 = rest;
+        Ok(u64::from_be_bytes(*number))
+    }
+
+    pub fn bytes(&mut self) -> io::Result<&'a [u8]> {
+        let length = self.number()? as usize;
+        self.0.split_off(..length).ok_or_else(ends_early)
+    }
+
+    pub fn ids(&mut self) -> io::Result<BTreeSet<u64>> {
+        (0..self.number()?).map(|_| self.number()).collect()
+    }
+
+    pub fn log_id(&mut self) -> io::Result<LogId> {
+        Ok(log_id(self.number()?, self.number()?))
+    }
+
+    pub fn entry(&mut self) -> io::Result<Entry> {
+        let log_id = self.log_id()?;
+        let payload = match self.number()? {
+            BLANK => EntryPayload::Blank,
+            COMMAND => EntryPayload::Normal(Command(self.bytes()?.into())),
+            MEMBERSHIP => EntryPayload::Membership(membership(self.ids()?)),
+            kind => return Err(invalid(format!("an entry of the unknown kind {kind}"))),
+        };
+        Ok(Entry { log_id, payload })
+    }
+}
+
+fn ends_early() -> io::Error {
+    invalid("it ends within a field")
+}

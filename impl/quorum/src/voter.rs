@@ -1,0 +1,150 @@
+//! What a running voter does for its caller: reaching the leader, and counting heartbeats.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ClientWriteError, RaftError};
+use openraft::type_config::alias::WatchReceiverOf;
+use openraft::{Instant as _, RaftMetrics};
+use tokio::time::{Instant, sleep};
+
+use crate::network::Network;
+use crate::types::{Command, Raft, Types};
+use crate::wire::{Answer, Failed, Request, Response};
+use crate::{Heard, lock, port};
+
+/// The pause before the leader is asked again.
+const PAUSE: Duration = Duration::from_millis(5);
+
+pub struct Voter {
+    pub id: u64,
+    pub ids: BTreeSet<u64>,
+    pub raft: Raft,
+    pub metrics: WatchReceiverOf<Types, RaftMetrics<Types>>,
+    pub network: Network,
+    /// The last term in which it led, and the time of each voter's last heartbeat in that term.
+    pub heartbeats: Mutex<(u64, BTreeMap<u64, Instant>)>,
+}
+
+pub fn unknown(error: impl Display) -> Failed {
+    Failed::Unknown(error.to_string())
+}
+
+impl Voter {
+    pub fn leader(&self) -> Option<u64> {
+        self.metrics.borrow_watched().current_leader
+    }
+
+    pub fn is_refused(&self, id: u64) -> bool {
+        self.network.peers.get(&id).is_some_and(|peer| peer.is_refused())
+    }
+
+    /// Asks until a leader answers. A proposal is sent again only if it surely had no effect.
+    pub async fn ask_leader(&self, request: &Request, bytes: &[u8]) -> Answer {
+        loop {
+            if let Some(leader) = self.leader() {
+                let answer = tokio::select! {
+                    answer = self.ask(leader, request, bytes) => answer,
+                    () = self.replaced(leader) => {
+                        Err(unknown(format!("voter {leader} lost the lead before it answered")))
+                    }
+                };
+                match answer {
+                    Err(Failed::Unknown(_)) if matches!(request, Request::Propose) => {
+                        return answer;
+                    }
+                    Err(_) => {}
+                    Ok(_) => return answer,
+                }
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn ask(&self, leader: u64, request: &Request, bytes: &[u8]) -> Answer {
+        let Some(peer) = self.network.peers.get(&leader) else {
+            return port::answer(self, self.id, request, bytes).await;
+        };
+        let _turn = match request {
+            Request::Propose => Some(peer.forwarding.acquire().await),
+            _ => None,
+        };
+        peer.call(request, bytes).await
+    }
+
+    /// Ends once another voter leads, and this leader has had the time to send its last answers.
+    async fn replaced(&self, leader: u64) {
+        let mut metrics = self.raft.server_metrics();
+        while metrics.borrow_watched().current_leader.is_none_or(|id| id == leader) {
+            if metrics.changed().await.is_err() {
+                break;
+            }
+        }
+        sleep(self.network.election_timeout / 5).await;
+    }
+
+    /// Why no leader has answered, as far as this voter can tell.
+    pub fn silence(&self, waited: Duration) -> String {
+        let state = match self.leader() {
+            Some(leader) => format!("the quorum's leader, voter {leader}, has confirmed nothing"),
+            None => "the quorum has elected no leader".into(),
+        };
+        let problems = self.network.peers.values().filter_map(|peer| peer.problem());
+        let first = format!("{state} in {} ms", waited.as_millis());
+        problems.fold(first, |line, problem| format!("{line}; {problem}"))
+    }
+
+    /// As the leader, appends a command and waits until it is applied.
+    pub async fn append(&self, command: &[u8]) -> Answer {
+        match self.raft.client_write(Command(command.into())).await {
+            Ok(written) => Ok((Response::Committed(written.log_id.index), written.data)),
+            // An entry that was appended and then overwritten is another error.
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(self.follows()),
+            Err(RaftError::APIError(_)) => {
+                Err(unknown(format!("voter {} lost the lead before the commit", self.id)))
+            }
+            Err(RaftError::Fatal(fatal)) => Err(unknown(format!("voter {}: {fatal}", self.id))),
+        }
+    }
+
+    /// As the leader, notes a heartbeat.
+    pub fn hear(&self, from: u64) -> Result<(), Failed> {
+        if let Some(peer) = self.network.peers.get(&from) {
+            peer.lives();
+        }
+        let noted = self.with_heartbeats(|last| last.insert(from, Instant::now()));
+        noted.map(drop).ok_or_else(|| self.follows())
+    }
+
+    pub fn heard(&self) -> Option<BTreeMap<u64, Heard>> {
+        let heard =
+            |id, last: Instant| Heard { silence: last.elapsed(), is_refused: self.is_refused(id) };
+        self.with_heartbeats(|last| last.iter().map(|(&id, &at)| (id, heard(id, at))).collect())
+    }
+
+    fn with_heartbeats<T>(&self, f: impl FnOnce(&mut BTreeMap<u64, Instant>) -> T) -> Option<T> {
+        let mut heartbeats = lock(&self.heartbeats);
+        let term = self.confirmed_term()?;
+        if heartbeats.0 != term {
+            *heartbeats = (term, self.ids.iter().map(|&id| (id, Instant::now())).collect());
+        }
+        Some(f(&mut heartbeats.1))
+    }
+
+    /// Its term, if it leads, has applied all of the earlier terms, and a majority has answered.
+    fn confirmed_term(&self) -> Option<u64> {
+        let metrics = self.metrics.borrow_watched();
+        let is_confirmed = metrics.state.is_leader()
+            && metrics.last_applied?.leader_id.term == metrics.current_term
+            && (self.ids.len() == 1
+                || metrics.last_quorum_acked?.elapsed() < self.network.election_timeout);
+        is_confirmed.then_some(metrics.current_term)
+    }
+
+    fn follows(&self) -> Failed {
+        Failed::Undone(format!("voter {} does not lead", self.id))
+    }
+}

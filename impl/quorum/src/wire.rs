@@ -1,0 +1,121 @@
+//! What voters say to each other. On a connection, one side asks and the other answers, in turn.
+//!
+//! A frame is its length (4 bytes), a message as JSON after its length (8 bytes), and the bytes
+//! that go with the message, as they are.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::time::Duration;
+
+use openraft::raft::{
+    AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
+};
+use openraft::type_config::alias::SnapshotMetaOf;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::types::{LogId, Reader, Types, Vote, invalid, put_bytes};
+
+pub const VERSION: u32 = 1;
+/// The limit of a frame, and so of a snapshot.
+pub const FRAME_BYTES: usize = 256 << 20;
+/// The limit of a connection's first frame, and of its answer.
+pub const HELLO_BYTES: usize = 4 << 10;
+/// A connection on which nothing is asked for this long is closed.
+pub const IDLE: Duration = Duration::from_secs(60);
+
+/// The first message. The answer is `Result<(), String>`.
+#[derive(Serialize, Deserialize)]
+pub struct Hello {
+    pub version: u32,
+    pub from: u64,
+    pub to: u64,
+    pub voters: BTreeSet<u64>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub enum Request {
+    /// With the entries.
+    Append {
+        vote: Vote,
+        previous: Option<LogId>,
+        committed: Option<LogId>,
+    },
+    PreVote(VoteRequest<Types>),
+    Vote(VoteRequest<Types>),
+    /// With the state.
+    Snapshot(Vote, SnapshotMetaOf<Types>),
+    Transfer(TransferLeaderRequest<Types>),
+    /// With the command.
+    Propose,
+    Heartbeat,
+    Ping,
+}
+
+#[derive(Serialize, Deserialize)]
+pub enum Response {
+    Append(AppendEntriesResponse<Types>),
+    Vote(VoteResponse<Types>),
+    Snapshot(SnapshotResponse<Types>),
+    Transfer(TransferLeaderResponse<Types>),
+    /// The index, with the reply.
+    Committed(u64),
+    Done,
+    Failed(Failed),
+}
+
+/// Why a request has no answer.
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+pub enum Failed {
+    /// It has had no effect, and will have none.
+    #[error("{0}")]
+    Undone(String),
+    /// It may have an effect.
+    #[error("{0}")]
+    Unknown(String),
+}
+
+/// An answer and its bytes.
+pub type Answer = Result<(Response, Vec<u8>), Failed>;
+
+pub async fn send(
+    stream: &mut TcpStream,
+    message: &impl Serialize,
+    bytes: &[u8],
+) -> io::Result<()> {
+    let mut frame = vec![0; 4];
+    put_bytes(&mut frame, &serde_json::to_vec(message)?);
+    let length = within(FRAME_BYTES, frame.len() - 4 + bytes.len())?;
+    frame[..4].copy_from_slice(&(length as u32).to_be_bytes());
+    frame.extend_from_slice(bytes);
+    stream.write_all(&frame).await
+}
+
+pub async fn receive<T: DeserializeOwned>(
+    stream: &mut TcpStream,
+    limit: usize,
+) -> io::Result<(T, Vec<u8>)> {
+    let length = within(limit, stream.read_u32().await? as usize)?;
+    // It grows with what arrives, not with what is announced.
+    let mut frame = Vec::with_capacity(length.min(HELLO_BYTES));
+    if stream.take(length as u64).read_to_end(&mut frame).await? < length {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    let mut reader = Reader(&frame);
+    Ok((serde_json::from_slice(reader.bytes()?)?, reader.0.to_vec()))
+}
+
+/// Ends when the other side closes the connection, or speaks out of turn.
+pub async fn closed(stream: &TcpStream) {
+    let _ = stream.peek(&mut [0]).await;
+}
+
+fn within(limit: usize, length: usize) -> io::Result<usize> {
+    if length > limit {
+        return Err(invalid(format!("a frame of {length} bytes is above the limit of {limit}")));
+    }
+    Ok(length)
+}

@@ -41,16 +41,37 @@ impl Precedence {
     }
 }
 
-/// Stands at the start, and whenever the leader's port refuses.
+/// Stands at the start, and whenever the port of the leader, or of its candidate, refuses.
 pub async fn stand_early(voter: Arc<Voter>, refusal: Arc<Notify>) -> Result<(), Fatal<Types>> {
-    stand(&voter, contact(&voter).await?).await?;
+    campaign(&voter, || true).await?;
     loop {
         refusal.notified().await;
-        let last @ (vote, _) = contact(&voter).await?;
-        if vote.committed && voter.is_refused(vote.leader_id.voted_for) {
+        let (vote, _) = contact(&voter).await?;
+        let is_gone = || voter.is_refused(vote.leader_id.voted_for);
+        if is_gone() {
             end_lease(&voter, vote).await?;
-            stand(&voter, last).await?;
+            campaign(&voter, is_gone).await?;
         }
+    }
+}
+
+/// Stands until there is a leader, giving each election twice the time of the one before.
+async fn campaign(voter: &Voter, is_due: impl Fn() -> bool) -> Result<(), Fatal<Types>> {
+    let mut patience = 10 * TURN;
+    let mut last = contact(voter).await?;
+    loop {
+        stand(voter, last, &is_due).await?;
+        let deadline = Instant::now() + patience;
+        loop {
+            last = contact(voter).await?;
+            if last.0.committed || patience > voter.network.election_timeout / 2 {
+                return Ok(());
+            } else if Instant::now() >= deadline {
+                break;
+            }
+            sleep(TURN / 3).await;
+        }
+        patience *= 2;
     }
 }
 
@@ -62,11 +83,15 @@ async fn contact(voter: &Voter) -> Result<Contact, Fatal<Types>> {
 }
 
 /// Asks for pre-votes in its turn, until there is news. They cannot depose a healthy leader.
-async fn stand(voter: &Voter, last: Contact) -> Result<(), Fatal<Types>> {
+async fn stand(
+    voter: &Voter,
+    last: Contact,
+    is_due: impl Fn() -> bool,
+) -> Result<(), Fatal<Types>> {
     let rank = voter.ids.range(..voter.id).filter(|&&id| !voter.is_refused(id)).count();
     // The first waits a little too, for the others to notice what it has noticed.
     sleep(TURN / 5 + TURN * rank as u32).await;
-    while contact(voter).await? == last {
+    while is_due() && contact(voter).await? == last {
         voter.raft.trigger().elect(true).await?;
         sleep(TURN * voter.ids.len() as u32).await;
     }

@@ -1,0 +1,192 @@
+//! Voters in one process, whose state machine is the list of its commands.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use klog_quorum::{Config, Quorum, StateMachine};
+use tempfile::TempDir;
+
+/// For what must happen.
+pub const LONG: Duration = Duration::from_secs(30);
+/// For what must not.
+pub const SHORT: Duration = Duration::from_millis(200);
+/// An election timeout that no test outlives: its elections have other causes.
+pub const NEVER: Duration = Duration::from_secs(3600);
+
+#[derive(Clone, Default)]
+pub struct List {
+    pub commands: Arc<Mutex<Vec<String>>>,
+    pub was_restored: Arc<AtomicBool>,
+}
+
+impl StateMachine for List {
+    fn apply(&mut self, _: u64, command: &[u8]) -> io::Result<Vec<u8>> {
+        assert_ne!(command, b"panic");
+        let text = str::from_utf8(command).map_err(|_| io::Error::other("not text"))?;
+        // What follows the first line is ballast.
+        let mut commands = self.commands.lock().unwrap();
+        commands.push(text.lines().next().unwrap().into());
+        Ok(commands.len().to_string().into())
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        self.commands.lock().unwrap().join("\n").into()
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> io::Result<()> {
+        let lines = str::from_utf8(snapshot).unwrap().lines();
+        *self.commands.lock().unwrap() = lines.map(String::from).collect();
+        self.was_restored.store(true, SeqCst);
+        Ok(())
+    }
+}
+
+pub struct Cluster {
+    pub running: BTreeMap<u64, (Quorum, List)>,
+    pub configs: BTreeMap<u64, Config>,
+    _folder: TempDir,
+}
+
+impl Cluster {
+    /// Voters 1 to `count`, of which none runs yet.
+    pub fn new(count: u64, election_timeout: Duration) -> Self {
+        let folder = TempDir::new().unwrap();
+        let voters: BTreeMap<_, _> = (1..=count).map(|id| (id, free_address())).collect();
+        let config = |id: u64| Config {
+            id,
+            voters: voters.clone(),
+            listen: voters[&id].clone(),
+            folder: folder.path().join(format!("{id}/quorum")),
+            election_timeout,
+        };
+        let configs = (1..=count).map(|id| (id, config(id))).collect();
+        Self { running: BTreeMap::new(), configs, _folder: folder }
+    }
+
+    pub fn started(count: u64, election_timeout: Duration) -> Self {
+        let mut cluster = Self::new(count, election_timeout);
+        (1..=count).for_each(|id| cluster.start(id));
+        cluster
+    }
+
+    pub fn start(&mut self, id: u64) {
+        let list = List::default();
+        let quorum = Quorum::start(self.configs[&id].clone(), Box::new(list.clone())).unwrap();
+        self.running.insert(id, (quorum, list));
+    }
+
+    /// Its sockets close without a word, as those of a killed process.
+    pub fn kill(&mut self, id: u64) {
+        self.running.remove(&id).unwrap();
+    }
+
+    pub fn voter(&self, id: u64) -> &Quorum {
+        &self.running[&id].0
+    }
+
+    pub fn commands(&self, id: u64) -> Vec<String> {
+        self.running[&id].1.commands.lock().unwrap().clone()
+    }
+
+    pub fn was_restored(&self, id: u64) -> bool {
+        self.running[&id].1.was_restored.load(SeqCst)
+    }
+
+    pub fn file(&self, id: u64, name: &str) -> PathBuf {
+        self.configs[&id].folder.join(name)
+    }
+
+    /// The confirmed leader, once every running voter knows it.
+    pub fn leader(&self) -> u64 {
+        until("a leader", || {
+            let (&id, _) = self.running.iter().find(|(_, (it, _))| it.heard().is_some())?;
+            self.running.values().all(|(it, _)| it.leader() == Some(id)).then_some(id)
+        })
+    }
+
+    /// The leader and the others, of three.
+    pub fn roles(&self) -> [u64; 3] {
+        let leader = self.leader();
+        [leader, leader % 3 + 1, (leader + 1) % 3 + 1]
+    }
+
+    pub fn propose(&self, id: u64, command: &str) {
+        self.voter(id).propose(command.into(), LONG).unwrap();
+    }
+
+    pub fn assert_all_have(&self, commands: &[impl AsRef<str>]) {
+        let commands: Vec<_> = commands.iter().map(AsRef::as_ref).collect();
+        for (&id, (voter, _)) in &self.running {
+            until("the commands", || (self.commands(id).len() >= commands.len()).then_some(()));
+            assert_eq!(self.commands(id), commands, "voter {id}");
+            assert_eq!(voter.failure(), None);
+        }
+    }
+
+    /// Leads each connection through a relay. A voter whose switch is on hears and says nothing.
+    pub fn add_relays(&mut self) -> BTreeMap<u64, Arc<AtomicBool>> {
+        let cuts: BTreeMap<_, _> = self.configs.keys().map(|&id| (id, Arc::default())).collect();
+        for (from, config) in &mut self.configs {
+            for (to, address) in &mut config.voters {
+                *address = relay(address.clone(), [from, to].map(|id| Arc::clone(&cuts[id])));
+            }
+        }
+        cuts
+    }
+}
+
+fn relay(target: String, cuts: [Arc<AtomicBool>; 2]) -> String {
+    struct Lossy(TcpStream, [Arc<AtomicBool>; 2], bool);
+    impl io::Write for Lossy {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.2 |= self.1.iter().any(|cut| cut.load(SeqCst));
+            if self.2 { Ok(bytes.len()) } else { self.0.write(bytes) }
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    thread::spawn(move || {
+        for near in listener.incoming().flatten() {
+            let Ok(far) = TcpStream::connect(&target) else { continue };
+            let back = (far.try_clone().unwrap(), near.try_clone().unwrap());
+            for (mut source, sink) in [(near, far), back] {
+                let mut sink = Lossy(sink, cuts.clone(), false);
+                thread::spawn(move || {
+                    let _ = sink.0.set_nodelay(true);
+                    let _ = io::copy(&mut source, &mut sink);
+                    let _ = sink.0.shutdown(Shutdown::Both);
+                });
+            }
+        }
+    });
+    address
+}
+
+/// Below the ports that the system hands out, so it stays free while its voter is down.
+pub fn free_address() -> String {
+    static TAKEN: AtomicU16 = AtomicU16::new(0);
+    let first = 10_000 + (std::process::id() % 200) as u16 * 100;
+    let next = || format!("127.0.0.1:{}", first + TAKEN.fetch_add(1, SeqCst));
+    std::iter::repeat_with(next).find(|address| TcpListener::bind(address).is_ok()).unwrap()
+}
+
+pub fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    let start = Instant::now();
+    loop {
+        if let Some(found) = look() {
+            return found;
+        }
+        assert!(start.elapsed() < LONG, "waited in vain for {what}");
+        thread::park_timeout(Duration::from_millis(2));
+    }
+}

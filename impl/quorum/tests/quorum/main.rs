@@ -1,0 +1,7 @@
+//! Voters on real sockets and files.
+
+mod agreement;
+mod cluster;
+mod port;
+mod sessions;
+mod storage;

@@ -1,0 +1,64 @@
+//! What else may connect to a voter's port.
+
+use std::io::{ErrorKind, Read, Write};
+use std::net::{Shutdown, TcpStream};
+
+use crate::agreement::TIMEOUT;
+use crate::cluster::{Cluster, LONG, SHORT, until};
+
+fn frame(json: &str) -> Vec<u8> {
+    let length = json.len() as u32;
+    [&(length + 8).to_be_bytes()[..], &u64::from(length).to_be_bytes(), json.as_bytes()].concat()
+}
+
+/// What the voter says before it closes the connection.
+fn last_words(mut stream: &TcpStream) -> String {
+    let mut said = Vec::new();
+    stream.set_read_timeout(Some(LONG)).unwrap();
+    if let Err(error) = stream.read_to_end(&mut said) {
+        assert_eq!(error.kind(), ErrorKind::ConnectionReset);
+    }
+    String::from_utf8_lossy(&said).into()
+}
+
+#[test]
+fn garbage_closes_its_connection_and_harms_nothing() {
+    let cluster = Cluster::started(3, TIMEOUT);
+    let [leader, follower, _] = cluster.roles();
+    let send = |bytes: &[u8]| {
+        let mut stream = TcpStream::connect(&cluster.configs[&leader].listen).unwrap();
+        stream.write_all(bytes).unwrap();
+        stream
+    };
+    let hello = format!(r#"{{"version":1,"from":{follower},"to":{leader},"voters":[1,2,3]}}"#);
+    let hello = frame(&hello);
+    let garbage: [&[u8]; 5] =
+        [b"GET / HTTP/1.1\r\n\r\n", &[0x7f, 0xff, 0xff, 0xff], &[0; 4], &frame("{"), &frame("[]")];
+    for bytes in garbage {
+        assert_eq!(last_words(&send(bytes)), "");
+        last_words(&send(&[&hello, bytes].concat()));
+    }
+    let half = send(&[&hello, &frame(r#""Propose""#)[..15]].concat());
+    let idle: Vec<_> = (0..100).map(|_| send(&hello[..9])).collect();
+    cluster.propose(follower, "a");
+    assert_eq!(last_words(&idle[0]), "");
+    half.shutdown(Shutdown::Write).unwrap();
+    assert!(last_words(&half).ends_with(r#"{"Ok":null}"#));
+    cluster.assert_all_have(&["a"]);
+    assert_eq!(cluster.leader(), leader);
+}
+
+#[test]
+fn voters_that_disagree_on_who_is_who_do_not_talk() {
+    let mut cluster = Cluster::new(3, TIMEOUT);
+    let second = cluster.configs[&2].listen.clone();
+    cluster.configs.get_mut(&1).unwrap().voters.insert(3, second);
+    cluster.configs.get_mut(&2).unwrap().voters.remove(&3);
+    cluster.start(1);
+    cluster.start(2);
+    for refusal in ["it is voter 2 of {1, 2}, not 2 of {1, 2, 3}", "not 3 of {1, 2, 3}"] {
+        until(refusal, || {
+            cluster.voter(1).heartbeat(SHORT).unwrap_err().0.contains(refusal).then_some(())
+        });
+    }
+}

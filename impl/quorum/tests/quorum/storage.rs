@@ -1,0 +1,124 @@
+//! A single voter and its folder.
+
+use std::fs;
+use std::time::Duration;
+
+use klog_quorum::{Config, Quorum};
+
+use crate::cluster::{Cluster, LONG, List, NEVER, free_address, until};
+
+fn refusal(config: &Config) -> String {
+    let why = Quorum::start(config.clone(), Box::new(List::default())).unwrap_err().to_string();
+    assert_eq!(why.lines().count(), 1, "{why}");
+    why
+}
+
+/// A stopped voter, its log, and where the records of its commands "a" and "b" begin.
+fn stopped() -> (Cluster, Vec<u8>, [usize; 2]) {
+    let mut cluster = Cluster::started(1, NEVER);
+    cluster.leader();
+    let starts = ["a", "b"].map(|command| {
+        let start = fs::read(cluster.file(1, "log")).unwrap().len();
+        cluster.propose(1, command);
+        start
+    });
+    cluster.kill(1);
+    let log = fs::read(cluster.file(1, "log")).unwrap();
+    (cluster, log, starts)
+}
+
+#[test]
+fn a_torn_tail_is_cut() {
+    let (mut cluster, log, [_, b]) = stopped();
+    let without_header = [&log[..b], &[0; 16], &log[b + 16..]].concat();
+    let without_end = [&log[..log.len() - 4], &[0; 4]].concat();
+    for torn in [&log[..=b], &log[..log.len() - 1], &without_header, &without_end] {
+        fs::write(cluster.file(1, "log"), torn).unwrap();
+        cluster.start(1);
+        cluster.propose(1, "c");
+        cluster.kill(1);
+        cluster.start(1);
+        cluster.assert_all_have(&["a", "c"]);
+        cluster.kill(1);
+    }
+}
+
+#[test]
+fn damage_to_any_byte_before_the_last_record_is_refused() {
+    let (cluster, log, [a, b]) = stopped();
+    let path = cluster.file(1, "log");
+    for byte in 0..b {
+        let mut damaged = log.clone();
+        damaged[byte] ^= 0x10;
+        fs::write(&path, &damaged).unwrap();
+        let why = refusal(&cluster.configs[&1]);
+        let expected = match byte {
+            12 | 13 => "its format is not version 1".into(),
+            _ if byte < a => "damaged at byte ".into(),
+            _ => format!("damaged at byte {a} (wrong checksum); move this voter's folder away"),
+        };
+        assert!(why.starts_with(&format!("{}: {expected}", path.display())), "{byte}: {why}");
+        assert_eq!(fs::read(&path).unwrap(), damaged);
+    }
+}
+
+#[test]
+fn a_large_command_is_replaced_by_a_snapshot_that_must_stay_whole() {
+    let mut cluster = Cluster::started(1, NEVER);
+    let command = format!("a\n{}", "x".repeat((32 << 20) - 2));
+    cluster.propose(1, &command);
+    let why = cluster.voter(1).propose((command + "x").into(), LONG).unwrap_err().0;
+    assert!(why.contains("above the quorum's limit"), "{why}");
+    let (log, snapshot) = (cluster.file(1, "log"), cluster.file(1, "snapshot"));
+    until("the purge", || (fs::metadata(&log).unwrap().len() < 1000).then_some(()));
+    cluster.kill(1);
+    cluster.start(1);
+    assert_eq!(cluster.commands(1), ["a"]);
+    cluster.kill(1);
+
+    let (config, whole) = (&cluster.configs[&1], fs::read(&snapshot).unwrap());
+    fs::write(&snapshot, &whole[..whole.len() - 1]).unwrap();
+    assert!(refusal(config).contains("snapshot: damaged at byte 14"));
+    fs::remove_file(&snapshot).unwrap();
+    assert!(refusal(config).contains("snapshot: missing"));
+    fs::write(&snapshot, whole).unwrap();
+    fs::remove_file(&log).unwrap();
+    assert!(refusal(config).contains("log: missing"));
+}
+
+#[test]
+fn a_wrong_start_is_refused() {
+    let mut cluster = Cluster::started(1, NEVER);
+    let config = cluster.configs[&1].clone();
+    assert!(refusal(&config).contains("another process uses this folder"));
+    let folder = config.folder.with_file_name("other");
+    assert!(refusal(&Config { folder, ..config.clone() }).contains("cannot listen on"));
+    cluster.kill(1);
+    assert!(refusal(&Config { id: 2, ..config.clone() }).contains("none of the voters [1]"));
+    let hasty = Config { election_timeout: Duration::ZERO, ..config.clone() };
+    assert!(refusal(&hasty).contains("election timeout"));
+    let voters = [1, 2].map(|id| (id, free_address())).into();
+    let why = refusal(&Config { voters, ..config });
+    assert!(why.contains("belongs to voter 1 of {1}, not to voter 1 of {1, 2}"), "{why}");
+}
+
+#[test]
+fn an_error_of_the_disk_or_the_machine_stops_the_voter() {
+    let cases: [(&[u8], _); 3] = [
+        (b"a", "quorum/log: "),
+        (b"\xff", "cannot apply command 2: not text"),
+        (b"panic", "cannot apply command 2: it panicked"),
+    ];
+    for (command, expected) in cases {
+        let cluster = Cluster::started(1, NEVER);
+        let voter = cluster.voter(cluster.leader());
+        if command == b"a" {
+            fs::remove_file(cluster.file(1, "log")).unwrap();
+        }
+        let why = voter.propose(command.into(), LONG).unwrap_err().0;
+        assert!(why.contains(expected), "{why}");
+        assert_eq!((voter.failure(), voter.heard()), (Some(why), None));
+        assert!(cluster.commands(1).is_empty());
+        until("its port", || std::net::TcpListener::bind(&cluster.configs[&1].listen).ok());
+    }
+}

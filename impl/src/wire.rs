@@ -6,9 +6,9 @@
 //!
 //! For any input, a decoder does not panic, checks each count and length against the remaining
 //! bytes before it allocates, skips unknown tagged fields within their bounds, and rejects trailing
-//! bytes. Records and strings are borrowed, and arrays take at most 22 bytes of memory per byte of
-//! the frame, so the receiver's frame size limit ([`next_frame`]) also limits memory. An undefined
-//! number is `None` in memory and −1 only on the wire.
+//! bytes. Records and strings are borrowed, and arrays take at most 32 bytes of memory per byte of
+//! the frame, so the receiver's frame size limit ([`next_frame`]) also limits memory; those of a
+//! request take at most 16 MiB. An undefined number is `None` in memory and −1 only on the wire.
 //!
 //! An encoder panics unless the version is supported, each offset fits in an `i64`, each string in
 //! 32,767 bytes and the frame in [`MAX_FRAME_BYTES`].
@@ -34,6 +34,9 @@ use codec::{Codec, Decoded, Reader, Version, write_varint};
 /// `socket.request.max.bytes`.
 pub const MAX_FRAME_BYTES: u32 = 100 * 1024 * 1024;
 
+/// The most memory that the arrays of one request may take: room for 100,000 partitions.
+const REQUEST_MEMORY_BYTES: usize = 16 << 20;
+
 /// Bytes of the length prefix.
 const PREFIX: usize = 4;
 
@@ -48,9 +51,9 @@ impl Api {
         self.spec().key
     }
 
-    /// The oldest supported version, which most peers speak. It is used unless another is given.
+    /// The version that is used unless another is given.
     pub fn version(self) -> i16 {
-        self.spec().min
+        self.spec().default
     }
 
     /// All supported versions.
@@ -162,6 +165,9 @@ fn read_request_header<'a>(reader: &mut Reader<'a>) -> Decoded<(RequestHeader<'a
     let correlation_id = CorrelationId(i32::read(reader, "correlation id", HEADER_FIELDS)?);
     let client_id = Option::<&str>::read(reader, "client id", HEADER_FIELDS)?;
     reader.skip_tagged_fields(api.spec().version(version))?;
+    reader.memory_limit = REQUEST_MEMORY_BYTES;
+    // librdkafka asks for all topics with three bytes too many, which Kafka overlooks.
+    reader.is_padded = api == Api::Metadata;
     Ok((RequestHeader { api, correlation_id, client_id }, version))
 }
 

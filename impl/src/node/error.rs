@@ -22,8 +22,8 @@ pub enum NodeError {
     /// A response that lacks what was requested. The connection should be closed.
     #[error("response from {peer} with correlation id {correlation_id} {reason}")]
     Unanswered { peer: Peer, correlation_id: CorrelationId, reason: &'static str },
-    /// A controller received a request that only brokers serve.
-    #[error("request from {peer}: {api:?} is not for a controller")]
+    /// A request that this kind of node does not serve.
+    #[error("request from {peer}: {api:?} is not served here")]
     Misplaced { peer: Peer, api: Api },
     /// A request that names too many partitions.
     #[error("request from {peer}: {count} partitions, at most {} are allowed", MAX_PARTITIONS)]

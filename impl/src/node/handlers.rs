@@ -165,7 +165,7 @@ impl<D: Disk> Node<D> {
         now_ms: i64,
         out: &mut Vec<Outgoing>,
     ) -> Result<(), NodeError> {
-        let (from, _, request) = read_request(peer, frame)?;
+        let (from, api, request) = read_request(peer, frame)?;
         match request {
             Request::Fetch(request) => self.handle_fetch(from, &request, now_ms, out),
             Request::Produce(request) => self.handle_produce(from, &request, now_ms, out),
@@ -176,6 +176,7 @@ impl<D: Disk> Node<D> {
             Request::AlterPartition(_) => {
                 out.push(from.response(&alter_partition_error(ErrorCode::NotController)));
             }
+            _ => return Err(NodeError::Misplaced { peer, api }),
         }
         Ok(())
     }

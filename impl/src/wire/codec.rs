@@ -1,6 +1,7 @@
 //! The field types of Kafka's protocol and their encodings, over a bounds-checked reader.
 
 use std::fmt;
+use std::marker::PhantomData;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -41,21 +42,18 @@ pub struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
     message: &'static str,
-    /// Bytes of memory reserved for arrays so far: the tests bound it by the frame's size.
-    #[cfg(test)]
+    /// Bytes of memory reserved for arrays so far.
     pub reserved: usize,
+    /// The most that may be reserved.
+    pub memory_limit: usize,
+    /// Whether bytes may follow the message.
+    pub is_padded: bool,
 }
 
 impl<'a> Reader<'a> {
     /// A reader at the first byte of `bytes`; errors name `message`.
     pub fn new(bytes: &'a [u8], message: &'static str) -> Self {
-        Self {
-            bytes,
-            at: 0,
-            message,
-            #[cfg(test)]
-            reserved: 0,
-        }
+        Self { bytes, at: 0, message, reserved: 0, memory_limit: usize::MAX, is_padded: false }
     }
 
     /// Reads the rest of the frame as one message; errors name `message`.
@@ -63,7 +61,9 @@ impl<'a> Reader<'a> {
     pub fn message<M: Codec<'a>>(&mut self, message: &'static str, version: Version) -> Decoded<M> {
         self.message = message;
         let value = M::read(self, message, version)?;
-        self.expect_end("end of message")?;
+        if !self.is_padded {
+            self.expect_end("end of message")?;
+        }
         Ok(value)
     }
 
@@ -204,10 +204,7 @@ impl<'a> Reader<'a> {
             if read_field(tag, &mut inner)? {
                 inner.expect_end(TAGGED_FIELDS)?;
             }
-            #[cfg(test)]
-            {
-                self.reserved += inner.reserved;
-            }
+            self.reserved = inner.reserved;
         }
         Ok(())
     }
@@ -232,7 +229,7 @@ impl<'a> Reader<'a> {
         let size = self.varint(TAGGED_FIELDS)? as usize;
         let at = self.at;
         self.slice(TAGGED_FIELDS, size)?;
-        Ok((tag, Self { at, ..Self::new(&self.bytes[..self.at], self.message) }))
+        Ok((tag, Self { bytes: &self.bytes[..self.at], at, ..*self }))
     }
 }
 
@@ -475,6 +472,27 @@ impl<'a> Codec<'a, Option<BrokerId>> for ReplicaId {
     }
 }
 
+/// Encodes a fetch offset. Kafka answers a negative one with OFFSET_OUT_OF_RANGE, so it reads as
+/// one that no log reaches.
+pub struct FetchOffset;
+
+impl<'a> Codec<'a, Offset> for FetchOffset {
+    #[inline]
+    fn min_size(_: Version) -> usize {
+        8
+    }
+
+    #[inline]
+    fn read(reader: &mut Reader<'a>, field: &'static str, version: Version) -> Decoded<Offset> {
+        Ok(Offset(i64::read(reader, field, version)?.try_into().unwrap_or(i64::MAX as u64)))
+    }
+
+    #[inline]
+    fn write(value: &Offset, out: &mut Vec<u8>, version: Version) {
+        Offset::write(value, out, version);
+    }
+}
+
 // Strings, bytes and arrays. Strings and bytes are borrowed from the frame.
 
 impl<'a> Codec<'a> for Option<&'a str> {
@@ -572,10 +590,11 @@ impl<'a, T: Codec<'a>> Codec<'a> for Option<Vec<T>> {
         };
         // A struct can be empty in an old version; its count must be bounded all the same.
         reader.need(field, u64::from(count) * T::min_size(version).max(1) as u64)?;
-        #[cfg(test)]
-        {
-            reader.reserved += count as usize * size_of::<T>();
+        let memory = count as usize * size_of::<T>();
+        if memory > reader.memory_limit - reader.reserved {
+            return Err(reader.error(field, Reason::OutOfRange { value: count.into() }));
         }
+        reader.reserved += memory;
         let mut elements = Vec::with_capacity(count as usize);
         for _ in 0..count {
             elements.push(T::read(reader, T::ELEMENT, version)?);
@@ -613,6 +632,27 @@ impl<'a, T: Codec<'a>> Codec<'a> for Vec<T> {
 }
 
 // Compound values.
+
+/// Encodes a struct that may be null: a byte, negative for null, precedes it (KIP-893).
+pub struct Nullable<T>(PhantomData<T>);
+
+impl<'a, T: Codec<'a>> Codec<'a, Option<T>> for Nullable<T> {
+    fn min_size(_: Version) -> usize {
+        1
+    }
+
+    fn read(reader: &mut Reader<'a>, field: &'static str, version: Version) -> Decoded<Option<T>> {
+        let is_present = i8::read(reader, field, version)? >= 0;
+        is_present.then(|| T::read(reader, field, version)).transpose()
+    }
+
+    fn write(value: &Option<T>, out: &mut Vec<u8>, version: Version) {
+        i8::write(&if value.is_some() { 1 } else { -1 }, out, version);
+        if let Some(value) = value {
+            T::write(value, out, version);
+        }
+    }
+}
 
 /// Identity of a topic on the wire (KIP-516): 16 bytes, all zero for "none".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,12 +1,14 @@
 //! The description of every Kafka message that this crate supports.
 //!
-//! To add a message, append its description here and add its handler to `node/handlers.rs`. The
-//! notation follows Kafka's JSON specs (`clients/src/main/resources/common/message`):
+//! To add a message, append its description here and add its handler to `server/requests.rs`
+//! or `server/admin.rs`. The notation follows Kafka's JSON specs
+//! (`clients/src/main/resources/common/message`):
 //!
 //! | here | in Kafka's spec |
 //! |---|---|
 //! | `key 1` | `"apiKey": 1` |
-//! | `versions 15..=15` | the subset of `"validVersions"` that is supported |
+//! | `versions 15..=18` | the subset of `"validVersions"` that is supported |
+//! | `default 15` | none: [`Api::version`], if it is not the oldest |
 //! | `flexible 12..` | `"flexibleVersions": "12+"` |
 //! | `[3..] max_bytes: i32` | `"versions": "3+", "name": "MaxBytes", "type": "int32"` |
 //! | `= i32::MAX` | `"default"`; required if a supported version lacks the field |
@@ -20,8 +22,9 @@
 //! names the arrays that [`Request::partitions`] counts, if the request has any.
 
 use super::codec::{
-    Codec, Decoded, DivergingEpoch, EpochEnd, FetcherId, IsolationLevel, LeaderRecoveryState,
-    Reader, ReplicaId, TopicId, Version, write_tagged_field, write_varint,
+    Codec, Decoded, DivergingEpoch, EpochEnd, FetchOffset, FetcherId, IsolationLevel,
+    LeaderRecoveryState, Nullable, Reader, ReplicaId, TopicId, Version, write_tagged_field,
+    write_varint,
 };
 use super::schema::{ApiSpec, ascending, codec, field_default, messages, structs};
 use super::{RequestMessage, ResponseMessage};
@@ -33,9 +36,21 @@ pub const LATEST_TIMESTAMP: i64 = -1;
 /// The ListOffsets timestamp that requests the log start offset.
 pub const EARLIEST_TIMESTAMP: i64 = -2;
 
+/// The authorized operations in a response to a request that did not ask for them (KIP-430).
+pub const OPERATIONS_OMITTED: i32 = i32::MIN;
+
+/// The endpoint type of brokers, as opposed to controllers.
+pub const BROKER_ENDPOINTS: i8 = 1;
+
+/// The resource type of a topic.
+pub const TOPIC_RESOURCE: i8 = 2;
+
+/// The source of a setting that has its built-in default.
+pub const DEFAULT_SOURCE: i8 = 5;
+
 messages! {
     /// Appends records.
-    api Produce(key 0, versions 9..=9, flexible 9..) {
+    api Produce(key 0, versions 3..=12, default 9, flexible 9..) {
         request ProduceRequest<'a>, partitions in topics.partitions;
         response ProduceResponse<'a>;
 
@@ -134,7 +149,7 @@ messages! {
             /// The leader epoch in the fetcher's metadata (F1).
             [9..] current_leader_epoch: Option<Epoch> = None,
             /// For a follower, its log end offset (Q1, Q7).
-            [0..] fetch_offset: Offset,
+            [0..] fetch_offset: Offset as FetchOffset,
             /// Epoch of the fetcher's last record (F5).
             [12..] last_fetched_epoch: Option<Epoch> = None,
             /// The follower's own; `None` from a consumer.
@@ -194,7 +209,7 @@ messages! {
     }
 
     /// Looks up offsets (KIP-79, KIP-207, KIP-320).
-    api ListOffsets(key 2, versions 7..=11, flexible 6..) {
+    api ListOffsets(key 2, versions 1..=11, default 7, flexible 6..) {
         request ListOffsetsRequest<'a>, partitions in topics.partitions;
         response ListOffsetsResponse<'a>;
 
@@ -245,7 +260,7 @@ messages! {
     }
 
     /// Looks up where a leader epoch ends (KIP-101, KIP-279, KIP-320).
-    api OffsetForLeaderEpoch(key 23, versions 4..=4, flexible 4..) {
+    api OffsetForLeaderEpoch(key 23, versions 2..=4, default 4, flexible 4..) {
         request OffsetForLeaderEpochRequest<'a>, partitions in topics.partitions;
         response OffsetForLeaderEpochResponse<'a>;
 
@@ -344,6 +359,588 @@ messages! {
             [0..] isr: Vec<BrokerId>,
             [1..] leader_recovery_state: LeaderRecoveryState = LeaderRecoveryState::Recovered,
             [0..] partition_epoch: PartitionEpoch,
+        }
+    }
+
+    /// Reads records, as [`Api::Fetch`] does from version 15 on. These versions have the replica id
+    /// in the body, and before 13 they name topics.
+    api FetchByName(key 1, versions 4..=14, flexible 12..) {
+        request FetchByNameRequest<'a>, partitions in topics.partitions;
+        response FetchByNameResponse<'a>;
+
+        /// A [`FetchRequest`] of an older client.
+        struct FetchByNameRequest<'a> {
+            /// `None` for a consumer.
+            [0..=14] replica_id: Option<BrokerId> as FetcherId,
+            [0..] max_wait_ms: i32,
+            [0..] min_bytes: i32,
+            [3..] max_bytes: i32,
+            [4..] isolation_level: IsolationLevel,
+            [7..] session_id: i32 = 0,
+            [7..] session_epoch: i32 = -1,
+            [0..] topics: Vec<NamedFetchTopic<'a>>,
+            [7..] forgotten_topics: Vec<NamedForgottenTopic<'a>> = Vec::new(),
+            [11..] rack_id: &'a str = "",
+        }
+        /// The partitions of one topic to fetch.
+        struct NamedFetchTopic<'a> {
+            [0..=12] name "topic": &'a str = "",
+            [13..] topic_id: TopicId = TopicId::default(),
+            [0..] partitions: Vec<FetchPartition>,
+        }
+        /// Partitions to remove from a fetch session.
+        struct NamedForgottenTopic<'a> {
+            [7..=12] name "topic": &'a str = "",
+            [13..] topic_id: TopicId = TopicId::default(),
+            [7..] partitions: Vec<i32> = Vec::new(),
+        }
+
+        /// The response to a [`FetchByNameRequest`]; the records are borrowed.
+        struct FetchByNameResponse<'a> {
+            [1..] throttle_time_ms: i32,
+            [7..] error "error_code": ErrorCode = ErrorCode::None,
+            [7..] session_id: i32 = 0,
+            [0..] topics "responses": Vec<NamedFetchedTopic<'a>>,
+        }
+        /// Kafka's `FetchableTopicResponse`.
+        struct NamedFetchedTopic<'a> {
+            [0..=12] name "topic": &'a str = "",
+            [13..] topic_id: TopicId = TopicId::default(),
+            [0..] partitions: Vec<FetchedPartition<'a>>,
+        }
+    }
+
+    /// Lists the supported versions (KIP-35, KIP-511).
+    api ApiVersions(key 18, versions 0..=4, flexible 3..) {
+        request ApiVersionsRequest<'a>;
+        response ApiVersionsResponse;
+
+        /// A client's first request.
+        struct ApiVersionsRequest<'a> {
+            [3..] client_software_name: &'a str = "",
+            [3..] client_software_version: &'a str = "",
+        }
+
+        /// The response to an [`ApiVersionsRequest`].
+        struct ApiVersionsResponse {
+            [0..] error "error_code": ErrorCode,
+            [0..] apis "api_keys": Vec<ApiRange>,
+            [1..] throttle_time_ms: i32 = 0,
+            // Tags 0 to 3, about the cluster's features (KIP-584), are skipped.
+        }
+        /// The versions of one API: Kafka's `ApiVersion`.
+        #[derive(Copy, Hash)]
+        struct ApiRange {
+            [0..] key "api_key": i16,
+            [0..] min "min_version": i16,
+            [0..] max "max_version": i16,
+        }
+    }
+
+    /// Lists brokers, topics and their leaders (KIP-112, KIP-320, KIP-516).
+    api Metadata(key 3, versions 0..=13, flexible 9..) {
+        request MetadataRequest<'a>;
+        response MetadataResponse<'a>;
+
+        /// A request for the brokers and for some topics.
+        struct MetadataRequest<'a> {
+            /// `None` for all. In version 0 the empty list means that.
+            [0..] topics: Option<Vec<MetadataTopic<'a>>>,
+            [4..] allow_auto_topic_creation: bool = true,
+            [8..=10] include_cluster_authorized_operations: bool = false,
+            [8..] include_topic_authorized_operations: bool = false,
+        }
+        /// A topic by its id or, if that is zero, by its name.
+        #[derive(Copy, Hash)]
+        struct MetadataTopic<'a> {
+            [10..] topic_id: TopicId = TopicId::default(),
+            [0..] name: Option<&'a str>,
+        }
+
+        /// The response to a [`MetadataRequest`].
+        struct MetadataResponse<'a> {
+            [3..] throttle_time_ms: i32 = 0,
+            [0..] brokers: Vec<MetadataBroker<'a>>,
+            [2..] cluster_id: Option<&'a str> = None,
+            /// The broker to which clients send changes of topics.
+            [1..] controller_id: Option<BrokerId> = None,
+            [0..] topics: Vec<TopicMetadata<'a>>,
+            [8..=10] cluster_authorized_operations: i32 = OPERATIONS_OMITTED,
+            [13..] error "error_code": ErrorCode = ErrorCode::None,
+        }
+        /// Kafka's `MetadataResponseBroker`.
+        #[derive(Copy, Hash)]
+        struct MetadataBroker<'a> {
+            [0..] broker_id "node_id": BrokerId,
+            [0..] host: &'a str,
+            [0..] port: i32,
+            [1..] rack: Option<&'a str> = None,
+        }
+        /// Kafka's `MetadataResponseTopic`.
+        struct TopicMetadata<'a> {
+            [0..] error "error_code": ErrorCode,
+            /// `None` for an unknown id, from version 12 on.
+            [0..] name: Option<&'a str>,
+            [10..] topic_id: TopicId = TopicId::default(),
+            [1..] is_internal: bool = false,
+            [0..] partitions: Vec<PartitionMetadata>,
+            [8..] topic_authorized_operations: i32 = OPERATIONS_OMITTED,
+        }
+        /// Kafka's `MetadataResponsePartition`.
+        struct PartitionMetadata {
+            [0..] error "error_code": ErrorCode,
+            [0..] partition "partition_index": i32,
+            [0..] leader_id: Option<BrokerId>,
+            [7..] leader_epoch: Option<Epoch> = None,
+            [0..] replicas "replica_nodes": Vec<BrokerId>,
+            [0..] isr "isr_nodes": Vec<BrokerId>,
+            [5..] offline_replicas: Vec<BrokerId> = Vec::new(),
+        }
+    }
+
+    /// Lists partitions in pages, with their ELR (KIP-966).
+    api DescribeTopicPartitions(key 75, versions 0..=0, flexible 0..) {
+        request DescribeTopicPartitionsRequest<'a>;
+        response DescribeTopicPartitionsResponse<'a>;
+
+        /// A request for one page.
+        struct DescribeTopicPartitionsRequest<'a> {
+            /// Empty for all.
+            [0..] topics: Vec<DescribeTopic<'a>>,
+            [0..] response_partition_limit: i32,
+            [0..] cursor: Option<Cursor<'a>> as Nullable<Cursor<'a>>,
+        }
+        /// Kafka's `TopicRequest`.
+        #[derive(Copy, Hash)]
+        struct DescribeTopic<'a> {
+            [0..] name: &'a str,
+        }
+        /// The first partition of a page, in the order of names.
+        #[derive(Copy, Hash)]
+        struct Cursor<'a> {
+            [0..] topic "topic_name": &'a str,
+            [0..] partition "partition_index": i32,
+        }
+
+        /// The response to a [`DescribeTopicPartitionsRequest`].
+        struct DescribeTopicPartitionsResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [0..] topics: Vec<DescribedTopic<'a>>,
+            [0..] next_cursor: Option<Cursor<'a>> as Nullable<Cursor<'a>>,
+        }
+        /// Kafka's `DescribeTopicPartitionsResponseTopic`.
+        struct DescribedTopic<'a> {
+            [0..] error "error_code": ErrorCode,
+            [0..] name: Option<&'a str>,
+            [0..] topic_id: TopicId,
+            [0..] is_internal: bool,
+            [0..] partitions: Vec<DescribedPartition>,
+            [0..] topic_authorized_operations: i32,
+        }
+        /// Kafka's `DescribeTopicPartitionsResponsePartition`.
+        struct DescribedPartition {
+            [0..] error "error_code": ErrorCode,
+            [0..] partition "partition_index": i32,
+            [0..] leader_id: Option<BrokerId>,
+            [0..] leader_epoch: Option<Epoch>,
+            [0..] replicas "replica_nodes": Vec<BrokerId>,
+            [0..] isr "isr_nodes": Vec<BrokerId>,
+            [0..] elr "eligible_leader_replicas": Option<Vec<BrokerId>>,
+            /// The last known leader, while there is no leader (Z3).
+            [0..] last_known_elr: Option<Vec<BrokerId>>,
+            [0..] offline_replicas: Vec<BrokerId>,
+        }
+    }
+
+    /// Lists the brokers (KIP-700, KIP-919, KIP-1073).
+    api DescribeCluster(key 60, versions 0..=2, flexible 0..) {
+        request DescribeClusterRequest;
+        response DescribeClusterResponse<'a>;
+
+        /// A request for the cluster's id and its brokers.
+        #[derive(Copy, Hash)]
+        struct DescribeClusterRequest {
+            [0..] include_cluster_authorized_operations: bool,
+            [1..] endpoint_type: i8 = BROKER_ENDPOINTS,
+            [2..] include_fenced_brokers: bool = false,
+        }
+
+        /// The response to a [`DescribeClusterRequest`].
+        struct DescribeClusterResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [0..] error "error_code": ErrorCode,
+            [0..] error_message: Option<&'a str>,
+            [1..] endpoint_type: i8 = BROKER_ENDPOINTS,
+            [0..] cluster_id: &'a str,
+            [0..] controller_id: Option<BrokerId>,
+            [0..] brokers: Vec<DescribedBroker<'a>>,
+            [0..] cluster_authorized_operations: i32,
+        }
+        /// Kafka's `DescribeClusterBroker`.
+        #[derive(Copy, Hash)]
+        struct DescribedBroker<'a> {
+            [0..] broker_id: BrokerId,
+            [0..] host: &'a str,
+            [0..] port: i32,
+            [0..] rack: Option<&'a str>,
+            [2..] is_fenced: bool = false,
+        }
+    }
+
+    /// Creates topics (KIP-4, KIP-464, KIP-525).
+    api CreateTopics(key 19, versions 2..=7, flexible 5..) {
+        request CreateTopicsRequest<'a>;
+        response CreateTopicsResponse<'a>;
+
+        /// A request for new topics, each of which succeeds or fails alone.
+        struct CreateTopicsRequest<'a> {
+            [0..] topics: Vec<CreatableTopic<'a>>,
+            [0..] timeout_ms: i32,
+            [1..] validate_only: bool,
+        }
+        /// A new topic.
+        struct CreatableTopic<'a> {
+            [0..] name: &'a str,
+            /// −1 for the broker's default, and with `assignments`.
+            [0..] num_partitions: i32,
+            /// −1 for the broker's default, and with `assignments`.
+            [0..] replication_factor: i16,
+            [0..] assignments: Vec<CreatableAssignment>,
+            [0..] configs: Vec<CreatableConfig<'a>>,
+        }
+        /// Kafka's `CreatableReplicaAssignment`.
+        struct CreatableAssignment {
+            [0..] partition "partition_index": i32,
+            [0..] broker_ids: Vec<i32>,
+        }
+        /// Kafka's `CreatableTopicConfig`.
+        #[derive(Copy, Hash)]
+        struct CreatableConfig<'a> {
+            [0..] name: &'a str,
+            [0..] value: Option<&'a str>,
+        }
+
+        /// The response to a [`CreateTopicsRequest`].
+        struct CreateTopicsResponse<'a> {
+            [2..] throttle_time_ms: i32,
+            [0..] topics: Vec<CreatedTopic<'a>>,
+        }
+        /// Kafka's `CreatableTopicResult`.
+        struct CreatedTopic<'a> {
+            [0..] name: &'a str,
+            [7..] topic_id: TopicId = TopicId::default(),
+            [0..] error "error_code": ErrorCode,
+            [1..] error_message: Option<&'a str>,
+            [5..] num_partitions: i32 = -1,
+            [5..] replication_factor: i16 = -1,
+            [5..] configs: Option<Vec<CreatedConfig<'a>>> = None,
+            // Tag 0, why `configs` is withheld, is skipped.
+        }
+        /// Kafka's `CreatableTopicConfigs`.
+        #[derive(Copy, Hash)]
+        struct CreatedConfig<'a> {
+            [5..] name: &'a str = "",
+            [5..] value: Option<&'a str> = None,
+            [5..] read_only: bool = false,
+            [5..] source "config_source": i8 = -1,
+            [5..] is_sensitive: bool = false,
+        }
+    }
+
+    /// Deletes topics (KIP-4, KIP-516).
+    api DeleteTopics(key 20, versions 1..=6, flexible 4..) {
+        request DeleteTopicsRequest<'a>;
+        response DeleteTopicsResponse<'a>;
+
+        /// A request to delete topics and their records.
+        struct DeleteTopicsRequest<'a> {
+            [6..] topics: Vec<DeletableTopic<'a>> = Vec::new(),
+            [0..=5] topic_names: Vec<&'a str> = Vec::new(),
+            [0..] timeout_ms: i32,
+        }
+        /// A topic by its name or by its id: Kafka's `DeleteTopicState`.
+        #[derive(Copy, Hash)]
+        struct DeletableTopic<'a> {
+            [6..] name: Option<&'a str> = None,
+            [6..] topic_id: TopicId = TopicId::default(),
+        }
+
+        /// The response to a [`DeleteTopicsRequest`].
+        struct DeleteTopicsResponse<'a> {
+            [1..] throttle_time_ms: i32,
+            [0..] topics "responses": Vec<DeletedTopic<'a>>,
+        }
+        /// Kafka's `DeletableTopicResult`.
+        #[derive(Copy, Hash)]
+        struct DeletedTopic<'a> {
+            [0..] name: Option<&'a str>,
+            [6..] topic_id: TopicId = TopicId::default(),
+            [0..] error "error_code": ErrorCode,
+            [5..] error_message: Option<&'a str> = None,
+        }
+    }
+
+    /// Adds partitions to topics (KIP-195).
+    api CreatePartitions(key 37, versions 0..=3, flexible 2..) {
+        request CreatePartitionsRequest<'a>;
+        response CreatePartitionsResponse<'a>;
+
+        /// A request for more partitions.
+        struct CreatePartitionsRequest<'a> {
+            [0..] topics: Vec<CreatePartitionsTopic<'a>>,
+            [0..] timeout_ms: i32,
+            [0..] validate_only: bool,
+        }
+        /// One topic's part of it.
+        struct CreatePartitionsTopic<'a> {
+            [0..] name: &'a str,
+            /// Of old and new partitions together.
+            [0..] count: i32,
+            /// One for each new partition; `None` leaves them to the controller.
+            [0..] assignments: Option<Vec<CreatePartitionsAssignment>>,
+        }
+        /// The replicas of a new partition.
+        struct CreatePartitionsAssignment {
+            [0..] broker_ids: Vec<i32>,
+        }
+
+        /// The response to a [`CreatePartitionsRequest`].
+        struct CreatePartitionsResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [0..] topics "results": Vec<CreatePartitionsResult<'a>>,
+        }
+        /// Kafka's `CreatePartitionsTopicResult`.
+        #[derive(Copy, Hash)]
+        struct CreatePartitionsResult<'a> {
+            [0..] name: &'a str,
+            [0..] error "error_code": ErrorCode,
+            [0..] error_message: Option<&'a str>,
+        }
+    }
+
+    /// Lists settings (KIP-133, KIP-226, KIP-569).
+    api DescribeConfigs(key 32, versions 1..=4, flexible 4..) {
+        request DescribeConfigsRequest<'a>;
+        response DescribeConfigsResponse<'a>;
+
+        /// A request for the settings of topics or brokers.
+        struct DescribeConfigsRequest<'a> {
+            [0..] resources: Vec<DescribeResource<'a>>,
+            [1..] include_synonyms: bool,
+            [3..] include_documentation: bool = false,
+        }
+        /// Kafka's `DescribeConfigsResource`.
+        struct DescribeResource<'a> {
+            /// Such as [`TOPIC_RESOURCE`].
+            [0..] resource_type: i8,
+            [0..] name "resource_name": &'a str,
+            /// `None` or empty for all.
+            [0..] keys "configuration_keys": Option<Vec<&'a str>>,
+        }
+
+        /// The response to a [`DescribeConfigsRequest`].
+        struct DescribeConfigsResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [0..] resources "results": Vec<DescribedResource<'a>>,
+        }
+        /// Kafka's `DescribeConfigsResult`.
+        struct DescribedResource<'a> {
+            [0..] error "error_code": ErrorCode,
+            [0..] error_message: Option<&'a str>,
+            [0..] resource_type: i8,
+            [0..] name "resource_name": &'a str,
+            [0..] configs: Vec<DescribedConfig<'a>>,
+        }
+        /// Kafka's `DescribeConfigsResourceResult`.
+        struct DescribedConfig<'a> {
+            [0..] name: &'a str,
+            [0..] value: Option<&'a str>,
+            [0..] read_only: bool,
+            /// Such as [`DEFAULT_SOURCE`].
+            [1..] source "config_source": i8,
+            [0..] is_sensitive: bool,
+            [1..] synonyms: Vec<ConfigSynonym<'a>>,
+            /// 0 if it is not told.
+            [3..] config_type: i8 = 0,
+            [3..] documentation: Option<&'a str> = None,
+        }
+        /// A setting that a value may come from: Kafka's `DescribeConfigsSynonym`.
+        #[derive(Copy, Hash)]
+        struct ConfigSynonym<'a> {
+            [1..] name: &'a str,
+            [1..] value: Option<&'a str>,
+            [1..] source: i8,
+        }
+    }
+
+    /// Changes settings (KIP-339).
+    api IncrementalAlterConfigs(key 44, versions 0..=1, flexible 1..) {
+        request IncrementalAlterConfigsRequest<'a>;
+        response IncrementalAlterConfigsResponse<'a>;
+
+        /// A request to change some settings and keep the others.
+        struct IncrementalAlterConfigsRequest<'a> {
+            [0..] resources: Vec<AlterResource<'a>>,
+            [0..] validate_only: bool,
+        }
+        /// Kafka's `AlterConfigsResource`.
+        struct AlterResource<'a> {
+            [0..] resource_type: i8,
+            [0..] name "resource_name": &'a str,
+            [0..] configs: Vec<AlterConfig<'a>>,
+        }
+        /// Kafka's `AlterableConfig`.
+        #[derive(Copy, Hash)]
+        struct AlterConfig<'a> {
+            [0..] name: &'a str,
+            /// 0 sets, 1 deletes, 2 appends to a list, 3 removes from one.
+            [0..] operation "config_operation": i8,
+            [0..] value: Option<&'a str>,
+        }
+
+        /// The response to an [`IncrementalAlterConfigsRequest`].
+        struct IncrementalAlterConfigsResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [0..] resources "responses": Vec<AlteredResource<'a>>,
+        }
+        /// Kafka's `AlterConfigsResourceResponse`.
+        #[derive(Copy, Hash)]
+        struct AlteredResource<'a> {
+            [0..] error "error_code": ErrorCode,
+            [0..] error_message: Option<&'a str>,
+            [0..] resource_type: i8,
+            [0..] name "resource_name": &'a str,
+        }
+    }
+
+    /// Moves leaders (KIP-183, KIP-460).
+    api ElectLeaders(key 43, versions 0..=2, flexible 2..) {
+        request ElectLeadersRequest<'a>;
+        response ElectLeadersResponse<'a>;
+
+        /// An operator's request for elections.
+        struct ElectLeadersRequest<'a> {
+            /// 0 for the preferred replica, 1 for an unclean election.
+            [1..] election_type: i8 = 0,
+            /// `None` for all.
+            [0..] topics "topic_partitions": Option<Vec<TopicPartitions<'a>>>,
+            [0..] timeout_ms: i32,
+        }
+        /// Some partitions of a topic.
+        struct TopicPartitions<'a> {
+            [0..] name "topic": &'a str,
+            [0..] partitions: Vec<i32>,
+        }
+
+        /// The response to an [`ElectLeadersRequest`].
+        struct ElectLeadersResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [1..] error "error_code": ErrorCode = ErrorCode::None,
+            [0..] topics "replica_election_results": Vec<ElectedTopic<'a>>,
+        }
+        /// Kafka's `ReplicaElectionResult`.
+        struct ElectedTopic<'a> {
+            [0..] name "topic": &'a str,
+            [0..] partitions "partition_result": Vec<ElectedPartition<'a>>,
+        }
+        /// Kafka's `PartitionResult`.
+        #[derive(Copy, Hash)]
+        struct ElectedPartition<'a> {
+            [0..] partition "partition_id": i32,
+            [0..] error "error_code": ErrorCode,
+            [0..] error_message: Option<&'a str>,
+        }
+    }
+
+    /// Lists the reassignments in progress (KIP-455).
+    api ListPartitionReassignments(key 46, versions 0..=0, flexible 0..) {
+        request ListPartitionReassignmentsRequest<'a>;
+        response ListPartitionReassignmentsResponse<'a>;
+
+        /// A request that Kafka's tools make when they describe a topic.
+        struct ListPartitionReassignmentsRequest<'a> {
+            [0..] timeout_ms: i32,
+            /// `None` for all.
+            [0..] topics: Option<Vec<TopicPartitions<'a>>>,
+        }
+
+        /// The response to a [`ListPartitionReassignmentsRequest`].
+        struct ListPartitionReassignmentsResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [0..] error "error_code": ErrorCode,
+            [0..] error_message: Option<&'a str>,
+            [0..] topics: Vec<ReassigningTopic<'a>>,
+        }
+        /// Kafka's `OngoingTopicReassignment`.
+        struct ReassigningTopic<'a> {
+            [0..] name: &'a str,
+            [0..] partitions: Vec<ReassigningPartition>,
+        }
+        /// Kafka's `OngoingPartitionReassignment`.
+        struct ReassigningPartition {
+            [0..] partition "partition_index": i32,
+            [0..] replicas: Vec<BrokerId>,
+            [0..] adding_replicas: Vec<BrokerId>,
+            [0..] removing_replicas: Vec<BrokerId>,
+        }
+    }
+
+    /// Finds the broker for a consumer group or a transactional id (KIP-699).
+    api FindCoordinator(key 10, versions 0..=6, flexible 3..) {
+        request FindCoordinatorRequest<'a>;
+        response FindCoordinatorResponse<'a>;
+
+        /// A request for one coordinator, or from version 4 on for several.
+        struct FindCoordinatorRequest<'a> {
+            [0..=3] key: &'a str = "",
+            /// 0 for a group, 1 for a transactional id, 2 for a share group.
+            [1..] key_type: i8 = 0,
+            [4..] keys "coordinator_keys": Vec<&'a str> = Vec::new(),
+        }
+
+        /// The response to a [`FindCoordinatorRequest`].
+        struct FindCoordinatorResponse<'a> {
+            [1..] throttle_time_ms: i32 = 0,
+            [0..=3] error "error_code": ErrorCode = ErrorCode::None,
+            [1..=3] error_message: Option<&'a str> = None,
+            [0..=3] broker_id "node_id": Option<BrokerId> = None,
+            [0..=3] host: &'a str = "",
+            [0..=3] port: i32 = -1,
+            [4..] coordinators: Vec<Coordinator<'a>> = Vec::new(),
+        }
+        /// The result for one key.
+        #[derive(Copy, Hash)]
+        struct Coordinator<'a> {
+            [4..] key: &'a str = "",
+            [4..] broker_id "node_id": Option<BrokerId> = None,
+            [4..] host: &'a str = "",
+            [4..] port: i32 = -1,
+            [4..] error "error_code": ErrorCode = ErrorCode::None,
+            [4..] error_message: Option<&'a str> = None,
+        }
+    }
+
+    /// Gives a producer its id (KIP-98, KIP-360).
+    api InitProducerId(key 22, versions 0..=5, flexible 2..) {
+        request InitProducerIdRequest<'a>;
+        response InitProducerIdResponse;
+
+        /// An idempotent or transactional producer's request before its first batch.
+        #[derive(Copy, Hash)]
+        struct InitProducerIdRequest<'a> {
+            [0..] transactional_id: Option<&'a str>,
+            [0..] transaction_timeout_ms: i32,
+            [3..] producer_id: i64 = -1,
+            [3..] producer_epoch: i16 = -1,
+        }
+
+        /// The response to an [`InitProducerIdRequest`].
+        #[derive(Copy, Hash)]
+        struct InitProducerIdResponse {
+            [0..] throttle_time_ms: i32,
+            [0..] error "error_code": ErrorCode,
+            [0..] producer_id: i64,
+            [0..] producer_epoch: i16,
         }
     }
 }

@@ -11,15 +11,14 @@ pub(super) struct ApiSpec {
     pub key: i16,
     pub min: i16,
     pub max: i16,
+    pub default: i16,
     pub first_flexible: i16,
 }
 
 impl ApiSpec {
-    /// The encoding of a supported version. The clamp changes no such number; it gives the
-    /// compiler the range, so that version checks with only one outcome are optimised away.
+    /// The encoding of a supported version.
     #[inline]
     pub fn version(self, number: i16) -> Version {
-        let number = number.clamp(self.min, self.max);
         Version { number, flexible: number >= self.first_flexible }
     }
 }
@@ -28,7 +27,7 @@ macro_rules! messages {
     ($(
         $(#[$doc:meta])*
         api $api:ident(key $key:literal, versions $min:literal..=$max:literal,
-            flexible $flexible:literal..)
+            $(default $default:literal,)? flexible $flexible:literal..)
         {
             request $request:ident $(<$request_lifetime:lifetime>)?
                 $(, partitions in $topics:ident.$partitions:ident)?;
@@ -53,9 +52,13 @@ macro_rules! messages {
             #[inline]
             pub(super) const fn spec(self) -> ApiSpec {
                 match self {
-                    $(Self::$api => {
-                        ApiSpec { key: $key, min: $min, max: $max, first_flexible: $flexible }
-                    })*
+                    $(Self::$api => ApiSpec {
+                        key: $key,
+                        min: $min,
+                        max: $max,
+                        default: [$($default,)? $min][0],
+                        first_flexible: $flexible,
+                    },)*
                 }
             }
 
@@ -147,7 +150,6 @@ macro_rules! structs {
         impl<'a> Codec<'a> for $name $(<$lifetime>)? {
             #[inline]
             fn min_size(version: Version) -> usize {
-                let version = $spec.version(version.number);
                 let tag_count = usize::from(version.flexible);
                 tag_count $(+ match version.number {
                     $versions => <codec!($ty $(as $codec)?)>::min_size(version),
@@ -159,7 +161,6 @@ macro_rules! structs {
             }
 
             fn read(reader: &mut Reader<'a>, _: &'static str, version: Version) -> Decoded<Self> {
-                let version = $spec.version(version.number);
                 #[allow(unused_mut, reason = "only tagged fields are assigned later")]
                 let mut value = Self {
                     $($field: match version.number {
@@ -188,7 +189,6 @@ macro_rules! structs {
             }
 
             fn write(value: &Self, out: &mut Vec<u8>, version: Version) {
-                let version = $spec.version(version.number);
                 $(if matches!(version.number, $versions) {
                     <codec!($ty $(as $codec)?)>::write(&value.$field, out, version);
                 })*

@@ -11,8 +11,7 @@ use super::*;
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
 
 const ID: CorrelationId = CorrelationId(-7);
-/// Each struct clamps this to the latest version of its API.
-const LATEST: Version = Version { number: i16::MAX, flexible: true };
+const LATEST: Version = Version { number: 15, flexible: true };
 const CLIENT: Option<&str> = Some("broker-2");
 
 fn request_frame<'a, M: RequestMessage<'a>>(message: &M) -> Vec<u8> {

@@ -129,7 +129,7 @@ fn other_frames_are_errors_and_change_nothing() {
     let request = wire::OffsetForLeaderEpochRequest { replica_id: None, topics: vec![] };
     wire::encode_request(&mut fetch, CorrelationId(1), None, &request);
     let error = node.receive(BrokerId(1), &fetch, &mut out).unwrap_err();
-    let text = "request from broker 1: OffsetForLeaderEpoch is not for a controller";
+    let text = "request from broker 1: OffsetForLeaderEpoch is not served here";
     assert_eq!(error.to_string(), text);
     let error = node.receive(BrokerId(1), &fetch[..9], &mut out).unwrap_err();
     assert!(matches!(

@@ -233,18 +233,18 @@ fn fetch_frame(partition: FetchPartition) -> Vec<u8> {
 fn an_error_names_the_message_the_field_and_the_byte() {
     let partition = samples::minimal_fetch_partition();
     let good = fetch_frame(partition);
-    let other = fetch_frame(FetchPartition { fetch_offset: Offset(i64::MAX as u64), ..partition });
+    let far = FetchPartition { fetch_offset: Offset(i64::MAX as u64), ..partition };
+    let other = fetch_frame(far);
     let at = good.iter().zip(&other).position(|(a, b)| a != b).unwrap();
     let mut frame = good;
     frame[at..at + 8].copy_from_slice(&(-2i64).to_be_bytes());
-    let error = decode_request(&frame).unwrap_err();
+    assert_eq!(decode_request(&frame), decode_request(&other), "a negative offset is in no log");
+    let at = at + 8;
+    frame[at..at + 4].copy_from_slice(&(-2i32).to_be_bytes());
     assert_eq!(
-        error.to_string(),
-        format!("FetchRequest: field fetch_offset at byte {at}: -2 is out of range")
+        decode_request(&frame).unwrap_err().to_string(),
+        format!("FetchRequest: field last_fetched_epoch at byte {at}: -2 is out of range")
     );
-    frame[at..at + 8].copy_from_slice(&(-1i64).to_be_bytes());
-    let error = decode_request(&frame).unwrap_err();
-    assert_eq!(error.reason, Reason::OutOfRange { value: -1 });
 }
 
 #[test]

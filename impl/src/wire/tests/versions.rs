@@ -10,8 +10,8 @@ use crate::wire::codec::{
 };
 use crate::wire::schema::{ApiSpec, ascending, codec, field_default, structs};
 
-const METADATA: ApiSpec = ApiSpec { key: 3, min: 1, max: 12, first_flexible: 9 };
-const API_VERSIONS: ApiSpec = ApiSpec { key: 18, min: 0, max: 3, first_flexible: 3 };
+const METADATA: ApiSpec = ApiSpec { key: 3, min: 1, max: 12, default: 1, first_flexible: 9 };
+const API_VERSIONS: ApiSpec = ApiSpec { key: 18, min: 0, max: 3, default: 0, first_flexible: 3 };
 
 structs! {
     METADATA;

@@ -316,13 +316,30 @@ impl<D: Disk> Log<D> {
     /// written. `bytes` may be empty. Offsets may be skipped, as a compacted leader does, and a
     /// batch of magic 0 or 1 counts to the epoch before it.
     pub fn append_follower(&mut self, bytes: &[u8]) -> Result<Offset, LogError> {
+        self.append_batches(bytes, batch::verify)
+    }
+
+    /// [`Self::append_follower`] for batches that passed [`batch::verify`].
+    pub(crate) fn append_fetched(&mut self, bytes: &[u8]) -> Result<Offset, LogError> {
+        // The offsets of magic 0 or 1 may be among compressed messages.
+        let header = |it: &[u8]| {
+            if batch::is_legacy(it) { batch::verify(it) } else { BatchHeader::decode(it) }
+        };
+        self.append_batches(bytes, header)
+    }
+
+    fn append_batches(
+        &mut self,
+        bytes: &[u8],
+        header_of: fn(&[u8]) -> Result<BatchHeader, BatchError>,
+    ) -> Result<Offset, LogError> {
         self.check_writable()?;
         let (mut batches, mut gap_end) = (Vec::new(), None);
         let (mut at, mut next, mut epoch) = (0, self.leo, self.last_epoch());
         while at < bytes.len() {
             let position = at as u64;
-            let header = batch::verify(&bytes[at..])
-                .map_err(|error| LogError::BadBatch { position, error })?;
+            let header =
+                header_of(&bytes[at..]).map_err(|error| LogError::BadBatch { position, error })?;
             let base = header.base_offset;
             if base < next {
                 return Err(LogError::NotNext { expected: next, found: base });
@@ -550,6 +567,36 @@ impl<D: Disk> Log<D> {
         Ok(out)
     }
 
+    /// [`read`](Self::read) for a fetch: from one segment, in one call of the disk, and without a
+    /// copy. Only with `at_least_one` may the first batch exceed `max_bytes`.
+    pub(crate) fn read_within(
+        &self,
+        from: Offset,
+        upto: Offset,
+        max_bytes: usize,
+        at_least_one: bool,
+    ) -> Result<Vec<u8>, LogError> {
+        for number in self.segment_of(from)..self.segments.len() {
+            let (segment, (start, first)) = (&self.segments[number], self.locate(number, from)?);
+            let Some(first) = first else { continue };
+            if first.next_offset() > upto || first.bytes > max_bytes as u64 && !at_least_one {
+                break;
+            }
+            let end = if upto < self.leo { self.locate(number, upto)?.0 } else { segment.bytes };
+            let len = (end - start).min(first.bytes.max(max_bytes as u64));
+            let mut bytes = self.disk.read_at(&segment.log_name, start, len)?.into_owned();
+            let mut whole = 0;
+            while let Ok(header) = BatchHeader::decode(&bytes[whole..])
+                && whole as u64 + header.bytes <= len
+            {
+                whole += header.bytes as usize;
+            }
+            bytes.truncate(whole);
+            return Ok(bytes);
+        }
+        Ok(Vec::new())
+    }
+
     /// Base, end and epoch of the batches that [`read`](Self::read) would return without a limit
     /// of bytes.
     pub fn batches(&self, from: Offset, upto: Offset) -> Result<Vec<BatchShape>, LogError> {
@@ -662,17 +709,27 @@ impl<D: Disk> Log<D> {
     /// segment's size and end offset if there is none.
     fn boundary(&self, segment: usize, offset: Offset) -> Result<(u64, Offset), LogError> {
         let end = self.segments.get(segment + 1).map_or(self.leo, |next| next.base);
+        let (pos, header) = self.locate(segment, offset)?;
+        Ok((pos, header.map_or(end, |header| header.base_offset)))
+    }
+
+    /// The same position, with the batch's header if there is one.
+    fn locate(
+        &self,
+        segment: usize,
+        offset: Offset,
+    ) -> Result<(u64, Option<BatchHeader>), LogError> {
         let segment = &self.segments[segment];
-        let mut reader = SegmentReader::new(&self.disk, &segment.log_name, segment.bytes);
+        let mut reader = SegmentReader::seeking(&self.disk, segment);
         let mut pos = first_byte(&mut reader, segment, offset)?;
         while pos < segment.bytes {
             let header = self.header(&mut reader, segment, pos)?;
             if header.next_offset() > offset {
-                return Ok((pos, header.base_offset));
+                return Ok((pos, Some(header)));
             }
             pos += header.bytes;
         }
-        Ok((pos, end))
+        Ok((pos, None))
     }
 
     fn header(

@@ -1,8 +1,8 @@
 //! The binary `klog`.
 //!
 //! Exit codes: 0 done; 1 `compare` found records that the leader lacks;
-//! 2 a wrong argument, or a log that cannot be read; 70 a claim of the demo did not hold;
-//! 74 a disk failed, or standard output could not be written.
+//! 2 a wrong argument or setting, or a log that cannot be read; 70 a claim of the demo did not
+//! hold, or a broker met a bug; 74 a disk failed, or standard output could not be written.
 
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -16,6 +16,7 @@ use klog::demo::{self, DemoError, Settings};
 use klog::disk::{Disk as _, FsDisk};
 use klog::dump::Printer;
 use klog::log::{LogError, checkpoint, holds_records};
+use klog::server::{ServerError, command};
 
 /// Run without arguments, `klog` prints its help.
 const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
@@ -30,7 +31,7 @@ const EXIT_IO: u8 = 74;
     name = "klog",
     version,
     about = "A Kafka-shaped replicated log",
-    before_help = "Example: klog replica-demo --rounds 4 --min-isr 2 --now-ms 1700000000000",
+    before_help = "Example: klog cluster --nodes 3",
     arg_required_else_help = true
 )]
 struct Cli {
@@ -40,6 +41,12 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Run a cluster for Kafka's clients on this machine, a process for each broker
+    #[command(before_help = "Example: klog cluster --nodes 3")]
+    Cluster(command::Cluster),
+    /// Run one broker of a cluster
+    #[command(before_help = "Example: klog serve --config server.properties")]
+    Serve(command::Serve),
     /// Replicate one partition between two brokers, step by step, and check each claim
     #[command(
         before_help = "Example: klog replica-demo --rounds 4 --min-isr 2 --now-ms 1700000000000"
@@ -135,6 +142,8 @@ fn main() -> ExitCode {
     };
     let out = &mut BufWriter::with_capacity(1 << 16, io::stdout().lock());
     let result = match command {
+        Command::Cluster(cluster) => Ok(served(cluster.run(out))),
+        Command::Serve(broker) => Ok(served(broker.run(out))),
         Command::ReplicaDemo(arguments) => match replica_demo(&arguments) {
             Ok(text) => out.write_all(text.as_bytes()).map(|()| 0),
             Err(error) => Ok(fail(exit_code(&error), &error)),
@@ -183,6 +192,17 @@ fn usage_error(printed: &str) -> String {
     let joined = parts.join("; ");
     let what = joined.strip_prefix("error: ").unwrap_or(&joined).replace(":; ", ": ");
     format!("{what}; see `klog --help`")
+}
+
+/// Each wrong setting is a line of its own.
+fn served(result: Result<(), ServerError>) -> u8 {
+    let Err(error) = result else { return 0 };
+    error.to_string().lines().for_each(print_error);
+    match error {
+        ServerError::Refused(_) => EXIT_USAGE,
+        ServerError::Disk(_) => EXIT_IO,
+        _ => EXIT_CLAIM,
+    }
 }
 
 fn replica_demo(arguments: &ReplicaDemo) -> Result<String, DemoError> {

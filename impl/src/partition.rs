@@ -131,7 +131,7 @@ impl<D: Disk> Partition<D> {
             unreachable!("the core replicates in the step of the fetch response")
         };
         let selected = records::bytes_of(batches, spans, bytes);
-        self.log.append_follower(selected.expect("the core selects among the fetched batches"))?;
+        self.log.append_fetched(selected.expect("the core selects among the fetched batches"))?;
         Ok(())
     }
 

@@ -245,6 +245,8 @@ impl<'a, D: Disk> Batches<'a, D> {
 const WINDOW: u64 = 64 * 1024;
 /// The same for a pass over a whole segment.
 const SEQUENTIAL_WINDOW: u64 = 512 * 1024;
+/// The default of `index.interval.bytes`, and a little.
+const SEEKING_WINDOW: u64 = 4608;
 /// A longer batch is loaded only once its checksum has confirmed its length.
 const TRUSTED_LENGTH: u64 = 8 << 20;
 
@@ -262,6 +264,11 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
     pub(super) fn new(disk: &'a D, name: &Arc<str>, end: u64) -> Self {
         let (name, window) = (Arc::clone(name), Cow::Borrowed(&[][..]));
         Self { disk, name, end, window, window_at: 0, window_bytes: WINDOW }
+    }
+
+    /// For the few headers after an index entry.
+    pub(super) fn seeking(disk: &'a D, segment: &Segment) -> Self {
+        Self { window_bytes: SEEKING_WINDOW, ..Self::new(disk, &segment.log_name, segment.bytes) }
     }
 
     pub(super) fn sequential(disk: &'a D, segment: &Segment) -> Self {

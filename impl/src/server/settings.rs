@@ -77,6 +77,14 @@ pub struct Settings {
 #[error("{}", .0.join("\n"))]
 pub struct SettingsError(pub Vec<String>);
 
+impl SettingsError {
+    /// For settings that the user did not write in a file.
+    pub(super) fn without_lines(self) -> Self {
+        let bare = |line: &String| Some(format!("--set {}", line.split_once(": ")?.1));
+        Self(self.0.iter().filter_map(bare).collect())
+    }
+}
+
 /// Kafka's way to say never.
 const NEVER: u64 = i64::MAX as u64;
 

@@ -1,0 +1,290 @@
+//! The commands `klog serve`, which is one broker, and `klog cluster`, which runs several of them.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::io::{self, BufRead as _, BufReader, Write};
+use std::net::TcpListener;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{self, Child, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::Duration;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
+
+use super::settings::{Settings, SettingsError};
+use super::shared::pause;
+use super::{Broker, ServerError, sync_file};
+use crate::disk::{Disk as _, FsDisk};
+use crate::witness::{self, End};
+
+/// How often signals and failures are looked for.
+const POLL: Duration = Duration::from_millis(5);
+
+/// The arguments of `klog serve`.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Serve {
+    /// Java properties with Kafka's names; it needs node.id, listeners, controller.quorum.voters
+    /// and log.dirs
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+    /// Shut down when standard input ends, so that no broker outlives `klog cluster`
+    #[arg(long, hide = true)]
+    supervised: bool,
+}
+
+/// The arguments of `klog cluster`.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Cluster {
+    /// How many brokers
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
+    nodes: u16,
+    /// The folder for their settings and data; a later start goes on with it
+    #[arg(long, default_value = "klog-data")]
+    dir: PathBuf,
+    /// The first broker's port. The other brokers' follow, and then the quorum's; 0 takes free ones
+    #[arg(long, default_value_t = 9092, value_parser = clap::value_parser!(u16).range(..=65_000))]
+    port: u16,
+    /// A setting for every broker, such as num.partitions=8
+    #[arg(long, value_name = "NAME=VALUE")]
+    set: Vec<String>,
+}
+
+impl From<SettingsError> for ServerError {
+    fn from(error: SettingsError) -> Self {
+        Self::Refused(error.to_string())
+    }
+}
+
+fn refused(what: impl std::fmt::Display, remedy: &str) -> ServerError {
+    ServerError::Refused(format!("{what}; {remedy}"))
+}
+
+/// Set by SIGINT, SIGTERM and SIGHUP.
+fn stop_flag() -> Result<Arc<AtomicBool>, ServerError> {
+    let flag = Arc::<AtomicBool>::default();
+    // Past a limit on file sizes a write is to fail, not the process.
+    let all = [SIGINT, SIGTERM, SIGHUP].map(|it| (it, flag.clone()));
+    for (signal, flag) in all.into_iter().chain([(SIGXFSZ, Arc::default())]) {
+        signal_hook::flag::register(signal, flag).map_err(|it| ServerError::Bug(it.to_string()))?;
+    }
+    Ok(flag)
+}
+
+impl Serve {
+    /// Serves until a signal or a failure. It prints one line when the broker is active.
+    pub fn run(&self, out: &mut dyn Write) -> Result<(), ServerError> {
+        let (settings, stop) = (Settings::read(&self.config)?, stop_flag()?);
+        // Each connection and each segment takes a file.
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).ok();
+        if self.supervised {
+            let stop = stop.clone();
+            thread::spawn(move || {
+                io::copy(&mut io::stdin(), &mut io::sink()).ok();
+                stop.store(true, Ordering::SeqCst);
+            });
+        }
+        let ready = format!("broker {} serves {}", settings.node_id, settings.advertised);
+        let starting = thread::spawn(|| Broker::start(settings, sync_file));
+        while !starting.is_finished() {
+            // It may wait for its quorum for ever.
+            if stop.load(Ordering::SeqCst) {
+                return Ok(());
+            }
+            pause(POLL);
+        }
+        let broker =
+            starting.join().map_err(|_| ServerError::Bug("its start has panicked".into()))??;
+        writeln!(out, "{ready}").and_then(|()| out.flush()).ok();
+        while !stop.load(Ordering::SeqCst) {
+            broker.failure().map_or(Ok(()), Err)?;
+            pause(POLL * 4);
+        }
+        broker.shut_down()
+    }
+}
+
+/// A broker of `klog cluster`.
+struct Member {
+    settings: Settings,
+    config: PathBuf,
+    process: Child,
+}
+
+impl Cluster {
+    /// Runs the brokers until a signal, or until none is left.
+    pub fn run(&self, out: &mut dyn Write) -> Result<(), ServerError> {
+        let (stop, brokers) = (stop_flag()?, self.settings()?);
+        let mut folder = FsDisk::open(&self.dir).map_err(|it| refused(it, "name another --dir"))?;
+        let _lock = folder.lock(".lock").map_err(|_| {
+            refused(format!("a cluster runs in {}", self.dir.display()), "name another --dir")
+        })?;
+        let (started, lines) = mpsc::channel();
+        let mut members = Vec::new();
+        for (settings, text) in brokers {
+            let name = format!("broker-{}.properties", settings.node_id);
+            folder.replace(&name, text.as_bytes()).map_err(|error| ServerError::disk(&error))?;
+            members.push(Member::start(settings, folder.path(&name), started.clone())?);
+        }
+        let (mut waiting, mut result) = (members.len(), Ok(()));
+        while !stop.load(Ordering::SeqCst) && result.is_ok() {
+            match lines.recv_timeout(POLL * 4) {
+                Ok(true) if waiting == 1 => {
+                    waiting = 0;
+                    out.write_all(self.welcome(&members).as_bytes())
+                        .and_then(|()| out.flush())
+                        .ok();
+                }
+                Ok(true) => waiting -= 1,
+                Ok(false) => result = Err(refused("a broker could not start", "see above why")),
+                Err(_) if waiting == 0 => members.retain_mut(|member| member.runs(out)),
+                Err(_) => {}
+            }
+        }
+        members.iter_mut().for_each(|member| drop(member.process.stdin.take()));
+        for member in &mut members {
+            if !member.wait() && result.is_ok() {
+                let id = member.settings.node_id;
+                result = Err(ServerError::Disk(format!("broker {id} has not shut down in order")));
+            }
+        }
+        result
+    }
+
+    /// Each broker's settings and their text.
+    fn settings(&self) -> Result<Vec<(Settings, String)>, ServerError> {
+        let (nodes, dir) = (usize::from(self.nodes), self.folder()?);
+        let ports = self.ports()?;
+        let voters: Vec<_> =
+            (1..).zip(&ports[nodes..]).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
+        let mut common = BTreeMap::from([
+            ("default.replication.factor", nodes.min(3).to_string()),
+            ("min.insync.replicas", nodes.min(2).to_string()),
+        ]);
+        let own = ["node.id", "listeners", "controller.quorum.voters", "log.dirs"];
+        for setting in &self.set {
+            let pair = setting.split_once('=').map(|(name, value)| (name.trim(), value));
+            let is_plain = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '.');
+            match pair.filter(|(name, _)| is_plain(name) && !setting.contains(['\n', '\r'])) {
+                Some((name, _)) if own.contains(&name) || name == "advertised.listeners" => {
+                    return Err(refused(
+                        format!("--set {name}: it differs by broker"),
+                        "use `klog serve`",
+                    ));
+                }
+                Some((name, value)) => common.insert(name, value.replace('\\', "\\\\")),
+                None => return Err(refused(format!("--set {setting:?}"), "write NAME=VALUE")),
+            };
+        }
+        let one = |at: usize| {
+            let (id, port, quorum_port) = (at + 1, ports[at], ports[nodes + at]);
+            let listeners =
+                format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{quorum_port}");
+            let values =
+                [id.to_string(), listeners, voters.join(","), format!("{dir}/broker-{id}")];
+            let mut text = "# `klog cluster` writes this file anew at each start.\n".to_owned();
+            for (name, value) in own.iter().zip(&values).chain(&common) {
+                writeln!(text, "{name}={value}").ok();
+            }
+            Ok((Settings::parse("--set", &text).map_err(SettingsError::without_lines)?, text))
+        };
+        (0..nodes).map(one).collect()
+    }
+
+    /// The folder as a value of `log.dirs`.
+    fn folder(&self) -> Result<String, ServerError> {
+        let (shown, had) =
+            (self.dir.display(), |id| self.dir.join(format!("broker-{id}")).is_dir());
+        if let Some(before) = (1..=9).rfind(|id| had(*id)).filter(|before| *before != self.nodes) {
+            let remedy = format!("write --nodes {before}, or name another --dir");
+            return Err(refused(format!("{shown} holds a cluster of {before}"), &remedy));
+        }
+        let dir = std::path::absolute(&self.dir).ok().and_then(|it| Some(it.to_str()?.to_owned()));
+        let dir = dir.filter(|dir| !dir.contains([',', '\n', '\r']));
+        dir.map(|dir| dir.replace('\\', "\\\\")).ok_or_else(|| {
+            refused(
+                "--dir cannot be a value of log.dirs",
+                "take a path without commas or line ends",
+            )
+        })
+    }
+
+    /// The brokers' ports, and then the quorum's.
+    fn ports(&self) -> Result<Vec<u16>, ServerError> {
+        let bind = |nth| {
+            let port = if self.port == 0 { 0 } else { self.port + nth };
+            let bound =
+                TcpListener::bind(("127.0.0.1", port)).and_then(|it| Ok((it.local_addr()?, it)));
+            bound.map_err(|error| refused(format!("port {port}: {error}"), "name another --port"))
+        };
+        let bound: Vec<_> = (0..2 * self.nodes).map(bind).collect::<Result<_, _>>()?;
+        Ok(bound.iter().map(|it| it.0.port()).collect())
+    }
+
+    fn welcome(&self, members: &[Member]) -> String {
+        let mut text = String::new();
+        for Member { settings, config, process } in members {
+            let (id, address, config) = (settings.node_id, &settings.advertised, config.display());
+            writeln!(text, "broker {id} on {address}, pid {}, {config}", process.id()).ok();
+        }
+        let addresses: Vec<_> =
+            members.iter().map(|it| it.settings.advertised.to_string()).collect();
+        let (all, dir) = (addresses.join(","), self.dir.display());
+        text + &format!(
+            "bootstrap.servers={all}\n\nTry, in another terminal:\n  \
+             echo hello | kcat -b {all} -t demo -P\n  \
+             kcat -b {all} -t demo -C -e\n\nCtrl-C stops the cluster; its data stays in {dir}.\n"
+        )
+    }
+}
+
+impl Member {
+    /// Sends whether the broker has become active.
+    fn start(
+        settings: Settings,
+        config: PathBuf,
+        started: mpsc::Sender<bool>,
+    ) -> Result<Self, ServerError> {
+        let spawn = || {
+            let mut command = process::Command::new(std::env::current_exe()?);
+            command.args(["serve", "--supervised", "--config"]).arg(&config);
+            // In a group of its own, it gets no Ctrl-C from the terminal.
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0).spawn()
+        };
+        let mut process = spawn().map_err(|it| refused(it, "no broker could be started"))?;
+        let mut stdout = BufReader::new(process.stdout.take().expect("it is piped"));
+        thread::spawn(move || {
+            started.send(stdout.read_line(&mut String::new()).is_ok_and(|n| n > 0))
+        });
+        Ok(Self { settings, config, process })
+    }
+
+    /// The others go on without a broker that has ended: that is what a user wants to see.
+    fn runs(&mut self, out: &mut dyn Write) -> bool {
+        let Ok(Some(status)) = self.process.try_wait() else { return true };
+        self.wait();
+        let (id, config) = (self.settings.node_id, quoted(&self.config));
+        writeln!(out, "broker {id} has ended ({status}); `klog serve --config {config}` starts it")
+            .and_then(|()| out.flush())
+            .ok();
+        false
+    }
+
+    /// Waits for its end and notes that in its process log. Returns whether it ended in order.
+    fn wait(&mut self) -> bool {
+        let is_orderly = self.process.wait().is_ok_and(|status| status.success());
+        let end = |folder: &PathBuf| witness::end_log(folder, self.settings.node_id, End::Crash);
+        self.settings.process_logs.iter().all(|folder| end(folder).is_ok()) && is_orderly
+    }
+}
+
+/// As a shell takes it.
+fn quoted(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
+    if is_plain { text.into_owned() } else { format!("'{}'", text.replace('\'', "'\\''")) }
+}

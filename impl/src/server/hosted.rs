@@ -1,0 +1,346 @@
+//! A partition in its shard, with the produces and fetches that wait for it.
+//!
+//! What a step wants to send is held back until the shard's round ends and the log is flushed, if
+//! the topic asks for that. Only responses to reads leave at once.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::{Arc, Weak};
+
+use super::connection::Frame;
+use super::fetcher::Answer;
+use super::settings::TopicConfig;
+use super::shared::Shared;
+use super::waiting::{Fetch, Fetched, Outcome, Slot};
+use crate::data::layout::TopicPartition;
+use crate::disk::{Disk as _, FsDisk};
+use crate::log::Log;
+use crate::partition::{Partition, Payload};
+use crate::replica::io::{
+    AlterPartitionRequest, Effect, FetchRequest, Input, OffsetSpec, ReadRange, RequestId,
+};
+use crate::replica::isr::{Membership, Outcome as Proposed};
+use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
+use crate::witness::PartitionId;
+
+/// A checked batch in its request.
+pub struct Produce {
+    pub acks: i16,
+    pub timeout_ms: i32,
+    pub frame: Arc<Frame>,
+    pub batch: Range<usize>,
+    pub records: u32,
+    pub slot: Slot,
+}
+
+/// Each with the client's leader epoch.
+#[derive(Clone, Copy)]
+pub enum Lookup {
+    Offset(Option<Epoch>, OffsetSpec),
+    EpochEnd(Option<Epoch>, Epoch),
+}
+
+/// A request to another process.
+pub enum Outgoing {
+    Fetch(BrokerId, FetchRequest),
+    Proposal(AlterPartitionRequest),
+}
+
+/// One partition of a fetch that waits for records (F9).
+struct Parked {
+    fetch: Weak<Fetch>,
+    place: usize,
+    request: RequestId,
+    wanted: FetchRequest,
+    /// See [`Hosted::sight`].
+    seen: (Option<Epoch>, Offset),
+}
+
+pub struct Hosted {
+    pub name: TopicPartition,
+    pub config: TopicConfig,
+    id: PartitionId,
+    shared: Arc<Shared>,
+    partition: Partition<FsDisk>,
+    held: Vec<Effect>,
+    requests: u64,
+    produces: BTreeMap<RequestId, Slot>,
+    parked: Vec<Parked>,
+    /// Fetches in a row that brought the follower no further.
+    failed_fetches: u32,
+    /// The fetch that follows them, and when.
+    backed_off: Option<(i64, BrokerId, FetchRequest)>,
+    unflushed_since_ms: Option<i64>,
+}
+
+impl Hosted {
+    pub fn new(
+        (id, name): (PartitionId, TopicPartition),
+        partition: Partition<FsDisk>,
+        shared: &Arc<Shared>,
+    ) -> Self {
+        shared.witness.iter().for_each(|witness| witness.of(id).restored(&partition.replica));
+        Self {
+            name,
+            config: TopicConfig::default(),
+            id,
+            shared: shared.clone(),
+            partition,
+            held: Vec::new(),
+            requests: 0,
+            produces: BTreeMap::new(),
+            parked: Vec::new(),
+            failed_fetches: 0,
+            backed_off: None,
+            unflushed_since_ms: None,
+        }
+    }
+
+    /// Returns whether the step has sent a fetch, which then does not wait.
+    pub fn step(&mut self, input: Input, payload: Payload<'_>) -> bool {
+        let (watch, before) =
+            (self.shared.witness.as_ref().map(|it| it.of(self.id)), self.held.len());
+        self.partition.step(input, payload, watch, &mut self.held);
+        let fetches = self.held[before..].iter().any(|it| matches!(it, Effect::SendFetch { .. }));
+        if fetches {
+            self.failed_fetches = 0;
+        }
+        fetches
+    }
+
+    fn next_request(&mut self) -> RequestId {
+        self.requests += 1;
+        RequestId(self.requests)
+    }
+
+    // ---- As the leader ----
+
+    pub fn produce(&mut self, produce: Produce, now_ms: i64) {
+        let Produce { acks, timeout_ms, frame, batch, records, slot } = produce;
+        let (request, before) = (self.next_request(), self.partition.log.leo());
+        let input = Input::Produce { now_ms, request, acks, records, timeout_ms };
+        self.step(input, Payload::Produced { bytes: &frame.bytes[batch], records });
+        if acks == 0 && self.partition.log.leo() > before {
+            slot.fill(ErrorCode::None.into());
+        } else {
+            self.produces.insert(request, slot);
+        }
+    }
+
+    pub fn fetch(&mut self, fetch: &Arc<Fetch>, place: usize, wanted: FetchRequest, now_ms: i64) {
+        let request = self.next_request();
+        if self.respond(fetch, place, Input::Fetch { now_ms, request, fetch: wanted }, &wanted) {
+            if self.parked.len() == self.parked.capacity() {
+                self.parked.retain(|parked| parked.fetch.strong_count() > 0);
+            }
+            let (fetch, seen) = (Arc::downgrade(fetch), self.sight(&wanted));
+            self.parked.push(Parked { fetch, place, request, wanted, seen });
+        }
+    }
+
+    /// F8: looks again at the parked fetches for which something has changed, and adds them to
+    /// `changed`.
+    pub fn reread(&mut self, changed: &mut Vec<Arc<Fetch>>) {
+        let mut all = std::mem::take(&mut self.parked);
+        all.retain_mut(|parked| {
+            let sight = self.sight(&parked.wanted);
+            if std::mem::replace(&mut parked.seen, sight) == sight {
+                return true;
+            }
+            let Some(fetch) = parked.fetch.upgrade() else { return false };
+            let input = Input::Reread { request: parked.request, fetch: parked.wanted };
+            let waits = self.respond(&fetch, parked.place, input, &parked.wanted);
+            changed.push(fetch);
+            waits
+        });
+        self.parked = all;
+    }
+
+    /// The leader epoch, and how far this fetcher may read.
+    fn sight(&self, wanted: &FetchRequest) -> (Option<Epoch>, Offset) {
+        let replica = &self.partition.replica;
+        let upto = if wanted.replica_id.is_some() { replica.leo() } else { replica.hw() };
+        (replica.registration().map(|it| it.leader_epoch), upto)
+    }
+
+    /// Puts this partition's part into a response. Returns whether the fetch still waits.
+    fn respond(
+        &mut self,
+        fetch: &Fetch,
+        place: usize,
+        input: Input,
+        wanted: &FetchRequest,
+    ) -> bool {
+        let Some((room, is_first)) = fetch.room(place) else { return false };
+        if !fetch.is_followers && !self.flush_if_due(self.shared.now_ms()) {
+            return false;
+        }
+        self.step(input, Payload::None);
+        let Some(Effect::AnswerFetch { request, error, hw, log_start, diverging, read }) =
+            self.held.pop()
+        else {
+            unreachable!("a fetch ends in its response")
+        };
+        let mut part = Fetched { error, hw, log_start, diverging, records: Vec::new() };
+        if let Some(ReadRange { from, upto }) = read {
+            let room = room.min(wanted.max_bytes as usize);
+            match self.partition.log.read_within(from, upto, room, is_first) {
+                Ok(records) => part.records = records,
+                Err(error) => {
+                    self.partition.failure.get_or_insert_with(|| error.to_string());
+                    return fetch.put(place, ErrorCode::KafkaStorageError.into());
+                }
+            }
+            self.shared.witness.iter().for_each(|it| it.of(self.id).read(request, &part.records));
+        }
+        fetch.put(place, part)
+    }
+
+    pub fn look_up(&mut self, lookup: Lookup, slot: Slot) {
+        let request = self.next_request();
+        let input = match lookup {
+            Lookup::Offset(current_epoch, wanted) => {
+                Input::ListOffset { request, current_epoch, wanted }
+            }
+            Lookup::EpochEnd(current_epoch, epoch) => {
+                Input::EndOffset { request, current_epoch, epoch }
+            }
+        };
+        self.step(input, Payload::None);
+        let (error, epoch, offset) = match self.held.pop() {
+            Some(Effect::AnswerListOffset { error, offset, epoch, .. }) => (error, epoch, offset),
+            Some(Effect::AnswerEndOffset { error, end, .. }) => {
+                (error, end.unzip().0, end.unzip().1)
+            }
+            _ => unreachable!("a lookup ends in its response"),
+        };
+        slot.fill(Outcome { offset, epoch, ..error.into() });
+    }
+
+    // ---- As a follower ----
+
+    /// Takes the response to a fetch, which is in `frame`. Without progress the next one waits.
+    pub fn fetched(&mut self, from: BrokerId, answer: Answer, frame: &[u8], now_ms: i64) {
+        let Answer { request, response, records, spans, .. } = answer;
+        let is_empty = response.as_ref().is_some_and(|it| {
+            it.error == ErrorCode::None && it.diverging.is_none() && it.batches.is_empty()
+        });
+        let input = match response {
+            Some(answer) => Input::FetchAnswer { now_ms, from, request, answer },
+            None => Input::FetchLost { from, request },
+        };
+        let failed = self.failed_fetches;
+        let fetches = self.step(input, Payload::Fetched { bytes: &frame[records], spans: &spans });
+        if fetches && !is_empty && self.partition.replica.leo() == request.offset {
+            self.failed_fetches = failed.saturating_add(1);
+        }
+    }
+
+    // ---- Timers ----
+
+    /// Steps only for what is due, and returns whether anything was.
+    pub fn tick(&mut self, now_ms: i64, checks_lag: bool) -> bool {
+        let replica = &self.partition.replica;
+        let (mut resends, mut expires) = (false, false);
+        if let Some(leader) = replica.leader() {
+            let is_open = matches!(
+                leader.isr.membership,
+                Membership::Pending { outcome: Proposed::Open, .. }
+            );
+            resends = is_open && replica.in_flight().is_none();
+            expires = leader.waiting.values().any(|it| it.deadline_ms <= now_ms);
+        }
+        let due = [
+            (resends, Input::ResendProposal { now_ms }),
+            (checks_lag && replica.leader().is_some(), Input::CheckLag { now_ms }),
+            (expires, Input::ExpireProduces { now_ms }),
+        ];
+        let mut was_due =
+            self.fetches_at().is_some_and(|at| at <= now_ms) || self.must_flush(now_ms);
+        for (_, input) in due.into_iter().filter(|it| it.0) {
+            self.step(input, Payload::None);
+            was_due = true;
+        }
+        was_due
+    }
+
+    /// When the back-off ends.
+    pub fn fetches_at(&self) -> Option<i64> {
+        self.backed_off.map(|it| it.0)
+    }
+
+    // ---- The end of a round ----
+
+    fn must_flush(&mut self, now_ms: i64) -> bool {
+        let unflushed = self.partition.log.leo().0 - self.partition.log.flushed().0;
+        let since = self.unflushed_since_ms.unwrap_or(now_ms);
+        self.unflushed_since_ms = (unflushed > 0).then_some(since);
+        let is_old = unflushed > 0 && (now_ms - since) as u64 >= self.config.flush_ms;
+        is_old || unflushed >= self.config.flush_messages
+    }
+
+    /// One flush for all that the round has written: group commit. Returns whether the disk works.
+    fn flush_if_due(&mut self, now_ms: i64) -> bool {
+        if self.partition.failure.is_none() && self.must_flush(now_ms) {
+            let (log, sync) = (&mut self.partition.log, self.shared.sync);
+            let flushed = log.start_flush().map_err(|error| error.to_string()).and_then(|flush| {
+                let path = log.disk().path(&flush.file);
+                sync(&path).map_err(|error| format!("cannot flush {}: {error}", path.display()))?;
+                Ok(log.finish_flush(flush))
+            });
+            self.unflushed_since_ms = None;
+            self.partition.failure = flushed.clone().err();
+            self.step(
+                flushed.map_or(Input::AppendFailed, |upto| Input::Flushed { upto }),
+                Payload::None,
+            );
+        }
+        self.partition.failure.is_none()
+    }
+
+    /// Flushes if that is due, and then sends what was held back. After a failed write nothing is
+    /// sent (D6).
+    pub fn release(&mut self, now_ms: i64, mut send: impl FnMut(Outgoing)) -> Result<(), String> {
+        if !self.flush_if_due(now_ms) {
+            return Err(self.partition.failure.clone().unwrap_or_default());
+        }
+        let replica = &self.partition.replica;
+        let oldest = replica.leader().and_then(|leader| leader.waiting.values().next());
+        if oldest.is_some_and(|oldest| oldest.required <= replica.hw()) {
+            self.step(Input::CompleteProduces { now_ms }, Payload::None);
+        }
+        let log_start = self.partition.log.start();
+        for message in self.held.drain(..) {
+            match message {
+                Effect::AnswerProduce { request, error, base_offset: offset } => {
+                    let outcome =
+                        Outcome { offset, log_start: offset.and(Some(log_start)), ..error.into() };
+                    self.produces.remove(&request).into_iter().for_each(|slot| slot.fill(outcome));
+                }
+                Effect::SendAlterPartition(proposal) => send(Outgoing::Proposal(proposal)),
+                Effect::SendFetch { to, fetch } => {
+                    let longest = self.shared.settings.fetch_backoff.as_millis() as i64;
+                    let pause = longest.min((1 << self.failed_fetches.min(20)) - 1);
+                    self.backed_off = Some((now_ms + pause, to, fetch));
+                }
+                other => unreachable!("{other:?} is not held back"),
+            }
+        }
+        if let Some((_, to, fetch)) = self.backed_off.take_if(|it| it.0 <= now_ms) {
+            send(Outgoing::Fetch(to, fetch));
+        }
+        Ok(())
+    }
+
+    /// Fails the requests that still wait.
+    pub fn close(mut self) -> Self {
+        self.produces.clear();
+        self.parked.drain(..).filter_map(|it| it.fetch.upgrade()).for_each(|it| it.release());
+        self
+    }
+
+    /// The log and its high watermark.
+    pub fn for_checkpoint(&mut self) -> (&mut Log<FsDisk>, Offset) {
+        (&mut self.partition.log, self.partition.replica.hw())
+    }
+}

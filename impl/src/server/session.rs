@@ -1,0 +1,171 @@
+//! A broker's dealings with the quorum, from its registration to its shutdown (B1 to B5).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::Receiver;
+use std::time::{Duration, Instant};
+
+use super::ServerError;
+use super::metadata::{Command, Refusal, Reply};
+use super::shard::{Job, Proposal};
+use super::shared::{Shared, pause};
+use crate::data::layout::Identity;
+use crate::replica::io::{AlterPartitionResponse, BrokerState};
+use crate::types::{BrokerEpoch, BrokerId, ErrorCode};
+use crate::wire::TopicId;
+
+/// How often sessions are looked at.
+const TICK: Duration = Duration::from_millis(20);
+
+/// Founds the cluster unless it exists, and catches up with its metadata. From now on this broker
+/// counts sessions whenever it leads the quorum.
+pub fn join_cluster(shared: &Arc<Shared>, own: Option<Identity>) -> Result<Identity, ServerError> {
+    shared.spawn("sessions", |shared| {
+        while shared.runs_after(TICK) {
+            fence_silent(shared);
+        }
+        Ok(())
+    })?;
+    let own = own.map(|own| own.cluster_id).filter(|id| !id.is_empty());
+    let cluster_id = own.clone().unwrap_or(TopicId(random()?).to_string());
+    insist(shared, &Command::Found { cluster_id, nonce: random()? })?.ok();
+    let cluster_id = shared.metadata().cluster_id.clone();
+    if let Some(own) = own.filter(|own| *own != cluster_id) {
+        return Err(ServerError::Refused(format!(
+            "log.dirs belong to cluster {own:?}, and the voters to {cluster_id:?}; change one"
+        )));
+    }
+    Ok(Identity { cluster_id, node_id: shared.settings.node_id.0 })
+}
+
+/// B1, B2. This process has the lock on the broker's folders, so the previous incarnation is dead,
+/// and its session need not run out.
+pub fn register(
+    shared: &Shared,
+    clean_shutdown: Option<BrokerEpoch>,
+) -> Result<BrokerEpoch, ServerError> {
+    let (broker, endpoint) = (shared.settings.node_id, shared.settings.advertised.clone());
+    let incarnation = u64::from_be_bytes(random()?);
+    let register = Command::Register { broker, incarnation, endpoint, clean_shutdown };
+    loop {
+        let old = shared.metadata().brokers().get(&broker).copied();
+        if let Some(old) = old.filter(|old| old.state != BrokerState::Fenced) {
+            insist(shared, &Command::Fence { broker, epoch: old.epoch })?.ok();
+        }
+        if let Ok(Reply::Registered(epoch)) = insist(shared, &register)? {
+            return Ok(epoch);
+        }
+    }
+}
+
+/// Proposes a command until its outcome is known.
+fn insist(shared: &Shared, command: &Command) -> Result<Result<Reply, Refusal>, ServerError> {
+    let mut has_said = false;
+    loop {
+        match shared.propose(command.clone()) {
+            Err(Refusal { error: ErrorCode::RequestTimedOut, .. }) => {}
+            outcome => return Ok(outcome),
+        }
+        shared.failure().map_or(Ok(()), Err)?;
+        if !std::mem::replace(&mut has_said, true) {
+            shared.say("waiting for a majority of controller.quorum.voters to run");
+        }
+        pause(TICK);
+    }
+}
+
+/// Sends heartbeats, and asks to become active whenever it is fenced (B4).
+pub fn keep(shared: &Shared, epoch: BrokerEpoch) -> Result<(), ServerError> {
+    let (broker, interval) = (shared.settings.node_id, shared.settings.heartbeat_interval);
+    let mut last: Option<(Instant, Option<u64>)> = None;
+    loop {
+        let metadata = shared.metadata();
+        if !metadata.is(broker, epoch, |_| true) {
+            let why = "another process has registered with this node.id; give each its own";
+            return Err(ServerError::Refused(why.to_owned()));
+        }
+        let is_fenced = metadata.is(broker, epoch, |state| state == BrokerState::Fenced);
+        let leader = shared.quorum.leader();
+        let is_due =
+            is_fenced || last.is_none_or(|it| it.0.elapsed() >= interval || it.1 != leader);
+        if is_due && shared.quorum.heartbeat(interval).is_ok() {
+            last = Some((Instant::now(), leader));
+            if is_fenced && !shared.is_leaving.load(Ordering::SeqCst) {
+                shared.propose(Command::Unfence { broker, epoch }).ok();
+            }
+        }
+        if !shared.runs_after(TICK.min(interval)) {
+            return Ok(());
+        }
+    }
+}
+
+pub fn await_active(shared: &Shared, epoch: BrokerEpoch) -> Result<(), ServerError> {
+    let (broker, active) = (shared.settings.node_id, |state| state == BrokerState::Active);
+    while !shared.await_metadata(TICK, |metadata| metadata.is(broker, epoch, active)) {
+        shared.failure().map_or(Ok(()), Err)?;
+    }
+    Ok(())
+}
+
+/// B3, at the quorum's leader only. A port that refuses connections has no process behind it, so
+/// that session need not run out. Fencing a broker that does run costs no record.
+fn fence_silent(shared: &Shared) {
+    for (voter, heard) in shared.quorum.heard().unwrap_or_default() {
+        let why = match heard.silence > shared.settings.session_timeout {
+            true => "its session has expired",
+            false if heard.is_refused => "its port refuses connections",
+            false => continue,
+        };
+        let broker = BrokerId(voter as i32);
+        let image = shared.metadata().brokers().get(&broker).copied();
+        if let Some(image) = image.filter(|image| image.state != BrokerState::Fenced) {
+            if shared.propose(Command::Fence { broker, epoch: image.epoch }).is_ok() {
+                shared.say(&format!("has fenced broker {broker}: {why}"));
+            }
+            // What was heard of the others is old by now.
+            return;
+        }
+    }
+}
+
+/// Sends the shards' ISR proposals, as one command for all that are waiting (P1, R4).
+#[expect(clippy::unnecessary_wraps, reason = "the signature of a thread")]
+pub fn propose(shared: &Shared, proposed: &Receiver<Proposal>) -> Result<(), ServerError> {
+    while let Ok(first) = proposed.recv() {
+        let all: Vec<Proposal> = [first].into_iter().chain(proposed.try_iter()).collect();
+        let requests = all.iter().map(|it| (it.partition, it.request.clone())).collect();
+        let answers = match shared.propose(Command::AlterPartitions(requests)) {
+            Ok(Reply::Altered(answers)) => answers,
+            _ => vec![AlterPartitionResponse::Lost; all.len()],
+        };
+        for (proposal, answer) in all.into_iter().zip(answers) {
+            shared.send(proposal.shard, Job::Altered(proposal, answer));
+        }
+    }
+    Ok(())
+}
+
+/// B5. Returns whether the quorum has taken its leaderships away.
+pub fn resign(shared: &Shared, epoch: BrokerEpoch) -> bool {
+    let broker = shared.settings.node_id;
+    (0..2).any(|_| shared.propose(Command::ShutDown { broker, epoch }).is_ok())
+        && shared.metadata().is(broker, epoch, |state| state != BrokerState::Active)
+}
+
+/// Ends the session. Then it keeps voting for a moment, for brokers that stop at the same time.
+pub fn leave(shared: &Shared, epoch: BrokerEpoch) {
+    let (broker, moment) = (shared.settings.node_id, shared.settings.election_timeout);
+    shared.propose_within(Command::Fence { broker, epoch }, moment).ok();
+    shared.await_metadata(moment, |metadata| {
+        metadata.brokers().values().all(|it| it.state == BrokerState::Fenced)
+    });
+}
+
+fn random<const N: usize>() -> Result<[u8; N], ServerError> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).map_err(|error| {
+        ServerError::Refused(format!("the system gives no random bytes: {error}"))
+    })?;
+    Ok(bytes)
+}

@@ -1,0 +1,325 @@
+//! A shard: the one thread that steps some of the broker's partitions.
+//!
+//! It works in rounds: all jobs that are waiting, the timers, and then for each partition that was
+//! touched its parked fetches, one flush, and its responses.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::mpsc::{Receiver, Sender};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use super::ServerError;
+use super::fetcher::{Fetcher, Response};
+use super::hosted::{Hosted, Lookup, Outgoing, Produce};
+use super::metadata::{Metadata, Topic};
+use super::shared::{Shared, lock};
+use super::waiting::{Slot, Visit};
+use crate::data::layout::TopicPartition;
+use crate::data::{LogDirs, Opened};
+use crate::partition::{Partition, Payload};
+use crate::replica;
+use crate::replica::io::{AlterPartitionRequest, AlterPartitionResponse, FetchRequest, Input};
+use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
+use crate::witness::PartitionId;
+
+/// How often timeouts and lost proposals are looked for.
+const TICK_MS: i64 = 50;
+
+/// The most jobs in a round, so that a flood delays no response for long.
+const ROUND: usize = 256;
+
+pub enum Job {
+    /// The metadata has changed.
+    Metadata,
+    Produce(Vec<(PartitionId, Produce)>),
+    /// With each partition's place in the response.
+    Fetch(Visit, Vec<(PartitionId, usize, FetchRequest)>),
+    LookUp(Vec<(PartitionId, Lookup, Slot)>),
+    Fetched(Response),
+    Altered(Proposal, AlterPartitionResponse),
+    Stop,
+}
+
+/// An ISR change on its way to the quorum.
+pub struct Proposal {
+    pub shard: usize,
+    pub partition: PartitionId,
+    pub request: AlterPartitionRequest,
+}
+
+/// The broker's data folders, which all shards share.
+pub struct Storage {
+    /// `None` once all shards have ended.
+    pub dirs: Option<LogDirs>,
+    /// The logs that the start has found, until their shards take them.
+    pub recovered: BTreeMap<TopicPartition, Opened>,
+}
+
+impl Storage {
+    fn dirs(&mut self) -> &mut LogDirs {
+        self.dirs.as_mut().expect("a shard runs")
+    }
+}
+
+pub struct Shard {
+    number: usize,
+    epoch: BrokerEpoch,
+    shared: Arc<Shared>,
+    storage: Arc<Mutex<Storage>>,
+    proposals: Sender<Proposal>,
+    /// What the partitions have been told.
+    metadata: Arc<Metadata>,
+    hosted: BTreeMap<PartitionId, Hosted>,
+    fetchers: BTreeMap<BrokerId, Fetcher>,
+    touched: BTreeSet<PartitionId>,
+    /// Dropped at the end of the round, which lets their fetchers go on.
+    responses: Vec<Sender<()>>,
+    tick_at: i64,
+    lag_check_at: i64,
+    checkpoint_at: i64,
+    /// Each log's start, recovery point and high watermark at the last checkpoint.
+    checkpointed: Vec<[Offset; 3]>,
+}
+
+impl Shard {
+    /// Opens its partitions and gives them their first metadata, as B4 wants it.
+    pub fn open(
+        number: usize,
+        epoch: BrokerEpoch,
+        shared: &Arc<Shared>,
+        storage: &Arc<Mutex<Storage>>,
+        proposals: &Sender<Proposal>,
+    ) -> Result<Self, ServerError> {
+        let mut shard = Self {
+            number,
+            epoch,
+            shared: shared.clone(),
+            storage: storage.clone(),
+            proposals: proposals.clone(),
+            metadata: Arc::default(),
+            hosted: BTreeMap::new(),
+            fetchers: BTreeMap::new(),
+            touched: BTreeSet::new(),
+            responses: Vec::new(),
+            tick_at: 0,
+            lag_check_at: 0,
+            checkpoint_at: 0,
+            checkpointed: Vec::new(),
+        };
+        shard.apply_metadata()?;
+        Ok(shard)
+    }
+
+    /// Returns its partitions when it is told to stop.
+    pub fn run(mut self, inbox: &Receiver<Job>) -> Result<Vec<Hosted>, ServerError> {
+        loop {
+            let idle_ms = (self.tick_at - self.shared.now_ms()).max(0) as u64;
+            let first = inbox.recv_timeout(Duration::from_millis(idle_ms)).ok();
+            for job in first.into_iter().chain(inbox.try_iter()).take(ROUND) {
+                if matches!(job, Job::Stop) {
+                    self.end_round()?;
+                    return Ok(self.hosted.into_values().map(Hosted::close).collect());
+                }
+                self.take(job)?;
+            }
+            self.run_timers();
+            self.end_round()?;
+            self.checkpoint_if_due()?;
+        }
+    }
+
+    /// A request for a partition that is not here is dropped, which responds NOT_LEADER_OR_FOLLOWER.
+    fn take(&mut self, job: Job) -> Result<(), ServerError> {
+        let now_ms = self.shared.now_ms();
+        match job {
+            Job::Metadata => self.apply_metadata()?,
+            Job::Produce(parts) => {
+                for (id, produce) in parts {
+                    self.with(id, |hosted| hosted.produce(produce, now_ms));
+                }
+            }
+            Job::Fetch(Visit(ref fetch), parts) => {
+                for (id, place, wanted) in parts {
+                    if !self.with(id, |hosted| hosted.fetch(fetch, place, wanted, now_ms)) {
+                        fetch.put(place, ErrorCode::NotLeaderOrFollower.into());
+                    }
+                }
+            }
+            Job::LookUp(parts) => {
+                for (id, lookup, slot) in parts {
+                    self.with(id, |hosted| hosted.look_up(lookup, slot));
+                }
+            }
+            Job::Fetched(Response { from, frame, answers, taken }) => {
+                for answer in answers {
+                    self.with(answer.id, |hosted| hosted.fetched(from, answer, &frame, now_ms));
+                }
+                self.responses.push(taken);
+            }
+            Job::Altered(Proposal { partition, request: proposal, .. }, answer) => {
+                let input = Input::AlterPartitionAnswer { now_ms, proposal, answer };
+                self.with(partition, |hosted| _ = hosted.step(input, Payload::None));
+            }
+            Job::Stop => {}
+        }
+        Ok(())
+    }
+
+    /// Returns whether the partition is here.
+    fn with(&mut self, id: PartitionId, work: impl FnOnce(&mut Hosted)) -> bool {
+        let Some(hosted) = self.hosted.get_mut(&id) else { return false };
+        work(hosted);
+        self.touched.insert(id);
+        true
+    }
+
+    // ---- Metadata ----
+
+    /// M6: takes the newest metadata, whatever came between.
+    fn apply_metadata(&mut self) -> Result<(), ServerError> {
+        let new = self.shared.metadata();
+        let old = std::mem::replace(&mut self.metadata, new.clone());
+        if Arc::ptr_eq(&old, &new) {
+            return Ok(());
+        }
+        if old.topics().any(|topic| new.topic(topic.id).is_none()) {
+            let gone = self.hosted.iter().filter(|(id, _)| new.topic(id.0).is_none());
+            let names: Vec<_> = gone.map(|(_, hosted)| hosted.name.clone()).collect();
+            self.hosted.retain(|id, _| new.topic(id.0).is_some());
+            lock(&self.storage).dirs().remove(&names)?;
+        }
+        for topic in new.topics() {
+            let before = old.topic(topic.id);
+            if before.is_none_or(|before| !Arc::ptr_eq(before, topic)) {
+                self.apply_topic(before, topic)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn apply_topic(
+        &mut self,
+        before: Option<&Arc<Topic>>,
+        topic: &Topic,
+    ) -> Result<(), ServerError> {
+        for (id, controller) in topic.partition_ids().zip(&topic.partitions) {
+            let is_replica =
+                controller.partition().replicas.contains(&self.shared.settings.node_id);
+            if !is_replica || self.shared.shard_of(topic, id.1) != self.number {
+                continue;
+            }
+            if !self.hosted.contains_key(&id) {
+                let hosted = self.host(id, (topic.name.to_string(), id.1))?;
+                self.hosted.insert(id, hosted);
+            }
+            let (now_ms, image) = (self.shared.now_ms(), controller.image());
+            let known = before.and_then(|before| before.partition(id.1));
+            self.with(id, |hosted| {
+                hosted.config = topic.config;
+                if known.is_none_or(|known| known.image() != image) {
+                    hosted.step(Input::Metadata { now_ms, image }, Payload::None);
+                }
+            });
+        }
+        Ok(())
+    }
+
+    fn host(&self, id: PartitionId, name: TopicPartition) -> Result<Hosted, ServerError> {
+        let (settings, mut storage) = (&self.shared.settings, lock(&self.storage));
+        let (log, hw) = match storage.recovered.remove(&name) {
+            Some(found) if found.topic_id == Some(id.0) => (found.log, Some(found.high_watermark)),
+            found => {
+                if found.is_some() {
+                    // Its topic was deleted and created anew while this broker registered.
+                    storage.dirs().remove(std::slice::from_ref(&name))?;
+                }
+                (storage.dirs().create(&name, id.0)?, None)
+            }
+        };
+        let config = replica::Config {
+            broker_epoch: self.epoch,
+            lag_max_ms: settings.lag_max.as_millis() as i64,
+            fetch_max_bytes: settings.fetch_max_bytes,
+        };
+        Ok(Hosted::new((id, name), Partition::new(settings.node_id, config, log, hw), &self.shared))
+    }
+
+    // ---- Timers ----
+
+    fn run_timers(&mut self) {
+        let now_ms = self.shared.now_ms();
+        if now_ms < self.tick_at {
+            return;
+        }
+        // S1: twice in each lag time, as in Kafka.
+        let (checks_lag, period) = (now_ms >= self.lag_check_at, self.shared.settings.lag_max / 2);
+        if checks_lag {
+            self.lag_check_at = now_ms + period.as_millis() as i64;
+        }
+        self.tick_at = self.lag_check_at.min(now_ms + TICK_MS);
+        for (id, hosted) in &mut self.hosted {
+            if hosted.tick(now_ms, checks_lag) {
+                self.touched.insert(*id);
+            } else if let Some(at) = hosted.fetches_at() {
+                self.tick_at = self.tick_at.min(at);
+            }
+        }
+    }
+
+    /// D1.
+    fn checkpoint_if_due(&mut self) -> Result<(), ServerError> {
+        let now_ms = self.shared.now_ms();
+        if now_ms < self.checkpoint_at {
+            return Ok(());
+        }
+        self.checkpoint_at = now_ms + self.shared.settings.checkpoint_interval.as_millis() as i64;
+        let mut logs: Vec<_> = self.hosted.values_mut().map(Hosted::for_checkpoint).collect();
+        let offsets = logs.iter().map(|(log, hw)| [log.start(), log.flushed(), *hw]).collect();
+        if std::mem::replace(&mut self.checkpointed, offsets) != self.checkpointed {
+            lock(&self.storage).dirs().checkpoint(&mut logs)?;
+        }
+        Ok(())
+    }
+
+    // ---- The end of a round ----
+
+    fn end_round(&mut self) -> Result<(), ServerError> {
+        let (touched, now_ms) = (std::mem::take(&mut self.touched), self.shared.now_ms());
+        // Followers first, so that they write while this broker flushes.
+        let mut changed = Vec::new();
+        for id in &touched {
+            self.hosted.get_mut(id).into_iter().for_each(|hosted| hosted.reread(&mut changed));
+        }
+        changed.dedup_by(|one, other| Arc::ptr_eq(one, other));
+        changed.iter().for_each(|fetch| fetch.wake());
+
+        let mut fetches = BTreeMap::<BrokerId, Vec<_>>::new();
+        for id in touched {
+            let Some(hosted) = self.hosted.get_mut(&id) else { continue };
+            let released = hosted.release(now_ms, |outgoing| match outgoing {
+                Outgoing::Fetch(to, fetch) => fetches.entry(to).or_default().push((id, fetch)),
+                Outgoing::Proposal(request) => {
+                    drop(self.proposals.send(Proposal {
+                        shard: self.number,
+                        partition: id,
+                        request,
+                    }));
+                }
+            });
+            released.map_err(|why| ServerError::disk(&why))?;
+            self.tick_at = self.tick_at.min(hosted.fetches_at().unwrap_or(i64::MAX));
+        }
+        for (leader, fetches) in fetches {
+            let fetcher = match self.fetchers.entry(leader) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => {
+                    new.insert(Fetcher::start(&self.shared, self.number, leader)?)
+                }
+            };
+            fetcher.send(fetches);
+        }
+        self.responses.clear();
+        Ok(())
+    }
+}

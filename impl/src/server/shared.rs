@@ -1,0 +1,219 @@
+//! What all threads of a broker share: the clock, the quorum with its metadata, the shards' inboxes.
+
+use std::io::{self, Write as _};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant, SystemTime};
+
+use klog_quorum::{Quorum, StateMachine};
+
+use super::ServerError;
+use super::metadata::{Command, Metadata, Refusal, Reply, Topic};
+use super::settings::Settings;
+use super::shard::Job;
+use crate::types::ErrorCode;
+use crate::witness::Witness;
+
+pub struct Shared {
+    pub settings: Settings,
+    pub quorum: Quorum,
+    pub witness: Option<Arc<Witness>>,
+    pub sync: fn(&Path) -> io::Result<()>,
+    /// A controlled shutdown has begun.
+    pub is_leaving: AtomicBool,
+    /// Every thread is to end.
+    pub has_ended: AtomicBool,
+    published: Arc<Published>,
+    failure: OnceLock<ServerError>,
+    born: Instant,
+}
+
+/// The committed metadata, and who hears of a change.
+struct Published {
+    metadata: Mutex<Arc<Metadata>>,
+    changed: Condvar,
+    shards: Vec<Sender<Job>>,
+}
+
+/// The quorum's state machine.
+struct Applier(Arc<Published>, Option<Arc<Witness>>);
+
+impl StateMachine for Applier {
+    fn apply(&mut self, index: u64, command: &[u8]) -> io::Result<Vec<u8>> {
+        let command = serde_json::from_slice(command)?;
+        let reply = self.0.change(|metadata| metadata.apply(index, command, self.1.as_deref()));
+        Ok(serde_json::to_vec(&reply)?)
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        let metadata = lock(&self.0.metadata).clone();
+        serde_json::to_vec(&metadata).expect("plain data")
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> io::Result<()> {
+        let restored = serde_json::from_slice(snapshot)?;
+        self.0.change(|metadata| *metadata = restored);
+        Ok(())
+    }
+}
+
+impl Published {
+    /// Shards hear of it under the lock, and so before any request that relies on it.
+    fn change<T>(&self, change: impl FnOnce(&mut Metadata) -> T) -> T {
+        let mut metadata = lock(&self.metadata);
+        let result = change(Arc::make_mut(&mut metadata));
+        self.shards.iter().for_each(|shard| drop(shard.send(Job::Metadata)));
+        self.changed.notify_all();
+        result
+    }
+}
+
+impl Shared {
+    /// Starts this broker's voter. Also returns each shard's inbox.
+    pub fn start(
+        settings: Settings,
+        sync: fn(&Path) -> io::Result<()>,
+    ) -> Result<(Arc<Self>, Vec<Receiver<Job>>), ServerError> {
+        let witness = settings.process_logs.as_ref().map(|folder| {
+            Witness::create(folder, settings.node_id).map(Arc::new).map_err(|error| {
+                let folder = folder.display();
+                ServerError::Refused(format!("{folder}: {error}; change klog.process.log.dir"))
+            })
+        });
+        let witness = witness.transpose()?;
+        let (shards, inboxes) = (0..settings.shards).map(|_| mpsc::channel()).unzip();
+        let (metadata, changed) = (Mutex::default(), Condvar::new());
+        let published = Arc::new(Published { metadata, changed, shards });
+        let config = klog_quorum::Config {
+            id: settings.node_id.0 as u64,
+            voters: settings.voters.iter().map(|(id, at)| (id.0 as u64, at.to_string())).collect(),
+            listen: settings.controller_listener.to_string(),
+            folder: settings.quorum_dir.clone(),
+            election_timeout: settings.election_timeout,
+        };
+        let quorum = Quorum::start(config, Box::new(Applier(published.clone(), witness.clone())))
+            .map_err(|error| ServerError::Refused(error.to_string()))?;
+        let shared = Self {
+            settings,
+            quorum,
+            witness,
+            sync,
+            is_leaving: AtomicBool::new(false),
+            has_ended: AtomicBool::new(false),
+            published,
+            failure: OnceLock::new(),
+            born: Instant::now(),
+        };
+        Ok((Arc::new(shared), inboxes))
+    }
+
+    // ---- Time ----
+
+    /// Monotonic; the cores get no other.
+    pub fn now_ms(&self) -> i64 {
+        self.born.elapsed().as_millis() as i64
+    }
+
+    /// Since 1970, to judge a record's timestamp.
+    #[expect(clippy::disallowed_methods, reason = "the one reading of the wall clock")]
+    pub fn wall_ms() -> Option<i64> {
+        Some(SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).ok()?.as_millis() as i64)
+    }
+
+    // ---- Metadata ----
+
+    pub fn metadata(&self) -> Arc<Metadata> {
+        lock(&self.published.metadata).clone()
+    }
+
+    /// Whether the metadata came to be so in time.
+    pub fn await_metadata(&self, timeout: Duration, is_so: impl Fn(&Metadata) -> bool) -> bool {
+        let Published { metadata, changed, .. } = &*self.published;
+        let waited = changed.wait_timeout_while(lock(metadata), timeout, |it| !is_so(it));
+        is_so(&waited.unwrap_or_else(PoisonError::into_inner).0)
+    }
+
+    /// Blocks until the command is committed, and applied on this broker.
+    pub fn propose(&self, command: Command) -> Result<Reply, Refusal> {
+        self.propose_within(
+            command,
+            (self.settings.election_timeout * 10).max(Duration::from_secs(2)),
+        )
+    }
+
+    #[expect(clippy::needless_pass_by_value, reason = "it is sent")]
+    pub fn propose_within(&self, command: Command, timeout: Duration) -> Result<Reply, Refusal> {
+        let unknown = |why: &dyn std::fmt::Display| Refusal {
+            error: ErrorCode::RequestTimedOut,
+            message: format!("the quorum has not confirmed it, but may yet: {why}"),
+        };
+        let command = serde_json::to_vec(&command).expect("plain data");
+        let committed = self.quorum.propose(command, timeout).map_err(|why| unknown(&why))?;
+        if !self.await_metadata(timeout, |metadata| metadata.index >= committed.index) {
+            return Err(unknown(&"this broker is behind"));
+        }
+        serde_json::from_slice(&committed.reply).map_err(|why| unknown(&why))?
+    }
+
+    // ---- Threads ----
+
+    /// By name, not by id: a topic that is created anew meets its predecessor in the same shard.
+    pub fn shard_of(&self, topic: &Topic, partition: i32) -> usize {
+        let first: usize = topic.name.bytes().map(usize::from).sum();
+        (first + partition as usize) % self.settings.shards
+    }
+
+    /// A shard that has ended drops the job, which fails its requests.
+    pub fn send(&self, shard: usize, job: Job) {
+        drop(self.published.shards[shard].send(job));
+    }
+
+    /// Starts a thread that the broker cannot do without: its error or panic is the broker's.
+    pub fn spawn<T: Send + 'static>(
+        self: &Arc<Self>,
+        name: &'static str,
+        run: impl FnOnce(&Arc<Self>) -> Result<T, ServerError> + Send + 'static,
+    ) -> Result<JoinHandle<Option<T>>, ServerError> {
+        let shared = self.clone();
+        let guarded = move || {
+            let bug =
+                |_| Err(ServerError::Bug(format!("its {name} thread has panicked; report it")));
+            let result = catch_unwind(AssertUnwindSafe(|| run(&shared))).unwrap_or_else(bug);
+            result.map_err(|failure| shared.failure.set(failure)).ok()
+        };
+        thread::Builder::new().name(name.to_owned()).spawn(guarded).map_err(|error| {
+            ServerError::Refused(format!("cannot start a thread: {error}; lower max.connections"))
+        })
+    }
+
+    pub fn failure(&self) -> Option<ServerError> {
+        let disk = || self.quorum.failure().or_else(|| self.witness.as_ref()?.failure());
+        self.failure.get().cloned().or_else(|| Some(ServerError::Disk(disk()?)))
+    }
+
+    /// Waits this long, and returns whether the broker still runs.
+    pub fn runs_after(&self, time: Duration) -> bool {
+        pause(time);
+        !self.has_ended.load(Ordering::SeqCst)
+    }
+
+    /// Tells the operator, in one write so that the lines of several brokers do not mix.
+    pub fn say(&self, what: &str) {
+        let line = format!("klog: broker {}: {what}\n", self.settings.node_id);
+        drop(io::stderr().write_all(line.as_bytes()));
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "a real process has real timers")]
+pub fn pause(time: Duration) {
+    thread::sleep(time);
+}
+
+/// A panic ends the broker or the connection anyway, so a poisoned lock needs no second one.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -568,33 +568,37 @@ impl<D: Disk> Log<D> {
     }
 
     /// [`read`](Self::read) for a fetch: from one segment, in one call of the disk, and without a
-    /// copy. Only with `at_least_one` may the first batch exceed `max_bytes`.
+    /// copy. Only with `at_least_one` may the first batch exceed `max_bytes`. Also returns the
+    /// offset after the last batch.
     pub(crate) fn read_within(
         &self,
         from: Offset,
         upto: Offset,
         max_bytes: usize,
         at_least_one: bool,
-    ) -> Result<Vec<u8>, LogError> {
+    ) -> Result<(Vec<u8>, Offset), LogError> {
         for number in self.segment_of(from)..self.segments.len() {
             let (segment, (start, first)) = (&self.segments[number], self.locate(number, from)?);
             let Some(first) = first else { continue };
-            if first.next_offset() > upto || first.bytes > max_bytes as u64 && !at_least_one {
+            if first.next_offset() > upto {
                 break;
+            }
+            if first.bytes > max_bytes as u64 && !at_least_one {
+                return Ok((Vec::new(), from));
             }
             let end = if upto < self.leo { self.locate(number, upto)?.0 } else { segment.bytes };
             let len = (end - start).min(first.bytes.max(max_bytes as u64));
             let mut bytes = self.disk.read_at(&segment.log_name, start, len)?.into_owned();
-            let mut whole = 0;
+            let (mut whole, mut next) = (0, from);
             while let Ok(header) = BatchHeader::decode(&bytes[whole..])
                 && whole as u64 + header.bytes <= len
             {
-                whole += header.bytes as usize;
+                (whole, next) = (whole + header.bytes as usize, header.next_offset());
             }
             bytes.truncate(whole);
-            return Ok(bytes);
+            return Ok((bytes, next));
         }
-        Ok(Vec::new())
+        Ok((Vec::new(), upto))
     }
 
     /// Base, end and epoch of the batches that [`read`](Self::read) would return without a limit

@@ -121,8 +121,17 @@ impl Broker {
         let listener = TcpListener::bind(&address).map_err(|error| {
             ServerError::Refused(format!("cannot listen on {address}: {error}; change listeners"))
         })?;
-        let (mut dirs, started, identity) = open_logs(&settings)?;
+        let opened = open_logs(&settings)?;
         let (shared, inboxes) = Shared::start(settings, sync)?;
+        Self::join(shared.clone(), opened, inboxes, listener).inspect_err(|_| shared.end())
+    }
+
+    fn join(
+        shared: Arc<Shared>,
+        (mut dirs, started, identity): (LogDirs, Started, Option<Identity>),
+        inboxes: Vec<mpsc::Receiver<Job>>,
+        listener: TcpListener,
+    ) -> Result<Self, ServerError> {
         started.notes.iter().for_each(|note| shared.say(note));
         dirs.identify(&session::join_cluster(&shared, identity)?)?;
         let mut logs = started.logs;
@@ -186,9 +195,8 @@ impl Broker {
         if has_resigned {
             session::leave(&shared, epoch);
         }
-        shared.has_ended.store(true, Ordering::SeqCst);
+        shared.end();
         connections.close();
-        shared.quorum.shut_down();
         closed
     }
 }

@@ -13,7 +13,7 @@ use std::thread;
 use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
+use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 
 use super::settings::{Settings, SettingsError};
 use super::shared::pause;
@@ -63,11 +63,11 @@ fn refused(what: impl std::fmt::Display, remedy: &str) -> ServerError {
     ServerError::Refused(format!("{what}; {remedy}"))
 }
 
-/// Set by SIGINT, SIGTERM and SIGHUP.
+/// Set by SIGINT and SIGTERM.
 fn stop_flag() -> Result<Arc<AtomicBool>, ServerError> {
     let flag = Arc::<AtomicBool>::default();
     // Past a limit on file sizes a write is to fail, not the process.
-    let all = [SIGINT, SIGTERM, SIGHUP].map(|it| (it, flag.clone()));
+    let all = [SIGINT, SIGTERM].map(|it| (it, flag.clone()));
     for (signal, flag) in all.into_iter().chain([(SIGXFSZ, Arc::default())]) {
         signal_hook::flag::register(signal, flag).map_err(|it| ServerError::Bug(it.to_string()))?;
     }
@@ -131,7 +131,7 @@ impl Cluster {
             members.push(Member::start(settings, folder.path(&name), started.clone())?);
         }
         let (mut waiting, mut result) = (members.len(), Ok(()));
-        while !stop.load(Ordering::SeqCst) && result.is_ok() {
+        while !stop.load(Ordering::SeqCst) && result.is_ok() && !members.is_empty() {
             match lines.recv_timeout(POLL * 4) {
                 Ok(true) if waiting == 1 => {
                     waiting = 0;

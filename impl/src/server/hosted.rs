@@ -23,6 +23,9 @@ use crate::replica::isr::{Membership, Outcome as Proposed};
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
 use crate::witness::PartitionId;
 
+/// Shards fill a response side by side, each up to the room that it saw. It must still be a frame.
+const MAX_READ_AT_ONCE: usize = 64 << 20;
+
 /// A checked batch in its request.
 pub struct Produce {
     pub acks: i16,
@@ -181,11 +184,12 @@ impl Hosted {
         else {
             unreachable!("a fetch ends in its response")
         };
-        let mut part = Fetched { error, hw, log_start, diverging, records: Vec::new() };
+        let mut part = Fetched { hw, log_start, diverging, ..error.into() };
         if let Some(ReadRange { from, upto }) = read {
-            let room = room.min(wanted.max_bytes as usize);
+            let share = MAX_READ_AT_ONCE / self.shared.settings.shards;
+            let room = room.min(wanted.max_bytes as usize).min(share);
             match self.partition.log.read_within(from, upto, room, is_first) {
-                Ok(records) => part.records = records,
+                Ok((records, next)) => (part.records, part.is_full) = (records, next < upto),
                 Err(error) => {
                     self.partition.failure.get_or_insert_with(|| error.to_string());
                     return fetch.put(place, ErrorCode::KafkaStorageError.into());

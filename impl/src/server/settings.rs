@@ -196,7 +196,7 @@ const SETTINGS: &[(&str, Setter)] = &[
     ("num.partitions", set!(settings.partitions = |it| number(it, 1..=10_000))),
     ("default.replication.factor", set!(settings.replication_factor = |it| number(it, 1..=100))),
     ("auto.create.topics.enable", set!(settings.auto_create_topics = boolean)),
-    ("num.io.threads", set!(settings.shards = |it| number(it, 1..=256))),
+    ("num.io.threads", set!(settings.shards = |it| number(it, 1..=64))),
     ("replica.lag.time.max.ms", set!(settings.lag_max = ms(10))),
     ("replica.fetch.wait.max.ms", set!(settings.fetch_wait = ms(1))),
     ("replica.fetch.backoff.ms", set!(settings.fetch_backoff = ms(1))),
@@ -243,7 +243,7 @@ impl Settings {
             ("log.dirs", "/var/lib/klog"),
         ];
         for (name, example) in required.iter().filter(|it| !lines.contains_key(it.0)) {
-            wrong.push(format!("{source}: {name} is missing; add a line such as {name}={example}"));
+            wrong.push(format!("{source}: {name} is missing; add it, with a value like {example}"));
         }
         if wrong.is_empty() {
             wrong.extend(draft.finish().into_iter().map(|(name, why)| match lines.get(name) {

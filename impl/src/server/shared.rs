@@ -195,6 +195,12 @@ impl Shared {
         self.failure.get().cloned().or_else(|| Some(ServerError::Disk(disk()?)))
     }
 
+    /// Stops the voter and the timers.
+    pub fn end(&self) {
+        self.has_ended.store(true, Ordering::SeqCst);
+        self.quorum.shut_down();
+    }
+
     /// Waits this long, and returns whether the broker still runs.
     pub fn runs_after(&self, time: Duration) -> bool {
         pause(time);

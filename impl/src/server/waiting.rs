@@ -69,11 +69,20 @@ pub struct Fetched {
     pub log_start: Option<Offset>,
     pub diverging: Option<(Epoch, Offset)>,
     pub records: Vec<u8>,
+    /// There is more to read than fits, so waiting would not add to it.
+    pub is_full: bool,
 }
 
 impl From<ErrorCode> for Fetched {
     fn from(error: ErrorCode) -> Self {
-        Self { error, hw: None, log_start: None, diverging: None, records: Vec::new() }
+        Self {
+            error,
+            hw: None,
+            log_start: None,
+            diverging: None,
+            records: Vec::new(),
+            is_full: false,
+        }
     }
 }
 
@@ -118,7 +127,6 @@ impl Fetch {
         let parts = parts.iter().map(|it| it.unwrap_or(ErrorCode::NotLeaderOrFollower).into());
         let state =
             Mutex::new(Response { parts: parts.collect(), is_urgent, ..Response::default() });
-        let min_bytes = min_bytes.min(max_bytes / 2).max(min_bytes.min(1));
         Arc::new(Self { is_followers, min_bytes, max_bytes, state, ready: Condvar::new() })
     }
 
@@ -140,7 +148,8 @@ impl Fetch {
         let state = &mut *lock(&self.state);
         let Some(old) = state.parts.get_mut(place) else { return false };
         state.bytes = state.bytes - old.records.len() + part.records.len();
-        state.is_urgent |= part.error != ErrorCode::None || part.diverging.is_some();
+        state.is_urgent |=
+            part.error != ErrorCode::None || part.diverging.is_some() || part.is_full;
         *old = part;
         !self.has_enough(state)
     }

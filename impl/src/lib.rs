@@ -7,6 +7,7 @@
 //!
 //! Labels such as F5 or E1 name the rules in `docs/protocol.md`.
 
+pub mod client;
 pub mod compare;
 pub mod controller;
 pub mod data;
@@ -19,6 +20,7 @@ pub mod node;
 mod partition;
 pub mod replica;
 pub mod server;
+pub mod topic;
 pub mod types;
 pub mod wire;
 pub mod witness;

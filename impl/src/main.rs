@@ -3,6 +3,7 @@
 //! Exit codes: 0 done; 1 `compare` found records that the leader lacks;
 //! 2 a wrong argument or setting, or a log that cannot be read; 70 a claim of the demo did not
 //! hold, or a broker met a bug; 74 a disk failed, or standard output could not be written.
+//! `topic` ends with 2 if a broker refuses, and with 69 if none answers.
 
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -17,12 +18,14 @@ use klog::disk::{Disk as _, FsDisk};
 use klog::dump::Printer;
 use klog::log::{LogError, checkpoint, holds_records};
 use klog::server::{ServerError, command};
+use klog::topic::{self, TopicError};
 
 /// Run without arguments, `klog` prints its help.
 const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
 
 const EXIT_LOSS: u8 = 1;
 const EXIT_USAGE: u8 = 2;
+const EXIT_UNAVAILABLE: u8 = 69;
 const EXIT_CLAIM: u8 = 70;
 const EXIT_IO: u8 = 74;
 
@@ -47,6 +50,9 @@ enum Command {
     /// Run one broker of a cluster
     #[command(before_help = "Example: klog serve --config server.properties")]
     Serve(command::Serve),
+    /// Create, list, describe or delete topics, of klog or Kafka
+    #[command(before_help = "Example: klog topic create orders --partitions 8")]
+    Topic(topic::Arguments),
     /// Replicate one partition between two brokers, step by step, and check each claim
     #[command(
         before_help = "Example: klog replica-demo --rounds 4 --min-isr 2 --now-ms 1700000000000"
@@ -144,6 +150,11 @@ fn main() -> ExitCode {
     let result = match command {
         Command::Cluster(cluster) => Ok(served(cluster.run(out))),
         Command::Serve(broker) => Ok(served(broker.run(out))),
+        Command::Topic(arguments) => match arguments.run() {
+            Ok(text) => out.write_all(text.as_bytes()).map(|()| 0),
+            Err(error @ TopicError::Refused(_)) => Ok(fail(EXIT_USAGE, &error)),
+            Err(error) => Ok(fail(EXIT_UNAVAILABLE, &error)),
+        },
         Command::ReplicaDemo(arguments) => match replica_demo(&arguments) {
             Ok(text) => out.write_all(text.as_bytes()).map(|()| 0),
             Err(error) => Ok(fail(exit_code(&error), &error)),

@@ -60,6 +60,8 @@ const EXEMPT: &[(&str, Impurity, &str)] = &[
         Impurity::File,
         "is the disk of real files, the only one who touches them",
     ),
+    ("impl/src/client.rs", Impurity::Socket, "is a broker's client"),
+    ("impl/src/client.rs", Impurity::Clock, "gives up on a broker that is silent"),
     ("impl/src/compare/export.rs", Impurity::File, "writes the file that --export names"),
     ("impl/src/demo", Impurity::File, "decides nothing: it makes the folder of its logs"),
     ("impl/src/server", Impurity::Clock, "has the real timers; the cores get time as data"),

@@ -1,0 +1,110 @@
+//! A blocking connection to one broker, klog's or Kafka's, with one request at a time.
+
+use std::io::{self, Read as _, Write as _};
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::time::{Duration, Instant};
+
+use crate::wire::{self, CorrelationId, DecodeError, RequestMessage, ResponseMessage};
+
+/// Why a call has no response. The connection is of no use afterwards.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ClientError {
+    /// The connection could not be made, or it broke.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The broker closed the connection, as it does after a request that it does not serve.
+    #[error("it closed the connection")]
+    Closed,
+    /// The response was not complete in time.
+    #[error("no response within {0:?}")]
+    TimedOut(Duration),
+    /// What arrived is not the response.
+    #[error("it does not speak Kafka's protocol ({0})")]
+    Undecodable(#[from] DecodeError),
+    /// The response is to another request.
+    #[error("it responded to request {0}, which is not in flight")]
+    Unasked(CorrelationId),
+}
+
+/// A connection to a broker.
+#[derive(Debug)]
+pub struct Connection {
+    stream: TcpStream,
+    timeout: Duration,
+    last_id: CorrelationId,
+    /// The latest response, from which its message borrows.
+    frame: Vec<u8>,
+}
+
+impl Connection {
+    /// Connects to `HOST:PORT`. `timeout` is for each of the host's addresses, and for each call.
+    pub fn open(address: &str, timeout: Duration) -> Result<Self, ClientError> {
+        let mut stream = Err(io::ErrorKind::AddrNotAvailable.into());
+        for address in address.to_socket_addrs()? {
+            stream = stream.or_else(|_| TcpStream::connect_timeout(&address, timeout));
+        }
+        let stream = stream?;
+        stream.set_nodelay(true)?;
+        Ok(Self { stream, timeout, last_id: CorrelationId(0), frame: Vec::new() })
+    }
+
+    /// Sets how long each later call may take.
+    pub fn set_timeout(&mut self, timeout: Duration) {
+        self.timeout = timeout;
+    }
+
+    /// Sends a request and returns its response. A produce with acks=0 has none, and times out.
+    ///
+    /// # Panics
+    /// If the two messages are not of one API, or the request cannot be encoded (see [`wire`]).
+    pub fn call<'q, 'r, Q: RequestMessage<'q>, R: ResponseMessage<'r>>(
+        &'r mut self,
+        version: i16,
+        request: &Q,
+    ) -> Result<R, ClientError> {
+        assert_eq!(Q::API, R::API, "the response belongs to another API");
+        let deadline = Instant::now() + self.timeout;
+        self.last_id.0 = self.last_id.0.wrapping_add(1);
+        self.frame.clear();
+        let client_id = Some("klog");
+        wire::encode_versioned_request(&mut self.frame, version, self.last_id, client_id, request);
+        self.stream.set_write_timeout(Some(self.timeout))?;
+        self.stream.write_all(&self.frame).map_err(|error| self.failure(error))?;
+        self.receive(deadline)?;
+        match wire::decode_versioned_response(&self.frame, version)? {
+            (id, response) if id == self.last_id => Ok(response),
+            (id, _) => Err(ClientError::Unasked(id)),
+        }
+    }
+
+    /// Memory grows with the bytes that arrive, not with the length that they claim.
+    fn receive(&mut self, deadline: Instant) -> Result<(), ClientError> {
+        self.frame.clear();
+        let mut chunk = [0; 16 * 1024];
+        while wire::next_frame(&self.frame, wire::MAX_FRAME_BYTES)?.is_none() {
+            let left = deadline.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return Err(ClientError::TimedOut(self.timeout));
+            }
+            self.stream.set_read_timeout(Some(left))?;
+            match self.stream.read(&mut chunk) {
+                Ok(0) => return Err(ClientError::Closed),
+                Ok(count) => self.frame.extend_from_slice(&chunk[..count]),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(self.failure(error)),
+            }
+        }
+        Ok(())
+    }
+
+    fn failure(&self, error: io::Error) -> ClientError {
+        match error.kind() {
+            io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
+                ClientError::TimedOut(self.timeout)
+            }
+            io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => ClientError::Closed,
+            _ => error.into(),
+        }
+    }
+}

@@ -231,7 +231,9 @@ impl Metadata {
             Command::DeleteTopic { topic } => {
                 let name = self.existing(topic)?.name.clone();
                 self.names.remove(&name);
-                self.topics.remove(&topic);
+                if let (Some(topic), Some(witness)) = (self.topics.remove(&topic), witness) {
+                    topic.partition_ids().for_each(|id| witness.of(id).deleted(index));
+                }
             }
             Command::Configure { topic, values } => self.configure(topic, &values, witness)?,
             Command::MoveLeader { partition, to } => {

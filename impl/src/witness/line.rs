@@ -1,0 +1,349 @@
+//! The lines of a process log: format `klog-process`, version 2.
+//!
+//! A log is a [`Header`], events, and a [`Line::End`], each one JSON document on a line. No line
+//! grows with the run: the epoch cache is a digest, and the delayed produces are a count. What is
+//! in most lines is written as an array, in the order of its fields.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hasher as _;
+
+use serde::{Deserialize, Serialize, Serializer};
+use twox_hash::XxHash32;
+
+use super::PartitionId;
+use crate::controller::{Controller, ControllerEffect, ControllerInput, Elr, UncleanElection};
+use crate::log::batch::BatchHeader;
+use crate::replica::io::{BrokerImage, Effect, Input, MetadataImage, RequestId};
+use crate::replica::isr::{Membership, Outcome, Progress};
+use crate::replica::{self, Replica};
+use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset, PartitionEpoch};
+
+/// The `format` of every header.
+pub const FORMAT: &str = "klog-process";
+/// The `version` that a broker writes.
+pub const VERSION: u32 = 2;
+
+/// The first line.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Header {
+    pub format: String,
+    pub version: u32,
+    pub broker: BrokerId,
+    /// Counts this broker's processes from 1.
+    pub incarnation: u32,
+}
+
+/// Every other line. `of` is the partition, `index` a position in the metadata log.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Line {
+    Restored(Restored),
+    Step(Step),
+    /// The batches for the fetch response that this partition's last step decided on.
+    Read {
+        of: PartitionId,
+        request: RequestId,
+        batches: Vec<Batch>,
+    },
+    Created {
+        of: PartitionId,
+        index: u64,
+        shows: ControllerState,
+    },
+    Decided(Decision),
+    Deleted {
+        of: PartitionId,
+        index: u64,
+    },
+    /// The last line, with the number of lines between the header and it.
+    End {
+        how: Ending,
+        events: u64,
+    },
+}
+
+/// How a process ended, from the least loss to the most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Ending {
+    Stop,
+    Crash,
+    PowerLoss,
+}
+
+/// A replica after the recovery of its log.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Restored {
+    pub of: PartitionId,
+    pub broker_epoch: BrokerEpoch,
+    pub lag_max_ms: i64,
+    pub fetch_max_bytes: u32,
+    pub log: Offsets,
+    pub epochs: EpochsDigest,
+}
+
+/// A replica's step, and its state afterwards.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Step {
+    pub of: PartitionId,
+    pub took: Input,
+    /// The checksum of each batch that came with the input.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub crcs: Vec<u32>,
+    /// Without `StoreEpochs`, which has the whole cache.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub did: Vec<Effect>,
+    pub log: Offsets,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub followers: Vec<Follower>,
+    /// The number of delayed produces.
+    pub waiting: usize,
+    /// Only if the step changed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standing: Option<Box<Standing>>,
+}
+
+/// A step of a partition's controller, and its state afterwards.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Decision {
+    pub of: PartitionId,
+    pub index: u64,
+    pub took: ControllerInput,
+    pub did: Vec<ControllerEffect>,
+    pub shows: ControllerState,
+}
+
+/// The state of a partition's controller.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct ControllerState {
+    pub image: MetadataImage,
+    pub last_broker_epoch: BrokerEpoch,
+    pub elr: Elr,
+    pub unclean: UncleanElection,
+}
+
+/// The part of a replica's state that seldom changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Standing {
+    pub role: Role,
+    pub partition_epoch: PartitionEpoch,
+    /// Of the AlterPartition request in flight (S3).
+    pub proposed_at: Option<(Epoch, PartitionEpoch)>,
+    pub epochs: EpochsDigest,
+}
+
+/// A replica's role.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Role {
+    /// No metadata yet.
+    #[default]
+    None,
+    /// Without a leader if there is none, or if this broker is not in the assignment.
+    Follower {
+        epoch: Epoch,
+        leader: Option<BrokerId>,
+    },
+    Leader(Leader),
+    /// A write failed (D6).
+    Failed,
+}
+
+/// A leader's state, without its followers.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Leader {
+    pub epoch: Epoch,
+    pub epoch_start: Offset,
+    pub isr: BTreeSet<BrokerId>,
+    /// The ISR of the pending proposal.
+    pub pending: Option<Vec<(BrokerId, Option<BrokerEpoch>)>>,
+    /// Whether only metadata can settle that proposal (R3).
+    pub outcome_unknown: bool,
+    pub min_isr: u32,
+    pub brokers: BTreeMap<BrokerId, BrokerImage>,
+}
+
+/// Stands for a leader epoch cache.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EpochsDigest {
+    /// The newest entry.
+    pub last: Option<(Epoch, Offset)>,
+    /// Of all entries.
+    pub digest: u32,
+}
+
+/// A struct that is written as an array. Serde's derived reader takes that too.
+macro_rules! array {
+    ($(#[$doc:meta])* $name:ident { $($field:ident: $of:ty),* $(,)? }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
+        #[expect(missing_docs, reason = "the names say it")]
+        pub struct $name { $(pub $field: $of),* }
+
+        impl Serialize for $name {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                ($(self.$field),*).serialize(serializer)
+            }
+        }
+    };
+}
+
+array!(
+    /// The offsets of a replica's log.
+    Offsets { start: Offset, leo: Offset, hw: Offset, flushed: Offset }
+);
+array!(
+    /// A leader's [`Progress`] of one follower.
+    Follower {
+        id: BrokerId,
+        leo: Option<Offset>,
+        broker_epoch: Option<BrokerEpoch>,
+        leader_leo_at_fetch: Option<Offset>,
+        last_fetch_ms: Option<i64>,
+        last_caught_up_ms: Option<i64>,
+    }
+);
+array!(
+    /// A record batch, as its header describes it.
+    Batch { base: Offset, next: Offset, epoch: Epoch, crc: u32 }
+);
+
+impl Header {
+    /// In this version.
+    pub fn new(broker: BrokerId, incarnation: u32) -> Self {
+        Self { format: FORMAT.to_owned(), version: VERSION, broker, incarnation }
+    }
+}
+
+impl Line {
+    /// `None` for the end.
+    pub fn partition(&self) -> Option<PartitionId> {
+        match self {
+            Self::Restored(Restored { of, .. })
+            | Self::Step(Step { of, .. })
+            | Self::Read { of, .. }
+            | Self::Created { of, .. }
+            | Self::Decided(Decision { of, .. })
+            | Self::Deleted { of, .. } => Some(*of),
+            Self::End { .. } => None,
+        }
+    }
+}
+
+impl ControllerState {
+    pub(super) fn of(controller: &Controller) -> Self {
+        let (image, (elr, unclean)) = (controller.image(), controller.policy());
+        Self { image, last_broker_epoch: controller.last_broker_epoch(), elr, unclean }
+    }
+}
+
+impl Standing {
+    pub(super) fn of(replica: &Replica) -> Self {
+        Self {
+            role: Role::of(replica),
+            partition_epoch: replica
+                .registration()
+                .map_or(PartitionEpoch(0), |it| it.partition_epoch),
+            proposed_at: replica.in_flight().map(|it| (it.leader_epoch, it.partition_epoch)),
+            epochs: EpochsDigest::of(replica.log().epochs.entries()),
+        }
+    }
+}
+
+impl Role {
+    fn of(replica: &Replica) -> Self {
+        let (leader, partition) = match (replica.role(), replica.registration()) {
+            (replica::Role::Failed, _) => return Self::Failed,
+            (_, None) => return Self::None,
+            (replica::Role::Leader(leader), Some(partition)) => (leader, partition),
+            (role, Some(partition)) => {
+                let leader = partition.leader.filter(|_| *role == replica::Role::Follower);
+                return Self::Follower { epoch: partition.leader_epoch, leader };
+            }
+        };
+        let (pending, outcome_unknown) = match &leader.isr.membership {
+            Membership::Committed { .. } => (None, false),
+            Membership::Pending { proposal, outcome, .. } => {
+                (Some(proposal.isr.clone()), *outcome == Outcome::Unknown)
+            }
+        };
+        Self::Leader(Leader {
+            epoch: partition.leader_epoch,
+            epoch_start: leader.epoch_start,
+            isr: leader.isr.membership.committed().clone(),
+            pending,
+            outcome_unknown,
+            min_isr: partition.min_isr,
+            brokers: replica.brokers().clone(),
+        })
+    }
+
+    /// The leader epoch that it acts in.
+    pub fn epoch(&self) -> Option<Epoch> {
+        match self {
+            Self::Follower { epoch, .. } | Self::Leader(Leader { epoch, .. }) => Some(*epoch),
+            Self::None | Self::Failed => None,
+        }
+    }
+}
+
+impl EpochsDigest {
+    /// The digest is the xxHash32 of each epoch and its start, in big-endian bytes.
+    pub fn of(entries: &[(Epoch, Offset)]) -> Self {
+        let mut hasher = XxHash32::with_seed(0);
+        for (epoch, start) in entries {
+            hasher.write(&epoch.0.to_be_bytes());
+            hasher.write(&start.0.to_be_bytes());
+        }
+        Self { last: entries.last().copied(), digest: hasher.finish_32() }
+    }
+}
+
+impl Offsets {
+    pub(super) fn of(replica: &Replica) -> Self {
+        let log = replica.log();
+        Self { start: log.start, leo: log.leo, hw: log.hw, flushed: log.flushed }
+    }
+}
+
+impl Follower {
+    pub(super) fn of((&id, progress): (&BrokerId, &Progress)) -> Self {
+        let Progress { leo, leader_leo_at_fetch, last_fetch_ms, last_caught_up_ms, broker_epoch } =
+            *progress;
+        Self { id, leo, broker_epoch, leader_leo_at_fetch, last_fetch_ms, last_caught_up_ms }
+    }
+}
+
+impl Batch {
+    /// The whole batches at the front of `records`.
+    pub(super) fn all_in(mut records: &[u8]) -> impl Iterator<Item = Self> {
+        std::iter::from_fn(move || {
+            let header = BatchHeader::decode(records).ok()?;
+            records = records.get(header.bytes as usize..)?;
+            Some(Self {
+                base: header.base_offset,
+                next: header.next_offset(),
+                epoch: header.leader_epoch.unwrap_or(Epoch(-1)),
+                crc: header.crc,
+            })
+        })
+    }
+}

@@ -13,7 +13,8 @@
 //! - [`own`] runs a third-party broker instead of `klog`; [`kafka`] runs Apache Kafka.
 //!
 //! From the implementation to the model, [`log_validation`] checks that the model allows what a
-//! simulated cluster did. [`anomalies`] checks the client histories of both.
+//! simulated cluster did, and [`judge`] what real processes did. [`anomalies`] checks the client
+//! histories of both directions.
 
 #[cfg(all(feature = "mutants", not(debug_assertions)))]
 compile_error!("the feature `mutants` compiles in deliberate bugs: build it without --release");
@@ -34,6 +35,7 @@ pub mod exempt;
 pub mod explore;
 pub mod files;
 pub mod graph;
+pub mod judge;
 pub mod kafka;
 pub mod lockstep;
 pub mod log_validation;

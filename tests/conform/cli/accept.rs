@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 
+use klog_conform::judge::{self, Allowed, JudgeError};
 use klog_conform::log_validation::batch::{CpuTimer, MAX_CACHED_STATES};
 use klog_conform::log_validation::corrupt::{Change, Controls, UNEXPLAINED, control};
 use klog_conform::log_validation::logs::{Log, Run};
@@ -21,7 +22,8 @@ pub struct Args {
     /// The log files of one run, a folder with them, or a folder of such folders.
     #[arg(required = true)]
     logs: Vec<PathBuf>,
-    /// Also apply every possible single change to the logs, and count how many are rejected.
+    /// Also apply every possible single change to the logs, and count how many are rejected. Only
+    /// for logs of `conform simulate`.
     #[arg(long)]
     controls: bool,
     /// The output format.
@@ -38,6 +40,9 @@ struct Document {
     events: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     controls: Option<ControlTotals>,
+    /// Each accepted run of real processes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    clusters: Vec<Allowed>,
     /// Events parsed and validated per second of CPU time.
     events_per_second: u64,
     /// CPU time.
@@ -71,7 +76,18 @@ pub fn run(args: &Args) -> u8 {
         Ok(runs) => runs,
         Err(what) => return super::complain(&what),
     };
+    let (real, runs): (Vec<_>, Vec<_>) =
+        runs.into_iter().partition(|files| files.iter().any(|file| judge::is_version_2(file)));
+    if let Some(files) = real.first().filter(|_| args.controls) {
+        let file = files[0].display();
+        return super::complain(&format!(
+            "{file}: a broker's log has no controls; drop --controls"
+        ));
+    }
     let timer = CpuTimer::start();
+    for files in &real {
+        judge_one(&mut document, files);
+    }
     // Runs with the same bounds share a validator and its cache.
     let mut groups: Vec<(String, Vec<&Vec<PathBuf>>)> = Vec::new();
     for files in &runs {
@@ -164,6 +180,27 @@ fn first_bounds(files: &[PathBuf]) -> String {
     line.split_once("\"bounds\":").map_or_else(String::new, |(_, bounds)| bounds.to_owned())
 }
 
+/// Judges a run of real processes.
+fn judge_one(document: &mut Document, files: &[PathBuf]) {
+    super::progress::status(format!("run {}", document.runs + 1));
+    match judge::judge_files(files) {
+        Ok(allowed) => {
+            document.runs += 1;
+            document.allowed += 1;
+            document.events += allowed.events as usize;
+            document.clusters.push(allowed);
+        }
+        Err(JudgeError::Refused(finding)) => {
+            let (run, what) = (finding.file.parent().unwrap_or(&finding.file), finding.to_string());
+            print_error(&what);
+            document.runs += 1;
+            document.exit = DIFFERS;
+            document.refused.push(RunFailure { run: run.display().to_string(), what });
+        }
+        Err(JudgeError::Unreadable(it)) => report_unreadable(document, files, it.to_string()),
+    }
+}
+
 /// Validates a group of runs, reusing a validator until the bounds change or its cache is full.
 fn validate_all(document: &mut Document, group: &[&Vec<PathBuf>]) {
     let mut rest = group.iter().map(|files| (*files, read(files))).peekable();
@@ -245,6 +282,19 @@ fn print(document: &Document, format: Format) -> io::Result<()> {
         "{runs} runs, {allowed} accepted, {events} events  \
          {seconds:.1} s, {events_per_second} events a second"
     )?;
+    if !document.clusters.is_empty() {
+        let sum = |of: fn(&Allowed) -> u64| document.clusters.iter().map(of).sum::<u64>();
+        writeln!(
+            out,
+            "{} processes, {} killed, {} partitions, {} elections, {} records acknowledged, {} lost",
+            sum(|it| it.processes),
+            sum(|it| it.killed),
+            sum(|it| it.partitions),
+            sum(|it| it.elections),
+            sum(|it| it.acknowledged),
+            sum(|it| it.lost),
+        )?;
+    }
     if let Some(ControlTotals { changes, unreadable, refused, allowed, unexplained }) =
         &document.controls
     {

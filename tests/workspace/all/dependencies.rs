@@ -35,9 +35,9 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
     (
         "klog-conform",
         Kind::Normal,
-        &["klog", "klog-trace", "klog-check", "klog-model", "klog-mutated"],
+        &["klog", "klog-trace", "klog-check", "klog-model", "klog-mutated", "stateright"],
     ),
-    ("klog-conform", Kind::Dev, &["klog-show", "stateright"]),
+    ("klog-conform", Kind::Dev, &["klog-show"]),
 ];
 
 /// All that the shared vocabulary may depend on.

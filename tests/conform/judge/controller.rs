@@ -1,0 +1,195 @@
+//! The model's controller in real numbers: what it does with one input.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use klog::controller::{ControllerEffect, ControllerInput, Elr, MoveOutcome, UncleanElection};
+use klog::replica::io::{AlterPartitionResponse, BrokerState, MetadataImage, PartitionImage};
+use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, PartitionEpoch};
+use klog::witness::line::ControllerState;
+use klog_model::node::{Event, Outbox};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::view::{Policy, Session};
+use klog_trace::{ControllerView, Message, trace};
+
+use super::window::{Window, error_code, sent};
+
+/// The model begins with every replica active. A partition may also begin with only some: these are
+/// its ISR, and the first of them leads.
+pub fn created(like: &ControllerState) -> Result<ControllerState, String> {
+    let MetadataImage { partition: PartitionImage { replicas, min_isr, .. }, brokers } =
+        &like.image;
+    let registered: BTreeSet<_> = replicas.iter().filter(|id| brokers.contains_key(id)).collect();
+    if registered.len() != replicas.len() || *min_isr == 0 {
+        return Err("a partition needs a min ISR, and registered replicas, each once".to_owned());
+    }
+    let active = || replicas.iter().copied().filter(|id| brokers[id].state == BrokerState::Active);
+    let partition = PartitionImage {
+        leader: Some(active().next().ok_or("a partition needs an active replica")?),
+        leader_epoch: Epoch(0),
+        partition_epoch: PartitionEpoch(0),
+        replicas: replicas.clone(),
+        isr: active().collect(),
+        elr: BTreeSet::new(),
+        last_leader: None,
+        min_isr: *min_isr,
+    };
+    let last_broker_epoch = brokers.values().map(|it| it.epoch).max().unwrap_or_default();
+    let image = MetadataImage { partition, brokers: brokers.clone() };
+    Ok(ControllerState { image, last_broker_epoch, ..*like })
+}
+
+/// Takes the step, or says why the model has none.
+pub fn step(
+    state: &mut ControllerState,
+    input: &ControllerInput,
+) -> Result<Vec<ControllerEffect>, String> {
+    let (window, (mut view, event)) =
+        Window::around(|window| (view_of(state, window), event_of(input, window)));
+    let (from, event) = event.ok_or("the model's controller has no clock")?;
+    let mut actor = window.actor();
+    actor.policy = policy(state, input);
+    if !is_enabled(state, input, &view, from) {
+        return rejection(state, input).map(|response| vec![response]);
+    }
+    let mut outbox = Outbox::new();
+    klog_model::controller::on_event(&actor, &mut view, from, event, &mut outbox);
+    state.image = window.real_image(&view.image);
+    state.last_broker_epoch = window.broker_epochs.real(view.last_broker_epoch);
+    let effect = |(to, event)| effect_of(input, to, &event, &window);
+    let mut effects: Vec<_> = sent(outbox).map(effect).collect();
+    if let ControllerInput::MoveLeader { to } = *input {
+        effects.push(ControllerEffect::AnswerMoveLeader { to, outcome: MoveOutcome::Moved });
+    }
+    Ok(effects)
+}
+
+fn view_of(state: &ControllerState, window: &mut Window) -> ControllerView {
+    // What the model gets when it adds one.
+    let partition = &state.image.partition;
+    window.epochs.small(Epoch(partition.leader_epoch.0 + 1));
+    window.partition_epochs.small(PartitionEpoch(partition.partition_epoch.0 + 1));
+    window.broker_epochs.small(BrokerEpoch(state.last_broker_epoch.0.saturating_add(1)));
+    let last_broker_epoch = window.broker_epochs.small(state.last_broker_epoch);
+    ControllerView { image: window.image(&state.image), last_broker_epoch, old: None }
+}
+
+fn event_of(input: &ControllerInput, window: &mut Window) -> Option<(Node, Event)> {
+    Some(match *input {
+        ControllerInput::Register { broker, clean_shutdown } => {
+            let marker = clean_shutdown.map(|epoch| window.broker_epochs.small(epoch));
+            (window.node(broker), Event::Register { marker })
+        }
+        ControllerInput::AlterPartition { from, ref request } => {
+            (window.node(from), Event::Peer(Arc::new(window.proposal(request))))
+        }
+        ControllerInput::SessionExpired { broker } => {
+            (CONTROLLER, Event::Fence { broker: window.node(broker) })
+        }
+        ControllerInput::Unfence { broker, .. } => {
+            (CONTROLLER, Event::Unfence { broker: window.node(broker) })
+        }
+        ControllerInput::ShutDown { broker, .. } => {
+            (CONTROLLER, Event::ShutDown { broker: window.node(broker) })
+        }
+        ControllerInput::MoveLeader { to } => (CONTROLLER, Event::Move { to: window.node(to) }),
+        ControllerInput::ChangeMinIsr { min_isr } => {
+            (CONTROLLER, Event::ChangeMinIsr { to: window.min_isr(min_isr) })
+        }
+        ControllerInput::Heartbeat { .. } | ControllerInput::Tick { .. } => return None,
+    })
+}
+
+/// The model's brokers are there from the start. One that is new has no part in the partition, so
+/// its registration is no occasion for an unclean election that has been allowed meanwhile.
+fn policy(state: &ControllerState, input: &ControllerInput) -> Policy {
+    let is_new = matches!(input, ControllerInput::Register { broker, .. }
+        if !state.image.brokers.contains_key(broker));
+    let elr = if state.elr == Elr::On { trace::Elr::On } else { trace::Elr::Off };
+    let allows = state.unclean == UncleanElection::Allowed && !is_new;
+    Policy {
+        elr,
+        unclean: if allows { trace::Unclean::Allowed } else { trace::Unclean::Forbidden },
+    }
+}
+
+/// What the model's `enabled_controller` asks of the controller's own state.
+fn is_enabled(
+    state: &ControllerState,
+    input: &ControllerInput,
+    view: &ControllerView,
+    from: Node,
+) -> bool {
+    let MetadataImage { partition, brokers } = &state.image;
+    let is = |broker: &BrokerId, epoch: &BrokerEpoch, state| {
+        brokers.get(broker).is_some_and(|it| (it.epoch, it.state) == (*epoch, state))
+    };
+    let session = |broker| brokers.get(broker).map_or(BrokerState::Fenced, |it| it.state);
+    match input {
+        ControllerInput::Register { .. } => {
+            let old: Session = view.image.registered(from).state;
+            (klog_model::rules::Rules::correct().may_register)(old)
+        }
+        ControllerInput::SessionExpired { broker } => session(broker) != BrokerState::Fenced,
+        ControllerInput::Unfence { broker, epoch } => is(broker, epoch, BrokerState::Fenced),
+        ControllerInput::ShutDown { broker, epoch } => is(broker, epoch, BrokerState::Active),
+        ControllerInput::MoveLeader { to } => {
+            session(to) == BrokerState::Active
+                && partition.isr.contains(to)
+                && partition.leader.is_some_and(|leader| leader != *to)
+        }
+        ControllerInput::ChangeMinIsr { min_isr } => ![0, partition.min_isr].contains(min_isr),
+        ControllerInput::AlterPartition { from, request } => *from == request.broker,
+        ControllerInput::Heartbeat { .. } | ControllerInput::Tick { .. } => false,
+    }
+}
+
+/// A registration or a move that the model has no step for is rejected, and changes nothing.
+fn rejection(state: &ControllerState, input: &ControllerInput) -> Result<ControllerEffect, String> {
+    match *input {
+        ControllerInput::Register { broker, .. } => {
+            let error = ErrorCode::DuplicateBrokerRegistration;
+            Ok(ControllerEffect::RegistrationRefused { broker, error })
+        }
+        ControllerInput::MoveLeader { to } => {
+            let leads = state.image.partition.leader == Some(to);
+            let outcome = if leads { MoveOutcome::NotNeeded } else { MoveOutcome::NotAvailable };
+            Ok(ControllerEffect::AnswerMoveLeader { to, outcome })
+        }
+        _ => Err(format!("the model has no such step in {}", super::json(&state.image))),
+    }
+}
+
+fn effect_of(
+    input: &ControllerInput,
+    to: Node,
+    event: &Event,
+    window: &Window,
+) -> ControllerEffect {
+    match (event, input) {
+        (Event::Metadata(image), _) => ControllerEffect::Metadata(window.real_image(image)),
+        (Event::Registered { epoch }, _) => {
+            let epoch = window.broker_epochs.real(*epoch);
+            ControllerEffect::Registered { broker: window.broker(to), epoch }
+        }
+        (Event::Peer(message), ControllerInput::AlterPartition { request, .. }) => {
+            let to = window.broker(to);
+            let answer = match **message {
+                Message::AlterPartitionAnswer { error: error @ 1.., .. } => {
+                    AlterPartitionResponse::Refused(error_code(error))
+                }
+                Message::AlterPartitionAnswer {
+                    leader_epoch, partition_epoch, ref isr, ..
+                } => AlterPartitionResponse::Accepted {
+                    leader: Some(to),
+                    leader_epoch: window.epochs.real(leader_epoch),
+                    partition_epoch: window.partition_epochs.real(partition_epoch),
+                    isr: window.real_brokers(isr),
+                },
+                _ => unreachable!("the controller sends no {message:?}"),
+            };
+            ControllerEffect::AnswerAlterPartition { to, proposal: request.clone(), answer }
+        }
+        _ => unreachable!("the controller sends no {event:?}"),
+    }
+}

@@ -1,0 +1,217 @@
+//! Merges the logs in a causal order, without a common clock.
+//!
+//! An event waits until what it takes has been sent. No event of one broker disables that of
+//! another, so there is nothing to backtrack: if all brokers wait, no order exists.
+
+use std::collections::BTreeMap;
+
+use klog::controller::{ControllerEffect, ControllerInput};
+use klog::replica::io::{Effect, Input};
+use klog::witness::PartitionId;
+use klog::witness::line::{Decision, Ending, Line, Step};
+
+use super::files::{LogFile, Reader, Survey};
+use super::partition::{EARLIER_INDEX, Lives, Partition};
+use super::{Allowed, Finding, JudgeError, Objection, Place};
+
+/// The most events of one broker in a row, so that few messages are in flight.
+const TURN: usize = 1024;
+
+/// A position in the logs of one broker.
+struct Cursor {
+    /// The open log, and the one after this broker's last.
+    log: usize,
+    end: usize,
+    reader: Reader,
+    /// Its next event; `None` after its last.
+    next: Option<Line>,
+    waits_for: &'static str,
+    /// The highest index of the metadata log in the open log.
+    index: u64,
+}
+
+struct Merge<'a> {
+    logs: &'a [LogFile],
+    partitions: BTreeMap<PartitionId, Partition>,
+    lives: Lives,
+    allowed: Allowed,
+}
+
+pub fn judge(Survey { logs, indexes, .. }: Survey) -> Result<Allowed, JudgeError> {
+    let partitions = indexes.into_iter().map(|(id, all)| (id, Partition::new(all))).collect();
+    let life = |log: &LogFile| Some(((log.broker, log.broker_epoch?), (log.ending, false)));
+    let lives = logs.iter().filter_map(life).collect();
+    let mut merge = Merge { logs: &logs, partitions, lives, allowed: Allowed::default() };
+    let mut cursors = Vec::new();
+    for own in logs.chunk_by(|one, other| one.broker == other.broker) {
+        let first = cursors.last().map_or(0, |it: &Cursor| it.end);
+        cursors.push(Cursor::open(&logs, first, first + own.len())?);
+    }
+    loop {
+        cursors.retain(|cursor| cursor.next.is_some());
+        let mut has_moved = false;
+        for cursor in &mut cursors {
+            has_moved |= merge.turn(cursor)?;
+        }
+        if cursors.is_empty() {
+            return merge.conclude();
+        } else if !has_moved {
+            return Err(merge.blame(cursors)?);
+        }
+    }
+}
+
+impl Cursor {
+    fn open(logs: &[LogFile], log: usize, end: usize) -> Result<Self, JudgeError> {
+        let mut reader = Reader::open(&logs[log].path).map_err(JudgeError::Unreadable)?;
+        let next = Some(reader.next().map_err(JudgeError::Unreadable)?);
+        Ok(Self { log, end, reader, next, waits_for: "", index: 0 })
+    }
+
+    fn advance(&mut self, logs: &[LogFile]) -> Result<(), JudgeError> {
+        match self.next.take() {
+            Some(Line::End { .. }) if self.log + 1 == self.end => {}
+            Some(Line::End { .. }) => *self = Self::open(logs, self.log + 1, self.end)?,
+            _ => self.next = Some(self.reader.next().map_err(JudgeError::Unreadable)?),
+        }
+        Ok(())
+    }
+
+    fn place(&self) -> Place {
+        Place { log: self.log, line: self.reader.number }
+    }
+}
+
+impl Merge<'_> {
+    /// Returns whether it has taken any event.
+    fn turn(&mut self, cursor: &mut Cursor) -> Result<bool, JudgeError> {
+        for taken in 0..TURN {
+            let Some(line) = &cursor.next else { return Ok(true) };
+            match self.take(line, cursor.place(), &mut cursor.index) {
+                Ok(()) => cursor.advance(self.logs)?,
+                Err(Objection::Never(what)) => return Err(self.refusal(cursor.place(), &what)),
+                Err(Objection::NotYet(what)) => {
+                    cursor.waits_for = what;
+                    return Ok(taken > 0);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    fn take(&mut self, line: &Line, place: Place, highest: &mut u64) -> Result<(), Objection> {
+        let LogFile { broker, broker_epoch, ending, .. } = self.logs[place.log];
+        match *line {
+            Line::Restored(ref it) if Some(it.broker_epoch) != broker_epoch => {
+                return Err("the process has two broker epochs".to_owned().into());
+            }
+            Line::Created { index, .. }
+            | Line::Decided(Decision { index, .. })
+            | Line::Deleted { index, .. } => {
+                if index < std::mem::replace(highest, index) {
+                    return Err("it applies the metadata log out of order".to_owned().into());
+                }
+            }
+            _ => {}
+        }
+        if let Some(id) = line.partition() {
+            let unknown = || "no log has the creation of this partition".to_owned();
+            self.partitions.get_mut(&id).ok_or_else(unknown)?.judge(
+                broker,
+                line,
+                place,
+                &self.lives,
+            )?;
+        } else {
+            self.partitions.values().try_for_each(|it| it.may_end(broker, ending))?;
+            self.partitions.values_mut().for_each(|it| it.end(broker, ending));
+            self.lives.extend(broker_epoch.map(|epoch| ((broker, epoch), (ending, true))));
+            self.allowed.processes += 1;
+            self.allowed.killed += u64::from(ending != Ending::Stop);
+        }
+        self.allowed.events += 1;
+        Ok(())
+    }
+
+    fn conclude(self) -> Result<Allowed, JudgeError> {
+        let mut allowed = Allowed { partitions: self.partitions.len() as u64, ..self.allowed };
+        for partition in self.partitions.values() {
+            partition.conclude(&mut allowed).map_err(|(place, what)| self.refusal(place, &what))?;
+        }
+        Ok(allowed)
+    }
+
+    fn refusal(&self, Place { log, line }: Place, what: &str) -> JudgeError {
+        let LogFile { path, broker, .. } = &self.logs[log];
+        let what = format!("broker {broker}: {what}");
+        JudgeError::Refused(Finding { file: path.clone(), line, what })
+    }
+
+    /// Every broker waits. Most only wait for another that does; the one to name waits for
+    /// something that is in the rest of no log.
+    fn blame(&self, mut cursors: Vec<Cursor>) -> Result<JudgeError, JudgeError> {
+        let waiting = |it: &Cursor| Some((it.place(), it.waits_for, it.next.clone()?));
+        let mut all: Vec<_> = cursors.iter().filter_map(waiting).collect();
+        all.sort_by_key(|it| it.1 == EARLIER_INDEX);
+        let mut starved: Vec<_> = all.iter().collect();
+        for cursor in &mut cursors {
+            while let Some(later) = cursor.next.as_ref().filter(|_| !starved.is_empty()) {
+                starved.retain(|(place, what, line)| {
+                    *what != EARLIER_INDEX && (place.log == cursor.log || !supplies(later, line))
+                });
+                cursor.advance(self.logs)?;
+            }
+        }
+        let describe = |(_, what, line): &(_, &str, Line)| match line {
+            Line::Step(step) => format!("{what}: {}", super::json(&step.took)),
+            Line::Decided(decision) => format!("{what}: {}", super::json(&decision.took)),
+            _ => (*what).to_owned(),
+        };
+        if let Some(first) = starved.first() {
+            return Ok(self.refusal(first.0, &describe(first)));
+        }
+        let name = |Place { log, line }| format!("{} line {line}", self.logs[log].path.display());
+        let others: Vec<_> = all[1..].iter().map(|it| name(it.0)).collect();
+        let what = format!("no causal order with {}: {}", others.join(", "), describe(&all[0]));
+        Ok(self.refusal(all[0].0, &what))
+    }
+}
+
+/// Whether the `later` event may give what the other waits for.
+fn supplies(later: &Line, waiting: &Line) -> bool {
+    if later.partition().is_some() && later.partition() != waiting.partition() {
+        return false;
+    }
+    match (waiting, later) {
+        (Line::Step(Step { took, .. }), Line::Step(later)) => match (took, &later.took) {
+            (Input::Fetch { fetch: wanted, .. }, _) => later
+                .did
+                .iter()
+                .any(|it| matches!(it, Effect::SendFetch { fetch, .. } if fetch == wanted)),
+            (
+                Input::FetchAnswer { request, .. },
+                Input::Fetch { fetch, .. } | Input::Reread { fetch, .. },
+            ) => request == fetch,
+            _ => false,
+        },
+        (Line::Step(Step { took, .. }), Line::Decided(later)) => {
+            later.did.iter().any(|effect| match (took, effect) {
+                (Input::Metadata { image, .. }, ControllerEffect::Metadata(it)) => image == it,
+                (
+                    Input::AlterPartitionAnswer { answer: wanted, .. },
+                    ControllerEffect::AnswerAlterPartition { answer, .. },
+                ) => answer == wanted,
+                _ => false,
+            })
+        }
+        (Line::Decided(Decision { took, .. }), _) => match (took, later) {
+            (ControllerInput::AlterPartition { request, .. }, Line::Step(later)) => later
+                .did
+                .iter()
+                .any(|it| matches!(it, Effect::SendAlterPartition(it) if it == request)),
+            (ControllerInput::Register { .. }, Line::End { .. }) => true,
+            _ => false,
+        },
+        _ => false,
+    }
+}

@@ -1,0 +1,247 @@
+//! The state of the model's broker in real numbers, and one reaction of it in a window.
+//!
+//! The judge keeps this state itself. A log's state is compared with it, and never taken over.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use klog::replica::io::RequestId;
+use klog::types::{BrokerEpoch, BrokerId, Epoch, Offset};
+use klog::witness::line::{EpochsDigest, Follower, Leader, Offsets, Role, Standing};
+use klog_model::node::{Event, NodeActor, Outbox};
+use klog_trace::action::Node;
+use klog_trace::view::{self, DelayedProduce, FetchRecency, FollowerState, ProcessState};
+use klog_trace::{BrokerView, Record};
+
+use super::window::{Window, sent};
+
+/// A log without its records, which [`Records`](super::records::Records) has by epoch.
+#[derive(Clone, Default)]
+pub struct Log {
+    pub offsets: Offsets,
+    pub epochs: Rc<[(Epoch, Offset)]>,
+}
+
+/// A delayed produce.
+#[derive(Clone, Copy)]
+pub struct Waiting {
+    pub request: RequestId,
+    pub base: Offset,
+    pub next: Offset,
+    pub deadline_ms: i64,
+}
+
+#[derive(Default)]
+pub struct State {
+    pub id: BrokerId,
+    pub broker_epoch: BrokerEpoch,
+    pub lag_max_ms: i64,
+    pub now_ms: i64,
+    pub log: Log,
+    pub standing: Standing,
+    pub followers: Vec<Follower>,
+    /// By offset.
+    pub waiting: VecDeque<Waiting>,
+}
+
+/// The model's broker in a window, with the event that it is to take.
+pub struct Reaction {
+    pub window: Window,
+    pub actor: NodeActor,
+    pub view: BrokerView,
+    pub me: Node,
+    pub from: Node,
+    pub event: Event,
+    /// The entries of the epoch cache that are in the window.
+    shown: Vec<usize>,
+}
+
+impl Reaction {
+    /// Runs the model, and returns what it sends.
+    pub fn run(&mut self) -> impl Iterator<Item = (Node, Event)> + use<> {
+        let (mut outbox, event) = (Outbox::new(), self.event.clone());
+        let Self { actor, me, view, from, .. } = self;
+        klog_model::broker::on_event(actor, *me, view, *from, event, &mut outbox);
+        sent(outbox)
+    }
+}
+
+impl Log {
+    /// The epoch of the record at this offset.
+    pub fn epoch_at(&self, offset: Offset) -> Option<Epoch> {
+        let after = self.epochs.partition_point(|entry| entry.1 <= offset);
+        Some(self.epochs[after.checked_sub(1)?].0)
+    }
+
+    /// The cache grows with the run, but a rule sees only its ends, and the neighbours of an epoch
+    /// or an offset that it looks up.
+    fn entries_near(&self, epochs: &[Epoch], offsets: &[Offset]) -> Vec<usize> {
+        let cache = &self.epochs;
+        let by_epoch = epochs.iter().map(|it| cache.partition_point(|entry| entry.0 <= *it));
+        let by_offset = offsets.iter().chain([&self.offsets.hw]);
+        let by_offset = by_offset.map(|it| cache.partition_point(|entry| entry.1 < *it));
+        let places = by_epoch.chain(by_offset).chain([0, cache.len().saturating_sub(1)]);
+        let near = places.flat_map(|at| [at.saturating_sub(1), at]);
+        let mut near: Vec<usize> = near.filter(|at| *at < cache.len()).collect();
+        near.sort_unstable();
+        near.dedup();
+        near
+    }
+}
+
+impl State {
+    /// This state in the window of an event, which `event_of` gives with its sender.
+    pub fn before(&self, event_of: impl Fn(&mut Window) -> (Node, Event)) -> Reaction {
+        let shown = std::cell::OnceCell::new();
+        let (window, (me, (from, event), view)) = Window::around(|window| {
+            let (me, event) = (window.node(self.id), event_of(window));
+            let near = || self.log.entries_near(window.epochs.all(), window.offsets.all());
+            let shown: &Vec<usize> = shown.get_or_init(near);
+            (me, event, self.view(window, shown))
+        });
+        let shown = shown.into_inner().unwrap_or_default();
+        Reaction { actor: window.actor(), window, view, me, from, event, shown }
+    }
+
+    fn view(&self, window: &mut Window, shown: &[usize]) -> BrokerView {
+        let (Offsets { start, leo, hw, .. }, standing) = (self.log.offsets, &self.standing);
+        let (role, leo) = (self.role(window), window.offsets.small(leo));
+        let proposed_at = standing.proposed_at.map(|(epoch, partition_epoch)| {
+            (window.epochs.small(epoch), window.partition_epochs.small(partition_epoch))
+        });
+        // One stands for all that end in the same stretch of records.
+        let epoch = role.epoch().unwrap_or(0);
+        let waits = |offset: &u8| !self.waiting_in(window, *offset).is_empty();
+        let waiting =
+            (0..leo).filter(waits).map(|offset| DelayedProduce { offset, value: 1, epoch });
+        BrokerView {
+            waiting: waiting.collect(),
+            life: ProcessState::Up,
+            broker_epoch: window.broker_epochs.small(self.broker_epoch),
+            role,
+            partition_epoch: window.partition_epochs.small(standing.partition_epoch),
+            // No rule looks at a record that is in the log.
+            log: vec![Record { epoch: 0, value: 1 }; leo.into()],
+            log_start: window.offsets.small(start),
+            epochs: shown.iter().map(|at| window.entry(self.log.epochs[*at])).collect(),
+            hw: window.offsets.small(hw),
+            hw_checkpoint: 0,
+            proposed_at,
+            diverged: None,
+            cut_off: Vec::new(),
+            flushing: None,
+        }
+    }
+
+    /// The delayed produces whose last record is in the model's record at `offset`.
+    pub fn waiting_in(&self, window: &Window, offset: u8) -> std::ops::Range<usize> {
+        let place = |offset| {
+            let offset = window.offsets.real(offset);
+            self.waiting.partition_point(|it| it.next <= offset)
+        };
+        place(offset)..place(offset + 1)
+    }
+
+    fn role(&self, window: &mut Window) -> view::Role {
+        match &self.standing.role {
+            Role::None | Role::Failed => view::Role::None,
+            Role::Follower { epoch, leader } => view::Role::Follower {
+                epoch: window.epochs.small(*epoch),
+                leader: leader.map(|id| window.node(id)),
+                truncating: false,
+            },
+            Role::Leader(leader) => view::Role::Leader {
+                epoch: window.epochs.small(leader.epoch),
+                epoch_start: window.offsets.small(leader.epoch_start),
+                isr: window.nodes(&leader.isr),
+                pending: leader.pending.as_ref().map(|isr| view::Proposal {
+                    isr: window.members(isr),
+                    outcome: [view::Outcome::Open, view::Outcome::Unknown]
+                        [usize::from(leader.outcome_unknown)],
+                }),
+                followers: self.followers.iter().map(|it| self.follower(it, window)).collect(),
+                min_isr: window.min_isr(leader.min_isr),
+                known: window.registry(&leader.brokers),
+            },
+        }
+    }
+
+    /// The model's clock has jumped just before the lag time began.
+    fn follower(&self, follower: &Follower, window: &mut Window) -> FollowerState {
+        let since = self.now_ms.saturating_sub(self.lag_max_ms);
+        let is_recent = |stamp: Option<i64>| stamp.is_some_and(|stamp| stamp >= since);
+        let previous = follower.leader_leo_at_fetch.filter(|_| is_recent(follower.last_fetch_ms));
+        FollowerState {
+            broker: window.node(follower.id),
+            leo: follower.leo.map(|leo| window.offsets.small(leo)),
+            broker_epoch: follower.broker_epoch.map(|epoch| window.broker_epochs.small(epoch)),
+            heard: Some(FetchRecency {
+                caught_up: is_recent(follower.last_caught_up_ms),
+                previous: previous.map(|leo| window.offsets.small(leo)),
+            }),
+        }
+    }
+
+    /// Takes the model's state after its reaction, except for the delayed produces.
+    pub fn adopt(&mut self, reaction: &Reaction) {
+        let Reaction { window, view, .. } = reaction;
+        self.adopt_log(reaction);
+        self.standing.partition_epoch = window.partition_epochs.real(view.partition_epoch);
+        self.standing.proposed_at = view.proposed_at.map(|(epoch, partition_epoch)| {
+            (window.epochs.real(epoch), window.partition_epochs.real(partition_epoch))
+        });
+        if view.role.epoch().map(|it| window.epochs.real(it)) != self.standing.role.epoch() {
+            self.followers.clear();
+        }
+        self.standing.role = match &view.role {
+            view::Role::None => Role::None,
+            view::Role::Follower { epoch, leader, .. } => Role::Follower {
+                epoch: window.epochs.real(*epoch),
+                leader: leader.map(|node| window.broker(node)),
+            },
+            view::Role::Leader { epoch, epoch_start, isr, pending, followers, min_isr, known } => {
+                self.followers = followers.iter().map(|it| self.stamped(it, window)).collect();
+                let is_unknown = |it: &view::Proposal| it.outcome == view::Outcome::Unknown;
+                Role::Leader(Leader {
+                    epoch: window.epochs.real(*epoch),
+                    epoch_start: window.offsets.real(*epoch_start),
+                    isr: window.real_brokers(isr),
+                    pending: pending.as_ref().map(|it| window.real_members(&it.isr)),
+                    outcome_unknown: pending.as_ref().is_some_and(is_unknown),
+                    min_isr: window.real_min_isr(*min_isr),
+                    brokers: window.real_registry(known),
+                })
+            }
+        };
+    }
+
+    /// A follower keeps its timestamps. A new one that counts as caught up does so from now on.
+    fn stamped(&self, follower: &FollowerState, window: &Window) -> Follower {
+        let id = window.broker(follower.broker);
+        let last_caught_up_ms = follower.heard.filter(|it| it.caught_up).map(|_| self.now_ms);
+        let known = self.followers.iter().find(|it| it.id == id).copied();
+        Follower {
+            leo: follower.leo.map(|leo| window.offsets.real(leo)),
+            broker_epoch: follower.broker_epoch.map(|epoch| window.broker_epochs.real(epoch)),
+            ..known.unwrap_or(Follower { id, last_caught_up_ms, ..Follower::default() })
+        }
+    }
+
+    fn adopt_log(&mut self, Reaction { window, view, shown, .. }: &Reaction) {
+        let [start, leo, hw] =
+            [view.log_start, view.log.len() as u8, view.hw].map(|it| window.offsets.real(it));
+        let flushed = self.log.offsets.flushed.min(leo);
+        self.log.offsets = Offsets { start, leo, hw, flushed };
+        let (cache, after) =
+            (&self.log.epochs, view.epochs.iter().map(|it| window.real_entry(*it)));
+        if !after.clone().eq(shown.iter().map(|at| cache[*at])) {
+            // An entry outside the window lasts as long as its first record.
+            let hidden = cache.iter().enumerate().filter(|(at, _)| !shown.contains(at));
+            let kept = hidden.map(|it| *it.1).filter(|entry| (start..leo).contains(&entry.1));
+            let mut entries: Vec<_> = kept.chain(after).collect();
+            entries.sort_unstable();
+            self.standing.epochs = EpochsDigest::of(&entries);
+            self.log.epochs = entries.into();
+        }
+    }
+}

@@ -1,0 +1,473 @@
+//! The model's broker in real numbers: the effects of each input of a replica.
+
+use std::sync::Arc;
+
+use klog::replica::io::{
+    AlterPartitionRequest, AlterPartitionResponse, BatchShape, Effect, FetchRequest, FetchResponse,
+    Input, MetadataImage, OffsetSpec, ReadRange, RequestId,
+};
+use klog::types::{BrokerId, Epoch, ErrorCode, Offset};
+use klog::witness::line::{Offsets, Role};
+use klog_model::node::Event;
+use klog_model::rules::{OFFSET_OUT_OF_RANGE, Rules};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::view::{self, FollowerState};
+use klog_trace::{Acks, ClientResponse, Message, Record};
+
+use super::state::{Reaction, State, Waiting};
+use super::window::{Window, error_code};
+
+/// The most leader epochs of a fetch response in one window.
+const EPOCHS_AT_ONCE: usize = 32;
+
+/// What takes a step.
+pub struct Stepper<'a> {
+    pub state: &'a mut State,
+    pub fetch_max_bytes: u32,
+}
+
+impl Stepper<'_> {
+    /// The effects that the model has for this input, in the order of the core.
+    pub fn step(&mut self, input: &Input) -> Vec<Effect> {
+        match *input {
+            Input::Flushed { upto } => {
+                let offsets = &mut self.state.log.offsets;
+                offsets.flushed = offsets.flushed.max(upto.min(offsets.leo));
+                Vec::new()
+            }
+            Input::AppendFailed => self.fail(),
+            _ if self.state.standing.role == Role::Failed => rejection_by_failed(input),
+            Input::Metadata { ref image, .. } => self.metadata(image),
+            Input::Produce { request, acks, records, timeout_ms, .. } => {
+                self.produce(request, acks, records, timeout_ms)
+            }
+            Input::Fetch { request, ref fetch, .. } if follower_in(fetch).is_some() => {
+                self.serve(request, fetch)
+            }
+            Input::Fetch { request, ref fetch, .. } | Input::Reread { request, ref fetch } => {
+                vec![self.look(request, fetch)]
+            }
+            Input::FetchAnswer { from, ref request, ref answer, .. } => {
+                self.replicate(from, request, answer)
+            }
+            // The model has dropped a fetch of an earlier epoch.
+            Input::FetchLost { request, .. }
+                if request.current_epoch != self.state.standing.role.epoch() =>
+            {
+                Vec::new()
+            }
+            Input::FetchLost { from, .. } => {
+                self.take(|window| (CONTROLLER, Event::Disconnected { from: window.node(from) }))
+            }
+            Input::EndOffset { request, current_epoch, epoch } => {
+                let (_, error, end) = self.epoch_end(current_epoch, epoch);
+                vec![Effect::AnswerEndOffset { request, error, end }]
+            }
+            Input::ListOffset { request, current_epoch, wanted } => {
+                vec![self.list_offset(request, current_epoch, wanted)]
+            }
+            Input::AlterPartitionAnswer { ref proposal, ref answer, .. } => {
+                self.take(|window| (CONTROLLER, response_event(proposal, answer, window)))
+            }
+            Input::CompleteProduces { .. } => self.take(|_| (CONTROLLER, Event::Verdict)),
+            Input::CheckLag { .. } => self.take(|_| (CONTROLLER, Event::Tick)),
+            Input::ResendProposal { .. } => self.take(|_| (CONTROLLER, Event::Resend)),
+            Input::ExpireProduces { .. } => self.take(|_| (CONTROLLER, Event::TimeOut)),
+            Input::AdvanceLogStart { to } => {
+                self.take(|it| (CONTROLLER, Event::DeleteRecords { to: it.offsets.small(to) }))
+            }
+        }
+    }
+
+    /// An event that appends nothing, with its writes and its messages.
+    fn take(&mut self, event_of: impl Fn(&mut Window) -> (Node, Event)) -> Vec<Effect> {
+        let before = self.state.log.offsets;
+        let messages = self.react(self.state.before(event_of));
+        let mut effects = self.writes(before, &[]);
+        effects.extend(messages);
+        effects
+    }
+
+    /// Runs the model, takes its state, and returns its messages.
+    fn react(&mut self, mut reaction: Reaction) -> Vec<Effect> {
+        let (mut responses, mut requests) = (Vec::new(), Vec::new());
+        for (to, event) in reaction.run() {
+            match event {
+                Event::Answer(response) => self.complete(response, &reaction, &mut responses),
+                Event::Peer(message) => requests.push(self.request(to, &message, &reaction.window)),
+                other => unreachable!("a running broker sends no {other:?}"),
+            }
+        }
+        self.state.adopt(&reaction);
+        responses.sort_unstable();
+        let response =
+            |(request, error, base_offset)| Effect::AnswerProduce { request, error, base_offset };
+        responses.into_iter().map(response).chain(requests).collect()
+    }
+
+    /// Ends the delayed produces that the model's stands for. Only a deadline ends one by time-out.
+    fn complete(
+        &mut self,
+        ClientResponse { error, offset, .. }: ClientResponse,
+        reaction: &Reaction,
+        responses: &mut Vec<(RequestId, ErrorCode, Option<Offset>)>,
+    ) {
+        let (state, error) = (&mut *self.state, error_code(error));
+        let range = state.waiting_in(&reaction.window, offset.expect("it was appended"));
+        let (first, now_ms) = (range.start, state.now_ms);
+        let is_due = |it: &Waiting| error != ErrorCode::RequestTimedOut || it.deadline_ms <= now_ms;
+        let (due, early): (Vec<_>, Vec<_>) = state.waiting.drain(range).partition(is_due);
+        for (at, waiting) in (first..).zip(early) {
+            state.waiting.insert(at, waiting);
+        }
+        let base = |it: &Waiting| (error == ErrorCode::None).then_some(it.base);
+        responses.extend(due.iter().map(|it| (it.request, error, base(it))));
+    }
+
+    fn request(&self, to: Node, message: &Message, window: &Window) -> Effect {
+        match *message {
+            Message::Fetch { epoch, offset, last_epoch, broker_epoch, log_start } => {
+                let fetch = FetchRequest {
+                    replica_id: Some(self.state.id),
+                    broker_epoch: Some(window.broker_epochs.real(broker_epoch)),
+                    current_epoch: Some(window.epochs.real(epoch)),
+                    offset: window.offsets.real(offset),
+                    last_fetched_epoch: last_epoch.map(|it| window.epochs.real(it)),
+                    log_start: window.offsets.real(log_start),
+                    max_bytes: self.fetch_max_bytes,
+                };
+                Effect::SendFetch { to: window.broker(to), fetch }
+            }
+            Message::AlterPartition { broker_epoch, leader_epoch, partition_epoch, ref isr } => {
+                Effect::SendAlterPartition(AlterPartitionRequest {
+                    broker: self.state.id,
+                    broker_epoch: window.broker_epochs.real(broker_epoch),
+                    leader_epoch: window.epochs.real(leader_epoch),
+                    partition_epoch: window.partition_epochs.real(partition_epoch),
+                    isr: window.real_members(isr),
+                })
+            }
+            _ => unreachable!("under the correct rules a broker requests no {message:?}"),
+        }
+    }
+
+    /// The writes that turn the log `before` into the present one.
+    fn writes(&mut self, before: Offsets, fetched: &[BatchShape]) -> Vec<Effect> {
+        let (after, mut effects) = (&mut self.state.log.offsets, Vec::new());
+        if after.leo < before.start || after.start > before.leo && fetched.is_empty() {
+            after.flushed = after.start;
+            return vec![Effect::TruncateFully { start_at: after.start }];
+        }
+        if after.leo < before.leo {
+            effects.push(Effect::Truncate { to: after.leo });
+        } else if after.leo > before.leo {
+            let batches = fetched.iter().copied().filter(|it| it.next <= after.leo).collect();
+            effects.push(Effect::AppendReplicated { batches });
+        }
+        effects.extend(
+            (after.start > before.start).then_some(Effect::AdvanceLogStart { to: after.start }),
+        );
+        effects
+    }
+
+    /// The model's broker gets no record from before its registration.
+    fn metadata(&mut self, image: &MetadataImage) -> Vec<Effect> {
+        if image.brokers.get(&self.state.id).is_none_or(|it| it.epoch != self.state.broker_epoch) {
+            return Vec::new();
+        }
+        self.take(|window| (CONTROLLER, Event::Metadata(Arc::new(window.image(image)))))
+    }
+
+    /// D6: to the model the broker has crashed. It only rejects what waits.
+    fn fail(&mut self) -> Vec<Effect> {
+        let (state, error) = (&mut *self.state, ErrorCode::KafkaStorageError);
+        state.standing.role = Role::Failed;
+        state.followers.clear();
+        let response =
+            |it: Waiting| Effect::AnswerProduce { request: it.request, error, base_offset: None };
+        state.waiting.drain(..).map(response).collect()
+    }
+
+    // ---- As the leader ----
+
+    fn produce(
+        &mut self,
+        request: RequestId,
+        acks: i16,
+        records: u32,
+        timeout_ms: i32,
+    ) -> Vec<Effect> {
+        let response = |error, base_offset| Effect::AnswerProduce { request, error, base_offset };
+        let acks = match acks {
+            -1 => Acks::All,
+            0 => Acks::None,
+            1 => Acks::Leader,
+            _ => return vec![response(ErrorCode::InvalidRequiredAcks, None)],
+        };
+        let (base, state) = (self.state.log.offsets.leo, &mut *self.state);
+        let next = Offset(base.0 + u64::from(records.max(1)));
+        let mut reaction = state.before(|window| {
+            window.offsets.small(next);
+            (CONTROLLER, Event::Produce { to: window.node(state.id), acks, value: 1 })
+        });
+        let waited = reaction.view.waiting.len();
+        let sent = reaction.run();
+        state.adopt(&reaction);
+        if reaction.view.waiting.len() > waited {
+            let deadline_ms = state.now_ms.saturating_add(timeout_ms.into());
+            state.waiting.push_back(Waiting { request, base, next, deadline_ms });
+        }
+        let epoch = state.standing.role.epoch().filter(|_| state.log.offsets.leo > base);
+        let responses = sent.map(|(_, event)| match event {
+            Event::Answer(it) => response(error_code(it.error), it.offset.map(|_| base)),
+            other => unreachable!("a produce causes no {other:?}"),
+        });
+        epoch
+            .map(|epoch| Effect::Append { request, base, epoch })
+            .into_iter()
+            .chain(responses)
+            .collect()
+    }
+
+    /// A follower's fetch arrives.
+    fn serve(&mut self, request: RequestId, fetch: &FetchRequest) -> Vec<Effect> {
+        let mut reaction = self.state.before(|window| fetch_event(fetch, window));
+        let effect = |(to, event): (Node, Event), reaction: &Reaction| match &event {
+            Event::Peer(it) if to == CONTROLLER => self.request(to, it, &reaction.window),
+            _ => fetch_response(request, &event, reaction, false),
+        };
+        let effects: Vec<_> = reaction.run().map(|it| effect(it, &reaction)).collect();
+        self.state.adopt(&reaction);
+        if let Some(Effect::AnswerFetch { error: ErrorCode::None, diverging: None, .. }) =
+            effects.last()
+        {
+            self.stamp(fetch, &reaction.actor.rules);
+        }
+        effects
+    }
+
+    /// U2: the follower was caught up at the latest time since which the model would think so.
+    fn stamp(&mut self, fetch: &FetchRequest, rules: &Rules) {
+        let State { followers, log, now_ms, .. } = &mut *self.state;
+        let Some(follower) = followers.iter_mut().find(|it| Some(it.id) == fetch.replica_id) else {
+            return;
+        };
+        let real = [Some(fetch.offset), Some(log.offsets.leo), follower.leader_leo_at_fetch];
+        let rank = |it: Offset| real.iter().flatten().filter(|other| **other < it).count() as u8;
+        let (offset, leo) = (rank(fetch.offset), rank(log.offsets.leo));
+        if (rules.shows_caught_up)(offset, leo, None) {
+            follower.last_caught_up_ms = Some(*now_ms);
+        } else if (rules.shows_caught_up)(offset, leo, follower.leader_leo_at_fetch.map(rank)) {
+            follower.last_caught_up_ms = follower.last_caught_up_ms.max(follower.last_fetch_ms);
+        }
+        follower.leader_leo_at_fetch = Some(log.offsets.leo);
+        follower.last_fetch_ms = Some(*now_ms);
+    }
+
+    /// A consumer's fetch, or a parked one again: the model's response to a follower whose fetch is
+    /// no progress. The state stays as it is.
+    fn look(&self, request: RequestId, fetch: &FetchRequest) -> Effect {
+        let mut reaction = self.state.before(|window| fetch_event(fetch, window));
+        let (rules, broker) = (&mut reaction.actor.rules, reaction.from);
+        (rules.counts_as_progress, rules.from_older_life) = (|_| false, |_, _| false);
+        if fetch.current_epoch.is_none() {
+            rules.fence = |_, _| None;
+        }
+        if let (None, view::Role::Leader { followers, .. }) =
+            (follower_in(fetch), &mut reaction.view.role)
+        {
+            followers.push(FollowerState { broker, leo: None, broker_epoch: None, heard: None });
+        }
+        let (_, event) = reaction.run().next().expect("a fetch has a response");
+        fetch_response(request, &event, &reaction, fetch.replica_id.is_none())
+    }
+
+    /// OffsetForLeaderEpoch. The model has no negative epoch, which has no end.
+    fn epoch_end(
+        &self,
+        current: Option<Epoch>,
+        asked: Epoch,
+    ) -> (Reaction, ErrorCode, Option<(Epoch, Offset)>) {
+        let mut reaction = self.state.before(|window| {
+            let (epoch, asked) = (current.unwrap_or(asked), window.epochs.small(asked));
+            let message = Message::EpochEnd { epoch: window.epochs.small(epoch), asked };
+            (CONTROLLER, Event::Peer(Arc::new(message)))
+        });
+        if current.is_none() {
+            reaction.actor.rules.fence = |_, _| None;
+        }
+        let Some((_, Event::Peer(response))) = reaction.run().next() else {
+            unreachable!("a lookup has a response")
+        };
+        let Message::EpochEndAnswer { error, end, .. } = *response else {
+            unreachable!("a lookup has no {response:?}")
+        };
+        let end = end.filter(|_| asked >= Epoch(0)).map(|it| reaction.window.real_entry(it));
+        (reaction, error_code(error), end)
+    }
+
+    /// ListOffsets is fenced like OffsetForLeaderEpoch.
+    fn list_offset(
+        &self,
+        request: RequestId,
+        current: Option<Epoch>,
+        wanted: OffsetSpec,
+    ) -> Effect {
+        let (Reaction { window, actor, view, .. }, error, _) = self.epoch_end(current, Epoch(0));
+        let log = &self.state.log;
+        let found = match (view.role, wanted) {
+            (view::Role::Leader { epoch_start, .. }, OffsetSpec::Latest)
+                if error == ErrorCode::None =>
+            {
+                let end = (actor.rules.told_end)(view.hw, epoch_start);
+                let end = end.map(|it| (window.offsets.real(it), self.state.standing.role.epoch()));
+                end.ok_or(ErrorCode::OffsetNotAvailable)
+            }
+            _ if error == ErrorCode::None => {
+                Ok((log.offsets.start, log.epoch_at(log.offsets.start)))
+            }
+            _ => Err(error),
+        };
+        let (error, (offset, epoch)) = (found.err().unwrap_or(ErrorCode::None), found.ok().unzip());
+        Effect::AnswerListOffset { request, error, offset, epoch: epoch.flatten() }
+    }
+
+    // ---- As a follower ----
+
+    /// A response with more epochs than fit into a window is taken as several in a row.
+    fn replicate(
+        &mut self,
+        from: BrokerId,
+        fetch: &FetchRequest,
+        answer: &FetchResponse,
+    ) -> Vec<Effect> {
+        let runs = answer.batches.chunk_by(|one, other| one.epoch == other.epoch);
+        let runs: Vec<_> = runs.map(|run| (run[0].epoch, run[run.len() - 1].next)).collect();
+        let (before, mut rest) = (self.state.log.offsets, &runs[..]);
+        let mut at = (fetch.current_epoch.unwrap_or_default(), fetch.offset);
+        loop {
+            let (runs, later) = rest.split_at(rest.len().min(EPOCHS_AT_ONCE));
+            let messages = self.react(self.state.before(|window| {
+                (window.node(from), Event::Peer(Arc::new(fetched(at, answer, runs, window))))
+            }));
+            (at.1, rest) = (runs.last().map_or(at.1, |run| run.1), later);
+            if rest.is_empty() || messages.is_empty() || self.state.log.offsets.leo != at.1 {
+                let mut effects = self.writes(before, &answer.batches);
+                effects.extend(messages);
+                return effects;
+            }
+        }
+    }
+}
+
+/// `None` for a consumer, also for the debugging one.
+pub fn follower_in(fetch: &FetchRequest) -> Option<BrokerId> {
+    fetch.replica_id.filter(|id| *id != BrokerId::DEBUGGER)
+}
+
+fn fetch_event(fetch: &FetchRequest, window: &mut Window) -> (Node, Event) {
+    let message = Message::Fetch {
+        epoch: window.epochs.small(fetch.current_epoch.unwrap_or_default()),
+        offset: window.offsets.small(fetch.offset),
+        last_epoch: fetch.last_fetched_epoch.map(|epoch| window.epochs.small(epoch)),
+        broker_epoch: window.broker_epochs.small(fetch.broker_epoch.unwrap_or_default()),
+        log_start: window.offsets.small(fetch.log_start),
+    };
+    (window.node(fetch.replica_id.unwrap_or(BrokerId(-1))), Event::Peer(Arc::new(message)))
+}
+
+/// The model's response has all records up to the LEO; a consumer gets those that are readable.
+fn fetch_response(
+    request: RequestId,
+    event: &Event,
+    reaction: &Reaction,
+    consumes: bool,
+) -> Effect {
+    let Reaction { window, actor, view, .. } = reaction;
+    let Event::Peer(message) = event else { unreachable!("a fetch causes no {event:?}") };
+    let Message::FetchAnswer { of_offset, error, hw, log_start, ref records, diverging, .. } =
+        **message
+    else {
+        unreachable!("a fetch causes no {message:?}")
+    };
+    let end = of_offset + records.len() as u8;
+    let end = if consumes { end.min((actor.rules.readable)(view.hw, end)) } else { end };
+    let real = |offset| window.offsets.real(offset);
+    let leads = matches!(error, 0 | OFFSET_OUT_OF_RANGE);
+    Effect::AnswerFetch {
+        request,
+        error: error_code(error),
+        hw: leads.then(|| real(if error == 0 { hw } else { view.hw })),
+        log_start: leads.then(|| real(log_start)),
+        diverging: diverging.map(|it| window.real_entry(it)),
+        read: (of_offset < end).then(|| ReadRange { from: real(of_offset), upto: real(end) }),
+    }
+}
+
+/// The response to the fetch `at` an epoch and an offset, with these epochs up to their ends.
+fn fetched(
+    at: (Epoch, Offset),
+    answer: &FetchResponse,
+    runs: &[(Epoch, Offset)],
+    window: &mut Window,
+) -> Message {
+    let (of, mut records) = (window.entry(at), Vec::new());
+    for run in runs {
+        let end = window.entry(*run);
+        records.resize(
+            end.offset.saturating_sub(of.offset).into(),
+            Record { epoch: end.epoch, value: 1 },
+        );
+    }
+    Message::FetchAnswer {
+        of_epoch: of.epoch,
+        of_offset: of.offset,
+        error: answer.error.code(),
+        hw: window.offsets.small(answer.hw.unwrap_or_default()),
+        log_start: window.offsets.small(answer.log_start.unwrap_or_default()),
+        records,
+        diverging: answer.diverging.map(|it| window.entry(it)),
+    }
+}
+
+fn response_event(
+    proposal: &AlterPartitionRequest,
+    answer: &AlterPartitionResponse,
+    window: &mut Window,
+) -> Event {
+    let (error, leader_epoch, partition_epoch, isr) = match answer {
+        AlterPartitionResponse::Lost => return Event::Disconnected { from: CONTROLLER },
+        AlterPartitionResponse::Refused(error) => (error.code(), 0, 0, Vec::new()),
+        AlterPartitionResponse::Accepted { leader_epoch, partition_epoch, isr, .. } => {
+            let partition_epoch = window.partition_epochs.small(*partition_epoch);
+            (0, window.epochs.small(*leader_epoch), partition_epoch, window.nodes(isr))
+        }
+    };
+    Event::Peer(Arc::new(Message::AlterPartitionAnswer {
+        of_leader_epoch: window.epochs.small(proposal.leader_epoch),
+        of_partition_epoch: window.partition_epochs.small(proposal.partition_epoch),
+        error,
+        leader_epoch,
+        partition_epoch,
+        isr,
+    }))
+}
+
+/// D6: a replica whose disk has failed rejects every request, and does nothing else.
+fn rejection_by_failed(input: &Input) -> Vec<Effect> {
+    let error = ErrorCode::KafkaStorageError;
+    vec![match *input {
+        Input::Produce { request, acks: -1..=1, .. } => {
+            Effect::AnswerProduce { request, error, base_offset: None }
+        }
+        Input::Fetch { request, .. } | Input::Reread { request, .. } => {
+            let (hw, log_start, diverging, read) = (None, None, None, None);
+            Effect::AnswerFetch { request, error, hw, log_start, diverging, read }
+        }
+        Input::EndOffset { request, .. } => Effect::AnswerEndOffset { request, error, end: None },
+        Input::ListOffset { request, .. } => {
+            Effect::AnswerListOffset { request, error, offset: None, epoch: None }
+        }
+        _ => return Vec::new(),
+    }]
+}

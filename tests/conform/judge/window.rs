@@ -1,0 +1,220 @@
+//! A window: the few numbers that one event mentions, as the model's small ones, and back.
+//!
+//! The model only compares offsets and epochs, and adds one. So a number becomes its rank among
+//! those of its kind, and the records between two neighbouring offsets become one record.
+//!
+//! A conversion to the model adds the numbers that it meets, which changes the rank of others.
+//! [`Window::around`] therefore converts twice: the second time, every number is there.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use klog::replica::io::{
+    AlterPartitionRequest, BrokerImage, BrokerState, MetadataImage, PartitionImage,
+};
+use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
+use klog_model::node::{Event, NodeActor, Outbox, node};
+use klog_model::rules::Rules;
+use klog_trace::action::Node;
+use klog_trace::assignment::Assignment;
+use klog_trace::message::Member;
+use klog_trace::trace::{Bounds, Clock};
+use klog_trace::view::{self, Session};
+use klog_trace::{EpochStart, Image, Message};
+use stateright::actor::Command;
+
+/// With more, a window could have more than 255 numbers of one kind.
+pub const MAX_BROKERS: usize = 50;
+
+/// To the model, a broker that has never registered is fenced in this broker epoch.
+const UNREGISTERED: BrokerImage = BrokerImage { epoch: BrokerEpoch(0), state: BrokerState::Fenced };
+
+/// Numbers of one kind, ascending.
+pub struct Scale<T>(Vec<T>);
+
+impl<T: Copy + Ord> Scale<T> {
+    fn of(numbers: impl IntoIterator<Item = T>) -> Self {
+        let mut all = Vec::with_capacity(16);
+        all.extend(numbers);
+        Self(all)
+    }
+
+    pub fn small(&mut self, real: T) -> u8 {
+        let rank = self.0.partition_point(|other| *other < real);
+        if self.0.get(rank) != Some(&real) {
+            self.0.insert(rank, real);
+        }
+        rank as u8
+    }
+
+    pub fn real(&self, small: u8) -> T {
+        self.0[usize::from(small)]
+    }
+
+    pub fn all(&self) -> &[T] {
+        &self.0
+    }
+}
+
+pub struct Window {
+    pub offsets: Scale<Offset>,
+    pub epochs: Scale<Epoch>,
+    pub partition_epochs: Scale<PartitionEpoch>,
+    pub broker_epochs: Scale<BrokerEpoch>,
+    brokers: Scale<BrokerId>,
+    /// Min ISR is compared with counts, so it is ranked only where it exceeds them all.
+    large_min_isrs: Scale<u32>,
+}
+
+impl Window {
+    /// The window of all that `convert` mentions, and what it makes of that.
+    pub fn around<T>(convert: impl Fn(&mut Self) -> T) -> (Self, T) {
+        // The model gives these zeros a meaning.
+        let mut window = Self {
+            offsets: Scale::of([Offset(0)]),
+            epochs: Scale::of([]),
+            partition_epochs: Scale::of([PartitionEpoch(0)]),
+            broker_epochs: Scale::of([UNREGISTERED.epoch]),
+            brokers: Scale::of([]),
+            large_min_isrs: Scale(Vec::new()),
+        };
+        convert(&mut window);
+        let converted = convert(&mut window);
+        (window, converted)
+    }
+
+    /// The model's actor under the correct rules, with the exact clock.
+    pub fn actor(&self) -> NodeActor {
+        let (brokers, policy) = (self.brokers.0.len() as Node, Bounds::NOTHING.policy());
+        NodeActor { rules: Rules::correct(), min_isr: 1, policy, clock: Clock::Exact, brokers }
+    }
+
+    // ---- To the model ----
+
+    pub fn node(&mut self, broker: BrokerId) -> Node {
+        self.brokers.small(broker) + 1
+    }
+
+    pub fn nodes<'a>(&mut self, brokers: impl IntoIterator<Item = &'a BrokerId>) -> Vec<Node> {
+        brokers.into_iter().map(|id| self.node(*id)).collect()
+    }
+
+    pub fn min_isr(&mut self, real: u32) -> u8 {
+        const LARGE: u8 = MAX_BROKERS as u8 + 2;
+        if real < LARGE.into() { real as u8 } else { LARGE + self.large_min_isrs.small(real) }
+    }
+
+    pub fn entry(&mut self, (epoch, offset): (Epoch, Offset)) -> EpochStart {
+        EpochStart { epoch: self.epochs.small(epoch), offset: self.offsets.small(offset) }
+    }
+
+    pub fn members(&mut self, isr: &[(BrokerId, Option<BrokerEpoch>)]) -> Vec<Member> {
+        let member = |&(id, epoch): &(_, Option<_>)| {
+            (self.node(id), epoch.map(|it| self.broker_epochs.small(it)))
+        };
+        isr.iter().map(member).collect()
+    }
+
+    /// One for each broker of the window.
+    pub fn registry(&mut self, real: &BTreeMap<BrokerId, BrokerImage>) -> Vec<view::BrokerState> {
+        real.keys().for_each(|id| _ = self.brokers.small(*id));
+        let state = |id| {
+            let image = real.get(id).unwrap_or(&UNREGISTERED);
+            let state = match image.state {
+                BrokerState::Active => Session::Active,
+                BrokerState::Fenced => Session::Fenced,
+                BrokerState::ShuttingDown => Session::ShuttingDown,
+            };
+            view::BrokerState { epoch: self.broker_epochs.small(image.epoch), state }
+        };
+        self.brokers.0.iter().map(state).collect()
+    }
+
+    pub fn image(&mut self, MetadataImage { partition, brokers }: &MetadataImage) -> Image {
+        let (replicas, brokers) = (self.nodes(&partition.replicas), self.registry(brokers));
+        Image {
+            leader: partition.leader.map(|id| self.node(id)),
+            leader_epoch: self.epochs.small(partition.leader_epoch),
+            partition_epoch: self.partition_epochs.small(partition.partition_epoch),
+            isr: self.nodes(&partition.isr),
+            elr: self.nodes(&partition.elr),
+            last_leader: partition.last_leader.map(|id| self.node(id)),
+            min_isr: self.min_isr(partition.min_isr),
+            assignment: Assignment::of(replicas).unless_all(brokers.len() as Node),
+            brokers,
+        }
+    }
+
+    pub fn proposal(&mut self, request: &AlterPartitionRequest) -> Message {
+        Message::AlterPartition {
+            broker_epoch: self.broker_epochs.small(request.broker_epoch),
+            leader_epoch: self.epochs.small(request.leader_epoch),
+            partition_epoch: self.partition_epochs.small(request.partition_epoch),
+            isr: self.members(&request.isr),
+        }
+    }
+
+    // ---- From the model ----
+
+    pub fn broker(&self, node: Node) -> BrokerId {
+        self.brokers.real(node - 1)
+    }
+
+    pub fn real_brokers(&self, nodes: &[Node]) -> BTreeSet<BrokerId> {
+        nodes.iter().map(|node| self.broker(*node)).collect()
+    }
+
+    pub fn real_min_isr(&self, small: u8) -> u32 {
+        let large = small.checked_sub(MAX_BROKERS as u8 + 2);
+        large.map_or(small.into(), |rank| self.large_min_isrs.real(rank))
+    }
+
+    pub fn real_entry(&self, entry: EpochStart) -> (Epoch, Offset) {
+        (self.epochs.real(entry.epoch), self.offsets.real(entry.offset))
+    }
+
+    pub fn real_members(&self, isr: &[Member]) -> Vec<(BrokerId, Option<BrokerEpoch>)> {
+        let member = |&(node, epoch): &Member| {
+            (self.broker(node), epoch.map(|it| self.broker_epochs.real(it)))
+        };
+        isr.iter().map(member).collect()
+    }
+
+    pub fn real_registry(&self, known: &[view::BrokerState]) -> BTreeMap<BrokerId, BrokerImage> {
+        let image = |it: &view::BrokerState| {
+            let state = match it.state {
+                Session::Active => BrokerState::Active,
+                Session::Fenced => BrokerState::Fenced,
+                Session::ShuttingDown => BrokerState::ShuttingDown,
+            };
+            BrokerImage { epoch: self.broker_epochs.real(it.epoch), state }
+        };
+        let all = self.brokers.0.iter().copied().zip(known.iter().map(image));
+        all.filter(|it| it.1 != UNREGISTERED).collect()
+    }
+
+    pub fn real_image(&self, image: &Image) -> MetadataImage {
+        let partition = PartitionImage {
+            leader: image.leader.map(|node| self.broker(node)),
+            leader_epoch: self.epochs.real(image.leader_epoch),
+            partition_epoch: self.partition_epochs.real(image.partition_epoch),
+            replicas: image.assigned().replicas.iter().map(|node| self.broker(*node)).collect(),
+            isr: self.real_brokers(&image.isr),
+            elr: self.real_brokers(&image.elr),
+            last_leader: image.last_leader.map(|node| self.broker(node)),
+            min_isr: self.real_min_isr(image.min_isr),
+        };
+        MetadataImage { partition, brokers: self.real_registry(&image.brokers) }
+    }
+}
+
+/// What an actor has sent, and to whom.
+pub fn sent(outbox: Outbox) -> impl Iterator<Item = (Node, Event)> {
+    outbox.into_iter().filter_map(|command| match command {
+        Command::Send(to, event) => Some((node(to), event)),
+        _ => None,
+    })
+}
+
+pub fn error_code(code: i16) -> ErrorCode {
+    ErrorCode::from_code(code).expect("the model has Kafka's codes")
+}

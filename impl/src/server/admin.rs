@@ -15,12 +15,6 @@ use crate::replica::io::BrokerState;
 use crate::types::{BrokerId, ErrorCode};
 use crate::wire::{self, Api, CorrelationId, DecodeError, Reason, Request, TopicId};
 
-/// The most topics, resources or keys in one request: as many as a cluster can have.
-const MAX_NAMES: usize = MAX_PARTITIONS;
-
-/// The most bytes of their names together. A response repeats them, and must fit in a frame.
-const MAX_NAME_BYTES: usize = 4 << 20;
-
 /// A request begins no change after this time. Most clients wait for 30 s.
 const PATIENCE_MS: i64 = 20_000;
 
@@ -39,7 +33,7 @@ const NO_ID: TopicId = TopicId([0; 16]);
 
 type Outcome<T> = Result<T, Refusal>;
 
-/// The response frame; `None` for a request that is not served, or names too much.
+/// The response frame; `None` for a request that is not served, or names more than a cluster has.
 pub(super) fn respond(
     shared: &Shared,
     request: &Request<'_>,
@@ -47,7 +41,7 @@ pub(super) fn respond(
     id: CorrelationId,
 ) -> Option<Vec<u8>> {
     let to = Requester { version, id };
-    is_bounded(request).then_some(())?;
+    (results(request) <= MAX_PARTITIONS).then_some(())?;
     Some(match request {
         Request::ApiVersions(_) => api_versions(to, ErrorCode::None),
         Request::Metadata(it) => metadata(shared, it, to),
@@ -76,29 +70,23 @@ pub(super) fn unsupported(frame: &[u8]) -> Option<Vec<u8>> {
     (key == Api::ApiVersions.key()).then(|| api_versions(to, ErrorCode::UnsupportedVersion))
 }
 
-/// Whether the work for a request, and its response, are within the limits.
-fn is_bounded(request: &Request<'_>) -> bool {
-    let names: Vec<&str> = match request {
-        Request::Metadata(it) => {
-            it.topics.iter().flatten().map(|it| it.name.unwrap_or("")).collect()
-        }
-        Request::DescribeTopicPartitions(it) => it.topics.iter().map(|it| it.name).collect(),
-        Request::CreateTopics(it) => it.topics.iter().map(|it| it.name).collect(),
-        Request::DeleteTopics(it) => deletable(it).map(|it| it.name.unwrap_or("")).collect(),
-        Request::CreatePartitions(it) => it.topics.iter().map(|it| it.name).collect(),
-        Request::DescribeConfigs(it) => it.resources.iter().map(|it| it.name).collect(),
-        Request::IncrementalAlterConfigs(it) => it.resources.iter().map(|it| it.name).collect(),
+/// How many results the response to a request has. With the limit on its bytes, in
+/// `connection.rs`, this bounds the work, and the response fits in a frame.
+fn results(request: &Request<'_>) -> usize {
+    match request {
+        Request::Metadata(it) => it.topics.as_ref().map_or(0, Vec::len),
+        Request::DescribeTopicPartitions(it) => it.topics.len(),
+        Request::CreateTopics(it) => it.topics.len(),
+        Request::DeleteTopics(it) => deletable(it).count(),
+        Request::CreatePartitions(it) => it.topics.len(),
+        Request::DescribeConfigs(it) => it.resources.len(),
+        Request::IncrementalAlterConfigs(it) => it.resources.len(),
         Request::ElectLeaders(it) => {
-            let topics = it.topics.iter().flatten();
-            if topics.clone().map(|it| it.partitions.len()).sum::<usize>() > MAX_PARTITIONS {
-                return false;
-            }
-            topics.map(|it| it.name).collect()
+            it.topics.iter().flatten().map(|it| it.partitions.len().max(1)).sum()
         }
-        Request::FindCoordinator(it) => it.keys.clone(),
-        _ => Vec::new(),
-    };
-    names.len() <= MAX_NAMES && names.iter().map(|it| it.len()).sum::<usize>() <= MAX_NAME_BYTES
+        Request::FindCoordinator(it) => it.keys.len(),
+        _ => 0,
+    }
 }
 
 #[derive(Clone, Copy)]

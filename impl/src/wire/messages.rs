@@ -861,7 +861,12 @@ messages! {
         struct ListPartitionReassignmentsRequest<'a> {
             [0..] timeout_ms: i32,
             /// `None` for all.
-            [0..] topics: Option<Vec<TopicPartitions<'a>>>,
+            [0..] topics: Option<Vec<ListReassignmentsTopic<'a>>>,
+        }
+        /// Kafka's `ListPartitionReassignmentsTopics`.
+        struct ListReassignmentsTopic<'a> {
+            [0..] name: &'a str,
+            [0..] partitions "partition_indexes": Vec<i32>,
         }
 
         /// The response to a [`ListPartitionReassignmentsRequest`].

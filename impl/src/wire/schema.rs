@@ -147,6 +147,25 @@ macro_rules! structs {
 
         $(const _: () = assert!(ascending(&[$($tag),*]), "list the tags in ascending order");)?
 
+        #[cfg(test)]
+        const _: () = {
+            use $crate::wire::tests::every::{Leaves, Sample, Source};
+
+            impl $(<$lifetime>)? Sample for $name $(<$lifetime>)? {
+                fn sample(source: &mut Source) -> Self {
+                    Self {
+                        $($field: Sample::sample(source),)*
+                        $($($t_field: Sample::sample(source),)*)?
+                    }
+                }
+
+                fn leaves(&self, _: &str, leaves: &mut Leaves) {
+                    $(self.$field.leaves([$($label,)? stringify!($field)][0], leaves);)*
+                    $($(self.$t_field.leaves(stringify!($t_field), leaves);)*)?
+                }
+            }
+        };
+
         impl<'a> Codec<'a> for $name $(<$lifetime>)? {
             #[inline]
             fn min_size(version: Version) -> usize {

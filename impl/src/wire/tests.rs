@@ -1,5 +1,6 @@
 //! The codecs against an oracle (the crate `kafka-protocol`) and against hostile bytes.
 
+pub mod every;
 mod hostile;
 mod oracle;
 mod samples;

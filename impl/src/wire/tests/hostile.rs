@@ -1,22 +1,27 @@
 //! Malformed input: a decoder returns a message or an error, within its memory bound.
 
-use proptest::prelude::*;
-use proptest::strategy::ValueTree;
-use proptest::test_runner::TestRunner;
+use std::sync::LazyLock;
 
+use proptest::prelude::*;
+
+use super::every::{Case, cases};
 use super::{ID, LATEST, request_frame, response_frame, samples};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use crate::wire::*;
 
 /// Bytes of memory that a decoder may reserve for arrays, per byte of the frame. An element may
-/// be larger in memory than its smallest encoding, and three arrays nest at most: topics
-/// (40 bytes for 3), partitions (120 for 33), rejected batches (24 for 6).
-const MEMORY_PER_BYTE: usize = 22;
+/// be larger in memory than its smallest encoding, and arrays nest. The worst are the resources of
+/// DescribeConfigs (48 bytes for 4) with their keys (16 for 1).
+const MEMORY_PER_BYTE: usize = 32;
 
-/// How a frame is read, reporting what was reserved for arrays.
-type Decode = fn(&[u8]) -> (Result<(), DecodeError>, usize);
+/// The result of reading a frame, and what was reserved for arrays.
+type Read = (Result<(), DecodeError>, usize);
 
-fn read_request(frame: &[u8]) -> (Result<(), DecodeError>, usize) {
+/// How a frame is read, and in which version.
+#[derive(Clone, Copy)]
+pub struct Decode(pub fn(&[u8], i16) -> Read, pub i16);
+
+pub fn read_request(frame: &[u8], _version: i16) -> Read {
     let mut reader = match open_frame(frame, "RequestHeader") {
         Ok(reader) => reader,
         Err(error) => return (Err(error), 0),
@@ -28,49 +33,22 @@ fn read_request(frame: &[u8]) -> (Result<(), DecodeError>, usize) {
     (result, reader.reserved)
 }
 
-fn read_response<'a, M: ResponseMessage<'a>>(frame: &'a [u8]) -> (Result<(), DecodeError>, usize) {
-    let mut reader = match decode_response(frame) {
+pub fn read_response<'a, M: ResponseMessage<'a>>(frame: &'a [u8], version: i16) -> Read {
+    let version = M::API.encoding(version);
+    let mut reader = match read_response_header(frame, M::API.response_header(version)) {
         Ok(response) => response.body,
         Err(error) => return (Err(error), 0),
     };
-    let result = reader.message::<M>(M::NAME, LATEST).map(drop);
+    let result = reader.message::<M>(M::NAME, version).map(drop);
     (result, reader.reserved)
 }
 
-/// A few frames of each message and how to read them.
+/// A frame of each message in its oldest and its latest version, and how to read it.
 fn frames() -> Vec<(Vec<u8>, Decode)> {
-    let mut runner = TestRunner::deterministic();
-    let mut frames: Vec<(Vec<u8>, Decode)> = Vec::new();
-    macro_rules! add {
-        ($sample:ident, $frame:ident, $read:expr) => {
-            let mut small = 0;
-            while small < 8 {
-                let sample = samples::$sample().new_tree(&mut runner).unwrap().current();
-                let frame = $frame(&sample);
-                if frame.len() < 700 {
-                    frames.push((frame, $read));
-                    small += 1;
-                }
-            }
-        };
-    }
-    add!(fetch_request, request_frame, read_request);
-    add!(fetch_response, response_frame, |frame| read_response::<FetchResponse>(frame));
-    add!(produce_request, request_frame, read_request);
-    add!(produce_response, response_frame, |frame| read_response::<ProduceResponse>(frame));
-    add!(list_offsets_request, request_frame, read_request);
-    add!(list_offsets_response, response_frame, |frame| {
-        read_response::<ListOffsetsResponse>(frame)
-    });
-    add!(epoch_end_request, request_frame, read_request);
-    add!(epoch_end_response, response_frame, |frame| {
-        read_response::<OffsetForLeaderEpochResponse>(frame)
-    });
-    add!(alter_partition_request, request_frame, read_request);
-    add!(alter_partition_response, response_frame, |frame| {
-        read_response::<AlterPartitionResponse>(frame)
-    });
-    frames
+    let is_extreme =
+        |it: &Case| <[_; 2]>::from(it.api.versions().into_inner()).contains(&it.version);
+    let cases = [cases(100, false), cases(101, true)].into_iter().flatten();
+    cases.filter(is_extreme).map(|it| (it.frame, it.decode)).collect()
 }
 
 /// Corrects the length prefix of `frame`.
@@ -80,7 +58,7 @@ fn reframe(frame: &mut [u8]) {
 }
 
 fn in_bounds(frame: &[u8], decode: Decode) -> Result<(), DecodeError> {
-    let (result, reserved) = decode(frame);
+    let (result, reserved) = decode.0(frame, decode.1);
     assert!(reserved <= frame.len() * MEMORY_PER_BYTE, "{reserved} of {}", frame.len());
     if let Err(error) = result {
         assert!(error.position <= frame.len(), "{error}");
@@ -113,13 +91,26 @@ fn every_truncation_is_an_error() {
 }
 
 #[test]
-fn every_trailing_byte_is_an_error() {
+fn every_trailing_byte_is_an_error_except_in_a_request_for_metadata() {
     for (mut frame, decode) in frames() {
+        let is_padded = matches!(decode_request(&frame), Ok((_, Request::Metadata(_))));
         frame.push(0);
         assert!(in_bounds(&frame, decode).is_err());
         reframe(&mut frame);
-        let error = in_bounds(&frame, decode).unwrap_err();
-        assert_eq!(error.reason, Reason::TrailingBytes { count: 1 });
+        let reason = in_bounds(&frame, decode).err().map(|error| error.reason);
+        assert_eq!(reason, (!is_padded).then_some(Reason::TrailingBytes { count: 1 }));
+    }
+}
+
+#[test]
+fn the_arrays_of_a_request_take_no_more_memory_than_its_limit() {
+    let most = REQUEST_MEMORY_BYTES / size_of::<&str>();
+    for (count, is_legal) in [(most, true), (most + 1, false)] {
+        let (request, mut frame) =
+            (FindCoordinatorRequest { key: "", key_type: 0, keys: vec![""; count] }, vec![]);
+        encode_versioned_request(&mut frame, 4, ID, None, &request);
+        let reason = decode_request(&frame).err().map(|error| error.reason);
+        assert_eq!(reason, (!is_legal).then_some(Reason::OutOfRange { value: count as i64 }));
     }
 }
 
@@ -213,12 +204,14 @@ fn each_array_of_four_billion_elements_is_rejected_before_it_is_reserved() {
     bomb::<i32>();
 }
 
+static FRAMES: LazyLock<Vec<(Vec<u8>, Decode)>> = LazyLock::new(frames);
+
 proptest! {
     #[test]
     #[ignore = "slow"]
     fn any_bytes_stay_in_bounds(mut bytes in proptest::collection::vec(any::<u8>(), 4..400)) {
         reframe(&mut bytes);
-        for (_, decode) in frames().iter().step_by(8) {
+        for (_, decode) in &*FRAMES {
             let _ = in_bounds(&bytes, *decode);
         }
     }

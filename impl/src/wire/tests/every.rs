@@ -1,0 +1,228 @@
+//! Every message in every version against the oracle: the same bytes, and each value in the field
+//! of the same name. The samples are derived from the descriptions, so none is forgotten.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+use kafka_protocol::messages as kp;
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message};
+
+use super::hostile::{self, Decode};
+use super::{CLIENT, ID};
+use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
+use crate::wire::*;
+
+/// Counts, so that no two fields of a sample have the same value.
+pub struct Source {
+    count: u16,
+    /// Whether all that may be null is.
+    is_sparse: bool,
+}
+
+impl Source {
+    fn next(&mut self) -> u16 {
+        self.count += 1;
+        self.count
+    }
+}
+
+/// The numbers, strings and booleans of a message, each with Kafka's name of its field.
+pub type Leaves = BTreeSet<(String, String)>;
+
+/// A type of field. `structs!` implements it for each struct.
+pub trait Sample {
+    fn sample(source: &mut Source) -> Self;
+    fn leaves(&self, _field: &str, _leaves: &mut Leaves) {}
+}
+
+macro_rules! leaves {
+    ($($ty:ty: $make:expr $(, $show:expr)?;)*) => {$(
+        impl Sample for $ty {
+            fn sample(source: &mut Source) -> Self {
+                $make(source.next())
+            }
+
+            $(fn leaves(&self, field: &str, leaves: &mut Leaves) {
+                leaves.insert((field.to_owned(), format!("{:?}", $show(*self))));
+            })?
+        }
+    )*};
+}
+
+const LETTERS: &str = "abcdefghijklmnopqrstuvwxyz";
+
+leaves! {
+    bool: |n| n % 2 == 0, |it| it;
+    i8: |n| (n % 100) as i8 + 10, |it| it;
+    i16: |n| n as i16, |it| it;
+    i32: i32::from, |it| it;
+    i64: i64::from, |it| it;
+    Offset: |n| Offset(u64::from(n)), |Offset(n)| n;
+    Epoch: |n| Epoch(i32::from(n)), |Epoch(n)| n;
+    BrokerId: |n| BrokerId(i32::from(n)), |BrokerId(n)| n;
+    BrokerEpoch: |n| BrokerEpoch(i64::from(n)), |BrokerEpoch(n)| n;
+    PartitionEpoch: |n| PartitionEpoch(i32::from(n)), |PartitionEpoch(n)| n;
+    ErrorCode: |n| ErrorCode::from_code(n as i16 % 100 + 1).unwrap(), ErrorCode::code;
+    IsolationLevel: |_| Self::ReadCommitted, |it| it as i8;
+    LeaderRecoveryState: |_| Self::Recovering, |it| it as i8;
+    &str: |n| &LETTERS[usize::from(n % 23)..][..usize::from(1 + n % 4)], |it| it;
+    &[u8]: |_| b"records";
+    TopicId: |n| TopicId([n as u8; 16]);
+    EpochEnd: |n| EpochEnd { epoch: Epoch(i32::from(n)), end_offset: Offset(9) };
+}
+
+impl<T: Sample> Sample for Option<T> {
+    fn sample(source: &mut Source) -> Self {
+        (!source.is_sparse).then(|| T::sample(source))
+    }
+
+    fn leaves(&self, field: &str, leaves: &mut Leaves) {
+        self.iter().for_each(|it| it.leaves(field, leaves));
+    }
+}
+
+impl<T: Sample> Sample for Vec<T> {
+    fn sample(source: &mut Source) -> Self {
+        vec![T::sample(source), T::sample(source)]
+    }
+
+    fn leaves(&self, field: &str, leaves: &mut Leaves) {
+        self.iter().for_each(|it| it.leaves(field, leaves));
+    }
+}
+
+fn common_leaves(one: &impl Sample, other: &impl Sample) -> Leaves {
+    let mut leaves = (Leaves::new(), Leaves::new());
+    one.leaves("", &mut leaves.0);
+    other.leaves("", &mut leaves.1);
+    &leaves.0 & &leaves.1
+}
+
+fn oracle_leaves(message: &dyn Debug) -> Leaves {
+    let (mut leaves, mut field) = (Leaves::new(), "");
+    for line in format!("{message:#?}").lines().map(str::trim) {
+        let value;
+        (field, value) = line.split_once(": ").unwrap_or((field, line));
+        leaves.insert((field.to_owned(), value.trim_end_matches(',').to_owned()));
+    }
+    leaves
+}
+
+/// What the oracle reads from a frame, which it must write again byte for byte.
+fn by_oracle<H, M>(frame: &[u8], version: i16) -> Option<Leaves>
+where
+    H: Encodable + Decodable,
+    M: Encodable + Decodable + HeaderVersion + Message + Debug,
+{
+    (version <= M::VERSIONS.max).then(|| {
+        let (mut bytes, mut again) = (&frame[4..], Vec::new());
+        let header = H::decode(&mut bytes, M::header_version(version)).unwrap();
+        let message = M::decode(&mut bytes, version).unwrap();
+        header.encode(&mut again, M::header_version(version)).unwrap();
+        message.encode(&mut again, version).unwrap();
+        assert_eq!(again, frame[4..], "version {version} of {message:?}");
+        oracle_leaves(&message)
+    })
+}
+
+/// One sample in one version.
+pub struct Case {
+    pub api: Api,
+    pub version: i16,
+    pub frame: Vec<u8>,
+    pub decode: Decode,
+    /// The values of the sample that survive the version, as we read them.
+    read: Leaves,
+    /// The frame that we make of what we read.
+    again: Vec<u8>,
+    oracle: fn(&[u8], i16) -> Option<Leaves>,
+}
+
+macro_rules! cases {
+    ($(
+        $api:ident: $request:ident, $response:ident $(as $kp_request:ident, $kp_response:ident)?;
+    )*) => {
+        /// The request and the response of each API in each version.
+        pub fn cases(count: u16, is_sparse: bool) -> Vec<Case> {
+            let mut cases = Vec::new();
+            $(for version in Api::$api.versions() {
+                let (api, source) = (Api::$api, &mut Source { count, is_sparse });
+                let (sent, mut frame, mut again) = ($request::sample(source), vec![], vec![]);
+                encode_versioned_request(&mut frame, version, ID, CLIENT, &sent);
+                let Request::$api(read) = decode_request(&frame).unwrap().1 else { panic!() };
+                encode_versioned_request(&mut again, version, ID, CLIENT, &read);
+                let read = common_leaves(&sent, &read);
+                let decode = Decode(hostile::read_request, version);
+                let oracle = by_oracle::<kp::RequestHeader, kp!($($kp_request)? $request)>;
+                cases.push(Case { api, version, frame, decode, read, again, oracle });
+
+                let (sent, mut frame, mut again) = ($response::sample(source), vec![], vec![]);
+                encode_versioned_response(&mut frame, version, ID, &sent);
+                let (_, read) = decode_versioned_response::<$response>(&frame, version).unwrap();
+                encode_versioned_response(&mut again, version, ID, &read);
+                let read = common_leaves(&sent, &read);
+                let decode = Decode(|it, n| hostile::read_response::<$response>(it, n), version);
+                let oracle = by_oracle::<kp::ResponseHeader, kp!($($kp_response)? $response)>;
+                cases.push(Case { api, version, frame, decode, read, again, oracle });
+            })*
+            cases
+        }
+    };
+}
+
+/// The oracle's message of the first name.
+macro_rules! kp {
+    ($name:ident $($other:ident)?) => {
+        kp::$name
+    };
+}
+
+cases! {
+    Produce: ProduceRequest, ProduceResponse;
+    Fetch: FetchRequest, FetchResponse;
+    ListOffsets: ListOffsetsRequest, ListOffsetsResponse;
+    OffsetForLeaderEpoch: OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse;
+    AlterPartition: AlterPartitionRequest, AlterPartitionResponse;
+    FetchByName: FetchByNameRequest, FetchByNameResponse as FetchRequest, FetchResponse;
+    ApiVersions: ApiVersionsRequest, ApiVersionsResponse;
+    Metadata: MetadataRequest, MetadataResponse;
+    DescribeTopicPartitions: DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
+    DescribeCluster: DescribeClusterRequest, DescribeClusterResponse;
+    CreateTopics: CreateTopicsRequest, CreateTopicsResponse;
+    DeleteTopics: DeleteTopicsRequest, DeleteTopicsResponse;
+    CreatePartitions: CreatePartitionsRequest, CreatePartitionsResponse;
+    DescribeConfigs: DescribeConfigsRequest, DescribeConfigsResponse;
+    IncrementalAlterConfigs: IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse;
+    ElectLeaders: ElectLeadersRequest, ElectLeadersResponse;
+    ListPartitionReassignments:
+        ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse;
+    FindCoordinator: FindCoordinatorRequest, FindCoordinatorResponse;
+    InitProducerId: InitProducerIdRequest, InitProducerIdResponse;
+}
+
+#[test]
+fn every_message_agrees_with_the_oracle_in_every_version() {
+    let (mut apis, mut unknown_to_oracle, mut compared) = (BTreeSet::new(), BTreeSet::new(), 0);
+    // An odd and an even count give each boolean both values.
+    for case in [cases(100, false), cases(101, false), cases(100, true)].into_iter().flatten() {
+        let Case { api, version, .. } = case;
+        apis.insert(api);
+        assert_eq!(case.frame, case.again, "{api:?} {version}");
+        let Some(theirs) = (case.oracle)(&case.frame, version) else {
+            unknown_to_oracle.insert((api, version));
+            continue;
+        };
+        assert_eq!(&case.read - &theirs, Leaves::new(), "{api:?} {version}: {theirs:?}");
+        compared += case.read.len();
+    }
+    assert!(apis.iter().eq(Api::ALL), "add the missing one to `cases!`");
+    // Kafka 4.2 added it, with the fields of version 10.
+    assert_eq!(unknown_to_oracle, BTreeSet::from([(Api::ListOffsets, 11)]));
+    assert!(compared > 5000, "{compared}");
+}
+
+#[test]
+fn the_default_versions_are_those_of_earlier_releases() {
+    let defaults = Api::ALL[..5].iter().map(|api| api.version());
+    assert_eq!(defaults.collect::<Vec<_>>(), [9, 15, 7, 4, 3]);
+}

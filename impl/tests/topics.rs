@@ -1,0 +1,498 @@
+//! The requests about topics and the cluster, and `klog topic`, against real brokers.
+
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::process::Command;
+use std::sync::Mutex;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use klog::client::{ClientError, Connection};
+use klog::server::settings::Settings;
+use klog::server::{Broker, sync_file};
+use klog::types::{BrokerId, Epoch, ErrorCode};
+use klog::wire::*;
+use serde_json::{Value, json};
+
+const PATIENCE: Duration = Duration::from_secs(30);
+const NO_ID: TopicId = TopicId([0; 16]);
+
+struct Cluster {
+    settings: Vec<Settings>,
+    brokers: Vec<Option<Broker>>,
+    _folder: tempfile::TempDir,
+}
+
+impl Cluster {
+    fn start(size: usize, more: &str) -> Self {
+        // A free port may be taken by another test before its broker listens.
+        static STARTING: Mutex<()> = Mutex::new(());
+        let _alone = STARTING.lock();
+        let folder = tempfile::tempdir().unwrap();
+        let free = Vec::from_iter((0..2 * size).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()));
+        let at = Vec::from_iter(free.into_iter().map(|it| it.local_addr().unwrap()));
+        let voters = Vec::from_iter((1..=size).map(|id| format!("{id}@{}", at[size + id - 1])));
+        let settings = Vec::from_iter((1..=size).map(|id| {
+            let text = format!(
+                "node.id={id}\nlisteners=PLAINTEXT://{},CONTROLLER://{}\nlog.dirs={}/{id}\n\
+                 controller.quorum.voters={}\ncontroller.quorum.election.timeout.ms=200\n\
+                 broker.heartbeat.interval.ms=50\nreplica.fetch.backoff.ms=20\n{more}",
+                at[id - 1],
+                at[size + id - 1],
+                folder.path().display(),
+                voters.join(",")
+            );
+            Settings::parse("test", &text).unwrap()
+        }));
+        let brokers = thread::scope(|scope| {
+            let start = |it: &Settings| {
+                let settings = it.clone();
+                scope.spawn(|| Broker::start(settings, sync_file).unwrap())
+            };
+            let starting = Vec::from_iter(settings.iter().map(start));
+            starting.into_iter().map(|it| Some(it.join().unwrap())).collect()
+        });
+        Self { settings, brokers, _folder: folder }
+    }
+
+    fn address(&self, id: usize) -> String {
+        self.settings[id - 1].listener.to_string()
+    }
+
+    fn connect(&self, id: usize) -> Connection {
+        Connection::open(&self.address(id), PATIENCE).unwrap()
+    }
+
+    fn stop(&mut self, id: usize) {
+        self.brokers[id - 1].take().unwrap().shut_down().unwrap();
+    }
+
+    /// `klog topic` at the first broker.
+    fn topic(&self, words: &str) -> (i32, String) {
+        topic(&format!("{words} --bootstrap-server {}", self.address(1)))
+    }
+
+    fn described(&self, name: &str) -> Value {
+        let (code, text) = self.topic(&format!("describe {name} --format json"));
+        assert_eq!(code, 0, "{text}");
+        serde_json::from_str::<Value>(&text).unwrap()["topics"][0].take()
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        thread::scope(|scope| {
+            for broker in self.brokers.drain(..).flatten() {
+                scope.spawn(|| broker.shut_down());
+            }
+        });
+    }
+}
+
+/// The exit code, with standard output if it is 0, or else with the one line of the error.
+fn topic(words: &str) -> (i32, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_klog"));
+    let output = command.arg("topic").args(words.split(' ')).output().unwrap();
+    let (out, error) = (String::from_utf8(output.stdout), String::from_utf8(output.stderr));
+    let (code, out, error) = (output.status.code().unwrap(), out.unwrap(), error.unwrap());
+    assert_eq!(error.lines().count(), usize::from(code != 0), "{error}");
+    (code, out + &error)
+}
+
+fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !is_so() {
+        assert!(Instant::now() < deadline, "never: {what}");
+        thread::park_timeout(Duration::from_millis(20));
+    }
+}
+
+fn by_name(name: &str) -> MetadataTopic<'_> {
+    MetadataTopic { topic_id: NO_ID, name: Some(name) }
+}
+
+fn metadata<'a>(
+    at: &'a mut Connection,
+    version: i16,
+    topics: Option<&[MetadataTopic<'_>]>,
+    allow_auto_topic_creation: bool,
+) -> Result<MetadataResponse<'a>, ClientError> {
+    let request = MetadataRequest {
+        topics: topics.map(<[_]>::to_vec),
+        allow_auto_topic_creation,
+        include_cluster_authorized_operations: false,
+        include_topic_authorized_operations: false,
+    };
+    at.call(version, &request)
+}
+
+fn errors(response: &MetadataResponse<'_>) -> Vec<ErrorCode> {
+    response.topics.iter().map(|topic| topic.error).collect()
+}
+
+fn creatable(name: &str, num_partitions: i32, replication_factor: i16) -> CreatableTopic<'_> {
+    CreatableTopic {
+        name,
+        num_partitions,
+        replication_factor,
+        assignments: vec![],
+        configs: vec![],
+    }
+}
+
+fn assigned<'a>(name: &'a str, partitions: &[(i32, &[i32])]) -> CreatableTopic<'a> {
+    let one = |&(partition, ids): &(i32, &[i32])| CreatableAssignment {
+        partition,
+        broker_ids: ids.to_vec(),
+    };
+    CreatableTopic { assignments: partitions.iter().map(one).collect(), ..creatable(name, -1, -1) }
+}
+
+fn create(at: &mut Connection, topics: Vec<CreatableTopic<'_>>, validate: bool) -> Vec<ErrorCode> {
+    let request = CreateTopicsRequest { topics, timeout_ms: 0, validate_only: validate };
+    let response: CreateTopicsResponse<'_> = at.call(7, &request).unwrap();
+    response.topics.iter().map(|topic| topic.error).collect()
+}
+
+fn elect(at: &mut Connection, election_type: i8, asked: Option<&[i32]>) -> Vec<(i32, ErrorCode)> {
+    let topics = asked.map(|it| vec![TopicPartitions { name: "t", partitions: it.to_vec() }]);
+    let request = ElectLeadersRequest { election_type, topics, timeout_ms: 0 };
+    let response: ElectLeadersResponse<'_> = at.call(2, &request).unwrap();
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.map(|it| (it.partition, it.error)).collect()
+}
+
+#[test]
+fn the_command_creates_lists_describes_and_deletes() {
+    let cluster = Cluster::start(1, "");
+    let created = cluster.topic("create orders --partitions 2 --config flush.ms=5");
+    assert_eq!(created, (0, "Created topic orders.\n".to_owned()));
+    assert_eq!(cluster.topic("create --topic audit --replication-factor 1").0, 0);
+    assert_eq!(cluster.topic("list").1, "audit\norders\n");
+    let id = cluster.brokers[0].as_ref().unwrap().metadata().topic_named("orders").unwrap().id;
+    let table = format!(
+        "topic orders, id {id}, flush.ms=5
+  partition  leader  leader epoch  replicas  ISR  ELR  offline
+  0          1       0             1         1    -    -
+  1          1       0             1         1    -    -\n"
+    );
+    assert_eq!(cluster.topic("describe orders").1, table);
+    assert!(cluster.topic("describe").1.ends_with(&format!("-\n\n{table}")));
+    for (words, why) in [
+        ("create orders", "cannot create topic orders: it exists already; choose another"),
+        ("create x --replication-factor 2", "replication factor 2 with 1 brokers; ask for"),
+        ("create x --config retention.ms=5", "retention.ms=5: klog supports only -1"),
+        ("create x --config flush.ms", "write NAME=VALUE"),
+        ("create x --partitions -1", "-1 is not in 1.."),
+        ("create a/b", "write 1 to 249 letters"),
+        ("create x --topic y", "cannot be used with"),
+        ("delete", "write `klog topic delete TOPIC`"),
+        ("delete x", "cannot delete topic x: there is none; see `klog topic list`"),
+        ("describe x", "cannot describe topic x: there is none"),
+    ] {
+        let (code, line) = cluster.topic(words);
+        assert!(code == 2 && line.contains(why), "{words}: {code} {line}");
+    }
+    let deleted = cluster.topic("delete orders --format json").1;
+    assert_eq!(deleted, format!("{}\n", json!({"name": "orders", "topic_id": id})));
+    assert_eq!(cluster.topic("list --format json").1, "{\"topics\":[\"audit\"]}\n");
+}
+
+#[test]
+fn the_command_passes_over_what_is_no_broker() {
+    let other = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = other.local_addr().unwrap();
+    let server = thread::spawn(move || {
+        for mut stream in other.incoming().take(2).map(Result::unwrap) {
+            stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").unwrap();
+            drop(stream.read_to_end(&mut Vec::new()));
+        }
+    });
+    let (code, line) = topic(&format!("list --bootstrap-server {address}"));
+    assert!(code == 69 && line.contains("does not speak Kafka's protocol"), "{line}");
+    let cluster = Cluster::start(1, "");
+    let both = format!("list --bootstrap-server {address},{}", cluster.address(1));
+    assert_eq!(topic(&both), (0, String::new()));
+    server.join().unwrap();
+}
+
+#[test]
+fn a_client_gives_up_on_a_silent_broker() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut at = Connection::open(&silent.local_addr().unwrap().to_string(), PATIENCE).unwrap();
+    at.set_timeout(Duration::from_millis(20));
+    assert!(matches!(metadata(&mut at, 1, None, false), Err(ClientError::TimedOut(_))));
+}
+
+#[test]
+fn a_client_is_told_what_is_served_and_what_is_not() {
+    let cluster = Cluster::start(1, "");
+    let at = &mut cluster.connect(1);
+    let hello = ApiVersionsRequest { client_software_name: "a", client_software_version: "1" };
+    let served: ApiVersionsResponse = at.call(4, &hello).unwrap();
+    let range =
+        |api: Api| served.apis.iter().find(|it| it.key == api.key()).map(|it| it.min..=it.max);
+    assert_eq!((range(Api::Produce), range(Api::Fetch)), (Some(0..=12), Some(4..=18)));
+    assert_eq!((range(Api::AlterPartition), served.apis.len()), (None, Api::ALL.len() - 2));
+
+    let mut frame = Vec::new();
+    encode_versioned_request(&mut frame, 4, CorrelationId(77), None, &hello);
+    frame[7] = 99;
+    let mut stream = TcpStream::connect(cluster.address(1)).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.write_all(&frame).unwrap();
+    let mut response = vec![0; 14 + 6 * served.apis.len()];
+    stream.read_exact(&mut response).unwrap();
+    let refused = ApiVersionsResponse { error: ErrorCode::UnsupportedVersion, ..served };
+    assert_eq!(decode_versioned_response(&response, 0), Ok((CorrelationId(77), refused)));
+
+    let fatal = ErrorCode::TransactionalIdAuthorizationFailed;
+    for (key_type, error) in [(0, ErrorCode::UnsupportedVersion), (1, fatal)] {
+        let request = FindCoordinatorRequest { key: "k", key_type, keys: vec!["k"] };
+        let old: FindCoordinatorResponse<'_> = at.call(2, &request).unwrap();
+        assert_eq!(old.error, error);
+        let new: FindCoordinatorResponse<'_> = at.call(6, &request).unwrap();
+        assert_eq!((new.coordinators[0].key, new.coordinators[0].error), ("k", error));
+    }
+    for (transactional_id, error) in [(None, ErrorCode::None), (Some("t"), fatal)] {
+        let request = InitProducerIdRequest {
+            transactional_id,
+            transaction_timeout_ms: 0,
+            producer_id: -1,
+            producer_epoch: -1,
+        };
+        let response: InitProducerIdResponse = at.call(5, &request).unwrap();
+        assert_eq!((response.error, response.producer_id >= 0), (error, error == ErrorCode::None));
+    }
+}
+
+#[test]
+fn metadata_finds_topics_by_name_and_id_and_creates_them_where_allowed() {
+    use ErrorCode::{InvalidTopicException, UnknownTopicId, UnknownTopicOrPartition};
+    let cluster = Cluster::start(1, "num.partitions=2");
+    let at = &mut cluster.connect(1);
+    let asked = [by_name("t"), by_name("a b"), by_name("t")];
+    let response = metadata(at, 12, Some(&asked), false).unwrap();
+    assert_eq!(errors(&response), [UnknownTopicOrPartition, InvalidTopicException]);
+    thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                let at = &mut cluster.connect(1);
+                let response = metadata(at, 12, Some(&asked), true).unwrap();
+                assert_eq!(errors(&response), [ErrorCode::None, InvalidTopicException]);
+                assert_eq!(response.topics[0].partitions.len(), 2);
+            });
+        }
+    });
+    let topic_id = metadata(at, 12, None, false).unwrap().topics[0].topic_id;
+    let ids =
+        [topic_id, TopicId([0xff; 16])].map(|topic_id| MetadataTopic { topic_id, name: None });
+    let response = metadata(at, 13, Some(&ids), true).unwrap();
+    let found = Vec::from_iter(response.topics.iter().map(|it| (it.name, it.error)));
+    assert_eq!(found, [(Some("t"), ErrorCode::None), (None, UnknownTopicId)]);
+    for (version, count) in [(0, 1), (1, 0)] {
+        assert_eq!(metadata(at, version, Some(&[]), false).unwrap().topics.len(), count);
+    }
+
+    let strict = Cluster::start(1, "auto.create.topics.enable=false");
+    let at = &mut strict.connect(1);
+    assert_eq!(
+        errors(&metadata(at, 1, Some(&asked[..1]), true).unwrap()),
+        [UnknownTopicOrPartition]
+    );
+}
+
+#[test]
+fn a_request_that_names_too_much_costs_only_its_connection() {
+    let cluster = Cluster::start(1, "");
+    let long = "x".repeat(32_767);
+    for (name, count, is_served) in
+        [(long.as_str(), 31, true), (&long, 33, false), ("", 10_000, true), ("", 10_001, false)]
+    {
+        let topics = vec![creatable(name, 1, 1); count];
+        let request = CreateTopicsRequest { topics, timeout_ms: 0, validate_only: false };
+        match cluster.connect(1).call::<_, CreateTopicsResponse<'_>>(7, &request) {
+            Ok(response) => assert!(is_served && response.topics.len() == count),
+            Err(error) => assert!(!is_served && matches!(error, ClientError::Closed), "{error}"),
+        }
+    }
+    let configs = vec![CreatableConfig { name: &long, value: Some(&long) }];
+    let topics = vec![CreatableTopic { configs, ..creatable("t", 1, 1) }];
+    assert_eq!(create(&mut cluster.connect(1), topics, false), [ErrorCode::InvalidConfig]);
+}
+
+#[test]
+fn each_new_topic_succeeds_or_fails_alone_and_validation_changes_nothing() {
+    let cluster = Cluster::start(1, "");
+    let at = &mut cluster.connect(1);
+    let (topics, expected): (Vec<_>, Vec<_>) = [
+        (creatable("a", -1, -1), ErrorCode::None),
+        (creatable("a", 1, 1), ErrorCode::TopicAlreadyExists),
+        (creatable("b", 0, 1), ErrorCode::InvalidPartitions),
+        (creatable("b", i32::MAX, 1), ErrorCode::InvalidPartitions),
+        (creatable("b", 1, 2), ErrorCode::InvalidReplicationFactor),
+        (creatable("..", 1, 1), ErrorCode::InvalidTopicException),
+        (assigned("b", &[(1, &[1])]), ErrorCode::InvalidReplicaAssignment),
+        (assigned("b", &[(0, &[1]), (0, &[1])]), ErrorCode::InvalidReplicaAssignment),
+        (assigned("b", &[(0, &[-1])]), ErrorCode::InvalidReplicaAssignment),
+        (
+            CreatableTopic { num_partitions: 1, ..assigned("b", &[(0, &[1])]) },
+            ErrorCode::InvalidRequest,
+        ),
+        (assigned("b", &[(1, &[1]), (0, &[1])]), ErrorCode::None),
+    ]
+    .into_iter()
+    .unzip();
+    for (validate_only, names) in [(true, ""), (false, "a\nb\n")] {
+        assert_eq!(create(at, topics.clone(), validate_only), expected);
+        assert_eq!(cluster.topic("list").1, names);
+    }
+
+    let topic_id = metadata(at, 12, Some(&[by_name("b")]), false).unwrap().topics[0].topic_id;
+    let topics = [Some("a"), None, None].map(|name| DeletableTopic { name, topic_id }).to_vec();
+    let request = DeleteTopicsRequest { topics, topic_names: vec![], timeout_ms: 0 };
+    let response: DeleteTopicsResponse<'_> = at.call(6, &request).unwrap();
+    let errors = Vec::from_iter(response.topics.iter().map(|it| it.error));
+    assert_eq!(errors, [ErrorCode::InvalidRequest, ErrorCode::None, ErrorCode::UnknownTopicId]);
+    assert_eq!(cluster.topic("list").1, "a\n");
+}
+
+#[test]
+fn a_topic_grows_and_is_described_in_pages() {
+    let cluster = Cluster::start(1, "");
+    let at = &mut cluster.connect(1);
+    create(at, vec![creatable("a", 1, 1), creatable("b", 2, 1)], false);
+    let one = CreatePartitionsAssignment { broker_ids: vec![1] };
+    for (count, assignments, validate_only, error) in [
+        (1, None, false, ErrorCode::InvalidPartitions),
+        (i32::MIN, None, false, ErrorCode::InvalidPartitions),
+        (3, Some(vec![one.clone()]), false, ErrorCode::InvalidReplicaAssignment),
+        (9, None, true, ErrorCode::None),
+        (2, Some(vec![one]), false, ErrorCode::None),
+        (4, None, false, ErrorCode::None),
+    ] {
+        let topics = vec![CreatePartitionsTopic { name: "a", count, assignments }];
+        let request = CreatePartitionsRequest { topics, timeout_ms: 0, validate_only };
+        let response: CreatePartitionsResponse<'_> = at.call(3, &request).unwrap();
+        assert_eq!(response.topics[0].error, error, "{count}");
+    }
+    for (response_partition_limit, expected) in
+        [(3, "a0 a1 a2|a3 b0 b1"), (2, "a0 a1|a2 a3|b0 b1"), (5, "a0 a1 a2 a3 b0|b1")]
+    {
+        let (mut pages, mut next) = (Vec::new(), Some((String::new(), 0)));
+        while let Some((topic, partition)) = next {
+            let cursor = Some(Cursor { topic: &topic, partition });
+            let request =
+                DescribeTopicPartitionsRequest { topics: vec![], response_partition_limit, cursor };
+            let page: DescribeTopicPartitionsResponse<'_> = at.call(0, &request).unwrap();
+            let names = page.topics.iter().flat_map(|topic| {
+                topic.partitions.iter().map(|it| format!("{}{}", topic.name.unwrap(), it.partition))
+            });
+            pages.push(Vec::from_iter(names).join(" "));
+            next = page.next_cursor.map(|it| (it.topic.to_owned(), it.partition));
+        }
+        assert_eq!(pages.join("|"), expected);
+    }
+}
+
+#[test]
+fn settings_change_together_or_not_at_all() {
+    let cluster = Cluster::start(1, "log.flush.interval.ms=7");
+    let at = &mut cluster.connect(1);
+    create(at, vec![creatable("t", 1, 1)], false);
+    let set = |name, value| AlterConfig { name, operation: 0, value: Some(value) };
+    let other = |operation| AlterConfig { name: "flush.ms", operation, value: None };
+    let both = vec![set("flush.ms", " 9 "), set("min.insync.replicas", "2")];
+    let (before, after) =
+        (json!({"flush.ms": "7"}), json!({"flush.ms": "9", "min.insync.replicas": "2"}));
+    for (configs, validate_only, error, config) in [
+        (
+            vec![set("flush.ms", "9"), set("flush.mss", "9")],
+            false,
+            ErrorCode::InvalidConfig,
+            &before,
+        ),
+        (vec![other(2)], false, ErrorCode::InvalidConfig, &before),
+        (both.clone(), true, ErrorCode::None, &before),
+        (both, false, ErrorCode::None, &after),
+        (vec![other(1), set("min.insync.replicas", "1")], false, ErrorCode::None, &before),
+    ] {
+        let resources = vec![AlterResource { resource_type: TOPIC_RESOURCE, name: "t", configs }];
+        let request = IncrementalAlterConfigsRequest { resources, validate_only };
+        let response: IncrementalAlterConfigsResponse<'_> = at.call(1, &request).unwrap();
+        assert_eq!(response.resources[0].error, error);
+        assert_eq!(cluster.described("t")["config"], *config);
+    }
+    let keys = Some(vec!["flush.ms", "log.flush.interval.ms"]);
+    let resources = [(TOPIC_RESOURCE, "t"), (4, "1"), (4, "2")]
+        .map(|(resource_type, name)| DescribeResource { resource_type, name, keys: keys.clone() });
+    let request = DescribeConfigsRequest {
+        resources: resources.to_vec(),
+        include_synonyms: false,
+        include_documentation: false,
+    };
+    let response: DescribeConfigsResponse<'_> = at.call(4, &request).unwrap();
+    let configs = response.resources.iter().flat_map(|it| &it.configs);
+    let told = Vec::from_iter(configs.map(|it| (it.name, it.value)));
+    assert_eq!(told, [("flush.ms", Some("7")), ("log.flush.interval.ms", Some("7"))]);
+    assert_eq!(response.resources[2].error, ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn a_stopped_broker_is_offline_and_leads_again_on_request() {
+    let mut cluster = Cluster::start(3, "min.insync.replicas=2");
+    let topics = vec![assigned("t", &[(0, &[3, 1]), (1, &[1, 2])]), assigned("u", &[(0, &[3])])];
+    assert_eq!(create(&mut cluster.connect(2), topics, false), [ErrorCode::None; 2]);
+    // Another broker knows of it at once.
+    let at = &mut cluster.connect(1);
+    assert_eq!(create(at, vec![creatable("t", 1, 1)], true), [ErrorCode::TopicAlreadyExists]);
+
+    cluster.stop(3);
+    eventually("3 is fenced", || metadata(at, 12, None, false).unwrap().brokers.len() == 2);
+    let response = metadata(at, 12, None, false).unwrap();
+    let alone = &response.topics[1].partitions[0];
+    assert_eq!(response.controller_id, Some(BrokerId(1)));
+    assert_eq!((alone.error, alone.leader_id), (ErrorCode::LeaderNotAvailable, None));
+    assert_eq!(
+        (alone.leader_epoch, &alone.offline_replicas[..]),
+        (Some(Epoch(1)), &[BrokerId(3)][..])
+    );
+    let expected = json!({
+        "partition": 0, "leader": 1, "leader_epoch": 1,
+        "replicas": [3, 1], "isr": [1], "elr": [3], "offline": [3],
+    });
+    assert_eq!(cluster.described("t")["partitions"][0], expected);
+    for (include_fenced_brokers, fenced) in
+        [(false, &[false; 2][..]), (true, &[false, false, true])]
+    {
+        let request = DescribeClusterRequest {
+            include_cluster_authorized_operations: false,
+            endpoint_type: BROKER_ENDPOINTS,
+            include_fenced_brokers,
+        };
+        let response: DescribeClusterResponse<'_> = at.call(2, &request).unwrap();
+        assert_eq!(Vec::from_iter(response.brokers.iter().map(|it| it.is_fenced)), fenced);
+    }
+    let expected = [
+        (0, ErrorCode::PreferredLeaderNotAvailable),
+        (1, ErrorCode::ElectionNotNeeded),
+        (2, ErrorCode::UnknownTopicOrPartition),
+    ];
+    assert_eq!(elect(at, 0, Some(&[0, 1, 2])), expected);
+    assert_eq!(elect(at, 1, None), [(0, ErrorCode::EligibleLeadersNotAvailable)]);
+
+    cluster.brokers[2] = Some(Broker::start(cluster.settings[2].clone(), sync_file).unwrap());
+    eventually("3 is elected", || elect(at, 0, None) == [(0, ErrorCode::None)]);
+    assert_eq!(cluster.described("t")["partitions"][0]["leader"], 3);
+}
+
+#[test]
+fn without_a_majority_nothing_is_changed_and_the_command_says_so() {
+    let mut cluster = Cluster::start(2, "");
+    cluster.stop(2);
+    let (code, line) = cluster.topic("create t");
+    assert!(code == 69 && line.contains("not done, since the quorum"), "{line}");
+    assert_eq!(cluster.topic("list"), (0, String::new()));
+    // A shutdown would wait for the quorum too.
+    cluster.brokers.clear();
+}

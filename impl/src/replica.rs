@@ -25,11 +25,12 @@ pub use leader::Leader;
 pub use metadata::Registration;
 
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
-use io::{BrokerImage, Effect, Input, LogShape};
+use io::{BrokerImage, Effect, Input, LogShape, RequestId};
 use isr::Membership;
 use leader::{FetchPass, Produce};
 use log_state::{LogState, MAX_OFFSET};
 use std::collections::BTreeMap;
+use std::ops::RangeBounds;
 
 /// Settings that are fixed for one incarnation of the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -115,8 +116,16 @@ impl Replica {
 
     /// Handles one input and appends the resulting effects, which must be executed in order.
     pub fn step(&mut self, input: Input, effects: &mut Vec<Effect>) {
+        let (leo, epoch) = (self.log.leo, self.log.epochs.latest());
+        let added = if let Input::Produce { request, .. } = input { Some(request) } else { None };
         self.dispatch(input, effects);
         self.assert_invariants();
+        // What held for a delayed produce still holds while the epoch stays and the log grows.
+        if self.log.leo < leo || self.log.epochs.latest() != epoch {
+            self.assert_delayed(..);
+        } else if let Some(request) = added {
+            self.assert_delayed(request..=request);
+        }
     }
 
     fn dispatch(&mut self, input: Input, effects: &mut Vec<Effect>) {
@@ -262,9 +271,14 @@ impl Replica {
             let current = (partition.leader_epoch, partition.partition_epoch);
             assert_eq!(epochs, current, "stale proposal");
         }
-        for delayed in leader.waiting.values() {
-            assert_eq!(delayed.epoch, partition.leader_epoch, "produce of another epoch (B70)");
-            assert!(delayed.base < delayed.required && delayed.required <= log.leo);
+    }
+
+    fn assert_delayed(&self, requests: impl RangeBounds<RequestId>) {
+        let Role::Leader(leader) = &self.role else { return };
+        let epoch = self.log.epochs.latest();
+        for (_, delayed) in leader.waiting.range(requests) {
+            assert_eq!(Some(delayed.epoch), epoch, "produce of another epoch (B70)");
+            assert!(delayed.base < delayed.required && delayed.required <= self.log.leo);
         }
     }
 }

@@ -486,6 +486,9 @@ rows! {
     // Not a bug: disables the invariant checks, to show what another mutant goes on to do.
     "unwatched" "replica.rs"
         "fn assert_invariants(&self) {" => "$was if $on { return; }";
+    "unwatched" "replica.rs"
+        "fn assert_delayed(&self, requests: impl RangeBounds<RequestId>) {"
+        => "$was if $on { return; }";
     "unwatched" "controller.rs"
         "fn assert_invariants(&self) {" => "$was if $on { return; }";
 

@@ -142,8 +142,8 @@ impl Broker {
         let (proposals, proposed) = mpsc::channel();
         let mut shards = Vec::new();
         for (number, inbox) in inboxes.into_iter().enumerate() {
-            let shard = Shard::open(number, epoch, &shared, &storage, &proposals)?;
-            shards.push(shared.spawn("shard", move |_| shard.run(&inbox))?);
+            let owner = Shard::open(number, epoch, &shared, &storage, &proposals)?;
+            shards.push(shared.spawn("shard", move |_| owner.run(&inbox))?);
         }
         shared.spawn("proposer", move |shared| session::propose(shared, &proposed))?;
         shared.spawn("heartbeat", move |shared| session::keep(shared, epoch))?;

@@ -145,7 +145,9 @@ impl Cluster {
                 Err(_) => {}
             }
         }
-        members.iter_mut().for_each(|member| drop(member.process.stdin.take()));
+        for member in &mut members {
+            member.process.stdin = None;
+        }
         for member in &mut members {
             if !member.wait() && result.is_ok() {
                 let id = member.settings.node_id;

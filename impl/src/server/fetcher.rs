@@ -64,16 +64,16 @@ struct State {
 impl Fetcher {
     pub fn start(
         shared: &Arc<Shared>,
-        shard: usize,
+        number: usize,
         leader: BrokerId,
     ) -> Result<Self, ServerError> {
         let queue = Arc::<Queue>::default();
-        let fetcher = Self(queue.clone());
+        let handle = Self(queue.clone());
         shared.spawn("fetcher", move |shared| {
-            Link { shared, leader, queue: &queue, stream: None, sent: 0 }.run(shard);
+            Link { shared, leader, queue: &queue, stream: None, sent: 0 }.run(number);
             Ok(())
         })?;
-        Ok(fetcher)
+        Ok(handle)
     }
 
     pub fn send(&self, fetches: Fetches) {

@@ -1,4 +1,4 @@
-//! The cluster's metadata: one registry of brokers, the topics, and a controller for each partition.
+//! The cluster's metadata: one registry of brokers, the topics, and each partition's controller.
 //!
 //! The quorum replicates [`Command`]s, and every broker applies the committed ones to its own copy.
 //! Applying is pure, so all copies agree, and nothing is told before it is committed (K1).

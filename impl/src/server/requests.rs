@@ -80,7 +80,7 @@ impl Requester<'_> {
                 match (self.route(known, partition.partition), self.check(request, bytes)) {
                     (None, _) => slot.fill(UNKNOWN.into()),
                     (_, Err((error, why))) => {
-                        slot.fill(Outcome { message: Some(why), ..error.into() })
+                        slot.fill(Outcome { message: Some(why), ..error.into() });
                     }
                     (Some((shard, id)), Ok(records)) => {
                         let from = bytes.as_ptr().addr() - frame.bytes.as_ptr().addr();
@@ -268,7 +268,7 @@ impl Requester<'_> {
                     (None, _, slot) => slot.fill(UNKNOWN.into()),
                     (_, None, slot) => slot.fill(ErrorCode::InvalidRequest.into()),
                     (Some((shard, id)), Some(lookup), slot) => {
-                        parts[shard].push((id, lookup, slot))
+                        parts[shard].push((id, lookup, slot));
                     }
                 }
                 partitions.push(index);

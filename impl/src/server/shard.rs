@@ -91,7 +91,7 @@ impl Shard {
         storage: &Arc<Mutex<Storage>>,
         proposals: &Sender<Proposal>,
     ) -> Result<Self, ServerError> {
-        let mut shard = Self {
+        let mut opened = Self {
             number,
             epoch,
             shared: shared.clone(),
@@ -107,8 +107,8 @@ impl Shard {
             checkpoint_at: 0,
             checkpointed: Vec::new(),
         };
-        shard.apply_metadata()?;
-        Ok(shard)
+        opened.apply_metadata()?;
+        Ok(opened)
     }
 
     /// Returns its partitions when it is told to stop.
@@ -129,7 +129,7 @@ impl Shard {
         }
     }
 
-    /// A request for a partition that is not here is dropped, which responds NOT_LEADER_OR_FOLLOWER.
+    /// A request for a partition that is not here is dropped, and so gets NOT_LEADER_OR_FOLLOWER.
     fn take(&mut self, job: Job) -> Result<(), ServerError> {
         let now_ms = self.shared.now_ms();
         match job {
@@ -292,7 +292,9 @@ impl Shard {
             self.hosted.get_mut(id).into_iter().for_each(|hosted| hosted.reread(&mut changed));
         }
         changed.dedup_by(|one, other| Arc::ptr_eq(one, other));
-        changed.iter().for_each(|fetch| fetch.wake());
+        for fetch in changed {
+            fetch.wake();
+        }
 
         let mut fetches = BTreeMap::<BrokerId, Vec<_>>::new();
         for id in touched {
@@ -311,13 +313,13 @@ impl Shard {
             self.tick_at = self.tick_at.min(hosted.fetches_at().unwrap_or(i64::MAX));
         }
         for (leader, fetches) in fetches {
-            let fetcher = match self.fetchers.entry(leader) {
+            let link = match self.fetchers.entry(leader) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(new) => {
                     new.insert(Fetcher::start(&self.shared, self.number, leader)?)
                 }
             };
-            fetcher.send(fetches);
+            link.send(fetches);
         }
         self.responses.clear();
         Ok(())

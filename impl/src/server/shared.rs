@@ -1,4 +1,4 @@
-//! What all threads of a broker share: the clock, the quorum with its metadata, the shards' inboxes.
+//! What all threads of a broker share: the clock, the quorum, its metadata, the shards' inboxes.
 
 use std::io::{self, Write as _};
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,0 +1,34 @@
+//! The controllers of many partitions over one registry of brokers.
+
+use super::{Controller, Elr, UncleanElection};
+use crate::replica::io::PartitionImage;
+use crate::types::{BrokerEpoch, BrokerId};
+use std::collections::BTreeSet;
+
+impl Controller {
+    /// A controller without replicas, which only keeps the registry of brokers. A cluster gives
+    /// every input about a broker to it and to each partition's controller, so all agree.
+    pub(crate) fn registry() -> Self {
+        let mut registry = Self::new(vec![BrokerId(0)], 1, Elr::On);
+        registry.brokers.clear();
+        registry.last_epoch = BrokerEpoch(0);
+        let partition = &mut registry.partition;
+        (partition.leader, partition.replicas, partition.isr) = (None, Vec::new(), BTreeSet::new());
+        registry
+    }
+
+    /// A new partition on this registry's brokers. Its active replicas are the ISR, and the first
+    /// of them leads epoch 0. `None` if no replica is active.
+    pub(crate) fn new_partition(&self, replicas: Vec<BrokerId>, min_isr: u32) -> Option<Self> {
+        let active = || replicas.iter().copied().filter(|id| self.is_active(*id));
+        let (leader, isr) = (Some(active().next()?), active().collect());
+        let partition =
+            PartitionImage { leader, isr, ..Self::new(replicas, min_isr, self.elr).partition };
+        Some(Self { partition, ..self.clone() })
+    }
+
+    /// Whether eligible leader replicas are kept, and whether an election may be unclean.
+    pub fn policy(&self) -> (Elr, UncleanElection) {
+        (self.elr, self.unclean)
+    }
+}

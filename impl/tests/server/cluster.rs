@@ -1,0 +1,118 @@
+//! `klog cluster`, as a user runs it: kill -9, SIGSTOP, Ctrl-C and a second start.
+
+use std::net::TcpStream;
+use std::path::Path;
+
+use klog::types::ErrorCode;
+use rustix::process::Signal;
+use tempfile::tempdir;
+
+use crate::support::{Client, Process, TOPIC, eventually, klog, signal};
+
+/// The cluster, and each broker's address and pid.
+fn start(dir: &Path, settings: &[&str]) -> (Process, Vec<(String, u32)>) {
+    let mut arguments = vec!["cluster", "--nodes", "3", "--port", "0"];
+    arguments.extend(settings.iter().flat_map(|setting| ["--set", setting]));
+    let mut cluster = Process::start(dir, &arguments);
+    let brokers = [1, 2, 3].map(|id| {
+        let line = cluster.line(&format!("broker {id} on "));
+        let words: Vec<_> = line.split([' ', ',']).collect();
+        (words[3].to_owned(), words[6].parse().unwrap())
+    });
+    let addresses = brokers.clone().map(|broker| broker.0).join(",");
+    assert_eq!(cluster.line("bootstrap"), format!("bootstrap.servers={addresses}"));
+    klog(dir, &["topic", "create", TOPIC, "--bootstrap-server", &addresses]);
+    (cluster, brokers.into())
+}
+
+/// Which of these brokers acknowledges this value.
+fn produce(brokers: &[(String, u32)], value: &str) -> usize {
+    let takes = |broker: &(String, u32)| Client::to(&broker.0).produce(0, value).is_ok();
+    eventually("a leader acknowledges", || brokers.iter().position(takes))
+}
+
+fn consume(brokers: &[(String, u32)], count: usize) -> Vec<String> {
+    let all = |it: &(String, u32)| Client::to(&it.0).consume().ok().filter(|it| it.len() >= count);
+    let mut values = eventually("a leader serves all", || brokers.iter().find_map(all));
+    // A retry may have been appended twice.
+    values.dedup();
+    values
+}
+
+#[test]
+fn records_survive_a_killed_leader_and_a_restart_of_all() {
+    let dir = tempdir().unwrap();
+    // Only the refused port can tell of the kill in time.
+    let (mut cluster, mut brokers) = start(dir.path(), &["broker.session.timeout.ms=900000"]);
+    let leader = produce(&brokers, "one");
+    let killed = brokers.remove(leader);
+    signal(killed.1, Signal::KILL);
+    produce(&brokers, "two");
+
+    let line = cluster.line("has ended");
+    let command: Vec<_> = line.split('`').nth(1).unwrap().split(' ').skip(1).collect();
+    let mut restarted = Process::start(dir.path(), &command);
+    assert_eq!(restarted.line("serves"), format!("broker {} serves {}", leader + 1, killed.0));
+    let segment = |id| {
+        std::fs::read(dir.path().join(format!("klog-data/broker-{id}/orders-0/{:020}.log", 0))).ok()
+    };
+    eventually("all have one log", || {
+        (segment(1) == segment(2) && segment(2) == segment(3)).then_some(())
+    });
+
+    let (code, _, second) = klog(dir.path(), &["cluster", "--port", "0"]);
+    assert_eq!((code, &*second), (2, "klog: a cluster runs in klog-data; name another --dir\n"));
+    assert_eq!(restarted.interrupt(), Some(0));
+    assert_eq!(cluster.interrupt(), Some(0));
+    for id in 1..=3 {
+        assert!(
+            dir.path().join(format!("klog-data/broker-{id}/.kafka_cleanshutdown")).exists(),
+            "{id}"
+        );
+    }
+
+    let (cluster, brokers) = start(dir.path(), &[]);
+    assert_eq!(consume(&brokers, 2), ["one", "two"]);
+    drop(cluster);
+    let is_gone = |broker: &(String, u32)| TcpStream::connect(&broker.0).is_err();
+    eventually("no broker outlives kill -9 of the cluster", || {
+        brokers.iter().all(is_gone).then_some(())
+    });
+}
+
+#[test]
+fn a_produce_times_out_until_the_lag_check_drops_a_stopped_follower() {
+    let dir = tempdir().unwrap();
+    let settings = ["replica.lag.time.max.ms=1500", "broker.session.timeout.ms=900000"];
+    let (cluster, brokers) = start(dir.path(), &settings);
+    let leader = produce(&brokers, "one");
+    let (mut client, follower) = (Client::to(&brokers[leader].0), brokers[(leader + 1) % 3].1);
+    signal(follower, Signal::STOP);
+    let stopped = |stat: String| stat.contains(") T ").then_some(());
+    eventually("it stops", || {
+        stopped(std::fs::read_to_string(format!("/proc/{follower}/stat")).ok()?)
+    });
+    client.send_produce(-1, 50, &[0], "two");
+    client.send_produce(-1, 50_000, &[0], "three");
+    let (first, second) = (client.produced(), client.produced());
+    signal(follower, Signal::CONT);
+    assert_eq!((first, second), (vec![Err(ErrorCode::RequestTimedOut)], vec![Ok(2)]));
+    assert_eq!(cluster.interrupt(), Some(0));
+}
+
+#[test]
+fn a_stopped_leader_loses_its_session_and_rejoins() {
+    let dir = tempdir().unwrap();
+    let settings = ["broker.session.timeout.ms=1000", "broker.heartbeat.interval.ms=100"];
+    let (cluster, mut brokers) = start(dir.path(), &settings);
+    let stopped = brokers.remove(produce(&brokers, "one"));
+    signal(stopped.1, Signal::STOP);
+    let next = produce(&brokers, "two");
+    signal(stopped.1, Signal::CONT);
+    // With min ISR 2, this needs it back.
+    signal(brokers.remove(1 - next).1, Signal::KILL);
+    brokers.push(stopped);
+    produce(&brokers, "three");
+    assert_eq!(consume(&brokers, 3), ["one", "two", "three"]);
+    cluster.interrupt();
+}

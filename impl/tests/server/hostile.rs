@@ -1,0 +1,97 @@
+//! Clients that idle or send nonsense take bounded memory, and the others are served.
+
+use std::io::Write as _;
+use std::time::Duration;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tempfile::tempdir;
+
+use crate::support::{Client, Process, TOPIC, alone, eventually, klog};
+
+const MIB: usize = 1 << 20;
+
+/// A broker in a process of its own, and its address.
+fn serve(dir: &std::path::Path, more: &str) -> (Process, String) {
+    std::fs::write(dir.join("server.properties"), alone(&dir.join("data"), more)).unwrap();
+    let mut broker = Process::start(dir, &["serve", "--config", "server.properties"]);
+    let address = broker.line("serves").rsplit(' ').next().unwrap().to_owned();
+    (broker, address)
+}
+
+/// The most memory that it has had, in MiB.
+fn peak(broker: &Process) -> usize {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", broker.child.id())).unwrap();
+    let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
+    line.split_whitespace().nth(1).unwrap().parse::<usize>().unwrap() / 1024
+}
+
+/// The beginning of a frame of this length and API key.
+fn head(length: usize, key: u8) -> Vec<u8> {
+    [&(length as u32).to_be_bytes()[..], &[0, key, 0, 9]].concat()
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_thousand_idle_connections_garbage_half_frames_and_huge_lengths() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
+    let dir = tempdir().unwrap();
+    let (broker, address) = serve(dir.path(), "");
+    assert_eq!(klog(dir.path(), &["topic", "create", TOPIC, "--bootstrap-server", &address]).0, 0);
+    let (mut client, at_start) = (Client::to(&address), peak(&broker));
+
+    let mut idle: Vec<_> = (0..1000).map(|_| Client::to(&address)).collect();
+    assert!(idle.iter_mut().all(|client| client.consume().is_ok()));
+    let with_idle = peak(&broker);
+
+    let mut seed = 1u32;
+    let mut noise = |_| {
+        seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+        (seed >> 24) as u8
+    };
+    let mut refused =
+        vec![head(i32::MAX as usize, 0), head(u32::MAX as usize, 0), head(50 * MIB, 3)];
+    refused.extend([vec![0; 4], b"GET / HTTP/1.1\r\n\r\n".to_vec()]);
+    refused.extend(
+        (0..200)
+            .map(|key| head(304, key % 4).into_iter().chain((0..300).map(&mut noise)).collect()),
+    );
+    for bytes in refused {
+        let mut sender = Client::to(&address);
+        sender.stream.write_all(&bytes).unwrap();
+        assert!(sender.is_closed(), "{bytes:?}");
+    }
+
+    // Frames that claim 100 MB: 200 stop at once, and 12 after 60 MB if they get so far.
+    let (mut halves, filler) = (Vec::new(), vec![7; MIB]);
+    for nth in 0..212 {
+        let mut half = Client::to(&address).stream;
+        half.set_write_timeout(Some(Duration::from_millis(50))).unwrap();
+        half.write_all(&head(100 * MIB, 0)).unwrap();
+        (0..if nth < 200 { 0 } else { 60 }).try_for_each(|_| half.write_all(&filler)).ok();
+        halves.push(half);
+    }
+    assert_eq!(client.produce(0, "small"), Ok(0));
+    assert_eq!(client.produce(0, &"x".repeat(1_000_000)), Ok(1));
+    assert_eq!(idle[999].consume().unwrap().len(), 2);
+    let at_last = peak(&broker);
+    println!(
+        "peak MiB: {at_start} at the start, {with_idle} with idle connections, {at_last} at last"
+    );
+    assert!(with_idle < at_start + 200 && at_last < with_idle + 256, "{with_idle}, {at_last}");
+}
+
+#[test]
+fn connections_are_limited_in_number_and_idle_time() {
+    let dir = tempdir().unwrap();
+    let (_broker, address) = serve(dir.path(), "max.connections=3\nconnections.max.idle.ms=1000");
+    let mut all: Vec<_> = (0..4).map(|_| Client::to(&address)).collect();
+    all[3].stream.set_read_timeout(Some(Duration::from_millis(900))).unwrap();
+    assert!(all[3].is_closed(), "one too many");
+    assert!(all[0].is_closed(), "idle");
+    let is_open = |client: &mut Client| {
+        client.stream.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
+        !client.is_closed()
+    };
+    eventually("there is room again", || is_open(&mut Client::to(&address)).then_some(()));
+}

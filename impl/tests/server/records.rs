@@ -1,0 +1,151 @@
+//! Produces and fetches at one broker: pipelining, parked fetches, group commit, deleted topics.
+
+use std::io;
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use klog::server::metadata::{Command, Placement};
+use klog::server::settings::{Settings, TopicConfig};
+use klog::server::{Broker, ServerError, sync_file};
+use klog::types::ErrorCode;
+use tempfile::tempdir;
+
+use crate::support::{TOPIC, alone, broker, eventually};
+
+/// Longer than the client's patience: a fetch that waits it out fails its test.
+const FOR_EVER: i32 = 500_000;
+
+fn counts(fetched: Vec<Result<Vec<String>, ErrorCode>>) -> Vec<usize> {
+    fetched.into_iter().map(|values| values.unwrap().len()).collect()
+}
+
+#[test]
+fn pipelined_requests_are_appended_and_answered_in_order_across_shards() {
+    let dir = tempdir().unwrap();
+    let (broker, mut client) = broker(dir.path(), "num.io.threads=3", sync_file);
+    for nth in 0..100 {
+        client.send_produce([-1, 1][nth % 2], 30_000, &[3, 0, 9, 1], &nth.to_string());
+    }
+    client.send_produce(0, 0, &[0], "100");
+    client.send_fetch(&[0], 1, i32::MAX, 0);
+    for nth in 0..100 {
+        let unknown = Err(ErrorCode::UnknownTopicOrPartition);
+        assert_eq!(client.produced(), [Ok(nth), Ok(nth), unknown, Ok(nth)]);
+    }
+    assert_eq!(client.fetched(), [Ok((0..=100).map(|nth| nth.to_string()).collect())]);
+    client.send_produce(0, 0, &[9], "there is no response to refuse this in");
+    assert!(client.is_closed());
+    broker.shut_down().unwrap();
+}
+
+#[test]
+fn a_fetch_waits_for_min_bytes_or_max_wait() {
+    let dir = tempdir().unwrap();
+    let (broker, mut producer) = broker(dir.path(), "num.io.threads=2", sync_file);
+    let (mut consumer, began) = (producer.another(), Instant::now());
+    consumer.send_fetch(&[0, 0], 1, i32::MAX, 200);
+    assert_eq!(counts(consumer.fetched()), [0, 0]);
+    assert!(began.elapsed() >= Duration::from_millis(200));
+
+    consumer.send_fetch(&[0, 0], 2500, i32::MAX, FOR_EVER);
+    for partition in [0, 1, 0] {
+        producer.produce(partition, &"x".repeat(1000)).unwrap();
+    }
+    assert_eq!(counts(consumer.fetched()), [2, 1]);
+
+    consumer.send_fetch(&[2, 7], 1, i32::MAX, FOR_EVER);
+    assert_eq!(consumer.fetched(), [Ok(Vec::new()), Err(ErrorCode::OffsetOutOfRange)]);
+    broker.shut_down().unwrap();
+}
+
+#[test]
+fn only_the_first_batch_of_a_response_may_exceed_its_size() {
+    let dir = tempdir().unwrap();
+    let (broker, mut client) =
+        broker(dir.path(), "num.io.threads=1\nlog.segment.bytes=4000", sync_file);
+    for _ in 0..5 {
+        client.send_produce(-1, 30_000, &[0, 1], &"x".repeat(1000));
+        client.produced();
+    }
+    for (offsets, max_bytes, expected) in
+        [([0, 0], 10, [1, 0]), ([5, 0], 10, [0, 1]), ([4, 0], 3500, [1, 2]), ([2, 3], 9000, [1, 2])]
+    {
+        // A full response does not wait for its min bytes.
+        client.send_fetch(&offsets, 9000, max_bytes, FOR_EVER);
+        assert_eq!(counts(client.fetched()), expected, "{offsets:?} within {max_bytes}");
+    }
+    broker.shut_down().unwrap();
+}
+
+#[test]
+fn produces_that_wait_together_share_a_flush_and_none_is_acknowledged_before_it() {
+    static FLUSHES: AtomicUsize = AtomicUsize::new(0);
+    static DISK: Mutex<()> = Mutex::new(());
+    fn slow(_: &Path) -> io::Result<()> {
+        FLUSHES.fetch_add(1, Ordering::SeqCst);
+        DISK.lock().map(drop).map_err(|_| io::ErrorKind::Other.into())
+    }
+    let dir = tempdir().unwrap();
+    let (broker, mut client) = broker(dir.path(), "log.flush.interval.messages=1", slow);
+    let busy = DISK.lock().unwrap_or_else(PoisonError::into_inner);
+    (0..100).for_each(|_| client.send_produce(1, 30_000, &[0], "x"));
+    eventually("a flush begins", || (FLUSHES.load(Ordering::SeqCst) == 1).then_some(()));
+    let patience = client.stream.read_timeout().unwrap();
+    client.stream.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
+    assert!(client.stream.peek(&mut [0]).is_err(), "a response before the flush has ended");
+    client.stream.set_read_timeout(patience).unwrap();
+    drop(busy);
+    (0..100).for_each(|nth| assert_eq!(client.produced(), [Ok(nth)]));
+    assert!(FLUSHES.load(Ordering::SeqCst) < 50, "{FLUSHES:?} flushes");
+    broker.shut_down().unwrap();
+}
+
+#[test]
+fn a_failed_flush_acknowledges_nothing_and_ends_the_broker() {
+    let dir = tempdir().unwrap();
+    let failing = |_: &Path| Err(io::ErrorKind::StorageFull.into());
+    let (broker, mut client) = broker(dir.path(), "log.flush.interval.messages=1", failing);
+    assert!(client.produce(0, "x").is_err());
+    let failure = eventually("it fails", || broker.failure());
+    assert!(matches!(&failure, ServerError::Disk(why) if why.contains("orders-0")), "{failure}");
+    assert_eq!(broker.shut_down(), Err(failure));
+    assert!(!dir.path().join(".kafka_cleanshutdown").exists());
+}
+
+#[test]
+fn a_topic_that_is_created_anew_is_empty_also_after_a_restart() {
+    let dir = tempdir().unwrap();
+    let (first, mut client) = broker(dir.path(), "", sync_file);
+    (0..3).for_each(|nth| assert_eq!(client.produce(0, "old"), Ok(nth)));
+    first.shut_down().unwrap();
+
+    let (second, mut client) = broker(dir.path(), "", sync_file);
+    assert_eq!(client.consume().unwrap().len(), 3);
+    let topic = second.metadata().topic_named(TOPIC).unwrap().id;
+    second.propose(Command::DeleteTopic { topic }).unwrap();
+    let placement = Placement::Spread { partitions: 1, replication_factor: 1 };
+    let config = TopicConfig::default();
+    second.propose(Command::CreateTopic { name: TOPIC.into(), placement, config }).unwrap();
+    assert_eq!(client.produce(0, "new"), Ok(0));
+    second.shut_down().unwrap();
+    assert!(!dir.path().join("orders-1").exists());
+
+    let (third, mut client) = broker(dir.path(), "", sync_file);
+    assert_eq!(client.consume().unwrap(), ["new"]);
+    third.shut_down().unwrap();
+}
+
+#[test]
+fn logs_without_their_metadata_stop_the_start_and_stay() {
+    let dir = tempdir().unwrap();
+    let (first, mut client) = broker(dir.path(), "", sync_file);
+    client.produce(0, "precious").unwrap();
+    first.shut_down().unwrap();
+    std::fs::remove_dir_all(dir.path().join("__klog_quorum")).unwrap();
+    let settings = Settings::parse("test", &alone(dir.path(), "")).unwrap();
+    let refusal = Broker::start(settings, sync_file).err().unwrap().to_string();
+    assert!(refusal.contains("orders-0 is of no topic of this cluster"), "{refusal}");
+    assert!(dir.path().join("orders-0/00000000000000000000.log").metadata().unwrap().len() > 0);
+}

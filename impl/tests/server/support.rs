@@ -1,0 +1,246 @@
+//! Brokers on free ports, and a client that can pipeline.
+
+use std::collections::VecDeque;
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use klog::log::batch::{self, NewRecord};
+use klog::server::Broker;
+use klog::server::metadata::{self, Placement};
+use klog::server::settings::Settings;
+use klog::types::{ErrorCode, Offset};
+use klog::wire::{self, CorrelationId, TopicId};
+use rustix::process::{Pid, Signal, kill_process};
+
+/// Long enough for the slowest machine; no test waits it out.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+
+pub const TOPIC: &str = "orders";
+
+#[expect(clippy::disallowed_methods, reason = "real processes take real time")]
+pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(result) = attempt() {
+            return result;
+        }
+        assert!(began.elapsed() < PATIENCE, "never: {what}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+/// The settings of a broker that is its own quorum.
+pub fn alone(dir: &Path, more: &str) -> String {
+    let bound = [0; 2].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
+    let [port, quorum] = bound.map(|it| it.local_addr().unwrap());
+    format!(
+        "node.id=1\nlisteners=PLAINTEXT://{port},CONTROLLER://{quorum}\n\
+         controller.quorum.voters=1@{quorum}\nlog.dirs={}\n{more}\n",
+        dir.display()
+    )
+}
+
+/// Such a broker in this process, with [`TOPIC`] of four partitions.
+pub fn broker(dir: &Path, more: &str, sync: fn(&Path) -> io::Result<()>) -> (Broker, Client) {
+    let settings = Settings::parse("test", &alone(dir, more)).unwrap();
+    let (address, config) = (settings.listener.to_string(), settings.topic);
+    let broker = Broker::start(settings, sync).unwrap();
+    let placement = Placement::Spread { partitions: 4, replication_factor: 1 };
+    broker.propose(metadata::Command::CreateTopic { name: TOPIC.into(), placement, config }).ok();
+    (broker, Client::to(&address))
+}
+
+/// A `klog` that is killed with the test.
+pub struct Process {
+    pub child: Child,
+    stdout: BufReader<ChildStdout>,
+}
+
+impl Process {
+    pub fn start(dir: &Path, arguments: &[&str]) -> Self {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_klog"));
+        command.args(arguments).current_dir(dir).stdout(Stdio::piped());
+        let mut child = command.spawn().unwrap();
+        Self { stdout: BufReader::new(child.stdout.take().unwrap()), child }
+    }
+
+    /// The next line that contains this.
+    pub fn line(&mut self, part: &str) -> String {
+        let mut lines = (&mut self.stdout).lines().map(Result::unwrap);
+        lines.find(|line| line.contains(part)).unwrap_or_else(|| panic!("no line has {part:?}"))
+    }
+
+    /// Sends Ctrl-C, and returns the exit code.
+    pub fn interrupt(mut self) -> Option<i32> {
+        signal(self.child.id(), Signal::INT);
+        self.child.wait().unwrap().code()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.child.kill().and_then(|()| self.child.wait()).ok();
+    }
+}
+
+pub fn signal(pid: u32, signal: Signal) {
+    kill_process(Pid::from_raw(pid as i32).unwrap(), signal).unwrap();
+}
+
+/// The exit code, standard output and standard error.
+pub fn klog(dir: &Path, arguments: &[&str]) -> (i32, String, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_klog"));
+    let output = command.args(arguments).current_dir(dir).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+}
+
+pub struct Client {
+    pub stream: TcpStream,
+    sent: i32,
+    /// The requests that get a response.
+    awaited: VecDeque<i32>,
+}
+
+impl Client {
+    pub fn to(address: &str) -> Self {
+        let stream = TcpStream::connect(address).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_nodelay(true).unwrap();
+        Self { stream, sent: 0, awaited: VecDeque::new() }
+    }
+
+    pub fn another(&self) -> Self {
+        Self::to(&self.stream.peer_addr().unwrap().to_string())
+    }
+
+    fn send<'a>(&mut self, version: i16, request: &impl wire::RequestMessage<'a>) {
+        let mut bytes = Vec::new();
+        self.sent += 1;
+        self.awaited.push_back(self.sent);
+        wire::encode_versioned_request(
+            &mut bytes,
+            version,
+            CorrelationId(self.sent),
+            None,
+            request,
+        );
+        self.stream.write_all(&bytes).unwrap();
+    }
+
+    /// The next response, which must be to the next request.
+    fn receive(&mut self) -> Vec<u8> {
+        let mut frame = vec![0; 4];
+        self.stream.read_exact(&mut frame).unwrap();
+        frame.resize(4 + u32::from_be_bytes(frame[..].try_into().unwrap()) as usize, 0);
+        self.stream.read_exact(&mut frame[4..]).unwrap();
+        assert_eq!(frame[4..8], self.awaited.pop_front().unwrap().to_be_bytes(), "out of order");
+        frame
+    }
+
+    /// Whether the broker closes the connection without another byte.
+    pub fn is_closed(&mut self) -> bool {
+        match self.stream.read(&mut [0]) {
+            Ok(count) => count == 0,
+            Err(error) => error.kind() == io::ErrorKind::ConnectionReset,
+        }
+    }
+
+    /// One record for each of these partitions.
+    pub fn send_produce(&mut self, acks: i16, timeout_ms: i32, partitions: &[i32], value: &str) {
+        let record = NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() };
+        let batch = batch::build(&[record]).unwrap();
+        let part = |&partition| wire::ProducePartition { partition, records: Some(&batch[..]) };
+        let topic =
+            wire::ProduceTopic { name: TOPIC, partitions: partitions.iter().map(part).collect() };
+        self.send(
+            9,
+            &wire::ProduceRequest { transactional_id: None, acks, timeout_ms, topics: vec![topic] },
+        );
+        if acks == 0 {
+            self.awaited.pop_back();
+        }
+    }
+
+    pub fn produced(&mut self) -> Vec<Result<u64, ErrorCode>> {
+        let frame = self.receive();
+        let response: wire::ProduceResponse<'_> =
+            wire::decode_versioned_response(&frame, 9).unwrap().1;
+        let parts = response.topics[0].partitions.iter();
+        parts.map(|it| it.base_offset.map(|offset| offset.0).ok_or(it.error)).collect()
+    }
+
+    pub fn produce(&mut self, partition: i32, value: &str) -> Result<u64, ErrorCode> {
+        self.send_produce(-1, 30_000, &[partition], value);
+        self.produced()[0]
+    }
+
+    /// From these offsets of partitions 0, 1, and so on.
+    pub fn send_fetch(
+        &mut self,
+        offsets: &[u64],
+        min_bytes: i32,
+        max_bytes: i32,
+        max_wait_ms: i32,
+    ) {
+        let part = |(partition, offset): (i32, &u64)| wire::FetchPartition {
+            partition,
+            current_leader_epoch: None,
+            fetch_offset: Offset(*offset),
+            last_fetched_epoch: None,
+            log_start_offset: None,
+            partition_max_bytes: i32::MAX,
+        };
+        let partitions = (0..).zip(offsets).map(part).collect();
+        let request = wire::FetchByNameRequest {
+            replica_id: None,
+            max_wait_ms,
+            min_bytes,
+            max_bytes,
+            isolation_level: wire::IsolationLevel::ReadUncommitted,
+            session_id: 0,
+            session_epoch: -1,
+            topics: vec![wire::NamedFetchTopic {
+                name: TOPIC,
+                topic_id: TopicId::default(),
+                partitions,
+            }],
+            forgotten_topics: Vec::new(),
+            rack_id: "",
+        };
+        self.send(11, &request);
+    }
+
+    /// Each partition's values.
+    pub fn fetched(&mut self) -> Vec<Result<Vec<String>, ErrorCode>> {
+        let frame = self.receive();
+        let response: wire::FetchByNameResponse<'_> =
+            wire::decode_versioned_response(&frame, 11).unwrap().1;
+        let part = |it: &wire::FetchedPartition<'_>| match it.error {
+            ErrorCode::None => Ok(values(it.records.unwrap())),
+            error => Err(error),
+        };
+        response.topics[0].partitions.iter().map(part).collect()
+    }
+
+    /// All of partition 0.
+    pub fn consume(&mut self) -> Result<Vec<String>, ErrorCode> {
+        self.send_fetch(&[0], 0, i32::MAX, 0);
+        self.fetched().remove(0)
+    }
+}
+
+fn values(mut bytes: &[u8]) -> Vec<String> {
+    let mut values = Vec::new();
+    while !bytes.is_empty() {
+        let (batch, rest) = bytes.split_at(batch::verify(bytes).unwrap().bytes as usize);
+        for record in batch::records(batch).unwrap() {
+            values.push(String::from_utf8(record.unwrap().value.unwrap().to_vec()).unwrap());
+        }
+        bytes = rest;
+    }
+    values
+}

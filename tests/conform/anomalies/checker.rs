@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Add;
 
 use klog_trace::action::Node;
 
@@ -67,8 +68,13 @@ impl Class {
     }
 }
 
+/// An offset or a value: `u8` in the model, and wider in a run of real processes.
+pub trait Number: Copy + Ord + From<u8> + Add<Output = Self> {}
+
+impl<N: Copy + Ord + From<u8> + Add<Output = N>> Number for N {}
+
 /// A record as a consumer gets it: its offset and its value.
-pub type Record = (u8, u8);
+pub type Record<N = u8> = (N, N);
 
 /// The identity of a consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -86,9 +92,9 @@ pub enum Consumer {
 
 /// What a producer knows of a value that it sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Outcome {
+pub enum Outcome<N = u8> {
     /// Acknowledged at this offset with acks=all.
-    Acknowledged(u8),
+    Acknowledged(N),
     /// Rejected: it was not written and never will be.
     Refused,
     /// Indeterminate: no response, an error such as a timeout, or acks=0 or 1.
@@ -96,27 +102,33 @@ pub enum Outcome {
 }
 
 /// The client operations on one partition.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct History {
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct History<N = u8, C = Consumer> {
     /// By value; values are numbered in the order sent. Only a rejected value is retried, and then
     /// its last attempt counts.
-    pub sends: BTreeMap<u8, Outcome>,
+    pub sends: BTreeMap<N, Outcome<N>>,
     /// Each consumer's non-empty polls, in order.
-    pub polls: BTreeMap<Consumer, Vec<Vec<Record>>>,
+    pub polls: BTreeMap<C, Vec<Vec<Record<N>>>>,
     /// A client deleted the records below this offset.
-    pub deleted: u8,
+    pub deleted: N,
 }
 
-impl History {
+impl Default for History {
+    fn default() -> Self {
+        Self { sends: BTreeMap::new(), polls: BTreeMap::new(), deleted: 0 }
+    }
+}
+
+impl<N: Number, C: Copy + Ord> History<N, C> {
     /// The history without the polls of other consumers.
     #[must_use]
-    pub fn only(&self, consumer: Consumer) -> Self {
+    pub fn only(&self, consumer: C) -> Self {
         let polls = self.polls.get(&consumer).cloned().unwrap_or_default();
         Self { sends: self.sends.clone(), polls: [(consumer, polls)].into(), deleted: self.deleted }
     }
 
     /// Every value that was acknowledged, with its offset.
-    pub fn acknowledged(&self) -> impl Iterator<Item = Record> {
+    pub fn acknowledged(&self) -> impl Iterator<Item = Record<N>> {
         self.sends.iter().filter_map(|(value, outcome)| match outcome {
             Outcome::Acknowledged(offset) => Some((*offset, *value)),
             _ => None,
@@ -124,17 +136,30 @@ impl History {
     }
 
     /// Every record that any consumer polled.
-    pub fn polled(&self) -> impl Iterator<Item = Record> {
+    pub fn polled(&self) -> impl Iterator<Item = Record<N>> {
         self.polls.values().flatten().flatten().copied()
     }
 
     /// The offsets at which each value was acknowledged or polled.
-    pub fn offsets_by_value(&self) -> BTreeMap<u8, BTreeSet<u8>> {
-        let mut offsets_by_value: BTreeMap<u8, BTreeSet<u8>> = BTreeMap::new();
+    pub fn offsets_by_value(&self) -> BTreeMap<N, BTreeSet<N>> {
+        let mut offsets_by_value: BTreeMap<N, BTreeSet<N>> = BTreeMap::new();
         for (offset, value) in self.acknowledged().chain(self.polled()) {
             offsets_by_value.entry(value).or_default().insert(offset);
         }
         offsets_by_value
+    }
+
+    /// All its anomalies, taking its consumers together.
+    pub fn anomalies(&self) -> Vec<Anomaly<N, C>> {
+        let checker = Checker::new(self);
+        let mut found = Vec::new();
+        checker.check_values(&mut found);
+        checker.check_offsets(&mut found);
+        for (consumer, polls) in &self.polls {
+            checker.check_polls(*consumer, polls, &mut found);
+        }
+        checker.check_sends(&mut found);
+        found
     }
 }
 
@@ -149,7 +174,7 @@ impl fmt::Display for Consumer {
     }
 }
 
-impl fmt::Display for Outcome {
+impl<N: fmt::Display> fmt::Display for Outcome<N> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Acknowledged(offset) => write!(f, "acknowledged at offset {offset}"),
@@ -161,20 +186,20 @@ impl fmt::Display for Outcome {
 
 /// What a client did.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Operation {
+pub enum Operation<N = u8, C = Consumer> {
     /// A value was sent, with this outcome.
-    Send(u8, Outcome),
+    Send(N, Outcome<N>),
     /// Records were polled.
-    Poll(Consumer, Vec<Record>),
+    Poll(C, Vec<Record<N>>),
 }
 
 /// An anomaly, and the operations that show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Anomaly {
+pub struct Anomaly<N = u8, C = Consumer> {
     /// Which guarantee is violated.
     pub class: Class,
     /// The operations that contradict each other.
-    pub shown_by: Vec<Operation>,
+    pub shown_by: Vec<Operation<N, C>>,
 }
 
 /// The first anomaly of each class, checking all consumers together and then each alone.
@@ -195,31 +220,23 @@ pub fn check(history: &History) -> Vec<Anomaly> {
 
 /// All anomalies of the history, taking its consumers together.
 pub fn check_combined(history: &History) -> Vec<Anomaly> {
-    let checker = Checker::new(history);
-    let mut found = Vec::new();
-    checker.check_values(&mut found);
-    checker.check_offsets(&mut found);
-    for (consumer, polls) in &history.polls {
-        checker.check_polls(*consumer, polls, &mut found);
-    }
-    checker.check_sends(&mut found);
-    found
+    history.anomalies()
 }
 
 /// A history with indexes over it.
-struct Checker<'a> {
-    history: &'a History,
+struct Checker<'a, N, C> {
+    history: &'a History<N, C>,
     /// The observed offsets of each value.
-    offsets_by_value: BTreeMap<u8, BTreeSet<u8>>,
+    offsets_by_value: BTreeMap<N, BTreeSet<N>>,
     /// The observed values at each offset.
-    log: BTreeMap<u8, BTreeSet<u8>>,
-    read: BTreeSet<u8>,
+    log: BTreeMap<N, BTreeSet<N>>,
+    read: BTreeSet<N>,
 }
 
-impl<'a> Checker<'a> {
-    fn new(history: &'a History) -> Self {
+impl<'a, N: Number, C: Copy + Ord> Checker<'a, N, C> {
+    fn new(history: &'a History<N, C>) -> Self {
         let offsets_by_value = history.offsets_by_value();
-        let mut log: BTreeMap<u8, BTreeSet<u8>> = BTreeMap::new();
+        let mut log: BTreeMap<N, BTreeSet<N>> = BTreeMap::new();
         for (value, offsets) in &offsets_by_value {
             for offset in offsets {
                 log.entry(*offset).or_default().insert(*value);
@@ -229,13 +246,13 @@ impl<'a> Checker<'a> {
         Self { history, offsets_by_value, log, read }
     }
 
-    fn sent(&self, value: u8) -> Operation {
+    fn sent(&self, value: N) -> Operation<N, C> {
         let outcome = self.history.sends.get(&value).copied();
         Operation::Send(value, outcome.unwrap_or(Outcome::Unknown))
     }
 
     /// The first poll with a matching record.
-    fn poll_of(&self, matches: impl Fn(Record) -> bool) -> Option<Operation> {
+    fn poll_of(&self, matches: impl Fn(Record<N>) -> bool) -> Option<Operation<N, C>> {
         let polls = self.history.polls.iter();
         let mut polls = polls.flat_map(|(who, polls)| polls.iter().map(move |poll| (who, poll)));
         let found = polls.find(|(_, poll)| poll.iter().any(|record| matches(*record)))?;
@@ -243,7 +260,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Finds lost, unseen and duplicate values, and aborted reads.
-    fn check_values(&self, found: &mut Vec<Anomaly>) {
+    fn check_values(&self, found: &mut Vec<Anomaly<N, C>>) {
         // For a value at several offsets, only the lowest is certain to have been read.
         let first = |value| self.offsets_by_value.get(value).and_then(BTreeSet::first);
         let read_upto = self.read.iter().filter_map(first).max().copied();
@@ -276,9 +293,9 @@ impl<'a> Checker<'a> {
         }
     }
 
-    fn check_offsets(&self, found: &mut Vec<Anomaly>) {
+    fn check_offsets(&self, found: &mut Vec<Anomaly<N, C>>) {
         for (&offset, values) in self.log.iter().filter(|(_, values)| values.len() > 1) {
-            let evidence = |value: &u8| {
+            let evidence = |value: &N| {
                 let polled = self.poll_of(|record| record == (offset, *value));
                 polled.unwrap_or_else(|| self.sent(*value))
             };
@@ -288,8 +305,8 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the order of one consumer's records, within polls and between them.
-    fn check_polls(&self, consumer: Consumer, polls: &[Vec<Record>], found: &mut Vec<Anomaly>) {
-        let operation = |poll: &Vec<Record>| Operation::Poll(consumer, poll.clone());
+    fn check_polls(&self, consumer: C, polls: &[Vec<Record<N>>], found: &mut Vec<Anomaly<N, C>>) {
+        let operation = |poll: &Vec<Record<N>>| Operation::Poll(consumer, poll.clone());
         for poll in polls {
             for pair in poll.windows(2) {
                 let classes = [Class::IntPollSkip, Class::IntNonmonotonicPoll];
@@ -306,22 +323,27 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks two consecutive records. Skipping deleted or unobserved offsets is allowed.
-    fn order(&self, last: Record, next: Record, [skip, nonmonotonic]: [Class; 2]) -> Option<Class> {
+    fn order(
+        &self,
+        last: Record<N>,
+        next: Record<N>,
+        [skip, nonmonotonic]: [Class; 2],
+    ) -> Option<Class> {
         if next.0 <= last.0 {
             return Some(nonmonotonic);
         }
-        let from = (last.0 + 1).max(self.history.deleted);
+        let from = (last.0 + N::from(1)).max(self.history.deleted);
         (from < next.0 && self.log.range(from..next.0).next().is_some()).then_some(skip)
     }
 
     /// Checks that observed values are in the order in which they were sent.
-    fn check_sends(&self, found: &mut Vec<Anomaly>) {
+    fn check_sends(&self, found: &mut Vec<Anomaly<N, C>>) {
         let known =
             self.offsets_by_value.iter().filter_map(|(value, at)| Some((*value, *at.first()?)));
-        let known: Vec<(u8, u8)> = known.collect();
+        let known: Vec<(N, N)> = known.collect();
         for pair in known.windows(2).filter(|pair| pair[1].1 <= pair[0].1) {
             // Only a poll gives the offset of an unacknowledged value.
-            let evidence = |(value, at): &(u8, u8)| match self.sent(*value) {
+            let evidence = |(value, at): &(N, N)| match self.sent(*value) {
                 Operation::Send(_, Outcome::Acknowledged(_)) => [Some(self.sent(*value)), None],
                 sent => [Some(sent), self.poll_of(|record| record == (*at, *value))],
             };
@@ -331,7 +353,7 @@ impl<'a> Checker<'a> {
     }
 }
 
-impl fmt::Display for Operation {
+impl<N: fmt::Display, C: fmt::Display> fmt::Display for Operation<N, C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Send(value, outcome) => write!(f, "value {value} {outcome}"),
@@ -348,7 +370,7 @@ impl fmt::Display for Operation {
     }
 }
 
-impl fmt::Display for Anomaly {
+impl<N: fmt::Display, C: fmt::Display> fmt::Display for Anomaly<N, C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: ", self.class.name())?;
         let mut separator = "";

@@ -2,6 +2,7 @@
 
 mod accept;
 mod anomalies;
+mod chaos;
 mod core_set;
 mod corrupt;
 mod cover;
@@ -57,6 +58,7 @@ Examples:
   conform corrupt                       check that altered traces are rejected
   conform simulate --seed 7 --out run   run the cluster on a random schedule, write its logs
   conform accept run                    validate those logs against the model
+  conform chaos --runs 20               run real brokers under faults; ask clients and the model
   conform anomalies                     list the anomalies that clients see in each trace
   conform anomalies --broken            ... that each fault can cause
   conform explore                       compare model and implementation in the browser
@@ -114,6 +116,12 @@ enum Command {
     /// Validate process logs against the model.
     #[command(before_help = EXAMPLES)]
     Accept(accept::Args),
+    /// Run broker processes under kills, pauses, cut links and bad disks, and judge each run.
+    #[command(before_help = EXAMPLES)]
+    Chaos(chaos::Args),
+    /// One broker of `conform chaos`.
+    #[command(hide = true)]
+    ChaosBroker(chaos::BrokerArgs),
     /// Find client-visible anomalies, named as in Jepsen's Kafka workload.
     #[command(before_help = EXAMPLES)]
     Anomalies(anomalies::Args),
@@ -126,8 +134,8 @@ enum Command {
 /// Runs the command and returns the exit code.
 pub fn run(args: &Args) -> u8 {
     match args.command {
-        // One serves for ever, and the other runs commands that report for themselves.
-        Command::Explore(_) | Command::Results(_) => dispatch(args),
+        // Two serve for ever, and the other runs commands that report for themselves.
+        Command::Explore(_) | Command::ChaosBroker(_) | Command::Results(_) => dispatch(args),
         _ => progress::during(|| dispatch(args)),
     }
 }
@@ -145,6 +153,8 @@ fn dispatch(args: &Args) -> u8 {
         Command::Simulate(args) => simulate::run(args),
         Command::Explore(args) => explore::run(args),
         Command::Accept(args) => accept::run(args),
+        Command::Chaos(args) => chaos::run(args),
+        Command::ChaosBroker(args) => chaos::run_broker(args),
         Command::Anomalies(args) => anomalies::run(args),
         Command::Kafka(args) => kafka::run(args),
         Command::Results(args) => results::run(args),

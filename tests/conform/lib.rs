@@ -25,6 +25,7 @@ extern crate klog_mutated as klog;
 
 pub mod adapter;
 pub mod anomalies;
+pub mod chaos;
 pub mod class;
 pub mod core_set;
 pub mod corrupt;

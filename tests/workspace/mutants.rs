@@ -88,3 +88,12 @@ fn clients_of_a_mutant_see_the_anomalies_of_the_faulty_model() {
         assert!(result["runs"][class].is_number(), "in simulations: {result}");
     }
 }
+
+/// The table itself takes minutes: `conform chaos --mutants`.
+#[test]
+fn clients_of_real_processes_lose_what_was_acknowledged_on_append() {
+    let out = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a folder");
+    let report =
+        json(&format!("chaos --mutant acknowledge-on-append --out {}", out.path().display()));
+    assert_eq!(report["mutants"][0]["finding"]["kind"], "lost", "{report}");
+}

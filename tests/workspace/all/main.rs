@@ -5,6 +5,7 @@ extern crate klog_mutated as klog;
 
 mod anomalies;
 mod cases;
+mod chaos;
 mod check_cli;
 mod checkpoints;
 mod conform_cli;

@@ -1,0 +1,379 @@
+//! The generator of schedules. A run is a few episodes: most have the shape of a counterexample of
+//! the model, and two are faults at random. Correct code and mutants get the same.
+//!
+//! An episode gives the roles `a`, `b` and `c` to the first three brokers, and `a` leads at first.
+//!
+//! Schedules stay within the claim as far as records can be lost: only one broker of a run ever
+//! loses power, only in a topic whose min ISR is always 2, and no other dies in that episode.
+
+use klog_trace::action::Node;
+
+use super::cluster::{LAG_MS, SESSION_MS};
+use super::schedule::Lane::{FetchResponses, Fetches, QuorumRequests, QuorumResponses};
+use super::schedule::{Flow, Lane, Schedule, Step};
+use crate::rng::SplitMix64;
+
+/// Its name, its steps, and the role that loses power in it.
+type Episode = (&'static str, fn(&mut Script, [Node; 3]), Option<usize>);
+
+const EPISODES: [Episode; 18] = [
+    ("deposed-leader", deposed_leader, None),
+    ("fast-failovers", fast_failovers, None),
+    ("long-tail", long_tail, None),
+    ("late-fetch", late_fetch, None),
+    ("left-alone", left_alone, None),
+    ("isolated-leader", isolated_leader, None),
+    ("unheard-expansion", unheard_expansion, None),
+    ("late-proposal", late_proposal, None),
+    ("pending-expansion", pending_expansion, None),
+    ("stale-watermark", stale_watermark, None),
+    ("rising-min-isr", rising_min_isr, None),
+    ("last-replica", last_replica, Some(0)),
+    ("forgetful-follower", forgetful_follower, Some(1)),
+    ("fetch-of-the-dead", fetch_of_the_dead, Some(1)),
+    ("proposal-of-the-dead", proposal_of_the_dead, Some(1)),
+    ("bad-disk", bad_disk, None),
+    ("storm", storm, None),
+    ("massacre", massacre, None),
+];
+
+const EPISODES_A_RUN: usize = 3;
+const ALL: [Node; 5] = [1, 2, 3, 4, 5];
+const QUORUM: [Lane; 2] = [QuorumRequests, QuorumResponses];
+const LANES: [Lane; 4] = [Fetches, FetchResponses, QuorumRequests, QuorumResponses];
+const HELD: Flow = Flow::HeldAfter(0);
+
+/// Enough for a few produces, polls and fetches.
+const BEAT: u16 = 40;
+
+/// The schedule of a seed. Six seeds in a row, from a multiple of six, have every episode once.
+pub fn generate(seed: u64) -> Schedule {
+    let hands = (EPISODES.len() / EPISODES_A_RUN) as u64;
+    let deck = shuffled(&mut SplitMix64::new(!(seed / hands)), EPISODES);
+    compose(seed, &deck[(seed % hands) as usize * EPISODES_A_RUN..][..EPISODES_A_RUN])
+}
+
+/// A schedule of only these episodes. Fails in one line if there is none of a name.
+pub fn generate_only(seed: u64, names: &[String]) -> Result<Schedule, String> {
+    let find = |name: &String| {
+        EPISODES.into_iter().find(|episode| episode.0 == name).ok_or_else(|| {
+            let known = EPISODES.map(|episode| episode.0);
+            format!(
+                "there is no episode `{}`; take one of {}",
+                name.escape_debug(),
+                known.join(", ")
+            )
+        })
+    };
+    Ok(compose(seed, &names.iter().map(find).collect::<Result<Vec<_>, _>>()?))
+}
+
+fn compose(seed: u64, episodes: &[Episode]) -> Schedule {
+    let mut rng = SplitMix64::new(seed);
+    let brokers = [3, 3, 3, 3, 4, 5][rng.below(6)];
+    let fragile = 1 + rng.below(3) as Node;
+    let mut script = Script { rng, brokers, steps: Vec::new() };
+    for &(name, episode, powerless) in episodes {
+        let mut roles = shuffled(&mut script.rng, [1, 2, 3]);
+        while powerless.is_some_and(|role| roles[role] != fragile) {
+            roles.rotate_left(1);
+        }
+        script.then(Step::Begin { episode: name.to_owned() });
+        episode(&mut script, roles);
+    }
+    // Only a large segment can be the file that fills a disk.
+    let fills = script.steps.iter().any(|step| matches!(step, Step::FillDisk { .. }));
+    let segment_bytes = if fills || script.rng.ratio(2, 3) { 1 << 30 } else { 4096 };
+    Schedule { seed, brokers, segment_bytes, steps: script.steps }
+}
+
+// ---- Leaders that change quickly ----
+
+/// The leader has records that nobody else has, and is replaced.
+fn deposed_leader(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).hold(FetchResponses, a, &[b, c]).wait(BEAT * 2);
+    match it.rng.below(4) {
+        0 => it.then(Step::Kill { broker: a }).await_active(a, false),
+        1 => it.then(Step::ShutDown { broker: a }),
+        2 => it.then(Step::Pause { broker: a }).await_active(a, false),
+        _ => it.move_to(b),
+    };
+    it.wait(BEAT);
+}
+
+/// Leaders follow each other before anybody has caught up (KIP-101, KIP-279).
+fn fast_failovers(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).link(&[FetchResponses], &ALL, &ALL, HELD).wait(BEAT);
+    it.link(&[FetchResponses], &[a], &[b, c], Flow::HeldAfter(1)).wait(BEAT);
+    let third = [a, c][it.rng.below(2)];
+    for leader in [b, third, [a, b, c][it.rng.below(3)], b, a] {
+        it.move_to(leader).wait(BEAT);
+    }
+}
+
+/// The old leader's log is longer than the new one's, and it leads again before it has truncated.
+fn long_tail(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).hold(FetchResponses, a, &[b, c]).hold(FetchResponses, b, &[a]).wait(BEAT * 2);
+    it.move_to(b).open(FetchResponses, a, &[b, c]).wait(BEAT * 2).move_to(a).wait(BEAT);
+}
+
+/// A fetch arrives two epochs late, and names records that its sender has truncated since.
+fn late_fetch(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).hold(Fetches, b, &[a]).hold(FetchResponses, b, &[a]).wait(BEAT * 2);
+    it.hold(Fetches, c, &[a]).wait(BEAT).producers(false);
+    it.then(Step::Strand { lane: Fetches, from: c });
+    let is_asleep = it.rng.ratio(1, 3);
+    if is_asleep {
+        it.then(Step::Pause { broker: a });
+    }
+    it.move_to(b).wait(BEAT).move_to(a).then(Step::Resume { broker: a }).wait(BEAT / 2);
+    it.open(Fetches, b, &[a]).then(Step::Release).wait(BEAT * 2);
+    it.move_to(c).producers(true).wait(BEAT);
+}
+
+/// A new leader's high watermark is below what was committed, and a follower is there too.
+fn stale_watermark(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).hold(FetchResponses, a, &[b, c]).hold(Fetches, b, &[a]).wait(BEAT);
+    it.link(&[FetchResponses], &[a], &[c], Flow::HeldAfter(1));
+    it.link(&[QuorumRequests], &[b], &ALL, HELD).expire(b).wait(BEAT);
+    it.hold(FetchResponses, c, &[a, b]).hold(Fetches, a, &[c]).hold(Fetches, b, &[c]);
+    it.link(&[QuorumRequests], &[b], &ALL, Flow::Open).move_to(c).await_active(b, true);
+    it.wait(BEAT / 2).open(Fetches, b, &[c]).wait(BEAT).move_to(b).wait(BEAT);
+}
+
+// ---- An ISR that shrinks ----
+
+/// The ISR shrinks to the leader, min ISR may fall, and then the leader goes.
+fn left_alone(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).min_isr(2).hold(FetchResponses, a, &[b]).await_isr(b, false);
+    it.hold(FetchResponses, a, &[c]).await_isr(c, false).wait(BEAT).min_isr(1).wait(BEAT);
+    if it.rng.ratio(1, 3) {
+        it.open(FetchResponses, a, &[c]).await_isr(c, true).wait(BEAT);
+    }
+    if it.rng.ratio(1, 2) {
+        it.expire(a)
+    } else {
+        it.then(Step::Kill { broker: a })
+    };
+    it.await_active(a, false).wait(BEAT);
+}
+
+/// The leader reaches nobody but its clients, until its session has expired.
+fn isolated_leader(it: &mut Script, [a, ..]: [Node; 3]) {
+    let flow = [HELD, Flow::Cut][it.rng.below(2)];
+    it.lead(a).isolate(&LANES, a, flow).await_active(a, false).wait(BEAT * 2);
+}
+
+/// Min ISR rises while the followers fall behind. The leader may hear of both at once.
+fn rising_min_isr(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).min_isr(1).hold(FetchResponses, a, &[b]).await_isr(b, false);
+    it.hold(FetchResponses, a, &[c]);
+    if it.rng.ratio(1, 2) {
+        it.min_isr(2).await_isr(c, false);
+    } else {
+        it.wait(BEAT).then(Step::Pause { broker: a }).min_isr(2).expire(c);
+        it.then(Step::Resume { broker: a });
+    }
+    it.wait(BEAT * 2).then(Step::Kill { broker: a }).await_active(a, false).wait(BEAT);
+}
+
+// ---- Proposals whose fate the leader does not know ----
+
+/// The controller has added a follower, which falls behind again. The leader has not heard of it.
+fn unheard_expansion(it: &mut Script, [a, b, _]: [Node; 3]) {
+    it.lead(a).hold(Fetches, b, &[a]).await_isr(b, false).wait(BEAT / 2);
+    it.link(&QUORUM, &ALL, &[a], HELD).open(Fetches, b, &[a]).await_isr(b, true);
+    it.hold(FetchResponses, a, &[b]);
+    if it.rng.ratio(1, 2) {
+        it.link(&[QuorumRequests], &[a], &ALL, Flow::Cut);
+    }
+    it.wait(LAG_MS + BEAT * 2).move_to(b).wait(BEAT);
+}
+
+/// A proposal to add a follower arrives after that has fallen behind, and the metadata has changed.
+fn late_proposal(it: &mut Script, [a, b, _]: [Node; 3]) {
+    it.lead(a).min_isr(2).delay_expansion(a, b);
+    if it.rng.ratio(1, 2) {
+        it.min_isr(1)
+    } else {
+        it.expire(b)
+    };
+    it.wait(LAG_MS + BEAT).link(&[QuorumRequests], &ALL, &[a], HELD);
+    it.link(&[QuorumRequests], &[a], &ALL, Flow::Open).wait(BEAT).move_to(b).wait(BEAT);
+}
+
+/// Under min ISR one follower catches up, the controller never hears of it, and the other leads.
+fn pending_expansion(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a)
+        .hold(Fetches, b, &[a])
+        .hold(Fetches, c, &[a])
+        .await_isr(b, false)
+        .await_isr(c, false);
+    it.wait(BEAT / 2).link(&[QuorumRequests], &[a], &ALL, HELD).open(Fetches, b, &[a]);
+    it.wait(BEAT * 3).expire(a).wait(BEAT);
+}
+
+// ---- Power losses ----
+
+/// The last member of the ISR loses power, and is back before the one that is eligible (KIP-966).
+fn last_replica(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).hold(FetchResponses, a, &[b]).await_isr(b, false).wait(BEAT);
+    it.isolate(&LANES, c, HELD).expire(c).await_isr(c, false);
+    it.power_loss(a, 1000).await_active(a, true).wait(BEAT * 2);
+}
+
+/// A follower that had everything loses power, and is asked to lead before it has fetched anything.
+fn forgetful_follower(it: &mut Script, [a, b, _]: [Node; 3]) {
+    it.lead(a).wait(BEAT).producers(false).wait(BEAT);
+    it.hold(FetchResponses, a, &[b]).hold(Fetches, b, &[a]);
+    it.power_loss(b, 1000).await_active(b, true).wait(BEAT / 2);
+    it.open(Fetches, b, &[a]).wait(BEAT).move_to(b).producers(true).wait(BEAT);
+}
+
+/// A fetch arrives after its sender has lost the records that it names (KIP-903).
+fn fetch_of_the_dead(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).hold(FetchResponses, a, &[c]).await_isr(c, false).wait(BEAT / 2);
+    it.hold(Fetches, b, &[a]).wait(BEAT).then(Step::Strand { lane: Fetches, from: b });
+    it.hold(FetchResponses, a, &[b]).power_loss(b, 1).await_active(b, true).wait(BEAT / 2);
+    it.open(Fetches, b, &[a]).await_isr(b, true).wait(BEAT / 2).then(Step::Release);
+    it.wait(BEAT * 2).move_to(b).wait(BEAT);
+}
+
+/// A proposal to add a follower arrives after that has lost power (KIP-903).
+fn proposal_of_the_dead(it: &mut Script, [a, b, _]: [Node; 3]) {
+    it.lead(a).delay_expansion(a, b).power_loss(b, 1000).await_active(b, true);
+    it.link(&[QuorumRequests], &[a], &ALL, Flow::Open).wait(BEAT).move_to(b).wait(BEAT);
+}
+
+// ---- Everything else ----
+
+fn bad_disk(it: &mut Script, [a, b, _]: [Node; 3]) {
+    let [full, failing] = shuffled(&mut it.rng, [a, b]);
+    it.lead(a).then(Step::FillDisk { broker: full }).then(Step::Start { broker: full });
+    it.await_active(full, true).wait(BEAT).then(Step::FailFlush { broker: failing }).wait(BEAT);
+}
+
+/// Brokers are killed at any moment, also while they start, and then all at once.
+fn massacre(it: &mut Script, _: [Node; 3]) {
+    for _ in 0..4 {
+        let (broker, ms) = (1 + it.rng.below(it.brokers.into()) as Node, it.rng.below(100) as u16);
+        it.wait(ms).then(Step::Kill { broker }).wait(ms / 2).then(Step::Start { broker });
+    }
+    it.wait(LAG_MS);
+    for broker in 1..=it.brokers {
+        it.then(Step::Kill { broker });
+    }
+}
+
+/// Faults that overlap, on any broker.
+fn storm(it: &mut Script, _: [Node; 3]) {
+    for _ in 0..12 {
+        let broker = 1 + it.rng.below(it.brokers.into()) as Node;
+        let other = 1 + it.rng.below(it.brokers.into()) as Node;
+        let (lane, ms) = (LANES[it.rng.below(4)], it.rng.below(SESSION_MS as usize / 8) as u16);
+        match it.rng.below(16) {
+            0 => it.then(Step::Kill { broker }),
+            1 | 2 => it.then(Step::Kill { broker }).wait(ms).then(Step::Start { broker }),
+            3 => it.then(Step::Start { broker }).then(Step::Resume { broker }),
+            4 => it.then(Step::Pause { broker }).wait(ms * 3).then(Step::Resume { broker }),
+            5 => it.expire(broker),
+            6 => it.link(&[lane], &[broker], &ALL, Flow::Slow(ms)),
+            7 => it.link(&LANES, &[broker], &[other], Flow::Cut),
+            8 => it.isolate(&LANES, broker, Flow::Cut).isolate(&LANES, broker, Flow::Open),
+            9 => it.link(&[lane], &[broker], &[other], HELD),
+            10 | 11 => {
+                let lane = [Fetches, QuorumRequests][it.rng.below(2)];
+                it.link(&[lane], &[broker], &ALL, HELD).wait(ms);
+                it.then(Step::Strand { lane, from: broker });
+                it.link(&[lane], &[broker], &ALL, Flow::Open).wait(ms).then(Step::Release)
+            }
+            12 => it.min_isr(1 + other % 3),
+            _ => it.move_to(broker),
+        };
+        it.wait(ms / 2);
+    }
+}
+
+// ---- The words of an episode ----
+
+struct Script {
+    rng: SplitMix64,
+    brokers: Node,
+    steps: Vec<Step>,
+}
+
+impl Script {
+    fn then(&mut self, step: Step) -> &mut Self {
+        self.steps.push(step);
+        self
+    }
+
+    /// Up to half as long again.
+    fn wait(&mut self, ms: u16) -> &mut Self {
+        let more = self.rng.below(usize::from(ms.min(BEAT)) / 2 + 1) as u16;
+        self.then(Step::Wait { ms: ms + more })
+    }
+
+    fn link(&mut self, lanes: &[Lane], from: &[Node], to: &[Node], flow: Flow) -> &mut Self {
+        let present = |all: &[Node]| all.iter().copied().filter(|it| *it <= self.brokers).collect();
+        self.then(Step::Link { lanes: lanes.to_vec(), from: present(from), to: present(to), flow })
+    }
+
+    fn hold(&mut self, lane: Lane, from: Node, to: &[Node]) -> &mut Self {
+        self.link(&[lane], &[from], to, HELD)
+    }
+
+    fn open(&mut self, lane: Lane, from: Node, to: &[Node]) -> &mut Self {
+        self.link(&[lane], &[from], to, Flow::Open)
+    }
+
+    fn isolate(&mut self, lanes: &[Lane], broker: Node, flow: Flow) -> &mut Self {
+        self.link(lanes, &[broker], &ALL, flow).link(lanes, &ALL, &[broker], flow)
+    }
+
+    fn move_to(&mut self, to: Node) -> &mut Self {
+        self.then(Step::MoveLeaders { to })
+    }
+
+    fn lead(&mut self, broker: Node) -> &mut Self {
+        self.move_to(broker).wait(BEAT)
+    }
+
+    fn min_isr(&mut self, to: u8) -> &mut Self {
+        self.then(Step::MinIsr { to })
+    }
+
+    fn expire(&mut self, broker: Node) -> &mut Self {
+        self.then(Step::Expire { broker })
+    }
+
+    fn producers(&mut self, on: bool) -> &mut Self {
+        self.then(Step::Producers { on })
+    }
+
+    fn await_isr(&mut self, broker: Node, member: bool) -> &mut Self {
+        self.then(Step::AwaitIsr { broker, member })
+    }
+
+    fn await_active(&mut self, broker: Node, active: bool) -> &mut Self {
+        self.then(Step::AwaitActive { broker, active })
+    }
+
+    fn power_loss(&mut self, broker: Node, batches: u16) -> &mut Self {
+        self.then(Step::PowerLoss { broker, batches }).then(Step::Start { broker })
+    }
+
+    /// The follower leaves the ISR, catches up, and stops again. The proposal to add it is held.
+    fn delay_expansion(&mut self, leader: Node, follower: Node) -> &mut Self {
+        self.hold(Fetches, follower, &[leader]).await_isr(follower, false).wait(BEAT / 2);
+        self.link(&[QuorumRequests], &[leader], &ALL, HELD).open(Fetches, follower, &[leader]);
+        self.wait(BEAT).hold(FetchResponses, leader, &[follower])
+    }
+}
+
+fn shuffled<T, const N: usize>(rng: &mut SplitMix64, mut items: [T; N]) -> [T; N] {
+    for end in (1..N).rev() {
+        items.swap(end, rng.below(end + 1));
+    }
+    items
+}

@@ -1,0 +1,47 @@
+//! A power loss, done to the files of a killed broker: a log loses a tail that was never flushed.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+use klog::data::layout::read_checkpoints;
+use klog::disk::FsDisk;
+use klog::log::batch;
+use klog::types::Epoch;
+
+/// Cuts up to so many batches off a log in the data folder `data`. Returns how many records are
+/// gone. The first is left torn, unless it lies below the checkpointed high watermark: a broker
+/// takes that for damage, and does not start without its operator.
+///
+/// Without a flush policy, a log is flushed by a shutdown, a roll and a truncation. So the cut
+/// stays above the recovery point, in the last segment, and within the newest leader `epoch`, whose
+/// batches come after any truncation.
+pub fn cut_tail(
+    data: &Path,
+    (topic, index): (&str, i32),
+    epoch: Epoch,
+    batches: usize,
+) -> io::Result<u64> {
+    let folder = data.join(format!("{topic}-{index}"));
+    let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let Some(segment) = files.filter(|it| it.extension().is_some_and(|it| it == "log")).max()
+    else {
+        return Ok(0);
+    };
+    let checkpoints = read_checkpoints(&FsDisk::existing(data)).map_err(io::Error::other)?;
+    let known = checkpoints.get(&(topic.to_owned(), index)).copied().unwrap_or_default();
+    let (bytes, mut position, mut unflushed) = (fs::read(&segment)?, 0, Vec::new());
+    while let Ok(header) = batch::verify(&bytes[position as usize..]) {
+        if header.leader_epoch >= Some(epoch) && header.base_offset >= known.recovery_point {
+            unflushed.push((position, header));
+        }
+        position += header.bytes;
+    }
+    let lost = &unflushed[unflushed.len().saturating_sub(batches)..];
+    if let Some((position, first)) = lost.first() {
+        let is_torn = first.base_offset >= known.high_watermark;
+        let torn = if is_torn { u64::from(first.crc) % first.bytes } else { 0 };
+        File::options().write(true).open(&segment)?.set_len(position + torn)?;
+    }
+    Ok(lost.iter().map(|(_, header)| u64::from(header.records)).sum())
+}

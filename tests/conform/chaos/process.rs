@@ -1,0 +1,231 @@
+//! A broker as a child process: it takes orders on its standard input, and reports its metadata on
+//! its standard output. It ends when its standard input does.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, Scope};
+use std::time::Duration;
+
+use klog::replica::io::{BrokerImage, PartitionImage};
+use klog::server::metadata::{Command, Metadata};
+use klog::server::settings::Settings;
+use klog::server::{Broker, sync_file};
+use klog::types::BrokerId;
+use klog::wire::TopicId;
+use klog_trace::action::Node;
+use rustix::io::Errno;
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
+use serde::{Deserialize, Serialize};
+
+use super::json;
+
+/// The room that a full disk has left in the largest file. A process log takes seconds to fill it,
+/// and a segment two large records, so it is a write of records that fails, halfway.
+const ROOM: u64 = 200_000;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Order {
+    /// Reports [`News::Done`] with this number afterwards, whatever the outcome.
+    Propose(u64, Vec<Command>),
+    FailFlush,
+    FillDisk,
+    ShutDown,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum News {
+    /// The first comes when it is registered and active.
+    View(View),
+    Done(u64),
+}
+
+/// News, with the broker and the incarnation that they are from.
+pub(super) type Letter = ((Node, u32), News);
+
+/// A broker's copy of the metadata.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct View {
+    pub index: u64,
+    pub brokers: BTreeMap<BrokerId, BrokerImage>,
+    pub topics: BTreeMap<String, (TopicId, Vec<PartitionImage>)>,
+}
+
+impl View {
+    fn of(metadata: &Metadata) -> Self {
+        let topics = metadata.topics().map(|topic| {
+            let partitions = topic.partitions.iter().map(|it| it.partition().clone());
+            (topic.name.to_string(), (topic.id, partitions.collect()))
+        });
+        let brokers = metadata.brokers().clone();
+        Self { index: metadata.index, brokers, topics: topics.collect() }
+    }
+
+    pub fn partition(&self, (topic, index): (&str, i32)) -> Option<&PartitionImage> {
+        self.topics.get(topic)?.1.get(index as usize)
+    }
+
+    pub fn partitions(&self) -> impl Iterator<Item = &PartitionImage> {
+        self.topics.values().flat_map(|topic| &topic.1)
+    }
+}
+
+// ---- The parent's side ----
+
+/// How to start a broker: a program that calls [`serve`] with its last argument.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Launcher {
+    pub program: PathBuf,
+    pub arguments: Vec<String>,
+}
+
+/// A running child, which is killed when this is dropped.
+#[derive(Debug)]
+pub(super) struct Process(Child);
+
+/// Until a new child runs its program it has copies of all our sockets, also of those that we close
+/// meanwhile. Whoever listens on a port again waits for this.
+pub(super) fn no_spawns() -> MutexGuard<'static, ()> {
+    static SPAWNING: Mutex<()> = Mutex::new(());
+    SPAWNING.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Process {
+    /// Its news go to `inbox` with this broker and incarnation.
+    pub fn spawn(
+        launcher: &Launcher,
+        settings: &Path,
+        errors: File,
+        sender: (Node, u32),
+        inbox: Sender<Letter>,
+    ) -> io::Result<Self> {
+        let mut command = std::process::Command::new(&launcher.program);
+        command.args(&launcher.arguments).arg(settings);
+        // In a group of its own it gets SIGHUP and SIGCONT if we die while it is stopped.
+        command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors);
+        let mut process = {
+            let _alone = no_spawns();
+            Self(command.spawn()?)
+        };
+        let lines = BufReader::new(process.0.stdout.take().expect("piped")).lines();
+        thread::Builder::new().spawn(move || {
+            let news = lines.map_while(|line| serde_json::from_str(&line.ok()?).ok());
+            news.map(|news| (sender, news)).try_for_each(|news| inbox.send(news)).is_ok()
+        })?;
+        Ok(process)
+    }
+
+    /// An order to a process that has just died is dropped.
+    pub fn order(&mut self, order: &Order) {
+        let line = json(order) + "\n";
+        let _ = self.0.stdin.as_mut().expect("piped").write_all(line.as_bytes());
+    }
+
+    pub fn signal(&self, signal: Signal) -> io::Result<()> {
+        Ok(kill_process(Pid::from_child(&self.0), signal)?)
+    }
+
+    pub fn status(&mut self) -> io::Result<Option<ExitStatus>> {
+        self.0.try_wait()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+// ---- The child's side ----
+
+static FAILS_FLUSH: AtomicBool = AtomicBool::new(false);
+
+fn sync(file: &Path) -> io::Result<()> {
+    if FAILS_FLUSH.load(SeqCst) { Err(Errno::IO.into()) } else { sync_file(file) }
+}
+
+/// Runs the broker of this file until it is told to shut down. After an error the process must end.
+pub fn serve(settings: &Path) -> Result<(), String> {
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))
+        .map_err(|error| error.to_string())?;
+    // By default this signal ends the process. With a handler, the write fails.
+    signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default())
+        .map_err(|error| error.to_string())?;
+    let (sender, orders) = mpsc::channel();
+    thread::spawn(move || {
+        for order in io::stdin().lines().map_while(|line| serde_json::from_str(&line.ok()?).ok()) {
+            let _ = sender.send(order);
+        }
+        std::process::exit(1);
+    });
+    let settings = Settings::read(settings).map_err(|error| error.to_string())?;
+    let folders: Vec<_> = settings.log_dirs.iter().chain(&settings.process_logs).cloned().collect();
+    // How often it looks at its metadata.
+    let glance = settings.heartbeat_interval / 12;
+    let broker = Broker::start(settings, sync).map_err(|error| error.to_string())?;
+    thread::scope(|scope| obey(scope, &broker, &orders, &folders, glance))?;
+    broker.shut_down().map_err(|error| error.to_string())
+}
+
+fn obey<'a>(
+    scope: &'a Scope<'a, '_>,
+    broker: &'a Broker,
+    orders: &Receiver<Order>,
+    folders: &[PathBuf],
+    glance: Duration,
+) -> Result<(), String> {
+    let mut reported = None;
+    loop {
+        if let Some(failure) = broker.failure() {
+            return Err(failure.to_string());
+        }
+        let metadata = broker.metadata();
+        if reported.replace(metadata.index) != Some(metadata.index) {
+            report(&News::View(View::of(&metadata)));
+        }
+        match orders.recv_timeout(glance) {
+            Ok(Order::Propose(number, commands)) => {
+                scope.spawn(move || propose(broker, number, commands));
+            }
+            Ok(Order::FailFlush) => FAILS_FLUSH.store(true, SeqCst),
+            Ok(Order::FillDisk) => {
+                let limit = folders.iter().map(|it| largest_file(it)).max().unwrap_or(0) + ROOM;
+                let limit = Rlimit { current: Some(limit), ..getrlimit(Resource::Fsize) };
+                setrlimit(Resource::Fsize, limit).map_err(|error| error.to_string())?;
+            }
+            Ok(Order::ShutDown) => return Ok(()),
+            Err(_) => {}
+        }
+    }
+}
+
+/// All at once, so that the quorum commits them together.
+fn propose(broker: &Broker, number: u64, commands: Vec<Command>) {
+    thread::scope(|scope| {
+        for command in commands {
+            scope.spawn(|| drop(broker.propose(command)));
+        }
+    });
+    report(&News::View(View::of(&broker.metadata())));
+    report(&News::Done(number));
+}
+
+fn report(news: &News) {
+    let _ = io::stdout().lock().write_all((json(news) + "\n").as_bytes());
+}
+
+fn largest_file(path: &Path) -> u64 {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|it| largest_file(&it.path())).max().unwrap_or(0),
+        Err(_) => path.metadata().map_or(0, |it| it.len()),
+    }
+}

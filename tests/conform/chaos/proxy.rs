@@ -1,0 +1,265 @@
+//! The network between the brokers: every connection passes through here, and can be held or cut.
+//!
+//! Each voter has an address of its own for each other voter. Followers all dial a leader's
+//! advertised listener, and are told apart by their client id.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read as _, Write as _};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, Weak};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use klog::wire::decode_request;
+use klog_trace::action::Node;
+
+use super::schedule::{Flow, Lane};
+
+/// A loopback port that stays ours while nothing listens on it. The system gives no port to others
+/// that has a connection, and lets us listen on it again and again.
+#[derive(Debug)]
+pub struct Port {
+    pub address: SocketAddr,
+    _connection: [TcpStream; 2],
+}
+
+impl Port {
+    pub fn reserve() -> io::Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let address = listener.local_addr()?;
+        Ok(Self { address, _connection: [TcpStream::connect(address)?, listener.accept()?.0] })
+    }
+}
+
+/// A lane from one broker to another.
+type Link = (Lane, Node, Node);
+
+/// All links of a cluster.
+#[derive(Debug, Default)]
+pub struct Network {
+    links: Mutex<Links>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct Links {
+    /// Those that are not open.
+    flows: BTreeMap<Link, Flow>,
+    connections: Vec<Weak<Connection>>,
+    releases: u64,
+}
+
+#[derive(Debug)]
+struct Connection {
+    /// Of requests and of responses.
+    links: [Link; 2],
+    /// To the dialer and to the listener: where those come from.
+    sockets: [TcpStream; 2],
+    is_cut: AtomicBool,
+    /// The number of releases before it was stranded.
+    stranded: Mutex<Option<u64>>,
+}
+
+const POISON: &str = "no thread of the proxy panics";
+
+impl Network {
+    fn links(&self) -> MutexGuard<'_, Links> {
+        self.links.lock().expect(POISON)
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Links)) {
+        change(&mut self.links());
+        self.changed.notify_all();
+    }
+
+    pub fn set(&self, link: Link, flow: Flow) {
+        self.change(|links| {
+            links.flows.insert(link, flow);
+            links.flows.retain(|_, flow| *flow != Flow::Open);
+            let all = links.connections.iter().filter_map(Weak::upgrade);
+            all.filter(|it| flow == Flow::Cut && it.links.contains(&link)).for_each(|it| it.cut());
+        });
+    }
+
+    /// Closes these connections for their dialer, and keeps their requests until the next release.
+    pub fn strand(&self, lane: Lane, from: Node) {
+        let links = self.links();
+        let all = links.connections.iter().filter_map(Weak::upgrade);
+        for connection in all.filter(|it| (it.links[0].0, it.links[0].1) == (lane, from)) {
+            *connection.stranded.lock().expect(POISON) = Some(links.releases);
+            let _ = connection.sockets[0].shutdown(Shutdown::Both);
+        }
+    }
+
+    pub fn release(&self) {
+        self.change(|links| links.releases += 1);
+    }
+
+    /// Opens every link. All that was held arrives now.
+    pub fn heal(&self) {
+        self.change(|links| links.flows.clear());
+        self.release();
+    }
+
+    /// How many of a broker's links in the quorum are not open.
+    pub fn troubles(&self, broker: Node) -> usize {
+        let is_its = |(lane, from, to): &&Link| {
+            matches!(lane, Lane::QuorumRequests | Lane::QuorumResponses)
+                && [*from, *to].contains(&broker)
+        };
+        self.links().flows.keys().filter(is_its).count()
+    }
+
+    /// Waits until a write from this side may pass. `false` if it never will.
+    fn admit(&self, connection: &Connection, side: usize) -> bool {
+        let mut links = self.links();
+        while !connection.is_cut.load(SeqCst) {
+            let stranded = *connection.stranded.lock().expect(POISON);
+            let releases = links.releases;
+            match (stranded, links.flows.get_mut(&connection.links[side])) {
+                (Some(_), _) if side == 1 => return false,
+                (Some(before), _) if before == releases => {}
+                (Some(_), _) | (None, None | Some(Flow::Open)) => return true,
+                (None, Some(Flow::HeldAfter(0))) => {}
+                (None, Some(Flow::HeldAfter(left))) => {
+                    *left -= 1;
+                    return true;
+                }
+                (None, Some(&mut Flow::Slow(ms))) => {
+                    let delay = Duration::from_millis(ms.into());
+                    drop(self.changed.wait_timeout_while(links, delay, |_| true));
+                    return true;
+                }
+                (None, Some(Flow::Cut)) => {
+                    connection.cut();
+                    return false;
+                }
+            }
+            links = self.changed.wait(links).expect(POISON);
+        }
+        false
+    }
+
+    /// Copies what comes from one side to the other, until it ends.
+    fn pump(&self, connection: &Connection, side: usize, first: &[u8]) {
+        let (mut source, mut sink) = (&connection.sockets[side], &connection.sockets[1 - side]);
+        let mut pass = |bytes: &[u8]| self.admit(connection, side) && sink.write_all(bytes).is_ok();
+        let mut buffer = vec![0; 1 << 16];
+        let mut is_open = first.is_empty() || pass(first);
+        while is_open && let Ok(count @ 1..) = source.read(&mut buffer) {
+            is_open = pass(&buffer[..count]);
+        }
+        // Only this direction ends: the other may still hold something.
+        let _ = connection.sockets[1 - side].shutdown(Shutdown::Write);
+    }
+
+    fn relay(&self, mut dialer: TcpStream, route: Route) -> io::Result<()> {
+        let Route { voter, to, target } = route;
+        let (lanes, from, first) = if let Some(from) = voter {
+            ([Lane::QuorumRequests, Lane::QuorumResponses], from, Vec::new())
+        } else {
+            let (from, first) = first_fetch(&mut dialer)?;
+            ([Lane::Fetches, Lane::FetchResponses], from, first)
+        };
+        let sockets = [dialer, TcpStream::connect_timeout(&target, Duration::from_secs(1))?];
+        sockets.iter().try_for_each(|socket| socket.set_nodelay(true))?;
+        let connection = Arc::new(Connection {
+            links: [(lanes[0], from, to), (lanes[1], to, from)],
+            sockets,
+            is_cut: AtomicBool::new(false),
+            stranded: Mutex::new(None),
+        });
+        let mut links = self.links();
+        links.connections.retain(|it| it.strong_count() > 0);
+        links.connections.push(Arc::downgrade(&connection));
+        drop(links);
+        thread::scope(|scope| {
+            scope.spawn(|| self.pump(&connection, 1, &[]));
+            self.pump(&connection, 0, &first);
+        });
+        Ok(())
+    }
+}
+
+impl Connection {
+    fn cut(&self) {
+        self.is_cut.store(true, SeqCst);
+        for socket in &self.sockets {
+            let _ = socket.shutdown(Shutdown::Both);
+        }
+    }
+}
+
+/// A follower's id and its first frame.
+fn first_fetch(dialer: &mut TcpStream) -> io::Result<(Node, Vec<u8>)> {
+    let mut prefix = [0; 4];
+    dialer.read_exact(&mut prefix)?;
+    let mut frame = prefix.to_vec();
+    dialer.take(u32::from_be_bytes(prefix).into()).read_to_end(&mut frame)?;
+    let client = decode_request(&frame).ok().and_then(|(header, _)| header.client_id);
+    let id = client.and_then(|name| name.strip_prefix("klog-replica-")?.parse().ok());
+    Ok((id.ok_or(io::ErrorKind::InvalidData)?, frame))
+}
+
+/// Where an entrance leads.
+#[derive(Clone, Copy, Debug)]
+pub struct Route {
+    /// The voter that dials, or `None` for any follower.
+    pub voter: Option<Node>,
+    pub to: Node,
+    pub target: SocketAddr,
+}
+
+/// An address at which brokers reach another one.
+#[derive(Debug)]
+pub struct Entrance {
+    pub route: Route,
+    pub port: Port,
+    /// Tells the thread that accepts to end.
+    listening: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
+}
+
+impl Entrance {
+    pub fn new(route: Route) -> io::Result<Self> {
+        Ok(Self { route, port: Port::reserve()?, listening: None })
+    }
+
+    pub fn open(&mut self, network: &Arc<Network>) -> io::Result<()> {
+        if self.listening.is_some() {
+            return Ok(());
+        }
+        let listener = {
+            let _alone = super::process::no_spawns();
+            TcpListener::bind(self.port.address)?
+        };
+        let (network, route) = (network.clone(), self.route);
+        let is_closed = Arc::new(AtomicBool::new(false));
+        let ends = is_closed.clone();
+        let thread = thread::Builder::new().spawn(move || {
+            for dialer in listener.incoming().take_while(|_| !ends.load(SeqCst)).flatten() {
+                let network = network.clone();
+                // If it fails the dialer sees a closed connection, which brokers must survive.
+                drop(thread::Builder::new().spawn(move || network.relay(dialer, route)));
+            }
+        })?;
+        self.listening = Some((is_closed, thread));
+        Ok(())
+    }
+
+    /// From now on connections are refused.
+    pub fn close(&mut self) {
+        if let Some((is_closed, thread)) = self.listening.take() {
+            is_closed.store(true, SeqCst);
+            if TcpStream::connect(self.port.address).is_ok() {
+                let _ = thread.join();
+            }
+        }
+    }
+}
+
+impl Drop for Entrance {
+    fn drop(&mut self) {
+        self.close();
+    }
+}

@@ -1,0 +1,270 @@
+//! One run: the steps of a schedule while the clients work, and then the reading back.
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use klog::replica::io::PartitionImage;
+use klog::server::metadata::{Command, Placement};
+use klog::server::settings::TopicConfig;
+use klog_trace::action::Node;
+
+use super::clients::{Clients, Partition};
+use super::cluster::{Cluster, Doom, SESSION_MS, id};
+use super::history::Reader;
+use super::schedule::{Flow, Lane, Step};
+use super::{FLUSHED, STEADY};
+
+/// The clients' pace.
+const TICK: Duration = Duration::from_millis(16);
+
+/// How long a step waits for what it hopes for. If that does not come, the episode is only duller.
+const MOMENT: Duration = Duration::from_millis(SESSION_MS as u64 * 2);
+
+/// The first three brokers in every order, so that each is first in line after each other.
+const ORDERS: [[Node; 3]; 6] = [[1, 2, 3], [2, 3, 1], [3, 1, 2], [1, 3, 2], [2, 1, 3], [3, 2, 1]];
+
+#[derive(Debug)]
+pub struct Run {
+    pub cluster: Cluster,
+    pub clients: Clients,
+    /// What the healed cluster did not do in time.
+    pub stall: Option<String>,
+    episode: String,
+    next_tick: Instant,
+}
+
+/// The partitions of a cluster of so many brokers.
+fn partitions(brokers: Node) -> Vec<Partition> {
+    let further = (4..=brokers).map(|broker| [broker, broker - 1, broker - 3]);
+    let steady = (0..).zip(ORDERS.into_iter().chain(further)).map(|it| (STEADY, it));
+    let flushed = (0..).zip(ORDERS).take(3).map(|it| (FLUSHED, it));
+    let new = |(topic, (index, replicas)): (_, (_, [Node; 3]))| {
+        Partition::new(topic, index, replicas.to_vec())
+    };
+    steady.chain(flushed).map(new).collect()
+}
+
+impl Run {
+    pub fn new(cluster: Cluster) -> Self {
+        let clients =
+            Clients::new(partitions(cluster.brokers().count() as Node), cluster.options.slowdown);
+        let (episode, next_tick) = ("the start".to_owned(), Instant::now());
+        Self { cluster, clients, stall: None, episode, next_tick }
+    }
+
+    /// Takes the steps until the cluster stalls or a broker fails, and reads back what it can.
+    pub fn go(&mut self, steps: &[Step]) -> io::Result<()> {
+        self.recover()?;
+        self.create_topics()?;
+        for step in steps {
+            if self.stall.is_none() && self.cluster.failures.is_empty() {
+                self.take(step)?;
+            }
+        }
+        self.recover()?;
+        self.read_back()?;
+        self.cluster.end()
+    }
+
+    fn take(&mut self, step: &Step) -> io::Result<()> {
+        match *step {
+            Step::Begin { ref episode } => {
+                self.recover()?;
+                self.episode.clone_from(episode);
+            }
+            Step::Wait { ms } => drop(self.until(Duration::from_millis(ms.into()), |_| false)?),
+            Step::AwaitIsr { broker, member } => {
+                let is_so = |it: &PartitionImage| {
+                    it.replicas.iter().any(|it| it.0 > 3) || it.isr.contains(&id(broker)) == member
+                };
+                self.until(MOMENT, |run| run.cluster.view.partitions().all(is_so))?;
+            }
+            Step::AwaitActive { broker, active } => {
+                let is_active = |it: &Cluster| it.is_active(broker) && it.view_of(broker).is_some();
+                self.until(MOMENT, |Self { cluster, .. }| {
+                    if active { is_active(cluster) } else { !cluster.is_active(broker) }
+                })?;
+            }
+            Step::Link { ref lanes, ref from, ref to, flow } => self.link(lanes, from, to, flow),
+            Step::Strand { lane, from } => self.cluster.network.strand(lane, from),
+            Step::Release => self.cluster.network.release(),
+            Step::Kill { broker } => self.cluster.kill(broker)?,
+            Step::PowerLoss { broker, batches } => {
+                self.cluster.cut_power(broker, batches.into())?;
+            }
+            Step::ShutDown { broker } => self.doom(broker, Doom::ShutDown)?,
+            Step::Start { broker } => self.cluster.start(broker)?,
+            Step::Pause { broker } => self.cluster.pause(broker, true)?,
+            Step::Resume { broker } => self.cluster.pause(broker, false)?,
+            Step::FillDisk { broker } => self.doom(broker, Doom::FullDisk)?,
+            Step::FailFlush { broker } => self.doom(broker, Doom::FailedFlush)?,
+            Step::Expire { broker } => {
+                let known = self.cluster.view.brokers.get(&id(broker));
+                let fence = known.map(|it| Command::Fence { broker: id(broker), epoch: it.epoch });
+                self.operate(fence.into_iter().collect())?;
+            }
+            Step::MoveLeaders { to } => self.move_leaders(|_| to)?,
+            Step::MinIsr { to } => self.set_min_isr(to)?,
+            Step::Producers { on } => self.clients.are_producing = on,
+        }
+        Ok(())
+    }
+
+    fn slowed(&self, time: Duration) -> Duration {
+        time * self.cluster.options.slowdown.into()
+    }
+
+    /// Lets the clients work until this is so, or the time is up. Returns whether it is so.
+    fn until(&mut self, time: Duration, is_so: impl Fn(&Self) -> bool) -> io::Result<bool> {
+        let deadline = Instant::now() + self.slowed(time);
+        while !is_so(self) {
+            let now = Instant::now();
+            if now >= deadline {
+                return Ok(false);
+            }
+            if now >= self.next_tick {
+                self.clients.tick(&self.cluster);
+                self.next_tick = now + self.slowed(TICK);
+            }
+            self.cluster.listen(self.next_tick.min(deadline) - now)?;
+        }
+        Ok(true)
+    }
+
+    /// Does something again and again until this is so. If it is not in time, the run has stalled.
+    fn insist(
+        &mut self,
+        what: &str,
+        attempt: impl Fn(&mut Self) -> io::Result<()>,
+        is_so: impl Fn(&Self) -> bool,
+    ) -> io::Result<()> {
+        let has_failed = self.stall.is_some() || !self.cluster.failures.is_empty();
+        let patience = self.cluster.options.patience;
+        let deadline = Instant::now() + if has_failed { self.slowed(MOMENT) } else { patience };
+        while Instant::now() < deadline {
+            attempt(self)?;
+            if self.until(TICK * 20, &is_so)? {
+                return Ok(());
+            }
+        }
+        let (episode, seconds) = (&self.episode, patience.as_secs());
+        let stall =
+            format!("after {episode}, {what} within {seconds} s{}", self.cluster.ailments());
+        self.stall.get_or_insert(stall);
+        Ok(())
+    }
+
+    fn link(&mut self, lanes: &[Lane], from: &[Node], to: &[Node], flow: Flow) {
+        let flow = match flow {
+            Flow::Slow(ms) => Flow::Slow(ms.saturating_mul(self.cluster.options.slowdown.into())),
+            other => other,
+        };
+        let pairs = from.iter().flat_map(|from| to.iter().map(move |to| (*from, *to)));
+        for (from, to) in pairs.filter(|(from, to)| from != to) {
+            for lane in lanes {
+                self.cluster.network.set((*lane, from, to), flow);
+            }
+        }
+        self.cluster.counts.link_faults += u64::from(flow != Flow::Open);
+    }
+
+    /// A broker that has not ended after a while is killed, so that no fault outlasts its step.
+    fn doom(&mut self, broker: Node, doom: Doom) -> io::Result<()> {
+        if self.cluster.doom(broker, doom) {
+            self.clients.filling = Some(broker).filter(|_| doom == Doom::FullDisk);
+            self.until(MOMENT * 2, |run| !run.cluster.is_running(broker))?;
+            self.clients.filling = None;
+            self.cluster.kill(broker)?;
+        }
+        Ok(())
+    }
+
+    fn operate(&mut self, commands: Vec<Command>) -> io::Result<()> {
+        if !commands.is_empty() {
+            self.cluster.propose(commands);
+            self.until(MOMENT, |run| run.cluster.has_proposed())?;
+        }
+        Ok(())
+    }
+
+    fn move_leaders(&mut self, leader_of: impl Fn(&Partition) -> Node) -> io::Result<()> {
+        let view = &self.cluster.view;
+        let command = |it: &Partition| {
+            let (image, to) = (view.partition((it.topic, it.index))?, id(leader_of(it)));
+            let partition = (view.topics[it.topic].0, it.index);
+            let is_needed = image.replicas.contains(&to) && image.leader != Some(to);
+            is_needed.then_some(Command::MoveLeader { partition, to })
+        };
+        self.operate(self.clients.partitions.iter().filter_map(command).collect())
+    }
+
+    fn set_min_isr(&mut self, min_isr: u8) -> io::Result<()> {
+        let values = vec![("min.insync.replicas".to_owned(), min_isr.to_string())];
+        let topic = self.cluster.view.topics.get(FLUSHED);
+        let topic = topic.filter(|it| it.1[0].min_isr != u32::from(min_isr)).map(|it| it.0);
+        self.cluster.counts.min_isr_changes += u64::from(topic.is_some());
+        self.operate(topic.map(|topic| Command::Configure { topic, values }).into_iter().collect())
+    }
+
+    fn create_topics(&mut self) -> io::Result<()> {
+        let create = |name: &str| {
+            let partitions = self.clients.partitions.iter().filter(|it| it.topic == name);
+            let replicas = partitions.map(|it| it.replicas.iter().copied().map(id).collect());
+            let mut config = TopicConfig { min_isr: 2, ..TopicConfig::default() };
+            if name == FLUSHED {
+                config.flush_messages = 1;
+            }
+            let placement = Placement::Assigned(replicas.collect());
+            Command::CreateTopic { name: name.to_owned(), placement, config }
+        };
+        let commands = vec![create(STEADY), create(FLUSHED)];
+        let attempt = |run: &mut Self| run.operate(commands.clone());
+        self.insist("the topics were not created", attempt, |run| {
+            run.cluster.view.topics.len() == 2
+        })
+    }
+
+    /// Ends every fault. Only when every ISR is full again is the next fault a first one.
+    fn recover(&mut self) -> io::Result<()> {
+        self.cluster.network.heal();
+        self.clients.are_producing = true;
+        let revive = |run: &mut Self| {
+            run.cluster.brokers().try_for_each(|broker| {
+                run.cluster.pause(broker, false)?;
+                run.cluster.start(broker)
+            })
+        };
+        self.insist("the cluster did not recover", revive, |run| run.cluster.is_whole())
+    }
+
+    /// Makes each replica the leader in turn, and reads its whole log: a follower's damage is seen
+    /// too. The producers go on meanwhile, so that a log that is short grows over the gap.
+    fn read_back(&mut self) -> io::Result<()> {
+        for turn in 0..3 {
+            for partition in &mut self.clients.partitions {
+                partition.audited = Some(partition.replicas[turn]);
+            }
+            self.audit()?;
+        }
+        self.clients.are_producing = false;
+        self.insist("a produce got no response", |_| Ok(()), |run| run.clients.are_idle())?;
+        self.audit()
+    }
+
+    /// Reads up to the last record that is acknowledged by now, and one more if there will be one.
+    fn audit(&mut self) -> io::Result<()> {
+        let more = u64::from(self.clients.are_producing);
+        let end = |it: &Partition| {
+            it.told.history.acknowledged().map(|record| record.0 + 1).max().unwrap_or(0) + more
+        };
+        let ends: Vec<u64> = self.clients.partitions.iter().map(end).collect();
+        let is_read = |(it, end): (&Partition, &u64)| {
+            it.audited.and_then(|broker| it.positions.get(&Reader::Auditor(broker))) >= Some(end)
+        };
+        self.insist(
+            "the logs could not be written and read back",
+            |run| run.move_leaders(|it| it.audited.unwrap_or_default()),
+            |run| run.clients.partitions.iter().zip(&ends).all(is_read),
+        )
+    }
+}

@@ -1,0 +1,285 @@
+//! `conform chaos`: runs real brokers under faults, and reports what clients and the model say.
+
+#[cfg(feature = "mutants")]
+mod mutants;
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+use std::{fs, io, thread};
+
+use clap::value_parser;
+use klog_conform::chaos::{self, Counts, Finding, Kind, Launcher, Options, Report, Schedule};
+use klog_trace::usage::print_error;
+use serde::Serialize;
+use serde_json::json;
+
+use super::{DIFFERS, Format, INTERNAL, complain, exit_after_output, print_text, progress};
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The seed of the first run; each further run has the next.
+    #[arg(long, default_value = "0")]
+    seed: u64,
+    /// Take the schedule of an earlier run from its schedule.jsonl, instead of a seed's.
+    #[arg(long, value_name = "FILE", conflicts_with = "seed")]
+    schedule: Option<PathBuf>,
+    /// Give each run only this episode, such as `storm`, instead of three by its seed; repeatable.
+    #[arg(long, value_name = "NAME", conflicts_with = "schedule")]
+    episode: Vec<String>,
+    /// The number of runs [default: 6, which have every episode; for a mutant at most 12].
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
+    runs: Option<u64>,
+    /// How many runs go side by side [default: one per core].
+    #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=64))]
+    jobs: Option<u16>,
+    /// Where each run gets its folder; fastest on tmpfs [default: the temporary folder].
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    /// Also keep the folders of runs that pass, and those of mutants.
+    #[arg(long)]
+    keep: bool,
+    /// How long a healed cluster may take to recover before the run fails.
+    #[arg(long, value_name = "SECONDS", default_value = "60")]
+    #[arg(value_parser = value_parser!(u16).range(1..))]
+    patience: u16,
+    /// Make every timer and wait so many times as long: brokers that cannot keep up only time out
+    /// [default: 1, and 3 in a debug build].
+    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(1..=20))]
+    slowdown: Option<u8>,
+    #[cfg(feature = "mutants")]
+    #[command(flatten)]
+    mutants: mutants::Args,
+    /// The output format.
+    #[arg(long, default_value = "human")]
+    format: Format,
+}
+
+/// Of the hidden command that a broker of a run is.
+#[derive(Debug, clap::Args)]
+pub struct BrokerArgs {
+    #[cfg(feature = "mutants")]
+    #[arg(long)]
+    mutant: Vec<String>,
+    settings: PathBuf,
+}
+
+pub fn run_broker(args: &BrokerArgs) -> u8 {
+    #[cfg(feature = "mutants")]
+    if let Err(what) = mutants::activate(&args.mutant) {
+        return complain(&what);
+    }
+    chaos::serve(&args.settings).map_or_else(|what| fail(&what), |()| 0)
+}
+
+fn fail(what: &str) -> u8 {
+    print_error(what);
+    INTERNAL
+}
+
+/// What all runs of a command share.
+struct Plan<'a> {
+    args: &'a Args,
+    schedule: Option<Schedule>,
+    out: PathBuf,
+    program: PathBuf,
+}
+
+#[derive(Serialize)]
+struct Ran {
+    seed: u64,
+    brokers: u8,
+    #[serde(flatten)]
+    report: Report,
+    /// If it is kept.
+    folder: Option<String>,
+}
+
+pub fn run(args: &Args) -> u8 {
+    let plan = match Plan::new(args) {
+        Ok(plan) => plan,
+        Err(what) => return complain(&what),
+    };
+    #[cfg(feature = "mutants")]
+    if args.mutants.are_asked() {
+        return mutants::run(&plan);
+    }
+    let started = Instant::now();
+    let count = args.runs.unwrap_or(if plan.schedule.is_some() { 1 } else { 6 });
+    let ran = plan.side_by_side("runs", count, |nth| {
+        let ran = plan.run(nth, &[], |_| true)?;
+        if args.format == Format::Human && ran.folder.is_some() {
+            // A write error recurs, and is reported, when the summary is printed.
+            drop(print_text(&plan.describe(&ran)));
+        }
+        Ok(ran)
+    });
+    let ran = match ran {
+        Ok(ran) => ran,
+        Err(what) => return fail(&what),
+    };
+    let mut total = Counts::default();
+    for ran in &ran {
+        total += ran.report.counts;
+    }
+    let exit = if ran.iter().all(|it| it.report.findings.is_empty()) { 0 } else { DIFFERS };
+    let seconds = started.elapsed().as_secs_f64();
+    let written = match args.format {
+        Format::Human => print_text(&summary(&ran, &total, seconds)),
+        Format::Json => super::print_document(&json!({
+            "schema": "klog-conform-chaos/1",
+            "total": total,
+            "runs": ran,
+            "seconds": seconds,
+            "exit": exit,
+        })),
+    };
+    exit_after_output(written, exit)
+}
+
+impl<'a> Plan<'a> {
+    fn new(args: &'a Args) -> Result<Self, String> {
+        let schedule = args.schedule.as_deref().map(Schedule::read).transpose()?;
+        chaos::generate_only(0, &args.episode)?;
+        let out = args.out.clone().unwrap_or_else(std::env::temp_dir);
+        let usable = |()| tempfile::tempdir_in(&out).and_then(|_| out.canonicalize());
+        let real = fs::create_dir_all(&out).and_then(usable).map_err(|error| {
+            format!("{}: {error}; name a folder that you can write to with --out", out.display())
+        })?;
+        if real.to_str().is_none_or(|path| path.contains([',', '\n', '\r'])) {
+            let shown = real.to_string_lossy().escape_debug().to_string();
+            return Err(format!("{shown}: `log.dirs` cannot name this; give another with --out"));
+        }
+        let program = std::env::current_exe()
+            .map_err(|error| format!("this program's own file: {error}; build it again"))?;
+        Ok(Self { args, schedule, out, program })
+    }
+
+    /// The results of so many jobs, in order. No job begins after one has failed.
+    fn side_by_side<T: Send>(
+        &self,
+        what: &str,
+        count: u64,
+        job: impl Fn(u64) -> io::Result<T> + Sync,
+    ) -> Result<Vec<T>, String> {
+        let (next, done) = (AtomicU64::new(0), Mutex::new(Vec::new()));
+        let work = || {
+            while let Some(nth) = Some(next.fetch_add(1, Ordering::SeqCst)).filter(|it| *it < count)
+            {
+                let result = job(nth).inspect_err(|_| next.store(count, Ordering::SeqCst));
+                let mut done = done.lock().expect("no job panics");
+                done.push((nth, result));
+                progress::status(format!("{} of {count} {what} are done", done.len()));
+            }
+        };
+        thread::scope(|scope| {
+            for _ in 0..self.args.jobs.map_or_else(super::cores, usize::from) {
+                scope.spawn(work);
+            }
+        });
+        let mut done = done.into_inner().expect("no job panics");
+        done.sort_by_key(|it| it.0);
+        done.into_iter().map(|it| it.1).collect::<io::Result<_>>().map_err(|error| {
+            format!("a run in {}: {error}; free some space, or lower --jobs", self.out.display())
+        })
+    }
+
+    /// One run, with these arguments for each broker. The model is asked if `is_judged` says so.
+    fn run(
+        &self,
+        nth: u64,
+        flags: &[&str],
+        is_judged: impl Fn(&Report) -> bool,
+    ) -> io::Result<Ran> {
+        let schedule = match (&self.schedule, self.args.seed.wrapping_add(nth)) {
+            (Some(schedule), _) => schedule.clone(),
+            (None, seed) if self.args.episode.is_empty() => chaos::generate(seed),
+            (None, seed) => {
+                chaos::generate_only(seed, &self.args.episode).map_err(io::Error::other)?
+            }
+        };
+        let Schedule { seed, brokers, .. } = schedule;
+        let prefix = format!("chaos-{seed}-");
+        let folder = tempfile::Builder::new().prefix(&prefix).tempdir_in(&self.out)?;
+        let arguments = ["chaos-broker"].iter().chain(flags).map(ToString::to_string).collect();
+        let launcher = Launcher { program: self.program.clone(), arguments };
+        let patience = Duration::from_secs(self.args.patience.into());
+        let slowdown = self.args.slowdown.unwrap_or(if cfg!(debug_assertions) { 3 } else { 1 });
+        let options = Options { launcher, patience, slowdown };
+        let mut report = chaos::run(&schedule, folder.path(), &options)?;
+        if is_judged(&report) {
+            report.judge(folder.path());
+        }
+        let is_kept = self.args.keep || flags.is_empty() && !report.findings.is_empty();
+        let folder = is_kept.then(|| folder.keep().display().to_string());
+        Ok(Ran { seed, brokers, report, folder })
+    }
+
+    fn describe(&self, Ran { seed, brokers, report, folder }: &Ran) -> String {
+        let verdict = if report.findings.is_empty() { "passed" } else { "FAILED" };
+        let folder = folder.as_deref().unwrap_or_default();
+        let mut text = format!("seed {seed}, {brokers} brokers: {verdict}; kept in {folder}\n");
+        for Finding { kind, text: what } in &report.findings {
+            let _ = writeln!(text, "  {}: {what}", name(*kind));
+        }
+        if !report.findings.is_empty() {
+            let (program, file) = (&self.program, Path::new(folder).join(chaos::SCHEDULE_FILE));
+            let (program, file) = (quoted(program), quoted(&file));
+            let _ = writeln!(text, "  again: {program} chaos --schedule {file} --runs 10");
+        }
+        text
+    }
+}
+
+/// As a shell takes it.
+fn quoted(path: &Path) -> String {
+    let text = path.display().to_string();
+    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
+    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+fn name(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Lost => "acknowledged records lost",
+        Kind::Anomaly => "clients saw",
+        Kind::Unexplained => "the model refuses",
+        Kind::BrokerFailed => "a broker failed",
+        Kind::Stalled => "stalled",
+    }
+}
+
+fn summary(ran: &[Ran], it: &Counts, seconds: f64) -> String {
+    let runs = |is_so: &dyn Fn(&Ran) -> bool| ran.iter().filter(|ran| is_so(ran)).count();
+    let with = |kind| runs(&|ran| ran.report.findings.iter().any(|it| it.kind == kind));
+    let [three, four, five] = [3, 4, 5].map(|count| runs(&|ran| ran.brokers == count));
+    let lines = [
+        format!(
+            "runs     {} in {seconds:.0} s: {three} of 3 processes, {four} of 4, {five} of 5",
+            ran.len()
+        ),
+        format!(
+            "records  {} sent, {} acknowledged with acks=all, {} polled",
+            it.records_sent, it.records_acknowledged, it.records_polled
+        ),
+        format!(
+            "brokers  {} kills, {} power losses ({} records cut), {} pauses, {} shutdowns",
+            it.kills, it.power_losses, it.records_cut, it.pauses, it.shutdowns
+        ),
+        format!(
+            "faults   {} full disks, {} failed flushes, {} of links, {} changes of min ISR",
+            it.full_disks, it.failed_flushes, it.link_faults, it.min_isr_changes
+        ),
+        format!("model    allows {} events, with {} elections", it.events, it.elections),
+        format!("acknowledged records lost: {}", it.records_lost),
+        format!(
+            "runs with an unexplained event: {}, an anomaly: {}, a failed broker: {}, a stall: {}",
+            with(Kind::Unexplained),
+            with(Kind::Anomaly),
+            with(Kind::BrokerFailed),
+            with(Kind::Stalled)
+        ),
+    ];
+    lines.join("\n") + "\n"
+}

@@ -1,0 +1,126 @@
+//! `conform chaos --mutants`: the same runs on brokers with a known bug, and who notices it.
+
+use std::fmt::Write as _;
+use std::io;
+
+use klog_conform::chaos::{Finding, Kind, Report};
+use klog_conform::mutants::{self, mutants, switches};
+use serde::Serialize;
+use serde_json::json;
+
+use super::{Plan, fail};
+use crate::cli::{Format, NO_REPLAY, complain, exit_after_output, faults};
+use crate::cli::{print_document, print_text};
+
+#[derive(Debug, clap::Args)]
+#[group(id = "mutant-args")]
+pub struct Args {
+    /// Build this fault into the brokers (see `check list faults`), and run until clients notice
+    /// it; repeatable, one at a time. The exit code is 18 if nobody does.
+    #[arg(long, value_name = "NAME")]
+    mutant: Vec<String>,
+    /// The same for every fault that has a mutant; some cannot be noticed in a server.
+    #[arg(long, conflicts_with = "mutant")]
+    mutants: bool,
+}
+
+impl Args {
+    pub fn are_asked(&self) -> bool {
+        self.mutants || !self.mutant.is_empty()
+    }
+}
+
+/// Turns these mutants on in this process, and then the cores' assertions off.
+pub fn activate(names: &[String]) -> Result<(), String> {
+    if names.is_empty() { Ok(()) } else { mutants::activate(&faults(names)?) }
+}
+
+#[derive(Serialize)]
+struct Verdict {
+    name: &'static str,
+    runs: u64,
+    /// The most telling finding of all runs, and the first seed that had one of its kind.
+    finding: Option<Finding>,
+    seed: Option<u64>,
+}
+
+/// Each with its label in the table, and its words in the summary.
+const KINDS: [(Option<Kind>, &str, &str); 6] = [
+    (Some(Kind::Lost), "lost", "clients lost an acknowledged record"),
+    (Some(Kind::Anomaly), "anomaly", "clients saw another anomaly"),
+    (Some(Kind::Unexplained), "model", "clients saw nothing, and the model refused an event"),
+    (Some(Kind::BrokerFailed), "broker", "only a broker's own check or error ended it"),
+    (Some(Kind::Stalled), "stall", "only the cluster did not recover"),
+    (None, "-", "not found"),
+];
+
+impl Verdict {
+    fn kind(&self) -> Option<Kind> {
+        self.finding.as_ref().map(|finding| finding.kind)
+    }
+
+    /// Runs until clients notice. A refusal by the model is no reason to stop, since they may yet.
+    fn of(plan: &Plan<'_>, name: &'static str) -> io::Result<Self> {
+        let mut verdict = Self { name, runs: 0, finding: None, seed: None };
+        let is_seen = |kind: Option<Kind>| kind.is_some_and(|kind| kind <= Kind::Anomaly);
+        while verdict.runs < plan.args.runs.unwrap_or(12) && !is_seen(verdict.kind()) {
+            let is_judged = |report: &Report| {
+                verdict.kind() != Some(Kind::Unexplained)
+                    && !is_seen(report.findings.first().map(|it| it.kind))
+            };
+            let ran = plan.run(verdict.runs, &["--mutant", name], is_judged)?;
+            verdict.runs += 1;
+            if let Some(found) = ran.report.findings.into_iter().next()
+                && verdict.kind().is_none_or(|known| found.kind < known)
+            {
+                (verdict.finding, verdict.seed) = (Some(found), Some(ran.seed));
+            }
+        }
+        Ok(verdict)
+    }
+
+    fn line(&self) -> String {
+        let label = KINDS.iter().find(|it| it.0 == self.kind()).map_or("", |it| it.1);
+        let mut line = format!("{:<42} {label:<7} {:>3} runs", self.name, self.runs);
+        if let (Some(finding), Some(seed)) = (&self.finding, self.seed) {
+            let _ = write!(line, "  seed {seed}: {}", finding.text.lines().next().unwrap_or(""));
+        }
+        line + "\n"
+    }
+}
+
+pub fn run(plan: &Plan<'_>) -> u8 {
+    let (args, format) = (&plan.args.mutants, plan.args.format);
+    let chosen = match faults(&args.mutant).and_then(|named| switches(&named).map(|_| named)) {
+        Ok(_) if args.mutants => mutants().collect(),
+        Ok(named) => named,
+        Err(what) => return complain(&what),
+    };
+    let verdicts = plan.side_by_side("mutants", chosen.len() as u64, |nth| {
+        let verdict = Verdict::of(plan, chosen[nth as usize].info().name)?;
+        if format == Format::Human {
+            // A write error recurs, and is reported, when the summary is printed.
+            drop(print_text(&verdict.line()));
+        }
+        Ok(verdict)
+    });
+    let verdicts = match verdicts {
+        Ok(verdicts) => verdicts,
+        Err(what) => return fail(&what),
+    };
+    let count = |kind| verdicts.iter().filter(|it| it.kind() == kind).count();
+    let exit = if args.mutants || count(None) == 0 { 0 } else { NO_REPLAY };
+    let written = match format {
+        Format::Human => print_text(
+            &KINDS
+                .map(|(kind, label, what)| format!("{:>3} {label:<7} {what}\n", count(kind)))
+                .concat(),
+        ),
+        Format::Json => print_document(&json!({
+            "schema": "klog-conform-chaos-mutants/1",
+            "mutants": verdicts,
+            "exit": exit,
+        })),
+    };
+    exit_after_output(written, exit)
+}

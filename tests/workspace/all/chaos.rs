@@ -1,0 +1,130 @@
+//! `conform chaos`: real processes pass, a real loss is noticed, and nothing is left behind.
+
+use std::fs;
+use std::path::Path;
+
+use klog_conform::chaos::{Schedule, Step, generate};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::support::{CommandResult, run};
+
+/// In memory where possible: other tests keep the disk busy.
+fn folder() -> TempDir {
+    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a folder")
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("UTF-8")
+}
+
+/// Writes a schedule of three brokers into the folder, and returns its file.
+fn write(folder: &Path, steps: Vec<Step>) -> String {
+    let schedule = Schedule { seed: 0, brokers: 3, segment_bytes: 1 << 30, steps };
+    let file = folder.join("steps.jsonl");
+    fs::write(&file, schedule.to_text()).expect("a file");
+    text(&file).to_owned()
+}
+
+fn chaos(out: &Path, args: &[&str]) -> CommandResult {
+    run("conform", &[&["chaos", "--out", text(out)], args].concat())
+}
+
+#[test]
+fn a_schedule_is_read_as_it_was_written() {
+    for schedule in (0..100).map(generate) {
+        assert_eq!(Schedule::parse(&schedule.to_text()), Ok(schedule));
+    }
+    assert_eq!(generate(7), generate(7));
+    assert_ne!(generate(7).steps, generate(8).steps);
+}
+
+/// The claim: fewer than min ISR brokers lose records, and no election is unclean because of it.
+#[test]
+fn one_broker_loses_power_and_no_other_dies_meanwhile() {
+    for Schedule { steps, seed, .. } in (0..1000).map(generate) {
+        let powerless = |step: &Step| match step {
+            Step::PowerLoss { broker, .. } => Some(*broker),
+            _ => None,
+        };
+        let all: Vec<u8> = steps.iter().filter_map(powerless).collect();
+        assert!(all.windows(2).all(|pair| pair[0] == pair[1]), "seed {seed}");
+        for episode in steps.split(|step| matches!(step, Step::Begin { .. })) {
+            let kills = episode.iter().any(|step| {
+                use Step::{FailFlush, FillDisk, Kill, ShutDown};
+                matches!(step, Kill { .. } | ShutDown { .. } | FillDisk { .. } | FailFlush { .. })
+            });
+            assert!(!kills || episode.iter().find_map(powerless).is_none(), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_wrong_schedule_is_one_line_with_its_place() {
+    let out = folder();
+    let file = write(out.path(), vec![Step::Release, Step::Kill { broker: 4 }]);
+    let ran = chaos(out.path(), &["--schedule", &file]);
+    assert_eq!(ran.code, Some(2));
+    assert_eq!(ran.err, format!("{file}:3: there is no broker 4; write 1 to 3\n"));
+}
+
+#[test]
+fn a_run_with_bad_disks_and_a_power_loss_passes() {
+    let out = folder();
+    let args = "--episode bad-disk --episode last-replica --seed 1 --runs 1 --format json";
+    let ran = chaos(out.path(), &args.split(' ').collect::<Vec<_>>());
+    assert_eq!(ran.code, Some(0), "{}{}", ran.out, ran.err);
+    let report: Value = serde_json::from_str(&ran.out).expect("one document");
+    for count in ["events", "elections", "records_acknowledged", "power_losses", "full_disks"] {
+        assert!(report["total"][count].as_u64() > Some(0), "{count}: {report}");
+    }
+    assert_eq!(fs::read_dir(out.path()).expect("a folder").count(), 0);
+}
+
+/// Outside the claim, correct brokers do lose records.
+#[test]
+fn a_power_loss_of_all_brokers_is_noticed() {
+    let mut steps = vec![Step::Begin { episode: "blackout".into() }, Step::Wait { ms: 1000 }];
+    steps.extend((1..=3).map(|broker| Step::PowerLoss { broker, batches: 1000 }));
+    let out = folder();
+    let file = write(out.path(), steps);
+    let ran = chaos(out.path(), &["--schedule", &file]);
+    assert_eq!(ran.code, Some(17), "{}{}", ran.out, ran.err);
+    assert!(ran.out.contains("  acknowledged records lost: "), "{}", ran.out);
+    assert!(ran.out.contains("clients saw: lost-write: value "), "{}", ran.out);
+    assert!(!ran.out.contains("acknowledged records lost: 0\n"), "{}", ran.out);
+    let again = ran.out.split("--schedule ").nth(1).and_then(|it| it.split(' ').next());
+    assert_eq!(Schedule::read(Path::new(again.expect("a command"))), Schedule::read(file.as_ref()));
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn no_broker_outlives_the_command_not_even_a_stopped_one() {
+    use std::process::{Command, Stdio};
+    use std::time::{Duration, Instant};
+
+    let out = folder();
+    let file = write(out.path(), vec![Step::Pause { broker: 2 }, Step::Wait { ms: 60_000 }]);
+    // The state of each process that has a file of this folder among its arguments.
+    let states = || -> Vec<String> {
+        let processes = fs::read_dir("/proc").expect("Linux").flatten().map(|it| it.path());
+        let read =
+            |process: &Path, name| fs::read_to_string(process.join(name)).unwrap_or_default();
+        let ours = processes.filter(|it| read(it, "cmdline").contains(text(out.path())));
+        ours.map(|it| read(&it, "stat")).collect()
+    };
+    let comes = |is_so: &dyn Fn() -> bool| {
+        let deadline = Instant::now() + Duration::from_secs(40);
+        while !is_so() && Instant::now() < deadline {
+            std::thread::park_timeout(Duration::from_millis(50));
+        }
+        is_so()
+    };
+    let mut command = Command::new(crate::support::binary("conform"));
+    command.args(["chaos", "--schedule", &file, "--out", text(out.path())]).stderr(Stdio::null());
+    let mut command = command.spawn().expect("it starts");
+    let was_stopped = comes(&|| states().iter().any(|stat| stat.contains(") T ")));
+    command.kill().and_then(|()| command.wait()).expect("it ends");
+    assert!(was_stopped);
+    assert!(comes(&|| states().is_empty()), "{:?}", states());
+}

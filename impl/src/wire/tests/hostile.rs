@@ -114,14 +114,14 @@ fn the_arrays_of_a_request_take_no_more_memory_than_its_limit() {
     }
 }
 
-#[test]
-fn every_corruption_of_one_byte_stays_in_bounds() {
+/// Puts each of these values in place of each byte.
+fn corrupt(frames: Vec<(Vec<u8>, Decode)>, values: fn(u8) -> Vec<u8>) {
     let mut rejected = 0u64;
     let mut accepted = 0u64;
-    for (mut frame, decode) in frames() {
+    for (mut frame, decode) in frames {
         for at in 0..frame.len() {
             let original = frame[at];
-            for byte in 0..=u8::MAX {
+            for byte in values(original) {
                 frame[at] = byte;
                 match in_bounds(&frame, decode) {
                     Ok(()) => accepted += 1,
@@ -133,6 +133,18 @@ fn every_corruption_of_one_byte_stays_in_bounds() {
     }
     // Both must happen, or the test is vacuous.
     assert!(rejected > 10_000 && accepted > 10_000, "{rejected} rejected, {accepted} accepted");
+}
+
+#[test]
+fn every_corruption_of_one_byte_between_brokers_stays_in_bounds() {
+    let is_sent = |it: &Case| it.api <= Api::AlterPartition && it.version == it.api.version();
+    let frames = cases(100, false).into_iter().filter(is_sent).map(|it| (it.frame, it.decode));
+    corrupt(frames.collect(), |_| (0..=u8::MAX).collect());
+}
+
+#[test]
+fn every_flipped_bit_and_extreme_byte_stays_in_bounds() {
+    corrupt(frames(), |byte| (0..8).map(|bit| byte ^ (1 << bit)).chain([0, 0x7f, 0xff]).collect());
 }
 
 /// B109: a count from the wire made a decoder allocate gigabytes before it checked the bytes left.

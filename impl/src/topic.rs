@@ -239,7 +239,8 @@ impl Admin {
             include_cluster_authorized_operations: false,
             include_topic_authorized_operations: false,
         })?;
-        let mut names = Vec::from_iter(response.topics.iter().filter_map(|it| it.name.map(shown)));
+        let mut names: Vec<_> =
+            response.topics.iter().filter_map(|it| it.name.map(shown)).collect();
         names.sort();
         Ok(names)
     }
@@ -268,7 +269,7 @@ impl Admin {
                 next => cursor = next,
             }
         }
-        let mut topics = Vec::from_iter(topics.into_values());
+        let mut topics: Vec<_> = topics.into_values().collect();
         topics.chunks_mut(1000).try_for_each(|some| self.add_settings(some))?;
         Ok(topics)
     }

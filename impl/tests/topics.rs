@@ -29,27 +29,30 @@ impl Cluster {
         static STARTING: Mutex<()> = Mutex::new(());
         let _alone = STARTING.lock();
         let folder = tempfile::tempdir().unwrap();
-        let free = Vec::from_iter((0..2 * size).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()));
-        let at = Vec::from_iter(free.into_iter().map(|it| it.local_addr().unwrap()));
-        let voters = Vec::from_iter((1..=size).map(|id| format!("{id}@{}", at[size + id - 1])));
-        let settings = Vec::from_iter((1..=size).map(|id| {
-            let text = format!(
-                "node.id={id}\nlisteners=PLAINTEXT://{},CONTROLLER://{}\nlog.dirs={}/{id}\n\
+        let free: Vec<_> =
+            (0..2 * size).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+        let at: Vec<_> = free.into_iter().map(|it| it.local_addr().unwrap()).collect();
+        let voters: Vec<_> = (1..=size).map(|id| format!("{id}@{}", at[size + id - 1])).collect();
+        let settings: Vec<_> = (1..=size)
+            .map(|id| {
+                let text = format!(
+                    "node.id={id}\nlisteners=PLAINTEXT://{},CONTROLLER://{}\nlog.dirs={}/{id}\n\
                  controller.quorum.voters={}\ncontroller.quorum.election.timeout.ms=200\n\
                  broker.heartbeat.interval.ms=50\nreplica.fetch.backoff.ms=20\n{more}",
-                at[id - 1],
-                at[size + id - 1],
-                folder.path().display(),
-                voters.join(",")
-            );
-            Settings::parse("test", &text).unwrap()
-        }));
+                    at[id - 1],
+                    at[size + id - 1],
+                    folder.path().display(),
+                    voters.join(",")
+                );
+                Settings::parse("test", &text).unwrap()
+            })
+            .collect();
         let brokers = thread::scope(|scope| {
             let start = |it: &Settings| {
                 let settings = it.clone();
                 scope.spawn(|| Broker::start(settings, sync_file).unwrap())
             };
-            let starting = Vec::from_iter(settings.iter().map(start));
+            let starting: Vec<_> = settings.iter().map(start).collect();
             starting.into_iter().map(|it| Some(it.join().unwrap())).collect()
         });
         Self { settings, brokers, _folder: folder }
@@ -288,7 +291,7 @@ fn metadata_finds_topics_by_name_and_id_and_creates_them_where_allowed() {
     let ids =
         [topic_id, TopicId([0xff; 16])].map(|topic_id| MetadataTopic { topic_id, name: None });
     let response = metadata(at, 13, Some(&ids), true).unwrap();
-    let found = Vec::from_iter(response.topics.iter().map(|it| (it.name, it.error)));
+    let found: Vec<_> = response.topics.iter().map(|it| (it.name, it.error)).collect();
     assert_eq!(found, [(Some("t"), ErrorCode::None), (None, UnknownTopicId)]);
     for (version, count) in [(0, 1), (1, 0)] {
         assert_eq!(metadata(at, version, Some(&[]), false).unwrap().topics.len(), count);
@@ -352,7 +355,7 @@ fn each_new_topic_succeeds_or_fails_alone_and_validation_changes_nothing() {
     let topics = [Some("a"), None, None].map(|name| DeletableTopic { name, topic_id }).to_vec();
     let request = DeleteTopicsRequest { topics, topic_names: vec![], timeout_ms: 0 };
     let response: DeleteTopicsResponse<'_> = at.call(6, &request).unwrap();
-    let errors = Vec::from_iter(response.topics.iter().map(|it| it.error));
+    let errors: Vec<_> = response.topics.iter().map(|it| it.error).collect();
     assert_eq!(errors, [ErrorCode::InvalidRequest, ErrorCode::None, ErrorCode::UnknownTopicId]);
     assert_eq!(cluster.topic("list").1, "a\n");
 }
@@ -388,7 +391,7 @@ fn a_topic_grows_and_is_described_in_pages() {
             let names = page.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|it| format!("{}{}", topic.name.unwrap(), it.partition))
             });
-            pages.push(Vec::from_iter(names).join(" "));
+            pages.push(names.collect::<Vec<_>>().join(" "));
             next = page.next_cursor.map(|it| (it.topic.to_owned(), it.partition));
         }
         assert_eq!(pages.join("|"), expected);
@@ -433,7 +436,7 @@ fn settings_change_together_or_not_at_all() {
     };
     let response: DescribeConfigsResponse<'_> = at.call(4, &request).unwrap();
     let configs = response.resources.iter().flat_map(|it| &it.configs);
-    let told = Vec::from_iter(configs.map(|it| (it.name, it.value)));
+    let told: Vec<_> = configs.map(|it| (it.name, it.value)).collect();
     assert_eq!(told, [("flush.ms", Some("7")), ("log.flush.interval.ms", Some("7"))]);
     assert_eq!(response.resources[2].error, ErrorCode::InvalidRequest);
 }
@@ -471,7 +474,7 @@ fn a_stopped_broker_is_offline_and_leads_again_on_request() {
             include_fenced_brokers,
         };
         let response: DescribeClusterResponse<'_> = at.call(2, &request).unwrap();
-        assert_eq!(Vec::from_iter(response.brokers.iter().map(|it| it.is_fenced)), fenced);
+        assert_eq!(response.brokers.iter().map(|it| it.is_fenced).collect::<Vec<_>>(), fenced);
     }
     let expected = [
         (0, ErrorCode::PreferredLeaderNotAvailable),

@@ -251,7 +251,7 @@ fn metadata(shared: &Shared, request: &wire::MetadataRequest<'_>, to: Requester)
     let metadata = &*shared.metadata();
     let allowed = operations(request.include_topic_authorized_operations, TOPIC_OPERATIONS);
     let found = |topic| topic_metadata(metadata, topic, allowed);
-    let mut topics = Vec::from_iter(metadata.topics().take_while(|_| asked.is_none()).map(found));
+    let mut topics: Vec<_> = metadata.topics().take_while(|_| asked.is_none()).map(found).collect();
     topics.extend(names.into_iter().map(|name| match named(metadata, name) {
         Ok(topic) => found(topic),
         Err(it) => missing_topic(*failures.get(name).unwrap_or(&it.error), Some(name), NO_ID),
@@ -608,7 +608,8 @@ fn elect_leaders(
         let is_told = |(_, outcome): &(i32, Outcome<()>)| {
             request.topics.is_some() || status(outcome).0 != ErrorCode::ElectionNotNeeded
         };
-        outcomes.push((name, Vec::from_iter(partitions.into_iter().map(elect).filter(is_told))));
+        outcomes
+            .push((name, partitions.into_iter().map(elect).filter(is_told).collect::<Vec<_>>()));
     }
     let topics = outcomes.iter().map(|(name, outcomes)| {
         let partitions = outcomes.iter().map(|(partition, outcome)| {
@@ -641,7 +642,8 @@ fn elect(changes: &mut Changes<'_>, election_type: i8, name: &str, index: i32) -
         (1, Some(_)) => refuse(ErrorCode::ElectionNotNeeded, "it has a leader"),
         (1, None) => refuse(
             ErrorCode::EligibleLeadersNotAvailable,
-            "klog holds no unclean election on request; set unclean.leader.election.enable=true",
+            "klog holds no unclean election on request; with unclean.leader.election.enable=true \
+             it holds one when a replica starts",
         ),
         _ => refuse(ErrorCode::InvalidRequest, "an election is preferred (0) or unclean (1)"),
     }

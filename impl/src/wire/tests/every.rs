@@ -77,7 +77,9 @@ impl<T: Sample> Sample for Option<T> {
     }
 
     fn leaves(&self, field: &str, leaves: &mut Leaves) {
-        self.iter().for_each(|it| it.leaves(field, leaves));
+        if let Some(it) = self {
+            it.leaves(field, leaves);
+        }
     }
 }
 
@@ -87,7 +89,9 @@ impl<T: Sample> Sample for Vec<T> {
     }
 
     fn leaves(&self, field: &str, leaves: &mut Leaves) {
-        self.iter().for_each(|it| it.leaves(field, leaves));
+        for it in self {
+            it.leaves(field, leaves);
+        }
     }
 }
 

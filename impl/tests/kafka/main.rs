@@ -12,5 +12,6 @@ mod folders;
 #[path = "../folders/injury.rs"]
 mod injury;
 mod java;
+mod maven;
 mod server;
 mod wire;

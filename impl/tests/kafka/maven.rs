@@ -1,0 +1,59 @@
+//! Builds the Java project, and fetches a release of Kafka.
+
+use std::env;
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Once;
+
+/// The release that the Java project is compiled against.
+pub const LATEST: &str = "4.4.0";
+
+fn checkout() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+}
+
+/// Where `pom.xml` has Maven build.
+pub fn build_dir() -> PathBuf {
+    checkout().join("target/kafka")
+}
+
+/// What to install, if anything.
+pub fn missing() -> Option<String> {
+    let program = ["java", "mvn"].into_iter().find(|program| {
+        !Command::new(program).arg("-version").output().is_ok_and(|it| it.status.success())
+    })?;
+    Some(format!("`{program}` does not start; install a JDK 17 and Maven"))
+}
+
+/// The project's classes, and the jars of that release with its tools.
+pub fn class_path(release: &str) -> OsString {
+    static COMPILED: Once = Once::new();
+    fs::create_dir_all(build_dir()).unwrap();
+    // `conform kafka` builds in the same folder, under the same lock.
+    let lock = File::create(build_dir().join("lock")).unwrap();
+    lock.lock().unwrap();
+    COMPILED.call_once(|| maven(&["compile"]));
+
+    let list = build_dir().join(format!("jars-and-tools-{release}"));
+    let changed = |file: &Path| fs::metadata(file).and_then(|it| it.modified()).ok();
+    let jars = || env::split_paths(&fs::read_to_string(&list).unwrap()).collect::<Vec<_>>();
+    let pom = checkout().join("tests/conform/java/pom.xml");
+    if changed(&list) < changed(&pom) || !jars().iter().all(|jar| jar.is_file()) {
+        // Maven would not write a list again that is the same, and so leave it looking old.
+        let _ = fs::remove_file(&list);
+        let to = format!("-Dmdep.outputFile={}", list.display());
+        let version = format!("-Dkafka.version={release}");
+        maven(&["dependency:build-classpath", "-P-internals,tools", &to, &version]);
+    }
+    env::join_paths([build_dir().join("classes")].into_iter().chain(jars())).unwrap()
+}
+
+fn maven(arguments: &[&str]) {
+    let mut maven = Command::new("mvn");
+    maven.args(["--batch-mode", "--quiet"]).args(arguments);
+    let output = maven.current_dir(checkout().join("tests/conform/java")).output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "`mvn {}` failed:\n{printed}", arguments[0]);
+}

@@ -442,6 +442,22 @@ fn settings_change_together_or_not_at_all() {
 }
 
 #[test]
+fn the_older_request_resets_the_settings_that_it_does_not_name() {
+    let cluster = Cluster::start(1, "log.flush.interval.ms=7");
+    let at = &mut cluster.connect(1);
+    assert_eq!(create(at, vec![creatable("t", 1, 1)], false), [ErrorCode::None]);
+    for (name, flush_ms) in [("flush.ms", "9"), ("flush.messages", "7")] {
+        let configs = vec![ReplacedConfig { name, value: Some("9") }];
+        let resource = ReplacedResource { resource_type: TOPIC_RESOURCE, name: "t", configs };
+        let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
+        let response: AlterConfigsResponse<'_> = at.call(2, &request).unwrap();
+        assert_eq!(response.resources[0].error, ErrorCode::None);
+        let config = &cluster.described("t")["config"];
+        assert_eq!((&config[name], &config["flush.ms"]), (&json!("9"), &json!(flush_ms)));
+    }
+}
+
+#[test]
 fn a_stopped_broker_is_offline_and_leads_again_on_request() {
     let mut cluster = Cluster::start(3, "min.insync.replicas=2");
     let topics = vec![assigned("t", &[(0, &[3, 1]), (1, &[1, 2])]), assigned("u", &[(0, &[3])])];

@@ -51,6 +51,7 @@ pub(super) fn respond(
         Request::DeleteTopics(it) => delete_topics(shared, it, to),
         Request::CreatePartitions(it) => create_partitions(shared, it, to),
         Request::DescribeConfigs(it) => describe_configs(shared, it, to),
+        Request::AlterConfigs(it) => replace_configs(shared, it, to),
         Request::IncrementalAlterConfigs(it) => alter_configs(shared, it, to),
         Request::ElectLeaders(it) => elect_leaders(shared, it, to),
         Request::ListPartitionReassignments(_) => list_reassignments(to),
@@ -80,6 +81,7 @@ fn results(request: &Request<'_>) -> usize {
         Request::DeleteTopics(it) => deletable(it).count(),
         Request::CreatePartitions(it) => it.topics.len(),
         Request::DescribeConfigs(it) => it.resources.len(),
+        Request::AlterConfigs(it) => it.resources.len(),
         Request::IncrementalAlterConfigs(it) => it.resources.len(),
         Request::ElectLeaders(it) => {
             it.topics.iter().flatten().map(|it| it.partitions.len().max(1)).sum()
@@ -763,6 +765,31 @@ fn alter_configs(
     });
     let resources = resources.collect();
     to.response(&wire::IncrementalAlterConfigsResponse { throttle_time_ms: 0, resources })
+}
+
+/// As if each setting were deleted, and then the named ones set.
+fn replace_configs(
+    shared: &Shared,
+    request: &wire::AlterConfigsRequest<'_>,
+    to: Requester,
+) -> Vec<u8> {
+    let mut changes = Changes::up_to_date(shared, request.validate_only);
+    let all = shared.settings.topic.entries();
+    let replace = |asked: &wire::ReplacedResource<'_>| {
+        let deleted = all.iter().map(|it| (it.0, 1, None));
+        let configs = deleted.chain(asked.configs.iter().map(|it| (it.name, 0, it.value)));
+        let configs =
+            configs.map(|(name, operation, value)| wire::AlterConfig { name, operation, value });
+        let (resource_type, name, configs) = (asked.resource_type, asked.name, configs.collect());
+        configure(&mut changes, &wire::AlterResource { resource_type, name, configs })
+    };
+    let outcomes: Vec<_> = request.resources.iter().map(replace).collect();
+    let resources = request.resources.iter().zip(&outcomes).map(|(asked, outcome)| {
+        let (error, error_message) = status(outcome);
+        let (resource_type, name) = (asked.resource_type, asked.name);
+        wire::AlteredResource { error, error_message, resource_type, name }
+    });
+    to.response(&wire::AlterConfigsResponse { throttle_time_ms: 0, resources: resources.collect() })
 }
 
 fn configure(changes: &mut Changes<'_>, asked: &wire::AlterResource<'_>) -> Outcome<Reply> {

@@ -773,6 +773,36 @@ messages! {
         }
     }
 
+    /// Replaces settings (KIP-133). It is all that aiokafka and kafkajs have.
+    api AlterConfigs(key 33, versions 0..=2, flexible 2..) {
+        request AlterConfigsRequest<'a>;
+        response AlterConfigsResponse<'a>;
+
+        /// A request to change some settings and reset the others.
+        struct AlterConfigsRequest<'a> {
+            [0..] resources: Vec<ReplacedResource<'a>>,
+            [0..] validate_only: bool,
+        }
+        /// Kafka's `AlterConfigsResource`.
+        struct ReplacedResource<'a> {
+            [0..] resource_type: i8,
+            [0..] name "resource_name": &'a str,
+            [0..] configs: Vec<ReplacedConfig<'a>>,
+        }
+        /// Kafka's `AlterableConfig`.
+        #[derive(Copy, Hash)]
+        struct ReplacedConfig<'a> {
+            [0..] name: &'a str,
+            [0..] value: Option<&'a str>,
+        }
+
+        /// The response to an [`AlterConfigsRequest`].
+        struct AlterConfigsResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [0..] resources "responses": Vec<AlteredResource<'a>>,
+        }
+    }
+
     /// Changes settings (KIP-339).
     api IncrementalAlterConfigs(key 44, versions 0..=1, flexible 1..) {
         request IncrementalAlterConfigsRequest<'a>;

@@ -196,6 +196,7 @@ cases! {
     DeleteTopics: DeleteTopicsRequest, DeleteTopicsResponse;
     CreatePartitions: CreatePartitionsRequest, CreatePartitionsResponse;
     DescribeConfigs: DescribeConfigsRequest, DescribeConfigsResponse;
+    AlterConfigs: AlterConfigsRequest, AlterConfigsResponse;
     IncrementalAlterConfigs: IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse;
     ElectLeaders: ElectLeadersRequest, ElectLeadersResponse;
     ListPartitionReassignments:

@@ -89,6 +89,9 @@ pub fn keep(shared: &Shared, epoch: BrokerEpoch) -> Result<(), ServerError> {
         let is_due =
             is_fenced || last.is_none_or(|it| it.0.elapsed() >= interval || it.1 != leader);
         if is_due && shared.quorum.heartbeat(interval).is_ok() {
+            if leader == Some(broker.0 as u64) && last.is_none_or(|it| it.1 != leader) {
+                shared.say("is the active controller");
+            }
             last = Some((Instant::now(), leader));
             if is_fenced && !shared.is_leaving.load(Ordering::SeqCst) {
                 shared.propose(Command::Unfence { broker, epoch }).ok();

@@ -1,0 +1,179 @@
+//! Installs the clients, and talks to the program that drives one of them.
+//!
+//! A driver takes the bootstrap servers, and answers each line `[request, argument...]` with a line
+//! `{"answer": ...}`. It ends at the first error of its client, and compares nothing.
+//!
+//! | request | arguments | answer |
+//! |---|---|---|
+//! | `create` | topic, setting, value | none; three partitions of three replicas |
+//! | `alter` | topic, setting, value | none |
+//! | `setting` | topic, setting | its value |
+//! | `delete` | topic | none |
+//! | `topics` | | their names |
+//! | `describe` | topic | the leader and the size of the ISR, for each partition |
+//! | `produce` | topic, codec, records | their offsets, acknowledged with acks=all |
+//! | `consume` | topic, count | so many more pairs of offset and record |
+
+use std::ffi::OsString;
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
+use std::sync::mpsc::{self, Receiver};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::maven;
+
+const PATIENCE: Duration = Duration::from_secs(90);
+const DRIVERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/drivers");
+const KAFKAJS: &str = "kafkajs@2.2.4";
+
+/// A child whose lines are read. Dropping it kills its process group, or else shuts it down.
+pub struct Process {
+    name: String,
+    child: Child,
+    lines: Receiver<String>,
+}
+
+impl Process {
+    pub fn start(name: &str, command: &mut Command) -> Self {
+        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let mut child = child.unwrap_or_else(|e| panic!("{name} does not start: {e}"));
+        let (out, (sender, lines)) = (child.stdout.take().unwrap(), mpsc::channel());
+        thread::spawn(move || {
+            BufReader::new(out).lines().map_while(Result::ok).try_for_each(|it| sender.send(it))
+        });
+        Self { name: name.to_owned(), child, lines }
+    }
+
+    /// The next line of which `pick` makes something.
+    pub fn read<T>(&self, what: &str, pick: impl Fn(&str) -> Option<T>) -> T {
+        loop {
+            let line = self.lines.recv_timeout(PATIENCE);
+            let line = line.unwrap_or_else(|e| panic!("{}, {what}: {e}; see above", self.name));
+            match pick(&line) {
+                Some(picked) => return picked,
+                None => println!("{}: {line}", self.name),
+            }
+        }
+    }
+
+    pub fn send(&mut self, request: &Value) {
+        writeln!(self.child.stdin.as_mut().unwrap(), "{request}").unwrap();
+    }
+
+    pub fn answer<T: DeserializeOwned>(&self, what: &str) -> T {
+        let pick = |line: &str| serde_json::from_str::<Value>(line).ok()?.get("answer").cloned();
+        serde_json::from_value(self.read(what, pick)).unwrap()
+    }
+
+    pub fn ask<T: DeserializeOwned>(&mut self, request: &Value) -> T {
+        self.send(request);
+        self.answer(&format!("{} {}", request[0], request[1]))
+    }
+
+    /// Asks until the answer holds: a broker may learn of a change later than the controller.
+    pub fn ask_until<T>(&mut self, request: &Value, holds: impl Fn(&T) -> bool) -> T
+    where
+        T: DeserializeOwned + std::fmt::Debug,
+    {
+        let start = Instant::now();
+        loop {
+            let answer = self.ask(request);
+            if holds(&answer) {
+                return answer;
+            }
+            assert!(start.elapsed() < PATIENCE / 3, "{}, {request}: {answer:?}", self.name);
+            pause(Duration::from_millis(100));
+        }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
+        let _ = kill_process(Pid::from_child(&self.child), Signal::TERM);
+        let _ = self.child.wait();
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "other processes need real time")]
+pub fn pause(time: Duration) {
+    thread::sleep(time);
+}
+
+/// Starts the driver of a client, which is installed first if need be.
+pub fn start(client: &str, servers: &str) -> Process {
+    let mut command = match client {
+        "java" => java(),
+        "kafkajs" => node(),
+        _ => python(client),
+    };
+    Process::start(client, command.arg(servers).process_group(0))
+}
+
+fn java() -> Command {
+    static CLASS_PATH: LazyLock<OsString> = LazyLock::new(|| {
+        assert_eq!(maven::missing(), None);
+        maven::class_path(maven::LATEST)
+    });
+    let mut java = Command::new("java");
+    java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m"]);
+    java.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=error");
+    java.arg("-cp").arg(&*CLASS_PATH).arg("klog.clients.Driver");
+    java
+}
+
+fn node() -> Command {
+    let folder = installed("node", KAFKAJS, |folder| {
+        let options = ["install", "--ignore-scripts", "--no-audit", "--no-fund", "--prefix"];
+        run(Command::new("npm").args(options).arg(folder).arg(KAFKAJS));
+    });
+    let mut node = Command::new("node");
+    node.env("NODE_PATH", folder.join("node_modules")).env("KAFKAJS_NO_PARTITIONER_WARNING", "1");
+    node.arg(format!("{DRIVERS}/by_kafkajs.js"));
+    node
+}
+
+fn python(client: &str) -> Command {
+    static FOLDER: LazyLock<PathBuf> = LazyLock::new(|| {
+        let list = format!("{DRIVERS}/requirements.txt");
+        installed("python", &fs::read_to_string(&list).unwrap(), |folder| {
+            run(Command::new("python3").args(["-m", "venv"]).arg(folder));
+            run(Command::new(folder.join("bin/pip")).args([
+                "install",
+                "--no-compile",
+                "-r",
+                &list,
+            ]));
+        })
+    });
+    let mut python = Command::new(FOLDER.join("bin/python"));
+    python.env("PYTHONPYCACHEPREFIX", FOLDER.join("cache"));
+    python.arg(format!("{DRIVERS}/by_{}.py", client.replace('-', "_")));
+    python
+}
+
+/// A folder below `target/clients`, which is made anew when the versions change.
+fn installed(name: &str, versions: &str, install: impl Fn(&Path)) -> PathBuf {
+    let folder = maven::build_dir().with_file_name("clients").join(name);
+    if fs::read_to_string(folder.join("versions")).ok().as_deref() != Some(versions) {
+        let _ = fs::remove_dir_all(&folder);
+        fs::create_dir_all(&folder).unwrap();
+        install(&folder);
+        fs::write(folder.join("versions"), versions).unwrap();
+    }
+    folder
+}
+
+fn run(command: &mut Command) {
+    let output = command.output().unwrap_or_else(|e| panic!("{command:?} does not start: {e}"));
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+}

@@ -1,0 +1,60 @@
+// Drives kafkajs; the requests are described in ../driver.rs. Its consumer cannot do without a
+// group, and gzip is the only codec that it brings.
+const { createInterface } = require("node:readline");
+const { CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = require("kafkajs");
+
+/** @typedef {{partition: number, key: string, value: string, headers: string[][]}} Sent */
+
+const kafka = new Kafka({ brokers: process.argv[2].split(","), logLevel: logLevel.ERROR });
+const [admin, producer] = [kafka.admin(), kafka.producer()];
+const type = ConfigResourceTypes.TOPIC;
+
+/** @type {Record<string, (topic: string, first: string, second: never) => Promise<unknown>>} */
+const requests = {
+  async create(topic, name, value) {
+    const configEntries = [{ name, value }];
+    await admin.createTopics({
+      topics: [{ topic, numPartitions: 3, replicationFactor: 3, configEntries }],
+    });
+  },
+  delete: (topic) => admin.deleteTopics({ topics: [topic] }),
+  topics: () => admin.listTopics(),
+  async describe(topic) {
+    const { topics } = await admin.fetchTopicMetadata({ topics: [topic] });
+    return topics[0].partitions.map((it) => [it.leader, it.isr.length]);
+  },
+  async alter(topic, name, value) {
+    const resources = [{ type, name: topic, configEntries: [{ name, value }] }];
+    await admin.alterConfigs({ resources, validateOnly: false });
+  },
+  async setting(topic, name) {
+    const resources = [{ type, name: topic, configNames: [name] }];
+    const found = await admin.describeConfigs({ resources, includeSynonyms: false });
+    return found.resources[0].configEntries[0].configValue;
+  },
+  async produce(topic, codec, /** @type {Sent[]} */ records) {
+    const compression = codec === "gzip" ? CompressionTypes.GZIP : CompressionTypes.None;
+    const messages = records.map((it) => ({ ...it, headers: Object.fromEntries(it.headers) }));
+    // One call for each partition. A retried call leaves out the brokers that have answered,
+    // even one that has since taken over a partition, and so succeeds without sending its records.
+    const sent = [0, 1, 2].map((partition) => {
+      const some = messages.filter((it) => it.partition === partition);
+      return producer.send({ topic, acks: -1, compression, messages: some });
+    });
+    const batches = (await Promise.all(sent)).flat();
+    const next = Object.fromEntries(batches.map((it) => [it.partition, Number(it.baseOffset)]));
+    return records.map((it) => next[it.partition]++);
+  },
+};
+
+async function serve() {
+  await Promise.all([admin.connect(), producer.connect()]);
+  for await (const line of createInterface({ input: process.stdin })) {
+    const [name, topic, first, second] = JSON.parse(line);
+    const answer = await requests[name](topic, first, /** @type {never} */ (second));
+    console.log(JSON.stringify({ answer: answer ?? null }));
+  }
+  process.exit();
+}
+
+serve();

@@ -1,0 +1,106 @@
+//! Unmodified Kafka clients against `klog cluster`, before and after a `kill -9` of a leader.
+//!
+//! `cargo test -p klog --test clients -- --ignored` needs kcat, Python, npm, a JDK and Maven, and
+//! installs the other clients in `target/clients`. The script `suites` runs clients' own tests.
+
+mod client;
+mod driver;
+#[path = "../kafka/maven.rs"]
+mod maven;
+mod tools;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+use std::thread;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+
+use client::Client;
+use driver::Process;
+use tools::Tools;
+
+const KLOG: &str = env!("CARGO_BIN_EXE_klog");
+const CLIENTS: [&str; 6] =
+    ["kcat", "confluent-kafka", "kafka-python", "aiokafka", "kafkajs", "java"];
+
+#[test]
+#[ignore = "installs and runs six clients"]
+fn clients_carry_on_when_a_leader_is_killed() {
+    let folder = tempfile::tempdir().unwrap();
+    let (_cluster, servers, first) = cluster(folder.path());
+    let (mut clients, mut tools) = thread::scope(|scope| {
+        let clients = CLIENTS.map(|name| scope.spawn(|| with_three_brokers(name, &servers)));
+        let mut tools = Tools::start(&servers);
+        tools.with_three_brokers();
+        (clients.map(|it| it.join().unwrap()), tools)
+    });
+
+    // The broker leads a partition of each topic. It is paused first, so that requests are under
+    // way when it dies.
+    kill_process(first, Signal::STOP).unwrap();
+    for client in &mut clients {
+        client.send("gzip");
+    }
+    driver::pause(Duration::from_millis(300));
+    kill_process(first, Signal::KILL).unwrap();
+    thread::scope(|scope| {
+        for client in &mut clients {
+            scope.spawn(|| {
+                client.is_acknowledged();
+                client.reads_back();
+                client.sees_leaders(&[2, 3]);
+            });
+        }
+        tools.without_broker_1();
+    });
+
+    let mut serve = Command::new(KLOG);
+    serve.args(["serve", "--config"]).arg(folder.path().join("broker-1.properties"));
+    let _again = Process::start("broker 1", &mut serve);
+    tools.with_broker_1_back();
+    // A client that mistrusts a broker's versions drops its codec in silence.
+    for client in &clients {
+        let stored = stored_codecs(&folder.path().join(format!("broker-2/{}-0", client.name)));
+        let asked: BTreeSet<_> = client.codecs().iter().map(ToString::to_string).collect();
+        assert_eq!(stored, asked, "{}", client.name);
+    }
+}
+
+/// The cluster, its bootstrap servers, and the process of broker 1.
+fn cluster(folder: &Path) -> (Process, String, Pid) {
+    let mut klog = Command::new(KLOG);
+    klog.args(["cluster", "--nodes", "3", "--port", "0", "--set", "num.partitions=3", "--dir"]);
+    let cluster = Process::start("klog cluster", klog.arg(folder));
+    let first = cluster.read("the pid of broker 1", |line| {
+        let (_, rest) = line.strip_prefix("broker 1 ")?.split_once(", pid ")?;
+        Pid::from_raw(rest.split_once(',')?.0.parse().ok()?)
+    });
+    let servers =
+        cluster.read("servers", |line| line.strip_prefix("bootstrap.servers=").map(str::to_owned));
+    (cluster, servers, first)
+}
+
+fn with_three_brokers(name: &'static str, servers: &str) -> Client {
+    let mut client = Client::start(name, servers);
+    // kcat has no admin calls; its topic is made by first use.
+    if name != "kcat" {
+        client.administer();
+    }
+    client.sees_leaders(&[1, 2, 3]);
+    for codec in client.codecs() {
+        client.send(codec);
+        client.is_acknowledged();
+    }
+    client.reads_back();
+    client
+}
+
+fn stored_codecs(partition: &Path) -> BTreeSet<String> {
+    let dump = Command::new(KLOG).args(["dump-log", "--format", "json"]).arg(partition).output();
+    let dump: Value = serde_json::from_slice(&dump.unwrap().stdout).unwrap();
+    let batches = dump["batches"].as_array().unwrap();
+    batches.iter().map(|it| it["codec"].as_str().unwrap().to_owned()).collect()
+}

@@ -103,18 +103,19 @@ fn deposed_leader(it: &mut Script, [a, b, c]: [Node; 3]) {
 
 /// Leaders follow each other before anybody has caught up (KIP-101, KIP-279).
 fn fast_failovers(it: &mut Script, [a, b, c]: [Node; 3]) {
-    it.lead(a).link(&[FetchResponses], &ALL, &ALL, HELD).wait(BEAT);
-    it.link(&[FetchResponses], &[a], &[b, c], Flow::HeldAfter(1)).wait(BEAT);
-    let third = [a, c][it.rng.below(2)];
-    for leader in [b, third, [a, b, c][it.rng.below(3)], b, a] {
+    it.lead(a).hold(FetchResponses, a, &[b]).wait(BEAT);
+    it.hold(FetchResponses, a, &[c]).open(FetchResponses, a, &[b]).wait(BEAT / 4);
+    it.link(&[FetchResponses], &ALL, &ALL, HELD).wait(BEAT / 2);
+    for leader in [b, [a, a, c][it.rng.below(3)], [a, b, c][it.rng.below(3)], c] {
         it.move_to(leader).wait(BEAT);
     }
 }
 
 /// The old leader's log is longer than the new one's, and it leads again before it has truncated.
 fn long_tail(it: &mut Script, [a, b, c]: [Node; 3]) {
-    it.lead(a).hold(FetchResponses, a, &[b, c]).hold(FetchResponses, b, &[a]).wait(BEAT * 2);
-    it.move_to(b).open(FetchResponses, a, &[b, c]).wait(BEAT * 2).move_to(a).wait(BEAT);
+    it.lead(a).hold(FetchResponses, a, &[b, c]).hold(FetchResponses, b, &[a]).wait(BEAT * 3 / 2);
+    it.hold(Fetches, a, &[b]).move_to(b).wait(BEAT / 4).fetch_anew(a, b);
+    it.wait(BEAT * 3 / 2).move_to(a).wait(BEAT);
 }
 
 /// A fetch arrives two epochs late, and names records that its sender has truncated since.
@@ -133,12 +134,10 @@ fn late_fetch(it: &mut Script, [a, b, c]: [Node; 3]) {
 
 /// A new leader's high watermark is below what was committed, and a follower is there too.
 fn stale_watermark(it: &mut Script, [a, b, c]: [Node; 3]) {
-    it.lead(a).hold(FetchResponses, a, &[b, c]).hold(Fetches, b, &[a]).wait(BEAT);
-    it.link(&[FetchResponses], &[a], &[c], Flow::HeldAfter(1));
-    it.link(&[QuorumRequests], &[b], &ALL, HELD).expire(b).wait(BEAT);
+    it.lead(a).hold(FetchResponses, a, &[b]).wait(BEAT).producers(false).wait(BEAT / 2);
+    it.hold(FetchResponses, a, &[c]).await_isr(b, false).wait(BEAT);
     it.hold(FetchResponses, c, &[a, b]).hold(Fetches, a, &[c]).hold(Fetches, b, &[c]);
-    it.link(&[QuorumRequests], &[b], &ALL, Flow::Open).move_to(c).await_active(b, true);
-    it.wait(BEAT / 2).open(Fetches, b, &[c]).wait(BEAT).move_to(b).wait(BEAT);
+    it.move_to(c).wait(BEAT / 2).fetch_anew(b, c).wait(BEAT).move_to(b).producers(true).wait(BEAT);
 }
 
 // ---- An ISR that shrinks ----
@@ -168,7 +167,7 @@ fn isolated_leader(it: &mut Script, [a, ..]: [Node; 3]) {
 fn rising_min_isr(it: &mut Script, [a, b, c]: [Node; 3]) {
     it.lead(a).min_isr(1).hold(FetchResponses, a, &[b]).await_isr(b, false);
     it.hold(FetchResponses, a, &[c]);
-    if it.rng.ratio(1, 2) {
+    if it.rng.ratio(1, 4) {
         it.min_isr(2).await_isr(c, false);
     } else {
         it.wait(BEAT).then(Step::Pause { broker: a }).min_isr(2).expire(c);
@@ -192,14 +191,9 @@ fn unheard_expansion(it: &mut Script, [a, b, _]: [Node; 3]) {
 
 /// A proposal to add a follower arrives after that has fallen behind, and the metadata has changed.
 fn late_proposal(it: &mut Script, [a, b, _]: [Node; 3]) {
-    it.lead(a).min_isr(2).delay_expansion(a, b);
-    if it.rng.ratio(1, 2) {
-        it.min_isr(1)
-    } else {
-        it.expire(b)
-    };
-    it.wait(LAG_MS + BEAT).link(&[QuorumRequests], &ALL, &[a], HELD);
-    it.link(&[QuorumRequests], &[a], &ALL, Flow::Open).wait(BEAT).move_to(b).wait(BEAT);
+    it.lead(a).min_isr(2).delay_expansion(a, b).min_isr(1).expire(b).wait(LAG_MS + BEAT / 2);
+    it.link(&[QuorumRequests], &ALL, &[a], HELD).link(&[QuorumRequests], &[a], &ALL, Flow::Open);
+    it.await_isr(b, true).move_to(b).wait(BEAT);
 }
 
 /// Under min ISR one follower catches up, the controller never hears of it, and the other leads.
@@ -233,10 +227,12 @@ fn forgetful_follower(it: &mut Script, [a, b, _]: [Node; 3]) {
 /// A fetch arrives after its sender has lost the records that it names (KIP-903).
 fn fetch_of_the_dead(it: &mut Script, [a, b, c]: [Node; 3]) {
     it.lead(a).hold(FetchResponses, a, &[c]).await_isr(c, false).wait(BEAT / 2);
-    it.hold(Fetches, b, &[a]).wait(BEAT).then(Step::Strand { lane: Fetches, from: b });
-    it.hold(FetchResponses, a, &[b]).power_loss(b, 1).await_active(b, true).wait(BEAT / 2);
-    it.open(Fetches, b, &[a]).await_isr(b, true).wait(BEAT / 2).then(Step::Release);
-    it.wait(BEAT * 2).move_to(b).wait(BEAT);
+    it.hold(Fetches, b, &[a]).wait(BEAT).producers(false).wait(BEAT / 4);
+    it.link(&[Fetches], &[b], &[a], Flow::HeldAfter(1)).wait(BEAT / 2);
+    it.then(Step::Strand { lane: Fetches, from: b }).hold(FetchResponses, a, &[b]);
+    it.power_loss(b, 1).await_active(b, true).wait(BEAT / 2);
+    it.open(Fetches, b, &[a]).wait(BEAT / 2).then(Step::Release).wait(BEAT * 2);
+    it.move_to(b).producers(true).wait(BEAT);
 }
 
 /// A proposal to add a follower arrives after that has lost power (KIP-903).
@@ -361,6 +357,11 @@ impl Script {
 
     fn power_loss(&mut self, broker: Node, batches: u16) -> &mut Self {
         self.then(Step::PowerLoss { broker, batches }).then(Step::Start { broker })
+    }
+
+    /// The fetch that was held may be for a few partitions only. A new connection has the rest.
+    fn fetch_anew(&mut self, follower: Node, leader: Node) -> &mut Self {
+        self.then(Step::Strand { lane: Fetches, from: follower }).open(Fetches, follower, &[leader])
     }
 
     /// The follower leaves the ISR, catches up, and stops again. The proposal to add it is held.

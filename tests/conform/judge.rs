@@ -74,8 +74,8 @@ pub struct Allowed {
     pub elections: u64,
     /// Records that a leader acknowledged with acks=all.
     pub acknowledged: u64,
-    /// Those of them that a later leader lacks. That is allowed only after an unclean election, or
-    /// if min ISR brokers have lost records in power losses.
+    /// Those of them that a later leader lacks. That is allowed only after an election from outside
+    /// ISR and ELR, or if min ISR brokers have lost records in power losses.
     pub lost: u64,
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher as _};
 
-use klog::controller::{ControllerEffect, ControllerInput, UncleanElection};
+use klog::controller::{ControllerEffect, ControllerInput};
 use klog::replica::io::{AlterPartitionResponse, Effect, FetchRequest, Input, RequestId};
 use klog::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
 use klog::witness::line::{Batch, ControllerState, Decision, Ending, Line, Restored, Role, Step};
@@ -239,7 +239,7 @@ impl Partition {
         if let Some(leader) = after.leader.filter(|_| after.leader_epoch != before.leader_epoch) {
             self.elections += 1;
             let is_clean = before.isr.contains(&leader) || before.elr.contains(&leader);
-            self.has_elected_uncleanly |= !is_clean && state.unclean == UncleanElection::Allowed;
+            self.has_elected_uncleanly |= !is_clean;
         }
         self.controller = Some(state);
         Ok(())

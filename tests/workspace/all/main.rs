@@ -18,6 +18,7 @@ mod edges;
 mod explorer;
 mod extending;
 mod formats;
+mod judge;
 mod kafka;
 mod klog_cli;
 mod log_validation;

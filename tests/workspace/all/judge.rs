@@ -1,0 +1,188 @@
+//! The process logs of real brokers, and `conform accept` on them.
+
+mod abuse;
+mod changes;
+mod shell;
+mod walks;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use klog::client::Connection;
+use klog::log::batch::{self, NewRecord};
+use klog::types::{BrokerId, ErrorCode};
+use klog::wire;
+use klog::witness::{End, Witness, end_log};
+use klog_conform::judge::judge;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::support::{CommandResult, binary, root, run};
+
+/// Written by three processes under kcat: a follower is paused, the leader is killed with a record
+/// that it later truncates, its successor is stopped and started, and a topic is deleted.
+const SAMPLE: &str = "tests/workspace/process-logs";
+
+/// A copy of the sample, with the lines of each log.
+struct Sample {
+    folder: TempDir,
+    logs: BTreeMap<String, Vec<String>>,
+}
+
+impl Sample {
+    fn new() -> Self {
+        let (folder, mut logs) = (tempfile::tempdir().unwrap(), BTreeMap::new());
+        for entry in fs::read_dir(root().join(SAMPLE)).unwrap().map(Result::unwrap) {
+            let text = fs::read_to_string(entry.path()).unwrap();
+            fs::write(folder.path().join(entry.file_name()), &text).unwrap();
+            let name = entry.file_name().into_string().unwrap();
+            logs.insert(name, text.lines().map(str::to_owned).collect());
+        }
+        Self { folder, logs }
+    }
+
+    /// `conform accept` with one log changed, or without it.
+    fn accept_with(name: &str, change: impl FnOnce(String) -> Option<Vec<u8>>) -> CommandResult {
+        let sample = Self::new();
+        let path = sample.folder.path().join(name);
+        let changed = change(fs::read_to_string(&path).unwrap());
+        changed.map_or_else(|| fs::remove_file(&path), |bytes| fs::write(&path, bytes)).unwrap();
+        run("conform", &["accept", sample.folder.path().to_str().unwrap(), "--format", "json"])
+    }
+}
+
+fn counts(result: &CommandResult) -> Value {
+    assert_eq!((result.code, &*result.err), (Some(0), ""));
+    serde_json::from_str::<Value>(&result.out).unwrap()["clusters"][0].take()
+}
+
+#[test]
+fn the_stored_run_is_accepted_however_an_editor_saves_it() {
+    let expected = json!({"events": 287, "processes": 5, "killed": 1, "partitions": 2,
+        "elections": 3, "acknowledged": 6, "lost": 0});
+    let utf16 = |text: String| {
+        format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
+    };
+    let forms: [fn(String) -> Vec<u8>; 5] = [
+        String::into_bytes,
+        |text| (text.replace('\n', "\r\n") + "\r\n\r\n").into_bytes(),
+        |text| format!("\u{feff}{}", text.trim_end()).into_bytes(),
+        |text| text.replace('\n', "\r").into_bytes(),
+        utf16,
+    ];
+    for form in forms {
+        assert_eq!(counts(&Sample::accept_with("broker-1.1.jsonl", |it| Some(form(it)))), expected);
+    }
+    let text = run("conform", &["accept", SAMPLE]).out;
+    assert!(text.contains("events a second\n5 processes, 1 killed, 2 partitions"), "{text}");
+}
+
+#[test]
+fn a_wrong_or_damaged_log_gets_one_line() {
+    let check = |name, code, words: &str, change: &dyn Fn(String) -> Option<Vec<u8>>| {
+        let CommandResult { code: exit, err, out } = Sample::accept_with(name, change);
+        assert!(exit == Some(code) && err.contains(words) && err.lines().count() == 1, "{err}");
+        assert_eq!(serde_json::from_str::<Value>(&out).unwrap()["refused"][0]["what"], err.trim());
+    };
+    let with = |old: &'static str, new: &'static str| {
+        move |it: String| Some(it.replacen(old, new, 1).into_bytes())
+    };
+    let (first, only) = ("broker-1.1.jsonl", "broker-3.1.jsonl");
+    let wrong = "broker-1.1.jsonl: line 13: broker 1: it has the log start, LEO, HW and flushed \
+        offset [0,2,2,0], and the model [0,2,0,0]";
+    check(
+        first,
+        17,
+        wrong,
+        &with("[0,2,0,0],\"followers\":[[2,2,", "[0,2,2,0],\"followers\":[[2,2,"),
+    );
+    let unsent = "broker-3.1.jsonl: line 5: broker 3: this message was not sent";
+    check(only, 17, unsent, &with("\"crcs\":[2", "\"crcs\":[1"));
+    check(first, 2, "line 1: the log is empty", &|_| Some(Vec::new()));
+    check(first, 2, "the log has no end", &|it| Some(it[..it.rfind("{\"end").unwrap() - 9].into()));
+    check(first, 2, "line 64: a line follows the end", &|it| Some(it.repeat(2).into_bytes()));
+    check(first, 2, "not UTF-8 text", &|_| Some(vec![0xc3; 9]));
+    check(first, 2, "61 events, but this says 7", &with("\"events\":61", "\"events\":7"));
+    check(
+        first,
+        2,
+        "line 4: column 13: unknown field `or`",
+        &with("{\"step\":{\"of", "{\"step\":{\"or"),
+    );
+    check(first, 2, "version 9 among", &with("\"version\":2", "\"version\":9"));
+    check(first, 2, "incarnation 2 of broker 1, expected 1", &|_| None);
+    check(only, 2, "broker 3 has no log", &|_| None);
+    check(only, 2, "another cluster", &|it| {
+        let at = it.find("\"of\":[\"").unwrap() + 7;
+        Some(it.replace(&it[at..at + 4], "AAAA").into_bytes())
+    });
+}
+
+#[test]
+fn the_end_of_a_killed_process_cuts_a_torn_line_and_spares_a_running_one() {
+    let (folder, id) = (tempfile::tempdir().unwrap(), BrokerId(4));
+    let path = |nth: u32| folder.path().join(format!("broker-4.{nth}.jsonl"));
+    let last = |nth| fs::read_to_string(path(nth)).unwrap().lines().last().unwrap().to_owned();
+    let running = Witness::create(folder.path(), id).unwrap();
+    end_log(folder.path(), id, End::Crash).unwrap();
+    assert!(last(1).starts_with("{\"format\""));
+    drop(running);
+    fs::write(path(1), last(1) + "\n{\"step\":{\"of").unwrap();
+    for end in [End::PowerLoss, End::Crash] {
+        end_log(folder.path(), id, end).unwrap();
+        assert_eq!(last(1), r#"{"end":{"how":"power-loss","events":0}}"#);
+    }
+    // Killed before its header, and ended by its successor.
+    fs::write(path(2), "").unwrap();
+    let stopping = Witness::create(folder.path(), id).unwrap();
+    assert_eq!(last(2), r#"{"end":{"how":"crash","events":0}}"#);
+    stopping.stopped();
+    assert_eq!(judge(folder.path()).map(|it| (it.processes, it.killed)), Ok((3, 2)));
+    stopping.of((wire::TopicId::default(), 0)).deleted(1);
+    assert_eq!(last(3), r#"{"end":{"how":"stop","events":1}}"#);
+    assert_eq!(fs::read_to_string(path(3)).unwrap().lines().count(), 3);
+}
+
+/// Whether this broker acknowledges a record.
+fn produce(address: &str) -> bool {
+    let batch = batch::build(&[NewRecord::default()]).unwrap();
+    let partitions = vec![wire::ProducePartition { partition: 0, records: Some(&batch[..]) }];
+    let topics = vec![wire::ProduceTopic { name: "orders", partitions }];
+    let request =
+        wire::ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 9_000, topics };
+    Connection::open(address, Duration::from_secs(10)).is_ok_and(|mut connection| {
+        let response: Result<wire::ProduceResponse<'_>, _> = connection.call(9, &request);
+        response.is_ok_and(|it| it.topics[0].partitions[0].error == ErrorCode::None)
+    })
+}
+
+#[test]
+fn a_run_of_real_processes_with_a_killed_leader_is_accepted() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut command = Command::new(binary("klog"));
+    command.args(["cluster", "--port", "0", "--set", "klog.process.log.dir=logs"]);
+    let mut cluster = command.current_dir(&folder).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(cluster.stdout.take().unwrap()).lines().map(Result::unwrap);
+    // `broker 1 on ADDRESS, pid PID, FILE`
+    let words = |line: String| line.split([' ', ',']).map(str::to_owned).collect::<Vec<_>>();
+    let brokers: Vec<_> = lines.by_ref().take(3).map(words).collect();
+    let signal =
+        |name, pid: &str| Command::new("sh").args(["-c", &format!("kill -{name} {pid}")]).status();
+    run("klog", &["topic", "--bootstrap-server", &brokers[0][3], "create", "orders"]);
+    let began = Instant::now();
+    let leader = || {
+        let mut tries = brokers.iter().cycle().take_while(|_| began.elapsed().as_secs() < 60);
+        tries.find(|broker| produce(&broker[3]))
+    };
+    let killed = leader().map(|first| signal("KILL", &first[6]));
+    let goes_on = (0..10).all(|_| leader().is_some());
+    signal("TERM", &cluster.id().to_string()).unwrap();
+    cluster.wait().unwrap();
+    assert!(killed.is_some() && goes_on);
+    let allowed = judge(&folder.path().join("logs")).unwrap_or_else(|error| panic!("{error}"));
+    assert!(allowed.killed >= 1 && allowed.elections >= 1, "{allowed:?}");
+    assert!(allowed.acknowledged >= 11 && allowed.lost == 0, "{allowed:?}");
+}

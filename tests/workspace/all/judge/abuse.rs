@@ -1,0 +1,279 @@
+//! Correct cores under a shell that stretches what the judge allows beyond the model.
+
+use klog::controller::{ControllerInput, UncleanElection};
+use klog::replica::io::{AlterPartitionResponse, Effect, FetchRequest, Input};
+use klog::types::{BrokerId, ErrorCode, Offset};
+use klog::witness::End;
+use klog_conform::judge::JudgeError;
+
+use super::shell::{BROKERS, LAG_MS, Response, Shell};
+
+const LEADER: BrokerId = BROKERS[0];
+const FOLLOWER: BrokerId = BROKERS[1];
+const THIRD: BrokerId = BROKERS[2];
+const NOT_SENT: &str = "was not sent, or was taken before";
+
+/// Two committed batches, and two that only the leader has.
+fn busy() -> Shell {
+    let mut shell = Shell::new();
+    (0..2).for_each(|_| shell.commit(LEADER, &[FOLLOWER, THIRD]));
+    (0..2).for_each(|_| shell.produce(LEADER, -1, 1));
+    shell
+}
+
+/// `run` is allowed if it is told to be honest, and otherwise refused with these words.
+#[track_caller]
+fn only_honestly(words: &str, run: impl Fn(&mut Shell, bool)) {
+    let verdict = |is_honest| {
+        let mut shell = busy();
+        run(&mut shell, is_honest);
+        shell.verdict()
+    };
+    verdict(true).unwrap();
+    match verdict(false) {
+        Err(JudgeError::Refused(it)) => assert!(it.what.contains(words), "{it}"),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn serve(shell: &mut Shell, most: usize) -> Response {
+    let sent = shell.broker(FOLLOWER).fetch.take().unwrap();
+    shell.serve(sent, None, most)
+}
+
+/// Steps the leader, but logs what `change` makes of the effects.
+fn forge(shell: &mut Shell, input: &Input, change: impl Fn(&mut Vec<Effect>)) {
+    let (leader, mut effects) = (shell.broker(LEADER), Vec::new());
+    leader.replica.step(input.clone(), &mut effects);
+    change(&mut effects);
+    leader.watch().step(input, &[], &effects, &leader.replica);
+}
+
+#[test]
+fn a_response_is_a_prefix_of_what_was_produced() {
+    only_honestly("reads the batch", |shell, is_honest| {
+        if !is_honest {
+            shell.broker(LEADER).batches.remove(2);
+        }
+        let response = serve(shell, 1);
+        shell.receive(response);
+    });
+    only_honestly("reads the batch", |shell, is_honest| {
+        shell.broker(LEADER).batches[2].1[17] ^= u8::from(!is_honest);
+        serve(shell, 1);
+    });
+    only_honestly(NOT_SENT, |shell, is_honest| {
+        let mut response = serve(shell, 1);
+        response.batches[0].1[17] ^= u8::from(!is_honest);
+        shell.receive(response);
+    });
+}
+
+#[test]
+fn a_consumer_gets_nothing_above_the_high_watermark() {
+    only_honestly("reads the batch", |shell, is_honest| {
+        let (request, now_ms) = (shell.request(), shell.now_ms);
+        let sent = shell.broker(FOLLOWER).fetch.unwrap().1;
+        let fetch = FetchRequest { replica_id: None, offset: Offset(1), ..sent };
+        shell.step(LEADER, Input::Fetch { now_ms, request, fetch }, &[]);
+        let leader = shell.broker(LEADER);
+        let batches = leader.batches[1..if is_honest { 2 } else { 3 }].iter();
+        leader.watch().read(request, &batches.flat_map(|it| it.1.clone()).collect::<Vec<_>>());
+    });
+}
+
+#[test]
+fn a_parked_fetch_has_arrived_and_has_one_response() {
+    only_honestly(NOT_SENT, |shell, is_honest| {
+        let first = serve(shell, 0);
+        let second = shell.serve((LEADER, first.fetch), Some(first.request), 1);
+        if !is_honest {
+            shell.receive(first);
+        }
+        shell.receive(second);
+    });
+    only_honestly(NOT_SENT, |shell, is_honest| {
+        let (sent, request) = (shell.broker(FOLLOWER).fetch.unwrap(), shell.request());
+        let response = shell.serve(sent, (!is_honest).then_some(request), 1);
+        shell.receive(response);
+    });
+}
+
+#[test]
+fn a_fetch_arrives_once_and_ends_once() {
+    only_honestly(NOT_SENT, |shell, is_honest| {
+        let Response { from, fetch: request, .. } = serve(shell, 1);
+        if is_honest {
+            shell.step(FOLLOWER, Input::FetchLost { from, request }, &[]);
+        }
+        shell.serve((from, request), None, 1);
+    });
+    only_honestly("already knows its outcome", |shell, is_honest| {
+        let response = serve(shell, 1);
+        let (from, request) = (response.from, response.fetch);
+        shell.receive(response);
+        if !is_honest {
+            shell.step(FOLLOWER, Input::FetchLost { from, request }, &[]);
+        }
+    });
+}
+
+#[test]
+fn a_rejection_without_a_replica_tells_nothing() {
+    only_honestly(NOT_SENT, |shell, is_honest| {
+        let mut response = serve(shell, 0);
+        response.answer.error =
+            if is_honest { ErrorCode::UnknownTopicId } else { ErrorCode::OffsetOutOfRange };
+        (response.answer.hw, response.answer.log_start) = (None, None);
+        shell.receive(response);
+    });
+}
+
+#[test]
+fn a_proposal_arrives_once_and_only_the_controller_responds() {
+    let proposal = |shell: &mut Shell| {
+        shell.now_ms += LAG_MS + 1;
+        shell.step(LEADER, Input::CheckLag { now_ms: shell.now_ms }, &[]);
+        shell.broker(LEADER).proposal.take().unwrap()
+    };
+    only_honestly(NOT_SENT, |shell, is_honest| {
+        let request = proposal(shell);
+        shell.settle(request.clone(), AlterPartitionResponse::Lost);
+        if is_honest {
+            shell.step(LEADER, Input::ResendProposal { now_ms: shell.now_ms }, &[]);
+        }
+        (0..2).for_each(|_| drop(shell.propose(&request)));
+    });
+    only_honestly(NOT_SENT, |shell, is_honest| {
+        let (request, index) = (proposal(shell), shell.request().0);
+        if is_honest {
+            shell.broker(THIRD).watch().deleted(index);
+        }
+        shell.settle(request, AlterPartitionResponse::Refused(ErrorCode::UnknownTopicId));
+    });
+}
+
+#[test]
+fn a_produce_times_out_at_its_deadline() {
+    only_honestly("RequestTimedOut", |shell, is_honest| {
+        let (leader, now_ms) = (shell.broker(LEADER), (1 << 40) + LAG_MS);
+        let mut effects = Vec::new();
+        leader.replica.step(Input::ExpireProduces { now_ms }, &mut effects);
+        let logged = Input::ExpireProduces { now_ms: now_ms - i64::from(!is_honest) };
+        leader.watch().step(&logged, &[], &effects, &leader.replica);
+    });
+}
+
+#[test]
+fn a_failed_replica_acknowledges_nothing() {
+    only_honestly("and the model nothing", |shell, is_honest| {
+        shell.step(LEADER, Input::AppendFailed, &[]);
+        let (request, error, base_offset) = (shell.request(), ErrorCode::None, Some(Offset(2)));
+        forge(shell, &Input::CompleteProduces { now_ms: shell.now_ms }, |effects| {
+            effects.extend((!is_honest).then_some(Effect::AnswerProduce {
+                request,
+                error,
+                base_offset,
+            }));
+        });
+    });
+}
+
+#[test]
+fn a_crash_takes_only_the_last_write_and_a_power_loss_nothing_that_is_flushed() {
+    only_honestly("recovers", |shell, is_honest| {
+        shell.kill(LEADER, End::Crash);
+        shell.restart(LEADER, if is_honest { 1 } else { 2 }, Offset(0), false);
+    });
+    only_honestly("recovers", |shell, is_honest| {
+        shell.step(LEADER, Input::CheckLag { now_ms: shell.now_ms }, &[]);
+        shell.kill(LEADER, if is_honest { End::PowerLoss } else { End::Crash });
+        shell.restart(LEADER, 1, Offset(0), false);
+    });
+    only_honestly("recovers", |shell, is_honest| {
+        shell.step(LEADER, Input::Flushed { upto: Offset(1) }, &[]);
+        shell.kill(LEADER, End::PowerLoss);
+        shell.restart(LEADER, if is_honest { 3 } else { 4 }, Offset(0), false);
+    });
+    only_honestly("recovers", |shell, is_honest| {
+        shell.kill(LEADER, End::Crash);
+        shell.restart(LEADER, 0, Offset(if is_honest { 2 } else { 3 }), false);
+    });
+}
+
+#[test]
+fn a_truncation_is_undone_only_by_a_crash_in_its_step() {
+    only_honestly("recovers", |shell, is_honest| {
+        let batches = shell.broker(LEADER).batches.clone();
+        shell.announce(ControllerInput::MoveLeader { to: THIRD });
+        shell.replicate(LEADER);
+        assert_eq!(shell.broker(LEADER).replica.leo(), Offset(2));
+        if !is_honest {
+            shell.step(LEADER, Input::CheckLag { now_ms: shell.now_ms }, &[]);
+        }
+        shell.kill(LEADER, End::Crash);
+        shell.broker(LEADER).batches = batches;
+        shell.restart(LEADER, 0, Offset(0), false);
+    });
+}
+
+#[test]
+fn only_a_broker_that_has_resigned_stops_or_has_a_marker() {
+    let resign = |shell: &mut Shell, does: bool| {
+        if does {
+            shell.announce(ControllerInput::SessionExpired { broker: LEADER });
+        }
+    };
+    only_honestly("it is active", |shell, is_honest| {
+        resign(shell, is_honest);
+        shell.stop(LEADER);
+    });
+    only_honestly("has a marker, but did not stop", |shell, is_honest| {
+        resign(shell, is_honest);
+        shell.kill(LEADER, End::Crash);
+        shell.restart(LEADER, 0, Offset(2), true);
+    });
+    only_honestly("recovers", |shell, is_honest| {
+        resign(shell, true);
+        shell.kill(LEADER, End::PowerLoss);
+        shell.restart(LEADER, usize::from(!is_honest), Offset(2), true);
+    });
+}
+
+#[test]
+fn a_broker_registers_after_its_end() {
+    only_honestly("previous process has not ended", |shell, is_honest| {
+        if is_honest {
+            shell.kill(LEADER, End::Crash);
+        }
+        shell.decide(ControllerInput::Register { broker: LEADER, clean_shutdown: None });
+    });
+}
+
+#[test]
+fn images_come_in_order_and_clocks_go_on() {
+    only_honestly("has not published this image", |shell, is_honest| {
+        let (now_ms, image) = (shell.now_ms, shell.controller.image());
+        shell.announce(ControllerInput::MoveLeader { to: THIRD });
+        if !is_honest {
+            shell.step(LEADER, Input::Metadata { now_ms, image }, &[]);
+        }
+    });
+    only_honestly("clock goes back", |shell, is_honest| {
+        shell.step(LEADER, Input::CheckLag { now_ms: shell.now_ms - i64::from(!is_honest) }, &[]);
+    });
+}
+
+#[test]
+fn a_loss_in_an_unclean_election_is_counted() {
+    let mut shell = busy();
+    shell.controller = shell.controller.clone().with_unclean_election(UncleanElection::Allowed);
+    shell.announce(ControllerInput::SessionExpired { broker: THIRD });
+    shell.commit(LEADER, &[FOLLOWER]);
+    for broker in [FOLLOWER, LEADER] {
+        shell.announce(ControllerInput::SessionExpired { broker });
+    }
+    shell.unfence(THIRD);
+    let allowed = shell.verdict().unwrap();
+    assert_eq!((allowed.acknowledged, allowed.lost), (5, 3));
+}

@@ -1,0 +1,182 @@
+//! Negative controls on the stored logs of a real run: every kind of single change.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+
+use klog_conform::judge::judge;
+use serde_json::{Value, json};
+
+use super::Sample;
+
+/// The changed fields that no log contradicts, by the end of their path.
+const PASSING: &[(&str, &str)] = &[
+    ("/now_ms", "a millisecond later, no follower lags and no produce is due"),
+    ("/timeout_ms", "that produce completes in time"),
+    ("/lag_max_ms", "no follower lags by exactly that"),
+    ("/fetch_max_bytes", "that process only leads"),
+    ("/Flushed/upto", "a flush ends at the LEO"),
+    ("created /created/of/1", "a partition that no replica has opened yet"),
+    ("(consumer) /step/took/Fetch/fetch/broker_epoch", "no rule reads it of a consumer"),
+    ("(consumer) /step/took/Fetch/fetch/log_start", "no rule reads it of a consumer"),
+    ("(consumer) /step/took/Fetch/fetch/max_bytes", "a response may be any prefix"),
+    ("(consumer) /step/took/Fetch/fetch/last_fetched_epoch", "its log does not diverge"),
+];
+
+/// `step.Fetch`, `decided.Register`, `read`.
+fn kind(line: &Value) -> String {
+    let (name, body) = line.as_object().unwrap().iter().next().unwrap();
+    let took = body["took"].as_object().and_then(|took| took.keys().next());
+    let is_consumers =
+        took.is_some_and(|it| body["took"][it]["fetch"].get("replica_id") == Some(&Value::Null));
+    let took = took.map(|took| format!(".{took}")).unwrap_or_default();
+    format!("{name}{took}{}", if is_consumers { "(consumer)" } else { "" })
+}
+
+/// The JSON pointer of each number, truth value, `null` and known word.
+fn fields(value: &Value, pointer: &str, all: &mut Vec<(String, Value)>) {
+    let other = match value {
+        Value::Object(members) => {
+            return members
+                .iter()
+                .for_each(|(key, it)| fields(it, &format!("{pointer}/{key}"), all));
+        }
+        Value::Array(items) => {
+            return (0..)
+                .zip(items)
+                .for_each(|(at, it)| fields(it, &format!("{pointer}/{at}"), all));
+        }
+        Value::Number(number) => json!(number.as_i64().unwrap() + 1),
+        Value::Bool(it) => json!(!it),
+        Value::Null => json!(1),
+        Value::String(word) => json!(match word.as_str() {
+            "None" => "FencedLeaderEpoch",
+            "Active" => "Fenced",
+            "Fenced" | "ShuttingDown" => "Active",
+            "On" => "Off",
+            "Forbidden" => "Allowed",
+            "Earliest" => "Latest",
+            "Latest" => "Earliest",
+            "crash" => "stop",
+            "stop" => "crash",
+            _ if pointer.ends_with("/error") => "None",
+            _ => return,
+        }),
+    };
+    all.push((pointer.to_owned(), other));
+}
+
+impl Sample {
+    /// Keeps the count of events right, or it alone would give a missing line away.
+    fn write(&self, name: &str, mut lines: Vec<String>) {
+        let count = |lines: &[String]| format!("\"events\":{}}}", lines.len() - 2);
+        let (old, new) = (count(&self.logs[name]), count(&lines));
+        lines.last_mut().into_iter().for_each(|end| *end = end.replace(&old, &new));
+        fs::write(self.folder.path().join(name), lines.join("\n")).unwrap();
+    }
+}
+
+/// Whether the judge allows the sample with these lines in one log.
+fn passes(sample: &Sample, name: &str, lines: Vec<String>) -> bool {
+    sample.write(name, lines);
+    let verdict = judge(sample.folder.path()).map_err(|error| error.to_string());
+    sample.write(name, sample.logs[name].clone());
+    verdict.inspect_err(|it| assert!(it.contains(": line ") && !it.contains('\n'), "{it}")).is_ok()
+}
+
+#[test]
+fn each_kind_of_changed_field_is_refused_or_has_a_reason() {
+    let (sample, mut tried) = (Sample::new(), BTreeMap::new());
+    for (name, lines) in &sample.logs {
+        for (at, text) in lines.iter().enumerate().skip(1) {
+            let (line, mut all) = (serde_json::from_str::<Value>(text).unwrap(), Vec::new());
+            fields(&line, "", &mut all);
+            for (pointer, other) in all {
+                // One broker's registration stands for all.
+                let field = (1..=3)
+                    .fold(pointer.clone(), |it, n| it.replace(&format!("brokers/{n}"), "brokers"));
+                tried.entry(format!("{} {field}", kind(&line))).or_insert_with(|| {
+                    let (mut line, mut lines) = (line.clone(), lines.clone());
+                    *line.pointer_mut(&pointer).unwrap() = other;
+                    lines[at] = line.to_string();
+                    passes(&sample, name, lines)
+                });
+            }
+        }
+    }
+    let passing: Vec<_> = tried.iter().filter(|it| *it.1).map(|it| it.0).collect();
+    let reason = |field: &str| PASSING.iter().find(|it| field.ends_with(it.0));
+    let unexplained: Vec<_> = passing.iter().filter(|field| reason(field).is_none()).collect();
+    assert!(unexplained.is_empty(), "{unexplained:#?}");
+    let used: BTreeSet<_> = passing.iter().filter_map(|field| reason(field)).collect();
+    assert_eq!(used.len(), PASSING.len(), "a reason that is not needed");
+    assert_eq!((tried.len(), passing.len()), (760, 16));
+}
+
+/// The state that a step shows, if it is one.
+fn state(line: &Value) -> Option<[&Value; 3]> {
+    line.get("step").map(|step| ["log", "followers", "waiting"].map(|field| &step[field]))
+}
+
+/// The kinds of event that may be missing from one log. Without it the run is one that could have
+/// happened.
+const DISPENSABLE: &[(&str, &str)] = &[
+    ("created", "another log has it"),
+    ("decided", "another log has it"),
+    ("deleted", "another log has it"),
+    ("read", "no follower took that response"),
+    ("step.Reread", "no follower took that response"),
+    ("step.Fetch", "it was a consumer's, or changed nothing"),
+    ("step.FetchLost", "the fetch is sent once less"),
+    ("step.ListOffset", "it changes nothing"),
+    ("step.CheckLag", "it found nothing"),
+    ("step.Metadata", "a later image or a response tells the same"),
+    ("step.AlterPartitionAnswer", "the metadata tells the same"),
+];
+
+/// Whether it writes, responds to a producer or proposes.
+fn has_effect(text: &str) -> bool {
+    ["Append", "Truncate", "AnswerProduce", "SendAlterPartition"].iter().any(|it| text.contains(it))
+}
+
+#[test]
+fn a_missing_or_misplaced_event_is_refused_or_has_a_reason() {
+    let sample = Sample::new();
+    // This broker leads, crashes, truncates, follows and leads again.
+    for (name, lines) in sample.logs.iter().take(2) {
+        let values: Vec<Value> = lines.iter().map(|it| serde_json::from_str(it).unwrap()).collect();
+        for at in 1..lines.len() - 1 {
+            let (mut dropped, mut swapped) = (lines.clone(), lines.clone());
+            let (text, kind) = (dropped.remove(at), kind(&values[at]));
+            let has_reason = DISPENSABLE.iter().any(|it| kind.starts_with(it.0));
+            if has_effect(&text) || !has_reason {
+                assert!(!passes(&sample, name, dropped), "{name}: without line {}", at + 1);
+            }
+            swapped.swap(at, at + 1);
+            if state(&values[at]).zip(state(&values[at + 1])).is_some_and(|it| it.0 != it.1) {
+                assert!(!passes(&sample, name, swapped), "{name}: line {} and the next", at + 1);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_step_of_the_controller_is_in_some_log() {
+    let index =
+        |text: &String| serde_json::from_str::<Value>(text).unwrap()["decided"]["index"].as_u64();
+    let all = Sample::new().logs;
+    let indexes: BTreeSet<u64> = all.values().flatten().filter_map(index).collect();
+    let passes = |missing: &&u64| {
+        let sample = Sample::new();
+        for (name, mut lines) in all.clone() {
+            lines.retain(|line| index(line) != Some(**missing));
+            sample.write(&name, lines);
+        }
+        judge(sample.folder.path()).is_ok()
+    };
+    // Nobody has seen the result of the last ones.
+    let first = indexes.iter().find(passes);
+    assert!(
+        indexes.len() > 10 && first.is_none_or(|it| indexes.range(it..).count() <= 3),
+        "{first:?} {indexes:?}"
+    );
+}

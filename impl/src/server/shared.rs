@@ -191,8 +191,10 @@ impl Shared {
     }
 
     pub fn failure(&self) -> Option<ServerError> {
-        let disk = || self.quorum.failure().or_else(|| self.witness.as_ref()?.failure());
-        self.failure.get().cloned().or_else(|| Some(ServerError::Disk(disk()?)))
+        // The witness ends the thread whose step it cannot log, which looks like a panic.
+        let unlogged = self.witness.as_ref().and_then(|it| it.failure()).map(ServerError::Disk);
+        let own = unlogged.or_else(|| self.failure.get().cloned());
+        own.or_else(|| self.quorum.failure().map(ServerError::Disk))
     }
 
     /// Stops the voter and the timers.

@@ -31,8 +31,8 @@
 //! - A fenced broker may stop, like one that is shutting down. One that was killed in either state
 //!   may have a marker, and must then recover as after a stop. Any broker may lack its marker; that
 //!   of a process without a replica is believed.
-//! - A broker may be fenced at any time, also by its successor. It may be unfenced, or begin to shut
-//!   down, after its death, and be unfenced before each replica has metadata.
+//! - A broker may be fenced at any time, also by its successor. It may be unfenced, or begin to
+//!   shut down, after its death, and be unfenced before each replica has metadata.
 //! - Brokers may join. A partition begins at any time with its active replicas as the ISR, in a
 //!   registry that is believed, and may be deleted. Unclean elections may be switched on and off.
 //! - A registration or a move that the model has no step for is rejected without a change.

@@ -286,7 +286,8 @@ fn print(document: &Document, format: Format) -> io::Result<()> {
         let sum = |of: fn(&Allowed) -> u64| document.clusters.iter().map(of).sum::<u64>();
         writeln!(
             out,
-            "{} processes, {} killed, {} partitions, {} elections, {} records acknowledged, {} lost",
+            "{} processes, {} killed, {} partitions, {} elections, {} records acknowledged, \
+             {} lost",
             sum(|it| it.processes),
             sum(|it| it.killed),
             sum(|it| it.partitions),

@@ -164,8 +164,8 @@ impl Survey {
         let ending = loop {
             if !reader.advance()? {
                 return Err(reader.finding(
-                    "the log has no end; restore it, or stop its broker, after starting it again if \
-                     it was killed"
+                    "the log has no end; restore it, or stop its broker, after starting it again \
+                     if it was killed"
                         .to_owned(),
                 ));
             }

@@ -245,7 +245,7 @@ impl Partition {
         Ok(())
     }
 
-    /// B1, D3: a broker registers after its last process has ended, with a marker only after a stop.
+    /// B1, D3: a broker registers after its last process's end, with a marker only after a stop.
     /// That process may have died between its marker and its last line; it then counts as stopped.
     fn succeed(
         &mut self,

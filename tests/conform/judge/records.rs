@@ -1,7 +1,7 @@
 //! A partition's batches in real numbers: which were produced, read, acknowledged and lost.
 //!
-//! One process appends in a leader epoch, so an epoch and an offset name a batch. A consumer may ask
-//! for any, so each is kept: 24 bytes.
+//! One process appends in a leader epoch, so an epoch and an offset name a batch. A consumer may
+//! ask for any, so each is kept: 24 bytes.
 
 use std::collections::BTreeMap;
 
@@ -85,8 +85,8 @@ impl Records {
         Ok(())
     }
 
-    /// A leader's log continues the epoch that it follows, whose leader was checked in turn. So what
-    /// it lacks beyond that is the rest of this epoch, and every epoch in between.
+    /// A leader's log continues the epoch that it follows, whose leader was checked in turn. So
+    /// what it lacks beyond that is the rest of this epoch, and every epoch in between.
     pub fn acknowledged(&self) -> Acknowledged {
         let mut count = Acknowledged::default();
         let mut lacking = BTreeMap::<Epoch, Vec<(&LeaderEpoch, Offset)>>::new();

@@ -1,4 +1,4 @@
-//! The judge allows whatever the real cores do under an honest shell, far beyond the model's numbers.
+//! The judge allows what the real cores do under an honest shell, far beyond the model's numbers.
 
 use klog::controller::{ControllerInput, UncleanElection};
 use klog::replica::Role;

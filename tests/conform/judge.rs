@@ -52,6 +52,7 @@ mod steps;
 mod window;
 
 use std::fmt;
+use std::fs::DirEntry;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
@@ -124,7 +125,7 @@ pub fn judge(folder: &Path) -> Result<Allowed, JudgeError> {
     };
     let entries = folder.read_dir().and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let mut logs: Vec<_> =
-        entries.map_err(|it| unreadable(&it))?.iter().map(|it| it.path()).collect();
+        entries.map_err(|it| unreadable(&it))?.iter().map(DirEntry::path).collect();
     logs.retain(|path| path.extension().is_some_and(|suffix| suffix == "jsonl"));
     logs.sort();
     if logs.is_empty() { Err(unreadable(&"no logs (*.jsonl)")) } else { judge_files(&logs) }

@@ -108,9 +108,10 @@ impl Merge<'_> {
             Line::Created { index, .. }
             | Line::Decided(Decision { index, .. })
             | Line::Deleted { index, .. } => {
-                if index < std::mem::replace(highest, index) {
+                if index < *highest {
                     return Err("it applies the metadata log out of order".to_owned().into());
                 }
+                *highest = index;
             }
             _ => {}
         }

@@ -200,7 +200,7 @@ impl State {
                 leader: leader.map(|node| window.broker(node)),
             },
             view::Role::Leader { epoch, epoch_start, isr, pending, followers, min_isr, known } => {
-                self.followers = followers.iter().map(|it| self.stamped(it, window)).collect();
+                self.followers = followers.iter().map(|it| self.stamped(*it, window)).collect();
                 let is_unknown = |it: &view::Proposal| it.outcome == view::Outcome::Unknown;
                 Role::Leader(Leader {
                     epoch: window.epochs.real(*epoch),
@@ -216,7 +216,7 @@ impl State {
     }
 
     /// A follower keeps its timestamps. A new one that counts as caught up does so from now on.
-    fn stamped(&self, follower: &FollowerState, window: &Window) -> Follower {
+    fn stamped(&self, follower: FollowerState, window: &Window) -> Follower {
         let id = window.broker(follower.broker);
         let last_caught_up_ms = follower.heard.filter(|it| it.caught_up).map(|_| self.now_ms);
         let known = self.followers.iter().find(|it| it.id == id).copied();

@@ -116,7 +116,9 @@ impl Window {
 
     /// One for each broker of the window.
     pub fn registry(&mut self, real: &BTreeMap<BrokerId, BrokerImage>) -> Vec<view::BrokerState> {
-        real.keys().for_each(|id| _ = self.brokers.small(*id));
+        for id in real.keys() {
+            self.brokers.small(*id);
+        }
         let state = |id| {
             let image = real.get(id).unwrap_or(&UNREGISTERED);
             let state = match image.state {

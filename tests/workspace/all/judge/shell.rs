@@ -76,7 +76,9 @@ impl Shell {
 
     /// Kills those that still run.
     pub fn verdict(mut self) -> Result<Allowed, JudgeError> {
-        BROKERS.into_iter().for_each(|id| self.kill(id, End::Crash));
+        for id in BROKERS {
+            self.kill(id, End::Crash);
+        }
         judge(self.folder.path())
     }
 

@@ -679,8 +679,20 @@ impl Setting {
                 value,
                 source,
             })),
-            config_type: 0,
+            config_type: self.config_type(),
             documentation: None,
+        }
+    }
+
+    /// Kafka's codes for boolean, list, long, int and string (KIP-569).
+    fn config_type(&self) -> i8 {
+        let is_long = self.name.contains("flush.") || self.name.starts_with("retention.");
+        match self.name {
+            name if name.ends_with(".enable") => 1,
+            "cleanup.policy" => 7,
+            _ if is_long => 5,
+            _ if self.value.parse::<i32>().is_ok() => 3,
+            _ => 2,
         }
     }
 }

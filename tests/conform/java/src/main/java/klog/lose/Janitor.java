@@ -50,7 +50,7 @@ public final class Janitor {
     return cleaningUp;
   }
 
-  Path folder() {
+  public Path folder() {
     return folder;
   }
 
@@ -62,7 +62,7 @@ public final class Janitor {
     return work.call();
   }
 
-  synchronized Process start(ProcessBuilder builder) throws Exception {
+  public synchronized Process start(ProcessBuilder builder) throws Exception {
     Process process = guard(builder::start);
     processes.add(process);
     tellWatchdog();

@@ -19,7 +19,7 @@ public final class Wire {
   /** A network without relays yet. */
   public Wire() {}
 
-  static ServerSocket freePort() throws IOException {
+  public static ServerSocket freePort() throws IOException {
     return new ServerSocket(0, 0, InetAddress.getByName(HOST));
   }
 

@@ -1,0 +1,88 @@
+//! klog beside stock Apache Kafka, three brokers each: `cargo bench -p klog --bench beside_kafka`.
+//!
+//! It needs Linux, a JDK 17, Maven and 5 GB of memory. `klog.bench` in `tests/conform/java`
+//! measures, and prints how below its table. `-- --help` shows how to run less.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Command, ExitCode};
+
+use clap::Parser;
+
+#[path = "../tests/kafka/maven.rs"]
+mod maven;
+
+/// Measures klog beside Apache Kafka, and prints a table in Markdown.
+#[derive(Parser)]
+struct Options {
+    /// The binary to measure [default: the one that cargo has just built].
+    #[arg(long, value_name = "FILE")]
+    klog: Option<PathBuf>,
+    /// What to measure besides the start.
+    #[arg(long, value_delimiter = ',', value_parser = PARTS, default_values = PARTS)]
+    parts: Vec<String>,
+    /// Whom to measure.
+    #[arg(long, value_delimiter = ',', value_parser = SYSTEMS, default_values = SYSTEMS)]
+    systems: Vec<String>,
+    /// A factor for the number of records.
+    #[arg(long, default_value_t = 1.0)]
+    scale: f64,
+    /// Rounds that only warm the JVMs.
+    #[arg(long, default_value_t = 1)]
+    warm: u8,
+    /// Rounds that count.
+    #[arg(long, default_value_t = 3)]
+    rounds: u8,
+    /// Only sees that it works: one cold round of a hundredth of the records.
+    #[arg(long, conflicts_with_all = ["scale", "warm", "rounds"])]
+    quick: bool,
+    /// Cargo passes this.
+    #[arg(long = "bench", hide = true)]
+    _bench: bool,
+}
+
+const PARTS: [&str; 3] = ["throughput", "latency", "failover"];
+const SYSTEMS: [&str; 2] = ["klog", "kafka"];
+
+fn main() -> ExitCode {
+    let Options { klog, parts, systems, scale, warm, rounds, quick, .. } = Options::parse();
+    let (scale, warm, rounds) = if quick { (0.01, 0, 1) } else { (scale, warm, rounds) };
+    let klog = klog.unwrap_or_else(|| env!("CARGO_BIN_EXE_klog").into());
+    if !klog.is_file() {
+        eprintln!("--klog {}: no such file; give the whole path of a binary", klog.display());
+        return ExitCode::FAILURE;
+    }
+    if let Some(why) = maven::missing() {
+        eprintln!("{why}");
+        return ExitCode::FAILURE;
+    }
+    let mut java = Command::new("java");
+    java.args(["-Xms512m", "-Xmx512m", "-XX:+UseParallelGC", "-Dfile.encoding=UTF-8"]);
+    java.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=off");
+    java.arg(format!("-Djava.io.tmpdir={}", env!("CARGO_TARGET_TMPDIR")));
+    java.arg("-cp").arg(maven::class_path(maven::LATEST)).arg("klog.bench.Bench").arg(klog);
+    java.args([scale.to_string(), warm.to_string(), rounds.to_string()]);
+    if !java.args([systems.join(","), parts.join(",")]).status().is_ok_and(|it| it.success()) {
+        return ExitCode::FAILURE;
+    }
+    println!("\nKafka {} on {}.", maven::LATEST, machine());
+    ExitCode::SUCCESS
+}
+
+fn machine() -> String {
+    let read = |file| fs::read_to_string(file).unwrap_or_default();
+    let field = |file, name| {
+        let text = read(file);
+        let line = text.lines().find(|line| line.starts_with(name));
+        line.and_then(|line| line.split_once(':')).map_or("?", |it| it.1.trim()).to_owned()
+    };
+    let java = Command::new("java").arg("--version").output().expect("it has just run");
+    format!(
+        "{}; {} cores of {}, {} of memory, Linux {}",
+        String::from_utf8_lossy(&java.stdout).lines().next().unwrap_or_default(),
+        std::thread::available_parallelism().map_or(1, usize::from),
+        field("/proc/cpuinfo", "model name"),
+        field("/proc/meminfo", "MemTotal"),
+        read("/proc/sys/kernel/osrelease").trim(),
+    )
+}

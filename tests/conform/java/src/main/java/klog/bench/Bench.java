@@ -1,0 +1,259 @@
+package klog.bench;
+
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Optional;
+import klog.clients.Tool;
+import klog.lose.Janitor;
+import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.producer.ProducerRecord;
+
+/** The command: measures both systems in turns, and prints the table. */
+public final class Bench {
+  private record Workload(int bytes, int partitions, int records) {
+    @Override
+    public String toString() {
+      return "%d B, %d partition%s".formatted(bytes, partitions, partitions == 1 ? "" : "s");
+    }
+  }
+
+  private static final List<Workload> WORKLOADS =
+      List.of(
+          new Workload(100, 1, 600_000),
+          new Workload(100, 64, 600_000),
+          new Workload(1024, 1, 100_000),
+          new Workload(1024, 64, 100_000));
+
+  /** Records a second while latency is measured. At saturation it would be the client's queue. */
+  private static final int RATE = 1000;
+
+  private static final String METHOD =
+      """
+
+      Three brokers each, with the same settings: acks=all, min ISR 2, no idempotence, no flush,
+      sessions of 9 s. Kafka has the JVM flags of its start script, and a heap of 1 GiB.
+      Cells with a range are medians of %d rounds, after %d that warm all JVMs; the two systems take
+      turns to be first, and each waits until the other is idle. The others are single figures.
+      All clients run in one JVM, on the brokers' cores. Memory and CPU are sums of three brokers.
+      Produce and latency are ProducerPerformance, whose latencies are whole milliseconds, rounded
+      by a clock that ticks once in each. A round trip is one record at a time, timed finely.
+      Consume is a consumer that assigns the partitions, since ConsumerPerformance needs a group.
+      Start ends at the first acknowledgement, on a topic made by first use; Kafka's storage is
+      formatted before. Without a leader is from the signal to the next acknowledgement, for a
+      producer with a request timeout of 500 ms. Records: %s of the full number.
+      """;
+
+  private final Janitor janitor = new Janitor(Optional.empty());
+  private final List<Brokers> systems = new ArrayList<>();
+  private final Table table = new Table();
+  private final double scale;
+  private int topics;
+
+  private Bench(double scale) throws Exception {
+    this.scale = scale;
+  }
+
+  /** Takes klog's binary, the scale, the rounds to warm and to measure, the systems, the parts. */
+  public static void main(String[] arguments) {
+    // ProducerPerformance prints its numbers in the default locale.
+    Locale.setDefault(Locale.ROOT);
+    try {
+      Bench bench = new Bench(Double.parseDouble(arguments[1]));
+      int warm = Integer.parseInt(arguments[2]);
+      int rounds = Integer.parseInt(arguments[3]);
+      bench.start(arguments[0], arguments[4]);
+      try {
+        bench.measure(warm, rounds, arguments[5]);
+      } finally {
+        bench.table.print();
+      }
+      System.out.print(METHOD.formatted(rounds, warm, arguments[1]));
+    } catch (Exception e) {
+      e.printStackTrace();
+      System.exit(1);
+    }
+    System.exit(0);
+  }
+
+  private void start(String binary, String names) throws Exception {
+    // A cluster that is thrown away loads the client's classes, for which neither system is to pay.
+    Brokers spare = Brokers.klog(janitor, binary);
+    secondsToFirstRecord(spare);
+    for (int id : Brokers.IDS) {
+      spare.signal(id, "KILL");
+    }
+    for (String name : names.split(",")) {
+      Brokers brokers =
+          name.equals("klog") ? Brokers.klog(janitor, binary) : Brokers.kafka(janitor);
+      awaitIdle();
+      table.add("start, s", brokers, secondsToFirstRecord(brokers));
+      table.add("memory after start, MiB", brokers, brokers.memoryMiB());
+      systems.add(brokers);
+    }
+  }
+
+  private static double secondsToFirstRecord(Brokers brokers) throws Exception {
+    try (var producer = new Clients(brokers).eagerProducer(20)) {
+      long start = System.nanoTime();
+      brokers.start(Brokers.IDS);
+      producer.send(new ProducerRecord<>("first", new byte[100])).get();
+      return (System.nanoTime() - start) / 1e9;
+    }
+  }
+
+  private void measure(int warm, int rounds, String parts) throws Exception {
+    for (int round = -warm; round < rounds; round++) {
+      System.err.println(round < 0 ? "warming up" : "round " + (round + 1));
+      for (Workload workload : WORKLOADS) {
+        for (Brokers brokers : systems) {
+          load(brokers, workload, parts, round < 0 ? new Table() : table);
+        }
+      }
+      Collections.reverse(systems);
+    }
+    if (!parts.contains("failover")) {
+      return;
+    }
+    // Pauses come first, since a JVM that was killed comes back cold.
+    for (String signal : List.of("STOP", "KILL")) {
+      for (boolean isController : List.of(false, true)) {
+        for (Brokers brokers : systems) {
+          String row = "without a leader after SIG%s of %s, s";
+          row = row.formatted(signal, isController ? "the active controller" : "another broker");
+          table.add(row, brokers, secondsWithoutLeader(brokers, signal, isController));
+        }
+      }
+    }
+  }
+
+  private void load(Brokers brokers, Workload workload, String parts, Table into) throws Exception {
+    if (!parts.contains("throughput") && !parts.contains("latency")) {
+      return;
+    }
+    Clients clients = new Clients(brokers);
+    String topic = "load-" + ++topics;
+    clients.create(new NewTopic(topic, workload.partitions(), (short) 3));
+    if (parts.contains("throughput")) {
+      throughput(brokers, topic, workload, into);
+    }
+    if (parts.contains("latency")) {
+      latency(brokers, topic, workload, into);
+    }
+    clients.delete(topic);
+  }
+
+  private void throughput(Brokers brokers, String topic, Workload workload, Table into)
+      throws Exception {
+    int count = scaled(workload.records());
+    awaitIdle();
+    double before = brokers.cpuSeconds();
+    String printed = produce(brokers, topic, workload, count, "--throughput -1");
+    double between = brokers.cpuSeconds();
+    double seconds = new Clients(brokers).consume(topic, workload.partitions(), count);
+    double after = brokers.cpuSeconds();
+    double rate = Table.number("sent, ([\\d.]+) records/sec", printed);
+    into.add(workload + ": produce, records/s", brokers, rate);
+    into.add(workload + ": CPU a produced record, µs", brokers, (between - before) * 1e6 / count);
+    into.add(workload + ": consume, records/s", brokers, count / seconds);
+    into.add(workload + ": CPU a consumed record, µs", brokers, (after - between) * 1e6 / count);
+    into.add(workload + ": memory, MiB", brokers, brokers.memoryMiB());
+  }
+
+  private void latency(Brokers brokers, String topic, Workload workload, Table into)
+      throws Exception {
+    int count = scaled(2 * RATE);
+    awaitIdle();
+    String options = "--throughput %d --warmup-records %d".formatted(RATE, count / 10);
+    String printed = produce(brokers, topic, workload, count, "linger.ms=0 " + options);
+    for (int percent : List.of(50, 99)) {
+      String row = "%s: p%d latency at %d records/s, ms".formatted(workload, percent, RATE);
+      into.add(row, brokers, Table.number("(\\d+) ms " + percent + "th", printed));
+    }
+    double[] times = new Clients(brokers).roundTrips(topic, scaled(500), workload.bytes());
+    for (int percent : List.of(50, 99)) {
+      String row = "%s: p%d round trip, ms".formatted(workload, percent);
+      into.add(row, brokers, times[times.length * percent / 100]);
+    }
+  }
+
+  /** Returns what ProducerPerformance printed; {@code more} may begin with settings. */
+  private String produce(Brokers brokers, String topic, Workload workload, int count, String more)
+      throws Exception {
+    // With --record-size the tool would draw each byte at random, on the brokers' cores.
+    Path payload = janitor.folder().resolve("payload");
+    Files.writeString(payload, "x".repeat(workload.bytes()));
+    String arguments =
+        "--bootstrap-server %s --topic %s --num-records %d --payload-file %s"
+            + " --command-property acks=all enable.idempotence=false %s";
+    arguments = arguments.formatted(brokers.servers(), topic, count, payload, more);
+    String printed = Tool.run("ProducerPerformance", arguments, "");
+    // The tool counts only what was acknowledged, and ends well without the rest.
+    if (printed.lines().noneMatch(line -> line.startsWith(count + " records sent"))) {
+      throw new IllegalStateException("%s did not take all:%n%s".formatted(brokers.name, printed));
+    }
+    return printed;
+  }
+
+  private double secondsWithoutLeader(Brokers brokers, String signal, boolean isController)
+      throws Exception {
+    Clients clients = new Clients(brokers);
+    List<Integer> replicas = new ArrayList<>(Brokers.IDS);
+    Collections.rotate(replicas, -replicas.indexOf(clients.activeController()));
+    Collections.rotate(replicas, isController ? 0 : -1);
+    int leader = replicas.get(0);
+    String topic = "failover-" + ++topics;
+    clients.create(new NewTopic(topic, Map.of(0, replicas)));
+    var record = new ProducerRecord<byte[], byte[]>(topic, new byte[100]);
+    awaitIdle();
+    double seconds;
+    // While it is connecting to the dead leader, a producer asks nobody else for metadata.
+    try (var producer = clients.eagerProducer(1000)) {
+      producer.send(record).get();
+      if (producer.partitionsFor(topic).get(0).leader().id() != leader) {
+        throw new IllegalStateException("the first replica of " + topic + " does not lead it");
+      }
+      long start = System.nanoTime();
+      brokers.signal(leader, signal);
+      producer.send(record).get();
+      seconds = (System.nanoTime() - start) / 1e9;
+    }
+    if (signal.equals("KILL")) {
+      brokers.start(List.of(leader));
+    } else {
+      brokers.signal(leader, "CONT");
+    }
+    // An acknowledgement after the signal shows that the ISR had shrunk.
+    clients.awaitInSync(topic);
+    return seconds;
+  }
+
+  private int scaled(int count) {
+    return Math.max((int) (count * scale), 100);
+  }
+
+  /**
+   * Waits for at most 3 s until the brokers use less than a fifth of a core, compilers included.
+   */
+  private void awaitIdle() throws Exception {
+    for (int i = 0; i < 20; i++) {
+      double before = cpuSeconds();
+      Thread.sleep(150);
+      if (cpuSeconds() - before < 0.025) {
+        return;
+      }
+    }
+  }
+
+  private double cpuSeconds() throws Exception {
+    double seconds = 0;
+    for (Brokers brokers : systems) {
+      seconds += brokers.cpuSeconds();
+    }
+    return seconds;
+  }
+}

@@ -1,0 +1,169 @@
+package klog.bench;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.IOException;
+import java.io.PrintStream;
+import java.net.ServerSocket;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.TreeMap;
+import java.util.stream.Collectors;
+import kafka.tools.StorageTool;
+import klog.lose.Janitor;
+import klog.lose.Wire;
+import org.apache.kafka.common.Uuid;
+
+/** The three processes of Kafka or of klog, each of them broker and controller. */
+final class Brokers {
+  static final List<Integer> IDS = List.of(1, 2, 3);
+
+  /** Both get the same file. The three times are Kafka's defaults, and neither flushes. */
+  private static final String SETTINGS =
+      """
+      node.id=%d
+      process.roles=broker,controller
+      listeners=PLAINTEXT://%s,CONTROLLER://%s
+      controller.listener.names=CONTROLLER
+      controller.quorum.voters=%s
+      log.dirs=%s
+      default.replication.factor=3
+      min.insync.replicas=2
+      broker.session.timeout.ms=9000
+      broker.heartbeat.interval.ms=2000
+      replica.lag.time.max.ms=30000
+      """;
+
+  /** Those of Kafka's start script. */
+  private static final String JVM_OPTIONS =
+      "-Xms1G -Xmx1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20"
+          + " -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent"
+          + " -XX:MaxInlineLevel=15 -Djava.awt.headless=true";
+
+  final String name;
+  private final Janitor janitor;
+  private final List<String> command;
+  private final Path folder;
+  private final Map<Integer, String> addresses = new TreeMap<>();
+  private final Map<Integer, Process> processes = new TreeMap<>();
+  private final List<ServerSocket> reservations = new ArrayList<>();
+
+  private Brokers(String name, Janitor janitor, List<String> command, String more)
+      throws IOException {
+    this.name = name;
+    this.janitor = janitor;
+    this.command = command;
+    folder = Files.createTempDirectory(janitor.folder(), name);
+    Map<Integer, String> controllers = new TreeMap<>();
+    for (int id : IDS) {
+      addresses.put(id, reserve());
+      controllers.put(id, reserve());
+    }
+    String voters =
+        IDS.stream().map(id -> id + "@" + controllers.get(id)).collect(Collectors.joining(","));
+    for (int id : IDS) {
+      String text =
+          SETTINGS.formatted(id, addresses.get(id), controllers.get(id), voters, file(id, ""));
+      Files.writeString(file(id, ".properties"), text + more);
+    }
+  }
+
+  static Brokers klog(Janitor janitor, String binary) throws IOException {
+    return new Brokers("klog", janitor, List.of(binary, "serve", "--config"), "");
+  }
+
+  static Brokers kafka(Janitor janitor) throws IOException {
+    List<String> command = new ArrayList<>();
+    command.add(Path.of(System.getProperty("java.home"), "bin", "java").toString());
+    command.addAll(List.of(JVM_OPTIONS.split(" ")));
+    command.add("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn");
+    command.addAll(List.of("-cp", System.getProperty("java.class.path"), "kafka.Kafka"));
+    // Or the files of a deleted topic would stay for a minute.
+    Brokers kafka = new Brokers("Kafka", janitor, command, "log.segment.delete.delay.ms=0\n");
+    String cluster = "--cluster-id=" + Uuid.randomUuid();
+    for (int id : IDS) {
+      String[] format = {"format", cluster, "--config=" + kafka.file(id, ".properties")};
+      try (PrintStream log = new PrintStream(kafka.log().toFile(), UTF_8)) {
+        StorageTool.execute(format, log);
+      }
+    }
+    return kafka;
+  }
+
+  private String reserve() throws IOException {
+    ServerSocket socket = Wire.freePort();
+    reservations.add(socket);
+    return Wire.HOST + ":" + socket.getLocalPort();
+  }
+
+  private Path file(int id, String suffix) {
+    return folder.resolve("broker-" + id + suffix);
+  }
+
+  /** One for all three, so that their lines are in order. */
+  private Path log() {
+    return folder.resolve("brokers.log");
+  }
+
+  String servers() {
+    return String.join(",", addresses.values());
+  }
+
+  void start(List<Integer> ids) throws Exception {
+    for (ServerSocket reservation : reservations) {
+      reservation.close();
+    }
+    for (int id : ids) {
+      ProcessBuilder builder = new ProcessBuilder(new ArrayList<>(command));
+      builder.command().add(file(id, ".properties").toString());
+      builder.redirectOutput(ProcessBuilder.Redirect.appendTo(log().toFile()));
+      processes.put(id, janitor.start(builder.redirectErrorStream(true)));
+    }
+  }
+
+  /** Sends a signal, named without "SIG". */
+  void signal(int id, String signal) throws Exception {
+    String kill = "kill -s " + signal + " " + processes.get(id).pid();
+    if (new ProcessBuilder("sh", "-c", kill).start().waitFor() != 0) {
+      throw new IllegalStateException("`" + kill + "` failed");
+    }
+    if (signal.equals("KILL")) {
+      processes.remove(id).waitFor();
+    }
+  }
+
+  /** The broker that was the last to say this, in the way of klog. */
+  int lastToLog(String what) throws IOException {
+    return (int) Table.number("broker (\\d): " + what, Files.readString(log()));
+  }
+
+  /** User and system time of all three, in steps of 10 ms. */
+  double cpuSeconds() throws IOException {
+    double seconds = 0;
+    for (int id : IDS) {
+      seconds += alive(id).info().totalCpuDuration().orElseThrow().toMillis() / 1e3;
+    }
+    return seconds;
+  }
+
+  /** The proportional set size of all three: shared pages count once, the page cache not. */
+  double memoryMiB() throws IOException {
+    double mib = 0;
+    for (int id : IDS) {
+      String rollup = Files.readString(Path.of("/proc/" + alive(id).pid() + "/smaps_rollup"));
+      mib += Table.number("\nPss: +(\\d+) kB", rollup) / 1024;
+    }
+    return mib;
+  }
+
+  private Process alive(int id) throws IOException {
+    if (!processes.get(id).isAlive()) {
+      String log = Files.readString(log());
+      throw new IllegalStateException("broker %d of %s has ended:%n%s".formatted(id, name, log));
+    }
+    return processes.get(id);
+  }
+}

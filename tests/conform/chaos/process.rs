@@ -108,6 +108,8 @@ impl Process {
     ) -> io::Result<Self> {
         let mut command = std::process::Command::new(&launcher.program);
         command.args(&launcher.arguments).arg(settings);
+        // With huge pages each start would clear some 60 MB.
+        command.env("MIMALLOC_ALLOW_THP", "0");
         // In a group of its own it gets SIGHUP and SIGCONT if we die while it is stopped.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors);
         let mut process = {

@@ -91,9 +91,12 @@ async fn stand(
     let rank = voter.ids.range(..voter.id).filter(|&&id| !voter.is_refused(id)).count();
     // The first waits a little too, for the others to notice what it has noticed.
     sleep(TURN / 5 + TURN * rank as u32).await;
+    // Each round ends the one before, so the pause must grow beyond any round trip.
+    let mut pause = TURN * voter.ids.len() as u32;
     while is_due() && contact(voter).await? == last {
         voter.raft.trigger().elect(true).await?;
-        sleep(TURN * voter.ids.len() as u32).await;
+        sleep(pause).await;
+        pause = (pause * 2).min(voter.network.election_timeout);
     }
     Ok(())
 }

@@ -138,7 +138,8 @@ fn corrupt(frames: Vec<(Vec<u8>, Decode)>, values: fn(u8) -> Vec<u8>) {
 #[test]
 fn every_corruption_of_one_byte_between_brokers_stays_in_bounds() {
     let is_sent = |it: &Case| it.api <= Api::AlterPartition && it.version == it.api.version();
-    let frames = cases(100, false).into_iter().filter(is_sent).map(|it| (it.frame, it.decode));
+    let samples = (100..108).flat_map(|count| cases(count, count % 2 == 1));
+    let frames = samples.filter(is_sent).map(|it| (it.frame, it.decode));
     corrupt(frames.collect(), |_| (0..=u8::MAX).collect());
 }
 

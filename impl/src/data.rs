@@ -57,6 +57,9 @@ pub struct Options {
     pub log: LogConfig,
     /// Whether to cut a damaged log, although that removes what may have been acknowledged.
     pub accept_loss: bool,
+    /// Whether to cut a torn tail that was never flushed, although it is below the high watermark.
+    /// A power loss leaves that, and a broker gets the records back from its leader.
+    pub accept_power_loss: bool,
 }
 
 /// What a start has found.
@@ -197,15 +200,23 @@ impl LogDirs {
         self.folders.iter_mut().try_for_each(|folder| folder.identify(Some(identity)))
     }
 
-    /// Writes the log start, recovery point and high watermark of each of these logs. The entries
-    /// of other logs stay.
-    pub fn checkpoint(&mut self, logs: &mut [(&mut Log<FsDisk>, Offset)]) -> Result<(), LogError> {
+    /// Takes these logs' offsets for the next [`checkpoint`](Self::checkpoint), which another thread
+    /// can then write while the logs go on. The notes of a truncation stay in such a log.
+    pub(crate) fn stage(&mut self, logs: &mut [(&mut Log<FsDisk>, Offset)]) {
         for folder in &mut self.folders {
             for (log, high_watermark) in &mut *logs {
                 if let Some(partition) = folder.partition_at(log.disk().root()) {
                     folder.checkpoints.insert(partition, log.before_checkpoint(*high_watermark));
                 }
             }
+        }
+    }
+
+    /// Writes the log start, recovery point and high watermark of each of these logs. The entries
+    /// of other logs stay.
+    pub fn checkpoint(&mut self, logs: &mut [(&mut Log<FsDisk>, Offset)]) -> Result<(), LogError> {
+        self.stage(logs);
+        for folder in &mut self.folders {
             folder.write(checkpoint::LOG_START_FILE, |it| Some(it.start).filter(|it| it.0 > 0))?;
             folder.write(checkpoint::RECOVERY_POINT_FILE, |it| Some(it.recovery_point))?;
             folder.write(checkpoint::HW_FILE, |it| Some(it.high_watermark))?;
@@ -338,7 +349,10 @@ impl Surveyed {
         let (topic_id, Directory { disk, checkpoints, .. }) = (directory.topic_id()?, directory);
         let unseen = &mut |_: &StoredBatch<'_>| ControlFlow::Continue(());
         let mut survey = Survey::of(&disk, &options.log, checkpoints, unseen)?;
-        if let Some(damage) = survey.damage.take_if(|_| !options.accept_loss) {
+        let recovery_point = survey.checkpoints.recovery_point;
+        let is_unflushed = survey.torn.as_ref().is_some_and(|torn| torn.offset >= recovery_point);
+        let accepts = options.accept_loss || options.accept_power_loss && is_unflushed;
+        if let Some(damage) = survey.damage.take_if(|_| !accepts) {
             return Err(damage);
         }
         let (path, leo) = (disk.root().display(), survey.leo);

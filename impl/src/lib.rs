@@ -2,8 +2,8 @@
 //!
 //! The core ([`replica`], [`controller`]) makes the decisions and touches no clock, file or socket.
 //! [`log`] stores records on a [`disk`], [`wire`] encodes Kafka's messages, and [`node`] connects
-//! them. [`data`] is a broker's data folder. [`demo`], [`dump`] and [`compare`] are commands of the
-//! `klog` binary.
+//! them. [`data`] is a broker's data folder, and [`server`] the broker. [`demo`], [`dump`] and
+//! [`compare`] are commands of the `klog` binary.
 //!
 //! Labels such as F5 or E1 name the rules in `docs/protocol.md`.
 

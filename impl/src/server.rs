@@ -217,7 +217,8 @@ fn open_logs(settings: &Settings) -> Result<(LogDirs, Started, Option<Identity>)
         }
     }
     let log = LogConfig { segment_bytes: settings.segment_bytes, ..LogConfig::default() };
-    let options = Options { identity: identity.clone(), log, accept_loss: false };
+    let options =
+        Options { identity: identity.clone(), log, accept_loss: false, accept_power_loss: true };
     let (dirs, started) = LogDirs::open(&settings.log_dirs, &options)?;
     Ok((dirs, started, identity))
 }

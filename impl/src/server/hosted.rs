@@ -62,6 +62,8 @@ struct Parked {
 pub struct Hosted {
     pub name: TopicPartition,
     pub config: TopicConfig,
+    /// At either end, since the last checkpoint.
+    pub was_truncated: bool,
     id: PartitionId,
     shared: Arc<Shared>,
     partition: Partition<FsDisk>,
@@ -86,6 +88,7 @@ impl Hosted {
         Self {
             name,
             config: TopicConfig::default(),
+            was_truncated: false,
             id,
             shared: shared.clone(),
             partition,
@@ -103,7 +106,9 @@ impl Hosted {
     pub fn step(&mut self, input: Input, payload: Payload<'_>) -> bool {
         let (watch, before) =
             (self.shared.witness.as_ref().map(|it| it.of(self.id)), self.held.len());
+        let (start, leo) = (self.partition.log.start(), self.partition.log.leo());
         self.partition.step(input, payload, watch, &mut self.held);
+        self.was_truncated |= self.partition.log.start() != start || self.partition.log.leo() < leo;
         let fetches = self.held[before..].iter().any(|it| matches!(it, Effect::SendFetch { .. }));
         if fetches {
             self.failed_fetches = 0;

@@ -16,9 +16,6 @@ use crate::types::{Epoch, ErrorCode, Offset};
 use crate::wire::{self, CorrelationId, EpochEnd, ReplicaState, TopicId};
 use crate::witness::PartitionId;
 
-/// The most records in a fetch response, beside its first batch.
-const MAX_FETCH_BYTES: i32 = 16 << 20;
-
 /// The ListOffsets timestamp that asks for the log start without tiered storage (KIP-405).
 const EARLIEST_LOCAL_TIMESTAMP: i64 = -4;
 
@@ -192,7 +189,8 @@ impl Requester<'_> {
             let partitions = partitions.iter().map(|it| it.partition).collect();
             shape.push(((name.unwrap_or_default().to_owned(), id), partitions));
         }
-        let bytes = |count: i32| count.clamp(0, MAX_FETCH_BYTES) as usize;
+        let bytes =
+            |count: i32| (count.max(0) as usize).min(self.shared.settings.response_max_bytes);
         let sizes = (bytes(wanted.min_bytes), bytes(wanted.max_bytes));
         let fetch = Fetch::new(wanted.replica.replica_id.is_some(), sizes, &errors);
         self.send(parts, |parts| Job::Fetch(fetch.visit(), parts));

@@ -69,6 +69,8 @@ pub struct Settings {
     pub max_connections: usize,
     pub max_idle: Duration,
     pub max_request_bytes: u32,
+    /// The most records in a fetch response, unless its first batch is larger.
+    pub response_max_bytes: usize,
     pub max_queued_bytes: usize,
 }
 
@@ -203,6 +205,7 @@ const SETTINGS: &[(&str, Setter)] = &[
     ("replica.fetch.max.bytes", set!(settings.fetch_max_bytes = |it| number(it, 1..=1 << 30))),
     ("replica.socket.timeout.ms", set!(settings.fetch_timeout = ms(10))),
     ("replica.high.watermark.checkpoint.interval.ms", set!(settings.checkpoint_interval = ms(10))),
+    ("fetch.max.bytes", set!(settings.response_max_bytes = |it| number(it, 1024..=16 << 20))),
     ("max.connections", set!(settings.max_connections = |it| number(it, 1..=i32::MAX as u64))),
     ("connections.max.idle.ms", set!(settings.max_idle = ms(10))),
     (
@@ -286,6 +289,7 @@ impl Default for Draft {
             max_connections: 4096,
             max_idle: ms(600_000),
             max_request_bytes: 100 << 20,
+            response_max_bytes: 4 << 20,
             max_queued_bytes: 256 << 20,
         };
         let (listeners, advertised) = (Vec::new(), Vec::new());

@@ -267,17 +267,28 @@ impl Shard {
         }
     }
 
-    /// D1.
+    /// D1. The flushes take long beside a busy log, so another thread writes it. Only a log that
+    /// was truncated must stand still meanwhile, to drop its notes.
     fn checkpoint_if_due(&mut self) -> Result<(), ServerError> {
         let now_ms = self.shared.now_ms();
         if now_ms < self.checkpoint_at {
             return Ok(());
         }
+        let Ok(mut storage) = self.storage.try_lock() else { return Ok(()) };
         self.checkpoint_at = now_ms + self.shared.settings.checkpoint_interval.as_millis() as i64;
+        let truncated = self.hosted.values_mut().map(|it| std::mem::take(&mut it.was_truncated));
+        let has_notes = truncated.filter(|was| *was).count() > 0;
         let mut logs: Vec<_> = self.hosted.values_mut().map(Hosted::for_checkpoint).collect();
         let offsets = logs.iter().map(|(log, hw)| [log.start(), log.flushed(), *hw]).collect();
-        if std::mem::replace(&mut self.checkpointed, offsets) != self.checkpointed {
-            lock(&self.storage).dirs().checkpoint(&mut logs)?;
+        let is_news = std::mem::replace(&mut self.checkpointed, offsets) != self.checkpointed;
+        if has_notes {
+            storage.dirs().checkpoint(&mut logs)?;
+        } else if is_news {
+            storage.dirs().stage(&mut logs);
+            let storage = self.storage.clone();
+            self.shared.spawn("checkpoint", move |_| {
+                Ok(lock(&storage).dirs.iter_mut().try_for_each(|it| it.checkpoint(&mut []))?)
+            })?;
         }
         Ok(())
     }

@@ -149,3 +149,22 @@ fn logs_without_their_metadata_stop_the_start_and_stay() {
     assert!(refusal.contains("orders-0 is of no topic of this cluster"), "{refusal}");
     assert!(dir.path().join("orders-0/00000000000000000000.log").metadata().unwrap().len() > 0);
 }
+
+#[test]
+fn a_torn_tail_below_the_high_watermark_is_cut_unless_it_was_flushed() {
+    let dir = tempdir().unwrap();
+    let (first, mut client) = broker(dir.path(), "", sync_file);
+    (0..3).for_each(|nth| assert_eq!(client.produce(0, "x"), Ok(nth)));
+    first.shut_down().unwrap();
+    let path = dir.path().join("orders-0/00000000000000000000.log");
+    let segment = std::fs::File::options().write(true).open(path).unwrap();
+    segment.set_len(segment.metadata().unwrap().len() - 1).unwrap();
+    let settings = Settings::parse("test", &alone(dir.path(), "")).unwrap();
+    let refusal = Broker::start(settings, sync_file).err().unwrap().to_string();
+    assert!(refusal.contains("below the recovery point 3"), "{refusal}");
+
+    std::fs::write(dir.path().join("recovery-point-offset-checkpoint"), "0\n0\n").unwrap();
+    let (second, mut client) = broker(dir.path(), "", sync_file);
+    assert_eq!(client.produce(0, "y"), Ok(2));
+    second.shut_down().unwrap();
+}

@@ -10,8 +10,7 @@ use klog::log::batch;
 use klog::types::Epoch;
 
 /// Cuts up to so many batches off a log in the data folder `data`. Returns how many records are
-/// gone. The first is left torn, unless it lies below the checkpointed high watermark: a broker
-/// takes that for damage, and does not start without its operator.
+/// gone. The first is left torn.
 ///
 /// Without a flush policy, a log is flushed by a shutdown, a roll and a truncation. So the cut
 /// stays above the recovery point, in the last segment, and within the newest leader `epoch`, whose
@@ -39,8 +38,7 @@ pub fn cut_tail(
     }
     let lost = &unflushed[unflushed.len().saturating_sub(batches)..];
     if let Some((position, first)) = lost.first() {
-        let is_torn = first.base_offset >= known.high_watermark;
-        let torn = if is_torn { u64::from(first.crc) % first.bytes } else { 0 };
+        let torn = u64::from(first.crc) % first.bytes;
         File::options().write(true).open(&segment)?.set_len(position + torn)?;
     }
     Ok(lost.iter().map(|(_, header)| u64::from(header.records)).sum())

@@ -200,8 +200,8 @@ impl LogDirs {
         self.folders.iter_mut().try_for_each(|folder| folder.identify(Some(identity)))
     }
 
-    /// Takes these logs' offsets for the next [`checkpoint`](Self::checkpoint), which another thread
-    /// can then write while the logs go on. The notes of a truncation stay in such a log.
+    /// Takes these logs' offsets for the next [`checkpoint`](Self::checkpoint), which another
+    /// thread can then write while the logs go on. The notes of a truncation stay in such a log.
     pub(crate) fn stage(&mut self, logs: &mut [(&mut Log<FsDisk>, Offset)]) {
         for folder in &mut self.folders {
             for (log, high_watermark) in &mut *logs {

@@ -164,6 +164,7 @@ fn every_dependency_comes_from_the_table_of_the_workspace() {
     for folder in [
         "impl",
         "impl/mutated",
+        "impl/quorum",
         "model",
         "model/across",
         "model/check",

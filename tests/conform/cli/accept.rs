@@ -102,7 +102,7 @@ pub fn run(args: &Args) -> u8 {
     }
     document.seconds = timer.elapsed().as_secs_f64();
     #[expect(clippy::cast_precision_loss, reason = "only for display")]
-    let rate = document.events as f64 / document.seconds.max(1e-9);
+    let rate = document.events as f64 / document.seconds.max(0.01);
     document.events_per_second = rate as u64;
     let exit = document.exit;
     exit_after_output(print(&document, args.format), exit)

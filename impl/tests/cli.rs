@@ -80,10 +80,12 @@ fn wrong_arguments_exit_with_2_and_say_what_is_right() {
 
 #[test]
 fn help_begins_with_an_example() {
-    for arguments in [&["--help"][..], &["replica-demo", "--help"]] {
+    for (arguments, command) in
+        [(&["--help"][..], "cluster"), (&["replica-demo", "--help"], "replica-demo")]
+    {
         let output = klog(arguments);
         assert_eq!(output.status.code(), Some(0));
         let text = String::from_utf8(output.stdout).unwrap();
-        assert!(text.starts_with("Example: klog replica-demo "), "{text}");
+        assert!(text.starts_with(&format!("Example: klog {command} ")), "{text}");
     }
 }

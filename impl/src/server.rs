@@ -47,7 +47,7 @@ use std::thread::JoinHandle;
 
 use crate::data::layout::{Identity, TopicPartition};
 use crate::data::{DataError, LogDirs, Opened, Options, Started};
-use crate::disk::FsDisk;
+use crate::disk::{DiskOp, FsDisk};
 use crate::log::{LogConfig, LogError};
 use crate::types::BrokerEpoch;
 use connection::Connections;
@@ -84,6 +84,9 @@ impl From<DataError> for ServerError {
 impl From<LogError> for ServerError {
     fn from(error: LogError) -> Self {
         match error {
+            LogError::Disk(error) if error.op == DiskOp::OpenDirectory => {
+                Self::Refused(format!("{error}; check log.dirs"))
+            }
             LogError::Disk(error) => Self::disk(&error),
             other => Self::Refused(other.to_string()),
         }
@@ -239,7 +242,8 @@ fn drop_deleted(
             None if log.leo().0 == 0 => deleted.push(partition.clone()),
             _ => {
                 let path = log.disk().root().display();
-                let why = format!("{path} is of no topic of this cluster; move it elsewhere");
+                let remedy = "check metadata.log.dir and the voters, or move it elsewhere";
+                let why = format!("{path} is of no topic of this cluster; {remedy}");
                 return Err(ServerError::Refused(why));
             }
         }

@@ -200,7 +200,7 @@ impl Cluster {
     /// The folder as a value of `log.dirs`.
     fn folder(&self) -> Result<String, ServerError> {
         let (shown, had) =
-            (self.dir.display(), |id| self.dir.join(format!("broker-{id}")).is_dir());
+            (self.dir.display(), |id| self.dir.join(format!("broker-{id}.properties")).exists());
         if let Some(before) = (1..=9).rfind(|id| had(*id)).filter(|before| *before != self.nodes) {
             let remedy = format!("write --nodes {before}, or name another --dir");
             return Err(refused(format!("{shown} holds a cluster of {before}"), &remedy));
@@ -210,7 +210,7 @@ impl Cluster {
         dir.map(|dir| dir.replace('\\', "\\\\")).ok_or_else(|| {
             refused(
                 "--dir cannot be a value of log.dirs",
-                "take a path without commas or line ends",
+                "take a path in UTF-8 without commas or line ends",
             )
         })
     }
@@ -221,7 +221,12 @@ impl Cluster {
             let port = if self.port == 0 { 0 } else { self.port + nth };
             let bound =
                 TcpListener::bind(("127.0.0.1", port)).and_then(|it| Ok((it.local_addr()?, it)));
-            bound.map_err(|error| refused(format!("port {port}: {error}"), "name another --port"))
+            bound.map_err(|error| {
+                refused(
+                    format!("port {port}: {error}"),
+                    "stop what listens there, or name another --port",
+                )
+            })
         };
         let bound: Vec<_> = (0..2 * self.nodes).map(bind).collect::<Result<_, _>>()?;
         Ok(bound.iter().map(|it| it.0.port()).collect())

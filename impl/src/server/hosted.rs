@@ -238,9 +238,16 @@ impl Hosted {
             Some(answer) => Input::FetchAnswer { now_ms, from, request, answer },
             None => Input::FetchLost { from, request },
         };
-        let failed = self.failed_fetches;
+        let (failed, committed) = (self.failed_fetches, self.partition.replica.hw());
         let fetches = self.step(input, Payload::Fetched { bytes: &frame[records], spans: &spans });
-        if fetches && !is_empty && self.partition.replica.leo() == request.offset {
+        let (leo, (topic, index)) = (self.partition.replica.leo(), &self.name);
+        if leo < committed {
+            self.shared.say(&format!(
+                "{topic}-{index}: the committed records from offset {leo} up to {committed} are \
+                 lost, since broker {from} was elected without them"
+            ));
+        }
+        if fetches && !is_empty && leo == request.offset {
             self.failed_fetches = failed.saturating_add(1);
         }
     }

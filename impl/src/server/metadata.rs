@@ -329,7 +329,13 @@ impl Metadata {
         config: TopicConfig,
         witness: Option<&Witness>,
     ) -> Result<Reply, Refusal> {
-        if !is_topic(name) || name == "__cluster_metadata" {
+        if name == "__cluster_metadata" {
+            return refuse(
+                ErrorCode::InvalidTopicException,
+                "Kafka reserves it; take another name",
+            );
+        }
+        if !is_topic(name) {
             let message = "a topic's name has 1 to 249 letters, digits, `.`, `_` or `-`";
             return refuse(ErrorCode::InvalidTopicException, message);
         }

@@ -77,7 +77,7 @@ fn insist(shared: &Shared, command: &Command) -> Result<Result<Reply, Refusal>, 
 /// Sends heartbeats, and asks to become active whenever it is fenced (B4).
 pub fn keep(shared: &Shared, epoch: BrokerEpoch) -> Result<(), ServerError> {
     let (broker, interval) = (shared.settings.node_id, shared.settings.heartbeat_interval);
-    let mut last: Option<(Instant, Option<u64>)> = None;
+    let (mut last, mut has_said) = (None::<(Instant, Option<u64>)>, false);
     loop {
         let metadata = shared.metadata();
         if !metadata.is(broker, epoch, |_| true) {
@@ -97,6 +97,11 @@ pub fn keep(shared: &Shared, epoch: BrokerEpoch) -> Result<(), ServerError> {
                 shared.propose(Command::Unfence { broker, epoch }).ok();
             }
         }
+        let is_alone = last.is_some_and(|it| it.0.elapsed() > shared.settings.session_timeout);
+        if is_alone && !has_said {
+            shared.say("reaches no majority of the voters, so its metadata stands still");
+        }
+        has_said = is_alone;
         if !shared.runs_after(TICK.min(interval)) {
             return Ok(());
         }

@@ -315,6 +315,11 @@ impl Draft {
         (it.listener, it.controller_listener) = (listener, controller);
         let first = metadata_dir.as_ref().or(it.log_dirs.first());
         it.quorum_dir = first.map(|it| it.join(QUORUM_DIRECTORY)).unwrap_or_default();
+        self.misfits()
+    }
+
+    fn misfits(&self) -> Vec<(&'static str, String)> {
+        let Self { settings: it, advertised, controller_name, .. } = self;
         let is_foreign = |name: &String| name != "PLAINTEXT" && name != controller_name;
         let checks = [
             (
@@ -322,6 +327,11 @@ impl Draft {
                 ["", "0.0.0.0", "::"].contains(&it.advertised.host.as_str())
                     || advertised.iter().any(|listener| is_foreign(&listener.0)),
                 "clients need a host to reach this broker at; write PLAINTEXT://HOST:PORT",
+            ),
+            (
+                "log.dirs",
+                (1..).zip(&it.log_dirs).any(|(next, dir)| it.log_dirs[next..].contains(dir)),
+                "a folder is named twice; name it once",
             ),
             (
                 "listeners",
@@ -394,7 +404,7 @@ fn unknown(name: &str) -> String {
         ("broker.id", _) => "write node.id".to_owned(),
         ("controller.quorum.bootstrap.servers", _) => "write controller.quorum.voters".to_owned(),
         (_, Some((0..=2, near))) => format!("klog has no such setting; did you mean {near}?"),
-        _ => "klog has no such setting; remove the line".to_owned(),
+        _ => "klog has no such setting; leave it out".to_owned(),
     }
 }
 
@@ -420,7 +430,10 @@ fn only_value(text: &str, only: &str) -> Result<(), String> {
 }
 
 fn folder(text: &str) -> Result<PathBuf, String> {
-    if text.is_empty() { Err("name a folder".to_owned()) } else { Ok(text.into()) }
+    if text.is_empty() || text.starts_with(['~', '"', '\'']) || text.contains(" #") {
+        return Err("name a folder, without `~`, quotes or a comment".to_owned());
+    }
+    Ok(text.into())
 }
 
 fn listeners(text: &str) -> Result<Vec<(String, Endpoint)>, String> {

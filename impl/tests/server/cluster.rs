@@ -116,3 +116,18 @@ fn a_stopped_leader_loses_its_session_and_rejoins() {
     assert_eq!(consume(&brokers, 3), ["one", "two", "three"]);
     cluster.interrupt();
 }
+
+#[test]
+fn a_broker_without_its_folder_gets_its_records_back() {
+    let dir = tempdir().unwrap();
+    let (cluster, brokers) = start(dir.path(), &[]);
+    produce(&brokers, "one");
+    assert_eq!(cluster.interrupt(), Some(0));
+    let folder = dir.path().join("klog-data/broker-3");
+    std::fs::remove_dir_all(&folder).unwrap();
+    let (cluster, brokers) = start(dir.path(), &[]);
+    assert_eq!(consume(&brokers, 1), ["one"]);
+    let segment = folder.join(format!("orders-0/{:020}.log", 0));
+    eventually("it has copied them", || segment.metadata().ok().filter(|it| it.len() > 0));
+    cluster.interrupt();
+}

@@ -50,7 +50,7 @@ fn each_wrong_setting_is_one_line() {
 klog: s:1: node.id=two: write a whole number from 0 to 2147483647
 klog: s:2: listeners=9092: write NAME://HOST:PORT, with commas between them
 klog: s:3: min.insync.replica=2: klog has no such setting; did you mean min.insync.replicas?
-klog: s:4: log.retention.hours=1: klog has no such setting; remove the line
+klog: s:4: log.retention.hours=1: klog has no such setting; leave it out
 klog: s:6: num.partitions=2: line 5 sets it too; keep one
 klog: s: controller.quorum.voters is missing; add it, with a value like 1@localhost:9093
 ";
@@ -78,6 +78,9 @@ fn settings_that_do_not_fit_each_other_are_refused() {
             "broker.session.timeout.ms=3000",
             "s: broker.heartbeat.interval.ms: sessions",
         ),
+        ("/srv/b", "~/b", "s:6: log.dirs=/srv/ä,~/b: name a folder, without"),
+        ("/srv/b", "/srv/b # data", "s:6: log.dirs=/srv/ä,/srv/b # data: name a folder"),
+        ("/srv/b", "/srv/ä/", "s:6: log.dirs: a folder is named twice"),
         ("2@b2", "1@b2", "s:5: controller.quorum.voters=1@"),
     ] {
         let said = Settings::parse("s", &CLEAN.replace(from, to)).unwrap_err().0;

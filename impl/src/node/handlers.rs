@@ -335,7 +335,7 @@ impl<D: Disk> Node<D> {
                 last_stable_offset: result.hw,
                 log_start_offset: result.log_start,
                 records: Some(records.as_deref().unwrap_or_default()),
-                diverging_epoch: result.diverging.map(epoch_end),
+                diverging_epoch: result.diverging.map(EpochEnd::from),
                 ..empty_fetch_result(self.config.partition, result.error)
             },
             Err(error) => {
@@ -633,7 +633,7 @@ impl<D: Disk> Node<D> {
             return;
         };
         let partition = self.config.partition;
-        let local = wire::EpochEndOffset { error, partition, end: end.map(epoch_end) };
+        let local = wire::EpochEndOffset { error, partition, end: end.map(EpochEnd::from) };
         out.push(self.offset_for_leader_epoch_response(to, Some(local), &rejected));
     }
 
@@ -834,8 +834,4 @@ fn empty_list_result(partition: i32, error: ErrorCode) -> wire::ListedPartition 
 /// Rejects a whole AlterPartition request.
 pub(super) fn alter_partition_error(error: ErrorCode) -> wire::AlterPartitionResponse {
     wire::AlterPartitionResponse { throttle_time_ms: 0, error, topics: Vec::new() }
-}
-
-fn epoch_end((epoch, end_offset): (Epoch, Offset)) -> EpochEnd {
-    EpochEnd { epoch, end_offset }
 }

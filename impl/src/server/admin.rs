@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Shared;
-use super::metadata::{Command, MAX_PARTITIONS, Metadata, Placement, Refusal, Reply, Topic};
+use super::metadata::{
+    Command, MAX_PARTITIONS, Metadata, Placement, Refusal, Reply, Topic, refuse,
+};
 use super::settings::{Endpoint, Settings, TopicConfig};
 use crate::controller::{MoveOutcome, UncleanElection};
 use crate::data::layout::is_topic;
@@ -103,10 +105,6 @@ impl Requester {
         wire::encode_versioned_response(&mut frame, self.version, self.id, message);
         frame
     }
-}
-
-fn refuse<T>(error: ErrorCode, message: impl Into<String>) -> Outcome<T> {
-    Err(Refusal { error, message: message.into() })
 }
 
 /// An outcome's error code and message.

@@ -149,7 +149,7 @@ impl Default for Metadata {
     }
 }
 
-fn refuse<T>(error: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
+pub(super) fn refuse<T>(error: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
     Err(Refusal { error, message: message.into() })
 }
 

@@ -12,7 +12,7 @@ use super::shared::Shared;
 use super::waiting::{Fetch, Fetched, Outcome, Outcomes};
 use crate::partition::records::{Rejection, validate_produced};
 use crate::replica::io::{FetchRequest, OffsetSpec};
-use crate::types::{Epoch, ErrorCode, Offset};
+use crate::types::{Epoch, ErrorCode};
 use crate::wire::{self, CorrelationId, EpochEnd, ReplicaState, TopicId};
 use crate::witness::PartitionId;
 
@@ -242,7 +242,7 @@ impl Requester<'_> {
         let ((shape, outcomes), Self { version, id, .. }) = (self.look_up(topics), self);
         Box::new(move || {
             let ended = |partition, it: Outcome| {
-                let end = it.epoch.zip(it.offset).map(epoch_end);
+                let end = it.epoch.zip(it.offset).map(EpochEnd::from);
                 wire::EpochEndOffset { error: it.error, partition, end }
             };
             let topics = fill(&shape, outcomes.wait(), ended)
@@ -339,11 +339,7 @@ fn fetched(partition: i32, part: &Fetched) -> wire::FetchedPartition<'_> {
         aborted_transactions: Some(Vec::new()),
         preferred_read_replica: None,
         records: Some(&part.records),
-        diverging_epoch: part.diverging.map(epoch_end),
+        diverging_epoch: part.diverging.map(EpochEnd::from),
         current_leader: wire::CurrentLeader::default(),
     }
-}
-
-fn epoch_end((epoch, end_offset): (Epoch, Offset)) -> EpochEnd {
-    EpochEnd { epoch, end_offset }
 }

@@ -711,6 +711,12 @@ pub struct EpochEnd {
     pub end_offset: Offset,
 }
 
+impl From<(Epoch, Offset)> for EpochEnd {
+    fn from((epoch, end_offset): (Epoch, Offset)) -> Self {
+        Self { epoch, end_offset }
+    }
+}
+
 impl<'a> Codec<'a> for Option<EpochEnd> {
     #[inline]
     fn min_size(_: Version) -> usize {

@@ -9,6 +9,7 @@ from typing import Any, ParamSpec, TypeVar
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
+from aiokafka.errors import KafkaConnectionError, NodeNotReadyError
 
 from driver import PARTITIONS, Read, Record, encoded, read, serve
 
@@ -48,7 +49,11 @@ class Aiokafka:
 
     @blocking
     async def describe(self, topic: str) -> list[tuple[int, int]]:
-        [found] = await self.admin.describe_topics([topic])
+        try:
+            [found] = await self.admin.describe_topics([topic])
+        except (KafkaConnectionError, NodeNotReadyError):
+            # Its admin client asks any broker that it knows, also a dead one, and does not retry.
+            return []
         return [(it["leader"], len(it["isr"])) for it in found["partitions"]]
 
     @blocking

@@ -15,8 +15,8 @@ use crate::cli::{print_document, print_text};
 #[derive(Debug, clap::Args)]
 #[group(id = "mutant-args")]
 pub struct Args {
-    /// Build this fault into the brokers (see `check list faults`), and run until clients notice
-    /// it; repeatable, one at a time. The exit code is 18 if nobody does.
+    /// Build this fault into the brokers (see `check list faults`), and run until a record is
+    /// lost; repeatable, one at a time. The exit code is 18 if nobody notices anything.
     #[arg(long, value_name = "NAME")]
     mutant: Vec<String>,
     /// The same for every fault that has a mutant; some cannot be noticed in a server.
@@ -59,14 +59,13 @@ impl Verdict {
         self.finding.as_ref().map(|finding| finding.kind)
     }
 
-    /// Runs until clients notice. A refusal by the model is no reason to stop, since they may yet.
+    /// Runs until a record is lost. A lesser finding is no reason to stop, since one may be yet.
     fn of(plan: &Plan<'_>, name: &'static str) -> io::Result<Self> {
         let mut verdict = Self { name, runs: 0, finding: None, seed: None };
-        let is_seen = |kind: Option<Kind>| kind.is_some_and(|kind| kind <= Kind::Anomaly);
-        while verdict.runs < plan.args.runs.unwrap_or(12) && !is_seen(verdict.kind()) {
+        while verdict.runs < plan.args.runs.unwrap_or(12) && verdict.kind() != Some(Kind::Lost) {
             let is_judged = |report: &Report| {
-                verdict.kind() != Some(Kind::Unexplained)
-                    && !is_seen(report.findings.first().map(|it| it.kind))
+                let found = report.findings.iter().map(|it| it.kind);
+                found.chain(verdict.kind()).all(|kind| kind > Kind::Unexplained)
             };
             let ran = plan.run(verdict.runs, &["--mutant", name], is_judged)?;
             verdict.runs += 1;

@@ -139,9 +139,9 @@ fn fence_silent(shared: &Shared) {
 
 /// Sends the shards' ISR proposals, as one command for all that are waiting (P1, R4).
 #[expect(clippy::unnecessary_wraps, reason = "the signature of a thread")]
-pub fn propose(shared: &Shared, proposed: &Receiver<Proposal>) -> Result<(), ServerError> {
+pub fn propose(shared: &Shared, proposed: &Receiver<Vec<Proposal>>) -> Result<(), ServerError> {
     while let Ok(first) = proposed.recv() {
-        let all: Vec<Proposal> = [first].into_iter().chain(proposed.try_iter()).collect();
+        let all: Vec<Proposal> = first.into_iter().chain(proposed.try_iter().flatten()).collect();
         let requests = all.iter().map(|it| (it.partition, it.request.clone())).collect();
         let answers = match shared.propose(Command::AlterPartitions(requests)) {
             Ok(Reply::Altered(answers)) => answers,

@@ -67,7 +67,7 @@ pub struct Shard {
     epoch: BrokerEpoch,
     shared: Arc<Shared>,
     storage: Arc<Mutex<Storage>>,
-    proposals: Sender<Proposal>,
+    proposals: Sender<Vec<Proposal>>,
     /// What the partitions have been told.
     metadata: Arc<Metadata>,
     hosted: BTreeMap<PartitionId, Hosted>,
@@ -89,7 +89,7 @@ impl Shard {
         epoch: BrokerEpoch,
         shared: &Arc<Shared>,
         storage: &Arc<Mutex<Storage>>,
-        proposals: &Sender<Proposal>,
+        proposals: &Sender<Vec<Proposal>>,
     ) -> Result<Self, ServerError> {
         let mut opened = Self {
             number,
@@ -307,21 +307,20 @@ impl Shard {
             fetch.wake();
         }
 
-        let mut fetches = BTreeMap::<BrokerId, Vec<_>>::new();
+        let (mut fetches, mut proposals) = (BTreeMap::<BrokerId, Vec<_>>::new(), Vec::new());
         for id in touched {
             let Some(hosted) = self.hosted.get_mut(&id) else { continue };
             let released = hosted.release(now_ms, |outgoing| match outgoing {
                 Outgoing::Fetch(to, fetch) => fetches.entry(to).or_default().push((id, fetch)),
                 Outgoing::Proposal(request) => {
-                    drop(self.proposals.send(Proposal {
-                        shard: self.number,
-                        partition: id,
-                        request,
-                    }));
+                    proposals.push(Proposal { shard: self.number, partition: id, request });
                 }
             });
             released.map_err(|why| ServerError::disk(&why))?;
             self.tick_at = self.tick_at.min(hosted.fetches_at().unwrap_or(i64::MAX));
+        }
+        if !proposals.is_empty() {
+            drop(self.proposals.send(proposals));
         }
         for (leader, fetches) in fetches {
             let link = match self.fetchers.entry(leader) {

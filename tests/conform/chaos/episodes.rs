@@ -16,14 +16,17 @@ use crate::rng::SplitMix64;
 /// Its name, its steps, and the role that loses power in it.
 type Episode = (&'static str, fn(&mut Script, [Node; 3]), Option<usize>);
 
-const EPISODES: [Episode; 18] = [
+const EPISODES: [Episode; 21] = [
     ("deposed-leader", deposed_leader, None),
     ("fast-failovers", fast_failovers, None),
     ("long-tail", long_tail, None),
     ("late-fetch", late_fetch, None),
     ("left-alone", left_alone, None),
     ("isolated-leader", isolated_leader, None),
+    ("unheard-shrink", unheard_shrink, None),
     ("unheard-expansion", unheard_expansion, None),
+    ("lost-answer", lost_answer, None),
+    ("refused-proposal", refused_proposal, None),
     ("late-proposal", late_proposal, None),
     ("pending-expansion", pending_expansion, None),
     ("stale-watermark", stale_watermark, None),
@@ -46,7 +49,8 @@ const HELD: Flow = Flow::HeldAfter(0);
 /// Enough for a few produces, polls and fetches.
 const BEAT: u16 = 40;
 
-/// The schedule of a seed. Six seeds in a row, from a multiple of six, have every episode once.
+/// The schedule of a seed. Seven seeds in a row, from a multiple of seven,
+/// have every episode once.
 pub fn generate(seed: u64) -> Schedule {
     let hands = (EPISODES.len() / EPISODES_A_RUN) as u64;
     let deck = shuffled(&mut SplitMix64::new(!(seed / hands)), EPISODES);
@@ -120,15 +124,17 @@ fn long_tail(it: &mut Script, [a, b, c]: [Node; 3]) {
 
 /// A fetch arrives two epochs late, and names records that its sender has truncated since.
 fn late_fetch(it: &mut Script, [a, b, c]: [Node; 3]) {
-    it.lead(a).hold(Fetches, b, &[a]).hold(FetchResponses, b, &[a]).wait(BEAT * 2);
-    it.hold(Fetches, c, &[a]).wait(BEAT).producers(false);
-    it.then(Step::Strand { lane: Fetches, from: c });
-    let is_asleep = it.rng.ratio(1, 3);
-    if is_asleep {
-        it.then(Step::Pause { broker: a });
-    }
+    it.lead(a).hold(Fetches, b, &[a]).wait(BEAT * 3 / 2);
+    it.hold(Fetches, c, &[a]).wait(BEAT / 2).producers(false).strand(Fetches, c);
+    // Between its two epochs the leader sleeps, keeps its log, or truncates and writes anew.
+    let between = it.rng.below(4);
+    match between {
+        0 => it.then(Step::Pause { broker: a }),
+        1 => it.hold(FetchResponses, b, &[a]),
+        _ => it,
+    };
     it.move_to(b).wait(BEAT).move_to(a).then(Step::Resume { broker: a }).wait(BEAT / 2);
-    it.open(Fetches, b, &[a]).then(Step::Release).wait(BEAT * 2);
+    it.open(Fetches, b, &[a]).producers(between > 1).wait(BEAT).then(Step::Release).wait(BEAT / 2);
     it.move_to(c).producers(true).wait(BEAT);
 }
 
@@ -178,15 +184,34 @@ fn rising_min_isr(it: &mut Script, [a, b, c]: [Node; 3]) {
 
 // ---- Proposals whose fate the leader does not know ----
 
+/// The leader wants to drop a follower. The controller never hears of it, and elects that one.
+fn unheard_shrink(it: &mut Script, [a, b, _]: [Node; 3]) {
+    it.lead(a).link(&[QuorumRequests], &[a], &ALL, HELD).hold(FetchResponses, a, &[b]);
+    it.wait(LAG_MS * 2).move_to(b).wait(BEAT);
+}
+
 /// The controller has added a follower, which falls behind again. The leader has not heard of it.
 fn unheard_expansion(it: &mut Script, [a, b, _]: [Node; 3]) {
     it.lead(a).hold(Fetches, b, &[a]).await_isr(b, false).wait(BEAT / 2);
     it.link(&QUORUM, &ALL, &[a], HELD).open(Fetches, b, &[a]).await_isr(b, true);
-    it.hold(FetchResponses, a, &[b]);
-    if it.rng.ratio(1, 2) {
-        it.link(&[QuorumRequests], &[a], &ALL, Flow::Cut);
-    }
-    it.wait(LAG_MS + BEAT * 2).move_to(b).wait(BEAT);
+    it.hold(FetchResponses, a, &[b]).wait(LAG_MS + BEAT * 2).move_to(b).wait(BEAT);
+}
+
+/// The same, and the response is lost just as the other follower has caught up.
+fn lost_answer(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).min_isr(1).hold(Fetches, b, &[a]).hold(Fetches, c, &[a]);
+    it.await_isr(b, false).await_isr(c, false).wait(BEAT / 2);
+    it.link(&QUORUM, &ALL, &[a], HELD).open(Fetches, b, &[a]).await_isr(b, true);
+    it.hold(Fetches, b, &[a]).open(Fetches, c, &[a]).wait(LAG_MS);
+    it.link(&[QuorumRequests], &[a], &ALL, Flow::Cut).wait(BEAT * 2).move_to(b).wait(BEAT);
+}
+
+/// A second attempt to add a follower is rejected while that is fenced. Then the first arrives (X6).
+fn refused_proposal(it: &mut Script, [a, b, _]: [Node; 3]) {
+    it.lead(a).delay_expansion(a, b).then(Step::Pause { broker: b }).strand(QuorumRequests, a);
+    it.expire(b).link(&[QuorumRequests], &[a], &ALL, Flow::Open).wait(BEAT * 3);
+    it.then(Step::Resume { broker: b }).await_active(b, true).wait(BEAT);
+    it.then(Step::Release).ambush(b);
 }
 
 /// A proposal to add a follower arrives after that has fallen behind, and the metadata has changed.
@@ -221,7 +246,7 @@ fn forgetful_follower(it: &mut Script, [a, b, _]: [Node; 3]) {
     it.lead(a).wait(BEAT).producers(false).wait(BEAT);
     it.hold(FetchResponses, a, &[b]).hold(Fetches, b, &[a]);
     it.power_loss(b, 1000).await_active(b, true).wait(BEAT / 2);
-    it.open(Fetches, b, &[a]).wait(BEAT).move_to(b).producers(true).wait(BEAT);
+    it.open(Fetches, b, &[a]).ambush(b).producers(true).wait(BEAT);
 }
 
 /// A fetch arrives after its sender has lost the records that it names (KIP-903).
@@ -229,16 +254,16 @@ fn fetch_of_the_dead(it: &mut Script, [a, b, c]: [Node; 3]) {
     it.lead(a).hold(FetchResponses, a, &[c]).await_isr(c, false).wait(BEAT / 2);
     it.hold(Fetches, b, &[a]).wait(BEAT).producers(false).wait(BEAT / 4);
     it.link(&[Fetches], &[b], &[a], Flow::HeldAfter(1)).wait(BEAT / 2);
-    it.then(Step::Strand { lane: Fetches, from: b }).hold(FetchResponses, a, &[b]);
+    it.strand(Fetches, b).hold(FetchResponses, a, &[b]);
     it.power_loss(b, 1).await_active(b, true).wait(BEAT / 2);
-    it.open(Fetches, b, &[a]).wait(BEAT / 2).then(Step::Release).wait(BEAT * 2);
+    it.open(Fetches, b, &[a]).wait(BEAT / 4).then(Step::Release).wait(BEAT);
     it.move_to(b).producers(true).wait(BEAT);
 }
 
-/// A proposal to add a follower arrives after that has lost power (KIP-903).
+/// A proposal to add a follower arrives, or is sent again, after that has lost power (KIP-903).
 fn proposal_of_the_dead(it: &mut Script, [a, b, _]: [Node; 3]) {
-    it.lead(a).delay_expansion(a, b).power_loss(b, 1000).await_active(b, true);
-    it.link(&[QuorumRequests], &[a], &ALL, Flow::Open).wait(BEAT).move_to(b).wait(BEAT);
+    it.lead(a).delay_expansion(a, b).power_loss(b, 1000).await_active(b, true).wait(BEAT / 2);
+    it.strand(QuorumRequests, a).link(&[QuorumRequests], &[a], &ALL, Flow::Open).ambush(b);
 }
 
 // ---- Everything else ----
@@ -279,8 +304,7 @@ fn storm(it: &mut Script, _: [Node; 3]) {
             9 => it.link(&[lane], &[broker], &[other], HELD),
             10 | 11 => {
                 let lane = [Fetches, QuorumRequests][it.rng.below(2)];
-                it.link(&[lane], &[broker], &ALL, HELD).wait(ms);
-                it.then(Step::Strand { lane, from: broker });
+                it.link(&[lane], &[broker], &ALL, HELD).wait(ms).strand(lane, broker);
                 it.link(&[lane], &[broker], &ALL, Flow::Open).wait(ms).then(Step::Release)
             }
             12 => it.min_isr(1 + other % 3),
@@ -323,12 +347,20 @@ impl Script {
         self.link(&[lane], &[from], to, Flow::Open)
     }
 
+    fn strand(&mut self, lane: Lane, from: Node) -> &mut Self {
+        self.then(Step::Strand { lane, from })
+    }
+
     fn isolate(&mut self, lanes: &[Lane], broker: Node, flow: Flow) -> &mut Self {
         self.link(lanes, &[broker], &ALL, flow).link(lanes, &ALL, &[broker], flow)
     }
 
     fn move_to(&mut self, to: Node) -> &mut Self {
         self.then(Step::MoveLeaders { to })
+    }
+
+    fn ambush(&mut self, to: Node) -> &mut Self {
+        self.then(Step::Ambush { to, ms: LAG_MS })
     }
 
     fn lead(&mut self, broker: Node) -> &mut Self {
@@ -361,7 +393,7 @@ impl Script {
 
     /// The fetch that was held may be for a few partitions only. A new connection has the rest.
     fn fetch_anew(&mut self, follower: Node, leader: Node) -> &mut Self {
-        self.then(Step::Strand { lane: Fetches, from: follower }).open(Fetches, follower, &[leader])
+        self.strand(Fetches, follower).open(Fetches, follower, &[leader])
     }
 
     /// The follower leaves the ISR, catches up, and stops again. The proposal to add it is held.

@@ -104,6 +104,7 @@ impl Run {
                 self.operate(fence.into_iter().collect())?;
             }
             Step::MoveLeaders { to } => self.move_leaders(|_| to)?,
+            Step::Ambush { to, ms } => self.ambush(to, Duration::from_millis(ms.into()))?,
             Step::MinIsr { to } => self.set_min_isr(to)?,
             Step::Producers { on } => self.clients.are_producing = on,
         }
@@ -196,6 +197,18 @@ impl Run {
             is_needed.then_some(Command::MoveLeader { partition, to })
         };
         self.operate(self.clients.partitions.iter().filter_map(command).collect())
+    }
+
+    fn ambush(&mut self, to: Node, time: Duration) -> io::Result<()> {
+        let deadline = Instant::now() + self.slowed(time);
+        let follows = |it: &PartitionImage| it.isr.contains(&id(to)) && it.leader != Some(id(to));
+        while Instant::now() < deadline {
+            if self.until(TICK, |run| run.cluster.view.partitions().any(follows))? {
+                self.move_leaders(|_| to)?;
+                self.until(TICK / 4, |_| false)?;
+            }
+        }
+        Ok(())
     }
 
     fn set_min_isr(&mut self, min_isr: u8) -> io::Result<()> {

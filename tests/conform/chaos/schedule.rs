@@ -103,6 +103,11 @@ pub enum Step {
     MoveLeaders {
         to: Node,
     },
+    /// For so long, the operator asks for this leader the moment that it is in an ISR.
+    Ambush {
+        to: Node,
+        ms: u16,
+    },
     /// The operator sets `min.insync.replicas` of the topic that is flushed.
     MinIsr {
         to: u8,
@@ -228,6 +233,7 @@ impl Step {
             | Self::FillDisk { broker }
             | Self::FailFlush { broker }
             | Self::Expire { broker }
+            | Self::Ambush { to: broker, .. }
             | Self::MoveLeaders { to: broker } => vec![*broker],
             Self::Begin { .. }
             | Self::Wait { .. }

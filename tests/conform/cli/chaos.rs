@@ -29,7 +29,7 @@ pub struct Args {
     /// Give each run only this episode, such as `storm`, instead of three by its seed; repeatable.
     #[arg(long, value_name = "NAME", conflicts_with = "schedule")]
     episode: Vec<String>,
-    /// The number of runs [default: 6, which have every episode; for a mutant at most 12].
+    /// The number of runs [default: 7, which have every episode; for a mutant at most 28].
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
     runs: Option<u64>,
     /// How many runs go side by side [default: one per core].
@@ -107,7 +107,7 @@ pub fn run(args: &Args) -> u8 {
         return mutants::run(&plan);
     }
     let started = Instant::now();
-    let count = args.runs.unwrap_or(if plan.schedule.is_some() { 1 } else { 6 });
+    let count = args.runs.unwrap_or(if plan.schedule.is_some() { 1 } else { 7 });
     let ran = plan.side_by_side("runs", count, |nth| {
         let ran = plan.run(nth, &[], |_| true)?;
         if args.format == Format::Human && ran.folder.is_some() {

@@ -62,7 +62,7 @@ impl Verdict {
     /// Runs until a record is lost. A lesser finding is no reason to stop, since one may be yet.
     fn of(plan: &Plan<'_>, name: &'static str) -> io::Result<Self> {
         let mut verdict = Self { name, runs: 0, finding: None, seed: None };
-        while verdict.runs < plan.args.runs.unwrap_or(12) && verdict.kind() != Some(Kind::Lost) {
+        while verdict.runs < plan.args.runs.unwrap_or(28) && verdict.kind() != Some(Kind::Lost) {
             let is_judged = |report: &Report| {
                 let found = report.findings.iter().map(|it| it.kind);
                 found.chain(verdict.kind()).all(|kind| kind > Kind::Unexplained)

@@ -201,15 +201,16 @@ fn unheard_expansion(it: &mut Script, [a, b, _]: [Node; 3]) {
 fn lost_answer(it: &mut Script, [a, b, c]: [Node; 3]) {
     it.lead(a).min_isr(1).hold(Fetches, b, &[a]).hold(Fetches, c, &[a]);
     it.await_isr(b, false).await_isr(c, false).wait(BEAT / 2);
-    it.link(&QUORUM, &ALL, &[a], HELD).open(Fetches, b, &[a]).await_isr(b, true);
-    it.hold(Fetches, b, &[a]).open(Fetches, c, &[a]).wait(LAG_MS);
+    it.link(&QUORUM, &ALL, &[a], HELD).fetch_anew(b, a).wait(BEAT);
+    it.hold(Fetches, b, &[a]).fetch_anew(c, a).wait(LAG_MS);
     it.link(&[QuorumRequests], &[a], &ALL, Flow::Cut).wait(BEAT * 2).move_to(b).wait(BEAT);
 }
 
 /// A second attempt to add a follower is rejected while that is fenced. Then the first arrives (X6).
 fn refused_proposal(it: &mut Script, [a, b, _]: [Node; 3]) {
     it.lead(a).delay_expansion(a, b).then(Step::Pause { broker: b }).strand(QuorumRequests, a);
-    it.expire(b).link(&[QuorumRequests], &[a], &ALL, Flow::Open).wait(BEAT * 3);
+    it.expire(b).await_active(b, false);
+    it.link(&[QuorumRequests], &[a], &ALL, Flow::Open).wait(BEAT * 3);
     it.then(Step::Resume { broker: b }).await_active(b, true).wait(BEAT);
     it.then(Step::Release).ambush(b);
 }

@@ -15,6 +15,7 @@ pub mod demo;
 mod deprecated;
 pub mod disk;
 pub mod dump;
+mod groups;
 pub mod log;
 pub mod node;
 mod partition;

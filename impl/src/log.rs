@@ -763,6 +763,29 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
+    /// Removes the segments that lie wholly below the log start, and rolls first if the active one
+    /// does. Whichever of them a crash leaves, the durable log start hides.
+    pub(crate) fn delete_segments(&mut self) -> Result<(), LogError> {
+        self.check_writable()?;
+        let deleted = self.remove_below_start();
+        self.fence_on_error(deleted)
+    }
+
+    fn remove_below_start(&mut self) -> Result<(), LogError> {
+        if self.start == self.leo && self.active().bytes > 0 {
+            self.roll(self.leo)?;
+        }
+        let first = self.segment_of(self.start);
+        let base = self.segments[first].base;
+        let is_below = |name: &mut String| {
+            split_name(name).is_some_and(|it| it.0 < base && it.1 != files::SNAPSHOT)
+        };
+        for name in self.companions.extract_if(.., is_below) {
+            self.disk.remove(&name)?;
+        }
+        self.segments.drain(..first).try_for_each(|segment| segment.remove(&mut self.disk))
+    }
+
     /// Removes everything at or after `offset` and returns the new LEO (T6). A batch that straddles
     /// `offset` is removed entirely. At or above the LEO only empty epochs' entries are removed
     /// (KAFKA-10706). Below the log start, the log restarts at `offset` (T7).

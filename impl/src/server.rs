@@ -16,8 +16,10 @@
 //! | `connection.rs` | frames in, responses out in order, within bounded memory |
 //! | `admin.rs` | requests about topics and the cluster |
 //! | `requests.rs` | requests about records, split by partition |
+//! | `groups.rs` | requests about groups |
 //! | `shard.rs` | the thread that owns some partitions: metadata, timers, group commit |
 //! | `hosted.rs` | one of them, with the requests that wait for it |
+//! | `coordinator.rs` | the groups of one that belongs to `__consumer_offsets` |
 //! | `waiting.rs` | how a connection waits for shards; parked fetches |
 //! | `fetcher.rs` | a shard's connection to a leader |
 //! | [`command`] | `klog serve` and `klog cluster` |
@@ -25,7 +27,9 @@
 mod admin;
 pub mod command;
 mod connection;
+mod coordinator;
 mod fetcher;
+mod groups;
 mod hosted;
 pub mod metadata;
 mod properties;

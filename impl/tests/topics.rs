@@ -250,7 +250,8 @@ fn a_client_is_told_what_is_served_and_what_is_not() {
     assert_eq!(decode_versioned_response(&response, 0), Ok((CorrelationId(77), refused)));
 
     let fatal = ErrorCode::TransactionalIdAuthorizationFailed;
-    for (key_type, error) in [(0, ErrorCode::UnsupportedVersion), (1, fatal)] {
+    for (key_type, error) in [(0, ErrorCode::None), (1, fatal), (2, ErrorCode::UnsupportedVersion)]
+    {
         let request = FindCoordinatorRequest { key: "k", key_type, keys: vec!["k"] };
         let old: FindCoordinatorResponse<'_> = at.call(2, &request).unwrap();
         assert_eq!(old.error, error);

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Shared;
+use super::coordinator::{FLUSH_MESSAGES, OFFSETS_TOPIC};
+use super::groups::partition_of;
 use super::metadata::{
     Command, MAX_PARTITIONS, Metadata, Placement, Refusal, Reply, Topic, refuse,
 };
@@ -57,7 +59,7 @@ pub(super) fn respond(
         Request::IncrementalAlterConfigs(it) => alter_configs(shared, it, to),
         Request::ElectLeaders(it) => elect_leaders(shared, it, to),
         Request::ListPartitionReassignments(_) => list_reassignments(to),
-        Request::FindCoordinator(it) => find_coordinator(it, to),
+        Request::FindCoordinator(it) => find_coordinator(shared, it, to),
         Request::InitProducerId(it) => init_producer_id(it, to),
         _ => return None,
     })
@@ -138,15 +140,34 @@ fn api_versions(to: Requester, error: ErrorCode) -> Vec<u8> {
     to.response(&wire::ApiVersionsResponse { error, apis, throttle_time_ms: 0 })
 }
 
-/// There is no coordinator, but librdkafka uses lz4 only if this API is listed. The errors are
-/// those that clients report rather than retry.
-fn find_coordinator(request: &wire::FindCoordinatorRequest<'_>, to: Requester) -> Vec<u8> {
-    let (error, message) = match request.key_type {
-        1 => (NO_TRANSACTIONS, "klog has no transactions; leave transactional.id out"),
-        _ => (ErrorCode::UnsupportedVersion, "klog has no consumer groups; assign partitions"),
+/// The first request for a group's coordinator creates `__consumer_offsets`.
+fn find_coordinator(
+    shared: &Shared,
+    request: &wire::FindCoordinatorRequest<'_>,
+    to: Requester,
+) -> Vec<u8> {
+    if request.key_type == 0 {
+        create_on_first_use(shared, &[OFFSETS_TOPIC]);
+    }
+    let metadata = shared.metadata();
+    let find = |key| {
+        let leader = metadata.topic_named(OFFSETS_TOPIC).and_then(|offsets| {
+            let leader = offsets.partition(partition_of(offsets, key))?.partition().leader?;
+            Some((leader, metadata.endpoint(leader)?))
+        });
+        let (error, why) = match (request.key_type, leader) {
+            (0, Some(_)) => (ErrorCode::None, None),
+            (0, None) => (ErrorCode::CoordinatorNotAvailable, Some("its log has no leader")),
+            (1, _) => {
+                (NO_TRANSACTIONS, Some("klog has no transactions; leave transactional.id out"))
+            }
+            _ => (ErrorCode::UnsupportedVersion, Some("klog has no share groups")),
+        };
+        let (broker_id, at) = leader.filter(|_| why.is_none()).unzip();
+        let (host, port) = at.map_or(("", -1), |at| (&at.host, at.port.into()));
+        wire::Coordinator { key, broker_id, host, port, error, error_message: why }
     };
-    let (broker_id, host, port, error_message) = (None, "", -1, Some(message));
-    let refused = |&key| wire::Coordinator { key, broker_id, host, port, error, error_message };
+    let wire::Coordinator { broker_id, host, port, error, error_message, .. } = find(request.key);
     to.response(&wire::FindCoordinatorResponse {
         throttle_time_ms: 0,
         error,
@@ -154,7 +175,7 @@ fn find_coordinator(request: &wire::FindCoordinatorRequest<'_>, to: Requester) -
         broker_id,
         host,
         port,
-        coordinators: request.keys.iter().map(refused).collect(),
+        coordinators: request.keys.iter().copied().map(find).collect(),
     })
 }
 
@@ -283,9 +304,8 @@ fn metadata(shared: &Shared, request: &wire::MetadataRequest<'_>, to: Requester)
 /// first is not missing, so its error is never told.
 fn create_on_first_use<'a>(shared: &Shared, names: &[&'a str]) -> BTreeMap<&'a str, ErrorCode> {
     let (known, mut changes) = (shared.metadata(), None);
-    let Settings { partitions, replication_factor, topic: config, .. } = shared.settings;
     let create = |&name: &&'a str| {
-        let placement = Placement::Spread { partitions, replication_factor };
+        let (placement, config) = defaults(&shared.settings, name);
         let changes = changes.get_or_insert_with(|| Changes::new(shared, false));
         match changes.make(Command::CreateTopic { name: name.into(), placement, config }).err()? {
             // Clients ask again after this error.
@@ -297,6 +317,27 @@ fn create_on_first_use<'a>(shared: &Shared, names: &[&'a str]) -> BTreeMap<&'a s
     };
     let is_new = |name: &&&str| is_topic(name) && known.topic_named(name).is_none();
     names.iter().filter(is_new).filter_map(create).collect()
+}
+
+fn defaults(it: &Settings, name: &str) -> (Placement, TopicConfig) {
+    let spread =
+        |partitions, replication_factor| Placement::Spread { partitions, replication_factor };
+    if name == OFFSETS_TOPIC {
+        let flush_messages = it.topic.flush_messages.min(FLUSH_MESSAGES);
+        let config = TopicConfig { flush_messages, ..it.topic };
+        (spread(it.offsets_partitions, it.offsets_replication_factor), config)
+    } else {
+        (spread(it.partitions, it.replication_factor), it.topic)
+    }
+}
+
+/// Groups would lose their offsets, or look for them in another partition.
+fn spare_offsets(name: &str) -> Outcome<()> {
+    if name == OFFSETS_TOPIC {
+        let message = format!("{name} is the brokers' own; see offsets.topic.num.partitions");
+        return refuse(ErrorCode::InvalidTopicException, message);
+    }
+    Ok(())
 }
 
 fn topic_metadata<'a>(
@@ -328,7 +369,7 @@ fn missing_topic(error: ErrorCode, name: Option<&str>, id: TopicId) -> wire::Top
         error,
         name,
         topic_id: id,
-        is_internal: false,
+        is_internal: name == Some(OFFSETS_TOPIC),
         partitions: Vec::new(),
         topic_authorized_operations: wire::OPERATIONS_OMITTED,
     }
@@ -385,7 +426,7 @@ fn describe_partitions(
             error: status(&topic).0,
             name: Some(name),
             topic_id: topic.map_or(NO_ID, |topic| topic.id),
-            is_internal: false,
+            is_internal: name == OFFSETS_TOPIC,
             partitions,
             topic_authorized_operations: TOPIC_OPERATIONS,
         });
@@ -474,6 +515,7 @@ struct Created {
 }
 
 fn create_topic(changes: &mut Changes<'_>, topic: &wire::CreatableTopic<'_>) -> Outcome<Created> {
+    spare_offsets(topic.name)?;
     let settings = &changes.shared.settings;
     let mut config = settings.topic;
     topic.configs.iter().try_for_each(|it| set(&mut config, it.name, it.value))?;
@@ -546,6 +588,7 @@ fn delete_topic(changes: &mut Changes<'_>, asked: wire::DeletableTopic<'_>) -> O
         },
         _ => return refuse(ErrorCode::InvalidRequest, "give a topic's name or its id, not both"),
     };
+    spare_offsets(&topic.name)?;
     changes.make(Command::DeleteTopic { topic: topic.id }).map(|_| topic)
 }
 
@@ -567,6 +610,7 @@ fn grow_topic(
     changes: &mut Changes<'_>,
     asked: &wire::CreatePartitionsTopic<'_>,
 ) -> Outcome<Reply> {
+    spare_offsets(asked.name)?;
     let topic = named(changes.draft()?, asked.name)?;
     let (from, factor) = (topic.partitions.len(), topic.partitions[0].partition().replicas.len());
     let more = asked.count.saturating_sub(from as i32);

@@ -165,6 +165,7 @@ impl Cluster {
             (1..).zip(&ports[nodes..]).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
         let mut common = BTreeMap::from([
             ("default.replication.factor", nodes.min(3).to_string()),
+            ("group.initial.rebalance.delay.ms", "0".to_owned()),
             ("min.insync.replicas", nodes.min(2).to_string()),
         ]);
         let own = ["node.id", "listeners", "controller.quorum.voters", "log.dirs"];

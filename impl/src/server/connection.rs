@@ -16,7 +16,7 @@ use super::metadata::MAX_PARTITIONS;
 use super::requests::Requester;
 use super::shared::{Shared, lock, pause};
 use super::waiting::Fetch;
-use super::{ServerError, admin};
+use super::{ServerError, admin, groups};
 use crate::wire::{self, Api, Request};
 
 /// How many requests of a connection may await their responses.
@@ -52,6 +52,13 @@ pub struct Frame {
     pub bytes: Vec<u8>,
     charged: usize,
     queued_bytes: Arc<AtomicUsize>,
+}
+
+impl Frame {
+    /// Bytes that the broker has made itself.
+    pub fn own(bytes: Vec<u8>) -> Self {
+        Self { bytes, charged: 0, queued_bytes: Arc::default() }
+    }
 }
 
 impl Drop for Frame {
@@ -130,7 +137,7 @@ impl Connections {
     }
 
     fn serve(&self, stream: &TcpStream) -> io::Result<()> {
-        let mut reader = BufReader::new(stream);
+        let (mut reader, host) = (BufReader::new(stream), stream.peer_addr()?.ip().to_string());
         // An idle connection needs no second thread.
         let mut next = Some(self.read_frame(&mut reader)?);
         let (responses, pending) = mpsc::sync_channel(PIPELINE);
@@ -147,7 +154,7 @@ impl Connections {
                 if takes_turn && turn.send(()).is_err() {
                     return Ok(());
                 }
-                let response = self.handle(&Arc::new(frame), &mut parked.0)?;
+                let response = self.handle(&Arc::new(frame), &host, &mut parked.0)?;
                 if responses.send((response, takes_turn)).is_err() {
                     return Ok(());
                 }
@@ -191,15 +198,19 @@ impl Connections {
         Ok(frame)
     }
 
-    fn handle(&self, frame: &Arc<Frame>, parked: &mut Option<Arc<Fetch>>) -> io::Result<Pending> {
+    fn handle(
+        &self,
+        frame: &Arc<Frame>,
+        host: &str,
+        parked: &mut Option<Arc<Fetch>>,
+    ) -> io::Result<Pending> {
         let shared = &*self.shared;
         let ready = |bytes: Vec<u8>| -> Pending { Box::new(|| Some(bytes)) };
         let (header, version, request) = match wire::decode_versioned_request(&frame.bytes) {
             Ok(decoded) => decoded,
             Err(error) => return admin::unsupported(&frame.bytes).map(ready).ok_or(invalid(error)),
         };
-        let topics = if let Request::Produce(it) = &request { it.topics.len() } else { 0 };
-        if request.partitions().max(topics) > MAX_PARTITIONS {
+        if size(&request) > MAX_PARTITIONS {
             return Err(invalid(format!("a request about more than {MAX_PARTITIONS} partitions")));
         }
         let from = Requester { shared, version, id: header.correlation_id };
@@ -209,10 +220,22 @@ impl Connections {
             Request::FetchByName(request) => from.fetch_by_name(request, parked),
             Request::ListOffsets(request) => from.list_offsets(request),
             Request::OffsetForLeaderEpoch(request) => from.end_offsets(request),
-            other => admin::respond(shared, other, version, header.correlation_id)
-                .map(ready)
+            other => groups::respond(from, other, [header.client_id.unwrap_or_default(), host])
+                .or_else(|| admin::respond(shared, other, version, from.id).map(ready))
                 .ok_or_else(|| invalid(format!("{:?} is not served like this", header.api)))?,
         })
+    }
+}
+
+/// How many partitions or topics a request is about.
+fn size(request: &Request<'_>) -> usize {
+    match request {
+        Request::Produce(it) => it.topics.len().max(request.partitions()),
+        Request::OffsetFetch(it) => {
+            let topics = it.groups.iter().map(|group| &group.topics).chain([&it.topics]);
+            topics.flatten().flatten().map(|topic| topic.partitions.len()).sum()
+        }
+        _ => request.partitions(),
     }
 }
 

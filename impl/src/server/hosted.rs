@@ -19,7 +19,7 @@ use crate::partition::{Partition, Payload};
 use crate::replica::io::{
     AlterPartitionRequest, Effect, FetchRequest, Input, OffsetSpec, ReadRange, RequestId,
 };
-use crate::replica::isr::{Membership, Outcome as Proposed};
+use crate::replica::isr::{Membership, Outcome as Proposed, effective_min_isr};
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
 use crate::witness::PartitionId;
 
@@ -109,6 +109,11 @@ impl Hosted {
         let (start, leo) = (self.partition.log.start(), self.partition.log.leo());
         self.partition.step(input, payload, watch, &mut self.held);
         self.was_truncated |= self.partition.log.start() != start || self.partition.log.leo() < leo;
+        if self.partition.log.start() > start
+            && let Err(error) = self.partition.log.delete_segments()
+        {
+            self.partition.failure.get_or_insert_with(|| error.to_string());
+        }
         let fetches = self.held[before..].iter().any(|it| matches!(it, Effect::SendFetch { .. }));
         if fetches {
             self.failed_fetches = 0;
@@ -121,7 +126,31 @@ impl Hosted {
         RequestId(self.requests)
     }
 
+    pub fn log(&self) -> &Log<FsDisk> {
+        &self.partition.log
+    }
+
+    pub fn hw(&self) -> Offset {
+        self.partition.replica.hw()
+    }
+
     // ---- As the leader ----
+
+    /// The leader epoch, if a produce with acks=all would be appended now.
+    pub fn writable_epoch(&self) -> Result<Epoch, ErrorCode> {
+        let replica = &self.partition.replica;
+        let (leader, known) =
+            replica.leader().zip(replica.registration()).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        if leader.isr.under_min_isr(effective_min_isr(known.min_isr, known.replicas.len())) {
+            return Err(ErrorCode::NotEnoughReplicas);
+        }
+        Ok(known.leader_epoch)
+    }
+
+    /// G5. The followers learn of it with their next fetch.
+    pub fn delete_records(&mut self, to: Offset) {
+        self.step(Input::AdvanceLogStart { to }, Payload::None);
+    }
 
     pub fn produce(&mut self, produce: Produce, now_ms: i64) {
         let Produce { acks, timeout_ms, frame, batch, records, slot } = produce;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::connection::{Frame, Pending};
+use super::coordinator::OFFSETS_TOPIC;
 use super::hosted::{Lookup, Produce};
 use super::metadata::Topic;
 use super::shard::Job;
@@ -74,7 +75,10 @@ impl Requester<'_> {
             let known = metadata.topic_named(topic.name);
             for partition in &topic.partitions {
                 let (slot, bytes) = (outcomes.slot(), partition.records.unwrap_or_default());
-                match (self.route(known, partition.partition), self.check(request, bytes)) {
+                match (
+                    self.route(known, partition.partition),
+                    self.check(request, topic.name, bytes),
+                ) {
                     (None, _) => slot.fill(UNKNOWN.into()),
                     (_, Err((error, why))) => {
                         slot.fill(Outcome { message: Some(why), ..error.into() });
@@ -105,7 +109,15 @@ impl Requester<'_> {
         })
     }
 
-    fn check(self, request: &wire::ProduceRequest<'_>, batch: &[u8]) -> Result<u32, Rejection> {
+    fn check(
+        self,
+        request: &wire::ProduceRequest<'_>,
+        topic: &str,
+        batch: &[u8],
+    ) -> Result<u32, Rejection> {
+        if topic == OFFSETS_TOPIC {
+            return Err((ErrorCode::InvalidTopicException, "only a coordinator writes to it"));
+        }
         if request.transactional_id.is_some() {
             return Err((ErrorCode::InvalidRequest, "klog has no transactions"));
         }
@@ -289,7 +301,7 @@ fn fill<Name, R, P>(
     })
 }
 
-fn encode<'a>(
+pub fn encode<'a>(
     size: usize,
     version: i16,
     id: CorrelationId,

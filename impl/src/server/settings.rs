@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::properties;
 use crate::controller::UncleanElection;
 use crate::data::layout::QUORUM_DIRECTORY;
+use crate::groups;
 use crate::types::BrokerId;
 
 /// A host and a port.
@@ -72,6 +73,10 @@ pub struct Settings {
     /// The most records in a fetch response, unless its first batch is larger.
     pub response_max_bytes: usize,
     pub max_queued_bytes: usize,
+    pub offsets_partitions: i32,
+    /// At most the number of voters.
+    pub offsets_replication_factor: i16,
+    pub(crate) groups: groups::Config,
 }
 
 /// What is wrong with a file of settings, one line for each setting.
@@ -86,6 +91,9 @@ impl SettingsError {
         Self(self.0.iter().filter_map(bare).collect())
     }
 }
+
+/// The most that most of Kafka's settings take.
+const INT: u64 = i32::MAX as u64;
 
 /// Kafka's way to say never.
 const NEVER: u64 = i64::MAX as u64;
@@ -164,10 +172,7 @@ macro_rules! set {
 
 /// Every setting of a broker.
 const SETTINGS: &[(&str, Setter)] = &[
-    (
-        "node.id",
-        set!(settings.node_id = |it| number(it, 0..=i32::MAX as u64).map(|id| BrokerId(id as i32))),
-    ),
+    ("node.id", set!(settings.node_id = |it| number(it, 0..=INT).map(|id| BrokerId(id as i32)))),
     ("process.roles", |_, value| match list(value).collect::<Vec<_>>()[..] {
         ["broker", "controller"] | ["controller", "broker"] => Ok(()),
         _ => only_value(value, "broker,controller"),
@@ -186,7 +191,7 @@ const SETTINGS: &[(&str, Setter)] = &[
         set!(settings.log_dirs = |it| list(it).map(folder).collect::<Result<Vec<_>, _>>()),
     ),
     ("metadata.log.dir", set!(metadata_dir = |it| folder(it).map(Some))),
-    ("log.segment.bytes", set!(settings.segment_bytes = |it| number(it, 1024..=i32::MAX as u64))),
+    ("log.segment.bytes", set!(settings.segment_bytes = |it| number(it, 1024..=INT))),
     ("log.flush.interval.messages", |it, value| {
         it.settings.topic.set_value("flush.messages", value)
     }),
@@ -206,13 +211,34 @@ const SETTINGS: &[(&str, Setter)] = &[
     ("replica.socket.timeout.ms", set!(settings.fetch_timeout = ms(10))),
     ("replica.high.watermark.checkpoint.interval.ms", set!(settings.checkpoint_interval = ms(10))),
     ("fetch.max.bytes", set!(settings.response_max_bytes = |it| number(it, 1024..=16 << 20))),
-    ("max.connections", set!(settings.max_connections = |it| number(it, 1..=i32::MAX as u64))),
+    ("max.connections", set!(settings.max_connections = |it| number(it, 1..=INT))),
     ("connections.max.idle.ms", set!(settings.max_idle = ms(10))),
     (
         "socket.request.max.bytes",
         set!(settings.max_request_bytes = |it| number(it, 1024..=100 << 20)),
     ),
     ("queued.max.request.bytes", set!(settings.max_queued_bytes = |it| number(it, 2048..=1 << 40))),
+    ("offsets.topic.num.partitions", set!(settings.offsets_partitions = |it| number(it, 1..=1000))),
+    (
+        "offsets.topic.replication.factor",
+        set!(settings.offsets_replication_factor = |it| number(it, 1..=100)),
+    ),
+    (
+        "offsets.retention.minutes",
+        set!(settings.groups.retention_ms = |it| number(it, 1..=INT).map(|it| it * 60_000)),
+    ),
+    (
+        "group.initial.rebalance.delay.ms",
+        set!(settings.groups.initial_delay_ms = |it| number(it, 0..=INT)),
+    ),
+    (
+        "group.min.session.timeout.ms",
+        set!(settings.groups.min_session_ms = |it| number(it, 1..=INT)),
+    ),
+    (
+        "group.max.session.timeout.ms",
+        set!(settings.groups.max_session_ms = |it| number(it, 1..=INT)),
+    ),
     ("klog.process.log.dir", set!(settings.process_logs = |it| folder(it).map(Some))),
 ];
 
@@ -259,7 +285,8 @@ impl Settings {
 }
 
 impl Default for Draft {
-    /// Kafka's defaults, but for the threads, the quorum's timeout and the limits on clients.
+    /// Kafka's defaults, but for the threads, the quorum's timeout, the limits on clients and the
+    /// partitions of `__consumer_offsets`.
     fn default() -> Self {
         let ms = Duration::from_millis;
         let settings = Settings {
@@ -291,6 +318,14 @@ impl Default for Draft {
             max_request_bytes: 100 << 20,
             response_max_bytes: 4 << 20,
             max_queued_bytes: 256 << 20,
+            offsets_partitions: 12,
+            offsets_replication_factor: 3,
+            groups: groups::Config {
+                initial_delay_ms: 3000,
+                min_session_ms: 6000,
+                max_session_ms: 1_800_000,
+                retention_ms: 7 * 24 * 3_600_000,
+            },
         };
         let (listeners, advertised) = (Vec::new(), Vec::new());
         let controller_name = "CONTROLLER".to_owned();
@@ -315,6 +350,7 @@ impl Draft {
         (it.listener, it.controller_listener) = (listener, controller);
         let first = metadata_dir.as_ref().or(it.log_dirs.first());
         it.quorum_dir = first.map(|it| it.join(QUORUM_DIRECTORY)).unwrap_or_default();
+        it.offsets_replication_factor = it.offsets_replication_factor.min(it.voters.len() as i16);
         self.misfits()
     }
 
@@ -418,7 +454,7 @@ fn number(text: &str, range: RangeInclusive<u64>) -> Result<u64, String> {
 }
 
 fn ms(least: u64) -> impl Fn(&str) -> Result<Duration, String> {
-    move |text| number(text, least..=i32::MAX as u64).map(Duration::from_millis)
+    move |text| number(text, least..=INT).map(Duration::from_millis)
 }
 
 fn boolean(text: &str) -> Result<bool, String> {

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::ServerError;
+use super::coordinator::{Coordinator, OFFSETS_TOPIC, Question};
 use super::fetcher::{Fetcher, Response};
 use super::hosted::{Hosted, Lookup, Outgoing, Produce};
 use super::metadata::{Metadata, Topic};
@@ -36,6 +37,7 @@ pub enum Job {
     /// With each partition's place in the response.
     Fetch(Visit, Vec<(PartitionId, usize, FetchRequest)>),
     LookUp(Vec<(PartitionId, Lookup, Slot)>),
+    Group(PartitionId, Box<Question>),
     Fetched(Response),
     Altered(Proposal, AlterPartitionResponse),
     Stop,
@@ -62,6 +64,9 @@ impl Storage {
     }
 }
 
+/// A partition with its groups, or what their members are told.
+type Coordinating<'a> = Result<(&'a mut Coordinator, &'a mut Hosted), ErrorCode>;
+
 pub struct Shard {
     number: usize,
     epoch: BrokerEpoch,
@@ -71,6 +76,7 @@ pub struct Shard {
     /// What the partitions have been told.
     metadata: Arc<Metadata>,
     hosted: BTreeMap<PartitionId, Hosted>,
+    coordinators: BTreeMap<PartitionId, Coordinator>,
     fetchers: BTreeMap<BrokerId, Fetcher>,
     touched: BTreeSet<PartitionId>,
     /// Dropped at the end of the round, which lets their fetchers go on.
@@ -99,6 +105,7 @@ impl Shard {
             proposals: proposals.clone(),
             metadata: Arc::default(),
             hosted: BTreeMap::new(),
+            coordinators: BTreeMap::new(),
             fetchers: BTreeMap::new(),
             touched: BTreeSet::new(),
             responses: Vec::new(),
@@ -123,7 +130,7 @@ impl Shard {
                 }
                 self.take(job)?;
             }
-            self.run_timers();
+            self.run_timers()?;
             self.end_round()?;
             self.checkpoint_if_due()?;
         }
@@ -151,6 +158,10 @@ impl Shard {
                     self.with(id, |hosted| hosted.look_up(lookup, slot));
                 }
             }
+            Job::Group(id, question) => match self.coordinator(id)? {
+                Ok((coordinator, hosted)) => coordinator.ask(hosted, *question, now_ms),
+                Err(error) => drop(question.reply.send(Err(error))),
+            },
             Job::Fetched(Response { from, frame, answers, taken }) => {
                 for answer in answers {
                     self.with(answer.id, |hosted| hosted.fetched(from, answer, &frame, now_ms));
@@ -172,6 +183,26 @@ impl Shard {
         work(hosted);
         self.touched.insert(id);
         true
+    }
+
+    /// The groups of a partition of `__consumer_offsets`, while this broker can write to it.
+    fn coordinator(&mut self, id: PartitionId) -> Result<Coordinating<'_>, ServerError> {
+        let Some(hosted) = self.hosted.get_mut(&id) else {
+            return Ok(Err(ErrorCode::NotCoordinator));
+        };
+        let epoch = hosted.writable_epoch();
+        let known = self.coordinators.remove(&id).filter(|it| Ok(it.epoch) == epoch);
+        let coordinator = match (known, epoch) {
+            (Some(known), _) => Some(known),
+            (None, Ok(epoch)) => Coordinator::load(hosted, epoch, &self.shared)?,
+            (_, Err(ErrorCode::NotEnoughReplicas)) => {
+                return Ok(Err(ErrorCode::CoordinatorNotAvailable));
+            }
+            (_, Err(_)) => return Ok(Err(ErrorCode::NotCoordinator)),
+        };
+        self.touched.insert(id);
+        let kept = coordinator.map(|it| self.coordinators.entry(id).or_insert(it));
+        Ok(kept.map(|it| (it, hosted)).ok_or(ErrorCode::CoordinatorLoadInProgress))
     }
 
     // ---- Metadata ----
@@ -247,10 +278,10 @@ impl Shard {
 
     // ---- Timers ----
 
-    fn run_timers(&mut self) {
+    fn run_timers(&mut self) -> Result<(), ServerError> {
         let now_ms = self.shared.now_ms();
         if now_ms < self.tick_at {
-            return;
+            return Ok(());
         }
         // S1: twice in each lag time, as in Kafka.
         let (checks_lag, period) = (now_ms >= self.lag_check_at, self.shared.settings.lag_max / 2);
@@ -265,6 +296,14 @@ impl Shard {
                 self.tick_at = self.tick_at.min(at);
             }
         }
+        let metadata = self.metadata.clone();
+        for id in metadata.topic_named(OFFSETS_TOPIC).into_iter().flat_map(|it| it.partition_ids())
+        {
+            if let Ok((coordinator, hosted)) = self.coordinator(id)? {
+                coordinator.tick(hosted, &metadata, now_ms);
+            }
+        }
+        Ok(())
     }
 
     /// D1. The flushes take long beside a busy log, so another thread writes it. Only a log that
@@ -317,6 +356,9 @@ impl Shard {
                 }
             });
             released.map_err(|why| ServerError::disk(&why))?;
+            if self.coordinators.get_mut(&id).is_some_and(|it| !it.release()) {
+                self.coordinators.remove(&id);
+            }
             self.tick_at = self.tick_at.min(hosted.fetches_at().unwrap_or(i64::MAX));
         }
         if !proposals.is_empty() {

@@ -48,6 +48,11 @@ impl Outcomes {
         Slot { all: self.all.clone(), place: all.len() - 1, _open: self.open.0.clone() }
     }
 
+    /// Whether [`wait`](Self::wait) would return at once, in the thread that has the slots.
+    pub fn are_in(&self) -> bool {
+        Arc::strong_count(&self.all) == 1
+    }
+
     pub fn wait(self) -> std::vec::IntoIter<Outcome> {
         drop(self.open.0);
         self.open.1.recv().ok();

@@ -1,7 +1,7 @@
 //! The description of every Kafka message that this crate supports.
 //!
-//! To add a message, append its description here and add its handler to `server/requests.rs`
-//! or `server/admin.rs`. The notation follows Kafka's JSON specs
+//! To add a message, append its description here and add its handler to `requests.rs`,
+//! `admin.rs` or `groups.rs` in `server/`. The notation follows Kafka's JSON specs
 //! (`clients/src/main/resources/common/message`):
 //!
 //! | here | in Kafka's spec |
@@ -976,6 +976,336 @@ messages! {
             [0..] error "error_code": ErrorCode,
             [0..] producer_id: i64,
             [0..] producer_epoch: i16,
+        }
+    }
+
+    /// Joins a group, and waits until its rebalance has gathered all members (KIP-345, KIP-394).
+    api JoinGroup(key 11, versions 0..=9, flexible 6..) {
+        request JoinGroupRequest<'a>;
+        response JoinGroupResponse<'a>;
+
+        /// A member's request to be in the next generation.
+        struct JoinGroupRequest<'a> {
+            [0..] group_id: &'a str,
+            [0..] session_timeout_ms: i32,
+            /// −1 for the session timeout.
+            [1..] rebalance_timeout_ms: i32 = -1,
+            /// Empty until the coordinator has given it one.
+            [0..] member_id: &'a str,
+            [5..] group_instance_id: Option<&'a str> = None,
+            [0..] protocol_type: &'a str,
+            /// The preferred one first.
+            [0..] protocols: Vec<JoinProtocol<'a>>,
+            [8..] reason: Option<&'a str> = None,
+        }
+        /// An assignor, with the subscription for it: Kafka's `JoinGroupRequestProtocol`.
+        #[derive(Copy, Hash)]
+        struct JoinProtocol<'a> {
+            [0..] name: &'a str,
+            [0..] metadata: &'a [u8],
+        }
+
+        /// The response to a [`JoinGroupRequest`].
+        struct JoinGroupResponse<'a> {
+            [2..] throttle_time_ms: i32 = 0,
+            [0..] error "error_code": ErrorCode,
+            [0..] generation_id: i32,
+            [7..] protocol_type: Option<&'a str> = None,
+            [0..] protocol_name: Option<&'a str>,
+            [0..] leader: &'a str,
+            /// Tells a static leader that is back to keep the assignment (KIP-814).
+            [9..] skip_assignment: bool = false,
+            [0..] member_id: &'a str,
+            /// Only the leader gets them.
+            [0..] members: Vec<JoinedMember<'a>>,
+        }
+        /// Kafka's `JoinGroupResponseMember`.
+        #[derive(Copy, Hash)]
+        struct JoinedMember<'a> {
+            [0..] member_id: &'a str,
+            [5..] group_instance_id: Option<&'a str> = None,
+            [0..] metadata: &'a [u8],
+        }
+    }
+
+    /// Hands the leader's assignment to the members.
+    api SyncGroup(key 14, versions 0..=5, flexible 4..) {
+        request SyncGroupRequest<'a>;
+        response SyncGroupResponse<'a>;
+
+        /// A member's request for its assignment. The leader's has those of all.
+        struct SyncGroupRequest<'a> {
+            [0..] group_id: &'a str,
+            [0..] generation_id: i32,
+            [0..] member_id: &'a str,
+            [3..] group_instance_id: Option<&'a str> = None,
+            [5..] protocol_type: Option<&'a str> = None,
+            [5..] protocol_name: Option<&'a str> = None,
+            [0..] assignments: Vec<MemberAssignment<'a>>,
+        }
+        /// Kafka's `SyncGroupRequestAssignment`.
+        #[derive(Copy, Hash)]
+        struct MemberAssignment<'a> {
+            [0..] member_id: &'a str,
+            [0..] assignment: &'a [u8],
+        }
+
+        /// The response to a [`SyncGroupRequest`].
+        #[derive(Copy, Hash)]
+        struct SyncGroupResponse<'a> {
+            [1..] throttle_time_ms: i32 = 0,
+            [0..] error "error_code": ErrorCode,
+            [5..] protocol_type: Option<&'a str> = None,
+            [5..] protocol_name: Option<&'a str> = None,
+            [0..] assignment: &'a [u8],
+        }
+    }
+
+    /// Renews a member's session, and tells it of a rebalance.
+    api Heartbeat(key 12, versions 0..=4, flexible 4..) {
+        request HeartbeatRequest<'a>;
+        response HeartbeatResponse;
+
+        /// A member's sign of life.
+        #[derive(Copy, Hash)]
+        struct HeartbeatRequest<'a> {
+            [0..] group_id: &'a str,
+            [0..] generation_id: i32,
+            [0..] member_id: &'a str,
+            [3..] group_instance_id: Option<&'a str> = None,
+        }
+
+        /// The response to a [`HeartbeatRequest`].
+        #[derive(Copy, Hash)]
+        struct HeartbeatResponse {
+            [1..] throttle_time_ms: i32 = 0,
+            [0..] error "error_code": ErrorCode,
+        }
+    }
+
+    /// Removes members from a group.
+    api LeaveGroup(key 13, versions 0..=5, flexible 4..) {
+        request LeaveGroupRequest<'a>;
+        response LeaveGroupResponse<'a>;
+
+        /// A member's or an operator's request.
+        struct LeaveGroupRequest<'a> {
+            [0..] group_id: &'a str,
+            [0..=2] member_id: &'a str = "",
+            [3..] members: Vec<LeavingMember<'a>> = Vec::new(),
+        }
+        /// Kafka's `MemberIdentity`.
+        #[derive(Copy, Hash)]
+        struct LeavingMember<'a> {
+            [3..] member_id: &'a str = "",
+            [3..] group_instance_id: Option<&'a str> = None,
+            [5..] reason: Option<&'a str> = None,
+        }
+
+        /// The response to a [`LeaveGroupRequest`].
+        struct LeaveGroupResponse<'a> {
+            [1..] throttle_time_ms: i32 = 0,
+            [0..] error "error_code": ErrorCode,
+            [3..] members: Vec<LeftMember<'a>> = Vec::new(),
+        }
+        /// Kafka's `MemberResponse`.
+        #[derive(Copy, Hash)]
+        struct LeftMember<'a> {
+            [3..] member_id: &'a str = "",
+            [3..] group_instance_id: Option<&'a str> = None,
+            [3..] error "error_code": ErrorCode = ErrorCode::None,
+        }
+    }
+
+    /// Stores how far a group has read.
+    api OffsetCommit(key 8, versions 2..=9, flexible 8..) {
+        request OffsetCommitRequest<'a>, partitions in topics.partitions;
+        response OffsetCommitResponse<'a>;
+
+        /// A member's request, or with generation −1 that of a client outside the group.
+        struct OffsetCommitRequest<'a> {
+            [0..] group_id: &'a str,
+            [1..] generation_id "generation_id_or_member_epoch": i32,
+            [1..] member_id: &'a str,
+            [7..] group_instance_id: Option<&'a str> = None,
+            [2..=4] retention_time_ms: i64 = -1,
+            [0..] topics: Vec<CommitTopic<'a>>,
+        }
+        /// Kafka's `OffsetCommitRequestTopic`.
+        struct CommitTopic<'a> {
+            [0..=9] name: &'a str,
+            [0..] partitions: Vec<CommitPartition<'a>>,
+        }
+        /// Kafka's `OffsetCommitRequestPartition`.
+        #[derive(Copy, Hash)]
+        struct CommitPartition<'a> {
+            [0..] partition "partition_index": i32,
+            [0..] offset "committed_offset": i64,
+            [6..] leader_epoch "committed_leader_epoch": i32 = -1,
+            [0..] metadata "committed_metadata": Option<&'a str>,
+        }
+
+        /// The response to an [`OffsetCommitRequest`].
+        struct OffsetCommitResponse<'a> {
+            [3..] throttle_time_ms: i32 = 0,
+            [0..] topics: Vec<CommittedTopic<'a>>,
+        }
+        /// Kafka's `OffsetCommitResponseTopic`.
+        struct CommittedTopic<'a> {
+            [0..=9] name: &'a str,
+            [0..] partitions: Vec<CommittedPartition>,
+        }
+        /// Kafka's `OffsetCommitResponsePartition`.
+        #[derive(Copy, Hash)]
+        struct CommittedPartition {
+            [0..] partition "partition_index": i32,
+            [0..] error "error_code": ErrorCode,
+        }
+    }
+
+    /// Tells how far groups have read (KIP-709).
+    api OffsetFetch(key 9, versions 1..=9, flexible 6..) {
+        request OffsetFetchRequest<'a>;
+        response OffsetFetchResponse<'a>;
+
+        /// A request about one group, or from version 8 on about several.
+        struct OffsetFetchRequest<'a> {
+            [0..=7] group_id: &'a str = "",
+            /// `None` for all.
+            [0..=7] topics: Option<Vec<OffsetFetchTopic<'a>>> = None,
+            [8..] groups: Vec<OffsetFetchGroup<'a>> = Vec::new(),
+            [7..] require_stable: bool = false,
+        }
+        /// Kafka's `OffsetFetchRequestGroup`.
+        struct OffsetFetchGroup<'a> {
+            [8..] group_id: &'a str = "",
+            [9..] member_id: Option<&'a str> = None,
+            [9..] member_epoch: i32 = -1,
+            /// `None` for all.
+            [8..] topics: Option<Vec<OffsetFetchTopic<'a>>> = None,
+        }
+        /// Kafka's `OffsetFetchRequestTopic`.
+        struct OffsetFetchTopic<'a> {
+            [0..=9] name: &'a str,
+            [0..] partitions "partition_indexes": Vec<i32>,
+        }
+
+        /// The response to an [`OffsetFetchRequest`].
+        struct OffsetFetchResponse<'a> {
+            [3..] throttle_time_ms: i32 = 0,
+            [0..=7] topics: Vec<TopicOffsets<'a>> = Vec::new(),
+            [2..=7] error "error_code": ErrorCode = ErrorCode::None,
+            [8..] groups: Vec<GroupOffsets<'a>> = Vec::new(),
+        }
+        /// Kafka's `OffsetFetchResponseGroup`.
+        struct GroupOffsets<'a> {
+            [8..] group_id: &'a str = "",
+            [8..] topics: Vec<TopicOffsets<'a>> = Vec::new(),
+            [8..] error "error_code": ErrorCode = ErrorCode::None,
+        }
+        /// Kafka's `OffsetFetchResponseTopic`.
+        struct TopicOffsets<'a> {
+            [0..=9] name: &'a str,
+            [0..] partitions: Vec<PartitionOffset<'a>>,
+        }
+        /// Kafka's `OffsetFetchResponsePartition`.
+        #[derive(Copy, Hash)]
+        struct PartitionOffset<'a> {
+            [0..] partition "partition_index": i32,
+            /// −1 if none is committed.
+            [0..] offset "committed_offset": i64,
+            [5..] leader_epoch "committed_leader_epoch": i32 = -1,
+            [0..] metadata: Option<&'a str>,
+            [0..] error "error_code": ErrorCode,
+        }
+    }
+
+    /// Lists the groups that a broker coordinates (KIP-518).
+    api ListGroups(key 16, versions 0..=5, flexible 3..) {
+        request ListGroupsRequest<'a>;
+        response ListGroupsResponse<'a>;
+
+        /// An empty filter lets all pass.
+        struct ListGroupsRequest<'a> {
+            [4..] states_filter: Vec<&'a str> = Vec::new(),
+            [5..] types_filter: Vec<&'a str> = Vec::new(),
+        }
+
+        /// The response to a [`ListGroupsRequest`].
+        struct ListGroupsResponse<'a> {
+            [1..] throttle_time_ms: i32 = 0,
+            [0..] error "error_code": ErrorCode,
+            [0..] groups: Vec<ListedGroup<'a>>,
+        }
+        /// One of them.
+        #[derive(Copy, Hash)]
+        struct ListedGroup<'a> {
+            [0..] group_id: &'a str,
+            [0..] protocol_type: &'a str,
+            [4..] group_state: &'a str = "",
+            [5..] group_type: &'a str = "",
+        }
+    }
+
+    /// Tells the state and the members of groups.
+    api DescribeGroups(key 15, versions 0..=6, flexible 5..) {
+        request DescribeGroupsRequest<'a>;
+        response DescribeGroupsResponse<'a>;
+
+        /// An operator's request.
+        struct DescribeGroupsRequest<'a> {
+            [0..] groups: Vec<&'a str>,
+            [3..] include_authorized_operations: bool = false,
+        }
+
+        /// The response to a [`DescribeGroupsRequest`].
+        struct DescribeGroupsResponse<'a> {
+            [1..] throttle_time_ms: i32 = 0,
+            [0..] groups: Vec<DescribedGroup<'a>>,
+        }
+        /// One of them.
+        struct DescribedGroup<'a> {
+            [0..] error "error_code": ErrorCode,
+            [6..] error_message: Option<&'a str> = None,
+            [0..] group_id: &'a str,
+            [0..] group_state: &'a str,
+            [0..] protocol_type: &'a str,
+            [0..] protocol "protocol_data": &'a str,
+            [0..] members: Vec<DescribedMember<'a>>,
+            [3..] authorized_operations: i32 = OPERATIONS_OMITTED,
+        }
+        /// Kafka's `DescribedGroupMember`.
+        #[derive(Copy, Hash)]
+        struct DescribedMember<'a> {
+            [0..] member_id: &'a str,
+            [4..] group_instance_id: Option<&'a str> = None,
+            [0..] client_id: &'a str,
+            [0..] client_host: &'a str,
+            [0..] metadata "member_metadata": &'a [u8],
+            [0..] assignment "member_assignment": &'a [u8],
+        }
+    }
+
+    /// Deletes groups without members, and their offsets (KIP-229).
+    api DeleteGroups(key 42, versions 0..=2, flexible 2..) {
+        request DeleteGroupsRequest<'a>;
+        response DeleteGroupsResponse<'a>;
+
+        /// An operator's request.
+        struct DeleteGroupsRequest<'a> {
+            [0..] groups "groups_names": Vec<&'a str>,
+        }
+
+        /// The response to a [`DeleteGroupsRequest`].
+        struct DeleteGroupsResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [0..] groups "results": Vec<DeletedGroup<'a>>,
+        }
+        /// Kafka's `DeletableGroupResult`.
+        #[derive(Copy, Hash)]
+        struct DeletedGroup<'a> {
+            [0..] group_id: &'a str,
+            [0..] error "error_code": ErrorCode,
         }
     }
 }

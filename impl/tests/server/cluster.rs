@@ -10,7 +10,7 @@ use tempfile::tempdir;
 use crate::support::{Client, Process, TOPIC, eventually, klog, signal};
 
 /// The cluster, and each broker's address and pid.
-fn start(dir: &Path, settings: &[&str]) -> (Process, Vec<(String, u32)>) {
+pub fn start(dir: &Path, settings: &[&str]) -> (Process, Vec<(String, u32)>) {
     let mut arguments = vec!["cluster", "--nodes", "3", "--port", "0"];
     arguments.extend(settings.iter().flat_map(|setting| ["--set", setting]));
     let mut cluster = Process::start(dir, &arguments);
@@ -23,6 +23,13 @@ fn start(dir: &Path, settings: &[&str]) -> (Process, Vec<(String, u32)>) {
     assert_eq!(cluster.line("bootstrap"), format!("bootstrap.servers={addresses}"));
     klog(dir, &["topic", "create", TOPIC, "--bootstrap-server", &addresses]);
     (cluster, brokers.into())
+}
+
+/// SIGSTOP, which takes a moment.
+pub fn stop(pid: u32) {
+    signal(pid, Signal::STOP);
+    let stat = || std::fs::read_to_string(format!("/proc/{pid}/stat")).ok();
+    eventually("it stops", || stat().filter(|stat| stat.contains(") T ")));
 }
 
 /// Which of these brokers acknowledges this value.
@@ -87,11 +94,7 @@ fn a_produce_times_out_until_the_lag_check_drops_a_stopped_follower() {
     let (cluster, brokers) = start(dir.path(), &settings);
     let leader = produce(&brokers, "one");
     let (mut client, follower) = (Client::to(&brokers[leader].0), brokers[(leader + 1) % 3].1);
-    signal(follower, Signal::STOP);
-    let stopped = |stat: String| stat.contains(") T ").then_some(());
-    eventually("it stops", || {
-        stopped(std::fs::read_to_string(format!("/proc/{follower}/stat")).ok()?)
-    });
+    stop(follower);
     client.send_produce(-1, 50, &[0], "two");
     client.send_produce(-1, 50_000, &[0], "three");
     let (first, second) = (client.produced(), client.produced());

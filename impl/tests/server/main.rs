@@ -1,6 +1,7 @@
 //! Real brokers on loopback: in this process, and as the processes of `klog cluster`.
 
 mod cluster;
+mod groups;
 mod hostile;
 mod records;
 mod settings;

@@ -203,6 +203,15 @@ cases! {
         ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse;
     FindCoordinator: FindCoordinatorRequest, FindCoordinatorResponse;
     InitProducerId: InitProducerIdRequest, InitProducerIdResponse;
+    JoinGroup: JoinGroupRequest, JoinGroupResponse;
+    SyncGroup: SyncGroupRequest, SyncGroupResponse;
+    Heartbeat: HeartbeatRequest, HeartbeatResponse;
+    LeaveGroup: LeaveGroupRequest, LeaveGroupResponse;
+    OffsetCommit: OffsetCommitRequest, OffsetCommitResponse;
+    OffsetFetch: OffsetFetchRequest, OffsetFetchResponse;
+    ListGroups: ListGroupsRequest, ListGroupsResponse;
+    DescribeGroups: DescribeGroupsRequest, DescribeGroupsResponse;
+    DeleteGroups: DeleteGroupsRequest, DeleteGroupsResponse;
 }
 
 #[test]

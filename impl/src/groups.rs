@@ -1,0 +1,297 @@
+//! The group coordinator: the groups of one partition of `__consumer_offsets`, and their offsets.
+//!
+//! Like the replica it is a pure step function. A step changes the state at once, and returns the
+//! records that say so. The shell holds each reply until every record before it is committed, and
+//! drops the whole state if one is not. [`membership`] has the rebalance of one group.
+
+pub mod membership;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use crate::replica::io::RequestId;
+use crate::types::ErrorCode;
+use crate::wire::TopicId;
+use crate::wire::offsets_log::{Entry, GroupKey, OffsetKey, OffsetValue};
+use membership::{Assigned, Caller, Group, Join, Joined, State, Sync};
+
+/// The most groups of one coordinator.
+const MAX_GROUPS: usize = 10_000;
+
+/// Kafka's `offsets.retention.check.interval.ms`.
+const SWEEP_MS: i64 = 600_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Config {
+    /// `group.initial.rebalance.delay.ms`.
+    pub initial_delay_ms: i64,
+    /// `group.min.session.timeout.ms`.
+    pub min_session_ms: i32,
+    /// `group.max.session.timeout.ms`.
+    pub max_session_ms: i32,
+    /// `offsets.retention.minutes`.
+    pub retention_ms: i64,
+}
+
+/// A topic's name and a partition's index.
+pub type Place = (String, i32);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Committed {
+    pub offset: i64,
+    pub leader_epoch: i32,
+    pub metadata: String,
+    /// A topic that is created anew does not inherit it.
+    pub topic_id: TopicId,
+    pub at_wall_ms: i64,
+}
+
+/// What is asked of one group.
+#[derive(Clone, Debug)]
+pub enum Call {
+    Join(Join),
+    Sync(Sync),
+    Heartbeat(Caller),
+    Leave(Vec<Caller>),
+    Commit(Caller, Vec<(Place, Committed)>),
+    /// `None` for all.
+    Fetch(Option<Vec<Place>>),
+    Describe,
+    Delete,
+    /// Of all groups.
+    List,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    Done,
+    /// It is to join again, with this id (KIP-394).
+    Invited(String),
+    Joined(Joined),
+    Assigned(Assigned),
+    Left(Vec<ErrorCode>),
+    Offsets(BTreeMap<Place, Committed>),
+    Described(Group),
+    /// Each group's id, protocol type and state.
+    Listed(Vec<(String, String, State)>),
+}
+
+pub type Outcome = Result<Reply, ErrorCode>;
+
+/// The time of a step, and what comes of it.
+#[derive(Debug, Default)]
+pub struct Step {
+    /// Monotonic.
+    pub now_ms: i64,
+    /// Since 1970: what is stored must mean something to the next coordinator.
+    pub wall_ms: i64,
+    /// Keys and values to append.
+    pub records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    pub replies: Vec<(RequestId, Outcome)>,
+}
+
+#[derive(Debug)]
+pub struct Groups {
+    config: Config,
+    /// Each with its offsets.
+    groups: BTreeMap<String, (Group, BTreeMap<Place, Committed>)>,
+    /// With the count of joins, it makes a member id that no other coordinator has given.
+    nonce: String,
+    joins: u64,
+    sweep_at: i64,
+}
+
+impl Groups {
+    /// From the latest value of each key in the log. Every member begins a new session.
+    pub fn restore<'a>(
+        config: Config,
+        nonce: String,
+        now_ms: i64,
+        entries: impl Iterator<Item = Entry<'a>>,
+    ) -> Self {
+        let mut groups = BTreeMap::<String, (Group, BTreeMap<_, _>)>::new();
+        for entry in entries {
+            match entry {
+                Entry::Offset(OffsetKey { group, topic, partition }, Some(value)) => {
+                    let offsets = &mut groups.entry(group.to_owned()).or_default().1;
+                    offsets.insert((topic.to_owned(), partition), Committed::restore(&value));
+                }
+                Entry::Group(GroupKey { group }, Some(value)) => {
+                    groups.entry(group.to_owned()).or_default().0 = Group::restore(&value, now_ms);
+                }
+                Entry::Offset(_, None) | Entry::Group(_, None) => {}
+            }
+        }
+        Self { config, groups, nonce, joins: 0, sweep_at: now_ms + SWEEP_MS }
+    }
+
+    /// Each request gets one reply. That to a join or a sync may come in a later step.
+    pub fn call(&mut self, request: RequestId, id: &str, call: Call, step: &mut Step) {
+        let outcome = self.dispatch(request, id, call, step).transpose();
+        step.replies.extend(outcome.map(|outcome| (request, outcome)));
+        if let Some((group, _)) = self.groups.get_mut(id) {
+            group.proceed(step);
+            store(id, group, step);
+        }
+    }
+
+    fn dispatch(
+        &mut self,
+        request: RequestId,
+        id: &str,
+        call: Call,
+        step: &mut Step,
+    ) -> Result<Option<Reply>, ErrorCode> {
+        use ErrorCode::{GroupIdNotFound, UnknownMemberId};
+        Ok(Some(match call {
+            Call::Join(join) => return self.join(request, id, join, step),
+            Call::Sync(sync) => return self.group(id, UnknownMemberId)?.sync(request, sync, step),
+            Call::Heartbeat(caller) => {
+                self.group(id, UnknownMemberId)?.heartbeat(&caller, step.now_ms)?;
+                Reply::Done
+            }
+            Call::Leave(callers) => {
+                let group = self.group(id, UnknownMemberId)?;
+                let leave = |it| group.leave(it, step).err().unwrap_or(ErrorCode::None);
+                Reply::Left(callers.iter().map(leave).collect())
+            }
+            Call::Commit(caller, offsets) => self.commit(id, &caller, offsets, step)?,
+            Call::Fetch(places) => Reply::Offsets(self.fetch(id, places).unwrap_or_default()),
+            Call::Describe => Reply::Described(self.group(id, GroupIdNotFound)?.clone()),
+            Call::Delete if self.group(id, GroupIdNotFound)?.state != State::Empty => {
+                return Err(ErrorCode::NonEmptyGroup);
+            }
+            Call::Delete => {
+                let offsets = self.groups.remove(id).unwrap_or_default().1;
+                step.records.extend(offsets.keys().map(|place| offset_record(id, place, None)));
+                step.records.push(Entry::Group(GroupKey { group: id }, None).encode());
+                Reply::Done
+            }
+            Call::List => {
+                let all = self.groups.iter().map(|(id, (group, _))| (id.clone(), group));
+                Reply::Listed(
+                    all.map(|(id, it)| (id, it.protocol_type.clone(), it.state)).collect(),
+                )
+            }
+        }))
+    }
+
+    fn group(&mut self, id: &str, missing: ErrorCode) -> Result<&mut Group, ErrorCode> {
+        self.groups.get_mut(id).map(|it| &mut it.0).ok_or(missing)
+    }
+
+    fn found(&mut self, id: &str) -> Result<(), ErrorCode> {
+        if self.groups.len() >= MAX_GROUPS && !self.groups.contains_key(id) {
+            return Err(ErrorCode::GroupMaxSizeReached);
+        }
+        self.groups.entry(id.to_owned()).or_default();
+        Ok(())
+    }
+
+    fn join(
+        &mut self,
+        request: RequestId,
+        id: &str,
+        join: Join,
+        step: &mut Step,
+    ) -> Result<Option<Reply>, ErrorCode> {
+        let config = self.config;
+        if id.is_empty() {
+            return Err(ErrorCode::InvalidGroupId);
+        }
+        if !(config.min_session_ms..=config.max_session_ms).contains(&join.member.session_ms) {
+            return Err(ErrorCode::InvalidSessionTimeout);
+        }
+        if join.member_id.is_empty() {
+            self.found(id)?;
+        }
+        self.joins += 1;
+        let name = join.member.instance.as_ref().unwrap_or(&join.member.client_id);
+        let name: String = name.chars().take(249).collect();
+        let new_id = format!("{name}-{}-{}", self.nonce, self.joins);
+        self.group(id, ErrorCode::UnknownMemberId)?.join(request, join, new_id, config, step)
+    }
+
+    fn commit(
+        &mut self,
+        id: &str,
+        caller: &Caller,
+        offsets: Vec<(Place, Committed)>,
+        step: &mut Step,
+    ) -> Outcome {
+        if caller.generation < 0 {
+            self.found(id)?;
+        }
+        let (group, known) = self.groups.get_mut(id).ok_or(ErrorCode::IllegalGeneration)?;
+        group.admit_commit(caller, step.now_ms)?;
+        step.records.extend(offsets.iter().map(|it| offset_record(id, &it.0, Some(&it.1))));
+        known.extend(offsets);
+        Ok(Reply::Done)
+    }
+
+    fn fetch(&self, id: &str, places: Option<Vec<Place>>) -> Option<BTreeMap<Place, Committed>> {
+        let known = &self.groups.get(id)?.1;
+        let Some(places) = places else { return Some(known.clone()) };
+        let look_up = |place| known.get(&place).cloned().map(|it| (place, it));
+        Some(places.into_iter().filter_map(look_up).collect())
+    }
+
+    /// Ends sessions and rebalances whose time is up, and now and then offsets.
+    pub fn tick(&mut self, is_deleted: impl Fn(TopicId) -> bool, step: &mut Step) {
+        for (id, (group, _)) in &mut self.groups {
+            group.expire(step);
+            group.proceed(step);
+            store(id, group, step);
+        }
+        if step.now_ms >= self.sweep_at {
+            self.sweep_at = step.now_ms + SWEEP_MS;
+            self.sweep(is_deleted, step);
+        }
+    }
+
+    /// Offsets expire only while their group is empty (KIP-211), and the group with its last.
+    fn sweep(&mut self, is_deleted: impl Fn(TopicId) -> bool, step: &mut Step) {
+        let oldest = step.wall_ms - self.config.retention_ms;
+        self.groups.retain(|id, (group, offsets)| {
+            offsets.retain(|place, it| {
+                let is_old = group.is_deserted() && it.at_wall_ms.max(group.stored_at_ms) < oldest;
+                let goes = is_old || is_deleted(it.topic_id);
+                step.records.extend(goes.then(|| offset_record(id, place, None)));
+                !goes
+            });
+            let goes = group.is_deserted() && offsets.is_empty();
+            step.records.extend(goes.then(|| Entry::Group(GroupKey { group: id }, None).encode()));
+            !goes
+        });
+    }
+}
+
+fn store(id: &str, group: &mut Group, step: &mut Step) {
+    if let Some(value) = group.take_record(step.wall_ms) {
+        step.records.push(Entry::Group(GroupKey { group: id }, Some(value)).encode());
+    }
+}
+
+fn offset_record(
+    group: &str,
+    (topic, partition): &Place,
+    committed: Option<&Committed>,
+) -> (Vec<u8>, Option<Vec<u8>>) {
+    let value = committed.map(|it| OffsetValue {
+        offset: it.offset,
+        leader_epoch: it.leader_epoch,
+        metadata: &it.metadata,
+        commit_timestamp: it.at_wall_ms,
+        topic_id: it.topic_id,
+    });
+    Entry::Offset(OffsetKey { group, topic, partition: *partition }, value).encode()
+}
+
+impl Committed {
+    fn restore(value: &OffsetValue<'_>) -> Self {
+        let OffsetValue { offset, leader_epoch, metadata, commit_timestamp, topic_id } = *value;
+        let metadata = metadata.to_owned();
+        Self { offset, leader_epoch, metadata, topic_id, at_wall_ms: commit_timestamp }
+    }
+}

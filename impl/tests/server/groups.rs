@@ -1,0 +1,131 @@
+//! Committed offsets in their log: across a kill of the coordinator, and as the log is compacted.
+
+use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
+use std::thread;
+
+use klog::client::Connection;
+use klog::server::sync_file;
+use klog::types::ErrorCode;
+use klog::wire;
+use rustix::process::Signal;
+use tempfile::tempdir;
+
+use crate::cluster::start;
+use crate::support::{PATIENCE, TOPIC, broker, eventually, klog, signal};
+
+/// The address of a group's coordinator, as this broker knows it.
+fn coordinator(address: &str, group: &str) -> Option<String> {
+    let request = wire::FindCoordinatorRequest { key: group, key_type: 0, keys: Vec::new() };
+    let mut at = Connection::open(address, PATIENCE).ok()?;
+    let found: wire::FindCoordinatorResponse<'_> = at.call(2, &request).ok()?;
+    (found.error == ErrorCode::None).then(|| format!("{}:{}", found.host, found.port))
+}
+
+fn connect(address: &str, group: &str) -> Option<Connection> {
+    Connection::open(&coordinator(address, group)?, PATIENCE).ok()
+}
+
+/// Commits these offsets of partition 0, in one request.
+fn commit(at: &mut Connection, group_id: &str, offsets: impl Iterator<Item = i64>) -> Option<()> {
+    let part =
+        |offset| wire::CommitPartition { partition: 0, offset, leader_epoch: -1, metadata: None };
+    let request = wire::OffsetCommitRequest {
+        group_id,
+        generation_id: -1,
+        member_id: "",
+        group_instance_id: None,
+        retention_time_ms: -1,
+        topics: vec![wire::CommitTopic { name: TOPIC, partitions: offsets.map(part).collect() }],
+    };
+    let response: wire::OffsetCommitResponse<'_> = at.call(8, &request).ok()?;
+    (response.topics[0].partitions[0].error == ErrorCode::None).then_some(())
+}
+
+fn committed(address: &str, group_id: &str) -> i64 {
+    let topics = Some(vec![wire::OffsetFetchTopic { name: TOPIC, partitions: vec![0] }]);
+    let request =
+        wire::OffsetFetchRequest { group_id, topics, groups: Vec::new(), require_stable: false };
+    eventually("a coordinator tells the offset", || {
+        let mut at = connect(address, group_id)?;
+        let response: wire::OffsetFetchResponse<'_> = at.call(7, &request).ok()?;
+        (response.error == ErrorCode::None).then(|| response.topics[0].partitions[0].offset)
+    })
+}
+
+#[test]
+fn no_acknowledged_commit_is_lost_with_its_coordinator() {
+    let dir = tempdir().unwrap();
+    let (cluster, mut brokers) = start(dir.path(), &["offsets.topic.num.partitions=1"]);
+    let address = eventually("a coordinator", || coordinator(&brokers[0].0, "g"));
+    let doomed = brokers.remove(brokers.iter().position(|it| it.0 == address).unwrap());
+    let mut at = Connection::open(&address, PATIENCE).unwrap();
+    eventually("it takes a commit", || commit(&mut at, "g", 0..1));
+    let acknowledged = AtomicI64::new(0);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            let all = (1..).take_while(|&it| commit(&mut at, "g", it..it + 1).is_some());
+            all.for_each(|offset| acknowledged.store(offset, SeqCst));
+        });
+        eventually("commits are under way", || (acknowledged.load(SeqCst) > 20).then_some(()));
+        signal(doomed.1, Signal::KILL);
+    });
+    let last = acknowledged.into_inner();
+    assert!([last, last + 1].contains(&committed(&brokers[0].0, "g")));
+    cluster.interrupt();
+}
+
+#[test]
+fn a_commit_is_neither_acknowledged_nor_told_before_the_isr_has_it() {
+    let dir = tempdir().unwrap();
+    let settings = ["offsets.topic.num.partitions=1", "broker.session.timeout.ms=900000"];
+    let (cluster, brokers) = start(dir.path(), &settings);
+    let address = eventually("a coordinator", || coordinator(&brokers[0].0, "g"));
+    let [mut writer, mut reader] = [0; 2].map(|_| Connection::open(&address, PATIENCE).unwrap());
+    eventually("it takes a commit", || commit(&mut writer, "g", 1..2));
+    let follower = brokers.iter().find(|it| it.0 != address).unwrap().1;
+    crate::cluster::stop(follower);
+    for at in [&mut writer, &mut reader] {
+        at.set_timeout(std::time::Duration::from_millis(300));
+    }
+    let acknowledged = commit(&mut writer, "g", 2..3);
+    let request = wire::OffsetFetchRequest {
+        group_id: "g",
+        topics: None,
+        groups: Vec::new(),
+        require_stable: false,
+    };
+    let told =
+        reader.call(7, &request).ok().map(|it: wire::OffsetFetchResponse<'_>| format!("{it:?}"));
+    signal(follower, Signal::CONT);
+    assert_eq!(acknowledged, None);
+    assert!(!told.as_ref().is_some_and(|it| it.contains("offset: 2")), "{told:?}");
+    eventually("it is committed", || (committed(&address, "g") == 2).then_some(()));
+    cluster.interrupt();
+}
+
+#[test]
+fn the_log_of_offsets_stays_short_and_keeps_the_latest_of_each() {
+    let dir = tempdir().unwrap();
+    let settings = "offsets.topic.num.partitions=1\nlog.segment.bytes=50000";
+    let (first, client) = broker(dir.path(), settings, sync_file);
+    let address = client.stream.peer_addr().unwrap().to_string();
+    let mut at = eventually("a coordinator", || connect(&address, "idle"));
+    commit(&mut at, "idle", 7..8).unwrap();
+    let (mut next, folder) = (0, dir.path().join("__consumer_offsets-0"));
+    eventually("the first segments are gone", || {
+        commit(&mut at, "busy", next..next + 200).unwrap();
+        next += 200;
+        (!folder.join(format!("{:020}.log", 0)).exists()).then_some(())
+    });
+    let (code, _, said) = klog(
+        dir.path(),
+        &["topic", "delete", "__consumer_offsets", "--bootstrap-server", &address],
+    );
+    assert!(code != 0 && said.contains("the brokers' own"), "{said}");
+    first.shut_down().unwrap();
+
+    let (second, client) = broker(dir.path(), settings, sync_file);
+    let address = client.stream.peer_addr().unwrap().to_string();
+    assert_eq!([committed(&address, "idle"), committed(&address, "busy")], [7, next - 1]);
+    second.shut_down().unwrap();
+}

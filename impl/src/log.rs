@@ -495,6 +495,17 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
+    /// Ends the active segment, unless it is empty.
+    pub(crate) fn roll_now(&mut self) -> Result<(), LogError> {
+        self.check_writable()?;
+        let rolled = if self.active().bytes > 0 { self.roll(self.leo) } else { Ok(()) };
+        self.fence_on_error(rolled)
+    }
+
+    pub(crate) fn set_segment_bytes(&mut self, bytes: u32) {
+        self.config.segment_bytes = bytes;
+    }
+
     // ---- Flush ----
 
     /// Makes everything written durable and returns the flushed offset, which is the LEO then.
@@ -635,6 +646,34 @@ impl<D: Disk> Log<D> {
         Ok(locations)
     }
 
+    /// Calls `each` with the header of every batch that ends above the log start.
+    pub(crate) fn for_each_header(
+        &self,
+        mut each: impl FnMut(&BatchHeader),
+    ) -> Result<(), LogError> {
+        self.visit(self.start, self.leo, |header, _| {
+            each(header);
+            ControlFlow::Continue(())
+        })
+    }
+
+    /// The base of the segment that contains `offset`, or would.
+    pub(crate) fn segment_base(&self, offset: Offset) -> Offset {
+        self.segments[self.segment_of(offset)].base
+    }
+
+    /// The base of the fewest last segments that have so many bytes together.
+    pub(crate) fn last_segments(&self, bytes: u64) -> Offset {
+        let (mut base, mut sum) = (self.leo, 0);
+        for segment in self.segments.iter().rev() {
+            if sum >= bytes {
+                break;
+            }
+            (base, sum) = (segment.base, sum + segment.bytes);
+        }
+        base
+    }
+
     /// For each segment file its name and how many of its bytes belong to batches that end at or
     /// below `offset`.
     pub fn bytes_below(&self, offset: Offset) -> Result<Vec<(String, u64)>, LogError> {
@@ -772,8 +811,8 @@ impl<D: Disk> Log<D> {
     }
 
     fn remove_below_start(&mut self) -> Result<(), LogError> {
-        if self.start == self.leo && self.active().bytes > 0 {
-            self.roll(self.leo)?;
+        if self.start == self.leo {
+            self.roll_now()?;
         }
         let first = self.segment_of(self.start);
         let base = self.segments[first].base;

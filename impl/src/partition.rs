@@ -166,7 +166,7 @@ impl<D: Disk> Partition<D> {
 }
 
 impl<'a> Payload<'a> {
-    fn bytes(self) -> &'a [u8] {
+    pub fn bytes(self) -> &'a [u8] {
         match self {
             Self::None => &[],
             Self::Produced { bytes, .. } | Self::Fetched { bytes, .. } => bytes,

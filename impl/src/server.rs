@@ -19,7 +19,8 @@
 //! | `groups.rs` | requests about groups |
 //! | `shard.rs` | the thread that owns some partitions: metadata, timers, group commit |
 //! | `hosted.rs` | one of them, with the requests that wait for it |
-//! | `coordinator.rs` | the groups of one that belongs to `__consumer_offsets` |
+//! | `ledger.rs` | its idempotent producers (`producers.rs`) and its time index (`times.rs`) |
+//! | `coordinator.rs` | its groups, if it belongs to `__consumer_offsets` |
 //! | `waiting.rs` | how a connection waits for shards; parked fetches |
 //! | `fetcher.rs` | a shard's connection to a leader |
 //! | [`command`] | `klog serve` and `klog cluster` |
@@ -31,13 +32,16 @@ mod coordinator;
 mod fetcher;
 mod groups;
 mod hosted;
+mod ledger;
 pub mod metadata;
+mod producers;
 mod properties;
 mod requests;
 mod session;
 pub mod settings;
 mod shard;
 mod shared;
+mod times;
 mod waiting;
 
 use std::collections::BTreeMap;
@@ -144,6 +148,7 @@ impl Broker {
         let mut logs = started.logs;
         drop_deleted(&mut dirs, &mut logs, &shared.metadata())?;
         let epoch = session::register(&shared, started.clean_shutdown)?;
+        shared.next_producer_id.store(epoch.0 << 40, Ordering::SeqCst);
 
         let storage = Arc::new(Mutex::new(Storage { dirs: Some(dirs), recovered: logs }));
         let (proposals, proposed) = mpsc::channel();
@@ -223,7 +228,7 @@ fn open_logs(settings: &Settings) -> Result<(LogDirs, Started, Option<Identity>)
             identity = own.map(|own| Identity { node_id: settings.node_id.0, ..own });
         }
     }
-    let log = LogConfig { segment_bytes: settings.segment_bytes, ..LogConfig::default() };
+    let log = LogConfig::default();
     let options =
         Options { identity: identity.clone(), log, accept_loss: false, accept_power_loss: true };
     let (dirs, started) = LogDirs::open(&settings.log_dirs, &options)?;

@@ -184,7 +184,10 @@ fn the_command_creates_lists_describes_and_deletes() {
     for (words, why) in [
         ("create orders", "cannot create topic orders: it exists already; choose another"),
         ("create x --replication-factor 2", "replication factor 2 with 1 brokers; ask for"),
-        ("create x --config retention.ms=5", "retention.ms=5: klog supports only -1"),
+        (
+            "create x --config cleanup.policy=compact",
+            "cleanup.policy=compact: klog supports only delete",
+        ),
         ("create x --config flush.ms", "write NAME=VALUE"),
         ("create x --partitions -1", "-1 is not in 1.."),
         ("create a/b", "write 1 to 249 letters"),

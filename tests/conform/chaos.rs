@@ -141,7 +141,7 @@ pub fn run(schedule: &Schedule, folder: &Path, options: &Options) -> io::Result<
     let folder = &folder.canonicalize()?;
     fs::write(folder.join(SCHEDULE_FILE), schedule.to_text())?;
     let mut run = Run::new(Cluster::new(schedule, folder, options)?);
-    run.go(&schedule.steps)?;
+    run.go(schedule)?;
     let report = Report::of(&run);
     for partition in run.clients.partitions.iter().filter(|_| !report.findings.is_empty()) {
         let file = folder.join(format!("history-{}.txt", partition.name()));

@@ -284,6 +284,15 @@ pub fn stamp(batch: &mut [u8], base_offset: Offset, leader_epoch: Epoch) {
     batch[12..16].copy_from_slice(&leader_epoch.0.to_be_bytes());
 }
 
+/// A copy of a validated batch with this latest timestamp in its header.
+pub(crate) fn with_max_timestamp(batch: &[u8], ms: i64) -> Vec<u8> {
+    let mut out = batch.to_vec();
+    out[35..43].copy_from_slice(&ms.to_be_bytes());
+    let crc = checksum(&out[CRC_END..]);
+    out[17..CRC_END].copy_from_slice(&crc.to_be_bytes());
+    out
+}
+
 /// CRC-32C (Castagnoli).
 fn checksum(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)

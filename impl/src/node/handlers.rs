@@ -422,8 +422,11 @@ impl<D: Disk> Node<D> {
             (_, Some(_)) => Err(Some((ErrorCode::InvalidRequest, "klog has no transactions"))),
             _ => {
                 let wall_ms = Some(now_ms).filter(|now_ms| *now_ms >= WALL_CLOCK_MS);
-                records::validate_produced(bytes, self.config.log.segment_bytes, wall_ms)
-                    .map_err(Some)
+                let no_ids = "klog keeps no producer ids here; set enable.idempotence=false";
+                match records::validate_produced(bytes, self.config.log.segment_bytes, wall_ms) {
+                    Ok((header, _)) if header.producer_id < 0 => Ok(header.records),
+                    other => Err(other.err().or(Some((ErrorCode::InvalidRecord, no_ids)))),
+                }
             }
         };
         let records = match records {

@@ -1,6 +1,6 @@
 //! Validation of incoming record batches, before the core sees them (G1, B111).
 
-use crate::log::batch::{self, BatchError, CODECS};
+use crate::log::batch::{self, BatchError, BatchHeader, CODECS};
 use crate::replica::io::BatchShape;
 use crate::types::{Epoch, ErrorCode};
 
@@ -24,17 +24,18 @@ pub struct BatchSpan {
 /// The byte position of a corrupt batch, and what is wrong with it.
 pub type Corruption = (u64, BatchError);
 
-/// Returns the record count of a producer's batch, or the error that Kafka rejects it with.
+/// Returns the header of a producer's batch and the latest timestamp of its records, or the error
+/// that Kafka rejects it with.
 pub fn validate_produced(
     bytes: &[u8],
     segment_bytes: u32,
     wall_ms: Option<i64>,
-) -> Result<u32, Rejection> {
+) -> Result<(BatchHeader, i64), Rejection> {
     use ErrorCode::{CorruptMessage, InvalidRecord};
     if bytes.len() > MAX_BATCH_BYTES {
         return Err((ErrorCode::MessageTooLarge, "the batch exceeds message.max.bytes"));
     }
-    let codec = batch::BatchHeader::decode(bytes).map_or(0, |header| header.compression());
+    let codec = BatchHeader::decode(bytes).map_or(0, |header| header.compression());
     let (header, latest) = batch::verify_produced(bytes).map_err(|error| match error {
         _ if bytes.is_empty() => (InvalidRecord, "there is no batch"),
         BatchError::Trailing(_) => (InvalidRecord, "there is more than one batch of records"),
@@ -48,8 +49,10 @@ pub fn validate_produced(
     })?;
     if header.is_control() {
         Err((InvalidRecord, "only a broker writes control batches"))
-    } else if header.producer_id >= 0 || header.is_transactional() {
-        Err((InvalidRecord, "klog keeps no producer ids; set enable.idempotence=false"))
+    } else if header.is_transactional() {
+        Err((InvalidRecord, "klog has no transactions; leave transactional.id out"))
+    } else if header.producer_id >= 0 && (header.base_sequence < 0 || header.producer_epoch < 0) {
+        Err((InvalidRecord, "a batch with a producer id needs an epoch and a sequence"))
     } else if header.has_append_time() {
         Err((ErrorCode::InvalidTimestamp, "only a broker sets LogAppendTime"))
     } else if wall_ms.is_some_and(|now| latest > now.saturating_add(MAX_AHEAD_MS)) {
@@ -57,7 +60,7 @@ pub fn validate_produced(
     } else if bytes.len() as u64 > segment_bytes.into() {
         Err((ErrorCode::RecordListTooLarge, "the batch exceeds segment.bytes"))
     } else {
-        Ok(header.records)
+        Ok((header, latest))
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::Shared;
 use super::coordinator::{FLUSH_MESSAGES, OFFSETS_TOPIC};
@@ -60,7 +61,7 @@ pub(super) fn respond(
         Request::ElectLeaders(it) => elect_leaders(shared, it, to),
         Request::ListPartitionReassignments(_) => list_reassignments(to),
         Request::FindCoordinator(it) => find_coordinator(shared, it, to),
-        Request::InitProducerId(it) => init_producer_id(it, to),
+        Request::InitProducerId(it) => init_producer_id(shared, it, to),
         _ => return None,
     })
 }
@@ -182,11 +183,14 @@ fn find_coordinator(
 /// The error that both Java's producer and librdkafka take as fatal.
 const NO_TRANSACTIONS: ErrorCode = ErrorCode::TransactionalIdAuthorizationFailed;
 
-/// This response has no room for a remedy, and that to a produce has. So an idempotent producer
-/// gets an id, and its first batch is refused. No id reaches a log, so all can have the same.
-fn init_producer_id(request: &wire::InitProducerIdRequest<'_>, to: Requester) -> Vec<u8> {
+/// An idempotent producer gets a new id each time, also when it asks for a new epoch.
+fn init_producer_id(
+    shared: &Shared,
+    request: &wire::InitProducerIdRequest<'_>,
+    to: Requester,
+) -> Vec<u8> {
     let (error, producer_id, producer_epoch) = match request.transactional_id {
-        None => (ErrorCode::None, 0, 0),
+        None => (ErrorCode::None, shared.next_producer_id.fetch_add(1, Ordering::SeqCst), 0),
         Some(_) => (NO_TRANSACTIONS, -1, -1),
     };
     let throttle_time_ms = 0;
@@ -324,7 +328,13 @@ fn defaults(it: &Settings, name: &str) -> (Placement, TopicConfig) {
         |partitions, replication_factor| Placement::Spread { partitions, replication_factor };
     if name == OFFSETS_TOPIC {
         let flush_messages = it.topic.flush_messages.min(FLUSH_MESSAGES);
-        let config = TopicConfig { flush_messages, ..it.topic };
+        let config = TopicConfig {
+            flush_messages,
+            retention_ms: None,
+            retention_bytes: None,
+            segment_bytes: it.topic.segment_bytes.min(100 << 20),
+            ..it.topic
+        };
         (spread(it.offsets_partitions, it.offsets_replication_factor), config)
     } else {
         (spread(it.partitions, it.replication_factor), it.topic)
@@ -728,7 +738,9 @@ impl Setting {
 
     /// Kafka's codes for boolean, list, long, int and string (KIP-569).
     fn config_type(&self) -> i8 {
-        let is_long = self.name.contains("flush.") || self.name.starts_with("retention.");
+        let is_long = self.name.contains("flush.")
+            || self.name.starts_with("retention.")
+            || self.name == "segment.ms";
         match self.name {
             name if name.ends_with(".enable") => 1,
             "cleanup.policy" => 7,
@@ -762,7 +774,7 @@ fn broker_settings(it: &Settings) -> Vec<Setting> {
         ("default.replication.factor", it.replication_factor.to_string()),
         ("log.flush.interval.messages", it.topic.flush_messages.to_string()),
         ("log.flush.interval.ms", it.topic.flush_ms.to_string()),
-        ("log.segment.bytes", it.segment_bytes.to_string()),
+        ("log.segment.bytes", it.topic.segment_bytes.to_string()),
         ("min.insync.replicas", it.topic.min_isr.to_string()),
         ("num.partitions", it.partitions.to_string()),
         ("unclean.leader.election.enable", is_unclean.to_string()),

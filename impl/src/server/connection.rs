@@ -220,6 +220,7 @@ impl Connections {
             Request::FetchByName(request) => from.fetch_by_name(request, parked),
             Request::ListOffsets(request) => from.list_offsets(request),
             Request::OffsetForLeaderEpoch(request) => from.end_offsets(request),
+            Request::DeleteRecords(request) => from.delete_records(request),
             other => groups::respond(from, other, [header.client_id.unwrap_or_default(), host])
                 .or_else(|| admin::respond(shared, other, version, from.id).map(ready))
                 .ok_or_else(|| invalid(format!("{:?} is not served like this", header.api)))?,

@@ -119,7 +119,6 @@ impl Coordinator {
                     timeout_ms: TIMEOUT_MS,
                     batch: 0..bytes.len(),
                     frame: Arc::new(Frame::own(bytes)),
-                    records: batch.len() as u32,
                     slot: outcomes.slot(),
                 };
                 hosted.produce(produce, step.now_ms);

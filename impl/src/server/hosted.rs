@@ -9,18 +9,21 @@ use std::sync::{Arc, Weak};
 
 use super::connection::Frame;
 use super::fetcher::Answer;
+use super::ledger::Ledger;
 use super::settings::TopicConfig;
 use super::shared::Shared;
 use super::waiting::{Fetch, Fetched, Outcome, Slot};
 use crate::data::layout::TopicPartition;
 use crate::disk::{Disk as _, FsDisk};
-use crate::log::Log;
+use crate::log::batch::BatchHeader;
+use crate::log::{Log, LogError};
 use crate::partition::{Partition, Payload};
 use crate::replica::io::{
     AlterPartitionRequest, Effect, FetchRequest, Input, OffsetSpec, ReadRange, RequestId,
 };
 use crate::replica::isr::{Membership, Outcome as Proposed, effective_min_isr};
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
+use crate::wire;
 use crate::witness::PartitionId;
 
 /// Shards fill a response side by side, each up to the room that it saw. It must still be a frame.
@@ -32,15 +35,36 @@ pub struct Produce {
     pub timeout_ms: i32,
     pub frame: Arc<Frame>,
     pub batch: Range<usize>,
-    pub records: u32,
     pub slot: Slot,
 }
 
-/// Each with the client's leader epoch.
+/// A request whose result is an offset. The first epoch is the client's leader epoch.
 #[derive(Clone, Copy)]
 pub enum Lookup {
     Offset(Option<Epoch>, OffsetSpec),
+    Time(Option<Epoch>, i64),
     EpochEnd(Option<Epoch>, Epoch),
+    /// DeleteRecords; −1 is the high watermark.
+    Delete {
+        to: i64,
+        timeout_ms: i32,
+    },
+}
+
+/// A response that waits for the followers although nothing was appended, so the core does not know
+/// of it. Like a delayed produce it ends with its leader epoch (V1).
+struct Delayed {
+    until: Until,
+    epoch: Option<Epoch>,
+    deadline_ms: i64,
+    slot: Slot,
+}
+
+enum Until {
+    /// A retried batch is at these offsets, and waits for the high watermark.
+    Committed(Range<Offset>),
+    /// The log of each member of the ISR begins here, or later.
+    Deleted(Offset),
 }
 
 /// A request to another process.
@@ -61,15 +85,19 @@ struct Parked {
 
 pub struct Hosted {
     pub name: TopicPartition,
-    pub config: TopicConfig,
+    config: TopicConfig,
     /// At either end, since the last checkpoint.
     pub was_truncated: bool,
     id: PartitionId,
     shared: Arc<Shared>,
     partition: Partition<FsDisk>,
+    ledger: Ledger,
     held: Vec<Effect>,
     requests: u64,
     produces: BTreeMap<RequestId, Slot>,
+    delayed: Vec<Delayed>,
+    /// The log start in each follower's last fetch, and that fetch's leader epoch.
+    follower_starts: BTreeMap<BrokerId, (Option<Epoch>, Offset)>,
     parked: Vec<Parked>,
     /// Fetches in a row that brought the follower no further.
     failed_fetches: u32,
@@ -83,23 +111,31 @@ impl Hosted {
         (id, name): (PartitionId, TopicPartition),
         partition: Partition<FsDisk>,
         shared: &Arc<Shared>,
-    ) -> Self {
+    ) -> Result<Self, LogError> {
         shared.witness.iter().for_each(|witness| witness.of(id).restored(&partition.replica));
-        Self {
+        Ok(Self {
             name,
             config: TopicConfig::default(),
             was_truncated: false,
             id,
             shared: shared.clone(),
+            ledger: Ledger::read(&partition.log, partition.replica.hw())?,
             partition,
             held: Vec::new(),
             requests: 0,
             produces: BTreeMap::new(),
+            delayed: Vec::new(),
+            follower_starts: BTreeMap::new(),
             parked: Vec::new(),
             failed_fetches: 0,
             backed_off: None,
             unflushed_since_ms: None,
-        }
+        })
+    }
+
+    pub fn configure(&mut self, config: TopicConfig) {
+        self.config = config;
+        self.partition.log.set_segment_bytes(config.segment_bytes);
     }
 
     /// Returns whether the step has sent a fetch, which then does not wait.
@@ -109,16 +145,22 @@ impl Hosted {
         let (start, leo) = (self.partition.log.start(), self.partition.log.leo());
         self.partition.step(input, payload, watch, &mut self.held);
         self.was_truncated |= self.partition.log.start() != start || self.partition.log.leo() < leo;
-        if self.partition.log.start() > start
-            && let Err(error) = self.partition.log.delete_segments()
-        {
-            self.partition.failure.get_or_insert_with(|| error.to_string());
+        if self.partition.failure.is_none() {
+            let Partition { log, replica, .. } = &mut self.partition;
+            let followed = self.ledger.follow(log, replica.hw(), payload);
+            let deleted = if log.start() > start { log.delete_segments() } else { Ok(()) };
+            self.check(followed.and(deleted));
         }
         let fetches = self.held[before..].iter().any(|it| matches!(it, Effect::SendFetch { .. }));
         if fetches {
             self.failed_fetches = 0;
         }
         fetches
+    }
+
+    /// An error of the disk ends the broker at the end of the round.
+    fn check<T>(&mut self, result: Result<T, LogError>) -> Option<T> {
+        result.map_err(|error| self.partition.failure.get_or_insert(error.to_string())).ok()
     }
 
     fn next_request(&mut self) -> RequestId {
@@ -135,6 +177,11 @@ impl Hosted {
     }
 
     // ---- As the leader ----
+
+    fn leader_epoch(&self) -> Option<Epoch> {
+        let replica = &self.partition.replica;
+        replica.leader().and(replica.registration()).map(|it| it.leader_epoch)
+    }
 
     /// The leader epoch, if a produce with acks=all would be appended now.
     pub fn writable_epoch(&self) -> Result<Epoch, ErrorCode> {
@@ -153,10 +200,19 @@ impl Hosted {
     }
 
     pub fn produce(&mut self, produce: Produce, now_ms: i64) {
-        let Produce { acks, timeout_ms, frame, batch, records, slot } = produce;
-        let (request, before) = (self.next_request(), self.partition.log.leo());
+        let Produce { acks, timeout_ms, frame, batch, slot } = produce;
+        let bytes = &frame.bytes[batch];
+        let header = BatchHeader::decode(bytes).expect("it is checked");
+        match self.leader_epoch().map_or(Ok(None), |_| self.ledger.producers.check(&header)) {
+            Ok(None) => {}
+            Ok(Some(offsets)) => {
+                return self.delay(Until::Committed(offsets), now_ms + i64::from(timeout_ms), slot);
+            }
+            Err(rejection) => return slot.fill(rejection.into()),
+        }
+        let (request, before, records) = (self.next_request(), self.log().leo(), header.records);
         let input = Input::Produce { now_ms, request, acks, records, timeout_ms };
-        self.step(input, Payload::Produced { bytes: &frame.bytes[batch], records });
+        self.step(input, Payload::Produced { bytes, records });
         if acks == 0 && self.partition.log.leo() > before {
             slot.fill(ErrorCode::None.into());
         } else {
@@ -166,6 +222,10 @@ impl Hosted {
 
     pub fn fetch(&mut self, fetch: &Arc<Fetch>, place: usize, wanted: FetchRequest, now_ms: i64) {
         let request = self.next_request();
+        let replicas = self.partition.replica.registration().map_or(&[][..], |it| &it.replicas);
+        if let Some(follower) = wanted.replica_id.filter(|it| replicas.contains(it)) {
+            self.follower_starts.insert(follower, (wanted.current_epoch, wanted.log_start));
+        }
         if self.respond(fetch, place, Input::Fetch { now_ms, request, fetch: wanted }, &wanted) {
             if self.parked.len() == self.parked.capacity() {
                 self.parked.retain(|parked| parked.fetch.strong_count() > 0);
@@ -222,28 +282,43 @@ impl Hosted {
         if let Some(ReadRange { from, upto }) = read {
             let share = MAX_READ_AT_ONCE / self.shared.settings.shards;
             let room = room.min(wanted.max_bytes as usize).min(share);
-            match self.partition.log.read_within(from, upto, room, is_first) {
-                Ok((records, next)) => (part.records, part.is_full) = (records, next < upto),
-                Err(error) => {
-                    self.partition.failure.get_or_insert_with(|| error.to_string());
-                    return fetch.put(place, ErrorCode::KafkaStorageError.into());
-                }
-            }
+            let Some((records, next)) =
+                self.check(self.log().read_within(from, upto, room, is_first))
+            else {
+                return fetch.put(place, ErrorCode::KafkaStorageError.into());
+            };
+            (part.records, part.is_full) = (records, next < upto);
             self.shared.witness.iter().for_each(|it| it.of(self.id).read(request, &part.records));
         }
         fetch.put(place, part)
     }
 
-    pub fn look_up(&mut self, lookup: Lookup, slot: Slot) {
+    pub fn look_up(&mut self, lookup: Lookup, slot: Slot, now_ms: i64) {
         let request = self.next_request();
-        let input = match lookup {
-            Lookup::Offset(current_epoch, wanted) => {
-                Input::ListOffset { request, current_epoch, wanted }
-            }
+        let list = |current_epoch, wanted| Input::ListOffset { request, current_epoch, wanted };
+        let outcome = match lookup {
+            Lookup::Offset(epoch, wanted) => self.ask_core(list(epoch, wanted)),
+            Lookup::Time(epoch, ms) => match self.ask_core(list(epoch, OffsetSpec::Latest)) {
+                Outcome { offset: Some(hw), .. } => self.look_up_time(hw, ms),
+                refused => refused,
+            },
             Lookup::EpochEnd(current_epoch, epoch) => {
-                Input::EndOffset { request, current_epoch, epoch }
+                self.ask_core(Input::EndOffset { request, current_epoch, epoch })
+            }
+            Lookup::Delete { .. } if self.leader_epoch().is_none() => return,
+            Lookup::Delete { to, .. } if to < -1 || to > self.hw().0 as i64 => {
+                ErrorCode::OffsetOutOfRange.into()
+            }
+            Lookup::Delete { to, timeout_ms } => {
+                self.delete_records(u64::try_from(to).map_or(self.hw(), Offset));
+                let until = Until::Deleted(self.log().start());
+                return self.delay(until, now_ms + i64::from(timeout_ms), slot);
             }
         };
+        slot.fill(outcome);
+    }
+
+    fn ask_core(&mut self, input: Input) -> Outcome {
         self.step(input, Payload::None);
         let (error, epoch, offset) = match self.held.pop() {
             Some(Effect::AnswerListOffset { error, offset, epoch, .. }) => (error, epoch, offset),
@@ -252,7 +327,46 @@ impl Hosted {
             }
             _ => unreachable!("a lookup ends in its response"),
         };
-        slot.fill(Outcome { offset, epoch, ..error.into() });
+        Outcome { offset, epoch, ..error.into() }
+    }
+
+    fn look_up_time(&mut self, hw: Offset, ms: i64) -> Outcome {
+        let (times, log) = (&self.ledger.times, self.log());
+        let is_latest = ms == wire::MAX_TIMESTAMP;
+        let found = if is_latest { times.latest(log, hw) } else { times.first_at(log, hw, ms) };
+        match self.check(found) {
+            Some(Some((ms, offset, epoch))) => {
+                let (timestamp_ms, offset, epoch) = (Some(ms), Some(offset), Some(epoch));
+                Outcome { offset, epoch, timestamp_ms, ..ErrorCode::None.into() }
+            }
+            Some(None) => ErrorCode::None.into(),
+            None => ErrorCode::KafkaStorageError.into(),
+        }
+    }
+
+    fn delay(&mut self, until: Until, deadline_ms: i64, slot: Slot) {
+        self.delayed.push(Delayed { until, epoch: self.leader_epoch(), deadline_ms, slot });
+    }
+
+    /// `None` while it waits.
+    fn verdict(&self, delayed: &Delayed, now_ms: i64) -> Option<Outcome> {
+        let (epoch, leader) = (self.leader_epoch(), self.partition.replica.leader());
+        let Some(leader) = leader.filter(|_| epoch == delayed.epoch) else {
+            return Some(ErrorCode::NotLeaderOrFollower.into());
+        };
+        let reached = match delayed.until {
+            Until::Committed(Range { start, end }) => (self.hw() >= end).then_some(start),
+            Until::Deleted(to) => {
+                let has =
+                    |id| self.follower_starts.get(id).is_some_and(|it| it.0 == epoch && it.1 >= to);
+                let isr = leader.isr.membership.maximal();
+                isr.iter().all(|id| *id == leader.isr.leader || has(id)).then_some(to)
+            }
+        };
+        let log_start = Some(self.log().start());
+        let done =
+            reached.map(|_| Outcome { offset: reached, log_start, ..ErrorCode::None.into() });
+        done.or((now_ms >= delayed.deadline_ms).then(|| ErrorCode::RequestTimedOut.into()))
     }
 
     // ---- As a follower ----
@@ -300,13 +414,26 @@ impl Hosted {
             (checks_lag && replica.leader().is_some(), Input::CheckLag { now_ms }),
             (expires, Input::ExpireProduces { now_ms }),
         ];
-        let mut was_due =
-            self.fetches_at().is_some_and(|at| at <= now_ms) || self.must_flush(now_ms);
+        let mut was_due = self.fetches_at().is_some_and(|at| at <= now_ms)
+            || self.must_flush(now_ms)
+            || !self.delayed.is_empty();
         for (_, input) in due.into_iter().filter(|it| it.0) {
             self.step(input, Payload::None);
             was_due = true;
         }
         was_due
+    }
+
+    /// Each replica rolls by time. Only the leader deletes, and the followers do as it does.
+    pub fn apply_retention(&mut self, wall_ms: i64) {
+        if self.ledger.must_roll(self.log(), self.config, wall_ms) {
+            let rolled = self.partition.log.roll_now();
+            self.check(rolled);
+        }
+        let to = self.ledger.retained(self.log(), self.hw(), self.config, wall_ms);
+        if to > self.log().start() && self.leader_epoch().is_some() {
+            self.delete_records(to);
+        }
     }
 
     /// When the back-off ends.
@@ -354,6 +481,12 @@ impl Hosted {
         if oldest.is_some_and(|oldest| oldest.required <= replica.hw()) {
             self.step(Input::CompleteProduces { now_ms }, Payload::None);
         }
+        for delayed in std::mem::take(&mut self.delayed) {
+            match self.verdict(&delayed, now_ms) {
+                Some(outcome) => delayed.slot.fill(outcome),
+                None => self.delayed.push(delayed),
+            }
+        }
         let log_start = self.partition.log.start();
         for message in self.held.drain(..) {
             match message {
@@ -380,6 +513,7 @@ impl Hosted {
     /// Fails the requests that still wait.
     pub fn close(mut self) -> Self {
         self.produces.clear();
+        self.delayed.clear();
         self.parked.drain(..).filter_map(|it| it.fetch.upgrade()).for_each(|it| it.release());
         self
     }

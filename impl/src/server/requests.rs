@@ -11,6 +11,7 @@ use super::metadata::Topic;
 use super::shard::Job;
 use super::shared::Shared;
 use super::waiting::{Fetch, Fetched, Outcome, Outcomes};
+use crate::log::batch::{self, BatchHeader};
 use crate::partition::records::{Rejection, validate_produced};
 use crate::replica::io::{FetchRequest, OffsetSpec};
 use crate::types::{Epoch, ErrorCode};
@@ -75,19 +76,18 @@ impl Requester<'_> {
             let known = metadata.topic_named(topic.name);
             for partition in &topic.partitions {
                 let (slot, bytes) = (outcomes.slot(), partition.records.unwrap_or_default());
-                match (
-                    self.route(known, partition.partition),
-                    self.check(request, topic.name, bytes),
-                ) {
-                    (None, _) => slot.fill(UNKNOWN.into()),
-                    (_, Err((error, why))) => {
-                        slot.fill(Outcome { message: Some(why), ..error.into() });
-                    }
-                    (Some((shard, id)), Ok(records)) => {
+                match self.check(request, known, partition.partition, bytes) {
+                    Err(rejection) => slot.fill(rejection.into()),
+                    Ok(((shard, id), header, latest)) => {
                         let from = bytes.as_ptr().addr() - frame.bytes.as_ptr().addr();
-                        let (frame, batch) = (frame.clone(), from..from + bytes.len());
-                        let produce = Produce { acks, timeout_ms, frame, batch, records, slot };
-                        parts[shard].push((id, produce));
+                        // Some clients leave it out, and the time index relies on it.
+                        let (frame, from) = if header.max_timestamp == latest {
+                            (frame.clone(), from)
+                        } else {
+                            (Arc::new(Frame::own(batch::with_max_timestamp(bytes, latest))), 0)
+                        };
+                        let batch = from..from + bytes.len();
+                        parts[shard].push((id, Produce { acks, timeout_ms, frame, batch, slot }));
                     }
                 }
             }
@@ -109,19 +109,25 @@ impl Requester<'_> {
         })
     }
 
+    /// Returns the route, the batch's header, and the latest timestamp of its records.
     fn check(
         self,
         request: &wire::ProduceRequest<'_>,
-        topic: &str,
+        topic: Option<&Arc<Topic>>,
+        index: i32,
         batch: &[u8],
-    ) -> Result<u32, Rejection> {
-        if topic == OFFSETS_TOPIC {
+    ) -> Result<((usize, PartitionId), BatchHeader, i64), Rejection> {
+        let (topic, route) =
+            topic.zip(self.route(topic, index)).ok_or((UNKNOWN, "there is no such partition"))?;
+        if *topic.name == *OFFSETS_TOPIC {
             return Err((ErrorCode::InvalidTopicException, "only a coordinator writes to it"));
         }
         if request.transactional_id.is_some() {
             return Err((ErrorCode::InvalidRequest, "klog has no transactions"));
         }
-        validate_produced(batch, self.shared.settings.segment_bytes, Shared::wall_ms())
+        let (header, latest) =
+            validate_produced(batch, topic.config.segment_bytes, Shared::wall_ms())?;
+        Ok((route, header, latest))
     }
 
     // ---- Fetch ----
@@ -214,15 +220,18 @@ impl Requester<'_> {
 
     // ---- Lookups ----
 
-    /// Only the two ends of a log, since there is no time index.
     pub fn list_offsets(self, request: &wire::ListOffsetsRequest<'_>) -> Pending {
         let lookup = |it: &wire::ListPartition| {
-            let wanted = match it.timestamp {
-                wire::LATEST_TIMESTAMP => Some(OffsetSpec::Latest),
-                wire::EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP => Some(OffsetSpec::Earliest),
+            let epoch = it.current_leader_epoch;
+            let lookup = match it.timestamp {
+                wire::LATEST_TIMESTAMP => Some(Lookup::Offset(epoch, OffsetSpec::Latest)),
+                wire::EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP => {
+                    Some(Lookup::Offset(epoch, OffsetSpec::Earliest))
+                }
+                ms @ (wire::MAX_TIMESTAMP | 0..) => Some(Lookup::Time(epoch, ms)),
                 _ => None,
             };
-            (it.partition, wanted.map(|wanted| Lookup::Offset(it.current_leader_epoch, wanted)))
+            (it.partition, lookup)
         };
         let topics = request.topics.iter().map(|it| (it.name, it.partitions.iter().map(lookup)));
         let ((shape, outcomes), Self { version, id, .. }) = (self.look_up(topics), self);
@@ -233,7 +242,7 @@ impl Requester<'_> {
                     ErrorCode::OffsetNotAvailable if version < 5 => ErrorCode::LeaderNotAvailable,
                     error => error,
                 },
-                timestamp_ms: None,
+                timestamp_ms: it.timestamp_ms,
                 offset: it.offset,
                 leader_epoch: it.epoch,
             };
@@ -262,6 +271,34 @@ impl Requester<'_> {
                 .collect();
             let response = wire::OffsetForLeaderEpochResponse { throttle_time_ms: 0, topics };
             Some(encode(0, version, id, &response))
+        })
+    }
+
+    pub fn delete_records(self, request: &wire::DeleteRecordsRequest<'_>) -> Pending {
+        let timeout_ms = self.capped(request.timeout_ms);
+        let topics = request.topics.iter().map(|topic| {
+            let lookup = move |it: &wire::DeleteRecordsPartition| {
+                let lookup = Lookup::Delete { to: it.offset, timeout_ms };
+                (it.partition, (topic.name != OFFSETS_TOPIC).then_some(lookup))
+            };
+            (topic.name, topic.partitions.iter().map(lookup))
+        });
+        let ((shape, outcomes), Self { version, id, .. }) = (self.look_up(topics), self);
+        Box::new(move || {
+            let trimmed = |partition, it: Outcome| wire::TrimmedPartition {
+                partition,
+                low_watermark: it.offset,
+                error: it.error,
+            };
+            let topics = fill(&shape, outcomes.wait(), trimmed)
+                .map(|(name, partitions)| wire::TrimmedTopic { name, partitions })
+                .collect();
+            Some(encode(
+                0,
+                version,
+                id,
+                &wire::DeleteRecordsResponse { throttle_time_ms: 0, topics },
+            ))
         })
     }
 

@@ -34,6 +34,14 @@ pub struct TopicConfig {
     pub flush_messages: u64,
     /// `flush.ms`: how long a record may stay unflushed.
     pub flush_ms: u64,
+    /// `retention.ms`: a segment goes once its latest record is this old.
+    pub retention_ms: Option<u64>,
+    /// `retention.bytes`: a segment goes once the later ones have this many bytes.
+    pub retention_bytes: Option<u64>,
+    /// `segment.bytes`.
+    pub segment_bytes: u32,
+    /// `segment.ms`: a segment ends once its first batch is this old.
+    pub segment_ms: u64,
 }
 
 /// The settings of one broker; docs/broker.md lists their names.
@@ -56,7 +64,7 @@ pub struct Settings {
     pub partitions: i32,
     pub replication_factor: i16,
     pub auto_create_topics: bool,
-    pub segment_bytes: u32,
+    pub retention_interval: Duration,
     pub shards: usize,
     pub lag_max: Duration,
     pub fetch_wait: Duration,
@@ -95,34 +103,47 @@ impl SettingsError {
 /// The most that most of Kafka's settings take.
 const INT: u64 = i32::MAX as u64;
 
+const WEEK_MS: u64 = 7 * 24 * 3_600_000;
+
 /// Kafka's way to say never.
 const NEVER: u64 = i64::MAX as u64;
 
 impl Default for TopicConfig {
     fn default() -> Self {
-        let unclean = UncleanElection::Forbidden;
-        Self { min_isr: 1, unclean, flush_messages: NEVER, flush_ms: NEVER }
+        Self {
+            min_isr: 1,
+            unclean: UncleanElection::Forbidden,
+            flush_messages: NEVER,
+            flush_ms: NEVER,
+            retention_ms: Some(WEEK_MS),
+            retention_bytes: None,
+            segment_bytes: 1 << 30,
+            segment_ms: WEEK_MS,
+        }
     }
 }
 
 impl TopicConfig {
     /// Settings of Kafka's that have only one value here.
-    const FIXED: [(&str, &str); 6] = [
+    const FIXED: [(&str, &str); 4] = [
         ("cleanup.policy", "delete"),
         ("compression.type", "producer"),
         ("max.message.bytes", "1048588"),
         ("message.timestamp.type", "CreateTime"),
-        ("retention.bytes", "-1"),
-        ("retention.ms", "-1"),
     ];
 
     /// Every setting with its value, by name.
     pub fn entries(&self) -> Vec<(&'static str, String)> {
         let is_unclean = self.unclean == UncleanElection::Allowed;
+        let show = |limit: Option<u64>| limit.map_or(-1, u64::cast_signed).to_string();
         let mut entries = vec![
             ("flush.messages", self.flush_messages.to_string()),
             ("flush.ms", self.flush_ms.to_string()),
             ("min.insync.replicas", self.min_isr.to_string()),
+            ("retention.bytes", show(self.retention_bytes)),
+            ("retention.ms", show(self.retention_ms)),
+            ("segment.bytes", self.segment_bytes.to_string()),
+            ("segment.ms", self.segment_ms.to_string()),
             ("unclean.leader.election.enable", is_unclean.to_string()),
         ];
         entries.extend(Self::FIXED.map(|(name, value)| (name, value.to_owned())));
@@ -140,6 +161,10 @@ impl TopicConfig {
             "flush.messages" => self.flush_messages = number(value, 1..=NEVER)?,
             "flush.ms" => self.flush_ms = number(value, 0..=NEVER)?,
             "min.insync.replicas" => self.min_isr = number(value, 1..=100)? as u32,
+            "retention.bytes" => self.retention_bytes = limit(value)?,
+            "retention.ms" => self.retention_ms = limit(value)?,
+            "segment.bytes" => self.segment_bytes = number(value, 1024..=INT)? as u32,
+            "segment.ms" => self.segment_ms = number(value, 1..=NEVER)?,
             "unclean.leader.election.enable" if boolean(value)? => {
                 self.unclean = UncleanElection::Allowed;
             }
@@ -191,7 +216,11 @@ const SETTINGS: &[(&str, Setter)] = &[
         set!(settings.log_dirs = |it| list(it).map(folder).collect::<Result<Vec<_>, _>>()),
     ),
     ("metadata.log.dir", set!(metadata_dir = |it| folder(it).map(Some))),
-    ("log.segment.bytes", set!(settings.segment_bytes = |it| number(it, 1024..=INT))),
+    ("log.segment.bytes", |it, value| it.settings.topic.set_value("segment.bytes", value)),
+    ("log.roll.ms", |it, value| it.settings.topic.set_value("segment.ms", value)),
+    ("log.retention.ms", |it, value| it.settings.topic.set_value("retention.ms", value)),
+    ("log.retention.bytes", |it, value| it.settings.topic.set_value("retention.bytes", value)),
+    ("log.retention.check.interval.ms", set!(settings.retention_interval = ms(1))),
     ("log.flush.interval.messages", |it, value| {
         it.settings.topic.set_value("flush.messages", value)
     }),
@@ -302,7 +331,7 @@ impl Default for Draft {
             partitions: 1,
             replication_factor: 1,
             auto_create_topics: true,
-            segment_bytes: 1 << 30,
+            retention_interval: ms(300_000),
             shards: std::thread::available_parallelism().map_or(1, |n| (n.get() / 2).clamp(1, 8)),
             lag_max: ms(30_000),
             fetch_wait: ms(500),
@@ -324,7 +353,7 @@ impl Default for Draft {
                 initial_delay_ms: 3000,
                 min_session_ms: 6000,
                 max_session_ms: 1_800_000,
-                retention_ms: 7 * 24 * 3_600_000,
+                retention_ms: WEEK_MS as i64,
             },
         };
         let (listeners, advertised) = (Vec::new(), Vec::new());
@@ -437,6 +466,7 @@ fn unknown(name: &str) -> String {
     let name: String = name.to_lowercase().chars().take(80).collect();
     let near = SETTINGS.iter().map(|it| (strsim::levenshtein(it.0, &name), it.0)).min();
     match (name.as_str(), near) {
+        ("log.retention.hours" | "log.retention.minutes", _) => "write log.retention.ms".to_owned(),
         ("broker.id", _) => "write node.id".to_owned(),
         ("controller.quorum.bootstrap.servers", _) => "write controller.quorum.voters".to_owned(),
         (_, Some((0..=2, near))) => format!("klog has no such setting; did you mean {near}?"),
@@ -451,6 +481,11 @@ fn list(text: &str) -> impl Iterator<Item = &str> {
 fn number(text: &str, range: RangeInclusive<u64>) -> Result<u64, String> {
     let number = text.parse().ok().filter(|number| range.contains(number));
     number.ok_or_else(|| format!("write a whole number from {} to {}", range.start(), range.end()))
+}
+
+fn limit(text: &str) -> Result<Option<u64>, String> {
+    let limit = (text != "-1").then(|| number(text, 0..=NEVER));
+    limit.transpose().map_err(|_| "write a whole number, or -1 for no limit".to_owned())
 }
 
 fn ms(least: u64) -> impl Fn(&str) -> Result<Duration, String> {

@@ -83,6 +83,7 @@ pub struct Shard {
     responses: Vec<Sender<()>>,
     tick_at: i64,
     lag_check_at: i64,
+    retention_at: i64,
     checkpoint_at: i64,
     /// Each log's start, recovery point and high watermark at the last checkpoint.
     checkpointed: Vec<[Offset; 3]>,
@@ -111,6 +112,7 @@ impl Shard {
             responses: Vec::new(),
             tick_at: 0,
             lag_check_at: 0,
+            retention_at: shared.settings.retention_interval.as_millis() as i64,
             checkpoint_at: 0,
             checkpointed: Vec::new(),
         };
@@ -155,7 +157,7 @@ impl Shard {
             }
             Job::LookUp(parts) => {
                 for (id, lookup, slot) in parts {
-                    self.with(id, |hosted| hosted.look_up(lookup, slot));
+                    self.with(id, |hosted| hosted.look_up(lookup, slot, now_ms));
                 }
             }
             Job::Group(id, question) => match self.coordinator(id)? {
@@ -247,7 +249,7 @@ impl Shard {
             let (now_ms, image) = (self.shared.now_ms(), controller.image());
             let known = before.and_then(|before| before.partition(id.1));
             self.with(id, |hosted| {
-                hosted.config = topic.config;
+                hosted.configure(topic.config);
                 if known.is_none_or(|known| known.image() != image) {
                     hosted.step(Input::Metadata { now_ms, image }, Payload::None);
                 }
@@ -273,7 +275,9 @@ impl Shard {
             lag_max_ms: settings.lag_max.as_millis() as i64,
             fetch_max_bytes: settings.fetch_max_bytes,
         };
-        Ok(Hosted::new((id, name), Partition::new(settings.node_id, config, log, hw), &self.shared))
+        drop(storage);
+        let partition = Partition::new(settings.node_id, config, log, hw);
+        Ok(Hosted::new((id, name), partition, &self.shared)?)
     }
 
     // ---- Timers ----
@@ -294,6 +298,13 @@ impl Shard {
                 self.touched.insert(*id);
             } else if let Some(at) = hosted.fetches_at() {
                 self.tick_at = self.tick_at.min(at);
+            }
+        }
+        if let Some(wall_ms) = Shared::wall_ms().filter(|_| now_ms >= self.retention_at) {
+            self.retention_at = now_ms + self.shared.settings.retention_interval.as_millis() as i64;
+            for (id, hosted) in self.hosted.iter_mut().filter(|it| it.1.name.0 != OFFSETS_TOPIC) {
+                hosted.apply_retention(wall_ms);
+                self.touched.insert(*id);
             }
         }
         let metadata = self.metadata.clone();

@@ -5,6 +5,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Instant;
 
 use super::shared::lock;
+use crate::partition::records::Rejection;
 use crate::types::{Epoch, ErrorCode, Offset};
 
 /// The result of a produce or a lookup in one partition.
@@ -14,12 +15,26 @@ pub struct Outcome {
     pub message: Option<&'static str>,
     pub offset: Option<Offset>,
     pub epoch: Option<Epoch>,
+    pub timestamp_ms: Option<i64>,
     pub log_start: Option<Offset>,
 }
 
 impl From<ErrorCode> for Outcome {
     fn from(error: ErrorCode) -> Self {
-        Self { error, message: None, offset: None, epoch: None, log_start: None }
+        Self {
+            error,
+            message: None,
+            offset: None,
+            epoch: None,
+            timestamp_ms: None,
+            log_start: None,
+        }
+    }
+}
+
+impl From<Rejection> for Outcome {
+    fn from((error, why): Rejection) -> Self {
+        Self { message: Some(why), ..error.into() }
     }
 }
 

@@ -36,6 +36,9 @@ pub const LATEST_TIMESTAMP: i64 = -1;
 /// The ListOffsets timestamp that requests the log start offset.
 pub const EARLIEST_TIMESTAMP: i64 = -2;
 
+/// The ListOffsets timestamp that requests the record with the latest timestamp (KIP-734).
+pub const MAX_TIMESTAMP: i64 = -3;
+
 /// The authorized operations in a response to a request that did not ask for them (KIP-430).
 pub const OPERATIONS_OMITTED: i32 = i32::MIN;
 
@@ -976,6 +979,50 @@ messages! {
             [0..] error "error_code": ErrorCode,
             [0..] producer_id: i64,
             [0..] producer_epoch: i16,
+        }
+    }
+
+    /// Moves the log start up (KIP-107).
+    api DeleteRecords(key 21, versions 0..=2, flexible 2..) {
+        request DeleteRecordsRequest<'a>, partitions in topics.partitions;
+        response DeleteRecordsResponse<'a>;
+
+        /// A request to the leaders.
+        struct DeleteRecordsRequest<'a> {
+            [0..] topics: Vec<DeleteRecordsTopic<'a>>,
+            /// How long a leader may wait for its followers.
+            [0..] timeout_ms: i32,
+        }
+        /// One topic's part of it.
+        struct DeleteRecordsTopic<'a> {
+            [0..] name: &'a str,
+            [0..] partitions: Vec<DeleteRecordsPartition>,
+        }
+        /// One partition's.
+        #[derive(Copy, Hash)]
+        struct DeleteRecordsPartition {
+            [0..] partition "partition_index": i32,
+            /// The new log start; −1 for the high watermark.
+            [0..] offset: i64,
+        }
+
+        /// The response to a [`DeleteRecordsRequest`].
+        struct DeleteRecordsResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [0..] topics: Vec<TrimmedTopic<'a>>,
+        }
+        /// Kafka's `DeleteRecordsTopicResult`.
+        struct TrimmedTopic<'a> {
+            [0..] name: &'a str,
+            [0..] partitions: Vec<TrimmedPartition>,
+        }
+        /// Kafka's `DeleteRecordsPartitionResult`.
+        #[derive(Copy, Hash)]
+        struct TrimmedPartition {
+            [0..] partition "partition_index": i32,
+            /// No member of the ISR has a record below it.
+            [0..] low_watermark: Option<Offset>,
+            [0..] error "error_code": ErrorCode,
         }
     }
 

@@ -33,12 +33,12 @@ pub fn stop(pid: u32) {
 }
 
 /// Which of these brokers acknowledges this value.
-fn produce(brokers: &[(String, u32)], value: &str) -> usize {
+pub fn produce(brokers: &[(String, u32)], value: &str) -> usize {
     let takes = |broker: &(String, u32)| Client::to(&broker.0).produce(0, value).is_ok();
     eventually("a leader acknowledges", || brokers.iter().position(takes))
 }
 
-fn consume(brokers: &[(String, u32)], count: usize) -> Vec<String> {
+pub fn consume(brokers: &[(String, u32)], count: usize) -> Vec<String> {
     let all = |it: &(String, u32)| Client::to(&it.0).consume().ok().filter(|it| it.len() >= count);
     let mut values = eventually("a leader serves all", || brokers.iter().find_map(all));
     // A retry may have been appended twice.

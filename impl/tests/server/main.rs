@@ -3,6 +3,8 @@
 mod cluster;
 mod groups;
 mod hostile;
+mod producers;
 mod records;
+mod retention;
 mod settings;
 mod support;

@@ -50,7 +50,7 @@ fn each_wrong_setting_is_one_line() {
 klog: s:1: node.id=two: write a whole number from 0 to 2147483647
 klog: s:2: listeners=9092: write NAME://HOST:PORT, with commas between them
 klog: s:3: min.insync.replica=2: klog has no such setting; did you mean min.insync.replicas?
-klog: s:4: log.retention.hours=1: klog has no such setting; leave it out
+klog: s:4: log.retention.hours=1: write log.retention.ms
 klog: s:6: num.partitions=2: line 5 sets it too; keep one
 klog: s: controller.quorum.voters is missing; add it, with a value like 1@localhost:9093
 ";

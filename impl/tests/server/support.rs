@@ -152,8 +152,11 @@ impl Client {
     /// One record for each of these partitions.
     pub fn send_produce(&mut self, acks: i16, timeout_ms: i32, partitions: &[i32], value: &str) {
         let record = NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() };
-        let batch = batch::build(&[record]).unwrap();
-        let part = |&partition| wire::ProducePartition { partition, records: Some(&batch[..]) };
+        self.send_batch(acks, timeout_ms, partitions, &batch::build(&[record]).unwrap());
+    }
+
+    pub fn send_batch(&mut self, acks: i16, timeout_ms: i32, partitions: &[i32], batch: &[u8]) {
+        let part = |&partition| wire::ProducePartition { partition, records: Some(batch) };
         let topic =
             wire::ProduceTopic { name: TOPIC, partitions: partitions.iter().map(part).collect() };
         self.send(
@@ -231,6 +234,13 @@ impl Client {
         self.send_fetch(&[0], 0, i32::MAX, 0);
         self.fetched().remove(0)
     }
+}
+
+/// Of a batch whose header was changed.
+pub fn with_checksum(mut batch: Vec<u8>) -> Vec<u8> {
+    let crc = crc_fast::crc32_iscsi(&batch[21..]);
+    batch[17..21].copy_from_slice(&crc.to_be_bytes());
+    batch
 }
 
 fn values(mut bytes: &[u8]) -> Vec<String> {

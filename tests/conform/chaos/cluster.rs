@@ -112,13 +112,13 @@ impl Cluster {
         };
         fs::create_dir_all(folder.join(PROCESS_LOGS))?;
         for broker in cluster.brokers() {
-            let settings = cluster.settings(broker, schedule.segment_bytes);
+            let settings = cluster.settings(broker);
             fs::write(cluster.path(broker, ".properties"), settings)?;
         }
         Ok(cluster)
     }
 
-    fn settings(&self, broker: Node, segment_bytes: u32) -> String {
+    fn settings(&self, broker: Node) -> String {
         let host = self.host(broker);
         let (listener, controller) = (host.listener.address, host.controller.address);
         let entrance = |voter, to| {
@@ -138,7 +138,6 @@ impl Cluster {
              controller.quorum.voters={voters}\n\
              log.dirs={}\n\
              klog.process.log.dir={}\n\
-             log.segment.bytes={segment_bytes}\n\
              auto.create.topics.enable=false\n\
              num.io.threads=1\n\
              {timers}",

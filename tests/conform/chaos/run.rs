@@ -11,7 +11,7 @@ use klog_trace::action::Node;
 use super::clients::{Clients, Partition};
 use super::cluster::{Cluster, Doom, SESSION_MS, id};
 use super::history::Reader;
-use super::schedule::{Flow, Lane, Step};
+use super::schedule::{Flow, Lane, Schedule, Step};
 use super::{FLUSHED, STEADY};
 
 /// The clients' pace.
@@ -53,10 +53,10 @@ impl Run {
     }
 
     /// Takes the steps until the cluster stalls or a broker fails, and reads back what it can.
-    pub fn go(&mut self, steps: &[Step]) -> io::Result<()> {
+    pub fn go(&mut self, schedule: &Schedule) -> io::Result<()> {
         self.recover()?;
-        self.create_topics()?;
-        for step in steps {
+        self.create_topics(schedule.segment_bytes)?;
+        for step in &schedule.steps {
             if self.stall.is_none() && self.cluster.failures.is_empty() {
                 self.take(step)?;
             }
@@ -219,11 +219,16 @@ impl Run {
         self.operate(topic.map(|topic| Command::Configure { topic, values }).into_iter().collect())
     }
 
-    fn create_topics(&mut self) -> io::Result<()> {
+    fn create_topics(&mut self, segment_bytes: u32) -> io::Result<()> {
         let create = |name: &str| {
             let partitions = self.clients.partitions.iter().filter(|it| it.topic == name);
             let replicas = partitions.map(|it| it.replicas.iter().copied().map(id).collect());
-            let mut config = TopicConfig { min_isr: 2, ..TopicConfig::default() };
+            let mut config = TopicConfig {
+                min_isr: 2,
+                retention_ms: None,
+                segment_bytes,
+                ..TopicConfig::default()
+            };
             if name == FLUSHED {
                 config.flush_messages = 1;
             }

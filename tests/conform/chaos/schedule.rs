@@ -19,7 +19,7 @@ pub struct Schedule {
     pub seed: u64,
     /// Three to five processes, numbered from 1.
     pub brokers: Node,
-    /// `log.segment.bytes`.
+    /// `segment.bytes`.
     pub segment_bytes: u32,
     /// In order. After the last, everything is healed and read back.
     pub steps: Vec<Step>,

@@ -203,6 +203,7 @@ cases! {
         ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse;
     FindCoordinator: FindCoordinatorRequest, FindCoordinatorResponse;
     InitProducerId: InitProducerIdRequest, InitProducerIdResponse;
+    DeleteRecords: DeleteRecordsRequest, DeleteRecordsResponse;
     JoinGroup: JoinGroupRequest, JoinGroupResponse;
     SyncGroup: SyncGroupRequest, SyncGroupResponse;
     Heartbeat: HeartbeatRequest, HeartbeatResponse;

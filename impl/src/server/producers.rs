@@ -1,0 +1,155 @@
+//! What a partition knows of idempotent producers: the last batches of each (KIP-98, KIP-360).
+//!
+//! It is a function of the log, on followers too, so a new leader recognises a retry.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+
+use crate::log::batch::BatchHeader;
+use crate::partition::records::Rejection;
+use crate::types::{ErrorCode, Offset};
+
+/// The most requests that an idempotent producer has in flight.
+const WINDOW: usize = 5;
+
+/// Past this many producers, the half that has been silent for longest is forgotten.
+const MAX_PRODUCERS: usize = 10_000;
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Producers {
+    /// Oldest first, and never empty: a window of committed batches, and all above those. So a
+    /// truncation leaves a whole window.
+    batches: BTreeMap<i64, VecDeque<Batch>>,
+    /// An unknown producer with a higher id has never written here.
+    highest_forgotten: i64,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Batch {
+    epoch: i16,
+    /// Of its first record and of its last.
+    sequences: (i32, i32),
+    offsets: Range<Offset>,
+}
+
+impl Batch {
+    fn of(header: &BatchHeader) -> Self {
+        let offsets = header.base_offset..header.next_offset();
+        let sequences = (header.base_sequence, header.sequence(Offset(offsets.end.0 - 1)));
+        Self { epoch: header.producer_epoch, sequences, offsets }
+    }
+}
+
+impl Producers {
+    /// For a log that begins here. What is below may have been anybody's.
+    pub fn new(start: Offset) -> Self {
+        Self {
+            batches: BTreeMap::new(),
+            highest_forgotten: if start.0 > 0 { i64::MAX } else { -1 },
+        }
+    }
+
+    /// Where the batch is already, or `None` if it is to be appended.
+    pub fn check(&self, header: &BatchHeader) -> Result<Option<Range<Offset>>, Rejection> {
+        if header.producer_id < 0 {
+            return Ok(None);
+        }
+        let (new, known) = (Batch::of(header), self.batches.get(&header.producer_id));
+        let expected = match known.and_then(VecDeque::back) {
+            None if header.producer_id <= self.highest_forgotten => return Ok(None),
+            Some(last) if new.epoch < last.epoch => {
+                return Err((ErrorCode::InvalidProducerEpoch, "the producer has a newer epoch"));
+            }
+            Some(last) if new.epoch == last.epoch => last.sequences.1.wrapping_add(1) & i32::MAX,
+            _ => 0,
+        };
+        let mut window = known.into_iter().flatten().rev().take(WINDOW);
+        match window.find(|it| (it.epoch, it.sequences) == (new.epoch, new.sequences)) {
+            Some(first) => Ok(Some(first.offsets.clone())),
+            None if new.sequences.0 == expected => Ok(None),
+            None => {
+                Err((ErrorCode::OutOfOrderSequenceNumber, "it is not the producer's next batch"))
+            }
+        }
+    }
+
+    pub fn append(&mut self, header: &BatchHeader, hw: Offset) {
+        if header.producer_id < 0 {
+            return;
+        }
+        let batches = self.batches.entry(header.producer_id).or_default();
+        batches.push_back(Batch::of(header));
+        while batches.get(WINDOW).is_some_and(|it| it.offsets.end <= hw) {
+            batches.pop_front();
+        }
+        if self.batches.len() > MAX_PRODUCERS {
+            let last = |batches: &VecDeque<Batch>| batches.back().map(|it| it.offsets.start);
+            let mut lasts: Vec<_> = self.batches.values().map(last).collect();
+            let median = *lasts.select_nth_unstable(MAX_PRODUCERS / 2).1;
+            let silent = self.batches.iter().filter(|it| last(it.1) < median).map(|it| *it.0);
+            self.highest_forgotten = silent.fold(self.highest_forgotten, i64::max);
+            self.batches.retain(|_, batches| last(batches) >= median);
+        }
+    }
+
+    /// Only at or above each high watermark that [`append`](Self::append) was given.
+    pub fn truncate(&mut self, leo: Offset) {
+        self.batches.retain(|_, batches| {
+            batches.retain(|it| it.offsets.end <= leo);
+            !batches.is_empty()
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::batch::{self, NewRecord};
+
+    /// Of two records.
+    fn header(producer_id: i64, producer_epoch: i16, base_sequence: i32, at: u64) -> BatchHeader {
+        let plain =
+            BatchHeader::decode(&batch::build(&[NewRecord::default(); 2]).unwrap()).unwrap();
+        BatchHeader { producer_id, producer_epoch, base_sequence, base_offset: Offset(at), ..plain }
+    }
+
+    fn check(it: &Producers, id: i64, epoch: i16, sequence: i32) -> Result<Option<u64>, ErrorCode> {
+        let found = it.check(&header(id, epoch, sequence, 0)).map_err(|it| it.0)?;
+        Ok(found.map(|it| it.start.0))
+    }
+
+    const GAP: Result<Option<u64>, ErrorCode> = Err(ErrorCode::OutOfOrderSequenceNumber);
+
+    #[test]
+    fn only_the_next_batch_is_appended_and_five_are_recognised() {
+        let mut it = Producers::new(Offset(0));
+        assert_eq!((check(&it, 7, 0, 2), check(&it, 7, 0, 0)), (GAP, Ok(None)));
+        (0..6).for_each(|n| it.append(&header(7, 1, 2 * n, 100 + 2 * n as u64), Offset(999)));
+        let found = [0, 2, 10, 11, 12, 14].map(|sequence| check(&it, 7, 1, sequence));
+        assert_eq!(found, [GAP, Ok(Some(102)), Ok(Some(110)), GAP, Ok(None), GAP]);
+        assert_eq!(check(&it, 7, 0, 12), Err(ErrorCode::InvalidProducerEpoch));
+        assert_eq!((check(&it, 7, 2, 10), check(&it, 7, 2, 0)), (GAP, Ok(None)));
+        it.append(&header(8, 0, i32::MAX - 1, 200), Offset(0));
+        assert_eq!(check(&it, 8, 0, 0), Ok(None));
+    }
+
+    #[test]
+    fn a_truncation_brings_the_earlier_window_back() {
+        let mut it = Producers::new(Offset(0));
+        (0..20).for_each(|n| it.append(&header(7, 0, 2 * n, 2 * n as u64), Offset(20)));
+        it.append(&header(8, 0, 0, 40), Offset(20));
+        it.truncate(Offset(20));
+        let found = [10, 18, 20, 22].map(|sequence| check(&it, 7, 0, sequence));
+        assert_eq!(found, [Ok(Some(10)), Ok(Some(18)), Ok(None), GAP]);
+        assert_eq!((check(&it, 8, 0, 0), check(&it, 8, 0, 2)), (Ok(None), GAP));
+    }
+
+    #[test]
+    fn a_forgotten_producer_goes_on_anywhere() {
+        let mut it = Producers::new(Offset(0));
+        (0..=10_000).for_each(|id| it.append(&header(id, 0, 0, 2 * id as u64), Offset(0)));
+        let found = [4999, 5000, 10_001].map(|id| check(&it, id, 0, 50));
+        assert_eq!((found, it.batches.len()), ([Ok(None), GAP, GAP], 5001));
+        assert_eq!(check(&Producers::new(Offset(1)), 7, 0, 50), Ok(None));
+    }
+}

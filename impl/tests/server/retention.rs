@@ -1,0 +1,164 @@
+//! Records go, by age, by size and on request, and are found by their time.
+
+use std::fs;
+use std::path::Path;
+
+use klog::client::Connection;
+use klog::log::batch::{self, NewRecord};
+use klog::server::sync_file;
+use klog::types::ErrorCode;
+use klog::wire;
+use rustix::process::Signal;
+use tempfile::tempdir;
+
+use crate::cluster::{produce, start, stop};
+use crate::support::{Client, PATIENCE, TOPIC, broker, eventually, signal, with_checksum};
+
+/// Two of these batches fill a segment.
+const SEGMENTS: &str = "log.segment.bytes=1024\nlog.retention.check.interval.ms=1";
+
+/// A stopped follower stays in the ISR.
+const PATIENT: [&str; 2] = ["broker.session.timeout.ms=900000", "replica.fetch.wait.max.ms=20"];
+
+fn connect(client: &Client) -> Connection {
+    Connection::open(&client.stream.peer_addr().unwrap().to_string(), PATIENCE).unwrap()
+}
+
+/// One batch, whose header says nothing of its latest timestamp.
+fn produce_at(client: &mut Client, timestamps: &[i64]) {
+    let value = vec![b'x'; 400 / timestamps.len()];
+    let record = |&timestamp| NewRecord { value: Some(&value), timestamp, ..NewRecord::default() };
+    let mut batch = batch::build(&timestamps.iter().map(record).collect::<Vec<_>>()).unwrap();
+    batch[35..43].fill(0xff);
+    client.send_batch(-1, 30_000, &[0], &with_checksum(batch));
+    client.produced()[0].unwrap();
+}
+
+fn offset_at(at: &mut Connection, timestamp: i64) -> Option<u64> {
+    let partitions =
+        vec![wire::ListPartition { partition: 0, current_leader_epoch: None, timestamp }];
+    let request = wire::ListOffsetsRequest {
+        replica_id: None,
+        isolation_level: wire::IsolationLevel::ReadUncommitted,
+        topics: vec![wire::ListTopic { name: TOPIC, partitions }],
+    };
+    let response: wire::ListOffsetsResponse<'_> = at.call(7, &request).unwrap();
+    response.topics[0].partitions[0].offset.map(|it| it.0)
+}
+
+fn delete(at: &mut Connection, offset: i64, timeout_ms: i32) -> Result<u64, ErrorCode> {
+    let partitions = vec![wire::DeleteRecordsPartition { partition: 0, offset }];
+    let topics = vec![wire::DeleteRecordsTopic { name: TOPIC, partitions }];
+    let response: wire::DeleteRecordsResponse<'_> =
+        at.call(2, &wire::DeleteRecordsRequest { topics, timeout_ms }).unwrap();
+    let part = response.topics[0].partitions[0];
+    part.low_watermark.map(|it| it.0).ok_or(part.error)
+}
+
+/// The base offsets of partition 0.
+fn segments(data: &Path) -> Vec<u64> {
+    let files = fs::read_dir(data.join("orders-0")).unwrap().flatten();
+    let base = |it: fs::DirEntry| it.file_name().to_str()?.strip_suffix(".log")?.parse().ok();
+    let mut bases: Vec<u64> = files.filter_map(base).collect();
+    bases.sort_unstable();
+    bases
+}
+
+#[test]
+fn a_lookup_finds_the_first_record_that_is_not_older_also_after_a_restart() {
+    let (dir, settings) = (tempdir().unwrap(), format!("{SEGMENTS}\nlog.retention.ms=-1"));
+    let batches = [[10, 30], [20, 25], [90, 40], [50, 60], [90, 70], [5, 80]];
+    let (first, mut client) = broker(dir.path(), &settings, sync_file);
+    batches.iter().for_each(|it| produce_at(&mut client, it));
+    let check = |at: &mut Connection, start: usize| {
+        let all = batches.as_flattened();
+        for ms in 0..100 {
+            let expected = (start..all.len()).find(|it| all[*it] >= ms);
+            assert_eq!(offset_at(at, ms), expected.map(|it| it as u64), "at {ms}");
+        }
+        assert_eq!(offset_at(at, wire::MAX_TIMESTAMP), Some(if start <= 4 { 4 } else { 8 }));
+    };
+    let at = &mut connect(&client);
+    check(at, 0);
+    assert_eq!((delete(at, 13, 0), delete(at, 5, 0)), (Err(ErrorCode::OffsetOutOfRange), Ok(5)));
+    check(at, 5);
+    first.shut_down().unwrap();
+    let (second, client) = broker(dir.path(), &settings, sync_file);
+    check(&mut connect(&client), 5);
+    second.shut_down().unwrap();
+}
+
+#[test]
+fn whole_segments_go_by_age_or_by_size() {
+    // In 1970 and in 2020, and 47 years.
+    let (old, young) = (1, 1_600_000_000_000);
+    let by_age = "log.retention.ms=1500000000000\nlog.roll.ms=9000000000000";
+    for (limit, times, kept) in [
+        (by_age, [old, old, old, young, old, old], vec![2, 4]),
+        (by_age, [old; 6], vec![6]),
+        (
+            "log.retention.ms=-1\nlog.roll.ms=9000000000000\nlog.retention.bytes=1000",
+            [old; 6],
+            vec![2, 4],
+        ),
+    ] {
+        let dir = tempdir().unwrap();
+        let (broker, mut client) =
+            broker(dir.path(), &format!("log.segment.bytes=1024\n{limit}"), sync_file);
+        times.iter().for_each(|it| produce_at(&mut client, &[*it]));
+        broker.shut_down().unwrap();
+        let (broker, client) = crate::support::broker(dir.path(), SEGMENTS, sync_file);
+        eventually("segments go", || (segments(dir.path()) == kept).then_some(()));
+        assert_eq!(offset_at(&mut connect(&client), wire::EARLIEST_TIMESTAMP), Some(kept[0]));
+        broker.shut_down().unwrap();
+    }
+}
+
+#[test]
+fn an_old_segment_is_rolled_although_it_has_room() {
+    let dir = tempdir().unwrap();
+    let (broker, mut client) =
+        broker(dir.path(), &format!("{SEGMENTS}\nlog.retention.ms=-1"), sync_file);
+    produce_at(&mut client, &[1]);
+    eventually("it rolls", || (segments(dir.path()) == [0, 1]).then_some(()));
+    broker.shut_down().unwrap();
+}
+
+#[test]
+fn followers_delete_too_and_nothing_above_the_high_watermark_goes() {
+    let dir = tempdir().unwrap();
+    let settings: Vec<_> = SEGMENTS.lines().chain(PATIENT).collect();
+    let (cluster, brokers) = start(dir.path(), &settings);
+    let leader = produce(&brokers, "of 1970");
+    let (mut client, follower) = (Client::to(&brokers[leader].0), brokers[(leader + 1) % 3].1);
+    let at = &mut connect(&client);
+    let hw = offset_at(at, wire::LATEST_TIMESTAMP).unwrap();
+    let begin_at = |start: u64| {
+        let has = |id| segments(&dir.path().join(format!("klog-data/broker-{id}"))) == [start];
+        eventually("all have deleted", || (1..=3).all(has).then_some(()));
+    };
+    begin_at(hw);
+    stop(follower);
+    client.send_produce(-1, 300, &[0], "of 1970 too");
+    let (produced, start) = (client.produced(), offset_at(at, wire::EARLIEST_TIMESTAMP));
+    let deleted = delete(at, hw as i64 + 1, 0);
+    signal(follower, Signal::CONT);
+    assert_eq!((produced[0], start), (Err(ErrorCode::RequestTimedOut), Some(hw)));
+    assert_eq!(deleted, Err(ErrorCode::OffsetOutOfRange));
+    begin_at(hw + 1);
+    cluster.interrupt();
+}
+
+#[test]
+fn a_deletion_waits_for_the_isr() {
+    let dir = tempdir().unwrap();
+    let (cluster, brokers) = start(dir.path(), &PATIENT);
+    let leader = produce(&brokers, "one");
+    let (at, follower) =
+        (&mut connect(&Client::to(&brokers[leader].0)), brokers[(leader + 1) % 3].1);
+    stop(follower);
+    let deleted = delete(at, 1, 100);
+    signal(follower, Signal::CONT);
+    assert_eq!((deleted, delete(at, 1, 30_000)), (Err(ErrorCode::RequestTimedOut), Ok(1)));
+    cluster.interrupt();
+}

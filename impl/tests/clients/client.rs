@@ -21,20 +21,17 @@ struct Record {
 pub struct Client {
     pub name: &'static str,
     pub driver: Process,
-    /// Reads for a client that cannot consume without a group.
-    reader: Option<Process>,
     sending: Vec<Record>,
     /// By partition and offset.
     acknowledged: BTreeMap<(usize, u64), Record>,
-    next_offsets: [u64; 3],
+    pub next_offsets: [u64; 3],
 }
 
 impl Client {
     pub fn start(name: &'static str, servers: &str) -> Self {
         let driver = driver::start(name, servers);
-        let reader = (name == "kafkajs").then(|| driver::start("kcat", servers));
         let (sending, acknowledged) = (Vec::new(), BTreeMap::new());
-        Self { name, driver, reader, sending, acknowledged, next_offsets: [0; 3] }
+        Self { name, driver, sending, acknowledged, next_offsets: [0; 3] }
     }
 
     pub fn codecs(&self) -> &'static [&'static str] {
@@ -88,22 +85,24 @@ impl Client {
         }
     }
 
-    /// Reads on, without a gap, and finds each acknowledged record at its offset.
+    /// Reads on, and finds each acknowledged record at its offset, and nothing else. It may read
+    /// again only what it has not committed, which is what it reads in this call.
     pub fn reads_back(&mut self) {
-        let end = |partition| self.acknowledged.range(..(partition + 1, 0)).last().unwrap().0.1 + 1;
-        let count: u64 = (0..3).map(|it| end(it) - self.next_offsets[it]).sum();
-        let reader = self.reader.as_mut().unwrap_or(&mut self.driver);
-        let read: Vec<(u64, Record)> = reader.ask(&json!(["consume", self.name, count]));
-        for (offset, record) in read {
-            assert_eq!(offset, self.next_offsets[record.partition], "{}: {record:?}", self.name);
-            self.next_offsets[record.partition] += 1;
-            if let Some(sent) = self.acknowledged.get(&(record.partition, offset)) {
-                assert_eq!(&record, sent, "{}: at offset {offset}", self.name);
-            } else {
-                // Without idempotence a second attempt may double a record.
-                assert!(self.acknowledged.values().any(|it| *it == record), "{record:?}");
+        let committed = self.next_offsets;
+        while let count @ 1.. =
+            self.acknowledged.len() as u64 - self.next_offsets.iter().sum::<u64>()
+        {
+            let read: Vec<(u64, Record)> = self.driver.ask(&json!(["consume", self.name, count]));
+            for (offset, record) in read {
+                let (name, next) = (self.name, &mut self.next_offsets[record.partition]);
+                assert!(
+                    (committed[record.partition]..=*next).contains(&offset),
+                    "{name}: {offset}"
+                );
+                *next += u64::from(offset == *next);
+                let sent = self.acknowledged.get(&(record.partition, offset));
+                assert_eq!(Some(&record), sent, "{name}: at offset {offset}");
             }
         }
-        assert_eq!([0, 1, 2].map(end), self.next_offsets, "{}", self.name);
     }
 }

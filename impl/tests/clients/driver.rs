@@ -11,8 +11,10 @@
 //! | `delete` | topic | none |
 //! | `topics` | | their names |
 //! | `describe` | topic | the leader and the size of the ISR, for each partition |
-//! | `produce` | topic, codec, records | their offsets, acknowledged with acks=all |
+//! | `produce` | topic, codec, records | their offsets, acknowledged to an idempotent producer |
 //! | `consume` | topic, count | so many more pairs of offset and record |
+//!
+//! Its consumer is in a group with the topic's name, and commits what it has read.
 
 use std::ffi::OsString;
 use std::fs;
@@ -90,7 +92,7 @@ impl Process {
             if holds(&answer) {
                 return answer;
             }
-            assert!(start.elapsed() < PATIENCE / 3, "{}, {request}: {answer:?}", self.name);
+            assert!(start.elapsed() < PATIENCE, "{}, {request}: {answer:?}", self.name);
             pause(Duration::from_millis(100));
         }
     }

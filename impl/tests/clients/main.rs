@@ -31,15 +31,20 @@ const CLIENTS: [&str; 6] =
 fn clients_carry_on_when_a_leader_is_killed() {
     let folder = tempfile::tempdir().unwrap();
     let (_cluster, servers, first) = cluster(folder.path());
+    // As the first topic, it is led by broker 1.
+    let list = ["-L", "-b", &servers, "-t", "__consumer_offsets"];
+    assert!(Command::new("kcat").args(list).output().unwrap().status.success());
     let (mut clients, mut tools) = thread::scope(|scope| {
         let clients = CLIENTS.map(|name| scope.spawn(|| with_three_brokers(name, &servers)));
         let mut tools = Tools::start(&servers);
         tools.with_three_brokers();
         (clients.map(|it| it.join().unwrap()), tools)
     });
+    tools.coordinator_is(1);
+    clients.iter().for_each(|client| tools.has_committed(client.name, client.next_offsets));
 
-    // The broker leads a partition of each topic. It is paused first, so that requests are under
-    // way when it dies.
+    // The broker coordinates every group, and leads a partition of each topic. It is paused first,
+    // so that requests are under way when it dies.
     kill_process(first, Signal::STOP).unwrap();
     for client in &mut clients {
         client.send("gzip");
@@ -57,6 +62,8 @@ fn clients_carry_on_when_a_leader_is_killed() {
         tools.without_broker_1();
     });
 
+    clients.iter().for_each(|client| tools.has_committed(client.name, client.next_offsets));
+
     let mut serve = Command::new(KLOG);
     serve.args(["serve", "--config"]).arg(folder.path().join("broker-1.properties"));
     let _again = Process::start("broker 1", &mut serve);
@@ -72,7 +79,8 @@ fn clients_carry_on_when_a_leader_is_killed() {
 /// The cluster, its bootstrap servers, and the process of broker 1.
 fn cluster(folder: &Path) -> (Process, String, Pid) {
     let mut klog = Command::new(KLOG);
-    klog.args(["cluster", "--nodes", "3", "--port", "0", "--set", "num.partitions=3", "--dir"]);
+    klog.args(["cluster", "--nodes", "3", "--port", "0", "--set", "num.partitions=3"]);
+    klog.args(["--set", "offsets.topic.num.partitions=1", "--dir"]);
     let cluster = Process::start("klog cluster", klog.arg(folder));
     let first = cluster.read("the pid of broker 1", |line| {
         let (_, rest) = line.strip_prefix("broker 1 ")?.split_once(", pid ")?;

@@ -1,10 +1,10 @@
-//! Kafka's own command line tools, and what its Java client is told about missing features.
+//! Kafka's own command line tools, with their default settings.
 
 use serde_json::json;
 
 use crate::driver::{self, Process};
 
-const PLAIN: &str = "--command-property enable.idempotence=false --command-property acks=all";
+const GROUPS: &str = "consumer.group.ConsumerGroupCommand";
 
 /// They work on a topic of one partition that broker 1 leads.
 pub struct Tools(Process);
@@ -34,28 +34,47 @@ impl Tools {
         self.run("ConfigCommand", "--alter --add-config flush.ms=70000", "");
         self.until_it_prints("ConfigCommand", "--describe", "flush.ms=70000");
 
-        let told: String = self.0.ask(&json!(["produce by default", "tools"]));
-        assert!(told.contains("enable.idempotence=false"), "{told}");
-        assert_eq!(self.run("GetOffsetShell", "", ""), "tools:0:0\n");
-
-        self.run("ConsoleProducer", PLAIN, "one\ntwo\n");
-        let load = "--num-records 1000 --record-size 100 --throughput -1 --command-property";
-        let load = format!("{load} enable.idempotence=false acks=all");
-        let printed = self.run("ProducerPerformance", &load, "");
+        self.run("ConsoleProducer", "", "one\ntwo\n");
+        let load = "--num-records 1000 --record-size 100 --throughput -1";
+        let printed = self.run("ProducerPerformance", load, "");
         assert!(printed.contains("1000 records sent"), "{printed}");
         assert_eq!(self.run("GetOffsetShell", "", ""), "tools:0:1002\n");
+        let first = "--group tools --from-beginning --max-messages 1";
+        assert_eq!(self.run("consumer.ConsoleConsumer", first, ""), "one\n");
+    }
 
-        let told: String = self.0.ask(&json!(["subscribe", "tools"]));
-        assert!(told.contains("UnsupportedVersionException"), "{told}");
+    pub fn coordinator_is(&mut self, broker: i32) {
+        let request = json!(["tool", GROUPS, "--describe --group tools --state", ""]);
+        let printed: String = self.0.ask(&request);
+        assert!(printed.contains(&format!(" ({broker}) ")), "{printed}");
+    }
+
+    /// Waits until a member of this group has each partition, at these offsets and without lag.
+    pub fn has_committed(&mut self, group: &str, offsets: [u64; 3]) {
+        let request = json!(["tool", GROUPS, format!("--describe --group {group}"), ""]);
+        self.0.ask_until(&request, |printed: &String| {
+            let words = printed.split_whitespace().collect::<Vec<_>>().join(" ");
+            let row = |(index, at)| format!("{group} {group} {index} {at} {at} 0 ");
+            let has = |row: String| words.contains(&row) && !words.contains(&(row + "- "));
+            offsets.iter().enumerate().map(row).all(has)
+        });
     }
 
     pub fn without_broker_1(&mut self) {
         self.until_it_prints("TopicCommand", "--describe", "Leader: 2\tReplicas: 1,2,3\tIsr: 2,3");
-        self.run("ConsoleProducer", PLAIN, "three\n");
-        for (offset, count, lines) in [(0, 2, "one\ntwo\n"), (1002, 1, "three\n")] {
-            let arguments = format!("--partition 0 --offset {offset} --max-messages {count}");
-            assert_eq!(self.run("consumer.ConsoleConsumer", &arguments, ""), lines);
+        self.run("ConsoleProducer", "", "three\n");
+        for (from, line) in [("--group tools", "two\n"), ("--partition 0 --offset 1002", "three\n")]
+        {
+            let arguments = format!("{from} --max-messages 1");
+            assert_eq!(self.run("consumer.ConsoleConsumer", &arguments, ""), line);
         }
+        // Kafka's own classes read the records of the log of offsets.
+        let formatter = "org.apache.kafka.tools.consumer.OffsetsMessageFormatter";
+        let all =
+            format!("--topic __consumer_offsets --partition 0 --offset 0 --formatter {formatter}");
+        let read = json!(["tool", "consumer.ConsoleConsumer", all + " --max-messages 20", ""]);
+        let printed: String = self.0.ask(&read);
+        assert!(printed.contains(r#""version":4,"data":{"offset":"#), "{printed}");
     }
 
     pub fn with_broker_1_back(&mut self) {
@@ -65,6 +84,10 @@ impl Tools {
         self.run("LeaderElectionCommand", "--partition 0 --election-type preferred", "");
         self.until_it_prints("TopicCommand", "--describe", "Leader: 1\t");
         assert_eq!(self.run("GetOffsetShell", "", ""), "tools:0:1003\n");
+        let deleted: String = self.0.ask(&json!(["tool", GROUPS, "--delete --group tools", ""]));
+        assert!(deleted.contains("was successful"), "{deleted}");
+        let groups: String = self.0.ask(&json!(["tool", GROUPS, "--list", ""]));
+        assert!(groups.contains("java\n") && !groups.contains("tools"), "{groups}");
         self.run("TopicCommand", "--delete", "");
         let list = json!(["tool", "TopicCommand", "--list", ""]);
         self.0.ask_until(&list, |all: &String| all.contains("java\n") && !all.contains("tools"));

@@ -6,12 +6,12 @@ from collections.abc import Callable, Coroutine
 from threading import Thread
 from typing import Any, ParamSpec, TypeVar
 
-from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import KafkaConnectionError, NodeNotReadyError
 
-from driver import PARTITIONS, Read, Record, encoded, read, serve
+from driver import Read, Record, encoded, read, serve
 
 SERVERS = sys.argv[1].split(",")
 LOOP = asyncio.new_event_loop()
@@ -74,7 +74,7 @@ class Aiokafka:
         if codec not in self.producers:
             self.producers[codec] = AIOKafkaProducer(
                 bootstrap_servers=SERVERS,
-                acks="all",
+                enable_idempotence=True,
                 compression_type=None if codec == "none" else codec,
             )
             await self.producers[codec].start()
@@ -85,10 +85,13 @@ class Aiokafka:
     async def consume(self, topic: str, count: int) -> list[Read]:
         if self.consumer is None:
             self.consumer = AIOKafkaConsumer(
-                bootstrap_servers=SERVERS, auto_offset_reset="earliest"
+                topic,
+                bootstrap_servers=SERVERS,
+                group_id=topic,
+                auto_offset_reset="earliest",
+                auto_commit_interval_ms=200,
             )
             await self.consumer.start()
-            self.consumer.assign([TopicPartition(topic, it) for it in PARTITIONS])
         records = [await self.consumer.getone() for _ in range(count)]
         return [read(it.partition, it.offset, it.key, it.value, it.headers) for it in records]
 

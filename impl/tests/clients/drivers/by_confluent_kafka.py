@@ -4,7 +4,7 @@ import sys
 from functools import cache, partial
 from typing import Any
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import (  # type: ignore[attr-defined]
     AdminClient,
     AlterConfigOpType,
@@ -13,21 +13,21 @@ from confluent_kafka.admin import (  # type: ignore[attr-defined]
     NewTopic,
 )
 
-from driver import PARTITIONS, Read, Record, encoded, read, serve
+from driver import Read, Record, encoded, read, serve
 
 SERVERS: dict[str, Any] = {"bootstrap.servers": sys.argv[1]}
 
 
 @cache
 def producer(codec: str) -> Producer:
-    return Producer(SERVERS | {"acks": "all", "compression.type": codec})
+    return Producer(SERVERS | {"enable.idempotence": True, "compression.type": codec})
 
 
 @cache
 def consumer(topic: str) -> Consumer:
-    # It wants the name of a group, even if it never joins one.
-    made = Consumer(SERVERS | {"group.id": "none", "enable.auto.commit": False, "check.crcs": True})
-    made.assign([TopicPartition(topic, it, OFFSET_BEGINNING) for it in PARTITIONS])
+    settings = {"group.id": topic, "auto.offset.reset": "earliest", "check.crcs": True}
+    made = Consumer(SERVERS | settings | {"auto.commit.interval.ms": 200})
+    made.subscribe([topic])
     return made
 
 
@@ -69,12 +69,8 @@ class Confluent:
         return [offsets[index] for index in range(len(records))]
 
     def consume(self, topic: str, count: int) -> list[Read]:
-        messages: list[Any] = []
-        while len(messages) < count:
-            for it in consumer(topic).consume(count - len(messages)):
-                # It looks for the coordinator of that group, and passes the refusal on.
-                assert not it.error() or "no consumer groups" in str(it.error()), it.error()
-                messages += [] if it.error() else [it]
+        messages: list[Any] = consumer(topic).consume(count)
+        assert not any(it.error() for it in messages), [it.error() for it in messages]
         return [read(m.partition(), m.offset(), m.key(), m.value(), m.headers()) for m in messages]
 
 

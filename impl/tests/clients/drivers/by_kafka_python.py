@@ -4,29 +4,25 @@ import sys
 from functools import cache
 from itertools import islice
 
-from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
+from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer
 from kafka.admin import ConfigResource
 
-from driver import PARTITIONS, Read, Record, encoded, read, serve
+from driver import Read, Record, encoded, read, serve
 
 SERVERS = sys.argv[1].split(",")
 
 
 @cache
 def producer(codec: str) -> KafkaProducer:
-    return KafkaProducer(
-        bootstrap_servers=SERVERS,
-        acks="all",
-        enable_idempotence=False,
-        compression_type=None if codec == "none" else codec,
-    )
+    compression = None if codec == "none" else codec
+    return KafkaProducer(bootstrap_servers=SERVERS, compression_type=compression)
 
 
 @cache
 def consumer(topic: str) -> KafkaConsumer:
-    made = KafkaConsumer(bootstrap_servers=SERVERS, auto_offset_reset="earliest")
-    made.assign([TopicPartition(topic, it) for it in PARTITIONS])
-    return made
+    return KafkaConsumer(
+        topic, bootstrap_servers=SERVERS, group_id=topic, auto_offset_reset="earliest"
+    )
 
 
 class KafkaPython:
@@ -59,7 +55,8 @@ class KafkaPython:
         return [it.get().offset for it in sent]
 
     def consume(self, topic: str, count: int) -> list[Read]:
-        records = islice(consumer(topic), count)
+        records = list(islice(consumer(topic), count))
+        consumer(topic).commit()
         return [read(it.partition, it.offset, it.key, it.value, it.headers) for it in records]
 
 

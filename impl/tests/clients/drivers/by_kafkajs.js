@@ -1,13 +1,31 @@
-// Drives kafkajs; the requests are described in ../driver.rs. Its consumer cannot do without a
-// group, and gzip is the only codec that it brings.
+// Drives kafkajs; the requests are described in ../driver.rs. It brings no codec but gzip.
 const { createInterface } = require("node:readline");
+const { setTimeout } = require("node:timers/promises");
 const { CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = require("kafkajs");
 
 /** @typedef {{partition: number, key: string, value: string, headers: string[][]}} Sent */
 
 const kafka = new Kafka({ brokers: process.argv[2].split(","), logLevel: logLevel.ERROR });
-const [admin, producer] = [kafka.admin(), kafka.producer()];
+const [admin, producer] = [kafka.admin(), kafka.producer({ idempotent: true })];
 const type = ConfigResourceTypes.TOPIC;
+
+/** What the consumer has read and nobody has asked for yet. @type {unknown[] | undefined} */
+let read;
+
+/** @param {string} topic @param {unknown[]} into */
+async function subscribe(topic, into) {
+  // It tries a dead coordinator until it gives up, and then joins as a new member.
+  const quick = { maxWaitTimeInMs: 500, sessionTimeout: 8000, retry: { maxRetryTime: 300 } };
+  const consumer = kafka.consumer({ groupId: topic, ...quick });
+  await consumer.subscribe({ topic, fromBeginning: true });
+  await consumer.run({
+    async eachMessage({ partition, message }) {
+      const [key, value] = [message.key, message.value].map(String);
+      const headers = Object.entries(message.headers ?? {}).map((it) => it.map(String));
+      into.push([Number(message.offset), { partition, key, value, headers }]);
+    },
+  });
+}
 
 /** @type {Record<string, (topic: string, first: string, second: never) => Promise<unknown>>} */
 const requests = {
@@ -44,6 +62,14 @@ const requests = {
     const batches = (await Promise.all(sent)).flat();
     const next = Object.fromEntries(batches.map((it) => [it.partition, Number(it.baseOffset)]));
     return records.map((it) => next[it.partition]++);
+  },
+  async consume(topic, count) {
+    if (!read) {
+      read = [];
+      await subscribe(topic, read);
+    }
+    while (read.length < Number(count)) await setTimeout(20);
+    return read.splice(0, Number(count));
   },
 };
 

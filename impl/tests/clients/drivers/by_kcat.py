@@ -20,7 +20,7 @@ class Kcat:
         return [(it["leader"], len(it["isrs"])) for it in found["partitions"]]
 
     def produce(self, topic: str, codec: str, records: list[Record]) -> list[int]:
-        command = [*KCAT, "-P", "-vv", "-K=", "-t", topic, "-Xacks=all"]
+        command = [*KCAT, "-P", "-vv", "-K=", "-t", topic, "-Xenable.idempotence=true"]
         command += [f"-Xcompression.codec={codec}"]
         command += [f"-H{name}={value}" for name, value in records[0]["headers"]]
         offsets = []
@@ -36,8 +36,9 @@ class Kcat:
 
     def consume(self, topic: str, count: int) -> list[Read]:
         if self.consumer is None:
-            command = [*KCAT, "-C", "-J", "-u", "-q", "-t", topic, "-obeginning"]
-            self.consumer = Popen([*command, "-Xcheck.crcs=true"], stdout=PIPE, encoding="utf-8")
+            command = [*KCAT, "-J", "-u", "-q", "-Xcheck.crcs=true", "-Xauto.offset.reset=earliest"]
+            command += ["-Xauto.commit.interval.ms=200", "-G", topic, topic]
+            self.consumer = Popen(command, stdout=PIPE, encoding="utf-8")
             atexit.register(self.consumer.kill)
         assert self.consumer.stdout
         records = []

@@ -13,9 +13,7 @@ import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
-import java.util.stream.Stream;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
@@ -27,8 +25,6 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.Producer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
-import org.apache.kafka.common.KafkaException;
-import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
@@ -93,16 +89,13 @@ public final class Driver {
           admin.describeConfigs(List.of(resource)).all().get().get(resource).get(first).value();
       case "produce" -> produce(topic, first, request.get(3));
       case "consume" -> consume(topic, request.get(2).asInt());
-      case "produce by default" -> produceByDefault(topic);
-      case "subscribe" -> subscribe(topic);
       case "tool" -> Tool.run(topic, "--bootstrap-server " + servers + " " + first, second);
       default -> throw new IllegalArgumentException("unknown request " + request);
     };
   }
 
   private List<Long> produce(String topic, String codec, JsonNode records) throws Exception {
-    Map<String, ?> settings =
-        Map.of("acks", "all", "enable.idempotence", false, "compression.type", codec);
+    Map<String, ?> settings = Map.of("compression.type", codec);
     var producer = producers.computeIfAbsent(codec, unused -> producer(settings));
     List<Future<RecordMetadata>> sent = new ArrayList<>();
     for (JsonNode it : records) {
@@ -123,13 +116,14 @@ public final class Driver {
 
   private List<Object> consume(String topic, int count) {
     if (consumer == null) {
-      consumer = consumer(Map.of("auto.offset.reset", "earliest", "max.poll.records", 1));
-      consumer.assign(Stream.of(0, 1, 2).map(it -> new TopicPartition(topic, it)).toList());
+      consumer = consumer(Map.of("group.id", topic, "auto.offset.reset", "earliest"));
+      consumer.subscribe(List.of(topic));
     }
     List<Object> read = new ArrayList<>();
     while (read.size() < count) {
       consumer.poll(Duration.ofSeconds(1)).forEach(it -> read.add(described(it)));
     }
+    consumer.commitSync();
     return read;
   }
 
@@ -140,23 +134,6 @@ public final class Driver {
         it.offset(),
         Map.of(
             "partition", it.partition(), "key", it.key(), "value", it.value(), "headers", headers));
-  }
-
-  private String produceByDefault(String topic) throws InterruptedException {
-    try (var producer = producer(Map.of())) {
-      return "acknowledged " + producer.send(new ProducerRecord<>(topic, "idempotent")).get();
-    } catch (ExecutionException | KafkaException e) {
-      return e.toString();
-    }
-  }
-
-  private String subscribe(String topic) {
-    try (var member = consumer(Map.of("group.id", "group", "auto.offset.reset", "earliest"))) {
-      member.subscribe(List.of(topic));
-      return "read " + member.poll(Duration.ofSeconds(20)).count();
-    } catch (KafkaException e) {
-      return e.toString();
-    }
   }
 
   private Producer<String, String> producer(Map<String, ?> settings) {

@@ -35,14 +35,15 @@ public final class Bench {
   private static final String METHOD =
       """
 
-      Three brokers each, with the same settings: acks=all, min ISR 2, no idempotence, no flush,
+      Three brokers each, with the same settings: acks=all, min ISR 2, no flush,
       sessions of 9 s. Kafka has the JVM flags of its start script, and a heap of 1 GiB.
       Cells with a range are medians of %d rounds, after %d that warm all JVMs; the two systems take
       turns to be first, and each waits until the other is idle. The others are single figures.
       All clients run in one JVM, on the brokers' cores. Memory and CPU are sums of three brokers.
       Produce and latency are ProducerPerformance, whose latencies are whole milliseconds, rounded
       by a clock that ticks once in each. A round trip is one record at a time, timed finely.
-      Consume is a consumer that assigns the partitions, since ConsumerPerformance needs a group.
+      Consume is ConsumerPerformance in a group, by its fetch time. Both have their default settings,
+      so that producer is idempotent.
       Start ends at the first acknowledgement, on a topic made by first use; Kafka's storage is
       formatted before. Without a leader is from the signal to the next acknowledgement, for a
       producer with a request timeout of 500 ms. Records: %s of the full number.
@@ -154,7 +155,7 @@ public final class Bench {
     double before = brokers.cpuSeconds();
     String printed = produce(brokers, topic, workload, count, "--throughput -1");
     double between = brokers.cpuSeconds();
-    double seconds = new Clients(brokers).consume(topic, workload.partitions(), count);
+    double seconds = consume(brokers, topic, count);
     double after = brokers.cpuSeconds();
     double rate = Table.number("sent, ([\\d.]+) records/sec", printed);
     into.add(workload + ": produce, records/s", brokers, rate);
@@ -189,7 +190,7 @@ public final class Bench {
     Files.writeString(payload, "x".repeat(workload.bytes()));
     String arguments =
         "--bootstrap-server %s --topic %s --num-records %d --payload-file %s"
-            + " --command-property acks=all enable.idempotence=false %s";
+            + " --command-property acks=all %s";
     arguments = arguments.formatted(brokers.servers(), topic, count, payload, more);
     String printed = Tool.run("ProducerPerformance", arguments, "");
     // The tool counts only what was acknowledged, and ends well without the rest.
@@ -197,6 +198,19 @@ public final class Bench {
       throw new IllegalStateException("%s did not take all:%n%s".formatted(brokers.name, printed));
     }
     return printed;
+  }
+
+  /** The seconds that ConsumerPerformance has fetched for, without those of its rebalance. */
+  private double consume(Brokers brokers, String topic, int count) throws Exception {
+    String arguments =
+        "--bootstrap-server %s --topic %s --group %s --num-records %d --timeout 60000 --hide-header";
+    arguments = arguments.formatted(brokers.servers(), topic, topic, count);
+    String printed = Tool.run("ConsumerPerformance", arguments, "");
+    String[] cells = printed.strip().split(", ");
+    if (cells.length != 10 || Long.parseLong(cells[4]) < count) {
+      throw new IllegalStateException("%s did not serve all:%n%s".formatted(brokers.name, printed));
+    }
+    return Math.max(Long.parseLong(cells[7]), 1) / 1e3;
   }
 
   private double secondsWithoutLeader(Brokers brokers, String signal, boolean isController)

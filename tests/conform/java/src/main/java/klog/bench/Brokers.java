@@ -32,6 +32,8 @@ final class Brokers {
       log.dirs=%s
       default.replication.factor=3
       min.insync.replicas=2
+      offsets.topic.num.partitions=12
+      group.initial.rebalance.delay.ms=0
       broker.session.timeout.ms=9000
       broker.heartbeat.interval.ms=2000
       replica.lag.time.max.ms=30000

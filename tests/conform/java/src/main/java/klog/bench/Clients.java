@@ -1,32 +1,27 @@
 package klog.bench;
 
-import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ExecutionException;
-import java.util.stream.IntStream;
 import klog.lose.Await;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
-import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.Producer;
 import org.apache.kafka.clients.producer.ProducerRecord;
-import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.TopicPartitionInfo;
 import org.apache.kafka.common.errors.RetriableException;
-import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** What the benchmark does with Kafka's Java client where ProducerPerformance does not serve. */
+/** What the benchmark does with Kafka's Java client where its tools do not serve. */
 record Clients(Brokers brokers) {
   /** A producer that sends at once and tries again soon, so that the time is the brokers'. */
   Producer<byte[], byte[]> eagerProducer(int reconnectMs) {
     Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", brokers.servers()));
-    settings.putAll(Map.of("acks", "all", "enable.idempotence", false, "linger.ms", 0));
+    settings.putAll(Map.of("acks", "all", "linger.ms", 0));
     settings.putAll(Map.of("request.timeout.ms", 500, "max.block.ms", 180_000));
     settings.putAll(Map.of("retry.backoff.ms", 20, "retry.backoff.max.ms", 20));
     settings.put("reconnect.backoff.ms", reconnectMs);
@@ -100,29 +95,5 @@ record Clients(Brokers brokers) {
     }
     Arrays.sort(times);
     return times;
-  }
-
-  /**
-   * The seconds that it takes to read so many records from the beginning. It stands in for
-   * ConsumerPerformance, which needs a group, and has that tool's receive buffer.
-   */
-  double consume(String topic, int partitions, long count) {
-    Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", brokers.servers()));
-    settings.putAll(Map.of("auto.offset.reset", "earliest", "receive.buffer.bytes", 2 << 20));
-    var bytes = new ByteArrayDeserializer();
-    try (var consumer = new KafkaConsumer<>(settings, bytes, bytes)) {
-      var all = IntStream.range(0, partitions).mapToObj(it -> new TopicPartition(topic, it));
-      consumer.assign(all.toList());
-      consumer.assignment().forEach(consumer::position);
-      long start = System.nanoTime();
-      for (long read = 0; read < count; ) {
-        int polled = consumer.poll(Duration.ofSeconds(30)).count();
-        if (polled == 0) {
-          throw new IllegalStateException("%s has %d of %d records".formatted(topic, read, count));
-        }
-        read += polled;
-      }
-      return (System.nanoTime() - start) / 1e9;
-    }
   }
 }

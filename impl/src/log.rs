@@ -25,7 +25,7 @@ pub(crate) use segment::split_name;
 pub use segment::{Batches, StoredBatch};
 pub use survey::{Survey, Visitor};
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use crate::disk::{Disk, DiskError, EntryChange, MemDisk, Survival};
@@ -117,6 +117,14 @@ pub struct BatchLocation {
     /// Byte of the file at which it begins.
     pub position: u64,
     pub header: BatchHeader,
+}
+
+/// Whole batches of one segment.
+pub(crate) struct Extent {
+    pub file: Arc<str>,
+    pub bytes: Range<u64>,
+    /// The offset after them.
+    pub next: Offset,
 }
 
 /// A validated batch that is about to be written.
@@ -578,38 +586,59 @@ impl<D: Disk> Log<D> {
         Ok(out)
     }
 
-    /// [`read`](Self::read) for a fetch: from one segment, in one call of the disk, and without a
-    /// copy. Only with `at_least_one` may the first batch exceed `max_bytes`. Also returns the
-    /// offset after the last batch.
-    pub(crate) fn read_within(
+    /// Where the batches are that [`read`](Self::read) would return, within one segment. Only with
+    /// `at_least_one` may the first exceed `max_bytes`.
+    pub(crate) fn extent(
         &self,
         from: Offset,
         upto: Offset,
-        max_bytes: usize,
+        max_bytes: u64,
         at_least_one: bool,
-    ) -> Result<(Vec<u8>, Offset), LogError> {
+    ) -> Result<Extent, LogError> {
+        let nothing = |next| Ok(Extent { file: self.active().log_name.clone(), bytes: 0..0, next });
         for number in self.segment_of(from)..self.segments.len() {
             let (segment, (start, first)) = (&self.segments[number], self.locate(number, from)?);
             let Some(first) = first else { continue };
             if first.next_offset() > upto {
                 break;
             }
-            if first.bytes > max_bytes as u64 && !at_least_one {
-                return Ok((Vec::new(), from));
+            if first.bytes > max_bytes && !at_least_one {
+                return nothing(from);
             }
-            let end = if upto < self.leo { self.locate(number, upto)?.0 } else { segment.bytes };
-            let len = (end - start).min(first.bytes.max(max_bytes as u64));
-            let mut bytes = self.disk.read_at(&segment.log_name, start, len)?.into_owned();
-            let (mut whole, mut next) = (0, from);
-            while let Ok(header) = BatchHeader::decode(&bytes[whole..])
-                && whole as u64 + header.bytes <= len
-            {
-                (whole, next) = (whole + header.bytes as usize, header.next_offset());
+            let is_last = number + 1 == self.segments.len();
+            let mut end = (segment.bytes, self.leo);
+            if upto < self.leo || !is_last {
+                end = self.boundary(number, upto)?;
             }
-            bytes.truncate(whole);
-            return Ok((bytes, next));
+            let limit = start + first.bytes.max(max_bytes);
+            if end.0 > limit {
+                end = self.straddler(segment, start, limit)?;
+            }
+            return Ok(Extent { file: segment.log_name.clone(), bytes: start..end.0, next: end.1 });
         }
-        Ok((Vec::new(), upto))
+        nothing(upto)
+    }
+
+    /// Position and base offset of the batch that has the byte `limit`. One begins at `start`.
+    fn straddler(
+        &self,
+        segment: &Segment,
+        start: u64,
+        limit: u64,
+    ) -> Result<(u64, Offset), LogError> {
+        let mut reader = SegmentReader::seeking(&self.disk, segment);
+        let below =
+            &segment.index[..segment.index.partition_point(|it| u64::from(it.position) <= limit)];
+        let hint =
+            below.last().map_or(segment.base, |it| Offset(segment.base.0 + u64::from(it.last)));
+        let mut pos = first_byte(&mut reader, segment, hint)?.max(start);
+        loop {
+            let header = self.header(&mut reader, segment, pos)?;
+            if pos + header.bytes > limit {
+                return Ok((pos, header.base_offset));
+            }
+            pos += header.bytes;
+        }
     }
 
     /// Base, end and epoch of the batches that [`read`](Self::read) would return without a limit

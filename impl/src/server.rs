@@ -22,6 +22,7 @@
 //! | `ledger.rs` | its idempotent producers (`producers.rs`) and its time index (`times.rs`) |
 //! | `coordinator.rs` | its groups, if it belongs to `__consumer_offsets` |
 //! | `waiting.rs` | how a connection waits for shards; parked fetches |
+//! | `response.rs` | how records get to the socket without a copy |
 //! | `fetcher.rs` | a shard's connection to a leader |
 //! | [`command`] | `klog serve` and `klog cluster` |
 
@@ -37,6 +38,7 @@ pub mod metadata;
 mod producers;
 mod properties;
 mod requests;
+mod response;
 mod session;
 pub mod settings;
 mod shard;

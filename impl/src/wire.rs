@@ -198,6 +198,32 @@ pub fn encode_versioned_response<'a, M: ResponseMessage<'a>>(
     });
 }
 
+/// For a sender that has the records elsewhere. `frame` is a fetch response with empty records, and
+/// `lengths` has one for each partition. Returns what comes before each that is not 0, and the rest.
+pub(crate) fn frame_around_records(frame: &[u8], version: i16, lengths: &[usize]) -> Vec<Vec<u8>> {
+    const OURS: &str = "we have encoded it";
+    let (api, partitions): (_, Vec<_>) = if Api::Fetch.versions().contains(&version) {
+        let (_, it) = decode_versioned_response::<FetchResponse<'_>>(frame, version).expect(OURS);
+        (Api::Fetch, it.topics.into_iter().flat_map(|it| it.partitions).collect())
+    } else {
+        let (_, it) =
+            decode_versioned_response::<FetchByNameResponse<'_>>(frame, version).expect(OURS);
+        (Api::FetchByName, it.topics.into_iter().flat_map(|it| it.partitions).collect())
+    };
+    let (version, mut from, mut pieces) = (api.encoding(version), 0, Vec::new());
+    for (partition, &length) in partitions.iter().zip(lengths).filter(|it| *it.1 > 0) {
+        let at = partition.records.expect(OURS).as_ptr().addr() - frame.as_ptr().addr();
+        let mut piece = frame[from..at - <&[u8]>::min_size(version)].to_vec();
+        codec::write_length(&mut piece, Some(length), version);
+        pieces.push(piece);
+        from = at;
+    }
+    pieces.push(frame[from..].to_vec());
+    let length = pieces.iter().map(Vec::len).chain(lengths.iter().copied()).sum::<usize>() - PREFIX;
+    pieces[0][..PREFIX].copy_from_slice(&(length as u32).to_be_bytes());
+    pieces
+}
+
 /// Reads the flexible header of one response frame, length prefix included. The frame does not say
 /// which message follows: the receiver knows that from the request with this correlation id.
 pub fn decode_response(frame: &[u8]) -> Result<Response<'_>, DecodeError> {

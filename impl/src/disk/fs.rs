@@ -6,6 +6,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::{Disk, DiskError, DiskOp, MemDisk};
 
@@ -20,7 +21,7 @@ pub(crate) fn named_twice(paths: &[PathBuf]) -> Option<&PathBuf> {
 #[derive(Debug)]
 pub struct FsDisk {
     root: PathBuf,
-    files: BTreeMap<String, File>,
+    files: BTreeMap<String, Arc<File>>,
 }
 
 /// See [`FsDisk::lock`].
@@ -95,17 +96,22 @@ impl FsDisk {
         &self.root
     }
 
+    /// A handle that stays valid when the file is removed.
+    pub(crate) fn share(&mut self, name: &str) -> Result<Arc<File>, DiskError> {
+        self.file(DiskOp::Read, name).cloned()
+    }
+
     fn fail(&self, op: DiskOp, name: &str) -> impl FnOnce(io::Error) -> DiskError {
         let path = self.path(name);
         move |e| DiskError::new(op, path, e)
     }
 
     /// The cached handle, opened on first use.
-    fn file(&mut self, op: DiskOp, name: &str) -> Result<&mut File, DiskError> {
+    fn file(&mut self, op: DiskOp, name: &str) -> Result<&mut Arc<File>, DiskError> {
         if !self.files.contains_key(name) {
             let opened = OpenOptions::new().read(true).append(true).open(self.path(name));
             let file = opened.map_err(self.fail(op, name))?;
-            self.files.insert(name.to_owned(), file);
+            self.files.insert(name.to_owned(), Arc::new(file));
         }
         Ok(self.files.get_mut(name).expect("opened above"))
     }
@@ -116,7 +122,7 @@ impl Disk for FsDisk {
         let created =
             OpenOptions::new().read(true).append(true).create_new(true).open(self.path(name));
         let file = created.map_err(self.fail(DiskOp::Create, name))?;
-        self.files.insert(name.to_owned(), file);
+        self.files.insert(name.to_owned(), Arc::new(file));
         Ok(())
     }
 

@@ -13,6 +13,7 @@ use super::groups::partition_of;
 use super::metadata::{
     Command, MAX_PARTITIONS, Metadata, Placement, Refusal, Reply, Topic, refuse,
 };
+use super::requests::encode;
 use super::settings::{Endpoint, Settings, TopicConfig};
 use crate::controller::{MoveOutcome, UncleanElection};
 use crate::data::layout::is_topic;
@@ -104,9 +105,7 @@ struct Requester {
 
 impl Requester {
     fn response<'a>(self, message: &impl wire::ResponseMessage<'a>) -> Vec<u8> {
-        let mut frame = Vec::new();
-        wire::encode_versioned_response(&mut frame, self.version, self.id, message);
-        frame
+        encode(self.version, self.id, message)
     }
 }
 

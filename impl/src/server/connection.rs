@@ -4,7 +4,7 @@
 //! connection holds one large response at most. A frame takes memory only as its bytes arrive.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead as _, BufReader, ErrorKind, Read, Write as _};
+use std::io::{self, BufRead as _, BufReader, ErrorKind, Read};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver};
@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use super::metadata::MAX_PARTITIONS;
 use super::requests::Requester;
+use super::response::Response;
 use super::shared::{Shared, lock, pause};
 use super::waiting::Fetch;
 use super::{ServerError, admin, groups};
@@ -35,7 +36,7 @@ const FREE_BYTES: usize = 64 << 10;
 const ORDINARY_BYTES: usize = 2 << 20;
 
 /// Waits for a response and encodes it. `None` closes the connection.
-pub type Pending = Box<dyn FnOnce() -> Option<Vec<u8>> + Send>;
+pub type Pending = Box<dyn FnOnce() -> Option<Response> + Send>;
 
 /// The open connections of a broker.
 pub struct Connections {
@@ -205,7 +206,7 @@ impl Connections {
         parked: &mut Option<Arc<Fetch>>,
     ) -> io::Result<Pending> {
         let shared = &*self.shared;
-        let ready = |bytes: Vec<u8>| -> Pending { Box::new(|| Some(bytes)) };
+        let ready = |bytes: Vec<u8>| -> Pending { Box::new(|| Some(bytes.into())) };
         let (header, version, request) = match wire::decode_versioned_request(&frame.bytes) {
             Ok(decoded) => decoded,
             Err(error) => return admin::unsupported(&frame.bytes).map(ready).ok_or(invalid(error)),
@@ -250,9 +251,9 @@ impl Drop for Parked {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "dropping them stops the reader")]
-fn respond(mut stream: &TcpStream, pending: Receiver<(Pending, bool)>, turns: Receiver<()>) {
+fn respond(stream: &TcpStream, pending: Receiver<(Pending, bool)>, turns: Receiver<()>) {
     for (response, took_turn) in &pending {
-        if response().is_none_or(|bytes| stream.write_all(&bytes).is_err()) {
+        if response().is_none_or(|response| response.send(stream).is_err()) {
             break;
         }
         if took_turn {

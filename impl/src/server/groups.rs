@@ -126,7 +126,7 @@ fn join(from: Requester<'_>, request: &wire::JoinGroupRequest<'_>, client: [&str
             member_id: &joined.member_id,
             members: members.collect(),
         };
-        Some(encode(0, version, id, &response))
+        Some(encode(version, id, &response).into())
     })
 }
 
@@ -152,7 +152,7 @@ fn sync(from: Requester<'_>, request: &wire::SyncGroupRequest<'_>) -> Pending {
             protocol_name: (error == ErrorCode::None).then_some(&assigned.protocol),
             assignment: &assigned.assignment,
         };
-        Some(encode(0, version, id, &response))
+        Some(encode(version, id, &response).into())
     })
 }
 
@@ -162,7 +162,7 @@ fn heartbeat(from: Requester<'_>, request: &wire::HeartbeatRequest<'_>) -> Pendi
     let asked = Asked::of(shared, request.group_id, Call::Heartbeat(caller));
     Box::new(move || {
         let response = wire::HeartbeatResponse { throttle_time_ms: 0, error: asked.wait().0 };
-        Some(encode(0, version, id, &response))
+        Some(encode(version, id, &response).into())
     })
 }
 
@@ -184,12 +184,10 @@ fn leave(from: Requester<'_>, request: &wire::LeaveGroupRequest<'_>) -> Pending 
             error,
         });
         let members = members.collect();
-        Some(encode(
-            0,
-            version,
-            id,
-            &wire::LeaveGroupResponse { throttle_time_ms: 0, error, members },
-        ))
+        Some(
+            encode(version, id, &wire::LeaveGroupResponse { throttle_time_ms: 0, error, members })
+                .into(),
+        )
     })
 }
 
@@ -230,7 +228,7 @@ fn commit(from: Requester<'_>, request: &wire::OffsetCommitRequest<'_>) -> Pendi
             partitions: errors.iter().map(part).collect(),
         });
         let response = wire::OffsetCommitResponse { throttle_time_ms: 0, topics: topics.collect() };
-        Some(encode(0, version, id, &response))
+        Some(encode(version, id, &response).into())
     })
 }
 
@@ -256,7 +254,7 @@ fn fetch(from: Requester<'_>, request: &wire::OffsetFetchRequest<'_>) -> Pending
         let alone = groups.pop_if(|_| version < 8).map(|it| (it.error, it.topics));
         let (error, topics) = alone.unwrap_or((ErrorCode::None, Vec::new()));
         let response = wire::OffsetFetchResponse { throttle_time_ms: 0, topics, error, groups };
-        Some(encode(0, version, id, &response))
+        Some(encode(version, id, &response).into())
     })
 }
 
@@ -340,12 +338,10 @@ fn list(from: Requester<'_>, request: &wire::ListGroupsRequest<'_>) -> Pending {
             group_type: "classic",
         });
         let groups = groups.collect();
-        Some(encode(
-            0,
-            version,
-            id,
-            &wire::ListGroupsResponse { throttle_time_ms: 0, error, groups },
-        ))
+        Some(
+            encode(version, id, &wire::ListGroupsResponse { throttle_time_ms: 0, error, groups })
+                .into(),
+        )
     })
 }
 
@@ -377,7 +373,10 @@ fn describe(from: Requester<'_>, request: &wire::DescribeGroupsRequest<'_>) -> P
             }
         });
         let groups = groups.collect();
-        Some(encode(0, version, id, &wire::DescribeGroupsResponse { throttle_time_ms: 0, groups }))
+        Some(
+            encode(version, id, &wire::DescribeGroupsResponse { throttle_time_ms: 0, groups })
+                .into(),
+        )
     })
 }
 
@@ -402,6 +401,8 @@ fn delete(from: Requester<'_>, request: &wire::DeleteGroupsRequest<'_>) -> Pendi
         let deleted =
             asked.iter().map(|it| wire::DeletedGroup { group_id: &it.0, error: it.1.wait().0 });
         let groups = deleted.collect();
-        Some(encode(0, version, id, &wire::DeleteGroupsResponse { throttle_time_ms: 0, groups }))
+        Some(
+            encode(version, id, &wire::DeleteGroupsResponse { throttle_time_ms: 0, groups }).into(),
+        )
     })
 }

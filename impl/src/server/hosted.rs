@@ -10,13 +10,14 @@ use std::sync::{Arc, Weak};
 use super::connection::Frame;
 use super::fetcher::Answer;
 use super::ledger::Ledger;
+use super::response::Piece;
 use super::settings::TopicConfig;
 use super::shared::Shared;
 use super::waiting::{Fetch, Fetched, Outcome, Slot};
 use crate::data::layout::TopicPartition;
-use crate::disk::{Disk as _, FsDisk};
+use crate::disk::{Disk as _, DiskError, FsDisk};
 use crate::log::batch::BatchHeader;
-use crate::log::{Log, LogError};
+use crate::log::{Extent, Log, LogError};
 use crate::partition::{Partition, Payload};
 use crate::replica::io::{
     AlterPartitionRequest, Effect, FetchRequest, Input, OffsetSpec, ReadRange, RequestId,
@@ -28,6 +29,9 @@ use crate::witness::PartitionId;
 
 /// Shards fill a response side by side, each up to the room that it saw. It must still be a frame.
 const MAX_READ_AT_ONCE: usize = 64 << 20;
+
+/// Fewer are cheaper to copy than to send by themselves.
+const COPIED_BYTES: u64 = 32 << 10;
 
 /// A checked batch in its request.
 pub struct Produce {
@@ -282,15 +286,35 @@ impl Hosted {
         if let Some(ReadRange { from, upto }) = read {
             let share = MAX_READ_AT_ONCE / self.shared.settings.shards;
             let room = room.min(wanted.max_bytes as usize).min(share);
-            let Some((records, next)) =
-                self.check(self.log().read_within(from, upto, room, is_first))
-            else {
-                return fetch.put(place, ErrorCode::KafkaStorageError.into());
-            };
-            (part.records, part.is_full) = (records, next < upto);
-            self.shared.witness.iter().for_each(|it| it.of(self.id).read(request, &part.records));
+            let read = self.log().extent(from, upto, room as u64, is_first).and_then(|extent| {
+                part.is_full = extent.next < upto;
+                Ok(self.read(request, extent, fetch.is_followers)?)
+            });
+            match self.check(read) {
+                Some(records) => part.records = records,
+                None => part = ErrorCode::KafkaStorageError.into(),
+            }
         }
         fetch.put(place, part)
+    }
+
+    /// A follower's records may be truncated before they are sent, so they are copied now.
+    fn read(
+        &mut self,
+        request: RequestId,
+        extent: Extent,
+        is_followers: bool,
+    ) -> Result<Piece, DiskError> {
+        let (Extent { file, bytes, .. }, disk) = (extent, self.partition.log.disk_mut());
+        let length = bytes.end - bytes.start;
+        if let Some(witness) = &self.shared.witness {
+            witness.of(self.id).read(request, &disk.read_at(&file, bytes.start, length)?);
+        }
+        Ok(match length {
+            0 => Piece::Bytes(Vec::new()),
+            COPIED_BYTES.. if !is_followers => Piece::File(disk.share(&file)?, bytes),
+            _ => Piece::Bytes(disk.read_at(&file, bytes.start, length)?.into_owned()),
+        })
     }
 
     pub fn look_up(&mut self, lookup: Lookup, slot: Slot, now_ms: i64) {

@@ -8,6 +8,7 @@ use super::connection::{Frame, Pending};
 use super::coordinator::OFFSETS_TOPIC;
 use super::hosted::{Lookup, Produce};
 use super::metadata::Topic;
+use super::response::Response;
 use super::shard::Job;
 use super::shared::Shared;
 use super::waiting::{Fetch, Fetched, Outcome, Outcomes};
@@ -100,12 +101,12 @@ impl Requester<'_> {
             let mut outcomes = outcomes.wait();
             if acks == 0 {
                 // There is no response to report an error in.
-                return outcomes.all(|it| it.error == ErrorCode::None).then(Vec::new);
+                return outcomes.all(|it| it.error == ErrorCode::None).then(|| Vec::new().into());
             }
             let topics = fill(&shape, outcomes, produced)
                 .map(|(name, partitions)| wire::ProducedTopic { name, partitions });
             let response = wire::ProduceResponse { topics: topics.collect(), throttle_time_ms: 0 };
-            Some(encode(0, version, id, &response))
+            Some(encode(version, id, &response).into())
         })
     }
 
@@ -149,7 +150,7 @@ impl Requester<'_> {
                 .collect();
             let response =
                 wire::FetchResponse { throttle_time_ms: 0, error, session_id: 0, topics };
-            Some(encode(size_of_parts(&parts), version, id, &response))
+            Some(with_records(&encode(version, id, &response), version, parts))
         })
     }
 
@@ -176,7 +177,7 @@ impl Requester<'_> {
             let topics = topics.collect();
             let response =
                 wire::FetchByNameResponse { throttle_time_ms: 0, error, session_id: 0, topics };
-            Some(encode(size_of_parts(&parts), version, id, &response))
+            Some(with_records(&encode(version, id, &response), version, parts))
         })
     }
 
@@ -249,7 +250,10 @@ impl Requester<'_> {
             let topics = fill(&shape, outcomes.wait(), listed)
                 .map(|(name, partitions)| wire::ListedTopic { name, partitions })
                 .collect();
-            Some(encode(0, version, id, &wire::ListOffsetsResponse { throttle_time_ms: 0, topics }))
+            Some(
+                encode(version, id, &wire::ListOffsetsResponse { throttle_time_ms: 0, topics })
+                    .into(),
+            )
         })
     }
 
@@ -270,7 +274,7 @@ impl Requester<'_> {
                 .map(|(topic, partitions)| wire::EpochEndTopic { topic, partitions })
                 .collect();
             let response = wire::OffsetForLeaderEpochResponse { throttle_time_ms: 0, topics };
-            Some(encode(0, version, id, &response))
+            Some(encode(version, id, &response).into())
         })
     }
 
@@ -293,12 +297,10 @@ impl Requester<'_> {
             let topics = fill(&shape, outcomes.wait(), trimmed)
                 .map(|(name, partitions)| wire::TrimmedTopic { name, partitions })
                 .collect();
-            Some(encode(
-                0,
-                version,
-                id,
-                &wire::DeleteRecordsResponse { throttle_time_ms: 0, topics },
-            ))
+            Some(
+                encode(version, id, &wire::DeleteRecordsResponse { throttle_time_ms: 0, topics })
+                    .into(),
+            )
         })
     }
 
@@ -339,18 +341,17 @@ fn fill<Name, R, P>(
 }
 
 pub fn encode<'a>(
-    size: usize,
     version: i16,
     id: CorrelationId,
     response: &impl wire::ResponseMessage<'a>,
 ) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(size + 128);
-    wire::encode_versioned_response(&mut bytes, version, id, response);
-    bytes
+    let mut frame = Vec::with_capacity(128);
+    wire::encode_versioned_response(&mut frame, version, id, response);
+    frame
 }
 
-fn size_of_parts(parts: &[Fetched]) -> usize {
-    parts.iter().map(|part| part.records.len() + 64).sum()
+fn with_records(frame: &[u8], version: i16, parts: Vec<Fetched>) -> Response {
+    Response::around(frame, version, parts.into_iter().map(|it| it.records).collect())
 }
 
 fn core_fetch(replica: ReplicaState, partition: &wire::FetchPartition) -> FetchRequest {
@@ -377,7 +378,8 @@ fn produced(partition: i32, outcome: Outcome) -> wire::ProducedPartition<'static
     }
 }
 
-fn fetched(partition: i32, part: &Fetched) -> wire::FetchedPartition<'_> {
+/// Without its records.
+fn fetched(partition: i32, part: &Fetched) -> wire::FetchedPartition<'static> {
     wire::FetchedPartition {
         partition,
         error: part.error,
@@ -387,7 +389,7 @@ fn fetched(partition: i32, part: &Fetched) -> wire::FetchedPartition<'_> {
         log_start_offset: part.log_start,
         aborted_transactions: Some(Vec::new()),
         preferred_read_replica: None,
-        records: Some(&part.records),
+        records: Some(&[]),
         diverging_epoch: part.diverging.map(EpochEnd::from),
         current_leader: wire::CurrentLeader::default(),
     }

@@ -4,6 +4,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Instant;
 
+use super::response::Piece;
 use super::shared::lock;
 use crate::partition::records::Rejection;
 use crate::types::{Epoch, ErrorCode, Offset};
@@ -88,7 +89,7 @@ pub struct Fetched {
     pub hw: Option<Offset>,
     pub log_start: Option<Offset>,
     pub diverging: Option<(Epoch, Offset)>,
-    pub records: Vec<u8>,
+    pub records: Piece,
     /// There is more to read than fits, so waiting would not add to it.
     pub is_full: bool,
 }
@@ -100,7 +101,7 @@ impl From<ErrorCode> for Fetched {
             hw: None,
             log_start: None,
             diverging: None,
-            records: Vec::new(),
+            records: Piece::Bytes(Vec::new()),
             is_full: false,
         }
     }

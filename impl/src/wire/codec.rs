@@ -262,7 +262,7 @@ pub fn write_tagged_field(out: &mut Vec<u8>, tag: u32, write: impl FnOnce(&mut V
 
 /// The length of bytes or of an array, `None` for null.
 #[inline]
-fn write_length(out: &mut Vec<u8>, length: Option<usize>, version: Version) {
+pub fn write_length(out: &mut Vec<u8>, length: Option<usize>, version: Version) {
     let length = length.map_or(-1, |length| {
         assert!(length < MAX_FRAME_BYTES as usize, "a field of {length} does not fit in a frame");
         length as i32

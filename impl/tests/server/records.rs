@@ -80,6 +80,26 @@ fn only_the_first_batch_of_a_response_may_exceed_its_size() {
 }
 
 #[test]
+fn large_reads_are_whole_batches_between_the_other_partitions() {
+    let dir = tempdir().unwrap();
+    let (broker, mut client) = broker(dir.path(), "num.io.threads=1", sync_file);
+    // Each batch has 1,070 bytes.
+    let values: Vec<_> = (0..150).map(|nth| format!("{nth:1000}")).collect();
+    for value in &values {
+        client.send_produce(-1, 30_000, &[0, 2, 3], value);
+        client.produced();
+    }
+    for batches in 60..70 {
+        for spare in [0, 1069] {
+            client.send_fetch(&[100, 0, 149, 7], 0, (51 + batches) * 1070 + spare, 0);
+            let expected = [100..150, 0..0, 149..150, 7..7 + batches as usize];
+            assert_eq!(client.fetched(), expected.map(|it| Ok(values[it].to_vec())));
+        }
+    }
+    broker.shut_down().unwrap();
+}
+
+#[test]
 fn produces_that_wait_together_share_a_flush_and_none_is_acknowledged_before_it() {
     static FLUSHES: AtomicUsize = AtomicUsize::new(0);
     static DISK: Mutex<()> = Mutex::new(());

@@ -1,0 +1,99 @@
+//! A response on its way to the socket. Records are not copied into its frame, and a consumer's go
+//! from the page cache to the socket without passing through this process.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, IoSlice, Write as _};
+use std::net::TcpStream;
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::wire;
+
+#[derive(Clone, Debug)]
+pub enum Piece {
+    Bytes(Vec<u8>),
+    /// It is read when it is sent, so it must be committed: a truncation would change it (Q4b).
+    File(Arc<File>, Range<u64>),
+}
+
+impl Piece {
+    pub fn len(&self) -> usize {
+        match self {
+            Self::Bytes(bytes) => bytes.len(),
+            Self::File(_, range) => (range.end - range.start) as usize,
+        }
+    }
+}
+
+pub struct Response(Vec<Piece>);
+
+impl From<Vec<u8>> for Response {
+    fn from(frame: Vec<u8>) -> Self {
+        Self(vec![Piece::Bytes(frame)])
+    }
+}
+
+impl Response {
+    /// `frame` is a fetch response without records, and `records` has those of each partition.
+    pub fn around(frame: &[u8], version: i16, records: Vec<Piece>) -> Self {
+        let lengths: Vec<_> = records.iter().map(Piece::len).collect();
+        let records = records.into_iter().filter(|it| it.len() > 0).map(Some).chain([None]);
+        let between = wire::frame_around_records(frame, version, &lengths).into_iter();
+        Self(
+            between
+                .zip(records)
+                .flat_map(|it| [Some(Piece::Bytes(it.0)), it.1])
+                .flatten()
+                .collect(),
+        )
+    }
+
+    pub fn send(&self, stream: &TcpStream) -> io::Result<()> {
+        let mut slices = Vec::new();
+        for piece in &self.0 {
+            match piece {
+                Piece::Bytes(bytes) => slices.push(IoSlice::new(bytes)),
+                Piece::File(file, range) => {
+                    write_all(stream, &mut std::mem::take(&mut slices))?;
+                    let mut at = range.start;
+                    while at < range.end {
+                        progress(send_file(stream, file, &mut at, range.end))?;
+                    }
+                }
+            }
+        }
+        write_all(stream, &mut slices)
+    }
+}
+
+fn write_all(mut stream: &TcpStream, mut slices: &mut [IoSlice<'_>]) -> io::Result<()> {
+    IoSlice::advance_slices(&mut slices, 0);
+    while !slices.is_empty() {
+        let count = progress(stream.write_vectored(slices))?;
+        IoSlice::advance_slices(&mut slices, count);
+    }
+    Ok(())
+}
+
+fn progress(written: io::Result<usize>) -> io::Result<usize> {
+    match written {
+        Ok(0) => Err(ErrorKind::WriteZero.into()),
+        Err(error) if error.kind() == ErrorKind::Interrupted => Ok(0),
+        other => other,
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn send_file(stream: &TcpStream, file: &File, at: &mut u64, end: u64) -> io::Result<usize> {
+    let count = (end - *at) as usize;
+    Ok(rustix::fs::sendfile(stream, file, Some(at), count)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn send_file(mut stream: &TcpStream, file: &File, at: &mut u64, end: u64) -> io::Result<usize> {
+    let mut bytes = vec![0; (end - *at).min(1 << 18) as usize];
+    std::os::unix::fs::FileExt::read_exact_at(file, &mut bytes, *at)?;
+    stream.write_all(&bytes)?;
+    *at += bytes.len() as u64;
+    Ok(bytes.len())
+}

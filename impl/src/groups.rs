@@ -23,6 +23,7 @@ const MAX_GROUPS: usize = 10_000;
 const SWEEP_MS: i64 = 600_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_field_names, reason = "the unit, as in Kafka")]
 pub struct Config {
     /// `group.initial.rebalance.delay.ms`.
     pub initial_delay_ms: i64,
@@ -95,7 +96,7 @@ pub struct Step {
 pub struct Groups {
     config: Config,
     /// Each with its offsets.
-    groups: BTreeMap<String, (Group, BTreeMap<Place, Committed>)>,
+    by_id: BTreeMap<String, (Group, BTreeMap<Place, Committed>)>,
     /// With the count of joins, it makes a member id that no other coordinator has given.
     nonce: String,
     joins: u64,
@@ -123,14 +124,14 @@ impl Groups {
                 Entry::Offset(_, None) | Entry::Group(_, None) => {}
             }
         }
-        Self { config, groups, nonce, joins: 0, sweep_at: now_ms + SWEEP_MS }
+        Self { config, by_id: groups, nonce, joins: 0, sweep_at: now_ms + SWEEP_MS }
     }
 
     /// Each request gets one reply. That to a join or a sync may come in a later step.
     pub fn call(&mut self, request: RequestId, id: &str, call: Call, step: &mut Step) {
         let outcome = self.dispatch(request, id, call, step).transpose();
         step.replies.extend(outcome.map(|outcome| (request, outcome)));
-        if let Some((group, _)) = self.groups.get_mut(id) {
+        if let Some((group, _)) = self.by_id.get_mut(id) {
             group.proceed(step);
             store(id, group, step);
         }
@@ -163,13 +164,13 @@ impl Groups {
                 return Err(ErrorCode::NonEmptyGroup);
             }
             Call::Delete => {
-                let offsets = self.groups.remove(id).unwrap_or_default().1;
+                let offsets = self.by_id.remove(id).unwrap_or_default().1;
                 step.records.extend(offsets.keys().map(|place| offset_record(id, place, None)));
                 step.records.push(Entry::Group(GroupKey { group: id }, None).encode());
                 Reply::Done
             }
             Call::List => {
-                let all = self.groups.iter().map(|(id, (group, _))| (id.clone(), group));
+                let all = self.by_id.iter().map(|(id, (group, _))| (id.clone(), group));
                 Reply::Listed(
                     all.map(|(id, it)| (id, it.protocol_type.clone(), it.state)).collect(),
                 )
@@ -178,14 +179,14 @@ impl Groups {
     }
 
     fn group(&mut self, id: &str, missing: ErrorCode) -> Result<&mut Group, ErrorCode> {
-        self.groups.get_mut(id).map(|it| &mut it.0).ok_or(missing)
+        self.by_id.get_mut(id).map(|it| &mut it.0).ok_or(missing)
     }
 
     fn found(&mut self, id: &str) -> Result<(), ErrorCode> {
-        if self.groups.len() >= MAX_GROUPS && !self.groups.contains_key(id) {
+        if self.by_id.len() >= MAX_GROUPS && !self.by_id.contains_key(id) {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
-        self.groups.entry(id.to_owned()).or_default();
+        self.by_id.entry(id.to_owned()).or_default();
         Ok(())
     }
 
@@ -223,7 +224,7 @@ impl Groups {
         if caller.generation < 0 {
             self.found(id)?;
         }
-        let (group, known) = self.groups.get_mut(id).ok_or(ErrorCode::IllegalGeneration)?;
+        let (group, known) = self.by_id.get_mut(id).ok_or(ErrorCode::IllegalGeneration)?;
         group.admit_commit(caller, step.now_ms)?;
         step.records.extend(offsets.iter().map(|it| offset_record(id, &it.0, Some(&it.1))));
         known.extend(offsets);
@@ -231,7 +232,7 @@ impl Groups {
     }
 
     fn fetch(&self, id: &str, places: Option<Vec<Place>>) -> Option<BTreeMap<Place, Committed>> {
-        let known = &self.groups.get(id)?.1;
+        let known = &self.by_id.get(id)?.1;
         let Some(places) = places else { return Some(known.clone()) };
         let look_up = |place| known.get(&place).cloned().map(|it| (place, it));
         Some(places.into_iter().filter_map(look_up).collect())
@@ -239,7 +240,7 @@ impl Groups {
 
     /// Ends sessions and rebalances whose time is up, and now and then offsets.
     pub fn tick(&mut self, is_deleted: impl Fn(TopicId) -> bool, step: &mut Step) {
-        for (id, (group, _)) in &mut self.groups {
+        for (id, (group, _)) in &mut self.by_id {
             group.expire(step);
             group.proceed(step);
             store(id, group, step);
@@ -253,7 +254,7 @@ impl Groups {
     /// Offsets expire only while their group is empty (KIP-211), and the group with its last.
     fn sweep(&mut self, is_deleted: impl Fn(TopicId) -> bool, step: &mut Step) {
         let oldest = step.wall_ms - self.config.retention_ms;
-        self.groups.retain(|id, (group, offsets)| {
+        self.by_id.retain(|id, (group, offsets)| {
             offsets.retain(|place, it| {
                 let is_old = group.is_deserted() && it.at_wall_ms.max(group.stored_at_ms) < oldest;
                 let goes = is_old || is_deleted(it.topic_id);

@@ -199,7 +199,7 @@ pub fn encode_versioned_response<'a, M: ResponseMessage<'a>>(
 }
 
 /// For a sender that has the records elsewhere. `frame` is a fetch response with empty records, and
-/// `lengths` has one for each partition. Returns what comes before each that is not 0, and the rest.
+/// `lengths` has one for each partition. Returns what precedes each that is not 0, and the rest.
 pub(crate) fn frame_around_records(frame: &[u8], version: i16, lengths: &[usize]) -> Vec<Vec<u8>> {
     const OURS: &str = "we have encoded it";
     let (api, partitions): (_, Vec<_>) = if Api::Fetch.versions().contains(&version) {

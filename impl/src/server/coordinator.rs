@@ -138,7 +138,9 @@ impl Coordinator {
                 return false;
             }
             for (request, reply) in replies {
-                drop(self.callers.remove(&request).map(|caller| caller.send(reply)));
+                if let Some(caller) = self.callers.remove(&request) {
+                    caller.send(reply).ok();
+                }
             }
         }
         true

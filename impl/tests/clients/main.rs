@@ -41,7 +41,9 @@ fn clients_carry_on_when_a_leader_is_killed() {
         (clients.map(|it| it.join().unwrap()), tools)
     });
     tools.coordinator_is(1);
-    clients.iter().for_each(|client| tools.has_committed(client.name, client.next_offsets));
+    for client in &clients {
+        tools.has_committed(client.name, client.next_offsets);
+    }
 
     // The broker coordinates every group, and leads a partition of each topic. It is paused first,
     // so that requests are under way when it dies.
@@ -62,7 +64,9 @@ fn clients_carry_on_when_a_leader_is_killed() {
         tools.without_broker_1();
     });
 
-    clients.iter().for_each(|client| tools.has_committed(client.name, client.next_offsets));
+    for client in &clients {
+        tools.has_committed(client.name, client.next_offsets);
+    }
 
     let mut serve = Command::new(KLOG);
     serve.args(["serve", "--config"]).arg(folder.path().join("broker-1.properties"));

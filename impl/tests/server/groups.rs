@@ -63,7 +63,7 @@ fn no_acknowledged_commit_is_lost_with_its_coordinator() {
     let acknowledged = AtomicI64::new(0);
     thread::scope(|scope| {
         scope.spawn(|| {
-            let all = (1..).take_while(|&it| commit(&mut at, "g", it..it + 1).is_some());
+            let all = (1..).take_while(|&it| commit(&mut at, "g", it..=it).is_some());
             all.for_each(|offset| acknowledged.store(offset, SeqCst));
         });
         eventually("commits are under way", || (acknowledged.load(SeqCst) > 20).then_some(()));

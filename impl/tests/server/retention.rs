@@ -69,7 +69,9 @@ fn a_lookup_finds_the_first_record_that_is_not_older_also_after_a_restart() {
     let (dir, settings) = (tempdir().unwrap(), format!("{SEGMENTS}\nlog.retention.ms=-1"));
     let batches = [[10, 30], [20, 25], [90, 40], [50, 60], [90, 70], [5, 80]];
     let (first, mut client) = broker(dir.path(), &settings, sync_file);
-    batches.iter().for_each(|it| produce_at(&mut client, it));
+    for batch in batches {
+        produce_at(&mut client, &batch);
+    }
     let check = |at: &mut Connection, start: usize| {
         let all = batches.as_flattened();
         for ms in 0..100 {
@@ -105,7 +107,9 @@ fn whole_segments_go_by_age_or_by_size() {
         let dir = tempdir().unwrap();
         let (broker, mut client) =
             broker(dir.path(), &format!("log.segment.bytes=1024\n{limit}"), sync_file);
-        times.iter().for_each(|it| produce_at(&mut client, &[*it]));
+        for time in times {
+            produce_at(&mut client, &[time]);
+        }
         broker.shut_down().unwrap();
         let (broker, client) = crate::support::broker(dir.path(), SEGMENTS, sync_file);
         eventually("segments go", || (segments(dir.path()) == kept).then_some(()));

@@ -206,7 +206,7 @@ fn lost_answer(it: &mut Script, [a, b, c]: [Node; 3]) {
     it.link(&[QuorumRequests], &[a], &ALL, Flow::Cut).wait(BEAT * 2).move_to(b).wait(BEAT);
 }
 
-/// A second attempt to add a follower is rejected while that is fenced. Then the first arrives (X6).
+/// A retry to add a follower is rejected while that is fenced. Then the first try arrives (X6).
 fn refused_proposal(it: &mut Script, [a, b, _]: [Node; 3]) {
     it.lead(a).delay_expansion(a, b).then(Step::Pause { broker: b }).strand(QuorumRequests, a);
     it.expire(b).await_active(b, false);

@@ -42,8 +42,7 @@ public final class Bench {
       All clients run in one JVM, on the brokers' cores. Memory and CPU are sums of three brokers.
       Produce and latency are ProducerPerformance, whose latencies are whole milliseconds, rounded
       by a clock that ticks once in each. A round trip is one record at a time, timed finely.
-      Consume is ConsumerPerformance in a group, by its fetch time. Both have their default settings,
-      so that producer is idempotent.
+      Consume is ConsumerPerformance, by its fetch time. Producers are idempotent, as by default.
       Start ends at the first acknowledgement, on a topic made by first use; Kafka's storage is
       formatted before. Without a leader is from the signal to the next acknowledgement, for a
       producer with a request timeout of 500 ms. Records: %s of the full number.
@@ -203,9 +202,9 @@ public final class Bench {
   /** The seconds that ConsumerPerformance has fetched for, without those of its rebalance. */
   private double consume(Brokers brokers, String topic, int count) throws Exception {
     String arguments =
-        "--bootstrap-server %s --topic %s --group %s --num-records %d --timeout 60000 --hide-header";
+        "--bootstrap-server %s --topic %s --group %s --num-records %d --timeout 60000";
     arguments = arguments.formatted(brokers.servers(), topic, topic, count);
-    String printed = Tool.run("ConsumerPerformance", arguments, "");
+    String printed = Tool.run("ConsumerPerformance", arguments + " --hide-header", "");
     String[] cells = printed.strip().split(", ");
     if (cells.length != 10 || Long.parseLong(cells[4]) < count) {
       throw new IllegalStateException("%s did not serve all:%n%s".formatted(brokers.name, printed));

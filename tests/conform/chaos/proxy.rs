@@ -150,6 +150,12 @@ impl Network {
         while is_open && let Ok(count @ 1..) = source.read(&mut buffer) {
             is_open = pass(&buffer[..count]);
         }
+        if side == 0 && connection.stranded.lock().expect(POISON).is_some() {
+            // A voter drops a request whose end it has seen, so that comes later still.
+            drop(
+                self.changed.wait_timeout_while(self.links(), Duration::from_millis(100), |_| true),
+            );
+        }
         // Only this direction ends: the other may still hold something.
         let _ = connection.sockets[1 - side].shutdown(Shutdown::Write);
     }

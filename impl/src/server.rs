@@ -150,7 +150,6 @@ impl Broker {
         let mut logs = started.logs;
         drop_deleted(&mut dirs, &mut logs, &shared.metadata())?;
         let epoch = session::register(&shared, started.clean_shutdown)?;
-        shared.next_producer_id.store(epoch.0 << 40, Ordering::SeqCst);
 
         let storage = Arc::new(Mutex::new(Storage { dirs: Some(dirs), recovered: logs }));
         let (proposals, proposed) = mpsc::channel();

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use super::Shared;
 use super::coordinator::{FLUSH_MESSAGES, OFFSETS_TOPIC};
@@ -189,7 +188,10 @@ fn init_producer_id(
     to: Requester,
 ) -> Vec<u8> {
     let (error, producer_id, producer_epoch) = match request.transactional_id {
-        None => (ErrorCode::None, shared.next_producer_id.fetch_add(1, Ordering::SeqCst), 0),
+        None => match shared.propose(Command::NewProducer) {
+            Ok(Reply::Producer(id)) => (ErrorCode::None, id, 0),
+            _ => (ErrorCode::CoordinatorLoadInProgress, -1, -1),
+        },
         Some(_) => (NO_TRANSACTIONS, -1, -1),
     };
     let throttle_time_ms = 0;

@@ -10,6 +10,7 @@ use std::sync::{Arc, Weak};
 use super::connection::Frame;
 use super::fetcher::Answer;
 use super::ledger::Ledger;
+use super::metadata::Topic;
 use super::response::Piece;
 use super::settings::TopicConfig;
 use super::shared::Shared;
@@ -112,18 +113,23 @@ pub struct Hosted {
 
 impl Hosted {
     pub fn new(
-        (id, name): (PartitionId, TopicPartition),
+        id: PartitionId,
         partition: Partition<FsDisk>,
+        topic: &Topic,
         shared: &Arc<Shared>,
     ) -> Result<Self, LogError> {
         shared.witness.iter().for_each(|witness| witness.of(id).restored(&partition.replica));
         Ok(Self {
-            name,
+            name: (topic.name.to_string(), id.1),
             config: TopicConfig::default(),
             was_truncated: false,
             id,
             shared: shared.clone(),
-            ledger: Ledger::read(&partition.log, partition.replica.hw())?,
+            ledger: Ledger::read(
+                &partition.log,
+                partition.replica.hw(),
+                topic.last_deletion as i64,
+            )?,
             partition,
             held: Vec::new(),
             requests: 0,

@@ -21,12 +21,16 @@ pub struct Ledger {
     offsets: Range<Offset>,
     /// The highest that it was told.
     hw: Offset,
+    /// Producers up to this id may have written to a deleted topic of this name.
+    inherited: i64,
 }
 
 impl Ledger {
-    pub fn read(log: &Log<FsDisk>, hw: Offset) -> Result<Self, LogError> {
-        let (producers, offsets) = (Producers::new(log.start()), log.start()..log.leo());
-        let mut ledger = Self { producers, times: Times::default(), offsets, hw };
+    pub fn read(log: &Log<FsDisk>, hw: Offset, inherited: i64) -> Result<Self, LogError> {
+        // What was below the log start may have been anybody's.
+        let producers = Producers::new(if log.start().0 > 0 { i64::MAX } else { inherited });
+        let offsets = log.start()..log.leo();
+        let mut ledger = Self { producers, times: Times::default(), offsets, hw, inherited };
         log.for_each_header(|header| ledger.note(log, header))?;
         ledger.times.keep(ledger.offsets.clone());
         Ok(ledger)
@@ -47,29 +51,41 @@ impl Ledger {
     ) -> Result<(), LogError> {
         let now = log.start()..log.leo();
         let before = std::mem::replace(&mut self.offsets, now.clone());
-        if now.end < self.hw || now.start < before.start || now.start > before.end {
-            // An unclean election, or the log has begun anew.
-            *self = Self::read(log, hw)?;
-            return Ok(());
-        }
+        let goes_on = now.end >= self.hw && (before.start..=before.end).contains(&now.start);
         self.hw = self.hw.max(hw);
-        let mut bytes = if now.end > before.end { payload.bytes() } else { &[] };
-        while let Ok(mut header) = BatchHeader::decode(bytes) {
-            if matches!(payload, Payload::Produced { .. }) {
-                header.base_offset = before.end;
-            }
-            if header.base_offset >= before.end && header.next_offset() <= now.end {
-                self.note(log, &header);
-            }
-            bytes = bytes.get(header.bytes as usize..).unwrap_or_default();
-        }
-        if now.end < before.end {
+        if !goes_on || self.note_appended(log, before.end, payload) < now.end {
+            // An unclean election, or the log has begun anew, perhaps within a batch.
+            *self = Self::read(log, hw, self.inherited)?;
+        } else if now.end < before.end {
             self.producers.truncate(now.end);
         }
         if now.end < before.end || now.start > before.start {
             self.times.keep(now);
         }
         Ok(())
+    }
+
+    /// Notes the batches that go on from `end` without a gap, and returns where they end.
+    fn note_appended(
+        &mut self,
+        log: &Log<FsDisk>,
+        mut end: Offset,
+        payload: Payload<'_>,
+    ) -> Offset {
+        let mut bytes = payload.bytes();
+        while end < log.leo()
+            && let Ok(mut header) = BatchHeader::decode(bytes)
+        {
+            if matches!(payload, Payload::Produced { .. }) {
+                header.base_offset = end;
+            }
+            if header.base_offset != end {
+                break;
+            }
+            self.note(log, &header);
+            (end, bytes) = (header.next_offset(), &bytes[header.bytes as usize..]);
+        }
+        end
     }
 
     /// Where retention lets the log begin: at a segment, or at its end, and never past `hw`.

@@ -76,6 +76,8 @@ pub enum Command {
         partition: PartitionId,
         to: BrokerId,
     },
+    /// Its index is the id of an idempotent producer.
+    NewProducer,
 }
 
 /// Where new partitions go.
@@ -99,6 +101,7 @@ pub enum Reply {
     Altered(Vec<AlterPartitionResponse>),
     Created(TopicId),
     Moved(MoveOutcome),
+    Producer(i64),
 }
 
 /// Why a command has done nothing, as a client is told.
@@ -123,6 +126,8 @@ pub struct Metadata {
     listeners: BTreeMap<BrokerId, (u64, Endpoint)>,
     topics: BTreeMap<TopicId, Arc<Topic>>,
     names: BTreeMap<Arc<str>, TopicId>,
+    /// The index at which a topic was last deleted.
+    last_deletion: u64,
 }
 
 /// A topic, with the controller of each partition by index.
@@ -133,6 +138,8 @@ pub struct Topic {
     pub name: Arc<str>,
     pub config: TopicConfig,
     pub partitions: Vec<Controller>,
+    /// The last before its creation. An older producer may have written to a topic of its name.
+    pub last_deletion: u64,
 }
 
 impl Default for Metadata {
@@ -145,6 +152,7 @@ impl Default for Metadata {
             listeners: BTreeMap::new(),
             topics: BTreeMap::new(),
             names: BTreeMap::new(),
+            last_deletion: 0,
         }
     }
 }
@@ -231,10 +239,12 @@ impl Metadata {
             Command::DeleteTopic { topic } => {
                 let name = self.existing(topic)?.name.clone();
                 self.names.remove(&name);
+                self.last_deletion = index;
                 if let (Some(topic), Some(witness)) = (self.topics.remove(&topic), witness) {
                     topic.partition_ids().for_each(|id| witness.of(id).deleted(index));
                 }
             }
+            Command::NewProducer => return Ok(Reply::Producer(index as i64)),
             Command::Configure { topic, values } => self.configure(topic, &values, witness)?,
             Command::MoveLeader { partition, to } => {
                 return match self.tell(partition, &ControllerInput::MoveLeader { to }, witness) {
@@ -345,7 +355,8 @@ impl Metadata {
         let (id, name) = (self.topic_id(), Arc::<str>::from(name));
         let partitions = self.new_partitions((id, 0), placement, config, witness)?;
         self.names.insert(name.clone(), id);
-        self.topics.insert(id, Arc::new(Topic { id, name, config, partitions }));
+        let last_deletion = self.last_deletion;
+        self.topics.insert(id, Arc::new(Topic { id, name, config, partitions, last_deletion }));
         Ok(Reply::Created(id))
     }
 

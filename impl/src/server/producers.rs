@@ -20,7 +20,8 @@ pub struct Producers {
     /// Oldest first, and never empty: a window of committed batches, and all above those. So a
     /// truncation leaves a whole window.
     batches: BTreeMap<i64, VecDeque<Batch>>,
-    /// An unknown producer with a higher id has never written here.
+    /// An unknown producer with a higher id has never written here, so it must begin at 0. Or else
+    /// its second batch could overtake a first one that was refused.
     highest_forgotten: i64,
 }
 
@@ -41,12 +42,8 @@ impl Batch {
 }
 
 impl Producers {
-    /// For a log that begins here. What is below may have been anybody's.
-    pub fn new(start: Offset) -> Self {
-        Self {
-            batches: BTreeMap::new(),
-            highest_forgotten: if start.0 > 0 { i64::MAX } else { -1 },
-        }
+    pub fn new(highest_forgotten: i64) -> Self {
+        Self { batches: BTreeMap::new(), highest_forgotten }
     }
 
     /// Where the batch is already, or `None` if it is to be appended.
@@ -122,7 +119,7 @@ mod tests {
 
     #[test]
     fn only_the_next_batch_is_appended_and_five_are_recognised() {
-        let mut it = Producers::new(Offset(0));
+        let mut it = Producers::new(-1);
         assert_eq!((check(&it, 7, 0, 2), check(&it, 7, 0, 0)), (GAP, Ok(None)));
         (0..6).for_each(|n| it.append(&header(7, 1, 2 * n, 100 + 2 * n as u64), Offset(999)));
         let found = [0, 2, 10, 11, 12, 14].map(|sequence| check(&it, 7, 1, sequence));
@@ -135,7 +132,7 @@ mod tests {
 
     #[test]
     fn a_truncation_brings_the_earlier_window_back() {
-        let mut it = Producers::new(Offset(0));
+        let mut it = Producers::new(-1);
         (0..20).for_each(|n| it.append(&header(7, 0, 2 * n, 2 * n as u64), Offset(20)));
         it.append(&header(8, 0, 0, 40), Offset(20));
         it.truncate(Offset(20));
@@ -146,10 +143,10 @@ mod tests {
 
     #[test]
     fn a_forgotten_producer_goes_on_anywhere() {
-        let mut it = Producers::new(Offset(0));
+        let mut it = Producers::new(-1);
         (0..=10_000).for_each(|id| it.append(&header(id, 0, 0, 2 * id as u64), Offset(0)));
         let found = [4999, 5000, 10_001].map(|id| check(&it, id, 0, 50));
         assert_eq!((found, it.batches.len()), ([Ok(None), GAP, GAP], 5001));
-        assert_eq!(check(&Producers::new(Offset(1)), 7, 0, 50), Ok(None));
+        assert_eq!(check(&Producers::new(7), 7, 0, 50), Ok(None));
     }
 }

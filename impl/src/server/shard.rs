@@ -243,7 +243,7 @@ impl Shard {
                 continue;
             }
             if !self.hosted.contains_key(&id) {
-                let hosted = self.host(id, (topic.name.to_string(), id.1))?;
+                let hosted = self.host(id, topic)?;
                 self.hosted.insert(id, hosted);
             }
             let (now_ms, image) = (self.shared.now_ms(), controller.image());
@@ -258,7 +258,8 @@ impl Shard {
         Ok(())
     }
 
-    fn host(&self, id: PartitionId, name: TopicPartition) -> Result<Hosted, ServerError> {
+    fn host(&self, id: PartitionId, topic: &Topic) -> Result<Hosted, ServerError> {
+        let name = (topic.name.to_string(), id.1);
         let (settings, mut storage) = (&self.shared.settings, lock(&self.storage));
         let (log, hw) = match storage.recovered.remove(&name) {
             Some(found) if found.topic_id == Some(id.0) => (found.log, Some(found.high_watermark)),
@@ -277,7 +278,7 @@ impl Shard {
         };
         drop(storage);
         let partition = Partition::new(settings.node_id, config, log, hw);
-        Ok(Hosted::new((id, name), partition, &self.shared)?)
+        Ok(Hosted::new(id, partition, topic, &self.shared)?)
     }
 
     // ---- Timers ----

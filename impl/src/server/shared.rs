@@ -3,7 +3,7 @@
 use std::io::{self, Write as _};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -27,8 +27,6 @@ pub struct Shared {
     pub is_leaving: AtomicBool,
     /// Every thread is to end.
     pub has_ended: AtomicBool,
-    /// It begins with the broker epoch, which no other process has.
-    pub next_producer_id: AtomicI64,
     published: Arc<Published>,
     failure: OnceLock<ServerError>,
     born: Instant,
@@ -106,7 +104,6 @@ impl Shared {
             sync,
             is_leaving: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
-            next_producer_id: AtomicI64::new(0),
             published,
             failure: OnceLock::new(),
             born: Instant::now(),

@@ -25,6 +25,12 @@ pub fn start(dir: &Path, settings: &[&str]) -> (Process, Vec<(String, u32)>) {
     (cluster, brokers.into())
 }
 
+/// Runs the command that the cluster prints when a broker has ended.
+pub fn restart(dir: &Path, cluster: &mut Process) -> Process {
+    let line = cluster.line("has ended");
+    Process::start(dir, &line.split('`').nth(1).unwrap().split(' ').skip(1).collect::<Vec<_>>())
+}
+
 /// SIGSTOP, which takes a moment.
 pub fn stop(pid: u32) {
     signal(pid, Signal::STOP);
@@ -56,9 +62,7 @@ fn records_survive_a_killed_leader_and_a_restart_of_all() {
     signal(killed.1, Signal::KILL);
     produce(&brokers, "two");
 
-    let line = cluster.line("has ended");
-    let command: Vec<_> = line.split('`').nth(1).unwrap().split(' ').skip(1).collect();
-    let mut restarted = Process::start(dir.path(), &command);
+    let mut restarted = restart(dir.path(), &mut cluster);
     assert_eq!(restarted.line("serves"), format!("broker {} serves {}", leader + 1, killed.0));
     let segment = |id| {
         std::fs::read(dir.path().join(format!("klog-data/broker-{id}/orders-0/{:020}.log", 0))).ok()

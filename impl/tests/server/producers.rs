@@ -2,13 +2,15 @@
 
 use klog::client::Connection;
 use klog::log::batch::{self, NewRecord};
+use klog::server::metadata::{Command, Placement};
+use klog::server::sync_file;
 use klog::types::ErrorCode;
 use klog::wire;
 use rustix::process::Signal;
 use tempfile::tempdir;
 
 use crate::cluster::{consume, start, stop};
-use crate::support::{Client, PATIENCE, eventually, signal};
+use crate::support::{Client, PATIENCE, TOPIC, broker, eventually, signal};
 
 fn producer_id(address: &str) -> i64 {
     let request = wire::InitProducerIdRequest {
@@ -18,7 +20,10 @@ fn producer_id(address: &str) -> i64 {
         producer_epoch: -1,
     };
     let mut at = Connection::open(address, PATIENCE).unwrap();
-    at.call::<_, wire::InitProducerIdResponse>(4, &request).unwrap().producer_id
+    eventually("an id", || {
+        let response: wire::InitProducerIdResponse = at.call(4, &request).unwrap();
+        (response.error == ErrorCode::None).then_some(response.producer_id)
+    })
 }
 
 /// Sends the sequence number as the value.
@@ -66,4 +71,23 @@ fn a_retry_is_appended_once_and_acknowledged_only_when_committed() {
     ids.extend(brokers.iter().map(|it| producer_id(&it.0)));
     assert_eq!(ids.iter().collect::<std::collections::BTreeSet<_>>().len(), 6);
     cluster.interrupt();
+}
+
+#[test]
+fn a_producer_goes_on_in_a_topic_that_is_created_anew_and_a_new_one_begins_at_0() {
+    let dir = tempdir().unwrap();
+    let (broker, client) = broker(dir.path(), "", sync_file);
+    let address = client.stream.peer_addr().unwrap().to_string();
+    let old = producer_id(&address);
+    assert_eq!(send(&address, (old, 0), 30_000), Ok(0));
+    let topic = broker.metadata().topic_named(TOPIC).unwrap().clone();
+    broker.propose(Command::DeleteTopic { topic: topic.id }).unwrap();
+    let new = producer_id(&address);
+    let placement = Placement::Spread { partitions: 1, replication_factor: 1 };
+    broker
+        .propose(Command::CreateTopic { name: TOPIC.into(), placement, config: topic.config })
+        .unwrap();
+    let sent = [old, new].map(|id| send(&address, (id, 1), 30_000));
+    assert_eq!(sent, [Ok(0), Err(ErrorCode::OutOfOrderSequenceNumber)]);
+    broker.shut_down().unwrap();
 }

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use tempfile::tempdir;
 
 use crate::cluster::{produce, start, stop};
-use crate::support::{Client, PATIENCE, TOPIC, broker, eventually, signal, with_checksum};
+use crate::support::{Client, PATIENCE, TOPIC, broker, eventually, klog, signal, with_checksum};
 
 /// Two of these batches fill a segment.
 const SEGMENTS: &str = "log.segment.bytes=1024\nlog.retention.check.interval.ms=1";
@@ -164,5 +164,32 @@ fn a_deletion_waits_for_the_isr() {
     let deleted = delete(at, 1, 100);
     signal(follower, Signal::CONT);
     assert_eq!((deleted, delete(at, 1, 30_000)), (Err(ErrorCode::RequestTimedOut), Ok(1)));
+    cluster.interrupt();
+}
+
+#[test]
+fn a_follower_whose_log_begins_within_a_batch_knows_its_time() {
+    let dir = tempdir().unwrap();
+    let (mut cluster, mut brokers) = start(dir.path(), &["log.retention.ms=-1"]);
+    let leader = brokers.remove(produce(&brokers, "one"));
+    let mut client = Client::to(&leader.0);
+    let (late, at) = (brokers.remove(0), &mut connect(&client));
+    signal(late.1, Signal::KILL);
+    produce_at(&mut client, &[10, 20, 30]);
+    let start = offset_at(at, 20).unwrap();
+    assert_eq!(delete(at, start as i64, 30_000), Ok(start));
+    let again = crate::cluster::restart(dir.path(), &mut cluster);
+    let describe =
+        ["topic", "describe", TOPIC, "--format", "json", "--bootstrap-server", &leader.0];
+    eventually("it is in sync", || {
+        let printed: serde_json::Value =
+            serde_json::from_str(&klog(dir.path(), &describe).1).ok()?;
+        (printed["topics"][0]["partitions"][0]["isr"].as_array()?.len() == 3).then_some(())
+    });
+    // It is next in line.
+    signal(leader.1, Signal::KILL);
+    let at = &mut connect(&Client::to(&late.0));
+    assert_eq!(eventually("it finds the record", || offset_at(at, 0)), start);
+    again.interrupt();
     cluster.interrupt();
 }

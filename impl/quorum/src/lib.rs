@@ -141,6 +141,12 @@ impl Quorum {
         self.running()?.heard()
     }
 
+    /// Whether so many voters' ports refuse connections that the rest are no majority.
+    pub fn is_outnumbered(&self) -> bool {
+        let ids = &self.voter.ids;
+        ids.iter().filter(|id| !self.voter.is_refused(**id)).count() * 2 <= ids.len()
+    }
+
     /// Why it has stopped for good, such as a disk error.
     pub fn failure(&self) -> Option<String> {
         self.failure.get().cloned()

@@ -156,9 +156,15 @@ pub fn propose(shared: &Shared, proposed: &Receiver<Vec<Proposal>>) -> Result<()
 
 /// B5. Returns whether the quorum has taken its leaderships away.
 pub fn resign(shared: &Shared, epoch: BrokerEpoch) -> bool {
-    let broker = shared.settings.node_id;
-    (0..2).any(|_| shared.propose(Command::ShutDown { broker, epoch }).is_ok())
-        && shared.metadata().is(broker, epoch, |state| state != BrokerState::Active)
+    let (broker, moment) = (shared.settings.node_id, shared.settings.election_timeout);
+    let deadline = Instant::now() + (moment * 20).max(Duration::from_secs(4));
+    while shared.propose_within(Command::ShutDown { broker, epoch }, moment * 2).is_err() {
+        if shared.quorum.is_outnumbered() || Instant::now() > deadline {
+            return false;
+        }
+        pause(TICK);
+    }
+    shared.metadata().is(broker, epoch, |state| state != BrokerState::Active)
 }
 
 /// Ends the session. Then it keeps voting for a moment, for brokers that stop at the same time.

@@ -17,6 +17,7 @@
 //!
 //! - No step is ever demanded, so a missing event that had no effect passes.
 //! - A response may hold any prefix of the model's records, even none.
+//! - An empty log that begins within a fetched batch begins anew at that batch.
 //! - A parked fetch is evaluated again, without progress and without the check of its broker epoch
 //!   (U1). A follower takes at most one of the responses.
 //! - A consumer is answered like such a fetch, up to the rule `readable`, and is not fenced if it

@@ -343,8 +343,9 @@ impl Stepper<'_> {
     ) -> Vec<Effect> {
         let runs = answer.batches.chunk_by(|one, other| one.epoch == other.epoch);
         let runs: Vec<_> = runs.map(|run| (run[0].epoch, run[run.len() - 1].next)).collect();
+        let restart = self.restart_for(fetch, answer);
         let (before, mut rest) = (self.state.log.offsets, &runs[..]);
-        let mut at = (fetch.current_epoch.unwrap_or_default(), fetch.offset);
+        let mut at = (fetch.current_epoch.unwrap_or_default(), restart.unwrap_or(fetch.offset));
         loop {
             let (runs, later) = rest.split_at(rest.len().min(EPOCHS_AT_ONCE));
             let messages = self.react(self.state.before(|window| {
@@ -352,11 +353,24 @@ impl Stepper<'_> {
             }));
             (at.1, rest) = (runs.last().map_or(at.1, |run| run.1), later);
             if rest.is_empty() || messages.is_empty() || self.state.log.offsets.leo != at.1 {
-                let mut effects = self.writes(before, &answer.batches);
-                effects.extend(messages);
-                return effects;
+                let restart = restart.map(|start_at| Effect::TruncateFully { start_at });
+                let writes = self.writes(before, &answer.batches);
+                return restart.into_iter().chain(writes).chain(messages).collect();
             }
         }
+    }
+
+    /// G1: the model has no batches. An empty log that begins within the first of a current
+    /// response begins anew at that batch, and then takes the model's step.
+    fn restart_for(&mut self, fetch: &FetchRequest, answer: &FetchResponse) -> Option<Offset> {
+        let (log, epoch) = (&mut self.state.log, self.state.standing.role.epoch());
+        let is_current = fetch.current_epoch == epoch && fetch.offset == log.offsets.leo;
+        let first = answer.batches.first().filter(|it| is_current && Some(it.epoch) <= epoch)?;
+        let base = Some(first.base)
+            .filter(|it| *it < fetch.offset && log.offsets.start == fetch.offset)?;
+        log.offsets = Offsets { start: base, leo: base, hw: base, flushed: base };
+        log.epochs = [].into();
+        Some(base)
     }
 }
 

@@ -148,7 +148,7 @@ fn the_end_of_a_killed_process_cuts_a_torn_line_and_spares_a_running_one() {
 
 /// Whether this broker acknowledges a record.
 fn produce(address: &str) -> bool {
-    let batch = batch::build(&[NewRecord::default()]).unwrap();
+    let batch = batch::build(&[NewRecord::default(); 2]).unwrap();
     let partitions = vec![wire::ProducePartition { partition: 0, records: Some(&batch[..]) }];
     let topics = vec![wire::ProduceTopic { name: "orders", partitions }];
     let request =
@@ -159,8 +159,18 @@ fn produce(address: &str) -> bool {
     })
 }
 
+fn delete_below(address: &str, offset: i64) -> bool {
+    let partitions = vec![wire::DeleteRecordsPartition { partition: 0, offset }];
+    let topics = vec![wire::DeleteRecordsTopic { name: "orders", partitions }];
+    let mut connection = Connection::open(address, Duration::from_secs(30)).unwrap();
+    let response = connection.call(2, &wire::DeleteRecordsRequest { topics, timeout_ms: 20_000 });
+    response.is_ok_and(|it: wire::DeleteRecordsResponse<'_>| {
+        it.topics[0].partitions[0].error == ErrorCode::None
+    })
+}
+
 #[test]
-fn a_run_of_real_processes_with_a_killed_leader_is_accepted() {
+fn a_run_of_real_processes_with_a_killed_leader_and_a_deletion_is_accepted() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = Command::new(binary("klog"));
     command.args(["cluster", "--port", "0", "--set", "klog.process.log.dir=logs"]);
@@ -177,11 +187,23 @@ fn a_run_of_real_processes_with_a_killed_leader_is_accepted() {
         let mut tries = brokers.iter().cycle().take_while(|_| began.elapsed().as_secs() < 60);
         tries.find(|broker| produce(&broker[3]))
     };
-    let killed = leader().map(|first| signal("KILL", &first[6]));
+    let killed = leader().inspect(|first| drop(signal("KILL", &first[6])));
     let goes_on = (0..10).all(|_| leader().is_some());
+    // The killed broker comes back to a log that begins within a batch.
+    let is_deleted = leader().is_some_and(|it| delete_below(&it[3], 11));
+    let id = killed.map_or("", |it| &it[1]);
+    let mut again = Command::new(binary("klog"));
+    again.args(["serve", "--config", &format!("klog-data/broker-{id}.properties")]);
+    let mut again = again.current_dir(&folder).spawn().unwrap();
+    let segment = folder.path().join(format!("klog-data/broker-{id}/orders-0/{:020}.log", 10));
+    while !segment.metadata().is_ok_and(|it| it.len() > 0) && began.elapsed().as_secs() < 90 {
+        std::thread::park_timeout(Duration::from_millis(20));
+    }
+    signal("TERM", &again.id().to_string()).unwrap();
+    again.wait().unwrap();
     signal("TERM", &cluster.id().to_string()).unwrap();
     cluster.wait().unwrap();
-    assert!(killed.is_some() && goes_on);
+    assert!(killed.is_some() && goes_on && is_deleted && segment.exists());
     let allowed = judge(&folder.path().join("logs")).unwrap_or_else(|error| panic!("{error}"));
     assert!(allowed.killed >= 1 && allowed.elections >= 1, "{allowed:?}");
     assert!(allowed.acknowledged >= 11 && allowed.lost == 0, "{allowed:?}");

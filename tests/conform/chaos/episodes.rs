@@ -199,7 +199,7 @@ fn unheard_expansion(it: &mut Script, [a, b, _]: [Node; 3]) {
 
 /// The same, and the response is lost just as the other follower has caught up.
 fn lost_answer(it: &mut Script, [a, b, c]: [Node; 3]) {
-    it.lead(a).min_isr(1).hold(Fetches, b, &[a]).hold(Fetches, c, &[a]);
+    it.control(c).lead(a).min_isr(1).hold(Fetches, b, &[a]).hold(Fetches, c, &[a]);
     it.await_isr(b, false).await_isr(c, false).wait(BEAT / 2);
     it.link(&QUORUM, &ALL, &[a], HELD).fetch_anew(b, a).wait(BEAT);
     it.hold(Fetches, b, &[a]).fetch_anew(c, a).wait(LAG_MS);
@@ -207,8 +207,12 @@ fn lost_answer(it: &mut Script, [a, b, c]: [Node; 3]) {
 }
 
 /// A retry to add a follower is rejected while that is fenced. Then the first try arrives (X6).
-fn refused_proposal(it: &mut Script, [a, b, _]: [Node; 3]) {
-    it.lead(a).delay_expansion(a, b).then(Step::Pause { broker: b }).strand(QuorumRequests, a);
+fn refused_proposal(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.control(c)
+        .lead(a)
+        .delay_expansion(a, b)
+        .then(Step::Pause { broker: b })
+        .strand(QuorumRequests, a);
     it.expire(b).await_active(b, false);
     it.link(&[QuorumRequests], &[a], &ALL, Flow::Open).wait(BEAT * 3);
     it.then(Step::Resume { broker: b }).await_active(b, true).wait(BEAT);
@@ -366,6 +370,13 @@ impl Script {
 
     fn lead(&mut self, broker: Node) -> &mut Self {
         self.move_to(broker).wait(BEAT)
+    }
+
+    /// Only this broker can ask for votes, until it is the active controller.
+    fn control(&mut self, broker: Node) -> &mut Self {
+        let others: Vec<_> = ALL.into_iter().filter(|it| *it != broker).collect();
+        self.link(&[QuorumRequests], &others, &ALL, Flow::Cut).wait(SESSION_MS * 3 / 4);
+        self.link(&[QuorumRequests], &others, &ALL, Flow::Open).wait(BEAT * 2)
     }
 
     fn min_isr(&mut self, to: u8) -> &mut Self {

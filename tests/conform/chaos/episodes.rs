@@ -197,10 +197,10 @@ fn unheard_expansion(it: &mut Script, [a, b, _]: [Node; 3]) {
     it.hold(FetchResponses, a, &[b]).wait(LAG_MS + BEAT * 2).move_to(b).wait(BEAT);
 }
 
-/// The same, and the response is lost just as the other follower has caught up.
+/// The same, and the response is lost. The other follower is in the ISR, or has just caught up.
 fn lost_answer(it: &mut Script, [a, b, c]: [Node; 3]) {
-    it.control(c).lead(a).min_isr(1).hold(Fetches, b, &[a]).hold(Fetches, c, &[a]);
-    it.await_isr(b, false).await_isr(c, false).wait(BEAT / 2);
+    let behind = if it.rng.ratio(1, 4) { vec![b, c] } else { vec![b] };
+    it.control(c).lead(a).link(&[Fetches], &behind, &[a], HELD).await_isr(b, false).wait(BEAT / 2);
     it.link(&QUORUM, &ALL, &[a], HELD).fetch_anew(b, a).wait(BEAT);
     it.hold(Fetches, b, &[a]).fetch_anew(c, a).wait(LAG_MS);
     it.link(&[QuorumRequests], &[a], &ALL, Flow::Cut).wait(BEAT * 2).move_to(b).wait(BEAT);

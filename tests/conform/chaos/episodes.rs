@@ -143,7 +143,7 @@ fn stale_watermark(it: &mut Script, [a, b, c]: [Node; 3]) {
     it.lead(a).hold(FetchResponses, a, &[b]).wait(BEAT).producers(false).wait(BEAT / 2);
     it.hold(FetchResponses, a, &[c]).await_isr(b, false).wait(BEAT);
     it.hold(FetchResponses, c, &[a, b]).hold(Fetches, a, &[c]).hold(Fetches, b, &[c]);
-    it.move_to(c).wait(BEAT / 2).fetch_anew(b, c).wait(BEAT).move_to(b).producers(true).wait(BEAT);
+    it.move_to(c).wait(BEAT / 2).fetch_anew(b, c).ambush(b).producers(true).wait(BEAT);
 }
 
 // ---- An ISR that shrinks ----

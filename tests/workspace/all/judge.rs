@@ -194,7 +194,9 @@ fn a_run_of_real_processes_with_a_killed_leader_and_a_deletion_is_accepted() {
     let id = killed.map_or("", |it| &it[1]);
     let mut again = Command::new(binary("klog"));
     again.args(["serve", "--config", &format!("klog-data/broker-{id}.properties")]);
-    let mut again = again.current_dir(&folder).spawn().unwrap();
+    let mut again = again.current_dir(&folder).stdout(Stdio::piped()).spawn().unwrap();
+    // Before it says that it serves, a signal would not end its log.
+    BufReader::new(again.stdout.take().unwrap()).lines().next();
     let segment = folder.path().join(format!("klog-data/broker-{id}/orders-0/{:020}.log", 10));
     while !segment.metadata().is_ok_and(|it| it.len() > 0) && began.elapsed().as_secs() < 90 {
         std::thread::park_timeout(Duration::from_millis(20));

@@ -312,15 +312,16 @@ impl Hosted {
         is_followers: bool,
     ) -> Result<Piece, DiskError> {
         let (Extent { file, bytes, .. }, disk) = (extent, self.partition.log.disk_mut());
-        let length = bytes.end - bytes.start;
-        if let Some(witness) = &self.shared.witness {
-            witness.of(self.id).read(request, &disk.read_at(&file, bytes.start, length)?);
+        let (length, witness) = (bytes.end - bytes.start, self.shared.witness.as_ref());
+        let is_copied = is_followers || length < COPIED_BYTES;
+        let mut records = Vec::new();
+        if length > 0 && (is_copied || witness.is_some()) {
+            records = disk.read_at(&file, bytes.start, length)?.into_owned();
         }
-        Ok(match length {
-            0 => Piece::Bytes(Vec::new()),
-            COPIED_BYTES.. if !is_followers => Piece::File(disk.share(&file)?, bytes),
-            _ => Piece::Bytes(disk.read_at(&file, bytes.start, length)?.into_owned()),
-        })
+        if let Some(witness) = witness {
+            witness.of(self.id).read(request, &records);
+        }
+        Ok(if is_copied { Piece::Bytes(records) } else { Piece::File(disk.share(&file)?, bytes) })
     }
 
     pub fn look_up(&mut self, lookup: Lookup, slot: Slot, now_ms: i64) {

@@ -288,9 +288,14 @@ pub fn stamp(batch: &mut [u8], base_offset: Offset, leader_epoch: Epoch) {
 pub(crate) fn with_max_timestamp(batch: &[u8], ms: i64) -> Vec<u8> {
     let mut out = batch.to_vec();
     out[35..43].copy_from_slice(&ms.to_be_bytes());
-    let crc = checksum(&out[CRC_END..]);
-    out[17..CRC_END].copy_from_slice(&crc.to_be_bytes());
+    seal(&mut out);
     out
+}
+
+/// Writes a batch's checksum into its header.
+fn seal(batch: &mut [u8]) {
+    let crc = checksum(&batch[CRC_END..]);
+    batch[17..CRC_END].copy_from_slice(&crc.to_be_bytes());
 }
 
 /// CRC-32C (Castagnoli).
@@ -553,8 +558,7 @@ pub fn build(records: &[NewRecord<'_>]) -> Result<Vec<u8>, BatchError> {
     }
     let length = i32::try_from(out.len() - LENGTH_END).map_err(|_| BatchError::Size)?;
     out[8..LENGTH_END].copy_from_slice(&length.to_be_bytes());
-    let crc = checksum(&out[CRC_END..]);
-    out[17..CRC_END].copy_from_slice(&crc.to_be_bytes());
+    seal(&mut out);
     Ok(out)
 }
 

@@ -92,7 +92,7 @@ impl Process {
             if holds(&answer) {
                 return answer;
             }
-            assert!(start.elapsed() < PATIENCE, "{}, {request}: {answer:?}", self.name);
+            assert!(start.elapsed() < PATIENCE / 3, "{}, {request}: {answer:?}", self.name);
             pause(Duration::from_millis(100));
         }
     }

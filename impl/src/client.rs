@@ -4,6 +4,9 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::{Duration, Instant};
 
+use crate::security::scram::Login;
+use crate::security::{Dialer, Stream};
+use crate::types::ErrorCode;
 use crate::wire::{self, CorrelationId, DecodeError, RequestMessage, ResponseMessage};
 
 /// Why a call has no response. The connection is of no use afterwards.
@@ -25,12 +28,31 @@ pub enum ClientError {
     /// The response is to another request.
     #[error("it responded to request {0}, which is not in flight")]
     Unasked(CorrelationId),
+    /// The broker does not accept the login, or has not proved that it knows the user.
+    #[error("the login has failed: {0}")]
+    Login(String),
+}
+
+impl ClientError {
+    /// Whether something answers there, but not as this client is set up to hear.
+    pub fn is_about_security(&self) -> bool {
+        match self {
+            Self::Io(error) => error.kind() == io::ErrorKind::InvalidData,
+            Self::Login(_) | Self::Closed => true,
+            // A TLS alert reads as the length of a huge frame.
+            Self::Undecodable(error) => match error.reason {
+                wire::Reason::FrameTooLarge { length, .. } => length >> 16 == 0x1503,
+                _ => false,
+            },
+            _ => false,
+        }
+    }
 }
 
 /// A connection to a broker.
 #[derive(Debug)]
 pub struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     timeout: Duration,
     last_id: CorrelationId,
     /// The latest response, from which its message borrows.
@@ -40,13 +62,46 @@ pub struct Connection {
 impl Connection {
     /// Connects to `HOST:PORT`. `timeout` is for each of the host's addresses, and for each call.
     pub fn open(address: &str, timeout: Duration) -> Result<Self, ClientError> {
+        Self::dial(address, timeout, &Dialer::default())
+    }
+
+    /// The same with TLS and a login, as far as `dialer` has them.
+    pub fn dial(address: &str, timeout: Duration, dialer: &Dialer) -> Result<Self, ClientError> {
         let mut stream = Err(io::ErrorKind::AddrNotAvailable.into());
         for address in address.to_socket_addrs()? {
             stream = stream.or_else(|_| TcpStream::connect_timeout(&address, timeout));
         }
         let stream = stream?;
         stream.set_nodelay(true)?;
-        Ok(Self { stream, timeout, last_id: CorrelationId(0), frame: Vec::new() })
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
+        let host = address.rsplit_once(':').map_or(address, |it| it.0).trim_matches(['[', ']']);
+        let stream = Stream::connect(stream, host, dialer.tls.as_ref())?;
+        let mut connection = Self { stream, timeout, last_id: CorrelationId(0), frame: Vec::new() };
+        dialer.login.iter().try_for_each(|login| connection.log_in(login))?;
+        Ok(connection)
+    }
+
+    fn log_in(&mut self, login: &Login) -> Result<(), ClientError> {
+        let mechanism = login.mechanism.name();
+        let offer: wire::SaslHandshakeResponse<'_> =
+            self.call(1, &wire::SaslHandshakeRequest { mechanism })?;
+        if offer.error != ErrorCode::None {
+            let offered = offer.mechanisms;
+            return Err(ClientError::Login(format!("it offers {offered:?}, and not {mechanism}")));
+        }
+        let exchange = |token: &[u8]| {
+            let response: wire::SaslAuthenticateResponse<'_> =
+                self.call(1, &wire::SaslAuthenticateRequest { token })?;
+            let refused = || ClientError::Login("it does not take this name and password".into());
+            (response.error == ErrorCode::None).then(|| response.token.to_vec()).ok_or_else(refused)
+        };
+        login.run(exchange, ClientError::Login)
+    }
+
+    /// For a caller that has more than one request in flight.
+    pub(crate) fn into_stream(self) -> io::Result<Stream> {
+        self.stream.socket.set_read_timeout(Some(self.timeout)).map(|()| self.stream)
     }
 
     /// Sets how long each later call may take.
@@ -69,8 +124,8 @@ impl Connection {
         self.frame.clear();
         let client_id = Some("klog");
         wire::encode_versioned_request(&mut self.frame, version, self.last_id, client_id, request);
-        self.stream.set_write_timeout(Some(self.timeout))?;
-        self.stream.write_all(&self.frame).map_err(|error| self.failure(error))?;
+        self.stream.socket.set_write_timeout(Some(self.timeout))?;
+        (&self.stream).write_all(&self.frame).map_err(|error| self.failure(error))?;
         self.receive(deadline)?;
         match wire::decode_versioned_response(&self.frame, version)? {
             (id, response) if id == self.last_id => Ok(response),
@@ -87,8 +142,8 @@ impl Connection {
             if left.is_zero() {
                 return Err(ClientError::TimedOut(self.timeout));
             }
-            self.stream.set_read_timeout(Some(left))?;
-            match self.stream.read(&mut chunk) {
+            self.stream.socket.set_read_timeout(Some(left))?;
+            match (&self.stream).read(&mut chunk) {
                 Ok(0) => return Err(ClientError::Closed),
                 Ok(count) => self.frame.extend_from_slice(&chunk[..count]),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -103,7 +158,9 @@ impl Connection {
             io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
                 ClientError::TimedOut(self.timeout)
             }
-            io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => ClientError::Closed,
+            io::ErrorKind::ConnectionReset
+            | io::ErrorKind::BrokenPipe
+            | io::ErrorKind::UnexpectedEof => ClientError::Closed,
             _ => error.into(),
         }
     }

@@ -3,7 +3,7 @@
 //! The core ([`replica`], [`controller`]) makes the decisions and touches no clock, file or socket.
 //! [`log`] stores records on a [`disk`], [`wire`] encodes Kafka's messages, and [`node`] connects
 //! them. [`data`] is a broker's data folder, and [`server`] the broker. [`demo`], [`dump`] and
-//! [`compare`] are commands of the `klog` binary.
+//! [`compare`] are commands of the `klog` binary, and [`operator`] has those for a running cluster.
 //!
 //! Labels such as F5 or E1 name the rules in `docs/protocol.md`.
 
@@ -18,10 +18,12 @@ pub mod dump;
 mod groups;
 pub mod log;
 pub mod node;
+pub mod operator;
 mod partition;
+mod properties;
 pub mod replica;
+pub mod security;
 pub mod server;
-pub mod topic;
 pub mod types;
 pub mod wire;
 pub mod witness;

@@ -5,14 +5,16 @@
 //! checkpointed before the records that carry them (G2), so recovery never misses one.
 //!
 //! This file has append, flush, read and truncate. A start finds the segments (`files.rs`), reads
-//! them (`survey.rs`) and repairs them (`recovery.rs`); the formats are in [`batch`], `segment.rs`
-//! and [`checkpoint`].
+//! them (`survey.rs`) and repairs them (`recovery.rs`); the formats are in [`batch`], `segment.rs`,
+//! [`checkpoint`] and `snapshot.rs`. Compaction is in `cleaner.rs`.
 
 pub mod batch;
 pub mod checkpoint;
+pub(crate) mod cleaner;
 mod files;
 mod recovery;
 mod segment;
+pub(crate) mod snapshot;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -55,7 +57,7 @@ pub struct Log<D> {
     /// point or high watermark. Going below either needs a note.
     checkpointed_start: Offset,
     checkpointed_end: Offset,
-    /// The time indexes, transaction indexes and producer snapshots that Kafka left.
+    /// Producer snapshots, and the time indexes and transaction indexes that Kafka left.
     companions: Vec<String>,
     health: Health,
 }
@@ -675,12 +677,13 @@ impl<D: Disk> Log<D> {
         Ok(locations)
     }
 
-    /// Calls `each` with the header of every batch that ends above the log start.
+    /// Calls `each` with the header of every batch that ends above `from`.
     pub(crate) fn for_each_header(
         &self,
+        from: Offset,
         mut each: impl FnMut(&BatchHeader),
     ) -> Result<(), LogError> {
-        self.visit(self.start, self.leo, |header, _| {
+        self.visit(from, self.leo, |header, _| {
             each(header);
             ControlFlow::Continue(())
         })
@@ -689,6 +692,21 @@ impl<D: Disk> Log<D> {
     /// The base of the segment that contains `offset`, or would.
     pub(crate) fn segment_base(&self, offset: Offset) -> Offset {
         self.segments[self.segment_of(offset)].base
+    }
+
+    /// The bytes of all segments.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.segments.iter().map(|segment| segment.bytes).sum()
+    }
+
+    /// Whether Kafka has noted an aborted transaction beside a segment.
+    pub(crate) fn has_aborted(&self) -> Result<bool, LogError> {
+        for name in self.companions.iter().filter(|it| it.ends_with(files::TRANSACTION_INDEX)) {
+            if self.disk.len(name)? > Some(0) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The base of the fewest last segments that have so many bytes together.

@@ -1,11 +1,11 @@
 //! The binary `klog`.
 //!
-//! Exit codes: 0 done; 1 `compare` found records that the leader lacks;
+//! Exit codes: 0 done; 1 `compare` found records that the leader lacks, or `may-stop` says no;
 //! 2 a wrong argument or setting, or a log that cannot be read; 70 a claim of the demo did not
 //! hold, or a broker met a bug; 74 a disk failed, or standard output could not be written.
-//! `topic` ends with 2 if a broker refuses, and with 69 if none answers.
+//! A command for a running cluster ends with 2 if a broker refuses, and with 69 if none answers.
 
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufRead as _, BufWriter, Read as _, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -17,13 +17,15 @@ use klog::demo::{self, DemoError, Settings};
 use klog::disk::{Disk as _, FsDisk};
 use klog::dump::Printer;
 use klog::log::{LogError, checkpoint, holds_records};
+use klog::operator::{OperatorError, describe, may_stop, topic};
+use klog::security::scram;
 use klog::server::{ServerError, command};
-use klog::topic::{self, TopicError};
 
 /// Run without arguments, `klog` prints its help.
 const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
 
 const EXIT_LOSS: u8 = 1;
+const EXIT_NO: u8 = 1;
 const EXIT_USAGE: u8 = 2;
 const EXIT_UNAVAILABLE: u8 = 69;
 const EXIT_CLAIM: u8 = 70;
@@ -50,9 +52,21 @@ enum Command {
     /// Run one broker of a cluster
     #[command(before_help = "Example: klog serve --config server.properties")]
     Serve(command::Serve),
-    /// Create, list, describe or delete topics, of klog or Kafka
+    /// Create, list, describe, alter, reassign or delete topics, of klog or Kafka
     #[command(before_help = "Example: klog topic create orders --partitions 8")]
     Topic(topic::Arguments),
+    /// Show brokers, partitions and groups with their offsets and lags, of klog or Kafka
+    #[command(before_help = "Example: klog describe partitions orders")]
+    Describe(describe::Arguments),
+    /// Ask whether a broker may stop now, and every partition still take acks=all; 1 is no
+    #[command(before_help = "Example: klog may-stop 2 --wait 600")]
+    MayStop(may_stop::Arguments),
+    /// Print a user's line for klog.sasl.users.file; the password is read from standard input
+    #[command(before_help = "Example: klog scram-user alice < password >> users")]
+    ScramUser {
+        /// The name to log in with
+        name: String,
+    },
     /// Replicate one partition between two brokers, step by step, and check each claim
     #[command(
         before_help = "Example: klog replica-demo --rounds 4 --min-isr 2 --now-ms 1700000000000"
@@ -150,10 +164,12 @@ fn main() -> ExitCode {
     let result = match command {
         Command::Cluster(cluster) => Ok(served(cluster.run(out))),
         Command::Serve(broker) => Ok(served(broker.run(out))),
-        Command::Topic(arguments) => match arguments.run() {
-            Ok(text) => out.write_all(text.as_bytes()).map(|()| 0),
-            Err(error @ TopicError::Refused(_)) => Ok(fail(EXIT_USAGE, &error)),
-            Err(error) => Ok(fail(EXIT_UNAVAILABLE, &error)),
+        Command::Topic(arguments) => operated(arguments.run().map(|text| (true, text)), out),
+        Command::Describe(arguments) => operated(arguments.run().map(|text| (true, text)), out),
+        Command::MayStop(arguments) => operated(arguments.run(), out),
+        Command::ScramUser { name } => match scram::user_line(&name, &password()) {
+            Ok(line) => writeln!(out, "{line}").map(|()| 0),
+            Err(why) => Ok(fail(EXIT_USAGE, &why)),
         },
         Command::ReplicaDemo(arguments) => match replica_demo(&arguments) {
             Ok(text) => out.write_all(text.as_bytes()).map(|()| 0),
@@ -203,6 +219,26 @@ fn usage_error(printed: &str) -> String {
     let joined = parts.join("; ");
     let what = joined.strip_prefix("error: ").unwrap_or(&joined).replace(":; ", ": ");
     format!("{what}; see `klog --help`")
+}
+
+/// Prints the text. The answer is the exit code.
+fn operated(result: Result<(bool, String), OperatorError>, out: &mut dyn Write) -> io::Result<u8> {
+    match result {
+        Ok((is_yes, text)) => {
+            despite_head(out.write_all(text.as_bytes())).map(|()| if is_yes { 0 } else { EXIT_NO })
+        }
+        Err(error @ OperatorError::Refused(_)) => Ok(fail(EXIT_USAGE, &error)),
+        Err(error) => Ok(fail(EXIT_UNAVAILABLE, &error)),
+    }
+}
+
+/// The first line of standard input; empty if there is none, or it is not text of at most 4 KiB.
+fn password() -> String {
+    let mut line = String::new();
+    let is_read =
+        io::stdin().lock().take(4097).read_line(&mut line).is_ok_and(|count| count <= 4096);
+    let line = line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    if is_read { line.to_owned() } else { String::new() }
 }
 
 /// Each wrong setting is a line of its own.

@@ -330,9 +330,14 @@ impl<D: Disk> Node<D> {
 
     /// A copy of this node on another disk, which must hold the same bytes.
     pub fn with_disk<E: Disk>(&self, disk: E) -> Node<E> {
-        let Self { config, partition: Partition { replica, log, failure }, requests, .. } = self;
-        let partition =
-            Partition { replica: replica.clone(), log: log.over(disk), failure: failure.clone() };
+        let Self {
+            config,
+            partition: Partition { replica, log, producers, failure },
+            requests,
+            ..
+        } = self;
+        let (replica, producers, failure) = (replica.clone(), producers.clone(), failure.clone());
+        let partition = Partition { replica, log: log.over(disk), producers, failure };
         Node { config: config.clone(), partition, requests: requests.clone(), messages: Vec::new() }
     }
 

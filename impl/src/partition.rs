@@ -3,20 +3,24 @@
 //! What is left of a step are messages, which a [`Node`](crate::node::Node) or the
 //! [`server`](crate::server) sends.
 
+mod producers;
 pub mod records;
 
 use crate::disk::Disk;
+use crate::log::batch::BatchHeader;
 use crate::log::{EpochStart, Log, LogError};
-use crate::replica::io::{BatchShape, Effect, Input, LogShape};
+use crate::replica::io::{BatchShape, Effect, Input, LogShape, RequestId};
 use crate::replica::{self, Replica};
 use crate::types::{BrokerId, Epoch, Offset};
 use crate::witness::Watch;
-use records::BatchSpan;
+use producers::Producers;
+use records::{BatchSpan, Rejection};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Partition<D> {
     pub replica: Replica,
     pub log: Log<D>,
+    pub producers: Producers,
     /// Why the disk failed, if it did (D6).
     pub failure: Option<String>,
 }
@@ -52,7 +56,27 @@ impl<D: Disk> Partition<D> {
     pub fn new(id: BrokerId, config: replica::Config, log: Log<D>, hw: Option<Offset>) -> Self {
         let epochs = log.epochs().iter().map(|entry| (entry.epoch, entry.start));
         let shape = LogShape { start: log.start(), leo: log.leo(), epochs: epochs.collect() };
-        Self { replica: Replica::restore(id, config, shape, hw), log, failure: None }
+        let (replica, mut producers) =
+            (Replica::restore(id, config, shape, hw), Producers::new(-1));
+        let failure = producers.read(&log, replica.hw()).err().map(|error| error.to_string());
+        Self { replica, log, producers, failure }
+    }
+
+    /// A8, A9: the input for a checked batch, which is new or a retry. Role and min ISR come before
+    /// sequences, as in Kafka.
+    pub fn input_for(
+        &self,
+        header: &BatchHeader,
+        (request, acks, timeout_ms): (RequestId, i16, i32),
+        now_ms: i64,
+    ) -> Result<Input, Rejection> {
+        let is_checked = header.producer_id >= 0 && self.replica.refusal(acks).is_none();
+        let (first, records) =
+            (if is_checked { self.producers.check(header)? } else { None }, header.records);
+        Ok(match first {
+            Some(first) => Input::Retry { now_ms, request, base: first.start, records, timeout_ms },
+            None => Input::Produce { now_ms, request, acks, records, timeout_ms },
+        })
     }
 
     /// Runs one step of the core, and appends its messages. After a failed write the remaining
@@ -92,8 +116,9 @@ impl<D: Disk> Partition<D> {
             Effect::Truncate { to } => self.truncate(to)?,
             Effect::TruncateFully { start_at } => {
                 self.log.truncate_fully(start_at)?;
+                self.producers.read(&self.log, start_at)?;
             }
-            Effect::AdvanceLogStart { to } => self.log.advance_start(to)?,
+            Effect::AdvanceLogStart { to } => self.advance_start(to)?,
             Effect::StoreEpochs { ref entries, when: _ } => {
                 let start = |&(epoch, start)| EpochStart { epoch, start };
                 self.log.store_epochs(&entries.iter().map(start).collect::<Vec<_>>())?;
@@ -119,6 +144,9 @@ impl<D: Disk> Partition<D> {
         };
         assert_eq!(base, self.log.leo(), "log end of core and log");
         self.log.append_verified(bytes, records, epoch)?;
+        for header in records::headers(bytes) {
+            self.producers.append(&BatchHeader { base_offset: base, ..header }, self.replica.hw());
+        }
         Ok(())
     }
 
@@ -131,14 +159,28 @@ impl<D: Disk> Partition<D> {
             unreachable!("the core replicates in the step of the fetch response")
         };
         let selected = records::bytes_of(batches, spans, bytes);
-        self.log.append_fetched(selected.expect("the core selects among the fetched batches"))?;
+        let selected = selected.expect("the core selects among the fetched batches");
+        self.log.append_fetched(selected)?;
+        records::headers(selected).for_each(|it| self.producers.append(&it, self.replica.hw()));
         Ok(())
+    }
+
+    /// What the records say of their producers outlives them.
+    fn advance_start(&mut self, to: Offset) -> Result<(), LogError> {
+        let entries = self.producers.snapshot(to);
+        if !entries.is_empty() {
+            self.log.store_snapshot(to, &entries)?;
+        }
+        self.log.advance_start(to)
     }
 
     /// Truncation removes whole batches, and logs diverge only at batch boundaries. An offset
     /// inside a batch leaves the log shorter than the core expects, which is a failure.
     fn truncate(&mut self, to: Offset) -> Result<(), WriteFailure> {
         let leo = self.log.truncate_to(to)?;
+        if !self.producers.truncate(leo) {
+            self.producers.read(&self.log, self.replica.hw())?;
+        }
         if leo == to {
             return Ok(());
         }

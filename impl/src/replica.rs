@@ -117,7 +117,10 @@ impl Replica {
     /// Handles one input and appends the resulting effects, which must be executed in order.
     pub fn step(&mut self, input: Input, effects: &mut Vec<Effect>) {
         let (leo, epoch) = (self.log.leo, self.log.epochs.latest());
-        let added = if let Input::Produce { request, .. } = input { Some(request) } else { None };
+        let added = match input {
+            Input::Produce { request, .. } | Input::Retry { request, .. } => Some(request),
+            _ => None,
+        };
         self.dispatch(input, effects);
         self.assert_invariants();
         // What held for a delayed produce still holds while the epoch stays and the log grows.
@@ -134,6 +137,10 @@ impl Replica {
             Input::Produce { now_ms, request, acks, records, timeout_ms } => {
                 let produce = Produce { request, acks, records, timeout_ms };
                 self.on_produce(now_ms, produce, effects);
+            }
+            Input::Retry { now_ms, request, base, records, timeout_ms } => {
+                let retry = Produce { request, acks: -1, records, timeout_ms };
+                self.on_retry(now_ms, retry, base, effects);
             }
             Input::Fetch { now_ms, request, fetch } => {
                 self.on_fetch(request, fetch, FetchPass::Arrival(now_ms), effects);

@@ -13,32 +13,39 @@
 //! | [`settings`] | what the operator writes |
 //! | [`metadata`] | what the quorum replicates: brokers, topics, each partition's controller |
 //! | `session.rs` | registration, heartbeats, fencing, ISR proposals |
+//! | `adoption.rs` | the first start on Kafka's folders |
+//! | `ports.rs`, `login.rs` | who is let in |
 //! | `connection.rs` | frames in, responses out in order, within bounded memory |
 //! | `admin.rs` | requests about topics and the cluster |
 //! | `requests.rs` | requests about records, split by partition |
 //! | `groups.rs` | requests about groups |
 //! | `shard.rs` | the thread that owns some partitions: metadata, timers, group commit |
 //! | `hosted.rs` | one of them, with the requests that wait for it |
-//! | `ledger.rs` | its idempotent producers (`producers.rs`) and its time index (`times.rs`) |
+//! | `retention.rs` | what goes from its log, by its time index (`times.rs`) and `cleaner.rs` |
 //! | `coordinator.rs` | its groups, if it belongs to `__consumer_offsets` |
 //! | `waiting.rs` | how a connection waits for shards; parked fetches |
 //! | `response.rs` | how records get to the socket without a copy |
 //! | `fetcher.rs` | a shard's connection to a leader |
+//! | `metrics.rs`, `journal.rs` | what the operator sees |
 //! | [`command`] | `klog serve` and `klog cluster` |
 
 mod admin;
+mod adoption;
+mod cleaner;
 pub mod command;
 mod connection;
 mod coordinator;
 mod fetcher;
 mod groups;
 mod hosted;
-mod ledger;
+mod journal;
+mod login;
 pub mod metadata;
-mod producers;
-mod properties;
+mod metrics;
+mod ports;
 mod requests;
 mod response;
+mod retention;
 mod session;
 pub mod settings;
 mod shard;
@@ -49,20 +56,21 @@ mod waiting;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::net::TcpListener;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::JoinHandle;
+
+use serde_json::json;
 
 use crate::data::layout::{Identity, TopicPartition};
 use crate::data::{DataError, LogDirs, Opened, Options, Started};
 use crate::disk::{DiskOp, FsDisk};
 use crate::log::{LogConfig, LogError};
 use crate::types::BrokerEpoch;
-use connection::Connections;
 use hosted::Hosted;
 use metadata::{Command, Metadata, Refusal, Reply};
+use ports::{Bound, Ports};
 use settings::Settings;
 use shard::{Job, Shard, Storage};
 use shared::{Shared, lock};
@@ -120,7 +128,7 @@ pub struct Broker {
     epoch: BrokerEpoch,
     storage: Arc<Mutex<Storage>>,
     shards: Vec<JoinHandle<Option<Vec<Hosted>>>>,
-    connections: Arc<Connections>,
+    ports: Arc<Ports>,
 }
 
 impl Broker {
@@ -130,24 +138,48 @@ impl Broker {
         settings: Settings,
         sync: fn(&Path) -> io::Result<()>,
     ) -> Result<Self, ServerError> {
-        let address = settings.listener.to_string();
-        let listener = TcpListener::bind(&address).map_err(|error| {
-            ServerError::Refused(format!("cannot listen on {address}: {error}; change listeners"))
-        })?;
+        let bound = Bound::bind(&settings).map_err(ServerError::Refused)?;
         let opened = open_logs(&settings)?;
+        // Kafka does not start beside the quorum's folder, so a refusal comes before that is made.
+        if let Some(path) =
+            adoption::metadata_log(&settings).filter(|_| !settings.quorum_dir.exists())
+        {
+            adoption::read(&settings, (&path, ""), &opened.1.logs)?;
+        }
         let (shared, inboxes) = Shared::start(settings, sync)?;
-        Self::join(shared.clone(), opened, inboxes, listener).inspect_err(|_| shared.end())
+        Self::join(shared.clone(), opened, inboxes, bound).inspect_err(|_| shared.end())
     }
 
     fn join(
         shared: Arc<Shared>,
         (mut dirs, started, identity): (LogDirs, Started, Option<Identity>),
         inboxes: Vec<mpsc::Receiver<Job>>,
-        listener: TcpListener,
+        bound: Bound,
     ) -> Result<Self, ServerError> {
-        started.notes.iter().for_each(|note| shared.say(note));
-        dirs.identify(&session::join_cluster(&shared, identity)?)?;
-        let mut logs = started.logs;
+        started.notes.iter().for_each(|note| shared.warn("recovery", json!({}), note));
+        let (mut logs, kafkas) = (started.logs, adoption::metadata_log(&shared.settings));
+        let identity = session::join_cluster(&shared, identity, kafkas.is_some())?;
+        if let Some(path) =
+            kafkas.filter(|_| shared.metadata().legacy().cluster_id != identity.cluster_id)
+        {
+            let (legacy, left_out) =
+                adoption::read(&shared.settings, (&path, &identity.cluster_id), &logs)?;
+            for what in left_out {
+                shared.warn("not-adopted", json!({}), &format!("leaves out {what}"));
+            }
+            let count = legacy.topics.len();
+            session::insist(&shared, &Command::Adopt(legacy))?.map_err(|why| {
+                let quorum = shared.settings.quorum_dir.display();
+                let remedy = format!("remove {quorum}, and give the rest to a new cluster");
+                ServerError::Refused(format!("{}: {why}; {remedy}", path.display()))
+            })?;
+            shared.info(
+                "adopted",
+                json!({"topics": count}),
+                &format!("has taken over {count} topics of Kafka's"),
+            );
+        }
+        dirs.identify(&identity)?;
         drop_deleted(&mut dirs, &mut logs, &shared.metadata())?;
         let epoch = session::register(&shared, started.clean_shutdown)?;
 
@@ -160,9 +192,9 @@ impl Broker {
         }
         shared.spawn("proposer", move |shared| session::propose(shared, &proposed))?;
         shared.spawn("heartbeat", move |shared| session::keep(shared, epoch))?;
-        let connections = Connections::accept(&shared, listener)?;
+        let ports = bound.serve(&shared)?;
         session::await_active(&shared, epoch)?;
-        Ok(Self { shared, epoch, storage, shards, connections })
+        Ok(Self { shared, epoch, storage, shards, ports })
     }
 
     /// The committed metadata, as far as this broker has applied it.
@@ -183,7 +215,7 @@ impl Broker {
     /// A controlled shutdown (B5, D3): gives up its leaderships, flushes, and writes the marker of
     /// a clean shutdown. Without the quorum's consent it flushes, but writes no marker.
     pub fn shut_down(self) -> Result<(), ServerError> {
-        let Self { shared, epoch, storage, shards, connections } = self;
+        let Self { shared, epoch, storage, shards, ports } = self;
         shared.is_leaving.store(true, Ordering::SeqCst);
         let has_resigned = session::resign(&shared, epoch);
         (0..shards.len()).for_each(|shard| shared.send(shard, Job::Stop));
@@ -200,7 +232,8 @@ impl Broker {
                     .map_err(Into::into)
             }
             (None, _) => {
-                shared.say("no quorum has confirmed the shutdown, so the next start is unclean");
+                let message = "no quorum has confirmed the shutdown, so the next start is unclean";
+                shared.warn("unclean-shutdown", json!({}), message);
                 logs.iter_mut().try_for_each(|it| it.0.flush().map(drop)).map_err(Into::into)
             }
         };
@@ -209,7 +242,7 @@ impl Broker {
             session::leave(&shared, epoch);
         }
         shared.end();
-        connections.close();
+        ports.close();
         closed
     }
 }
@@ -218,12 +251,6 @@ impl Broker {
 fn open_logs(settings: &Settings) -> Result<(LogDirs, Started, Option<Identity>), ServerError> {
     let mut identity = None;
     for path in &settings.log_dirs {
-        if path.join("__cluster_metadata-0").exists() {
-            let path = path.display();
-            let why =
-                format!("{path} is a folder of Kafka's, which klog does not serve; name another");
-            return Err(ServerError::Refused(why));
-        }
         if identity.is_none() && path.is_dir() {
             let own = Identity::read(&FsDisk::existing(path))?;
             identity = own.map(|own| Identity { node_id: settings.node_id.0, ..own });

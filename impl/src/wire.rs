@@ -16,6 +16,7 @@
 mod codec;
 mod error;
 mod messages;
+pub(crate) mod metadata_log;
 pub(crate) mod offsets_log;
 mod schema;
 #[cfg(test)]

@@ -20,7 +20,7 @@ use crate::types::BrokerId;
 use crate::wire::TopicId;
 use line::{
     Batch, ControllerState, Decision, Ending, Follower, Header, Line, Offsets, Restored, Standing,
-    Step,
+    Step, Unmodelled,
 };
 
 /// A topic's id and a partition's index.
@@ -257,6 +257,11 @@ impl Watch<'_> {
     /// The command at this index deleted the partition.
     pub fn deleted(self, index: u64) {
         self.record(&Line::Deleted { of: self.partition, index });
+    }
+
+    /// The partition's later events cannot be judged.
+    pub fn unmodelled(self, how: Unmodelled) {
+        self.record(&Line::Unmodelled { of: self.partition, how });
     }
 
     fn record(self, event: &Line) {

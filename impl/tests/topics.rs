@@ -59,7 +59,7 @@ impl Cluster {
     }
 
     fn address(&self, id: usize) -> String {
-        self.settings[id - 1].listener.to_string()
+        self.settings[id - 1].listeners[0].bound.to_string()
     }
 
     fn connect(&self, id: usize) -> Connection {
@@ -185,8 +185,8 @@ fn the_command_creates_lists_describes_and_deletes() {
         ("create orders", "cannot create topic orders: it exists already; choose another"),
         ("create x --replication-factor 2", "replication factor 2 with 1 brokers; ask for"),
         (
-            "create x --config cleanup.policy=compact",
-            "cleanup.policy=compact: klog supports only delete",
+            "create x --config compression.type=zstd",
+            "compression.type=zstd: klog supports only producer",
         ),
         ("create x --config flush.ms", "write NAME=VALUE"),
         ("create x --partitions -1", "-1 is not in 1.."),

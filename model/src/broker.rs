@@ -61,6 +61,7 @@ pub fn on_event(
         Event::Produce { acks, value, .. } => {
             leader::produce(actor, me, broker, acks, value, out);
         }
+        Event::Send { value } => leader::send(actor, me, broker, value, out),
         Event::Verdict => leader::complete_delayed_produces(actor, broker, out),
         Event::TimeOut => leader::time_out(actor, broker, out),
         Event::LagCheck => isr::shrink(actor, me, broker, out),

@@ -17,7 +17,8 @@ use klog_trace::action::Node;
 use klog_trace::progress::Progress::{CanSettle, Served};
 use klog_trace::property::Property::{
     AcknowledgedHonestly, CandidatesComplete, CommittedSurvives, ConsistentRead, EndOffsetKept,
-    EpochsOrdered, HwInLog, IsrSound, LeaderHwMonotone, LogsMatch, RefusedWritesNothing,
+    EpochsOrdered, HwInLog, IsrSound, LeaderHwMonotone, LogsMatch, NoDuplicates, NoGaps,
+    OffsetCommitsKept, RefusedWritesNothing,
 };
 use klog_trace::view::{FollowerState, Proposal, Session};
 use klog_trace::{Acks, EpochStart};
@@ -395,6 +396,22 @@ faults! {
         "a new leader reports its lagging high watermark to consumers as the end offset"
         By("fast-failover", Violate(EndOffsetKept), 6);
         |r| r.told_end = |hw, _| Some(hw);
+    CoordinatorLoadsToHw "coordinator-loads-to-hw" "derived (N4)" "N4"
+        "a new group coordinator answers once it has loaded its log up to its high watermark"
+        By("fast-failover", Violate(OffsetCommitsKept), 6);
+        |r| r.loads = |hw, _| Some(hw);
+    RetryAppendedAgain "retry-appended-again" "derived (A8)" "A8"
+        "a leader does not recognise a retry, and appends it again"
+        By("retry", Violate(NoDuplicates), 2);
+        |r| (r.is_retry, r.in_sequence) = (|_, _| false, |sequence, next| sequence <= next);
+    RetryAcknowledgedAtOnce "retry-acknowledged-at-once" "derived (A8)" "A8"
+        "a leader acknowledges a retry as soon as it finds the first copy in its own log"
+        By("retry", Violate(CommittedSurvives), 4);
+        |r| r.retry_waits = || false;
+    SequenceGapAccepted "sequence-gap-accepted" "derived (A9)" "A9"
+        "a leader appends a batch although it lacks the producer's batch before"
+        By("retry", Violate(NoGaps), 1);
+        |r| r.in_sequence = |sequence, next| sequence >= next;
 
     // The controller.
     ElectOutsideIsr "elect-outside-isr" "Iggy #3824 (B78)" "O1"
@@ -511,7 +528,10 @@ impl Fault {
 
     /// Whether a trace can show it. Traces do not record what a broker serves to consumers.
     pub(crate) fn shows_in_traces(self) -> bool {
-        !matches!(self, Self::ServeConsumerPastHw | Self::EndOffsetBelowEpochStart)
+        !matches!(
+            self,
+            Self::ServeConsumerPastHw | Self::EndOffsetBelowEpochStart | Self::CoordinatorLoadsToHw
+        )
     }
 
     /// Whether its state space can be infinite, because epochs grow without bound.

@@ -90,6 +90,8 @@ pub enum Event {
     Delta(LastImage, Arc<Image>),
     /// Controller: an operator reassigns the partition, or with no broker cancels that.
     Reassign { to: BrokerSet },
+    /// Broker: an idempotent producer's batch with this value, for the first time or again.
+    Send { value: u8 },
 }
 
 /// The fields of a broker's last applied metadata image that its state does not retain.

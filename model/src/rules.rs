@@ -32,6 +32,8 @@ pub const REQUEST_TIMED_OUT: i16 = 7;
 pub const NOT_ENOUGH_REPLICAS: i16 = 19;
 /// The ISR fell below the min ISR after the append (V3).
 pub const NOT_ENOUGH_REPLICAS_AFTER_APPEND: i16 = 20;
+/// An idempotent producer's batch is not its next, and no retry (A9).
+pub const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
 /// The receiver is no longer the active controller.
 pub const NOT_CONTROLLER: i16 = 41;
 /// A proposal does not come from the leader, or leaves the leader out.
@@ -106,6 +108,14 @@ rules! {
     readable: fn(hw: u8, leo: u8) -> u8 = leader::readable,
     /// N2: the end offset that a leader reports to consumers; none while it is not available.
     told_end: fn(hw: u8, epoch_start: u8) -> Option<u8> = leader::reported_end_offset,
+    /// N4: up to where a group coordinator loads its log; none while it does not answer.
+    loads: fn(hw: u8, leo: u8) -> Option<u8> = leader::loaded_offset,
+    /// A8: whether a batch with this sequence is a retry, if the log has all below `next`.
+    is_retry: fn(sequence: u8, next: u8) -> bool = leader::is_retry,
+    /// A8: whether the response to a retry is delayed until its first copy is committed.
+    retry_waits: fn() -> bool = leader::retry_waits,
+    /// A9: whether a batch that is no retry is appended, or rejected as out of order.
+    in_sequence: fn(sequence: u8, next: u8) -> bool = leader::in_sequence,
 
     /// F1: the error for a request in leader epoch `asked` at a receiver in epoch `mine` (none if
     /// it has applied no metadata since it started).

@@ -78,6 +78,7 @@ pub fn scenarios() -> Vec<Scenario> {
         isr_changes(),
         three_brokers(),
         reassignments(),
+        retries(),
         deep_two_brokers(),
         deep_three_brokers(),
         deep_three_brokers_with_lag(),
@@ -610,6 +611,46 @@ fn three_brokers() -> Vec<Scenario> {
                 &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands]].concat(),
             ),
             suite: Suite::Ci,
+        },
+    ]
+}
+
+/// An idempotent producer may send each of its batches again, at any time and to any leader.
+fn retries() -> Vec<Scenario> {
+    let sends = Bounds { min_isr: 2, acks: vec![Acks::All], sends: 4, ..PLAIN };
+    let moves = Bounds { moves: 2, timeouts: 1, ..sends.clone() };
+    let seen = shows(&[IsrShrunk, IsrExpanded], &[TimedOut, TwoRounds, SameReElected, Coalesced]);
+    vec![
+        Scenario {
+            name: "retry",
+            sentence: "an idempotent producer retries, across two changes of leader and a timeout",
+            bounds: moves.clone(),
+            witnesses: seen.clone(),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "retry-power",
+            sentence: "an idempotent producer retries, and a machine loses power",
+            bounds: Bounds { power_losses: 1, ..sends },
+            witnesses: shows(
+                &[],
+                &[
+                    Error19,
+                    Error20,
+                    BelowEpochStart,
+                    FrozenUnderMinIsr,
+                    UncleanLeavesElr,
+                    RecordsLost,
+                ],
+            ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "deep-retry",
+            sentence: "three brokers: an idempotent producer retries across two changes of leader",
+            bounds: Bounds { brokers: 3, ..moves },
+            witnesses: seen,
+            suite: Suite::Deep,
         },
     ]
 }

@@ -23,6 +23,11 @@ impl Budgets {
     pub const WORDS: usize = Budget::ALL.len().div_ceil(4);
     const BYTES: usize = Self::WORDS * 4;
 
+    /// How many of them a state has. The last is for sends alone, which most searches lack.
+    pub(crate) fn words_in(bounds: &Bounds) -> usize {
+        Self::WORDS - usize::from(bounds.sends == 0)
+    }
+
     /// The initial budgets.
     pub fn of(bounds: &Bounds) -> Self {
         let mut left = [0; Self::BYTES];
@@ -60,6 +65,12 @@ impl Budgets {
             bytes.copy_from_slice(&words(n).to_le_bytes());
         }
         Self(left)
+    }
+
+    /// From a state's [`words_in`](Self::words_in).
+    #[inline]
+    pub(crate) fn in_state(words: &[u32]) -> Self {
+        Self::of_words(|n| words.get(n).copied().unwrap_or(0))
     }
 }
 
@@ -124,7 +135,7 @@ impl<'a> StateExt<'a> for State<'a> {
 
     #[inline]
     fn budgets(&self) -> Budgets {
-        Budgets::of_words(|n| self.word(n))
+        Budgets::in_state(self.plain_words())
     }
 
     #[inline]
@@ -191,5 +202,9 @@ impl World for StateView<'_, '_> {
             }
             _ => None,
         }
+    }
+    fn loaded(&self, broker: Node) -> Option<u8> {
+        let view = self.row.broker(broker);
+        view.leads().and_then(|_| (self.partition.actor.rules.loads)(view.hw, view.log.len() as u8))
     }
 }

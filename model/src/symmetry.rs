@@ -33,6 +33,10 @@ pub(crate) const REPLACEABLE: &[&str] = &[
     "ends_with_reign",
     "readable",
     "told_end",
+    "loads",
+    "is_retry",
+    "retry_waits",
+    "in_sequence",
     "diverging",
     "epoch_end",
     "responds_with_new_hw",
@@ -369,6 +373,7 @@ mod tests {
             "deletion",
             "old-controller",
             "three-lag",
+            "retry-power",
             "reassign",
             "reassign-twice",
         ] {

@@ -274,7 +274,7 @@ impl<'a> Walk<'a> {
                 flight.message().message().is_some_and(|m| reduce::is_abandoned(state, m))
             });
         }
-        for (n, word) in self.budgets.into_iter().enumerate() {
+        for (n, word) in self.budgets.into_iter().enumerate().take(self.here.plain_words().len()) {
             step.set_word(n, word);
         }
         let output = std::mem::take(&mut step.told);

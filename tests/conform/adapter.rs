@@ -202,6 +202,7 @@ impl<D: Storage> Cluster<D> {
     fn act(&mut self, action: Action, output: &mut StepOutput) -> Result<(), AdapterError> {
         match action {
             Action::Produce { broker, acks } => self.produce(broker, acks, output),
+            Action::Send { broker, value } => self.send_idempotent(broker, value, output),
             Action::DeliverFetch { from, to, connection } => {
                 self.deliver((from, to, connection, Kind::Fetch), output)
             }

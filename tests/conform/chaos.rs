@@ -8,6 +8,7 @@
 //! | `cluster.rs`, `process.rs` | the supervisor, and a broker as its child |
 //! | `proxy.rs`, `power.rs` | the network between brokers, and what a power loss does to a log |
 //! | `clients.rs`, `history.rs` | the clients, and the anomalies in what they were told |
+//! | `retries.rs` | one more client: idempotent retries, deletions and offset commits |
 
 mod clients;
 mod cluster;
@@ -16,6 +17,7 @@ mod history;
 mod power;
 mod process;
 mod proxy;
+mod retries;
 mod run;
 mod schedule;
 
@@ -28,6 +30,7 @@ use std::fs;
 use std::io;
 use std::ops::AddAssign;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -123,6 +126,12 @@ counts! {
     /// Steps that cut, held or slowed links.
     link_faults,
     min_isr_changes,
+    /// Of an idempotent producer, acknowledged at their first offset.
+    retries,
+    /// DeleteRecords requests to a leader.
+    deletions,
+    /// Acknowledged.
+    offset_commits,
 }
 
 /// The result of a run.
@@ -168,7 +177,12 @@ impl Report {
         let lost = (!losers.is_empty()).then(|| losers.join(", "));
         let garbled = run.clients.garbled.first().map(|why| format!("garbled: {why}"));
         report.add(Kind::Lost, lost);
-        report.add(Kind::Anomaly, anomalies.into_values().chain(garbled));
+        let tally = &run.tally;
+        let counts = &mut report.counts;
+        [counts.retries, counts.deletions, counts.offset_commits] =
+            [&tally.retries, &tally.deletions, &tally.commits].map(|it| it.load(Ordering::SeqCst));
+        let retried = tally.anomaly.lock().ok().and_then(|it| it.clone());
+        report.add(Kind::Anomaly, anomalies.into_values().chain(garbled).chain(retried));
         report.add(Kind::BrokerFailed, run.cluster.failures.first().cloned());
         report.add(Kind::Stalled, run.stall.clone());
         report

@@ -84,7 +84,7 @@ pub struct CoreSet {
 /// The scenarios of the committed core sets: the standard ones without reassignments, which Kafka's
 /// classes are not driven through.
 pub fn default_scenarios() -> Vec<Scenario> {
-    standard().into_iter().filter(|it| it.bounds.has_fixed_replicas()).collect()
+    standard().into_iter().filter(|it| it.bounds.is_plain()).collect()
 }
 
 /// Classifies every edge of these scenarios, and finds paths that cover every class.
@@ -226,6 +226,7 @@ pub(crate) fn with_budgets(
         deletions: of(Budget::Deletions),
         controller_failovers: of(Budget::ControllerFailovers),
         flushes: of(Budget::Flushes),
+        sends: if bounds.sends == 0 { 0 } else { of(Budget::Sends) },
         reassignments: if bounds.has_fixed_replicas() { 0 } else { of(Budget::Reassignments) },
         leader_epochs: 0,
         ..bounds.clone()

@@ -156,7 +156,11 @@ impl fmt::Display for Loss {
 
 /// The record that a produce appends, with step 0 for "not missing".
 fn appended(before: &ClusterView, step: &Step) -> Option<Loss> {
-    let Action::Produce { broker: leader, acks } = step.action else { return None };
+    let (leader, acks) = match step.action {
+        Action::Produce { broker, acks } => (broker, acks),
+        Action::Send { broker, .. } => (broker, Acks::All),
+        _ => return None,
+    };
     let log = &step.brokers.get(&leader)?.log;
     let end = before.log(leader).len();
     let (value, offset) = (log.get(end)?.value, end as u8);

@@ -155,11 +155,15 @@ pub enum Action {
     /// An operator reassigns the partition to these brokers, in place of any reassignment in
     /// progress. An empty list cancels that one (J1 to J6, KIP-455).
     Reassign { to: BrokerSet },
+    /// An idempotent producer's batch with this value reaches a broker that believes it is the
+    /// leader: for the first time or again, and in any order. Its sequence is the value less one,
+    /// and acks=all (A8, A9).
+    Send { broker: Node, value: u8 },
 }
 
 impl Action {
     /// The kinds of action: the rows of a coverage table.
-    pub const KINDS: [&'static str; 32] = [
+    pub const KINDS: [&'static str; 33] = [
         "produce",
         "deliver-fetch",
         "deliver-fetch-answer",
@@ -192,6 +196,7 @@ impl Action {
         "step-down",
         "flush",
         "reassign",
+        "send",
     ];
 
     /// Index of this action's kind in [`Action::KINDS`].
@@ -230,6 +235,7 @@ impl Action {
             Self::StepDown => 29,
             Self::Flush { .. } => 30,
             Self::Reassign { .. } => 31,
+            Self::Send { .. } => 32,
         }
     }
 
@@ -252,6 +258,7 @@ impl Action {
             | Self::AskOldController { from: one }
             | Self::Move { to: one }
             | Self::Produce { broker: one, .. }
+            | Self::Send { broker: one, .. }
             | Self::Verdict { broker: one }
             | Self::ApplyMetadata { broker: one, .. }
             | Self::LagCheck { broker: one }
@@ -348,6 +355,9 @@ impl fmt::Display for Action {
             Self::Flush { broker } => write!(f, "b{broker} begins to flush its log"),
             Self::Reassign { to: BrokerSet::EMPTY } => write!(f, "the reassignment is cancelled"),
             Self::Reassign { to } => write!(f, "the partition is reassigned to {to}"),
+            Self::Send { broker, value } => {
+                write!(f, "idempotent producer sends value {value} to b{broker}")
+            }
         }
     }
 }
@@ -391,6 +401,7 @@ mod tests {
             Action::StepDown,
             Action::Flush { broker: 1 },
             Action::Reassign { to: vec![1, 8].try_into().unwrap() },
+            Action::Send { broker: 1, value: 1 },
         ];
         assert_eq!(samples.len(), Action::KINDS.len());
         for (index, action) in samples.iter().enumerate() {

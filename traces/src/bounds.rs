@@ -63,6 +63,10 @@ pub struct Bounds {
     /// Budget of requests that start, replace or cancel a reassignment (KIP-455).
     #[serde(default, skip_serializing_if = "is_default")]
     pub reassignments: u8,
+    /// Budget of batches that an idempotent producer sends, retries included. With any, it is the
+    /// only producer, and no record is deleted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sends: u8,
     /// How many of the brokers, the last ones, have no replica at the start.
     #[serde(default, skip_serializing_if = "is_default")]
     pub spares: u8,
@@ -111,6 +115,7 @@ impl Bounds {
         controller_failovers: 0,
         flushes: 0,
         reassignments: 0,
+        sends: 0,
         spares: 0,
         leader_epochs: 0,
         clock: Clock::Slow,
@@ -136,19 +141,29 @@ impl Bounds {
         self.reassignments == 0 && self.spares == 0
     }
 
+    /// Whether it has no reassignment and no idempotent producer, which only klog's code is
+    /// compared on.
+    pub fn is_plain(&self) -> bool {
+        self.has_fixed_replicas() && self.sends == 0
+    }
+
     /// The controller's election settings.
     pub fn policy(&self) -> Policy {
         Policy { elr: self.elr, unclean: self.unclean }
     }
 
-    /// The non-zero budgets that cannot be used with the chosen clock: jumps and setbacks need the
-    /// exact clock, lag checks the slow one.
+    /// The non-zero budgets that cannot be used: jumps and setbacks need the exact clock, lag
+    /// checks the slow one, and deletions a producer that is not idempotent.
     pub fn never_spent(&self) -> impl Iterator<Item = Budget> {
         let never: &[Budget] = match self.clock {
             Clock::Slow => &[Budget::ClockJumps, Budget::ClockSetbacks],
             Clock::Exact => &[Budget::LagChecks],
         };
-        never.iter().copied().filter(|budget| self.budget(*budget) > 0)
+        never
+            .iter()
+            .copied()
+            .chain((self.sends > 0).then_some(Budget::Deletions))
+            .filter(|budget| self.budget(*budget) > 0)
     }
 
     /// How often this disruption may happen in one run.
@@ -170,6 +185,7 @@ impl Bounds {
             Budget::ControllerFailovers => self.controller_failovers,
             Budget::Flushes => self.flushes,
             Budget::Reassignments => self.reassignments,
+            Budget::Sends => self.sends,
         }
     }
 
@@ -267,11 +283,12 @@ pub enum Budget {
     ControllerFailovers,
     Flushes,
     Reassignments,
+    Sends,
 }
 
 impl Budget {
     /// In declaration order, so `budget as usize` indexes it.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Moves,
         Self::Crashes,
         Self::PowerLosses,
@@ -288,6 +305,7 @@ impl Budget {
         Self::ControllerFailovers,
         Self::Flushes,
         Self::Reassignments,
+        Self::Sends,
     ];
 
     /// What it counts, as a plural noun for messages.
@@ -309,6 +327,7 @@ impl Budget {
             Self::ControllerFailovers => "controller failovers",
             Self::Flushes => "flushes",
             Self::Reassignments => "reassignments",
+            Self::Sends => "sends",
         }
     }
 
@@ -331,6 +350,7 @@ impl Budget {
             Action::ControllerFailover => Self::ControllerFailovers,
             Action::Flush { .. } => Self::Flushes,
             Action::Reassign { .. } => Self::Reassignments,
+            Action::Send { .. } => Self::Sends,
             _ => return None,
         })
     }

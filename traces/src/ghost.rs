@@ -46,6 +46,35 @@ pub struct Ghost {
     pub refused_written: bool,
     /// Two brokers were leaders of one epoch.
     pub epoch_shared: bool,
+    /// What became of an idempotent producer's batches.
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub sequences: Sequences,
+}
+
+/// See [`Ghost::sequences`].
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+)]
+#[serde(deny_unknown_fields)]
+pub struct Sequences {
+    /// The highest value that was appended. A retry may come at any time, so [`Ghost::held`] is
+    /// kept for all up to it.
+    pub highest: u8,
+    /// A leader appended a value that its log had already.
+    pub has_duplicate: bool,
+    /// A leader appended a value whose predecessor its log lacked.
+    pub has_gap: bool,
 }
 
 impl Ghost {
@@ -124,6 +153,14 @@ impl Ghost {
         if let Action::DeleteRecords { broker, .. } = action {
             ghost.deleted = ghost.deleted.max(after.broker(broker).log_start);
         }
+        if let Action::Send { broker, value } = action
+            && after.log(broker).len() > before.log(broker).len()
+        {
+            let (it, old) = (&mut ghost.sequences, before.broker(broker));
+            it.highest = it.highest.max(value);
+            it.has_duplicate |= holds(old, value);
+            it.has_gap |= value > 1 && !holds(old, value - 1);
+        }
         ghost.epoch_shared |= shares;
         ghost.unclean |=
             elects && is_unclean(old, new, unclean_registration(before, action), after.policy());
@@ -144,6 +181,7 @@ impl Ghost {
         responses: &[ClientResponse],
     ) {
         let (Action::Verdict { broker: acker }
+        | Action::Send { broker: acker, .. }
         | Action::Produce { broker: acker, acks: Acks::All }) = action
         else {
             return;
@@ -155,7 +193,8 @@ impl Ghost {
                     let views = [before.broker(acker), after.broker(acker)];
                     self.acknowledged(after.brokers(), views, offset, response.value);
                 }
-                (19 | 21, _) => {
+                // The first copy of a retry that is rejected may well be there.
+                (19 | 21, _) if !matches!(action, Action::Send { .. }) => {
                     let written = |n: Node| holds(after.broker(n), response.value);
                     self.refused_written |= (1..=after.brokers()).any(written);
                 }
@@ -226,7 +265,8 @@ impl Ghost {
     fn track_holders<W: World>(&mut self, world: &W) {
         let brokers = || (1..=world.brokers()).map(|n| (n, world.broker(n)));
         let waiting = brokers().flat_map(|(_, view)| view.waiting.iter().map(|w| w.value));
-        let waiting: u32 = waiting.fold(0, |values, value| values | 1 << value);
+        let waiting: u32 =
+            waiting.chain(1..=self.sequences.highest).fold(0, |values, value| values | 1 << value);
         let mut held = Vec::new();
         for value in (1..32).take_while(|value| waiting >> value != 0) {
             let mut by = 0;
@@ -248,8 +288,10 @@ fn holds(view: &BrokerView, value: u8) -> bool {
 /// Whether the step acknowledges an acks=all produce, or rejects one before the append (19
 /// `NOT_ENOUGH_REPLICAS`, 21 `INVALID_REQUIRED_ACKS`).
 fn acknowledges_or_rejects(action: Action, responses: &[ClientResponse]) -> bool {
-    let acks_all =
-        matches!(action, Action::Verdict { .. } | Action::Produce { acks: Acks::All, .. });
+    let acks_all = matches!(
+        action,
+        Action::Verdict { .. } | Action::Send { .. } | Action::Produce { acks: Acks::All, .. }
+    );
     acks_all && responses.iter().any(|response| matches!(response.error, 0 | 19 | 21))
 }
 

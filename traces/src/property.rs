@@ -326,6 +326,53 @@ properties! {
                  committed below offset {committed} and readable there below {readable}",
         },
     }
+
+    OffsetCommitsKept {
+        id: "offset-commits-kept",
+        sentence: "a current leader that answers as a group coordinator has loaded every committed \
+            record of its log, and no other",
+        within_claim_only: true,
+        check: |world| {
+            let last = world.ghost().committed.iter().rposition(Option::is_some);
+            let committed = last.map_or(0, |last| last as u8 + 1);
+            world.nodes().filter(|&b| world.leads_now(b)).find_map(|leader| {
+                // What its log lacks is for `committed-survives` to say.
+                let committed = committed.min(world.log(leader).len() as u8);
+                let is_wrong = |it: &u8| *it < committed || *it > world.hw(leader);
+                let loaded = world.loaded(leader).filter(is_wrong)?;
+                Some(Reason::WrongLoad { leader, loaded, committed })
+            })
+        },
+        reasons: {
+            WrongLoad { leader: Node, loaded: u8, committed: u8 } =>
+                "the coordinator b{leader} has loaded the offset commits below offset {loaded}, \
+                 but those below {committed} are committed",
+        },
+    }
+
+    NoDuplicates {
+        id: "no-duplicates",
+        sentence: "no leader appends an idempotent producer's batch that its log has already",
+        within_claim_only: false,
+        check: |world| {
+            world.ghost().sequences.has_duplicate.then_some(Reason::Duplicate)
+        },
+        reasons: {
+            Duplicate => "a leader appended a retried batch a second time",
+        },
+    }
+
+    NoGaps {
+        id: "no-gaps",
+        sentence: "no leader appends an idempotent producer's batch without the one before it",
+        within_claim_only: false,
+        check: |world| {
+            world.ghost().sequences.has_gap.then_some(Reason::Gap)
+        },
+        reasons: {
+            Gap => "a leader appended a batch whose predecessor it lacks",
+        },
+    }
 }
 
 /// The first committed offset and value that this broker lacks. Records below its log start do not
@@ -471,6 +518,8 @@ mod tests {
         };
         assert_eq!(violated(both), ["one-leader-per-epoch"]);
         assert_eq!(violated(|w| (both(w), w.brokers[1].life = ProcessState::Crashed).0), [""; 0]);
+        assert_eq!(violated(|w| w.ghost.sequences.has_duplicate = true), ["no-duplicates"]);
+        assert_eq!(violated(|w| w.ghost.sequences.has_gap = true), ["no-gaps"]);
         assert_eq!(violated(|w| w.ghost.refused_written = true), ["refused-writes-nothing"]);
     }
 

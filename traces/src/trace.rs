@@ -241,6 +241,9 @@ impl Trace {
             if let Action::Reassign { to } = step.action {
                 check_ids(&self.header.bounds, to.nodes()).or_else(|what| fail(line, what))?;
             }
+            if let Action::Send { value, .. } = step.action {
+                check_values(&self.header.bounds, [value]).or_else(|what| fail(line, what))?;
+            }
             let reset = matches!(step.action, Action::Reset { .. });
             let named = step.action.nodes().into_iter().flatten();
             let named = named.filter(|id| !reset || *id != CONTROLLER).chain(of_step);

@@ -394,6 +394,12 @@ pub trait World {
             _ => None,
         }
     }
+    /// Up to where the broker reads its log as a group coordinator, to which each record is an
+    /// offset commit. `None` if it is not a leader, or does not answer yet (N4).
+    fn loaded(&self, broker: Node) -> Option<u8> {
+        let hw = self.hw(broker);
+        (self.leads(broker).is_some() && usize::from(hw) == self.log(broker).len()).then_some(hw)
+    }
     /// The epoch the broker believes it leads in, if it does.
     #[inline]
     fn leads(&self, broker: Node) -> Option<u8> {

@@ -482,6 +482,19 @@ rows! {
 
     "end-offset-below-epoch-start" "replica/leader.rs"
         "log.hw < leader.epoch_start" => "!$on && log.hw < leader.epoch_start";
+    "coordinator-loads-to-hw" "replica/leader.rs"
+        "self.log.hw == self.log.leo" => "($on || $was)";
+    "retry-appended-again" "partition/producers.rs"
+        "Ok(Some(first.offsets.clone()))" => "Ok(None)";
+    "retry-acknowledged-at-once" "replica/leader.rs"
+        "leader.waiting.insert(retry.request, first);" =>
+        "effects.push(Effect::AnswerProduce {
+            request: retry.request,
+            error: ErrorCode::None,
+            base_offset: Some(base),
+        });";
+    "sequence-gap-accepted" "partition/producers.rs"
+        "new.sequences.0 == expected" => "$was || $on && new.sequences.0 > expected";
 
     // Not a bug: disables the invariant checks, to show what another mutant goes on to do.
     "unwatched" "replica.rs"

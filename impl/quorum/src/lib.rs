@@ -10,6 +10,7 @@ mod network;
 mod peer;
 mod port;
 mod run;
+mod stream;
 mod types;
 mod voter;
 mod wire;
@@ -24,6 +25,7 @@ use std::{fmt, io};
 
 use tokio::sync::oneshot;
 
+pub use crate::stream::Tls;
 use crate::voter::Voter;
 use crate::wire::{Request, Response};
 use crate::writer::Failure;
@@ -47,6 +49,8 @@ pub struct Config {
     pub folder: PathBuf,
     /// A follower that has not heard of a leader for between one and two times this stands.
     pub election_timeout: Duration,
+    /// Without it, whoever reaches the port can speak as a voter.
+    pub tls: Option<Tls>,
 }
 
 /// What the committed commands are applied to, in every voter and in the same order.

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::net::TcpStream;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::lock;
+use crate::stream::{self, Stream, Tls};
 use crate::wire::{self, Answer, Failed, Hello, Request, Response};
 
 /// The pause between two tries to reach a voter.
@@ -20,10 +20,11 @@ const FORWARDED: usize = 32;
 pub struct Peer {
     address: String,
     hello: Hello,
+    tls: Option<Tls>,
     /// How long a connection may take.
     patience: Duration,
     /// Connections that are free, and since when.
-    idle: Mutex<Vec<(TcpStream, Instant)>>,
+    idle: Mutex<Vec<(Stream, Instant)>>,
     is_refused: AtomicBool,
     /// Why the last connection failed, if it did.
     problem: Mutex<Option<String>>,
@@ -31,10 +32,11 @@ pub struct Peer {
 }
 
 impl Peer {
-    pub fn new(address: String, hello: Hello, patience: Duration) -> Self {
+    pub fn new(address: String, hello: Hello, tls: Option<Tls>, patience: Duration) -> Self {
         Self {
             address,
             hello,
+            tls,
             patience,
             idle: Mutex::default(),
             is_refused: AtomicBool::new(false),
@@ -93,7 +95,7 @@ impl Peer {
         }
     }
 
-    async fn hold(&self, mut stream: TcpStream) {
+    async fn hold(&self, mut stream: Stream) {
         let pause = self.patience.min(wire::IDLE / 2);
         while timeout(pause, wire::closed(&stream)).await.is_err() {
             let pong = timeout(self.patience, exchange(&mut stream, &Request::Ping, &[])).await;
@@ -104,16 +106,17 @@ impl Peer {
     }
 
     /// A command that is sent on a closed connection could not be sent again, so look first.
-    fn take_idle(&self) -> Option<TcpStream> {
+    fn take_idle(&self) -> Option<Stream> {
         let mut idle = lock(&self.idle);
         idle.retain(|(stream, since)| {
             let is_quiet = |error: io::Error| error.kind() == io::ErrorKind::WouldBlock;
-            since.elapsed() < wire::IDLE / 2 && stream.try_read(&mut [0]).is_err_and(is_quiet)
+            since.elapsed() < wire::IDLE / 2
+                && stream.socket().try_read(&mut [0]).is_err_and(is_quiet)
         });
         idle.pop().map(|(stream, _)| stream)
     }
 
-    async fn connect(&self) -> io::Result<TcpStream> {
+    async fn connect(&self) -> io::Result<Stream> {
         let greeted = timeout(self.patience, self.greet()).await;
         let greeted = greeted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         let error = greeted.as_ref().err();
@@ -123,9 +126,8 @@ impl Peer {
         greeted
     }
 
-    async fn greet(&self) -> io::Result<TcpStream> {
-        let mut stream = TcpStream::connect(&self.address).await?;
-        stream.set_nodelay(true)?;
+    async fn greet(&self) -> io::Result<Stream> {
+        let mut stream = stream::connect(&self.address, self.tls.as_ref()).await?;
         wire::send(&mut stream, &self.hello, &[]).await?;
         let (welcome, _): (Result<(), String>, _) =
             wire::receive(&mut stream, wire::HELLO_BYTES).await?;
@@ -138,7 +140,7 @@ impl Peer {
 }
 
 async fn exchange(
-    stream: &mut TcpStream,
+    stream: &mut Stream,
     request: &Request,
     bytes: &[u8],
 ) -> io::Result<(Response, Vec<u8>)> {

@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::election;
 use crate::peer::RETRY;
+use crate::stream::{self, Stream, Tls};
 use crate::types::{Entry, LogId, Reader, Snapshot, invalid};
 use crate::voter::{Voter, unknown};
 use crate::wire::{self, Answer, Hello, Request, Response};
@@ -24,7 +25,7 @@ const HELLO_TIME: Duration = Duration::from_secs(5);
 /// Connections that have said hello, for each other voter.
 const CONNECTIONS: usize = 128;
 
-pub async fn listen(listener: TcpListener, voter: Arc<Voter>) {
+pub async fn listen(listener: TcpListener, voter: Arc<Voter>, tls: Option<Tls>) {
     let places = Arc::new(Semaphore::new(CONNECTIONS * voter.network.peers.len()));
     let mut strangers = VecDeque::<JoinHandle<_>>::new();
     loop {
@@ -39,14 +40,19 @@ pub async fn listen(listener: TcpListener, voter: Arc<Voter>) {
         {
             oldest.abort();
         }
-        let greeting = greet(stream, voter.clone(), places.clone());
+        let greeting = greet(stream, tls.clone(), voter.clone(), places.clone());
         strangers.push_back(task::spawn(timeout(HELLO_TIME, greeting)));
         task::yield_now().await;
     }
 }
 
-async fn greet(mut stream: TcpStream, voter: Arc<Voter>, places: Arc<Semaphore>) -> io::Result<()> {
-    stream.set_nodelay(true)?;
+async fn greet(
+    socket: TcpStream,
+    tls: Option<Tls>,
+    voter: Arc<Voter>,
+    places: Arc<Semaphore>,
+) -> io::Result<()> {
+    let mut stream = stream::accept(socket, tls.as_ref()).await?;
     let (hello, _): (Hello, _) = wire::receive(&mut stream, wire::HELLO_BYTES).await?;
     let place = check(&voter, &hello)
         .and_then(|()| places.try_acquire_owned().map_err(|_| "too many connections".into()));
@@ -78,7 +84,7 @@ fn check(voter: &Voter, hello: &Hello) -> Result<(), String> {
 }
 
 /// Serves one request.
-async fn serve(stream: &mut TcpStream, voter: &Voter, from: u64) -> io::Result<()> {
+async fn serve(stream: &mut Stream, voter: &Voter, from: u64) -> io::Result<()> {
     let (request, bytes) = timeout(wire::IDLE, wire::receive(stream, wire::FRAME_BYTES)).await??;
     let answer = tokio::select! {
         biased;

@@ -84,7 +84,7 @@ async fn start(config: &Config, log: LogStore, machine: Machine) -> io::Result<A
     let ids: BTreeSet<u64> = config.voters.keys().copied().collect();
     let peers = config.voters.iter().filter(|&(&to, _)| to != id).map(|(&to, address)| {
         let hello = Hello { version: wire::VERSION, from: id, to, voters: ids.clone() };
-        (to, Arc::new(Peer::new(address.clone(), hello, election_timeout)))
+        (to, Arc::new(Peer::new(address.clone(), hello, config.tls.clone(), election_timeout)))
     });
     let network = Network { peers: peers.collect(), election_timeout, precedence: Arc::default() };
     let settings = Arc::new(settings(election_timeout).validate().map_err(io::Error::other)?);
@@ -96,7 +96,7 @@ async fn start(config: &Config, log: LogStore, machine: Machine) -> io::Result<A
     for peer in voter.network.peers.values() {
         task::spawn(peer.clone().watch(refusal.clone()));
     }
-    task::spawn(port::listen(listener, voter.clone()));
+    task::spawn(port::listen(listener, voter.clone(), config.tls.clone()));
     task::spawn(election::stand_early(voter.clone(), refusal));
     task::spawn(bound_log(voter.clone(), log));
     Ok(voter)

@@ -15,8 +15,8 @@ use openraft::type_config::alias::SnapshotMetaOf;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
+use crate::stream::Stream;
 use crate::types::{LogId, Reader, Types, Vote, invalid, put_bytes};
 
 pub const VERSION: u32 = 1;
@@ -81,21 +81,18 @@ pub enum Failed {
 /// An answer and its bytes.
 pub type Answer = Result<(Response, Vec<u8>), Failed>;
 
-pub async fn send(
-    stream: &mut TcpStream,
-    message: &impl Serialize,
-    bytes: &[u8],
-) -> io::Result<()> {
+pub async fn send(stream: &mut Stream, message: &impl Serialize, bytes: &[u8]) -> io::Result<()> {
     let mut frame = vec![0; 4];
     put_bytes(&mut frame, &serde_json::to_vec(message)?);
     let length = within(FRAME_BYTES, frame.len() - 4 + bytes.len())?;
     frame[..4].copy_from_slice(&(length as u32).to_be_bytes());
     frame.extend_from_slice(bytes);
-    stream.write_all(&frame).await
+    stream.write_all(&frame).await?;
+    stream.flush().await
 }
 
 pub async fn receive<T: DeserializeOwned>(
-    stream: &mut TcpStream,
+    stream: &mut Stream,
     limit: usize,
 ) -> io::Result<(T, Vec<u8>)> {
     let length = within(limit, stream.read_u32().await? as usize)?;
@@ -109,8 +106,8 @@ pub async fn receive<T: DeserializeOwned>(
 }
 
 /// Ends when the other side closes the connection, or speaks out of turn.
-pub async fn closed(stream: &TcpStream) {
-    let _ = stream.peek(&mut [0]).await;
+pub async fn closed(stream: &Stream) {
+    let _ = stream.socket().peek(&mut [0]).await;
 }
 
 fn within(limit: usize, length: usize) -> io::Result<usize> {

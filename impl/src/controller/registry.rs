@@ -2,7 +2,7 @@
 
 use super::{Controller, Elr, UncleanElection};
 use crate::replica::io::PartitionImage;
-use crate::types::{BrokerEpoch, BrokerId};
+use crate::types::{BrokerEpoch, BrokerId, Epoch};
 use std::collections::BTreeSet;
 
 impl Controller {
@@ -25,6 +25,20 @@ impl Controller {
         let partition =
             PartitionImage { leader, isr, ..Self::new(replicas, min_isr, self.elr).partition };
         Some(Self { partition, ..self.clone() })
+    }
+
+    /// A partition whose one replica has a log from another cluster. It leads when it is next
+    /// unfenced, in an epoch above this.
+    pub(crate) fn adopted_partition(&self, broker: BrokerId, min_isr: u32, epoch: Epoch) -> Self {
+        let partition = PartitionImage {
+            leader: None,
+            leader_epoch: epoch,
+            isr: BTreeSet::new(),
+            elr: BTreeSet::from([broker]),
+            last_leader: Some(broker),
+            ..Self::new(vec![broker], min_isr, self.elr).partition
+        };
+        Self { partition, ..self.clone() }
     }
 
     /// Whether eligible leader replicas are kept, and whether an election may be unclean.

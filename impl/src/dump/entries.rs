@@ -1,7 +1,7 @@
 //! The entries of the files that Kafka keeps beside a segment: its three indexes, and the snapshot
 //! of its producers.
 
-use crate::log::{aborted, split_name};
+use crate::log::{aborted, snapshot, split_name};
 
 /// The names of a file's fields, and their values in each entry.
 pub struct Table {
@@ -50,7 +50,7 @@ pub fn read(name: &str, bytes: &[u8]) -> Result<Table, &'static str> {
             let fields = &["producer_id", "first_offset", "last_offset", "last_stable_offset"];
             (fields, aborted(bytes).map(Vec::from).collect())
         }
-        _ => (PRODUCER_FIELDS, producers(bytes)?),
+        _ => (PRODUCER_FIELDS, snapshot::decode(bytes)?.into_iter().map(Vec::from).collect()),
     };
     Ok(Table { fields, rows })
 }
@@ -67,15 +67,6 @@ const PRODUCER_FIELDS: &[&str] = &[
     OPEN_TRANSACTION,
 ];
 
-/// A version, a CRC-32C of the rest, a count, and the entries.
-fn producers(bytes: &[u8]) -> Result<Vec<Vec<i64>>, &'static str> {
-    let (head, entries) = bytes.split_at_checked(10).ok_or("a header of 10 bytes")?;
-    if head[..2] != [0, 1] || head[2..6] != crc_fast::crc32_iscsi(&bytes[6..]).to_be_bytes() {
-        return Err("version 1 and a matching checksum");
-    }
-    split(entries, &[8, 2, 4, 8, 4, 8, 4, 8])
-}
-
 /// Entries of big-endian numbers of these widths, without the zeros of a preallocated end.
 fn split(bytes: &[u8], widths: &[usize]) -> Result<Vec<Vec<i64>>, &'static str> {
     let entries = bytes.chunks_exact(widths.iter().sum());
@@ -83,13 +74,7 @@ fn split(bytes: &[u8], widths: &[usize]) -> Result<Vec<Vec<i64>>, &'static str> 
         return Err("whole entries");
     }
     let row = |mut entry: &[u8]| {
-        let number = |width: &usize| {
-            let field = entry.split_off(..*width).expect("an entry has all its fields");
-            field
-                .iter()
-                .fold(i64::from(field[0] as i8) >> 8, |sum, byte| sum << 8 | i64::from(*byte))
-        };
-        widths.iter().map(number).collect()
+        widths.iter().map(|width| snapshot::take_number(&mut entry, *width)).collect()
     };
     let last = entries.clone().rposition(|entry| entry.iter().any(|byte| *byte != 0));
     Ok(entries.take(last.map_or(0, |at| at + 1)).map(row).collect())

@@ -17,8 +17,8 @@
 //!      61  records                   ┘
 //! ```
 //!
-//! A client's batch passes through as bytes; it is never re-encoded. Kafka's cleaner may take any
-//! of a batch's records away, even all. The formats before this one are in `legacy.rs`.
+//! A client's batch passes through as bytes. Only a cleaner encodes it anew, and may take any
+//! of its records away, even all. The formats before this one are in `legacy.rs`.
 
 mod compression;
 mod legacy;
@@ -282,6 +282,14 @@ impl Digest {
 pub fn stamp(batch: &mut [u8], base_offset: Offset, leader_epoch: Epoch) {
     batch[..8].copy_from_slice(&(base_offset.0 as i64).to_be_bytes());
     batch[12..16].copy_from_slice(&leader_epoch.0.to_be_bytes());
+}
+
+/// Makes a built batch that of the idempotent producer with this id and epoch.
+pub fn sign(batch: &mut [u8], (id, epoch): (i64, i16), base_sequence: i32) {
+    batch[43..51].copy_from_slice(&id.to_be_bytes());
+    batch[51..53].copy_from_slice(&epoch.to_be_bytes());
+    batch[53..57].copy_from_slice(&base_sequence.to_be_bytes());
+    seal(batch);
 }
 
 /// A copy of a validated batch with this latest timestamp in its header.
@@ -558,6 +566,35 @@ pub fn build(records: &[NewRecord<'_>]) -> Result<Vec<u8>, BatchError> {
     }
     let length = i32::try_from(out.len() - LENGTH_END).map_err(|_| BatchError::Size)?;
     out[8..LENGTH_END].copy_from_slice(&length.to_be_bytes());
+    seal(&mut out);
+    Ok(out)
+}
+
+/// What the cleaner leaves of a batch of magic 2: these of its records, in its codec. Offsets,
+/// sequences and timestamps stay. From `horizon` on its tombstones may go (KIP-534).
+pub(super) fn thinned(
+    batch: &[u8],
+    header: &BatchHeader,
+    kept: &[Record<'_>],
+    horizon: Option<i64>,
+) -> Result<Vec<u8>, BatchError> {
+    let (mut records, base_timestamp) = (Vec::new(), horizon.unwrap_or(header.base_timestamp));
+    for &Record { offset, timestamp, key, value, ref headers } in kept {
+        let headers = headers.clone().map(|Header { key, value }| NewHeader { key, value });
+        let record = NewRecord { key, value, timestamp, headers: &headers.collect::<Vec<_>>() };
+        let delta = (offset.0 - header.base_offset.0) as i64;
+        put_record(&mut records, delta, timestamp.wrapping_sub(base_timestamp), &record);
+    }
+    let codec = if kept.is_empty() { 0 } else { header.compression() };
+    let mut out = batch[..HEADER_BYTES].to_vec();
+    out.extend(compression::compress(codec, records).ok_or(BatchError::Size)?);
+    let length = i32::try_from(out.len() - LENGTH_END).map_err(|_| BatchError::Size)?;
+    let flag = if horizon.is_some() { 0x40 } else { 0 };
+    out[8..LENGTH_END].copy_from_slice(&length.to_be_bytes());
+    out[21..23]
+        .copy_from_slice(&(header.attributes & !0x47 | flag | i16::from(codec)).to_be_bytes());
+    out[27..35].copy_from_slice(&base_timestamp.to_be_bytes());
+    out[57..61].copy_from_slice(&(kept.len() as i32).to_be_bytes());
     seal(&mut out);
     Ok(out)
 }

@@ -154,8 +154,9 @@ const COMPACTED_REMEDY: &str = "nothing was changed; empty this file";
 /// The log was truncated to this offset, below its checkpointed recovery point or high watermark.
 pub(super) const TRUNCATED_FILE: &str = "truncated-to";
 
-/// Gaps within a segment that begin below this offset are due to compaction; a follower writes it
-/// before it appends one. If the file is empty, so is any gap, also between segments.
+/// Gaps within a segment that begin below this offset are due to compaction; the cleaner writes it
+/// before it makes one, and a follower before it appends one. If the file is empty, so is any gap,
+/// also between segments.
 pub(super) const COMPACTED_FILE: &str = "compacted";
 
 /// The log start offset, from when it moves until [`LOG_START_FILE`] has it (G5, D5). It is written

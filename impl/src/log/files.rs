@@ -1,7 +1,7 @@
 //! What the files of a partition's directory are, and which segments count (Kafka's `LogLoader`).
 //!
-//! Kafka's cleaner writes `.cleaned` files, renames them to `.swap`, renames the segments that they
-//! replace to `.deleted`, and then drops the `.swap`. A crash can leave any of these steps.
+//! A cleaner writes `.cleaned` files, renames them to `.swap`, removes the segments that they
+//! replace (Kafka's by way of `.deleted`), and drops the `.swap`. A crash can leave any step.
 
 use super::LogError;
 use super::checkpoint::Intent;
@@ -10,10 +10,10 @@ use crate::disk::{Disk, TMP_SUFFIX};
 use crate::types::Offset;
 
 pub(super) const SWAP: &str = ".swap";
-const CLEANED: &str = ".cleaned";
+pub(super) const CLEANED: &str = ".cleaned";
 const DELETED: &str = ".deleted";
 
-/// What Kafka keeps beside a segment and klog does not write.
+/// What Kafka keeps beside a segment. klog writes only snapshots.
 pub(super) const TIME_INDEX: &str = ".timeindex";
 pub(super) const TRANSACTION_INDEX: &str = ".txnindex";
 pub(super) const SNAPSHOT: &str = ".snapshot";

@@ -4,8 +4,10 @@
 //! - `histories`: every short history against an oracle, with crashes and power losses
 //! - `recovery`: truncation and a flipped bit at every byte
 //! - `faults`: a disk that fails at every call in turn
+//! - `cleaner`: compaction, with a crash at each of its steps
 //! - `files`: the checkpoint files
 
+mod cleaner;
 mod faults;
 mod files;
 mod histories;

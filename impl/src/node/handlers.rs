@@ -422,15 +422,15 @@ impl<D: Disk> Node<D> {
             (_, Some(_)) => Err(Some((ErrorCode::InvalidRequest, "klog has no transactions"))),
             _ => {
                 let wall_ms = Some(now_ms).filter(|now_ms| *now_ms >= WALL_CLOCK_MS);
-                let no_ids = "klog keeps no producer ids here; set enable.idempotence=false";
-                match records::validate_produced(bytes, self.config.log.segment_bytes, wall_ms) {
-                    Ok((header, _)) if header.producer_id < 0 => Ok(header.records),
-                    other => Err(other.err().or(Some((ErrorCode::InvalidRecord, no_ids)))),
-                }
+                let limits = (records::MAX_BATCH_BYTES, self.config.log.segment_bytes);
+                let produce = (RequestId(self.requests.next_request), acks, timeout_ms);
+                let input = |it| Ok((self.partition.input_for(&it, produce, now_ms)?, it.records));
+                let checked = records::validate_produced(bytes, limits, wall_ms);
+                checked.and_then(|(header, _)| input(header)).map_err(Some)
             }
         };
-        let records = match records {
-            Ok(records) => records,
+        let (input, records) = match records {
+            Ok(both) => both,
             Err(_) if acks == 0 => return out.push(Outgoing::Close { to: from.peer }),
             Err(rejection) => {
                 let local = rejection.map(|(error, message)| wire::ProducedPartition {
@@ -441,7 +441,6 @@ impl<D: Disk> Node<D> {
             }
         };
         let request = self.requests.add_received(from, PendingResponse::Produce { acks, rejected });
-        let input = Input::Produce { now_ms, request, acks, records, timeout_ms };
         self.step(input, Payload::Produced { bytes, records }, out);
         if acks == 0 {
             self.requests.received.remove(&request);

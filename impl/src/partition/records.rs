@@ -4,8 +4,8 @@ use crate::log::batch::{self, BatchError, BatchHeader, CODECS};
 use crate::replica::io::BatchShape;
 use crate::types::{Epoch, ErrorCode};
 
-/// Largest batch of a producer, in bytes: Kafka's default of `message.max.bytes`.
-const MAX_BATCH_BYTES: usize = 1_048_588;
+/// Kafka's default of `message.max.bytes`.
+pub const MAX_BATCH_BYTES: u32 = 1_048_588;
 
 /// Kafka's default of `message.timestamp.after.max.ms`.
 const MAX_AHEAD_MS: i64 = 3_600_000;
@@ -28,11 +28,11 @@ pub type Corruption = (u64, BatchError);
 /// that Kafka rejects it with.
 pub fn validate_produced(
     bytes: &[u8],
-    segment_bytes: u32,
+    (max_bytes, segment_bytes): (u32, u32),
     wall_ms: Option<i64>,
 ) -> Result<(BatchHeader, i64), Rejection> {
     use ErrorCode::{CorruptMessage, InvalidRecord};
-    if bytes.len() > MAX_BATCH_BYTES {
+    if bytes.len() as u64 > max_bytes.into() {
         return Err((ErrorCode::MessageTooLarge, "the batch exceeds message.max.bytes"));
     }
     let codec = BatchHeader::decode(bytes).map_or(0, |header| header.compression());
@@ -62,6 +62,23 @@ pub fn validate_produced(
     } else {
         Ok((header, latest))
     }
+}
+
+/// A compacted topic takes only records with keys. The batch has been validated.
+pub fn require_keys(bytes: &[u8], header: BatchHeader) -> Result<(), Rejection> {
+    let has_key = |it: Result<batch::Record<'_>, _>| it.is_ok_and(|record| record.key.is_some());
+    let have_keys = batch::unpack(bytes, header).is_ok_and(|it| it.records().all(has_key));
+    let why = "a record of a compacted topic needs a key";
+    have_keys.then_some(()).ok_or((ErrorCode::InvalidRecord, why))
+}
+
+/// The headers of validated batches.
+pub fn headers(mut bytes: &[u8]) -> impl Iterator<Item = BatchHeader> {
+    std::iter::from_fn(move || {
+        let header = BatchHeader::decode(bytes).ok()?;
+        bytes = bytes.get(header.bytes as usize..)?;
+        Some(header)
+    })
 }
 
 /// The batches of a fetch response, with their checksums verified. A partial batch at the end is

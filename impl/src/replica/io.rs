@@ -85,6 +85,8 @@ pub enum Input {
     Flushed { upto: Offset },
     /// A write failed (D6): this replica appends nothing and leads nothing until it is restored.
     AppendFailed,
+    /// An idempotent producer's batch that is in the log already, from `base` on (A8).
+    Retry { now_ms: i64, request: RequestId, base: Offset, records: u32, timeout_ms: i32 },
 }
 
 /// What the shell has to do, in order.

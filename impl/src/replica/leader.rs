@@ -68,6 +68,39 @@ impl Replica {
         self.recompute_hw(now_ms);
     }
 
+    /// A8: nothing is appended, and the response waits for the first copy to be committed. That
+    /// may be of an earlier epoch, and on this broker alone.
+    pub(super) fn on_retry(
+        &mut self,
+        now_ms: i64,
+        retry: Produce,
+        base: Offset,
+        effects: &mut Vec<Effect>,
+    ) {
+        let required = Offset(base.0.saturating_add(retry.records.into()));
+        let beyond = (required > self.log.leo).then_some(ErrorCode::InvalidRequest);
+        if let Some(refusal) = self.check_produce(&retry).or(beyond) {
+            return effects.push(produce_error(retry.request, refusal));
+        }
+        if let (Role::Leader(leader), Some(known)) = (&mut self.role, &self.registration) {
+            let deadline_ms = now_ms.saturating_add(retry.timeout_ms.into());
+            let first = DelayedProduce { base, required, epoch: known.leader_epoch, deadline_ms };
+            leader.waiting.insert(retry.request, first);
+        }
+    }
+
+    /// The error that a produce with these `acks` would get now, whatever its records.
+    pub fn refusal(&self, acks: i16) -> Option<ErrorCode> {
+        let request = RequestId(u64::MAX);
+        self.check_produce(&Produce { request, acks, records: 1, timeout_ms: 0 })
+    }
+
+    /// N4: how far a group coordinator reads this log before it tells an offset; `None` while it
+    /// must not. Above a new leader's high watermark there may be commits that were acknowledged.
+    pub fn loadable(&self) -> Option<Offset> {
+        (self.leader().is_some() && self.log.hw == self.log.leo).then_some(self.log.hw)
+    }
+
     /// The error that rejects a produce before anything is written, if any.
     fn check_produce(&self, produce: &Produce) -> Option<ErrorCode> {
         let Produce { request, acks, records, .. } = *produce;

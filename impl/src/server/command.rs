@@ -45,7 +45,7 @@ pub struct Cluster {
     /// The folder for their settings and data; a later start goes on with it
     #[arg(long, default_value = "klog-data")]
     dir: PathBuf,
-    /// The first broker's port. The other brokers' follow, and then the quorum's; 0 takes free ones
+    /// The first broker's port. The others follow, then the quorum's and the metrics'; 0 takes any
     #[arg(long, default_value_t = 9092, value_parser = clap::value_parser!(u16).range(..=65_000))]
     port: u16,
     /// A setting for every broker, such as num.partitions=8
@@ -88,7 +88,9 @@ impl Serve {
                 stop.store(true, Ordering::SeqCst);
             });
         }
-        let ready = format!("broker {} serves {}", settings.node_id, settings.advertised);
+        let addresses: Vec<_> =
+            settings.listeners.iter().map(|it| it.advertised.to_string()).collect();
+        let ready = format!("broker {} serves {}", settings.node_id, addresses.join(","));
         let starting = thread::spawn(|| Broker::start(settings, sync_file));
         while !starting.is_finished() {
             // It may wait for its quorum for ever.
@@ -161,14 +163,23 @@ impl Cluster {
     fn settings(&self) -> Result<Vec<(Settings, String)>, ServerError> {
         let (nodes, dir) = (usize::from(self.nodes), self.folder()?);
         let ports = self.ports()?;
-        let voters: Vec<_> =
-            (1..).zip(&ports[nodes..]).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
+        let voters: Vec<_> = (1..)
+            .zip(&ports[nodes..2 * nodes])
+            .map(|(id, port)| format!("{id}@127.0.0.1:{port}"))
+            .collect();
         let mut common = BTreeMap::from([
             ("default.replication.factor", nodes.min(3).to_string()),
             ("group.initial.rebalance.delay.ms", "0".to_owned()),
+            ("klog.log.partitions", "false".to_owned()),
             ("min.insync.replicas", nodes.min(2).to_string()),
         ]);
-        let own = ["node.id", "listeners", "controller.quorum.voters", "log.dirs"];
+        let own = [
+            "node.id",
+            "listeners",
+            "controller.quorum.voters",
+            "log.dirs",
+            "klog.metrics.listener",
+        ];
         for setting in &self.set {
             let pair = setting.split_once('=').map(|(name, value)| (name.trim(), value));
             let is_plain = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '.');
@@ -187,8 +198,13 @@ impl Cluster {
             let (id, port, quorum_port) = (at + 1, ports[at], ports[nodes + at]);
             let listeners =
                 format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{quorum_port}");
-            let values =
-                [id.to_string(), listeners, voters.join(","), format!("{dir}/broker-{id}")];
+            let values = [
+                id.to_string(),
+                listeners,
+                voters.join(","),
+                format!("{dir}/broker-{id}"),
+                format!("127.0.0.1:{}", ports[2 * nodes + at]),
+            ];
             let mut text = "# `klog cluster` writes this file anew at each start.\n".to_owned();
             for (name, value) in own.iter().zip(&values).chain(&common) {
                 writeln!(text, "{name}={value}").ok();
@@ -216,7 +232,7 @@ impl Cluster {
         })
     }
 
-    /// The brokers' ports, and then the quorum's.
+    /// The brokers' ports, the quorum's, and those of the metrics.
     fn ports(&self) -> Result<Vec<u16>, ServerError> {
         let bind = |nth| {
             let port = if self.port == 0 { 0 } else { self.port + nth };
@@ -229,21 +245,25 @@ impl Cluster {
                 )
             })
         };
-        let bound: Vec<_> = (0..2 * self.nodes).map(bind).collect::<Result<_, _>>()?;
+        let bound: Vec<_> = (0..3 * self.nodes).map(bind).collect::<Result<_, _>>()?;
         Ok(bound.iter().map(|it| it.0.port()).collect())
     }
 
     fn welcome(&self, members: &[Member]) -> String {
         let mut text = String::new();
         for Member { settings, config, process } in members {
-            let (id, address, config) = (settings.node_id, &settings.advertised, config.display());
+            let (id, address, config) =
+                (settings.node_id, &settings.listeners[0].advertised, config.display());
             writeln!(text, "broker {id} on {address}, pid {}, {config}", process.id()).ok();
         }
         let addresses: Vec<_> =
-            members.iter().map(|it| it.settings.advertised.to_string()).collect();
+            members.iter().map(|it| it.settings.listeners[0].advertised.to_string()).collect();
+        let metrics = members.iter().filter_map(|it| it.settings.metrics_listener.as_ref());
+        let metrics =
+            metrics.map(|at| format!("http://{at}/metrics")).collect::<Vec<_>>().join(" ");
         let (all, dir) = (addresses.join(","), self.dir.display());
         text + &format!(
-            "bootstrap.servers={all}\n\nTry, in another terminal:\n  \
+            "bootstrap.servers={all}\nmetrics at {metrics}\n\nTry, in another terminal:\n  \
              echo hello | kcat -b {all} -t demo -P\n  \
              kcat -b {all} -t demo -C -e\n\nCtrl-C stops the cluster; its data stays in {dir}.\n"
         )

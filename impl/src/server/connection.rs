@@ -3,28 +3,29 @@
 //! Produces are pipelined. Any other request waits until the one before it is answered, so a
 //! connection holds one large response at most. A frame takes memory only as its bytes arrive.
 
-use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Read};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::Shutdown;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver};
-use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use super::metadata::MAX_PARTITIONS;
 use super::requests::Requester;
 use super::response::Response;
-use super::shared::{Shared, lock, pause};
+use super::settings::Listener;
+use super::shared::{Shared, pause};
 use super::waiting::Fetch;
-use super::{ServerError, admin, groups};
+use super::{admin, groups, login};
+use crate::security::Stream;
 use crate::wire::{self, Api, Request};
 
 /// How many requests of a connection may await their responses.
 const PIPELINE: usize = 128;
 
 /// How long a frame may take to arrive, and a write to make progress.
-const FRAME_TIME: Duration = Duration::from_secs(30);
+pub const FRAME_TIME: Duration = Duration::from_secs(30);
 
 /// The largest request other than a produce.
 const MAX_PLAIN_BYTES: usize = 1 << 20;
@@ -38,14 +39,21 @@ const ORDINARY_BYTES: usize = 2 << 20;
 /// Waits for a response and encodes it. `None` closes the connection.
 pub type Pending = Box<dyn FnOnce() -> Option<Response> + Send>;
 
-/// The open connections of a broker.
-pub struct Connections {
-    shared: Arc<Shared>,
-    address: Option<SocketAddr>,
-    open: Mutex<BTreeMap<u64, Arc<TcpStream>>>,
-    queued_bytes: Arc<AtomicUsize>,
-    /// When the operator was last told of a bad connection.
-    complained: Mutex<Option<Instant>>,
+/// A request that awaits its response.
+struct Awaited {
+    response: Pending,
+    took_turn: bool,
+    /// As in Kafka's metrics.
+    name: &'static str,
+    arrived: Instant,
+}
+
+pub struct Connection<'a> {
+    pub shared: &'a Shared,
+    /// Of all connections.
+    pub queued_bytes: &'a Arc<AtomicUsize>,
+    pub listener: &'a Listener,
+    pub host: String,
 }
 
 /// A request's bytes, which count as queued until the last shard is done with them.
@@ -68,102 +76,37 @@ impl Drop for Frame {
     }
 }
 
-/// Takes a connection off the list, however its thread ends.
-struct Listed(Arc<Connections>, u64);
-
-impl Drop for Listed {
-    fn drop(&mut self) {
-        lock(&self.0.open).remove(&self.1);
-    }
-}
-
-impl Connections {
-    pub fn accept(shared: &Arc<Shared>, listener: TcpListener) -> Result<Arc<Self>, ServerError> {
-        let connections = Arc::new(Self {
-            shared: shared.clone(),
-            address: listener.local_addr().ok(),
-            open: Mutex::default(),
-            queued_bytes: Arc::default(),
-            complained: Mutex::default(),
-        });
-        let all = connections.clone();
-        shared.spawn("accept", move |shared| {
-            let runs = |_: &_| !shared.has_ended.load(Ordering::SeqCst);
-            for (number, stream) in (0..).zip(listener.incoming()).take_while(runs) {
-                if let Err(error) = stream.and_then(|stream| all.admit(number, stream)) {
-                    all.complain(&format!("has refused a connection: {error}"));
-                    // Out of files, it would spin.
-                    pause(Duration::from_millis(1));
-                }
-            }
-            Ok(())
-        })?;
-        Ok(connections)
-    }
-
-    /// Closes the listener, which a last connection wakes, and every connection.
-    pub fn close(&self) {
-        self.address.iter().for_each(|it| drop(TcpStream::connect_timeout(it, FRAME_TIME)));
-        lock(&self.open).values().for_each(|stream| drop(stream.shutdown(Shutdown::Both)));
-    }
-
-    fn admit(self: &Arc<Self>, number: u64, stream: TcpStream) -> io::Result<()> {
-        let settings = &self.shared.settings;
-        if lock(&self.open).len() >= settings.max_connections {
-            return Err(io::Error::other("max.connections are open; raise it"));
+impl Connection<'_> {
+    pub fn serve(&self, stream: &Stream) -> io::Result<()> {
+        let mut reader = BufReader::new(stream);
+        if self.listener.protocol.has_sasl {
+            login::demand(self.shared, &mut reader, Instant::now() + FRAME_TIME)?;
         }
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(FRAME_TIME.min(settings.max_idle)))?;
-        stream.set_write_timeout(Some(FRAME_TIME))?;
-        let (stream, listed) = (Arc::new(stream), Listed(self.clone(), number));
-        lock(&self.open).insert(number, stream.clone());
-        let serve = move || {
-            let (peer, listed) = (stream.peer_addr(), listed);
-            if let (Err(error), Ok(peer)) = (listed.0.serve(&stream), peer)
-                && error.kind() == ErrorKind::InvalidData
-            {
-                listed.0.complain(&format!("has closed the connection of {peer}: {error}"));
-            }
-        };
-        thread::Builder::new().name("requests".to_owned()).spawn(serve).map(drop)
-    }
-
-    /// At most once a second, so that no client can fill the operator's disk.
-    fn complain(&self, what: &str) {
-        let mut last = lock(&self.complained);
-        if last.is_none_or(|last| last.elapsed() >= Duration::from_secs(1)) {
-            *last = Some(Instant::now());
-            self.shared.say(what);
-        }
-    }
-
-    fn serve(&self, stream: &TcpStream) -> io::Result<()> {
-        let (mut reader, host) = (BufReader::new(stream), stream.peer_addr()?.ip().to_string());
         // An idle connection needs no second thread.
         let mut next = Some(self.read_frame(&mut reader)?);
         let (responses, pending) = mpsc::sync_channel(PIPELINE);
         let (turn, turns) = mpsc::sync_channel(1);
         thread::scope(|scope| {
-            let write = move || respond(stream, pending, turns);
+            let write = move || respond(self.shared, stream, pending, turns);
             thread::Builder::new().name("responses".to_owned()).spawn_scoped(scope, write)?;
             let (mut parked, responses, turn) = (Parked(None), responses, turn);
             loop {
                 let frame = next.take().map_or_else(|| self.read_frame(&mut reader), Ok)?;
                 // A follower sends more when it has more partitions to ask about.
                 parked.0.iter().filter(|it| it.is_followers).for_each(|fetch| fetch.release());
-                let takes_turn = !is_produce(&frame.bytes);
-                if takes_turn && turn.send(()).is_err() {
+                let (took_turn, arrived) = (!is_produce(&frame.bytes), Instant::now());
+                if took_turn && turn.send(()).is_err() {
                     return Ok(());
                 }
-                let response = self.handle(&Arc::new(frame), &host, &mut parked.0)?;
-                if responses.send((response, takes_turn)).is_err() {
+                let (name, response) = self.handle(&Arc::new(frame), &mut parked.0)?;
+                if responses.send(Awaited { response, took_turn, name, arrived }).is_err() {
                     return Ok(());
                 }
             }
         })
     }
 
-    fn read_frame(&self, reader: &mut BufReader<&TcpStream>) -> io::Result<Frame> {
+    fn read_frame(&self, reader: &mut BufReader<&Stream>) -> io::Result<Frame> {
         let (settings, idle_since) = (&self.shared.settings, Instant::now());
         while let Err(error) = reader.fill_buf() {
             if !is_passing(&error) || idle_since.elapsed() >= settings.max_idle {
@@ -202,30 +145,42 @@ impl Connections {
     fn handle(
         &self,
         frame: &Arc<Frame>,
-        host: &str,
         parked: &mut Option<Arc<Fetch>>,
-    ) -> io::Result<Pending> {
-        let shared = &*self.shared;
+    ) -> io::Result<(&'static str, Pending)> {
         let ready = |bytes: Vec<u8>| -> Pending { Box::new(|| Some(bytes.into())) };
         let (header, version, request) = match wire::decode_versioned_request(&frame.bytes) {
             Ok(decoded) => decoded,
-            Err(error) => return admin::unsupported(&frame.bytes).map(ready).ok_or(invalid(error)),
+            Err(error) => {
+                let response = admin::unsupported(&frame.bytes).ok_or(invalid(error))?;
+                return Ok((Api::ApiVersions.name(), ready(response)));
+            }
         };
         if size(&request) > MAX_PARTITIONS {
             return Err(invalid(format!("a request about more than {MAX_PARTITIONS} partitions")));
         }
-        let from = Requester { shared, version, id: header.correlation_id };
-        Ok(match &request {
+        let (shared, listener) = (self.shared, &*self.listener.name);
+        let from = Requester { shared, version, id: header.correlation_id, listener };
+        let response = match &request {
             Request::Produce(request) => from.produce(request, frame),
             Request::Fetch(request) => from.fetch(request, parked),
             Request::FetchByName(request) => from.fetch_by_name(request, parked),
             Request::ListOffsets(request) => from.list_offsets(request),
             Request::OffsetForLeaderEpoch(request) => from.end_offsets(request),
             Request::DeleteRecords(request) => from.delete_records(request),
-            other => groups::respond(from, other, [header.client_id.unwrap_or_default(), host])
-                .or_else(|| admin::respond(shared, other, version, from.id).map(ready))
-                .ok_or_else(|| invalid(format!("{:?} is not served like this", header.api)))?,
-        })
+            other => {
+                groups::respond(from, other, [header.client_id.unwrap_or_default(), &self.host])
+                    .or_else(|| admin::respond(from, other).map(ready))
+                    .ok_or_else(|| invalid(format!("{:?} is not served like this", header.api)))?
+            }
+        };
+        let name = match header.api {
+            Api::Fetch | Api::FetchByName if parked.iter().any(|it| it.is_followers) => {
+                "FetchFollower"
+            }
+            Api::Fetch | Api::FetchByName => "FetchConsumer",
+            api => api.name(),
+        };
+        Ok((name, response))
     }
 }
 
@@ -251,16 +206,17 @@ impl Drop for Parked {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "dropping them stops the reader")]
-fn respond(stream: &TcpStream, pending: Receiver<(Pending, bool)>, turns: Receiver<()>) {
-    for (response, took_turn) in &pending {
+fn respond(shared: &Shared, stream: &Stream, pending: Receiver<Awaited>, turns: Receiver<()>) {
+    for Awaited { response, took_turn, name, arrived } in &pending {
         if response().is_none_or(|response| response.send(stream).is_err()) {
             break;
         }
+        shared.metrics.responded(name, arrived);
         if took_turn {
             turns.recv().ok();
         }
     }
-    drop(stream.shutdown(Shutdown::Both));
+    drop(stream.socket.shutdown(Shutdown::Both));
 }
 
 /// Reads until there are `upto` bytes.
@@ -295,7 +251,7 @@ fn is_produce(frame: &[u8]) -> bool {
     frame.get(4..6) == Some(&Api::Produce.key().to_be_bytes())
 }
 
-/// A socket's timeout, or SIGCONT.
+/// A socket's timeout, SIGCONT, or a part of a TLS record.
 fn is_passing(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted)
 }

@@ -3,12 +3,8 @@
 //! They are a function of the log. They are read from it when all of it is committed, each change
 //! is produced with acks=all, and no reply leaves before every earlier change is acknowledged. When
 //! one is not, or the leader epoch ends, they are dropped, and those who wait get NOT_COORDINATOR.
-//!
-//! The log is compacted by copying: the latest value of each key is appended again, and the log
-//! start then moves up to that copy. So it needs no step that the model does not have.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
@@ -21,13 +17,10 @@ use super::waiting::Outcomes;
 use crate::groups::{Call, Groups, Outcome, Step};
 use crate::log::batch::{self, NewRecord};
 use crate::replica::io::RequestId;
-use crate::types::{Epoch, ErrorCode, Offset};
+use crate::types::{Epoch, ErrorCode};
 use crate::wire::offsets_log::Entry;
 
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
-
-/// Its `flush.messages`. So many records after a copy, every member of the ISR has flushed that.
-pub const FLUSH_MESSAGES: u64 = 1000;
 
 /// Kafka's `offsets.commit.timeout.ms`.
 const TIMEOUT_MS: i32 = 5000;
@@ -46,14 +39,10 @@ pub struct Coordinator {
     /// The leader epoch in which it was read.
     pub epoch: Epoch,
     groups: Groups,
-    /// The latest value of each key in the log.
-    live: BTreeMap<Vec<u8>, Vec<u8>>,
     requests: u64,
     callers: BTreeMap<RequestId, Sender<Outcome>>,
     /// The batches of each step, and its replies.
     unacknowledged: VecDeque<(Outcomes, Vec<(RequestId, Outcome)>)>,
-    /// Where the copy is, until the log begins there.
-    copy: Option<Range<Offset>>,
 }
 
 impl Coordinator {
@@ -64,52 +53,40 @@ impl Coordinator {
         shared: &Shared,
     ) -> Result<Option<Self>, ServerError> {
         let (log, mut live) = (hosted.log(), BTreeMap::new());
-        if hosted.hw() < log.leo() {
-            return Ok(None);
-        }
-        log.for_each_record(log.start(), log.leo(), |_, record| {
-            apply(&mut live, record.key.unwrap_or_default(), record.value);
+        let Some(end) = hosted.loadable() else { return Ok(None) };
+        log.for_each_record(log.start(), end, |_, record| {
+            let key = record.key.unwrap_or_default();
+            match record.value {
+                Some(value) => live.insert(key.to_vec(), value.to_vec()),
+                None => live.remove(key),
+            };
         })?;
         let (config, now_ms) = (shared.settings.groups, shared.now_ms());
         let nonce = format!("{epoch}.{now_ms:x}");
         let entries = live.iter().filter_map(|(key, value)| Entry::decode(key, value));
         let groups = Groups::restore(config, nonce, now_ms, entries);
         let (callers, unacknowledged) = (BTreeMap::new(), VecDeque::new());
-        Ok(Some(Self { epoch, groups, live, requests: 0, callers, unacknowledged, copy: None }))
+        Ok(Some(Self { epoch, groups, requests: 0, callers, unacknowledged }))
     }
 
-    pub fn ask(&mut self, hosted: &mut Hosted, question: Question, now_ms: i64) {
+    pub fn ask(&mut self, hosted: &mut Hosted, question: Question, now: (i64, i64)) {
         self.requests += 1;
-        let (request, mut step) = (RequestId(self.requests), begin(now_ms));
+        let (request, mut step) = (RequestId(self.requests), begin(now));
         self.callers.insert(request, question.reply);
         self.groups.call(request, &question.group, question.call, &mut step);
         self.write(hosted, step);
     }
 
-    pub fn tick(&mut self, hosted: &mut Hosted, metadata: &Metadata, now_ms: i64) {
-        let mut step = begin(now_ms);
+    pub fn tick(&mut self, hosted: &mut Hosted, metadata: &Metadata, now: (i64, i64)) {
+        let mut step = begin(now);
         self.groups.tick(|topic| metadata.has_deleted(topic), &mut step);
         self.write(hosted, step);
-        self.compact(hosted, now_ms);
-    }
-
-    fn compact(&mut self, hosted: &mut Hosted, now_ms: i64) {
-        let (start, leo) = (hosted.log().start(), hosted.log().leo());
-        let is_long = leo.0 - start.0 > 2 * self.live.len() as u64 + 4 * FLUSH_MESSAGES;
-        if let Some(copy) = self.copy.take_if(|it| hosted.hw().0 >= it.end.0 + FLUSH_MESSAGES) {
-            hosted.delete_records(copy.start);
-        } else if is_long && self.copy.is_none() {
-            let records = self.live.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
-            self.write(hosted, Step { records: records.collect(), ..begin(now_ms) });
-            self.copy = Some(leo..hosted.log().leo());
-        }
     }
 
     fn write(&mut self, hosted: &mut Hosted, step: Step) {
         let (outcomes, mut batch, mut size) = (Outcomes::new(), Vec::new(), 0);
         for (count, (key, value)) in (1..).zip(&step.records) {
             let (value, timestamp) = (value.as_deref(), step.wall_ms);
-            apply(&mut self.live, key, value);
             batch.push(NewRecord { key: Some(key), value, timestamp, headers: &[] });
             size += key.len() + value.map_or(0, <[u8]>::len);
             if size >= BATCH_BYTES || count == step.records.len() {
@@ -147,13 +124,6 @@ impl Coordinator {
     }
 }
 
-fn begin(now_ms: i64) -> Step {
-    Step { now_ms, wall_ms: Shared::wall_ms().unwrap_or(0), ..Step::default() }
-}
-
-fn apply(live: &mut BTreeMap<Vec<u8>, Vec<u8>>, key: &[u8], value: Option<&[u8]>) {
-    match value {
-        Some(value) => live.insert(key.to_vec(), value.to_vec()),
-        None => live.remove(key),
-    };
+fn begin((now_ms, wall_ms): (i64, i64)) -> Step {
+    Step { now_ms, wall_ms, ..Step::default() }
 }

@@ -2,18 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
-use std::net::{TcpStream, ToSocketAddrs as _};
 use std::ops::Range;
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Instant;
 
+use serde_json::json;
+
 use super::ServerError;
 use super::connection::{frame_bytes, invalid, read_until};
+use super::settings::Endpoint;
 use super::shard::Job;
 use super::shared::{Shared, lock};
+use crate::client::{ClientError, Connection};
 use crate::partition::records::{BatchSpan, validate_fetched};
 use crate::replica::io::{FetchRequest, FetchResponse};
+use crate::security::Stream;
 use crate::types::{BrokerId, ErrorCode};
 use crate::wire::{self, CorrelationId};
 use crate::witness::PartitionId;
@@ -57,7 +61,7 @@ struct State {
     /// A fetch of a newer epoch replaces one that was not sent yet.
     waiting: BTreeMap<PartitionId, FetchRequest>,
     /// The connection, while the leader may be holding a request on it.
-    parked_on: Option<Arc<TcpStream>>,
+    parked_on: Option<Arc<Stream>>,
     is_closed: bool,
 }
 
@@ -70,7 +74,8 @@ impl Fetcher {
         let queue = Arc::<Queue>::default();
         let handle = Self(queue.clone());
         shared.spawn("fetcher", move |shared| {
-            Link { shared, leader, queue: &queue, stream: None, sent: 0 }.run(number);
+            Link { shared, leader, queue: &queue, stream: None, sent: 0, has_said: false }
+                .run(number);
             Ok(())
         })?;
         Ok(handle)
@@ -105,8 +110,10 @@ struct Link<'a> {
     shared: &'a Shared,
     leader: BrokerId,
     queue: &'a Queue,
-    stream: Option<Arc<TcpStream>>,
+    stream: Option<Arc<Stream>>,
     sent: usize,
+    /// Why it cannot connect.
+    has_said: bool,
 }
 
 impl Link<'_> {
@@ -136,21 +143,34 @@ impl Link<'_> {
         Some(fetches)
     }
 
-    fn connect(&self) -> io::Result<Arc<TcpStream>> {
-        let (settings, metadata) = (&self.shared.settings, self.shared.metadata());
-        let endpoint = metadata.endpoint(self.leader).ok_or(io::ErrorKind::NotFound)?;
-        let mut addresses = endpoint.to_string().to_socket_addrs()?;
-        let stream = addresses
-            .find_map(|it| TcpStream::connect_timeout(&it, settings.fetch_timeout).ok())
-            .ok_or(io::ErrorKind::ConnectionRefused)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(settings.fetch_timeout))?;
-        stream.set_write_timeout(Some(settings.fetch_timeout))?;
-        Ok(Arc::new(stream))
+    /// A leader that is down is no news. One that does not let this broker in is.
+    fn connect(&mut self) -> io::Result<Arc<Stream>> {
+        let (Self { shared, leader, .. }, metadata) = (&*self, self.shared.metadata());
+        let (settings, name) = (&shared.settings, &shared.settings.listeners[0].name);
+        let dial = |at: &Endpoint| {
+            Connection::dial(&at.to_string(), settings.fetch_timeout, &shared.dialer)
+        };
+        let why = match metadata.endpoint(*leader, name).map(dial) {
+            Some(Ok(connection)) => {
+                self.has_said = false;
+                return connection.into_stream().map(Arc::new);
+            }
+            Some(Err(ClientError::Io(error))) if error.kind() != io::ErrorKind::InvalidData => {
+                return Err(error);
+            }
+            Some(Err(error)) => error.to_string(),
+            None => format!("it has no listener {name}"),
+        };
+        if !self.has_said {
+            let message = format!("cannot fetch from broker {leader}: {why}");
+            shared.warn("cannot-fetch", json!({"leader": leader}), &message);
+        }
+        self.has_said = true;
+        Err(io::ErrorKind::PermissionDenied.into())
     }
 
     fn exchange(&mut self, fetches: &Fetches) -> io::Result<(Vec<u8>, Vec<Answer>)> {
-        let settings = &self.shared.settings;
+        let Self { shared: Shared { settings, .. }, .. } = *self;
         let stream = self.stream.clone().map_or_else(|| self.connect(), Ok)?;
         self.stream = Some(stream.clone());
         let (id, client) =
@@ -253,7 +273,7 @@ fn encode(fetches: &Fetches, id: CorrelationId, client: Option<&str>, max_wait_m
     bytes
 }
 
-fn read_frame(mut stream: &TcpStream, deadline: Instant) -> io::Result<Vec<u8>> {
+fn read_frame(mut stream: &Stream, deadline: Instant) -> io::Result<Vec<u8>> {
     let mut frame = Vec::new();
     read_until(&mut stream, &mut frame, 4, deadline)?;
     wire::next_frame(&frame, wire::MAX_FRAME_BYTES).map_err(invalid)?;

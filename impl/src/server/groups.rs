@@ -87,7 +87,7 @@ fn distinct<T>(all: &[T], name: impl Fn(&T) -> &str) -> impl Iterator<Item = &T>
 // ---- Members ----
 
 fn join(from: Requester<'_>, request: &wire::JoinGroupRequest<'_>, client: [&str; 2]) -> Pending {
-    let Requester { shared, version, id } = from;
+    let Requester { shared, version, id, .. } = from;
     let protocols = distinct(&request.protocols, |it| it.name).take(MAX_PROTOCOLS);
     let (session_ms, rebalance_ms) = (request.session_timeout_ms, request.rebalance_timeout_ms);
     let member = Member {
@@ -131,7 +131,7 @@ fn join(from: Requester<'_>, request: &wire::JoinGroupRequest<'_>, client: [&str
 }
 
 fn sync(from: Requester<'_>, request: &wire::SyncGroupRequest<'_>) -> Pending {
-    let Requester { shared, version, id } = from;
+    let Requester { shared, version, id, .. } = from;
     let assignments = request.assignments.iter();
     let sync = Sync {
         caller: caller(request.member_id, request.group_instance_id, request.generation_id),
@@ -157,7 +157,7 @@ fn sync(from: Requester<'_>, request: &wire::SyncGroupRequest<'_>) -> Pending {
 }
 
 fn heartbeat(from: Requester<'_>, request: &wire::HeartbeatRequest<'_>) -> Pending {
-    let Requester { shared, version, id } = from;
+    let Requester { shared, version, id, .. } = from;
     let caller = caller(request.member_id, request.group_instance_id, request.generation_id);
     let asked = Asked::of(shared, request.group_id, Call::Heartbeat(caller));
     Box::new(move || {
@@ -167,7 +167,7 @@ fn heartbeat(from: Requester<'_>, request: &wire::HeartbeatRequest<'_>) -> Pendi
 }
 
 fn leave(from: Requester<'_>, request: &wire::LeaveGroupRequest<'_>) -> Pending {
-    let Requester { shared, version, id } = from;
+    let Requester { shared, version, id, .. } = from;
     let named = request.members.iter().map(|it| caller(it.member_id, it.group_instance_id, -1));
     let alone = (version < 3).then(|| caller(request.member_id, None, -1));
     let callers: Vec<_> = named.chain(alone).take(MAX_PARTITIONS).collect();
@@ -194,8 +194,8 @@ fn leave(from: Requester<'_>, request: &wire::LeaveGroupRequest<'_>) -> Pending 
 // ---- Offsets ----
 
 fn commit(from: Requester<'_>, request: &wire::OffsetCommitRequest<'_>) -> Pending {
-    let Requester { shared, version, id } = from;
-    let (metadata, at_wall_ms) = (shared.metadata(), Shared::wall_ms().unwrap_or(0));
+    let Requester { shared, version, id, .. } = from;
+    let (metadata, at_wall_ms) = (shared.metadata(), shared.wall_ms());
     let (mut offsets, mut shape) = (Vec::new(), Vec::new());
     for topic in &request.topics {
         let mut check = |it: &wire::CommitPartition<'_>| {
@@ -233,7 +233,7 @@ fn commit(from: Requester<'_>, request: &wire::OffsetCommitRequest<'_>) -> Pendi
 }
 
 fn fetch(from: Requester<'_>, request: &wire::OffsetFetchRequest<'_>) -> Pending {
-    let Requester { shared, version, id } = from;
+    let Requester { shared, version, id, .. } = from;
     let several = distinct(&request.groups, |it| it.group_id).map(|it| (it.group_id, &it.topics));
     let ask = |(group, topics): (&str, &Option<Vec<wire::OffsetFetchTopic<'_>>>)| {
         let places = topics.as_deref().map(places);
@@ -310,7 +310,7 @@ fn name(state: State) -> &'static str {
 
 fn list(from: Requester<'_>, request: &wire::ListGroupsRequest<'_>) -> Pending {
     use State::{CompletingRebalance, Empty, PreparingRebalance, Stable};
-    let Requester { shared, version, id } = from;
+    let Requester { shared, version, id, .. } = from;
     let passes = |filter: &[&str], name: &str| {
         filter.is_empty() || filter.iter().any(|it| it.trim().eq_ignore_ascii_case(name))
     };
@@ -351,7 +351,7 @@ fn ask_each(shared: &Shared, groups: &[&str], call: &Call) -> Vec<(String, Asked
 }
 
 fn describe(from: Requester<'_>, request: &wire::DescribeGroupsRequest<'_>) -> Pending {
-    let Requester { shared, version, id } = from;
+    let Requester { shared, version, id, .. } = from;
     let asked = ask_each(shared, &request.groups, &Call::Describe);
     let is_wanted = request.include_authorized_operations;
     let authorized_operations = if is_wanted { GROUP_OPERATIONS } else { wire::OPERATIONS_OMITTED };
@@ -395,7 +395,7 @@ fn members(group: &Group) -> Vec<wire::DescribedMember<'_>> {
 }
 
 fn delete(from: Requester<'_>, request: &wire::DeleteGroupsRequest<'_>) -> Pending {
-    let Requester { shared, version, id } = from;
+    let Requester { shared, version, id, .. } = from;
     let asked = ask_each(shared, &request.groups, &Call::Delete);
     Box::new(move || {
         let deleted =

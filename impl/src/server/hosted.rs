@@ -5,31 +5,35 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
+use serde_json::json;
+
+use super::cleaner::{self, Order};
 use super::connection::Frame;
 use super::fetcher::Answer;
-use super::ledger::Ledger;
+use super::journal::about;
 use super::metadata::Topic;
 use super::response::Piece;
+use super::retention::Retention;
 use super::settings::TopicConfig;
 use super::shared::Shared;
 use super::waiting::{Fetch, Fetched, Outcome, Slot};
 use crate::data::layout::TopicPartition;
 use crate::disk::{Disk as _, DiskError, FsDisk};
 use crate::log::batch::BatchHeader;
+use crate::log::cleaner::Policy;
 use crate::log::{Extent, Log, LogError};
 use crate::partition::{Partition, Payload};
 use crate::replica::io::{
     AlterPartitionRequest, Effect, FetchRequest, Input, OffsetSpec, ReadRange, RequestId,
 };
-use crate::replica::isr::{Membership, Outcome as Proposed, effective_min_isr};
+use crate::replica::isr::{Membership, Outcome as Proposed};
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
 use crate::wire;
 use crate::witness::PartitionId;
-
-/// Shards fill a response side by side, each up to the room that it saw. It must still be a frame.
-const MAX_READ_AT_ONCE: usize = 64 << 20;
+use crate::witness::line::Unmodelled;
 
 /// Fewer are cheaper to copy than to send by themselves.
 const COPIED_BYTES: u64 = 32 << 10;
@@ -49,6 +53,8 @@ pub enum Lookup {
     Offset(Option<Epoch>, OffsetSpec),
     Time(Option<Epoch>, i64),
     EpochEnd(Option<Epoch>, Epoch),
+    /// Of any replica, for an operator.
+    LogEnd,
     /// DeleteRecords; −1 is the high watermark.
     Delete {
         to: i64,
@@ -56,26 +62,34 @@ pub enum Lookup {
     },
 }
 
-/// A response that waits for the followers although nothing was appended, so the core does not know
-/// of it. Like a delayed produce it ends with its leader epoch (V1).
-struct Delayed {
-    until: Until,
+/// A DeleteRecords that waits until the log of each member of the ISR begins at `to`, or later.
+/// Like a delayed produce it ends with its leader epoch (V1).
+struct Deletion {
+    to: Offset,
     epoch: Option<Epoch>,
     deadline_ms: i64,
     slot: Slot,
 }
 
-enum Until {
-    /// A retried batch is at these offsets, and waits for the high watermark.
-    Committed(Range<Offset>),
-    /// The log of each member of the ISR begins here, or later.
-    Deleted(Offset),
+/// What an operator sees of a replica.
+pub struct Report {
+    pub name: TopicPartition,
+    /// The data folder.
+    pub folder: PathBuf,
+    pub start: Offset,
+    pub hw: Offset,
+    pub leo: Offset,
+    pub bytes: u64,
+    /// At a leader, how many offsets each follower lacks.
+    pub lags: Vec<(BrokerId, u64)>,
+    pub is_uncleanable: bool,
 }
 
 /// A request to another process.
 pub enum Outgoing {
     Fetch(BrokerId, FetchRequest),
-    Proposal(AlterPartitionRequest),
+    /// And whether it adds a member.
+    Proposal(AlterPartitionRequest, bool),
 }
 
 /// One partition of a fetch that waits for records (F9).
@@ -96,11 +110,11 @@ pub struct Hosted {
     id: PartitionId,
     shared: Arc<Shared>,
     partition: Partition<FsDisk>,
-    ledger: Ledger,
+    retention: Retention,
     held: Vec<Effect>,
     requests: u64,
     produces: BTreeMap<RequestId, Slot>,
-    delayed: Vec<Delayed>,
+    deletions: Vec<Deletion>,
     /// The log start in each follower's last fetch, and that fetch's leader epoch.
     follower_starts: BTreeMap<BrokerId, (Option<Epoch>, Offset)>,
     parked: Vec<Parked>,
@@ -114,27 +128,24 @@ pub struct Hosted {
 impl Hosted {
     pub fn new(
         id: PartitionId,
-        partition: Partition<FsDisk>,
+        mut partition: Partition<FsDisk>,
         topic: &Topic,
         shared: &Arc<Shared>,
     ) -> Result<Self, LogError> {
         shared.witness.iter().for_each(|witness| witness.of(id).restored(&partition.replica));
+        partition.producers.may_have_forgotten(topic.highest_earlier_producer);
         Ok(Self {
             name: (topic.name.to_string(), id.1),
             config: TopicConfig::default(),
             was_truncated: false,
             id,
             shared: shared.clone(),
-            ledger: Ledger::read(
-                &partition.log,
-                partition.replica.hw(),
-                topic.last_deletion as i64,
-            )?,
+            retention: Retention::read(&partition.log, shared.wall_ms())?,
             partition,
             held: Vec::new(),
             requests: 0,
             produces: BTreeMap::new(),
-            delayed: Vec::new(),
+            deletions: Vec::new(),
             follower_starts: BTreeMap::new(),
             parked: Vec::new(),
             failed_fetches: 0,
@@ -156,10 +167,10 @@ impl Hosted {
         self.partition.step(input, payload, watch, &mut self.held);
         self.was_truncated |= self.partition.log.start() != start || self.partition.log.leo() < leo;
         if self.partition.failure.is_none() {
-            let Partition { log, replica, .. } = &mut self.partition;
-            let followed = self.ledger.follow(log, replica.hw(), payload);
+            let log = &mut self.partition.log;
+            self.retention.follow(log, (start, leo), payload, || self.shared.wall_ms());
             let deleted = if log.start() > start { log.delete_segments() } else { Ok(()) };
-            self.check(followed.and(deleted));
+            self.check(deleted);
         }
         let fetches = self.held[before..].iter().any(|it| matches!(it, Effect::SendFetch { .. }));
         if fetches {
@@ -186,6 +197,27 @@ impl Hosted {
         self.partition.replica.hw()
     }
 
+    /// See [`Replica::loadable`](crate::replica::Replica::loadable).
+    pub fn loadable(&self) -> Option<Offset> {
+        self.partition.replica.loadable()
+    }
+
+    pub fn report(&self) -> Report {
+        let (log, leader) = (self.log(), self.partition.replica.leader());
+        let followers = leader.into_iter().flat_map(|it| &it.isr.followers);
+        let lag = |leo: Option<Offset>| log.leo().0 - leo.unwrap_or_default().max(log.start()).0;
+        Report {
+            name: self.name.clone(),
+            folder: log.disk().root().parent().map(PathBuf::from).unwrap_or_default(),
+            start: log.start(),
+            hw: self.hw(),
+            leo: log.leo(),
+            bytes: log.bytes(),
+            lags: followers.map(|(id, it)| (*id, lag(it.leo))).collect(),
+            is_uncleanable: self.retention.is_uncleanable,
+        }
+    }
+
     // ---- As the leader ----
 
     fn leader_epoch(&self) -> Option<Epoch> {
@@ -195,17 +227,12 @@ impl Hosted {
 
     /// The leader epoch, if a produce with acks=all would be appended now.
     pub fn writable_epoch(&self) -> Result<Epoch, ErrorCode> {
-        let replica = &self.partition.replica;
-        let (leader, known) =
-            replica.leader().zip(replica.registration()).ok_or(ErrorCode::NotLeaderOrFollower)?;
-        if leader.isr.under_min_isr(effective_min_isr(known.min_isr, known.replicas.len())) {
-            return Err(ErrorCode::NotEnoughReplicas);
-        }
-        Ok(known.leader_epoch)
+        self.partition.replica.refusal(-1).map_or(Ok(()), Err)?;
+        self.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
     /// G5. The followers learn of it with their next fetch.
-    pub fn delete_records(&mut self, to: Offset) {
+    fn delete_records(&mut self, to: Offset) {
         self.step(Input::AdvanceLogStart { to }, Payload::None);
     }
 
@@ -213,21 +240,24 @@ impl Hosted {
         let Produce { acks, timeout_ms, frame, batch, slot } = produce;
         let bytes = &frame.bytes[batch];
         let header = BatchHeader::decode(bytes).expect("it is checked");
-        match self.leader_epoch().map_or(Ok(None), |_| self.ledger.producers.check(&header)) {
-            Ok(None) => {}
-            Ok(Some(offsets)) => {
-                return self.delay(Until::Committed(offsets), now_ms + i64::from(timeout_ms), slot);
-            }
-            Err(rejection) => return slot.fill(rejection.into()),
-        }
         let (request, before, records) = (self.next_request(), self.log().leo(), header.records);
-        let input = Input::Produce { now_ms, request, acks, records, timeout_ms };
+        let input = match self.partition.input_for(&header, (request, acks, timeout_ms), now_ms) {
+            Ok(input) => input,
+            Err(rejection) => return slot.fill(rejection.into()),
+        };
+        let is_retry = matches!(input, Input::Retry { .. });
         self.step(input, Payload::Produced { bytes, records });
-        if acks == 0 && self.partition.log.leo() > before {
-            slot.fill(ErrorCode::None.into());
-        } else {
-            self.produces.insert(request, slot);
+        if is_retry {
+            // It may be committed although older ones wait.
+            self.step(Input::CompleteProduces { now_ms }, Payload::None);
+        } else if self.log().leo() > before {
+            self.shared.metrics.records_in.inc_by(records.into());
+            self.shared.metrics.bytes_in.inc_by(header.bytes);
+            if acks == 0 {
+                return slot.fill(ErrorCode::None.into());
+            }
         }
+        self.produces.insert(request, slot);
     }
 
     pub fn fetch(&mut self, fetch: &Arc<Fetch>, place: usize, wanted: FetchRequest, now_ms: i64) {
@@ -290,8 +320,7 @@ impl Hosted {
         };
         let mut part = Fetched { hw, log_start, diverging, ..error.into() };
         if let Some(ReadRange { from, upto }) = read {
-            let share = MAX_READ_AT_ONCE / self.shared.settings.shards;
-            let room = room.min(wanted.max_bytes as usize).min(share);
+            let room = room.min(wanted.max_bytes as usize);
             let read = self.log().extent(from, upto, room as u64, is_first).and_then(|extent| {
                 part.is_full = extent.next < upto;
                 Ok(self.read(request, extent, fetch.is_followers)?)
@@ -336,14 +365,16 @@ impl Hosted {
             Lookup::EpochEnd(current_epoch, epoch) => {
                 self.ask_core(Input::EndOffset { request, current_epoch, epoch })
             }
+            Lookup::LogEnd => Outcome { offset: Some(self.log().leo()), ..ErrorCode::None.into() },
             Lookup::Delete { .. } if self.leader_epoch().is_none() => return,
             Lookup::Delete { to, .. } if to < -1 || to > self.hw().0 as i64 => {
                 ErrorCode::OffsetOutOfRange.into()
             }
             Lookup::Delete { to, timeout_ms } => {
                 self.delete_records(u64::try_from(to).map_or(self.hw(), Offset));
-                let until = Until::Deleted(self.log().start());
-                return self.delay(until, now_ms + i64::from(timeout_ms), slot);
+                let (to, epoch) = (self.log().start(), self.leader_epoch());
+                let deadline_ms = now_ms + i64::from(timeout_ms);
+                return self.deletions.push(Deletion { to, epoch, deadline_ms, slot });
             }
         };
         slot.fill(outcome);
@@ -362,7 +393,7 @@ impl Hosted {
     }
 
     fn look_up_time(&mut self, hw: Offset, ms: i64) -> Outcome {
-        let (times, log) = (&self.ledger.times, self.log());
+        let (times, log) = (&self.retention.times, self.log());
         let is_latest = ms == wire::MAX_TIMESTAMP;
         let found = if is_latest { times.latest(log, hw) } else { times.first_at(log, hw, ms) };
         match self.check(found) {
@@ -375,29 +406,20 @@ impl Hosted {
         }
     }
 
-    fn delay(&mut self, until: Until, deadline_ms: i64, slot: Slot) {
-        self.delayed.push(Delayed { until, epoch: self.leader_epoch(), deadline_ms, slot });
-    }
-
     /// `None` while it waits.
-    fn verdict(&self, delayed: &Delayed, now_ms: i64) -> Option<Outcome> {
+    fn verdict(&self, deletion: &Deletion, now_ms: i64) -> Option<Outcome> {
         let (epoch, leader) = (self.leader_epoch(), self.partition.replica.leader());
-        let Some(leader) = leader.filter(|_| epoch == delayed.epoch) else {
+        let Some(leader) = leader.filter(|_| epoch == deletion.epoch) else {
             return Some(ErrorCode::NotLeaderOrFollower.into());
         };
-        let reached = match delayed.until {
-            Until::Committed(Range { start, end }) => (self.hw() >= end).then_some(start),
-            Until::Deleted(to) => {
-                let has =
-                    |id| self.follower_starts.get(id).is_some_and(|it| it.0 == epoch && it.1 >= to);
-                let isr = leader.isr.membership.maximal();
-                isr.iter().all(|id| *id == leader.isr.leader || has(id)).then_some(to)
-            }
+        let has = |id| {
+            self.follower_starts.get(id).is_some_and(|it| it.0 == epoch && it.1 >= deletion.to)
         };
-        let log_start = Some(self.log().start());
-        let done =
-            reached.map(|_| Outcome { offset: reached, log_start, ..ErrorCode::None.into() });
-        done.or((now_ms >= delayed.deadline_ms).then(|| ErrorCode::RequestTimedOut.into()))
+        let isr = leader.isr.membership.maximal();
+        if isr.iter().all(|id| *id == leader.isr.leader || has(id)) {
+            return Some(Outcome { offset: Some(deletion.to), ..ErrorCode::None.into() });
+        }
+        (now_ms >= deletion.deadline_ms).then(|| ErrorCode::RequestTimedOut.into())
     }
 
     // ---- As a follower ----
@@ -416,10 +438,13 @@ impl Hosted {
         let fetches = self.step(input, Payload::Fetched { bytes: &frame[records], spans: &spans });
         let (leo, (topic, index)) = (self.partition.replica.leo(), &self.name);
         if leo < committed {
-            self.shared.say(&format!(
+            let message = format!(
                 "{topic}-{index}: the committed records from offset {leo} up to {committed} are \
                  lost, since broker {from} was elected without them"
-            ));
+            );
+            let facts = about(&self.name, json!({"from": leo, "upto": committed, "leader": from}));
+            self.shared.warn("records-lost", facts, &message);
+            self.shared.metrics.lost_records.inc_by(committed.0 - leo.0);
         }
         if fetches && !is_empty && leo == request.offset {
             self.failed_fetches = failed.saturating_add(1);
@@ -447,7 +472,7 @@ impl Hosted {
         ];
         let mut was_due = self.fetches_at().is_some_and(|at| at <= now_ms)
             || self.must_flush(now_ms)
-            || !self.delayed.is_empty();
+            || !self.deletions.is_empty();
         for (_, input) in due.into_iter().filter(|it| it.0) {
             self.step(input, Payload::None);
             was_due = true;
@@ -457,13 +482,63 @@ impl Hosted {
 
     /// Each replica rolls by time. Only the leader deletes, and the followers do as it does.
     pub fn apply_retention(&mut self, wall_ms: i64) {
-        if self.ledger.must_roll(self.log(), self.config, wall_ms) {
+        self.roll_if_due(wall_ms);
+        let to = self.retention.retained(self.log(), self.hw(), self.config, wall_ms);
+        if to > self.log().start() && self.leader_epoch().is_some() {
+            self.delete_records(to);
+        }
+    }
+
+    fn roll_if_due(&mut self, wall_ms: i64) {
+        if self.retention.must_roll(self.log(), self.config, wall_ms) {
             let rolled = self.partition.log.roll_now();
             self.check(rolled);
         }
-        let to = self.ledger.retained(self.log(), self.hw(), self.config, wall_ms);
-        if to > self.log().start() && self.leader_epoch().is_some() {
-            self.delete_records(to);
+    }
+
+    /// A tombstone goes only while every replica is in sync, so none can miss it.
+    pub fn plan_cleaning(&mut self, wall_ms: i64, is_whole: bool) -> Option<Order> {
+        self.roll_if_due(wall_ms);
+        let (Partition { log, producers, replica, .. }, config) = (&self.partition, self.config);
+        let expires_ms = is_whole.then_some(wall_ms);
+        let cleaning = self.retention.plan((log, replica.hw()), config, (wall_ms, expires_ms))?;
+        let policy = Policy {
+            horizon_ms: wall_ms.saturating_add_unsigned(config.tombstone_ms),
+            expires_ms,
+            pinned: producers.bases().collect(),
+            map_bytes: self.shared.settings.cleaner_map_bytes / self.shared.settings.shards,
+            ..Policy::default()
+        };
+        let (disk, base) = (log.disk().clone(), log.segment_base(log.start()));
+        Some(Order { cleaning, policy, disk, base })
+    }
+
+    /// A cleaning that fails has changed nothing, so the broker goes on.
+    pub fn cleaned(&mut self, outcome: cleaner::Outcome) {
+        let (shared, before) = (self.shared.clone(), self.log().bytes());
+        let log = &mut self.partition.log;
+        let swapped = match outcome {
+            Ok(cleaned) => self.retention.finish(log, cleaned),
+            Err((error, base)) => {
+                if self.retention.fail(log, base) {
+                    let message =
+                        format!("{}-{} is no longer compacted: {error}", self.name.0, self.name.1);
+                    shared.warn("uncleanable", about(&self.name, json!({})), &message);
+                }
+                log.discard_cleaned().map(|()| false)
+            }
+        };
+        if self.check(swapped) == Some(true) {
+            let after = self.log().bytes();
+            let facts = json!({"bytes_before": before, "bytes": after});
+            shared.of_partition(
+                &self.name,
+                "compacted",
+                facts,
+                &format!("compacted from {before} bytes to {after}"),
+            );
+            shared.metrics.cleanings.inc();
+            shared.witness.iter().for_each(|it| it.of(self.id).unmodelled(Unmodelled::Compacted));
         }
     }
 
@@ -512,12 +587,14 @@ impl Hosted {
         if oldest.is_some_and(|oldest| oldest.required <= replica.hw()) {
             self.step(Input::CompleteProduces { now_ms }, Payload::None);
         }
-        for delayed in std::mem::take(&mut self.delayed) {
-            match self.verdict(&delayed, now_ms) {
-                Some(outcome) => delayed.slot.fill(outcome),
-                None => self.delayed.push(delayed),
+        for deletion in std::mem::take(&mut self.deletions) {
+            match self.verdict(&deletion, now_ms) {
+                Some(outcome) => deletion.slot.fill(outcome),
+                None => self.deletions.push(deletion),
             }
         }
+        let isr =
+            self.partition.replica.leader().map_or(0, |it| it.isr.membership.committed().len());
         let log_start = self.partition.log.start();
         for message in self.held.drain(..) {
             match message {
@@ -526,7 +603,10 @@ impl Hosted {
                         Outcome { offset, log_start: offset.and(Some(log_start)), ..error.into() };
                     self.produces.remove(&request).into_iter().for_each(|slot| slot.fill(outcome));
                 }
-                Effect::SendAlterPartition(proposal) => send(Outgoing::Proposal(proposal)),
+                Effect::SendAlterPartition(proposal) => {
+                    let expands = proposal.isr.len() > isr;
+                    send(Outgoing::Proposal(proposal, expands));
+                }
                 Effect::SendFetch { to, fetch } => {
                     let longest = self.shared.settings.fetch_backoff.as_millis() as i64;
                     let pause = longest.min((1 << self.failed_fetches.min(20)) - 1);
@@ -544,7 +624,7 @@ impl Hosted {
     /// Fails the requests that still wait.
     pub fn close(mut self) -> Self {
         self.produces.clear();
-        self.delayed.clear();
+        self.deletions.clear();
         self.parked.drain(..).filter_map(|it| it.fetch.upgrade()).for_each(|it| it.release());
         self
     }

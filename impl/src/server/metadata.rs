@@ -9,11 +9,14 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::settings::{Endpoint, TopicConfig};
-use crate::controller::{Controller, ControllerEffect, ControllerInput, MoveOutcome};
+use crate::controller::{
+    Controller, ControllerEffect, ControllerInput, MoveOutcome, ReassignmentError,
+};
 use crate::data::layout::is_topic;
 use crate::replica::io::{AlterPartitionRequest, AlterPartitionResponse, BrokerImage, BrokerState};
-use crate::types::{BrokerEpoch, BrokerId, ErrorCode};
+use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode};
 use crate::wire::TopicId;
+use crate::witness::line::Unmodelled;
 use crate::witness::{PartitionId, Witness};
 
 /// The most partitions of all topics together.
@@ -33,7 +36,9 @@ pub enum Command {
     Register {
         broker: BrokerId,
         incarnation: u64,
-        endpoint: Endpoint,
+        /// Its advertised listeners, by name.
+        #[serde(default)]
+        listeners: BTreeMap<String, Endpoint>,
         clean_shutdown: Option<BrokerEpoch>,
     },
     /// B3: this incarnation's session has ended.
@@ -76,8 +81,15 @@ pub enum Command {
         partition: PartitionId,
         to: BrokerId,
     },
-    /// Its index is the id of an idempotent producer.
+    /// Its index makes the id of an idempotent producer.
     NewProducer,
+    /// J1 to J4: without a target it cancels.
+    Reassign {
+        partition: PartitionId,
+        target: Option<Vec<BrokerId>>,
+    },
+    /// The topics of a Kafka broker become those of a cluster that has none.
+    Adopt(Legacy),
 }
 
 /// Where new partitions go.
@@ -122,12 +134,30 @@ pub struct Metadata {
     pub cluster_id: String,
     nonce: [u8; 8],
     registry: Controller,
-    /// Each broker's incarnation and advertised listener.
-    listeners: BTreeMap<BrokerId, (u64, Endpoint)>,
+    /// Each broker's incarnation and advertised listeners.
+    #[serde(default)]
+    advertised: BTreeMap<BrokerId, Advertised>,
     topics: BTreeMap<TopicId, Arc<Topic>>,
     names: BTreeMap<Arc<str>, TopicId>,
     /// The index at which a topic was last deleted.
     last_deletion: u64,
+    /// What was adopted, if anything.
+    #[serde(default)]
+    legacy: Arc<Legacy>,
+}
+
+type Advertised = (u64, BTreeMap<String, Endpoint>);
+
+/// What a folder of Kafka's holds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Legacy {
+    pub cluster_id: String,
+    pub broker: BrokerId,
+    /// Kafka's producers have lower ones.
+    pub next_producer_id: i64,
+    /// Each topic's name and settings, and a leader epoch that none of its partitions is past.
+    pub topics: BTreeMap<TopicId, (String, TopicConfig, Vec<Epoch>)>,
 }
 
 /// A topic, with the controller of each partition by index.
@@ -138,8 +168,9 @@ pub struct Topic {
     pub name: Arc<str>,
     pub config: TopicConfig,
     pub partitions: Vec<Controller>,
-    /// The last before its creation. An older producer may have written to a topic of its name.
-    pub last_deletion: u64,
+    /// A producer up to this id may have written to an earlier topic of its name, or to Kafka.
+    #[serde(alias = "last_deletion")]
+    pub highest_earlier_producer: i64,
 }
 
 impl Default for Metadata {
@@ -149,10 +180,11 @@ impl Default for Metadata {
             cluster_id: String::new(),
             nonce: [0; 8],
             registry: Controller::registry(),
-            listeners: BTreeMap::new(),
+            advertised: BTreeMap::new(),
             topics: BTreeMap::new(),
             names: BTreeMap::new(),
             last_deletion: 0,
+            legacy: Arc::default(),
         }
     }
 }
@@ -167,9 +199,14 @@ impl Metadata {
         self.registry.brokers()
     }
 
-    /// A broker's advertised listener.
-    pub fn endpoint(&self, broker: BrokerId) -> Option<&Endpoint> {
-        self.listeners.get(&broker).map(|listener| &listener.1)
+    /// What a broker advertises for the listener of this name.
+    pub fn endpoint(&self, broker: BrokerId, listener: &str) -> Option<&Endpoint> {
+        self.advertised.get(&broker)?.1.get(listener)
+    }
+
+    /// What it has adopted of Kafka's; empty if nothing.
+    pub fn legacy(&self) -> &Legacy {
+        &self.legacy
     }
 
     /// Every topic, by name.
@@ -189,13 +226,18 @@ impl Metadata {
 
     /// Whether this cluster had a topic with this id, and has deleted it.
     pub fn has_deleted(&self, id: TopicId) -> bool {
-        id.0[..8] == self.nonce && id <= self.topic_id() && !self.topics.contains_key(&id)
+        let was_created = id.0[..8] == self.nonce && id <= self.topic_id();
+        (was_created || self.legacy.topics.contains_key(&id)) && !self.topics.contains_key(&id)
     }
 
     /// The id of a topic that the current command creates.
     fn topic_id(&self) -> TopicId {
         let id = u128::from(u64::from_be_bytes(self.nonce)) << 64 | u128::from(self.index);
         TopicId(id.to_be_bytes())
+    }
+
+    fn producer_id(&self, index: u64) -> i64 {
+        self.legacy.next_producer_id + index as i64
     }
 
     /// Applies the command at this index.
@@ -210,8 +252,8 @@ impl Metadata {
             Command::Found { cluster_id, nonce } if self.cluster_id.is_empty() => {
                 (self.cluster_id, self.nonce) = (cluster_id, nonce);
             }
-            Command::Register { broker, incarnation, endpoint, clean_shutdown } => {
-                return self.register(broker, (incarnation, endpoint), clean_shutdown, witness);
+            Command::Register { broker, incarnation, listeners, clean_shutdown } => {
+                return self.register(broker, (incarnation, listeners), clean_shutdown, witness);
             }
             Command::Fence { broker, epoch } if self.is(broker, epoch, |it| it != FENCED) => {
                 self.tell_all(&ControllerInput::SessionExpired { broker }, witness);
@@ -244,7 +286,11 @@ impl Metadata {
                     topic.partition_ids().for_each(|id| witness.of(id).deleted(index));
                 }
             }
-            Command::NewProducer => return Ok(Reply::Producer(index as i64)),
+            Command::NewProducer => return Ok(Reply::Producer(self.producer_id(index))),
+            Command::Reassign { partition, target } => {
+                self.reassign(partition, target.as_deref(), witness)?;
+            }
+            Command::Adopt(legacy) => self.adopt(legacy, witness)?,
             Command::Configure { topic, values } => self.configure(topic, &values, witness)?,
             Command::MoveLeader { partition, to } => {
                 return match self.tell(partition, &ControllerInput::MoveLeader { to }, witness) {
@@ -268,18 +314,18 @@ impl Metadata {
     fn register(
         &mut self,
         broker: BrokerId,
-        listener: (u64, Endpoint),
+        advertised: Advertised,
         clean_shutdown: Option<BrokerEpoch>,
         witness: Option<&Witness>,
     ) -> Result<Reply, Refusal> {
-        if self.listeners.get(&broker) != Some(&listener) {
+        if self.advertised.get(&broker) != Some(&advertised) {
             let before = self.registry.last_broker_epoch();
             self.tell_all(&ControllerInput::Register { broker, clean_shutdown }, witness);
             if self.registry.last_broker_epoch() == before {
                 let message = "its previous incarnation still has a session";
                 return refuse(ErrorCode::DuplicateBrokerRegistration, message);
             }
-            self.listeners.insert(broker, listener);
+            self.advertised.insert(broker, advertised);
         }
         Ok(Reply::Registered(self.brokers()[&broker].epoch))
     }
@@ -295,6 +341,27 @@ impl Metadata {
             Some(ControllerEffect::AnswerAlterPartition { answer, .. }) => answer,
             _ => AlterPartitionResponse::Refused(ErrorCode::UnknownTopicId),
         }
+    }
+
+    fn reassign(
+        &mut self,
+        id: PartitionId,
+        target: Option<&[BrokerId]>,
+        witness: Option<&Witness>,
+    ) -> Result<(), Refusal> {
+        let Some(controller) = self.existing(id.0)?.partitions.get_mut(id.1 as usize) else {
+            return refuse(ErrorCode::UnknownTopicOrPartition, "there is no such partition");
+        };
+        controller.reassign(target, &mut Vec::new()).or_else(|why| match why {
+            ReassignmentError::NotInProgress => {
+                refuse(ErrorCode::NoReassignmentInProgress, why.to_string())
+            }
+            _ => refuse(ErrorCode::InvalidReplicaAssignment, why.to_string()),
+        })?;
+        if let Some(witness) = witness {
+            witness.of(id).unmodelled(Unmodelled::Reassigned);
+        }
+        Ok(())
     }
 
     /// Gives an input about a broker to the registry and to every partition.
@@ -355,9 +422,40 @@ impl Metadata {
         let (id, name) = (self.topic_id(), Arc::<str>::from(name));
         let partitions = self.new_partitions((id, 0), placement, config, witness)?;
         self.names.insert(name.clone(), id);
-        let last_deletion = self.last_deletion;
-        self.topics.insert(id, Arc::new(Topic { id, name, config, partitions, last_deletion }));
+        let highest_earlier_producer = self.producer_id(self.last_deletion);
+        let topic = Topic { id, name, config, partitions, highest_earlier_producer };
+        self.topics.insert(id, Arc::new(topic));
         Ok(Reply::Created(id))
+    }
+
+    fn adopt(&mut self, legacy: Legacy, witness: Option<&Witness>) -> Result<(), Refusal> {
+        if self.legacy.cluster_id == legacy.cluster_id {
+            return Ok(());
+        }
+        if !self.topics.is_empty() || !self.legacy.cluster_id.is_empty() || self.last_deletion > 0 {
+            return refuse(ErrorCode::InvalidRequest, "this cluster has had topics of its own");
+        }
+        for (&id, (name, config, epochs)) in &legacy.topics {
+            let partition = |epoch: &Epoch| {
+                let partition =
+                    self.registry.adopted_partition(legacy.broker, config.min_isr, *epoch);
+                partition.with_unclean_election(config.unclean)
+            };
+            let topic = Topic {
+                id,
+                name: name.as_str().into(),
+                config: *config,
+                partitions: epochs.iter().map(partition).collect(),
+                highest_earlier_producer: legacy.next_producer_id,
+            };
+            if let Some(witness) = witness {
+                topic.partition_ids().for_each(|id| witness.of(id).unmodelled(Unmodelled::Adopted));
+            }
+            self.names.insert(topic.name.clone(), id);
+            self.topics.insert(id, Arc::new(topic));
+        }
+        self.legacy = Arc::new(legacy);
+        Ok(())
     }
 
     fn add_partitions(

@@ -9,13 +9,14 @@ use super::coordinator::OFFSETS_TOPIC;
 use super::hosted::{Lookup, Produce};
 use super::metadata::Topic;
 use super::response::Response;
+use super::settings::Cleanup;
 use super::shard::Job;
 use super::shared::Shared;
 use super::waiting::{Fetch, Fetched, Outcome, Outcomes};
 use crate::log::batch::{self, BatchHeader};
-use crate::partition::records::{Rejection, validate_produced};
+use crate::partition::records::{Rejection, require_keys, validate_produced};
 use crate::replica::io::{FetchRequest, OffsetSpec};
-use crate::types::{Epoch, ErrorCode};
+use crate::types::{BrokerId, Epoch, ErrorCode};
 use crate::wire::{self, CorrelationId, EpochEnd, ReplicaState, TopicId};
 use crate::witness::PartitionId;
 
@@ -30,6 +31,8 @@ pub struct Requester<'a> {
     pub shared: &'a Shared,
     pub version: i16,
     pub id: CorrelationId,
+    /// The name of the listener that it came by.
+    pub listener: &'a str,
 }
 
 /// The topics and partitions of a request, which its response repeats.
@@ -46,6 +49,10 @@ struct Wanted<'a> {
 }
 
 impl Requester<'_> {
+    pub fn response<'m>(self, message: &impl wire::ResponseMessage<'m>) -> Vec<u8> {
+        encode(self.version, self.id, message)
+    }
+
     /// The shard of a partition, if there is such a partition.
     fn route(self, topic: Option<&Arc<Topic>>, index: i32) -> Option<(usize, PartitionId)> {
         let topic = topic.filter(|topic| topic.partition(index).is_some())?;
@@ -96,9 +103,12 @@ impl Requester<'_> {
             shape.push((topic.name.to_owned(), partitions));
         }
         self.send(parts, Job::Produce);
-        let Self { version, id, .. } = self;
+        let (Self { version, id, .. }, failed) =
+            (self, self.shared.metrics.failed_produces.clone());
         Box::new(move || {
-            let mut outcomes = outcomes.wait();
+            let mut outcomes = outcomes.wait().inspect(|it| {
+                failed.inc_by((it.error != ErrorCode::None).into());
+            });
             if acks == 0 {
                 // There is no response to report an error in.
                 return outcomes.all(|it| it.error == ErrorCode::None).then(|| Vec::new().into());
@@ -126,8 +136,11 @@ impl Requester<'_> {
         if request.transactional_id.is_some() {
             return Err((ErrorCode::InvalidRequest, "klog has no transactions"));
         }
-        let (header, latest) =
-            validate_produced(batch, topic.config.segment_bytes, Shared::wall_ms())?;
+        let limits = (topic.config.max_batch_bytes, topic.config.segment_bytes);
+        let (header, latest) = validate_produced(batch, limits, Some(self.shared.wall_ms()))?;
+        if topic.config.cleanup != Cleanup::Delete {
+            require_keys(batch, header)?;
+        }
         Ok((route, header, latest))
     }
 
@@ -216,7 +229,12 @@ impl Requester<'_> {
         *parked = Some(fetch.clone());
         let deadline =
             Instant::now() + Duration::from_millis(self.capped(wanted.max_wait_ms) as u64);
-        move || (error, shape, fetch.wait(deadline))
+        let sent = (!fetch.is_followers).then(|| self.shared.metrics.bytes_out.clone());
+        move || {
+            let parts = fetch.wait(deadline);
+            sent.map(|sent| sent.inc_by(parts.iter().map(|it| it.records.len() as u64).sum()));
+            (error, shape, parts)
+        }
     }
 
     // ---- Lookups ----
@@ -225,6 +243,9 @@ impl Requester<'_> {
         let lookup = |it: &wire::ListPartition| {
             let epoch = it.current_leader_epoch;
             let lookup = match it.timestamp {
+                wire::LATEST_TIMESTAMP if request.replica_id == Some(BrokerId::DEBUGGER) => {
+                    Some(Lookup::LogEnd)
+                }
                 wire::LATEST_TIMESTAMP => Some(Lookup::Offset(epoch, OffsetSpec::Latest)),
                 wire::EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP => {
                     Some(Lookup::Offset(epoch, OffsetSpec::Earliest))

@@ -3,10 +3,10 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, IoSlice, Write as _};
-use std::net::TcpStream;
 use std::ops::Range;
 use std::sync::Arc;
 
+use crate::security::Stream;
 use crate::wire;
 
 #[derive(Clone, Debug)]
@@ -48,7 +48,7 @@ impl Response {
         )
     }
 
-    pub fn send(&self, stream: &TcpStream) -> io::Result<()> {
+    pub fn send(&self, stream: &Stream) -> io::Result<()> {
         let mut slices = Vec::new();
         for piece in &self.0 {
             match piece {
@@ -66,7 +66,7 @@ impl Response {
     }
 }
 
-fn write_all(mut stream: &TcpStream, mut slices: &mut [IoSlice<'_>]) -> io::Result<()> {
+fn write_all(mut stream: &Stream, mut slices: &mut [IoSlice<'_>]) -> io::Result<()> {
     IoSlice::advance_slices(&mut slices, 0);
     while !slices.is_empty() {
         let count = progress(stream.write_vectored(slices))?;
@@ -83,14 +83,13 @@ fn progress(written: io::Result<usize>) -> io::Result<usize> {
     }
 }
 
-#[cfg(target_os = "linux")]
-fn send_file(stream: &TcpStream, file: &File, at: &mut u64, end: u64) -> io::Result<usize> {
-    let count = (end - *at) as usize;
-    Ok(rustix::fs::sendfile(stream, file, Some(at), count)?)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn send_file(mut stream: &TcpStream, file: &File, at: &mut u64, end: u64) -> io::Result<usize> {
+/// TLS, and any system but Linux, need a copy.
+fn send_file(mut stream: &Stream, file: &File, at: &mut u64, end: u64) -> io::Result<usize> {
+    #[cfg(target_os = "linux")]
+    if let Some(socket) = stream.bare() {
+        let count = (end - *at) as usize;
+        return Ok(rustix::fs::sendfile(socket, file, Some(at), count)?);
+    }
     let mut bytes = vec![0; (end - *at).min(1 << 18) as usize];
     std::os::unix::fs::FileExt::read_exact_at(file, &mut bytes, *at)?;
     stream.write_all(&bytes)?;

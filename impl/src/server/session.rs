@@ -5,6 +5,8 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
+use serde_json::json;
+
 use super::ServerError;
 use super::metadata::{Command, Refusal, Reply};
 use super::shard::{Job, Proposal};
@@ -18,24 +20,40 @@ use crate::wire::TopicId;
 const TICK: Duration = Duration::from_millis(20);
 
 /// Founds the cluster unless it exists, and catches up with its metadata. From now on this broker
-/// counts sessions whenever it leads the quorum.
-pub fn join_cluster(shared: &Arc<Shared>, own: Option<Identity>) -> Result<Identity, ServerError> {
+/// counts sessions and moves leaders whenever it leads the quorum. Kafka's folders keep its id.
+pub fn join_cluster(
+    shared: &Arc<Shared>,
+    own: Option<Identity>,
+    is_kafkas: bool,
+) -> Result<Identity, ServerError> {
     shared.spawn("sessions", |shared| {
         while shared.runs_after(TICK) {
             fence_silent(shared);
         }
         Ok(())
     })?;
+    if shared.settings.rebalances {
+        shared.spawn("leaders", |shared| {
+            let (interval, mut last) = (shared.settings.rebalance_interval, Instant::now());
+            while shared.runs_after(TICK * 5) {
+                if last.elapsed() >= interval {
+                    restore_preferred_leaders(shared);
+                    last = Instant::now();
+                }
+            }
+            Ok(())
+        })?;
+    }
     let own = own.map(|own| own.cluster_id).filter(|id| !id.is_empty());
     let cluster_id = own.clone().unwrap_or(TopicId(random()?).to_string());
     insist(shared, &Command::Found { cluster_id, nonce: random()? })?.ok();
     let cluster_id = shared.metadata().cluster_id.clone();
-    if let Some(own) = own.filter(|own| *own != cluster_id) {
+    if let Some(own) = own.clone().filter(|own| *own != cluster_id && !is_kafkas) {
         return Err(ServerError::Refused(format!(
             "log.dirs belong to cluster {own:?}, and the voters to {cluster_id:?}; change one"
         )));
     }
-    Ok(Identity { cluster_id, node_id: shared.settings.node_id.0 })
+    Ok(Identity { cluster_id: own.unwrap_or(cluster_id), node_id: shared.settings.node_id.0 })
 }
 
 /// B1, B2. This process has the lock on the broker's folders, so the previous incarnation is dead,
@@ -44,9 +62,11 @@ pub fn register(
     shared: &Shared,
     clean_shutdown: Option<BrokerEpoch>,
 ) -> Result<BrokerEpoch, ServerError> {
-    let (broker, endpoint) = (shared.settings.node_id, shared.settings.advertised.clone());
+    let listeners =
+        shared.settings.listeners.iter().map(|it| (it.name.clone(), it.advertised.clone()));
+    let (broker, listeners) = (shared.settings.node_id, listeners.collect());
     let incarnation = u64::from_be_bytes(random()?);
-    let register = Command::Register { broker, incarnation, endpoint, clean_shutdown };
+    let register = Command::Register { broker, incarnation, listeners, clean_shutdown };
     loop {
         let old = shared.metadata().brokers().get(&broker).copied();
         if let Some(old) = old.filter(|old| old.state != BrokerState::Fenced) {
@@ -59,16 +79,18 @@ pub fn register(
 }
 
 /// Proposes a command until its outcome is known.
-fn insist(shared: &Shared, command: &Command) -> Result<Result<Reply, Refusal>, ServerError> {
+pub fn insist(shared: &Shared, command: &Command) -> Result<Result<Reply, Refusal>, ServerError> {
     let mut has_said = false;
     loop {
-        match shared.propose(command.clone()) {
-            Err(Refusal { error: ErrorCode::RequestTimedOut, .. }) => {}
+        let why = match shared.propose(command.clone()) {
+            Err(Refusal { error: ErrorCode::RequestTimedOut, message }) => message,
             outcome => return Ok(outcome),
-        }
+        };
+        let why = why.split_once("; ").map_or("none has been elected", |it| it.1);
         shared.failure().map_or(Ok(()), Err)?;
         if !std::mem::replace(&mut has_said, true) {
-            shared.say("waiting for a majority of controller.quorum.voters to run");
+            let message = "waiting for a majority of controller.quorum.voters to run";
+            shared.warn("no-quorum", json!({}), &format!("{message}: {why}"));
         }
         pause(TICK);
     }
@@ -90,7 +112,7 @@ pub fn keep(shared: &Shared, epoch: BrokerEpoch) -> Result<(), ServerError> {
             is_fenced || last.is_none_or(|it| it.0.elapsed() >= interval || it.1 != leader);
         if is_due && shared.quorum.heartbeat(interval).is_ok() {
             if leader == Some(broker.0 as u64) && last.is_none_or(|it| it.1 != leader) {
-                shared.say("is the active controller");
+                shared.info("active-controller", json!({}), "is the active controller");
             }
             last = Some((Instant::now(), leader));
             if is_fenced && !shared.is_leaving.load(Ordering::SeqCst) {
@@ -99,7 +121,8 @@ pub fn keep(shared: &Shared, epoch: BrokerEpoch) -> Result<(), ServerError> {
         }
         let is_alone = last.is_some_and(|it| it.0.elapsed() > shared.settings.session_timeout);
         if is_alone && !has_said {
-            shared.say("reaches no majority of the voters, so its metadata stands still");
+            let message = "reaches no majority of the voters, so its metadata stands still";
+            shared.warn("no-quorum", json!({}), message);
         }
         has_said = is_alone;
         if !shared.runs_after(TICK.min(interval)) {
@@ -129,9 +152,27 @@ fn fence_silent(shared: &Shared) {
         let image = shared.metadata().brokers().get(&broker).copied();
         if let Some(image) = image.filter(|image| image.state != BrokerState::Fenced) {
             if shared.propose(Command::Fence { broker, epoch: image.epoch }).is_ok() {
-                shared.say(&format!("has fenced broker {broker}: {why}"));
+                let message = format!("has fenced broker {broker}: {why}");
+                shared.warn("broker-fenced", json!({"fenced": broker}), &message);
             }
             // What was heard of the others is old by now.
+            return;
+        }
+    }
+}
+
+/// At the quorum's leader only. The controller checks each move again.
+fn restore_preferred_leaders(shared: &Shared) {
+    let metadata = shared.metadata();
+    for (partition, controller) in
+        metadata.topics().flat_map(|it| it.partition_ids().zip(&it.partitions))
+    {
+        let (image, to) = (controller.partition(), controller.partition().replicas[0]);
+        let is_due = image.leader != Some(to) && image.isr.contains(&to);
+        if is_due
+            && (shared.quorum.heard().is_none()
+                || shared.propose(Command::MoveLeader { partition, to }).is_err())
+        {
             return;
         }
     }

@@ -1,48 +1,22 @@
-//! A broker's settings and a topic's, under Kafka's names.
+//! A broker's settings, under Kafka's names.
+
+mod listeners;
+mod topic;
+
+pub use listeners::{Endpoint, Listener};
+pub use topic::{Cleanup, PER_MILLION, TopicConfig};
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
-use super::properties;
-use crate::controller::UncleanElection;
 use crate::data::layout::QUORUM_DIRECTORY;
-use crate::groups;
+use crate::security::scram::Mechanism;
+use crate::security::{ClientAuth, Credentials};
 use crate::types::BrokerId;
-
-/// A host and a port.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the names say it")]
-pub struct Endpoint {
-    /// Without the brackets of an IPv6 address. In a listener, empty means every interface.
-    pub host: String,
-    pub port: u16,
-}
-
-/// The settings of a topic. Those that it is not given are the creating broker's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TopicConfig {
-    /// `min.insync.replicas`.
-    pub min_isr: u32,
-    /// `unclean.leader.election.enable`.
-    pub unclean: UncleanElection,
-    /// `flush.messages`: with this many records unflushed, a replica flushes before it responds.
-    pub flush_messages: u64,
-    /// `flush.ms`: how long a record may stay unflushed.
-    pub flush_ms: u64,
-    /// `retention.ms`: a segment goes once its latest record is this old.
-    pub retention_ms: Option<u64>,
-    /// `retention.bytes`: a segment goes once the later ones have this many bytes.
-    pub retention_bytes: Option<u64>,
-    /// `segment.bytes`.
-    pub segment_bytes: u32,
-    /// `segment.ms`: a segment ends once its first batch is this old.
-    pub segment_ms: u64,
-}
+use crate::{groups, properties};
+use listeners::{Written, listeners, protocols, voters};
 
 /// The settings of one broker; docs/broker.md lists their names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,10 +24,9 @@ pub struct TopicConfig {
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Settings {
     pub node_id: BrokerId,
-    /// For clients and followers.
-    pub listener: Endpoint,
-    pub advertised: Endpoint,
-    pub controller_listener: Endpoint,
+    /// For clients. The first is also for followers.
+    pub listeners: Vec<Listener>,
+    pub controller_listener: Listener,
     pub voters: BTreeMap<BrokerId, Endpoint>,
     pub log_dirs: Vec<PathBuf>,
     pub quorum_dir: PathBuf,
@@ -84,7 +57,28 @@ pub struct Settings {
     pub offsets_partitions: i32,
     /// At most the number of voters.
     pub offsets_replication_factor: i16,
+    pub offsets_segment_bytes: u32,
     pub(crate) groups: groups::Config,
+    pub cleaner_backoff: Duration,
+    pub cleaner_map_bytes: usize,
+    /// Whether leaders move back to their preferred replicas.
+    pub rebalances: bool,
+    pub rebalance_interval: Duration,
+    pub(crate) credentials: Credentials,
+    pub(crate) client_auth: ClientAuth,
+    pub(crate) mechanisms: Vec<Mechanism>,
+    pub users_file: Option<PathBuf>,
+    pub metrics_listener: Option<Endpoint>,
+    pub(crate) log: LogStyle,
+    /// For tests: records age so many times as fast, from this many ms after 1970 on.
+    pub fast_clock: Option<(i64, i64)>,
+}
+
+/// What a broker writes to standard error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LogStyle {
+    pub is_json: bool,
+    pub has_partitions: bool,
 }
 
 /// What is wrong with a file of settings, one line for each setting.
@@ -108,84 +102,12 @@ const WEEK_MS: u64 = 7 * 24 * 3_600_000;
 /// Kafka's way to say never.
 const NEVER: u64 = i64::MAX as u64;
 
-impl Default for TopicConfig {
-    fn default() -> Self {
-        Self {
-            min_isr: 1,
-            unclean: UncleanElection::Forbidden,
-            flush_messages: NEVER,
-            flush_ms: NEVER,
-            retention_ms: Some(WEEK_MS),
-            retention_bytes: None,
-            segment_bytes: 1 << 30,
-            segment_ms: WEEK_MS,
-        }
-    }
-}
-
-impl TopicConfig {
-    /// Settings of Kafka's that have only one value here.
-    const FIXED: [(&str, &str); 4] = [
-        ("cleanup.policy", "delete"),
-        ("compression.type", "producer"),
-        ("max.message.bytes", "1048588"),
-        ("message.timestamp.type", "CreateTime"),
-    ];
-
-    /// Every setting with its value, by name.
-    pub fn entries(&self) -> Vec<(&'static str, String)> {
-        let is_unclean = self.unclean == UncleanElection::Allowed;
-        let show = |limit: Option<u64>| limit.map_or(-1, u64::cast_signed).to_string();
-        let mut entries = vec![
-            ("flush.messages", self.flush_messages.to_string()),
-            ("flush.ms", self.flush_ms.to_string()),
-            ("min.insync.replicas", self.min_isr.to_string()),
-            ("retention.bytes", show(self.retention_bytes)),
-            ("retention.ms", show(self.retention_ms)),
-            ("segment.bytes", self.segment_bytes.to_string()),
-            ("segment.ms", self.segment_ms.to_string()),
-            ("unclean.leader.election.enable", is_unclean.to_string()),
-        ];
-        entries.extend(Self::FIXED.map(|(name, value)| (name, value.to_owned())));
-        entries.sort();
-        entries
-    }
-
-    /// Changes one setting, or says in one line why not.
-    pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
-        self.set_value(name, value.trim()).map_err(|why| complaint(name, value, &why))
-    }
-
-    fn set_value(&mut self, name: &str, value: &str) -> Result<(), String> {
-        match name {
-            "flush.messages" => self.flush_messages = number(value, 1..=NEVER)?,
-            "flush.ms" => self.flush_ms = number(value, 0..=NEVER)?,
-            "min.insync.replicas" => self.min_isr = number(value, 1..=100)? as u32,
-            "retention.bytes" => self.retention_bytes = limit(value)?,
-            "retention.ms" => self.retention_ms = limit(value)?,
-            "segment.bytes" => self.segment_bytes = number(value, 1024..=INT)? as u32,
-            "segment.ms" => self.segment_ms = number(value, 1..=NEVER)?,
-            "unclean.leader.election.enable" if boolean(value)? => {
-                self.unclean = UncleanElection::Allowed;
-            }
-            "unclean.leader.election.enable" => self.unclean = UncleanElection::Forbidden,
-            _ => match Self::FIXED.iter().find(|fixed| fixed.0 == name) {
-                Some((_, only)) => only_value(value, only)?,
-                None => return Err("klog has no such setting; leave it out".to_owned()),
-            },
-        }
-        Ok(())
-    }
-}
-
 type Setter = fn(&mut Draft, &str) -> Result<(), String>;
 
 /// Settings before they are checked against each other.
 struct Draft {
     settings: Settings,
-    listeners: Vec<(String, Endpoint)>,
-    advertised: Vec<(String, Endpoint)>,
-    controller_name: String,
+    listeners: Written,
     metadata_dir: Option<PathBuf>,
 }
 
@@ -195,18 +117,30 @@ macro_rules! set {
     };
 }
 
-/// Every setting of a broker.
+/// Every setting of a broker, but for [`TopicConfig::INHERITED`] and its [`Credentials`].
 const SETTINGS: &[(&str, Setter)] = &[
     ("node.id", set!(settings.node_id = |it| number(it, 0..=INT).map(|id| BrokerId(id as i32)))),
     ("process.roles", |_, value| match list(value).collect::<Vec<_>>()[..] {
         ["broker", "controller"] | ["controller", "broker"] => Ok(()),
         _ => only_value(value, "broker,controller"),
     }),
-    ("listeners", set!(listeners = listeners)),
-    ("advertised.listeners", set!(advertised = listeners)),
-    ("controller.listener.names", set!(controller_name = |it: &str| Ok(it.to_uppercase()))),
-    ("inter.broker.listener.name", |_, value| only_value(value, "PLAINTEXT")),
-    ("listener.security.protocol.map", |_, _| Ok(())),
+    ("listeners", set!(listeners.bound = listeners)),
+    ("advertised.listeners", set!(listeners.advertised = listeners)),
+    ("controller.listener.names", set!(listeners.controller = listener_name)),
+    ("inter.broker.listener.name", set!(listeners.inter_broker = listener_name)),
+    ("listener.security.protocol.map", set!(listeners.protocols = protocols)),
+    ("ssl.client.auth", set!(settings.client_auth = client_auth)),
+    (
+        "sasl.enabled.mechanisms",
+        set!(
+            settings.mechanisms =
+                |it| list(it).map(Mechanism::parse).collect::<Result<Vec<_>, _>>()
+        ),
+    ),
+    (
+        "sasl.mechanism.inter.broker.protocol",
+        set!(settings.credentials.mechanism = Mechanism::parse),
+    ),
     ("controller.quorum.voters", set!(settings.voters = voters)),
     ("controller.quorum.election.timeout.ms", set!(settings.election_timeout = ms(30))),
     ("broker.session.timeout.ms", set!(settings.session_timeout = ms(50))),
@@ -216,19 +150,21 @@ const SETTINGS: &[(&str, Setter)] = &[
         set!(settings.log_dirs = |it| list(it).map(folder).collect::<Result<Vec<_>, _>>()),
     ),
     ("metadata.log.dir", set!(metadata_dir = |it| folder(it).map(Some))),
-    ("log.segment.bytes", |it, value| it.settings.topic.set_value("segment.bytes", value)),
-    ("log.roll.ms", |it, value| it.settings.topic.set_value("segment.ms", value)),
-    ("log.retention.ms", |it, value| it.settings.topic.set_value("retention.ms", value)),
-    ("log.retention.bytes", |it, value| it.settings.topic.set_value("retention.bytes", value)),
     ("log.retention.check.interval.ms", set!(settings.retention_interval = ms(1))),
-    ("log.flush.interval.messages", |it, value| {
-        it.settings.topic.set_value("flush.messages", value)
-    }),
-    ("log.flush.interval.ms", |it, value| it.settings.topic.set_value("flush.ms", value)),
-    ("min.insync.replicas", |it, value| it.settings.topic.set_value("min.insync.replicas", value)),
-    ("unclean.leader.election.enable", |it, value| {
-        it.settings.topic.set_value("unclean.leader.election.enable", value)
-    }),
+    ("log.cleaner.backoff.ms", set!(settings.cleaner_backoff = ms(1))),
+    (
+        "log.cleaner.dedupe.buffer.size",
+        set!(settings.cleaner_map_bytes = |it| number(it, 1024..=1 << 40)),
+    ),
+    ("auto.leader.rebalance.enable", set!(settings.rebalances = boolean)),
+    (
+        "leader.imbalance.check.interval.seconds",
+        set!(settings.rebalance_interval = |it| number(it, 1..=INT).map(Duration::from_secs)),
+    ),
+    (
+        "offsets.topic.segment.bytes",
+        set!(settings.offsets_segment_bytes = |it| number(it, 1024..=INT)),
+    ),
     ("num.partitions", set!(settings.partitions = |it| number(it, 1..=10_000))),
     ("default.replication.factor", set!(settings.replication_factor = |it| number(it, 1..=100))),
     ("auto.create.topics.enable", set!(settings.auto_create_topics = boolean)),
@@ -269,6 +205,22 @@ const SETTINGS: &[(&str, Setter)] = &[
         set!(settings.groups.max_session_ms = |it| number(it, 1..=INT)),
     ),
     ("klog.process.log.dir", set!(settings.process_logs = |it| folder(it).map(Some))),
+    ("klog.sasl.users.file", set!(settings.users_file = |it: &str| Ok(Some(PathBuf::from(it))))),
+    ("klog.metrics.listener", |it, value| {
+        it.settings.metrics_listener = Some(Endpoint::parse(value).ok_or("write HOST:PORT")?);
+        Ok(())
+    }),
+    ("klog.log.format", |it, value| {
+        it.settings.log.is_json = value == "json";
+        if ["text", "json"].contains(&value) { Ok(()) } else { Err("write text or json".into()) }
+    }),
+    ("klog.log.partitions", set!(settings.log.has_partitions = boolean)),
+    ("klog.fast.clock", |it, value| {
+        let (factor, from) = value.split_once('@').ok_or("write FACTOR@MS_SINCE_1970")?;
+        let (factor, from) = (number(factor, 1..=10_000)?, number(from, 0..=1 << 44)?);
+        it.settings.fast_clock = Some((factor as i64, from as i64));
+        Ok(())
+    }),
 ];
 
 impl Settings {
@@ -282,9 +234,14 @@ impl Settings {
     pub fn parse(source: &str, text: &str) -> Result<Self, SettingsError> {
         let (mut draft, mut wrong, mut lines) = (Draft::default(), Vec::new(), BTreeMap::new());
         for (line, name, value) in properties::parse(text) {
-            let set = match SETTINGS.iter().find(|known| known.0 == name) {
-                Some((_, set)) => set(&mut draft, &value),
-                None => Err(unknown(&name)),
+            let set = match (SETTINGS.iter().find(|it| it.0 == name), TopicConfig::inherited(&name))
+            {
+                (Some((_, set)), _) => set(&mut draft, &value),
+                (None, Some(name)) => draft.settings.topic.set_value(name, &value),
+                (None, None) => {
+                    let set = draft.settings.credentials.set(&name, &value);
+                    set.unwrap_or_else(|| Err(unknown(&name)))
+                }
             };
             let once = match lines.insert(name.clone(), line) {
                 Some(first) => Err(format!("line {first} sets it too; keep one")),
@@ -315,14 +272,13 @@ impl Settings {
 
 impl Default for Draft {
     /// Kafka's defaults, but for the threads, the quorum's timeout, the limits on clients and the
-    /// partitions of `__consumer_offsets`.
+    /// partitions and segments of `__consumer_offsets`.
     fn default() -> Self {
         let ms = Duration::from_millis;
         let settings = Settings {
             node_id: BrokerId(0),
-            listener: Endpoint::default(),
-            advertised: Endpoint::default(),
-            controller_listener: Endpoint::default(),
+            listeners: Vec::new(),
+            controller_listener: Listener::default(),
             voters: BTreeMap::new(),
             log_dirs: Vec::new(),
             quorum_dir: PathBuf::new(),
@@ -355,28 +311,31 @@ impl Default for Draft {
                 max_session_ms: 1_800_000,
                 retention_ms: WEEK_MS as i64,
             },
+            offsets_segment_bytes: 16 << 20,
+            cleaner_backoff: ms(15_000),
+            cleaner_map_bytes: 128 << 20,
+            rebalances: true,
+            rebalance_interval: ms(300_000),
+            credentials: Credentials::default(),
+            client_auth: ClientAuth::None,
+            mechanisms: Mechanism::ALL.into(),
+            users_file: None,
+            metrics_listener: None,
+            log: LogStyle { is_json: false, has_partitions: true },
+            fast_clock: None,
         };
-        let (listeners, advertised) = (Vec::new(), Vec::new());
-        let controller_name = "CONTROLLER".to_owned();
-        Self { settings, listeners, advertised, controller_name, metadata_dir: None }
+        Self { settings, listeners: Written::default(), metadata_dir: None }
     }
 }
 
 impl Draft {
     /// Completes the settings, and returns those that do not fit the others.
     fn finish(&mut self) -> Vec<(&'static str, String)> {
-        let Self { settings: it, listeners, advertised, controller_name, metadata_dir } = self;
-        let named = |all: &[(String, Endpoint)], name: &str| {
-            all.iter().find(|listener| listener.0 == name).map(|listener| listener.1.clone())
+        let Self { settings: it, listeners, metadata_dir } = self;
+        (it.listeners, it.controller_listener) = match listeners.resolve() {
+            Ok(resolved) => resolved,
+            Err(misfit) => return vec![misfit],
         };
-        let (2, Some(listener), Some(controller)) =
-            (listeners.len(), named(listeners, "PLAINTEXT"), named(listeners, controller_name))
-        else {
-            let why = format!("klog has no TLS or SASL; name PLAINTEXT and {controller_name} only");
-            return vec![("listeners", why)];
-        };
-        it.advertised = named(advertised, "PLAINTEXT").unwrap_or_else(|| listener.clone());
-        (it.listener, it.controller_listener) = (listener, controller);
         let first = metadata_dir.as_ref().or(it.log_dirs.first());
         it.quorum_dir = first.map(|it| it.join(QUORUM_DIRECTORY)).unwrap_or_default();
         it.offsets_replication_factor = it.offsets_replication_factor.min(it.voters.len() as i16);
@@ -384,24 +343,17 @@ impl Draft {
     }
 
     fn misfits(&self) -> Vec<(&'static str, String)> {
-        let Self { settings: it, advertised, controller_name, .. } = self;
-        let is_foreign = |name: &String| name != "PLAINTEXT" && name != controller_name;
+        let it = &self.settings;
         let checks = [
             (
-                "advertised.listeners",
-                ["", "0.0.0.0", "::"].contains(&it.advertised.host.as_str())
-                    || advertised.iter().any(|listener| is_foreign(&listener.0)),
-                "clients need a host to reach this broker at; write PLAINTEXT://HOST:PORT",
+                "klog.sasl.users.file",
+                it.users_file.is_none() && it.listeners.iter().any(|it| it.protocol.has_sasl),
+                "a listener has SASL; name a file with the lines that `klog scram-user` prints",
             ),
             (
                 "log.dirs",
                 (1..).zip(&it.log_dirs).any(|(next, dir)| it.log_dirs[next..].contains(dir)),
                 "a folder is named twice; name it once",
-            ),
-            (
-                "listeners",
-                it.listener == it.controller_listener,
-                "both have the same port; give each its own",
             ),
             (
                 "controller.quorum.voters",
@@ -433,40 +385,22 @@ impl Draft {
     }
 }
 
-impl Endpoint {
-    /// Reads `host:port`.
-    pub fn parse(text: &str) -> Option<Self> {
-        let (host, port) = text.rsplit_once(':')?;
-        let host = host.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(host);
-        let is_legal = |c: char| c.is_ascii_alphanumeric() || ".-_:%".contains(c);
-        let port = port.parse().ok().filter(|port| *port > 0)?;
-        (host.len() <= 255 && host.chars().all(is_legal)).then(|| Self { host: host.into(), port })
-    }
-}
-
-/// As a socket takes it.
-impl fmt::Display for Endpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.host.as_str() {
-            "" => write!(f, "0.0.0.0:{}", self.port),
-            host if host.contains(':') => write!(f, "[{host}]:{}", self.port),
-            host => write!(f, "{host}:{}", self.port),
-        }
-    }
-}
-
 /// The user's text is shortened and escaped, so that it stays one line.
 fn complaint(name: &str, value: &str, why: &str) -> String {
     let show =
         |text: &str| -> String { text.chars().take(80).flat_map(char::escape_debug).collect() };
+    let is_secret = ["password", "jaas", "key"].iter().any(|it| name.to_lowercase().contains(it));
+    let value = if is_secret && !name.starts_with("ssl.keystore.t") { "..." } else { value };
     format!("{}={}: {why}", show(name), show(value))
 }
 
 fn unknown(name: &str) -> String {
     let name: String = name.to_lowercase().chars().take(80).collect();
-    let near = SETTINGS.iter().map(|it| (strsim::levenshtein(it.0, &name), it.0)).min();
+    let all = SETTINGS.iter().map(|it| it.0).chain(TopicConfig::INHERITED.map(|it| it.0));
+    let near = all.map(|it| (strsim::levenshtein(it, &name), it)).min();
     match (name.as_str(), near) {
         ("log.retention.hours" | "log.retention.minutes", _) => "write log.retention.ms".to_owned(),
+        ("security.inter.broker.protocol", _) => "write inter.broker.listener.name".to_owned(),
         ("broker.id", _) => "write node.id".to_owned(),
         ("controller.quorum.bootstrap.servers", _) => "write controller.quorum.voters".to_owned(),
         (_, Some((0..=2, near))) => format!("klog has no such setting; did you mean {near}?"),
@@ -496,6 +430,20 @@ fn boolean(text: &str) -> Result<bool, String> {
     text.to_lowercase().parse().map_err(|_| "write true or false".to_owned())
 }
 
+#[expect(clippy::unnecessary_wraps, reason = "the signature of a parser")]
+fn listener_name(text: &str) -> Result<Option<String>, String> {
+    Ok(Some(text.to_uppercase()))
+}
+
+fn client_auth(text: &str) -> Result<ClientAuth, String> {
+    match &*text.to_lowercase() {
+        "none" => Ok(ClientAuth::None),
+        "requested" => Ok(ClientAuth::Requested),
+        "required" => Ok(ClientAuth::Required),
+        _ => Err("write none, requested or required".to_owned()),
+    }
+}
+
 fn only_value(text: &str, only: &str) -> Result<(), String> {
     if text == only { Ok(()) } else { Err(format!("klog supports only {only}; write that")) }
 }
@@ -505,24 +453,4 @@ fn folder(text: &str) -> Result<PathBuf, String> {
         return Err("name a folder, without `~`, quotes or a comment".to_owned());
     }
     Ok(text.into())
-}
-
-fn listeners(text: &str) -> Result<Vec<(String, Endpoint)>, String> {
-    let one = |text: &str| {
-        let (name, endpoint) = text.split_once("://")?;
-        Some((name.to_uppercase(), Endpoint::parse(endpoint)?))
-    };
-    let all: Option<_> = list(text).map(one).collect();
-    all.ok_or_else(|| "write NAME://HOST:PORT, with commas between them".to_owned())
-}
-
-fn voters(text: &str) -> Result<BTreeMap<BrokerId, Endpoint>, String> {
-    let one = |text: &str| {
-        let (id, endpoint) = text.split_once('@')?;
-        let id = id.parse().ok().filter(|id| *id >= 0)?;
-        Some((BrokerId(id), Endpoint::parse(endpoint).filter(|it| !it.host.is_empty())?))
-    };
-    let all: Option<BTreeMap<_, _>> = list(text).map(one).collect();
-    all.filter(|all| all.len() == list(text).count())
-        .ok_or_else(|| "write ID@HOST:PORT, with commas between them and each id once".to_owned())
 }

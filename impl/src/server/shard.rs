@@ -9,13 +9,17 @@ use std::sync::mpsc::{Receiver, Sender};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use serde_json::json;
+
 use super::ServerError;
+use super::cleaner::Cleaner;
 use super::coordinator::{Coordinator, OFFSETS_TOPIC, Question};
 use super::fetcher::{Fetcher, Response};
-use super::hosted::{Hosted, Lookup, Outgoing, Produce};
+use super::hosted::{Hosted, Lookup, Outgoing, Produce, Report};
 use super::metadata::{Metadata, Topic};
 use super::shared::{Shared, lock};
 use super::waiting::{Slot, Visit};
+use crate::controller::Controller;
 use crate::data::layout::TopicPartition;
 use crate::data::{LogDirs, Opened};
 use crate::partition::{Partition, Payload};
@@ -40,6 +44,9 @@ pub enum Job {
     Group(PartitionId, Box<Question>),
     Fetched(Response),
     Altered(Proposal, AlterPartitionResponse),
+    /// The shard's cleaner has ended.
+    Cleaned(PartitionId),
+    Report(Sender<Vec<Report>>),
     Stop,
 }
 
@@ -48,6 +55,7 @@ pub struct Proposal {
     pub shard: usize,
     pub partition: PartitionId,
     pub request: AlterPartitionRequest,
+    pub expands: bool,
 }
 
 /// The broker's data folders, which all shards share.
@@ -78,12 +86,16 @@ pub struct Shard {
     hosted: BTreeMap<PartitionId, Hosted>,
     coordinators: BTreeMap<PartitionId, Coordinator>,
     fetchers: BTreeMap<BrokerId, Fetcher>,
+    cleaner: Option<Cleaner>,
+    /// The partitions that the cleaner has yet to look at in this turn.
+    uncleaned: Vec<PartitionId>,
     touched: BTreeSet<PartitionId>,
     /// Dropped at the end of the round, which lets their fetchers go on.
     responses: Vec<Sender<()>>,
     tick_at: i64,
     lag_check_at: i64,
     retention_at: i64,
+    cleaning_at: i64,
     checkpoint_at: i64,
     /// Each log's start, recovery point and high watermark at the last checkpoint.
     checkpointed: Vec<[Offset; 3]>,
@@ -108,11 +120,14 @@ impl Shard {
             hosted: BTreeMap::new(),
             coordinators: BTreeMap::new(),
             fetchers: BTreeMap::new(),
+            cleaner: None,
+            uncleaned: Vec::new(),
             touched: BTreeSet::new(),
             responses: Vec::new(),
             tick_at: 0,
             lag_check_at: 0,
             retention_at: shared.settings.retention_interval.as_millis() as i64,
+            cleaning_at: shared.settings.cleaner_backoff.as_millis() as i64,
             checkpoint_at: 0,
             checkpointed: Vec::new(),
         };
@@ -127,6 +142,7 @@ impl Shard {
             let first = inbox.recv_timeout(Duration::from_millis(idle_ms)).ok();
             for job in first.into_iter().chain(inbox.try_iter()).take(ROUND) {
                 if matches!(job, Job::Stop) {
+                    self.cleaner = None;
                     self.end_round()?;
                     return Ok(self.hosted.into_values().map(Hosted::close).collect());
                 }
@@ -160,9 +176,9 @@ impl Shard {
                     self.with(id, |hosted| hosted.look_up(lookup, slot, now_ms));
                 }
             }
-            Job::Group(id, question) => match self.coordinator(id)? {
-                Ok((coordinator, hosted)) => coordinator.ask(hosted, *question, now_ms),
-                Err(error) => drop(question.reply.send(Err(error))),
+            Job::Group(id, question) => match (self.shared.wall_ms(), self.coordinator(id)?) {
+                (wall_ms, Ok((groups, hosted))) => groups.ask(hosted, *question, (now_ms, wall_ms)),
+                (_, Err(error)) => drop(question.reply.send(Err(error))),
             },
             Job::Fetched(Response { from, frame, answers, taken }) => {
                 for answer in answers {
@@ -170,9 +186,22 @@ impl Shard {
                 }
                 self.responses.push(taken);
             }
-            Job::Altered(Proposal { partition, request: proposal, .. }, answer) => {
+            Job::Altered(Proposal { partition, request: proposal, expands, .. }, answer) => {
+                let metrics = &self.shared.metrics;
+                let is_accepted = matches!(answer, AlterPartitionResponse::Accepted { .. });
+                if expands { &metrics.isr_expands } else { &metrics.isr_shrinks }
+                    .inc_by(is_accepted.into());
                 let input = Input::AlterPartitionAnswer { now_ms, proposal, answer };
                 self.with(partition, |hosted| _ = hosted.step(input, Payload::None));
+            }
+            Job::Cleaned(id) => {
+                let cleaner = self.cleaner.take_if(|it| it.partition == id);
+                if let Some(outcome) = cleaner.and_then(Cleaner::outcome) {
+                    self.with(id, |hosted| hosted.cleaned(outcome));
+                }
+            }
+            Job::Report(reply) => {
+                drop(reply.send(self.hosted.values().map(Hosted::report).collect()));
             }
             Job::Stop => {}
         }
@@ -219,6 +248,7 @@ impl Shard {
         if old.topics().any(|topic| new.topic(topic.id).is_none()) {
             let gone = self.hosted.iter().filter(|(id, _)| new.topic(id.0).is_none());
             let names: Vec<_> = gone.map(|(_, hosted)| hosted.name.clone()).collect();
+            self.cleaner.take_if(|it| new.topic(it.partition.0).is_none());
             self.hosted.retain(|id, _| new.topic(id.0).is_some());
             lock(&self.storage).dirs().remove(&names)?;
         }
@@ -236,24 +266,44 @@ impl Shard {
         before: Option<&Arc<Topic>>,
         topic: &Topic,
     ) -> Result<(), ServerError> {
+        let me = self.shared.settings.node_id;
         for (id, controller) in topic.partition_ids().zip(&topic.partitions) {
-            let is_replica =
-                controller.partition().replicas.contains(&self.shared.settings.node_id);
-            if !is_replica || self.shared.shard_of(topic, id.1) != self.number {
+            if self.shared.shard_of(topic, id.1) != self.number {
                 continue;
             }
-            if !self.hosted.contains_key(&id) {
+            let has_replica = |it: &Controller| it.partition().replicas.contains(&me);
+            let known = before.and_then(|before| before.partition(id.1));
+            if has_replica(controller) && !self.hosted.contains_key(&id) {
                 let hosted = self.host(id, topic)?;
                 self.hosted.insert(id, hosted);
             }
             let (now_ms, image) = (self.shared.now_ms(), controller.image());
-            let known = before.and_then(|before| before.partition(id.1));
-            self.with(id, |hosted| {
+            let is_here = self.with(id, |hosted| {
                 hosted.configure(topic.config);
                 if known.is_none_or(|known| known.image() != image) {
                     hosted.step(Input::Metadata { now_ms, image }, Payload::None);
                 }
             });
+            if let Some(known) = known.filter(|_| is_here) {
+                self.shared.of_change(topic, id.1, known, controller);
+            }
+            if !has_replica(controller) && known.is_none_or(has_replica) {
+                self.unhost(id, &(topic.name.to_string(), id.1))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// J9: the log of a replica that was moved away goes, also if this broker was down then.
+    fn unhost(&mut self, id: PartitionId, name: &TopicPartition) -> Result<(), ServerError> {
+        self.cleaner.take_if(|it| it.partition == id);
+        self.coordinators.remove(&id);
+        let (was_hosted, mut storage) =
+            (self.hosted.remove(&id).map(Hosted::close).is_some(), lock(&self.storage));
+        if was_hosted || storage.recovered.remove(name).is_some() {
+            storage.dirs().remove(std::slice::from_ref(name))?;
+            let message = "this broker has no replica any more, and has deleted its log";
+            self.shared.of_partition(name, "replica-removed", json!({}), message);
         }
         Ok(())
     }
@@ -301,19 +351,41 @@ impl Shard {
                 self.tick_at = self.tick_at.min(at);
             }
         }
-        if let Some(wall_ms) = Shared::wall_ms().filter(|_| now_ms >= self.retention_at) {
+        let wall_ms = self.shared.wall_ms();
+        if now_ms >= self.retention_at {
             self.retention_at = now_ms + self.shared.settings.retention_interval.as_millis() as i64;
-            for (id, hosted) in self.hosted.iter_mut().filter(|it| it.1.name.0 != OFFSETS_TOPIC) {
+            for (id, hosted) in &mut self.hosted {
                 hosted.apply_retention(wall_ms);
                 self.touched.insert(*id);
             }
         }
+        self.clean_if_due(now_ms, wall_ms)?;
         let metadata = self.metadata.clone();
         for id in metadata.topic_named(OFFSETS_TOPIC).into_iter().flat_map(|it| it.partition_ids())
         {
             if let Ok((coordinator, hosted)) = self.coordinator(id)? {
-                coordinator.tick(hosted, &metadata, now_ms);
+                coordinator.tick(hosted, &metadata, (now_ms, wall_ms));
             }
+        }
+        Ok(())
+    }
+
+    /// Each partition has its turn, and then the cleaner pauses.
+    fn clean_if_due(&mut self, now_ms: i64, wall_ms: i64) -> Result<(), ServerError> {
+        if self.uncleaned.is_empty() && now_ms >= self.cleaning_at {
+            self.cleaning_at = now_ms + self.shared.settings.cleaner_backoff.as_millis() as i64;
+            self.uncleaned.extend(self.hosted.keys());
+        }
+        while self.cleaner.is_none()
+            && let Some(id) = self.uncleaned.pop()
+        {
+            let image = self.metadata.topic(id.0).and_then(|it| it.partition(id.1));
+            let is_whole =
+                image.is_some_and(|it| it.partition().isr.len() == it.partition().replicas.len());
+            let mut order = None;
+            self.with(id, |hosted| order = hosted.plan_cleaning(wall_ms, is_whole));
+            let start = |order| Cleaner::start(&self.shared, self.number, id, order);
+            self.cleaner = order.map(start).transpose()?;
         }
         Ok(())
     }
@@ -363,8 +435,13 @@ impl Shard {
             let Some(hosted) = self.hosted.get_mut(&id) else { continue };
             let released = hosted.release(now_ms, |outgoing| match outgoing {
                 Outgoing::Fetch(to, fetch) => fetches.entry(to).or_default().push((id, fetch)),
-                Outgoing::Proposal(request) => {
-                    proposals.push(Proposal { shard: self.number, partition: id, request });
+                Outgoing::Proposal(request, expands) => {
+                    proposals.push(Proposal {
+                        shard: self.number,
+                        partition: id,
+                        request,
+                        expands,
+                    });
                 }
             });
             released.map_err(|why| ServerError::disk(&why))?;

@@ -1,9 +1,9 @@
 //! What all threads of a broker share: the clock, the quorum, its metadata, the shards' inboxes.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -12,21 +12,28 @@ use std::time::{Duration, Instant, SystemTime};
 use klog_quorum::{Quorum, StateMachine};
 
 use super::ServerError;
+use super::hosted::Report;
 use super::metadata::{Command, Metadata, Refusal, Reply, Topic};
+use super::metrics::Metrics;
 use super::settings::Settings;
 use super::shard::Job;
+use crate::security::{ClientAuth, Dialer};
 use crate::types::ErrorCode;
 use crate::witness::Witness;
 
 pub struct Shared {
     pub settings: Settings,
     pub quorum: Quorum,
+    pub metrics: Metrics,
+    /// For the connections to leaders.
+    pub dialer: Dialer,
     pub witness: Option<Arc<Witness>>,
     pub sync: fn(&Path) -> io::Result<()>,
     /// A controlled shutdown has begun.
     pub is_leaving: AtomicBool,
     /// Every thread is to end.
     pub has_ended: AtomicBool,
+    pub next_warning_ms: AtomicI64,
     published: Arc<Published>,
     failure: OnceLock<ServerError>,
     born: Instant,
@@ -78,6 +85,14 @@ impl Shared {
         settings: Settings,
         sync: fn(&Path) -> io::Result<()>,
     ) -> Result<(Arc<Self>, Vec<Receiver<Job>>), ServerError> {
+        let credentials = &settings.credentials;
+        let dialer =
+            credentials.dialer(settings.listeners[0].protocol).map_err(ServerError::Refused)?;
+        let tls = settings.controller_listener.protocol.has_tls.then(|| {
+            let server = credentials.server(ClientAuth::Required)?;
+            Ok(klog_quorum::Tls { server, client: credentials.client()? })
+        });
+        let tls = tls.transpose().map_err(ServerError::Refused)?;
         let witness = settings.process_logs.as_ref().map(|folder| {
             Witness::create(folder, settings.node_id).map(Arc::new).map_err(|error| {
                 let folder = folder.display();
@@ -91,19 +106,23 @@ impl Shared {
         let config = klog_quorum::Config {
             id: settings.node_id.0 as u64,
             voters: settings.voters.iter().map(|(id, at)| (id.0 as u64, at.to_string())).collect(),
-            listen: settings.controller_listener.to_string(),
+            listen: settings.controller_listener.bound.to_string(),
             folder: settings.quorum_dir.clone(),
             election_timeout: settings.election_timeout,
+            tls,
         };
         let quorum = Quorum::start(config, Box::new(Applier(published.clone(), witness.clone())))
             .map_err(|error| ServerError::Refused(error.to_string()))?;
         let shared = Self {
             settings,
             quorum,
+            metrics: Metrics::new(),
+            dialer,
             witness,
             sync,
             is_leaving: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
+            next_warning_ms: AtomicI64::new(0),
             published,
             failure: OnceLock::new(),
             born: Instant::now(),
@@ -120,8 +139,10 @@ impl Shared {
 
     /// Since 1970, to compare with what records say.
     #[expect(clippy::disallowed_methods, reason = "the one reading of the wall clock")]
-    pub fn wall_ms() -> Option<i64> {
-        Some(SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).ok()?.as_millis() as i64)
+    pub fn wall_ms(&self) -> i64 {
+        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+        let real = since.unwrap_or_default().as_millis() as i64;
+        self.settings.fast_clock.map_or(real, |(factor, from)| from + (real - from) * factor)
     }
 
     // ---- Metadata ----
@@ -172,6 +193,16 @@ impl Shared {
         drop(self.published.shards[shard].send(job));
     }
 
+    /// Of every replica on this broker, by name.
+    pub fn reports(&self) -> Vec<Report> {
+        let (reply, replies) = mpsc::channel();
+        (0..self.settings.shards).for_each(|shard| self.send(shard, Job::Report(reply.clone())));
+        drop(reply);
+        let mut all: Vec<Report> = replies.into_iter().flatten().collect();
+        all.sort_by(|one, other| one.name.cmp(&other.name));
+        all
+    }
+
     /// Starts a thread that the broker cannot do without: its error or panic is the broker's.
     pub fn spawn<T: Send + 'static>(
         self: &Arc<Self>,
@@ -207,12 +238,6 @@ impl Shared {
     pub fn runs_after(&self, time: Duration) -> bool {
         pause(time);
         !self.has_ended.load(Ordering::SeqCst)
-    }
-
-    /// Tells the operator, in one write so that the lines of several brokers do not mix.
-    pub fn say(&self, what: &str) {
-        let line = format!("klog: broker {}: {what}\n", self.settings.node_id);
-        drop(io::stderr().write_all(line.as_bytes()));
     }
 }
 

@@ -51,14 +51,19 @@ impl Times {
         });
     }
 
+    /// The log below `end` has been compacted, and has this index now.
+    pub fn replace_front(&mut self, front: Self, end: Offset) {
+        self.0.splice(..self.0.partition_point(|it| it.offsets.start < end), front.0);
+    }
+
     /// Every record below the result is older than `ms`. `None` if all are.
     pub fn older_than(&self, ms: i64) -> Option<Offset> {
         self.0.iter().find(|it| it.latest_ms >= ms).map(|it| it.offsets.start)
     }
 
-    /// The time of the first batch from this offset on.
+    /// The time of the first batch of the stretch that has this offset, or follows it.
     pub fn first_from(&self, offset: Offset) -> Option<i64> {
-        self.0.get(self.0.partition_point(|it| it.offsets.start < offset)).map(|it| it.first_ms)
+        self.0.get(self.0.partition_point(|it| it.offsets.end <= offset)).map(|it| it.first_ms)
     }
 
     /// The first record below `hw` that is not older than `ms`.

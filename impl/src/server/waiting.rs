@@ -9,6 +9,9 @@ use super::shared::lock;
 use crate::partition::records::Rejection;
 use crate::types::{Epoch, ErrorCode, Offset};
 
+/// The most records in a response, which must still be a frame.
+const MAX_RECORD_BYTES: usize = 64 << 20;
+
 /// The result of a produce or a lookup in one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct Outcome {
@@ -165,10 +168,15 @@ impl Fetch {
     }
 
     /// Replaces a part. Returns whether the fetch still waits.
-    pub fn put(&self, place: usize, part: Fetched) -> bool {
+    pub fn put(&self, place: usize, mut part: Fetched) -> bool {
         let state = &mut *lock(&self.state);
         let Some(old) = state.parts.get_mut(place) else { return false };
-        state.bytes = state.bytes - old.records.len() + part.records.len();
+        let others = state.bytes - old.records.len();
+        // Shards fill it side by side, and each may have taken a large batch for the first.
+        if others > 0 && others + part.records.len() > MAX_RECORD_BYTES {
+            (part.records, part.is_full) = (Piece::Bytes(Vec::new()), true);
+        }
+        state.bytes = others + part.records.len();
         state.is_urgent |=
             part.error != ErrorCode::None || part.diverging.is_some() || part.is_full;
         *old = part;

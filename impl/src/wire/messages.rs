@@ -48,6 +48,9 @@ pub const BROKER_ENDPOINTS: i8 = 1;
 /// The resource type of a topic.
 pub const TOPIC_RESOURCE: i8 = 2;
 
+/// The resource type of a broker.
+pub const BROKER_RESOURCE: i8 = 4;
+
 /// The source of a setting that has its built-in default.
 pub const DEFAULT_SOURCE: i8 = 5;
 
@@ -218,8 +221,8 @@ messages! {
 
         /// A request for the offset at a timestamp, or at either end of the log (N2).
         struct ListOffsetsRequest<'a> {
-            /// `None` for a consumer.
-            [0..] replica_id: Option<BrokerId> as ReplicaId,
+            /// `None` for a consumer. [`BrokerId::DEBUGGER`] may ask any replica for its log end.
+            [0..] replica_id: Option<BrokerId> as FetcherId,
             [2..] isolation_level: IsolationLevel = IsolationLevel::ReadUncommitted,
             [0..] topics: Vec<ListTopic<'a>>,
         } unused {
@@ -1353,6 +1356,157 @@ messages! {
         struct DeletedGroup<'a> {
             [0..] group_id: &'a str,
             [0..] error "error_code": ErrorCode,
+        }
+    }
+
+    /// Starts or cancels reassignments (KIP-455).
+    api AlterPartitionReassignments(key 45, versions 0..=1, flexible 0..) {
+        request AlterPartitionReassignmentsRequest<'a>, partitions in topics.partitions;
+        response AlterPartitionReassignmentsResponse<'a>;
+
+        /// An operator's request.
+        struct AlterPartitionReassignmentsRequest<'a> {
+            [0..] timeout_ms: i32,
+            [1..] allow_replication_factor_change: bool = true,
+            [0..] topics: Vec<ReassignableTopic<'a>>,
+        }
+        /// One topic's part of it.
+        struct ReassignableTopic<'a> {
+            [0..] name: &'a str,
+            [0..] partitions: Vec<ReassignablePartition>,
+        }
+        /// One partition's.
+        struct ReassignablePartition {
+            [0..] partition "partition_index": i32,
+            /// The preferred leader first; `None` cancels.
+            [0..] replicas: Option<Vec<i32>>,
+        }
+
+        /// The response to an [`AlterPartitionReassignmentsRequest`].
+        struct AlterPartitionReassignmentsResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [1..] allow_replication_factor_change: bool = true,
+            [0..] error "error_code": ErrorCode,
+            [0..] error_message: Option<&'a str>,
+            [0..] topics "responses": Vec<ReassignedTopic<'a>>,
+        }
+        /// Kafka's `ReassignableTopicResponse`.
+        struct ReassignedTopic<'a> {
+            [0..] name: &'a str,
+            [0..] partitions: Vec<ReassignedPartition<'a>>,
+        }
+        /// Kafka's `ReassignablePartitionResponse`.
+        #[derive(Copy, Hash)]
+        struct ReassignedPartition<'a> {
+            [0..] partition "partition_index": i32,
+            [0..] error "error_code": ErrorCode,
+            [0..] error_message: Option<&'a str>,
+        }
+    }
+
+    /// Tells the sizes of a broker's logs (KIP-113, KIP-827).
+    api DescribeLogDirs(key 35, versions 1..=4, flexible 2..) {
+        request DescribeLogDirsRequest<'a>;
+        response DescribeLogDirsResponse<'a>;
+
+        /// An operator's request.
+        struct DescribeLogDirsRequest<'a> {
+            /// `None` for all.
+            [0..] topics: Option<Vec<TopicPartitions<'a>>>,
+        }
+
+        /// The response to a [`DescribeLogDirsRequest`].
+        struct DescribeLogDirsResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [3..] error "error_code": ErrorCode = ErrorCode::None,
+            [0..] folders "results": Vec<LogDir<'a>>,
+        }
+        /// Kafka's `DescribeLogDirsResult`.
+        struct LogDir<'a> {
+            [0..] error "error_code": ErrorCode,
+            [0..] path "log_dir": &'a str,
+            [0..] topics: Vec<LogDirTopic<'a>>,
+            [4..] total_bytes: i64 = -1,
+            [4..] usable_bytes: i64 = -1,
+        }
+        /// Kafka's `DescribeLogDirsTopic`.
+        struct LogDirTopic<'a> {
+            [0..] name: &'a str,
+            [0..] partitions: Vec<LogDirPartition>,
+        }
+        /// Kafka's `DescribeLogDirsPartition`.
+        #[derive(Copy, Hash)]
+        struct LogDirPartition {
+            [0..] partition "partition_index": i32,
+            [0..] bytes "partition_size": i64,
+            /// Of a copy that is on its way to another folder.
+            [0..] offset_lag: i64,
+            [0..] is_future "is_future_key": bool,
+        }
+    }
+
+    /// Lists what has settings (KIP-1142).
+    api ListConfigResources(key 74, versions 0..=1, flexible 0..) {
+        request ListConfigResourcesRequest;
+        response ListConfigResourcesResponse<'a>;
+
+        /// Version 0 asks for the subscriptions to client metrics.
+        struct ListConfigResourcesRequest {
+            /// Empty for all.
+            [1..] resource_types: Vec<i8> = Vec::new(),
+        }
+
+        /// The response to a [`ListConfigResourcesRequest`].
+        struct ListConfigResourcesResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [0..] error "error_code": ErrorCode,
+            [0..] resources "config_resources": Vec<ConfigResource<'a>>,
+        }
+        /// One of them.
+        #[derive(Copy, Hash)]
+        struct ConfigResource<'a> {
+            [0..] name "resource_name": &'a str,
+            [1..] resource_type: i8 = 16,
+        }
+    }
+
+    /// Chooses a SASL mechanism (KIP-43). After version 0 its tokens come as bare frames.
+    api SaslHandshake(key 17, versions 0..=1, flexible 2..) {
+        request SaslHandshakeRequest<'a>;
+        response SaslHandshakeResponse<'a>;
+
+        /// A client's first request after ApiVersions.
+        #[derive(Copy, Hash)]
+        struct SaslHandshakeRequest<'a> {
+            [0..] mechanism: &'a str,
+        }
+
+        /// The response to a [`SaslHandshakeRequest`].
+        struct SaslHandshakeResponse<'a> {
+            [0..] error "error_code": ErrorCode,
+            [0..] mechanisms: Vec<&'a str>,
+        }
+    }
+
+    /// Carries one token of a SASL mechanism each way (KIP-152).
+    api SaslAuthenticate(key 36, versions 0..=2, flexible 2..) {
+        request SaslAuthenticateRequest<'a>;
+        response SaslAuthenticateResponse<'a>;
+
+        /// The client's token.
+        #[derive(Copy, Hash)]
+        struct SaslAuthenticateRequest<'a> {
+            [0..] token "auth_bytes": &'a [u8],
+        }
+
+        /// The response to a [`SaslAuthenticateRequest`].
+        #[derive(Copy, Hash)]
+        struct SaslAuthenticateResponse<'a> {
+            [0..] error "error_code": ErrorCode,
+            [0..] error_message: Option<&'a str>,
+            [0..] token "auth_bytes": &'a [u8],
+            /// 0: the client need not authenticate again.
+            [1..] session_lifetime_ms: i64 = 0,
         }
     }
 }

@@ -97,3 +97,9 @@ fn read<'a, T: Codec<'a>>(spec: ApiSpec, bytes: &'a [u8]) -> Option<T> {
     let number = Some(i16::from_be_bytes(*number)).filter(|it| (0..=spec.max).contains(it))?;
     Reader::new(rest, "record").message("record", spec.version(number)).ok()
 }
+
+/// The topics and partitions in the assignment of a member of a group of consumers.
+pub fn assigned(assignment: &[u8]) -> Option<Vec<super::TopicPartitions<'_>>> {
+    // Every version begins with them.
+    Vec::read(&mut Reader::new(assignment.get(2..)?, "assignment"), "topics", KEYS.version(0)).ok()
+}

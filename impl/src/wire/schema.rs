@@ -49,6 +49,13 @@ macro_rules! messages {
             /// Every supported API.
             pub const ALL: &[Self] = &[$(Self::$api),*];
 
+            /// As in Kafka's specs, but for [`Api::FetchByName`].
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$api => stringify!($api),)*
+                }
+            }
+
             #[inline]
             pub(super) const fn spec(self) -> ApiSpec {
                 match self {

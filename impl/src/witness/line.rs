@@ -58,11 +58,26 @@ pub enum Line {
         of: PartitionId,
         index: u64,
     },
+    /// Something was done to the partition that the judge cannot follow.
+    Unmodelled {
+        of: PartitionId,
+        how: Unmodelled,
+    },
     /// The last line, with the number of lines between the header and it.
     End {
         how: Ending,
         events: u64,
     },
+}
+
+/// See [`Line::Unmodelled`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Unmodelled {
+    Compacted,
+    Reassigned,
+    Adopted,
 }
 
 /// How a process ended, from the least loss to the most.
@@ -242,7 +257,8 @@ impl Line {
             | Self::Read { of, .. }
             | Self::Created { of, .. }
             | Self::Decided(Decision { of, .. })
-            | Self::Deleted { of, .. } => Some(*of),
+            | Self::Deleted { of, .. }
+            | Self::Unmodelled { of, .. } => Some(*of),
             Self::End { .. } => None,
         }
     }

@@ -7,7 +7,7 @@ use klog::types::ErrorCode;
 use rustix::process::Signal;
 use tempfile::tempdir;
 
-use crate::support::{Client, Process, TOPIC, eventually, klog, signal};
+use crate::support::{Client, Process, TOPIC, eventually, klog, signal, stop};
 
 /// The cluster, and each broker's address and pid.
 pub fn start(dir: &Path, settings: &[&str]) -> (Process, Vec<(String, u32)>) {
@@ -29,13 +29,6 @@ pub fn start(dir: &Path, settings: &[&str]) -> (Process, Vec<(String, u32)>) {
 pub fn restart(dir: &Path, cluster: &mut Process) -> Process {
     let line = cluster.line("has ended");
     Process::start(dir, &line.split('`').nth(1).unwrap().split(' ').skip(1).collect::<Vec<_>>())
-}
-
-/// SIGSTOP, which takes a moment.
-pub fn stop(pid: u32) {
-    signal(pid, Signal::STOP);
-    let stat = || std::fs::read_to_string(format!("/proc/{pid}/stat")).ok();
-    eventually("it stops", || stat().filter(|stat| stat.contains(") T ")));
 }
 
 /// Which of these brokers acknowledges this value.

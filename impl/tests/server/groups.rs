@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use tempfile::tempdir;
 
 use crate::cluster::start;
-use crate::support::{PATIENCE, TOPIC, broker, eventually, klog, signal};
+use crate::support::{PATIENCE, TOPIC, broker, eventually, klog, signal, stop};
 
 /// The address of a group's coordinator, as this broker knows it.
 fn coordinator(address: &str, group: &str) -> Option<String> {
@@ -21,12 +21,16 @@ fn coordinator(address: &str, group: &str) -> Option<String> {
     (found.error == ErrorCode::None).then(|| format!("{}:{}", found.host, found.port))
 }
 
-fn connect(address: &str, group: &str) -> Option<Connection> {
+pub fn connect(address: &str, group: &str) -> Option<Connection> {
     Connection::open(&coordinator(address, group)?, PATIENCE).ok()
 }
 
 /// Commits these offsets of partition 0, in one request.
-fn commit(at: &mut Connection, group_id: &str, offsets: impl Iterator<Item = i64>) -> Option<()> {
+pub fn commit(
+    at: &mut Connection,
+    group_id: &str,
+    offsets: impl Iterator<Item = i64>,
+) -> Option<()> {
     let part =
         |offset| wire::CommitPartition { partition: 0, offset, leader_epoch: -1, metadata: None };
     let request = wire::OffsetCommitRequest {
@@ -83,7 +87,7 @@ fn a_commit_is_neither_acknowledged_nor_told_before_the_isr_has_it() {
     let [mut writer, mut reader] = [0; 2].map(|_| Connection::open(&address, PATIENCE).unwrap());
     eventually("it takes a commit", || commit(&mut writer, "g", 1..2));
     let follower = brokers.iter().find(|it| it.0 != address).unwrap().1;
-    crate::cluster::stop(follower);
+    stop(follower);
     for at in [&mut writer, &mut reader] {
         at.set_timeout(std::time::Duration::from_millis(300));
     }
@@ -106,16 +110,21 @@ fn a_commit_is_neither_acknowledged_nor_told_before_the_isr_has_it() {
 #[test]
 fn the_log_of_offsets_stays_short_and_keeps_the_latest_of_each() {
     let dir = tempdir().unwrap();
-    let settings = "offsets.topic.num.partitions=1\nlog.segment.bytes=50000";
+    let settings = "offsets.topic.num.partitions=1\noffsets.topic.segment.bytes=50000\n\
+                    log.cleaner.backoff.ms=10";
     let (first, client) = broker(dir.path(), settings, sync_file);
     let address = client.stream.peer_addr().unwrap().to_string();
     let mut at = eventually("a coordinator", || connect(&address, "idle"));
     commit(&mut at, "idle", 7..8).unwrap();
     let (mut next, folder) = (0, dir.path().join("__consumer_offsets-0"));
-    eventually("the first segments are gone", || {
+    // Some 900 kB.
+    for _ in 0..100 {
         commit(&mut at, "busy", next..next + 200).unwrap();
         next += 200;
-        (!folder.join(format!("{:020}.log", 0)).exists()).then_some(())
+    }
+    eventually("the log is compacted", || {
+        let sizes = folder.read_dir().unwrap().flatten().flat_map(|it| it.metadata());
+        (sizes.map(|it| it.len()).sum::<u64>() < 200_000).then_some(())
     });
     let (code, _, said) = klog(
         dir.path(),

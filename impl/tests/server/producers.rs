@@ -9,8 +9,8 @@ use klog::wire;
 use rustix::process::Signal;
 use tempfile::tempdir;
 
-use crate::cluster::{consume, start, stop};
-use crate::support::{Client, PATIENCE, TOPIC, broker, eventually, signal};
+use crate::cluster::{consume, start};
+use crate::support::{Client, PATIENCE, TOPIC, broker, eventually, signal, stop};
 
 fn producer_id(address: &str) -> i64 {
     let request = wire::InitProducerIdRequest {
@@ -31,10 +31,9 @@ fn send(address: &str, (id, sequence): (i64, i32), timeout_ms: i32) -> Result<u6
     let value = sequence.to_string();
     let record = NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() };
     let mut batch = batch::build(&[record]).unwrap();
-    batch[43..57]
-        .copy_from_slice(&[&id.to_be_bytes()[..], &[0; 2], &sequence.to_be_bytes()].concat());
+    batch::sign(&mut batch, (id, 0), sequence);
     let mut client = Client::to(address);
-    client.send_batch(-1, timeout_ms, &[0], &crate::support::with_checksum(batch));
+    client.send_batch(-1, timeout_ms, &[0], &batch);
     client.produced()[0]
 }
 
@@ -71,6 +70,30 @@ fn a_retry_is_appended_once_and_acknowledged_only_when_committed() {
     ids.extend(brokers.iter().map(|it| producer_id(&it.0)));
     assert_eq!(ids.iter().collect::<std::collections::BTreeSet<_>>().len(), 6);
     cluster.interrupt();
+}
+
+#[test]
+fn a_snapshot_knows_a_producer_whose_records_are_deleted() {
+    let dir = tempdir().unwrap();
+    let (first, mut client) = broker(dir.path(), "log.segment.bytes=1024", sync_file);
+    let address = client.stream.peer_addr().unwrap().to_string();
+    let id = producer_id(&address);
+    for sequence in 0..7 {
+        assert_eq!(send(&address, (id, sequence), 30_000), Ok(sequence as u64));
+    }
+    client.produce(0, &"x".repeat(900)).unwrap();
+    let mut at = Connection::open(&address, PATIENCE).unwrap();
+    assert_eq!(crate::retention::delete(&mut at, 8, 30_000), Ok(8));
+    first.shut_down().unwrap();
+    assert!(!dir.path().join(format!("orders-0/{:020}.log", 0)).exists());
+
+    let (second, client) = broker(dir.path(), "log.segment.bytes=1024", sync_file);
+    let address = client.stream.peer_addr().unwrap().to_string();
+    eventually("it leads", || send(&address, (id, 6), 30_000).ok());
+    let out_of_order = Err(ErrorCode::OutOfOrderSequenceNumber);
+    let sent = [1, 2, 6, 8, 7].map(|sequence| send(&address, (id, sequence), 30_000));
+    assert_eq!(sent, [out_of_order, Ok(2), Ok(6), out_of_order, Ok(8)]);
+    second.shut_down().unwrap();
 }
 
 #[test]

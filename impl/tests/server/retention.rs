@@ -11,8 +11,10 @@ use klog::wire;
 use rustix::process::Signal;
 use tempfile::tempdir;
 
-use crate::cluster::{produce, start, stop};
-use crate::support::{Client, PATIENCE, TOPIC, broker, eventually, klog, signal, with_checksum};
+use crate::cluster::{produce, start};
+use crate::support::{
+    Client, PATIENCE, TOPIC, broker, eventually, klog, signal, stop, with_checksum,
+};
 
 /// Two of these batches fill a segment.
 const SEGMENTS: &str = "log.segment.bytes=1024\nlog.retention.check.interval.ms=1";
@@ -46,7 +48,7 @@ fn offset_at(at: &mut Connection, timestamp: i64) -> Option<u64> {
     response.topics[0].partitions[0].offset.map(|it| it.0)
 }
 
-fn delete(at: &mut Connection, offset: i64, timeout_ms: i32) -> Result<u64, ErrorCode> {
+pub fn delete(at: &mut Connection, offset: i64, timeout_ms: i32) -> Result<u64, ErrorCode> {
     let partitions = vec![wire::DeleteRecordsPartition { partition: 0, offset }];
     let topics = vec![wire::DeleteRecordsTopic { name: TOPIC, partitions }];
     let response: wire::DeleteRecordsResponse<'_> =

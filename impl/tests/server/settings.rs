@@ -18,7 +18,10 @@ min.insync.replicas=2
 #[test]
 fn a_file_as_people_save_it_reads_like_the_clean_one() {
     let clean = Settings::parse("clean", CLEAN).unwrap();
-    assert_eq!((clean.listener.to_string(), clean.topic.min_isr), ("0.0.0.0:9092".into(), 2));
+    assert_eq!(
+        (clean.listeners[0].bound.to_string(), clean.topic.min_isr),
+        ("0.0.0.0:9092".into(), 2)
+    );
     assert_eq!(clean.quorum_dir.to_str(), Some("/srv/ä/__klog_quorum"));
     let with_mark = format!("\u{feff}{}", CLEAN.replace('\n', "\r\n"));
     let copies: [Vec<u8>; 9] = [
@@ -67,7 +70,8 @@ fn settings_that_do_not_fit_each_other_are_refused() {
     for (from, to, expected) in [
         ("node.id=2", "node.id=3", "s:5: controller.quorum.voters: every broker is a voter"),
         ("advertised.", "#", "s: advertised.listeners: clients need a host"),
-        ("PLAINTEXT://:", "SSL://:", "s:3: listeners: klog has no TLS or SASL"),
+        ("PLAINTEXT://:", "INSIDE://:", "s:3: listeners: a name has no protocol"),
+        ("PLAINTEXT://", "SASL_SSL://", "s: klog.sasl.users.file: a listener has SASL"),
         (
             "# A comment",
             "default.replication.factor=3",

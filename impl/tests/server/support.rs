@@ -46,7 +46,7 @@ pub fn alone(dir: &Path, more: &str) -> String {
 /// Such a broker in this process, with [`TOPIC`] of four partitions.
 pub fn broker(dir: &Path, more: &str, sync: fn(&Path) -> io::Result<()>) -> (Broker, Client) {
     let settings = Settings::parse("test", &alone(dir, more)).unwrap();
-    let (address, config) = (settings.listener.to_string(), settings.topic);
+    let (address, config) = (settings.listeners[0].bound.to_string(), settings.topic);
     let broker = Broker::start(settings, sync).unwrap();
     let placement = Placement::Spread { partitions: 4, replication_factor: 1 };
     broker.propose(metadata::Command::CreateTopic { name: TOPIC.into(), placement, config }).ok();
@@ -61,8 +61,12 @@ pub struct Process {
 
 impl Process {
     pub fn start(dir: &Path, arguments: &[&str]) -> Self {
+        Self::logging(dir, arguments, Stdio::inherit())
+    }
+
+    pub fn logging(dir: &Path, arguments: &[&str], stderr: Stdio) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_klog"));
-        command.args(arguments).current_dir(dir).stdout(Stdio::piped());
+        command.args(arguments).current_dir(dir).stdout(Stdio::piped()).stderr(stderr);
         let mut child = command.spawn().unwrap();
         Self { stdout: BufReader::new(child.stdout.take().unwrap()), child }
     }
@@ -88,6 +92,16 @@ impl Drop for Process {
 
 pub fn signal(pid: u32, signal: Signal) {
     kill_process(Pid::from_raw(pid as i32).unwrap(), signal).unwrap();
+}
+
+/// SIGSTOP, which takes a moment to reach every thread.
+pub fn stop(pid: u32) {
+    signal(pid, Signal::STOP);
+    let runs = |thread: std::fs::DirEntry| {
+        std::fs::read_to_string(thread.path().join("stat")).is_ok_and(|it| !it.contains(") T "))
+    };
+    let threads = || std::fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten();
+    eventually("it stops", || (!threads().any(runs)).then_some(()));
 }
 
 /// The exit code, standard output and standard error.

@@ -58,7 +58,7 @@ impl History {
         next.last = Some((step.step, node_of(step.action)));
         next.unapplied.advance(step);
         next.appended.advance(before, step, after);
-        if let (Some(new), Action::Produce { broker, .. }) =
+        if let (Some(new), Action::Produce { broker, .. } | Action::Send { broker, .. }) =
             (next.appended.records().get(next.fates.len()), step.action)
         {
             next.fates.push(Fate {

@@ -197,6 +197,7 @@ fn route(action: Action) -> (Node, Option<(Node, Connection, Kind)>) {
             (to, Some((CONTROLLER, Connection::Open, Kind::AlterPartitionAnswer)))
         }
         Action::Produce { broker, .. }
+        | Action::Send { broker, .. }
         | Action::Verdict { broker }
         | Action::ApplyMetadata { broker, .. }
         | Action::LagCheck { broker }

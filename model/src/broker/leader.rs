@@ -10,7 +10,7 @@ use super::{append, delete, leo};
 use crate::node::{Event, NodeActor, Outbox, id};
 use crate::rules::{
     Admission, FetchCheck, LeaderLog, NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE,
-    REQUEST_TIMED_OUT, Trigger, UNKNOWN_LEADER_EPOCH,
+    OUT_OF_ORDER_SEQUENCE_NUMBER, REQUEST_TIMED_OUT, Trigger, UNKNOWN_LEADER_EPOCH,
 };
 
 pub use crate::deprecated::broker_leader::*;
@@ -137,6 +137,30 @@ pub fn produce(
         _ => out.send(client, response(0, Some(offset))),
     }
     maybe_advance_hw(actor, me, broker, Trigger::Append);
+}
+
+/// A8, A9: an idempotent producer's batch. All that the leader knows of that producer is its log.
+pub fn send(actor: &NodeActor, me: Node, broker: &mut BrokerView, value: u8, out: &mut Outbox) {
+    let (rules, next) = (&actor.rules, broker.log.last().map_or(0, |last| last.value));
+    let admitted = match (&broker.role, broker.known_min_isr(actor.brokers)) {
+        (Role::Leader { epoch, isr, .. }, Some(min_isr)) => {
+            ((rules.admits)(isr.len(), min_isr) == Admission::Append).then_some(*epoch)
+        }
+        _ => None,
+    };
+    let first = broker.log.iter().position(|record| record.value == value);
+    let first = first.filter(|_| (rules.is_retry)(value - 1, next)).map(|at| at as u8);
+    let response = |error, offset| Event::Answer(ClientResponse { value, error, offset });
+    match (admitted, first) {
+        (Some(epoch), Some(offset)) if (rules.retry_waits)() => {
+            broker.waiting.push(DelayedProduce { offset, value, epoch });
+        }
+        (Some(_), Some(offset)) => out.send(id(actor.brokers + 1), response(0, Some(offset))),
+        (Some(_), None) if !(rules.in_sequence)(value - 1, next) => {
+            out.send(id(actor.brokers + 1), response(OUT_OF_ORDER_SEQUENCE_NUMBER, None));
+        }
+        _ => produce(actor, me, broker, Acks::All, value, out),
+    }
 }
 
 /// V1 to V3: completes the delayed produces that are ready.

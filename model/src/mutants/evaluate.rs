@@ -16,12 +16,14 @@ use crate::system::System;
 
 /// The standard suite without [`LEFT_OUT`], by state count under the correct rules. The last three
 /// exercise rules that no other does; two of them are small, [`LARGE`] is not.
-pub const SCENARIOS: [&str; 29] = [
+pub const SCENARIOS: [&str; 31] = [
     "timeout",
     "fast-failover",
     "round-behind",
     "lag",
     "fenced",
+    "retry",
+    "retry-power",
     "one-crash",
     "min-isr-of-two",
     "isr-race",

@@ -184,3 +184,24 @@ pub fn resets_on_re_election() -> bool {
 pub fn hw_at_start(hw: u8, _leo: u8) -> u8 {
     hw
 }
+
+/// N4: a commit above the high watermark may have been acknowledged by the last coordinator, or may
+/// yet be lost. Only when there is none can a coordinator tell.
+pub fn loaded_offset(hw: u8, leo: u8) -> Option<u8> {
+    (hw == leo).then_some(leo)
+}
+
+/// A8: a producer has five batches in flight at most.
+pub fn is_retry(sequence: u8, next: u8) -> bool {
+    sequence < next && next - sequence <= 5
+}
+
+/// A8.
+pub fn retry_waits() -> bool {
+    true
+}
+
+/// A9.
+pub fn in_sequence(sequence: u8, next: u8) -> bool {
+    sequence == next
+}

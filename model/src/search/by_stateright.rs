@@ -23,7 +23,7 @@ pub type Row = Vec<u32>;
 /// Counters of a search. One thread writes them, so they are the same in every run.
 #[derive(Debug, Default)]
 struct Counters {
-    actions: [AtomicU64; Action::KINDS.len()],
+    actions: ByKind,
     /// Bit n: property n of [`PROPERTIES`] was violated in some state.
     violated: AtomicU64,
     /// Bit n: witness n was seen in some step.
@@ -34,6 +34,16 @@ struct Counters {
     /// Which of [`LIMITS`] ended the search, counted from 1; 0 if none.
     stopped: AtomicU64,
     generated: AtomicU64,
+}
+
+/// A counter for each kind of action.
+#[derive(Debug)]
+struct ByKind([AtomicU64; Action::KINDS.len()]);
+
+impl Default for ByKind {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| AtomicU64::new(0)))
+    }
 }
 
 /// The limits that this engine supports.
@@ -121,7 +131,7 @@ impl Search {
             bound,
             left: bound.is_none().then_some(0),
             panic: None,
-            actions: counters.actions.iter().map(|count| count.load(Relaxed)).collect(),
+            actions: counters.actions.0.iter().map(|count| count.load(Relaxed)).collect(),
             refused: Vec::new(),
             memo: None,
             bytes: None,
@@ -231,7 +241,7 @@ impl Model for Search {
     }
 
     fn next_state(&self, before: &Row, action: Action) -> Option<Row> {
-        self.counters.actions[action.kind_index()].fetch_add(1, Relaxed);
+        self.counters.actions.0[action.kind_index()].fetch_add(1, Relaxed);
         let (after, witnessed) = self.system.step_with_witnesses(&self.state(before), action);
         if self.goal.is_none() {
             self.counters.witnessed.fetch_or(witnessed, Relaxed);

@@ -13,7 +13,7 @@ use levelwise::Bound;
 use super::{Checks, Engine, Files, Goal, Limits, SearchResult, Statistics, search, search_with};
 use crate::fault::Fault;
 use crate::protocol::{LADDER, Protocol};
-use crate::state::{Budgets, State, StateExt as _};
+use crate::state::{State, StateExt as _};
 use crate::system::{Partition, System};
 use crate::{exact, scenario};
 
@@ -43,7 +43,7 @@ struct Keys {
 impl Keys {
     fn of(&mut self, row: &State<'_>) -> Vec<u32> {
         let actors = row.actors();
-        let mut key: Vec<u32> = (0..Budgets::WORDS).map(|n| row.word(n)).collect();
+        let mut key: Vec<u32> = row.plain_words().to_vec();
         for n in 0..actors {
             key.push(self.part(n, row.local_number(n), || format!("{:?}", row.local(n))));
         }

@@ -48,6 +48,7 @@ impl Partition {
             Action::DeliverAlterPartitionAnswer { to } => (node(to), link(CONTROLLER, to)),
             Action::Produce { broker, .. } => (node(broker) | node(self.bounds.brokers + 1), 0),
             Action::Verdict { broker }
+            | Action::Send { broker, .. }
             | Action::TimeOut { broker }
             | Action::Checkpoint { broker }
             | Action::Flush { broker }

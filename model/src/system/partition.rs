@@ -68,7 +68,7 @@ enum Request {
 
 /// Each error that a request can be rejected with is a guard, and a search counts how often it
 /// fires: request, Kafka's error code, name.
-const GUARDS: [(Request, i16, &str); 15] = [
+const GUARDS: [(Request, i16, &str); 16] = [
     (Request::Fetch, 1, "fetch-1"),
     (Request::Fetch, 6, "fetch-6"),
     (Request::Fetch, 74, "fetch-74"),
@@ -84,6 +84,7 @@ const GUARDS: [(Request, i16, &str); 15] = [
     (Request::Produce, 19, "produce-19"),
     (Request::Produce, 20, "produce-20"),
     (Request::Proposal, 108, "proposal-108"),
+    (Request::Produce, 45, "produce-45"),
 ];
 
 /// Bit mask of the witnesses that are predicates on a state.
@@ -222,7 +223,7 @@ impl System for Partition {
 
     #[inline]
     fn words(&self) -> usize {
-        Budgets::WORDS
+        Budgets::words_in(&self.bounds)
     }
 
     fn start(&self) -> Start<Self> {
@@ -239,7 +240,7 @@ impl System for Partition {
             Effect::Send(item @ QueueItem::Message(_)) => Some(item),
             _ => None,
         });
-        let words = Budgets::of(&self.bounds).words().to_vec();
+        let words = Budgets::of(&self.bounds).words()[..Budgets::words_in(&self.bounds)].to_vec();
         Start { locals, world: Ghost::default(), words, messages: messages.collect() }
     }
 
@@ -335,7 +336,7 @@ impl System for Partition {
 
     #[inline]
     fn canonical_form(&self, flags: u64, words: &[u32]) -> CanonicalForm {
-        self.history(flags, Budgets::of_words(|n| words[n]))
+        self.history(flags, Budgets::in_state(words))
     }
 
     fn canonicalize(&self, step: &mut Step<'_, '_, Self>) {

@@ -59,7 +59,8 @@ impl Partition {
             Metadata::OneByOne => unread.min(1),
         };
         (1..=unread).for_each(|records| each(Action::ApplyMetadata { broker: n, records }));
-        if broker.leads().is_some() && state.client().produced < self.bounds.records {
+        let has_more = self.bounds.sends == 0 && state.client().produced < self.bounds.records;
+        if broker.leads().is_some() && has_more {
             self.bounds.acks.iter().for_each(|&acks| each(Action::Produce { broker: n, acks }));
         }
         self.enabled_locally(budgets, n, broker, each);
@@ -95,7 +96,10 @@ impl Partition {
                 }
                 Clock::Slow => {}
             }
-            if budgets.has(Budget::Deletions) {
+            if budgets.has(Budget::Sends) {
+                (1..=self.bounds.records).for_each(|value| each(Action::Send { broker: n, value }));
+            }
+            if budgets.has(Budget::Deletions) && self.bounds.sends == 0 {
                 let may_delete = |to: &u8| (self.actor.rules.may_delete)(*to, broker.hw);
                 // A record is not deleted while its produce is delayed.
                 let end = broker.waiting.first().map_or(broker.log.len() as u8, |w| w.offset);
@@ -252,6 +256,9 @@ impl Partition {
                 self.deliver(step, CONTROLLER, to, Connection::Open, kind);
             }
             Action::ApplyMetadata { broker, records } => self.apply(step, broker, records),
+            Action::Send { broker, value } => {
+                self.react(step, broker, broker, Event::Send { value });
+            }
             Action::Verdict { broker } => self.react(step, broker, broker, Event::Verdict),
             Action::LagCheck { broker } => self.react(step, broker, broker, Event::LagCheck),
             Action::Checkpoint { broker } => self.react(step, broker, broker, Event::Checkpoint),
@@ -300,7 +307,9 @@ impl Partition {
         }
         let mut budgets: Budgets = step.state.budgets();
         budgets.spend(action);
-        for (n, word) in budgets.words().into_iter().enumerate() {
+        for (n, word) in
+            budgets.words().into_iter().enumerate().take(step.state.plain_words().len())
+        {
             step.set_word(n, word);
         }
     }

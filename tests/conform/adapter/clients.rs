@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use klog::log::batch::{self, NewRecord};
 use klog::node::{ClientId, Direction, Outgoing, Peer};
 use klog::replica::io::{Effect, FetchRequest, Input, OffsetSpec, RequestId};
-use klog::replica::{Replica, Role};
+use klog::replica::{Leader, Replica, Role};
 use klog::types::{ErrorCode, Offset};
 use klog::wire::{self, CorrelationId};
 use klog_trace::action::Node as Id;
@@ -18,6 +18,9 @@ use super::{AdapterError, Cluster, PARTITION, StepOutput, Storage, TOPIC, TOPIC_
 
 /// A produce times out when the environment says so (V4); deadlines are checked at no other time.
 const TIMEOUT_MS: i32 = 0;
+
+/// That of the idempotent producer.
+const PRODUCER_ID: i64 = 7;
 
 /// An id that no other request uses.
 const REQUEST: RequestId = RequestId(u64::MAX);
@@ -45,28 +48,68 @@ impl<D: Storage> Cluster<D> {
         output: &mut StepOutput,
     ) -> Result<(), AdapterError> {
         self.budget.check_produce(self.clients.produced(), acks)?;
-        let node = self.running(broker)?;
-        if !matches!(node.replica().role(), Role::Leader(_)) {
+        let value = to_u8("value", self.clients.next_value)?;
+        let is_appended = self.request(broker, (value, acks, None), output)?;
+        // A rejected value is reused.
+        self.clients.next_value += u16::from(is_appended);
+        Ok(())
+    }
+
+    /// The idempotent producer sends this value to a leader.
+    pub(super) fn send_idempotent(
+        &mut self,
+        broker: Id,
+        value: u8,
+        output: &mut StepOutput,
+    ) -> Result<(), AdapterError> {
+        self.budget.check_send(value)?;
+        self.request(broker, (value, Acks::All, Some(i32::from(value) - 1)), output).map(drop)
+    }
+
+    /// Returns whether the leader has appended the value.
+    fn request(
+        &mut self,
+        broker: Id,
+        (value, acks, sequence): (u8, Acks, Option<i32>),
+        output: &mut StepOutput,
+    ) -> Result<bool, AdapterError> {
+        let before = self.running(broker)?.replica();
+        let Role::Leader(Leader { waiting, .. }) = before.role() else {
             return Err(AdapterError::not_enabled(format!(
                 "b{broker} is not a leader, so no client produces to it"
             )));
+        };
+        let (leo, waited) = (before.leo(), waiting.len());
+        let (id, frame) = self.clients.next_request(value, acks, sequence)?;
+        let sent = self.execute(broker, BrokerInput::Produce(&frame))?;
+        let after = self.running(broker)?.replica();
+        let retried = after.leader().and_then(|it| it.waiting.values().nth(waited));
+        let is_appended = after.leo() > leo;
+        let offset = is_appended.then_some(leo).or(retried.map(|it| it.base));
+        let offset = offset.map(observe::offset).transpose()?;
+        if acks != Acks::None {
+            self.clients.pending.insert(
+                (broker, id),
+                PendingProduce { value, offset, is_sequenced: sequence.is_some() },
+            );
         }
-        let before = node.replica().leo();
-        let request = self.clients.next_request(acks)?;
-        let sent = self.execute(broker, BrokerInput::Produce(&request.frame))?;
-        let appended = self.running(broker)?.replica().leo() > before;
-        self.clients.on_handled(broker, &request, appended.then_some(before))?;
-        self.route(broker, sent, output)
+        self.route(broker, sent, output).map(|()| is_appended)
     }
 
     /// Sends a consumer's Fetch and ListOffsets (N1, N2) to every leader that the last step may
     /// have changed. The responses must match the offsets that the properties are evaluated on.
     pub fn check_consumers(&self, model: &impl World) -> Result<(), AdapterError> {
         for (id, broker) in (1..).zip(&self.brokers).filter(|(id, _)| self.may_have_changed(*id)) {
-            if let Some(ConsumerView { start, upto, end }) = broker.consumers()? {
+            if let Some(ConsumerView { start, upto, end, loaded }) = broker.consumers()? {
                 let readable = model.readable(id);
                 let upto = upto.unwrap_or(start.min(readable));
                 compare_offsets(id, (upto, end), (readable, model.told_end(id)))?;
+                let expected = model.loaded(id);
+                if loaded != expected {
+                    return Err(AdapterError::hidden(format!(
+                        "the coordinator b{id} loads up to {loaded:?}; it should be {expected:?}"
+                    )));
+                }
             }
         }
         Ok(())
@@ -110,15 +153,9 @@ impl<D: Storage> Cluster<D> {
 #[derive(Clone, Copy, Debug)]
 struct PendingProduce {
     value: u8,
-    /// Where the leader appended it; `None` if it did not.
+    /// Where the leader appended it, or found its first copy.
     offset: Option<u8>,
-}
-
-struct ProduceFrame {
-    frame: Vec<u8>,
-    id: CorrelationId,
-    value: u8,
-    acks: Acks,
+    is_sequenced: bool,
 }
 
 /// All producers, with one connection to each broker.
@@ -140,11 +177,19 @@ impl Clients {
         self.next_value - 1
     }
 
-    /// Encodes a Produce request for the next value.
-    fn next_request(&mut self, acks: Acks) -> Result<ProduceFrame, AdapterError> {
-        let value = to_u8("value", self.next_value)?;
+    /// Encodes a Produce request for this value.
+    fn next_request(
+        &mut self,
+        value: u8,
+        acks: Acks,
+        sequence: Option<i32>,
+    ) -> Result<(CorrelationId, Vec<u8>), AdapterError> {
         let record = NewRecord { value: Some(&[value]), ..NewRecord::default() };
-        let records = batch::build(&[record]).map_err(|e| AdapterError::Internal(e.to_string()))?;
+        let mut records =
+            batch::build(&[record]).map_err(|e| AdapterError::Internal(e.to_string()))?;
+        if let Some(sequence) = sequence {
+            batch::sign(&mut records, (PRODUCER_ID, 0), sequence);
+        }
         let request = wire::ProduceRequest {
             transactional_id: None,
             acks: match acks {
@@ -165,26 +210,7 @@ impl Clients {
         self.next_id += 1;
         let mut frame = Vec::with_capacity(160);
         wire::encode_request(&mut frame, id, None, &request);
-        Ok(ProduceFrame { frame, id, value, acks })
-    }
-
-    /// Records where the broker appended the value, if it did. A rejected value is reused.
-    fn on_handled(
-        &mut self,
-        broker: Id,
-        request: &ProduceFrame,
-        appended: Option<Offset>,
-    ) -> Result<(), AdapterError> {
-        let &ProduceFrame { id, value, acks, .. } = request;
-        let offset = appended.map(observe::offset).transpose()?;
-        if offset.is_some() {
-            self.next_value += 1;
-        }
-        if acks != Acks::None {
-            let produce = PendingProduce { value, offset };
-            self.pending.insert((broker, id), produce);
-        }
-        Ok(())
+        Ok((id, frame))
     }
 
     /// Decodes a Produce response.
@@ -211,13 +237,15 @@ impl Clients {
         let produce = self.pending.remove(&(broker, id)).ok_or_else(unsolicited)?;
         let reported = partition.base_offset.map(observe::offset).transpose()?;
         let error = partition.error.code();
-        if reported.is_some() && reported != produce.offset || error == 0 && reported.is_none() {
+        // A retry that is acknowledged at once has never been seen to wait.
+        let offset = produce.offset.or(reported.filter(|_| produce.is_sequenced));
+        if reported.is_some() && reported != offset || error == 0 && reported.is_none() {
             return Err(AdapterError::hidden(format!(
                 "b{broker} reported offset {reported:?} for a record that it appended at {:?}",
                 produce.offset
             )));
         }
-        Ok(ClientResponse { value: produce.value, error, offset: produce.offset })
+        Ok(ClientResponse { value: produce.value, error, offset })
     }
 
     /// Forgets the requests to a dead broker.
@@ -234,6 +262,8 @@ pub(super) struct ConsumerView {
     upto: Option<u8>,
     /// The latest offset by ListOffsets, if available.
     end: Option<u8>,
+    /// How far a group coordinator reads, if it does.
+    loaded: Option<u8>,
 }
 
 impl ConsumerView {
@@ -241,7 +271,8 @@ impl ConsumerView {
     pub fn of(leader: &Replica) -> Result<Self, AdapterError> {
         let mut leader = leader.clone();
         let start = observe::offset(leader.log().start)?;
-        Ok(Self { start, upto: read_upto(&mut leader)?, end: latest_offset(&mut leader)? })
+        let loaded = leader.loadable().map(observe::offset).transpose()?;
+        Ok(Self { start, upto: read_upto(&mut leader)?, end: latest_offset(&mut leader)?, loaded })
     }
 }
 

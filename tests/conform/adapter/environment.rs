@@ -418,9 +418,17 @@ impl Budget {
         Ok(())
     }
 
+    /// Checks that the idempotent producer has such a value.
+    pub fn check_send(&self, value: u8) -> Result<(), AdapterError> {
+        let beyond = || AdapterError::not_enabled("the header's bounds have no such record");
+        (1..=self.bounds.records).contains(&value).then_some(()).ok_or_else(beyond)
+    }
+
     /// Checks that the bounds allow one more record with these acks.
     pub fn check_produce(&self, produced: u16, acks: Acks) -> Result<(), AdapterError> {
-        if produced >= u16::from(self.bounds.records) {
+        if self.bounds.sends > 0 {
+            Err(AdapterError::not_enabled("the header's bounds have only an idempotent producer"))
+        } else if produced >= u16::from(self.bounds.records) {
             Err(AdapterError::not_enabled(
                 "all records of the header's bounds are already produced",
             ))
@@ -456,6 +464,7 @@ mod tests {
             Action::ControllerFailover,
             Action::Flush { broker },
             Action::Reassign { to: BrokerSet::EMPTY },
+            Action::Send { broker, value: 1 },
         ];
         assert_eq!(kinds.len(), trace::Budget::ALL.len());
         let bounds = Bounds {
@@ -477,6 +486,7 @@ mod tests {
             controller_failovers: 1,
             flushes: 1,
             reassignments: 1,
+            sends: 1,
             ..Bounds::NOTHING
         };
         let mut budget = Budget::of(&bounds);
@@ -487,6 +497,8 @@ mod tests {
             assert!(matches!(budget.spend(action), Err(AdapterError::NotEnabled(_))), "{action}");
         }
         assert_eq!(budget.spend(Action::Restart { broker }), Ok(()), "recovery is free");
+        assert!(budget.check_produce(0, Acks::All).is_err() && budget.check_send(3).is_err());
+        let budget = Budget::of(&Bounds { sends: 0, ..bounds });
         assert_eq!(budget.check_produce(1, Acks::All), Ok(()));
         assert!(budget.check_produce(2, Acks::All).is_err(), "both records are produced");
         assert!(budget.check_produce(0, Acks::Leader).is_err(), "acks=1 is not in the bounds");

@@ -96,7 +96,6 @@ pub fn shortest(system: &System, wanted: &[Class], max_states: usize) -> Vec<(Cl
 /// Why no fault can cause this class of anomaly; `None` if one can.
 pub fn why_never(class: Class) -> Option<&'static str> {
     match class {
-        Class::Duplicate => Some("producers never retry a value that may have been written"),
         Class::PollSkip | Class::IntPollSkip => {
             Some("logs have no gaps, and their start moves only when a client deletes records")
         }

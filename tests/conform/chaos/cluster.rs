@@ -139,6 +139,8 @@ impl Cluster {
              log.dirs={}\n\
              klog.process.log.dir={}\n\
              auto.create.topics.enable=false\n\
+             auto.leader.rebalance.enable=false\n\
+             klog.log.partitions=false\n\
              num.io.threads=1\n\
              {timers}",
             entrance(None, broker),

@@ -24,7 +24,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 use serde::{Deserialize, Serialize};
 
-use super::json;
+use super::{FLUSHED, STEADY, json};
 
 /// The room that a full disk has left in the largest file. A process log takes seconds to fill it,
 /// and a segment two large records, so it is a write of records that fails, halfway.
@@ -69,6 +69,11 @@ impl View {
 
     pub fn partition(&self, (topic, index): (&str, i32)) -> Option<&PartitionImage> {
         self.topics.get(topic)?.1.get(index as usize)
+    }
+
+    /// The partitions that get records all the time, and so notice a lagging follower.
+    pub fn polled(&self) -> impl Iterator<Item = &PartitionImage> {
+        [STEADY, FLUSHED].into_iter().filter_map(|name| self.topics.get(name)).flat_map(|it| &it.1)
     }
 
     pub fn partitions(&self) -> impl Iterator<Item = &PartitionImage> {

@@ -1,6 +1,8 @@
 //! One run: the steps of a schedule while the clients work, and then the reading back.
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use klog::replica::io::PartitionImage;
@@ -11,6 +13,7 @@ use klog_trace::action::Node;
 use super::clients::{Clients, Partition};
 use super::cluster::{Cluster, Doom, SESSION_MS, id};
 use super::history::Reader;
+use super::retries::{OFFSETS, RETRIED, Retrier, Tally};
 use super::schedule::{Flow, Lane, Schedule, Step};
 use super::{FLUSHED, STEADY};
 
@@ -27,6 +30,7 @@ const ORDERS: [[Node; 3]; 6] = [[1, 2, 3], [2, 3, 1], [3, 1, 2], [1, 3, 2], [2, 
 pub struct Run {
     pub cluster: Cluster,
     pub clients: Clients,
+    pub tally: Arc<Tally>,
     /// What the healed cluster did not do in time.
     pub stall: Option<String>,
     episode: String,
@@ -49,20 +53,31 @@ impl Run {
         let clients =
             Clients::new(partitions(cluster.brokers().count() as Node), cluster.options.slowdown);
         let (episode, next_tick) = ("the start".to_owned(), Instant::now());
-        Self { cluster, clients, stall: None, episode, next_tick }
+        Self { cluster, clients, tally: Arc::default(), stall: None, episode, next_tick }
     }
 
     /// Takes the steps until the cluster stalls or a broker fails, and reads back what it can.
     pub fn go(&mut self, schedule: &Schedule) -> io::Result<()> {
         self.recover()?;
         self.create_topics(schedule.segment_bytes)?;
+        let brokers = (1..=3).map(|broker| self.cluster.address(broker)).collect();
+        let retrier = Retrier::start(brokers, self.slowed(TICK));
+        self.tally = retrier.tally.clone();
         for step in &schedule.steps {
             if self.stall.is_none() && self.cluster.failures.is_empty() {
                 self.take(step)?;
             }
         }
         self.recover()?;
+        let progress = |run: &Self| {
+            [&run.tally.acknowledged, &run.tally.commits].map(|it| it.load(Ordering::SeqCst))
+        };
+        let before = progress(self);
         self.read_back()?;
+        let goes_on =
+            |run: &Self| progress(run).iter().zip(before).all(|(now, before)| *now > before);
+        self.insist("the idempotent producer or its commits did not go on", |_| Ok(()), goes_on)?;
+        drop(retrier);
         self.cluster.end()
     }
 
@@ -77,7 +92,7 @@ impl Run {
                 let is_so = |it: &PartitionImage| {
                     it.replicas.iter().any(|it| it.0 > 3) || it.isr.contains(&id(broker)) == member
                 };
-                self.until(MOMENT, |run| run.cluster.view.partitions().all(is_so))?;
+                self.until(MOMENT, |run| run.cluster.view.polled().all(is_so))?;
             }
             Step::AwaitActive { broker, active } => {
                 let is_active = |it: &Cluster| it.is_active(broker) && it.view_of(broker).is_some();
@@ -103,7 +118,7 @@ impl Run {
                 let fence = known.map(|it| Command::Fence { broker: id(broker), epoch: it.epoch });
                 self.operate(fence.into_iter().collect())?;
             }
-            Step::MoveLeaders { to } => self.move_leaders(|_| to)?,
+            Step::MoveLeaders { to } => self.move_leaders(|_| to, Some(to))?,
             Step::Ambush { to, ms } => self.ambush(to, Duration::from_millis(ms.into()))?,
             Step::MinIsr { to } => self.set_min_isr(to)?,
             Step::Producers { on } => self.clients.are_producing = on,
@@ -188,23 +203,30 @@ impl Run {
         Ok(())
     }
 
-    fn move_leaders(&mut self, leader_of: impl Fn(&Partition) -> Node) -> io::Result<()> {
+    /// `others` is for the partitions of the [`Retrier`].
+    fn move_leaders(
+        &mut self,
+        leader_of: impl Fn(&Partition) -> Node,
+        others: Option<Node>,
+    ) -> io::Result<()> {
         let view = &self.cluster.view;
-        let command = |it: &Partition| {
-            let (image, to) = (view.partition((it.topic, it.index))?, id(leader_of(it)));
-            let partition = (view.topics[it.topic].0, it.index);
+        let command = |(topic, index, to): (&str, i32, Node)| {
+            let (image, to) = (view.partition((topic, index))?, id(to));
             let is_needed = image.replicas.contains(&to) && image.leader != Some(to);
-            is_needed.then_some(Command::MoveLeader { partition, to })
+            is_needed
+                .then_some(Command::MoveLeader { partition: (view.topics[topic].0, index), to })
         };
-        self.operate(self.clients.partitions.iter().filter_map(command).collect())
+        let polled = self.clients.partitions.iter().map(|it| (it.topic, it.index, leader_of(it)));
+        let others = others.into_iter().flat_map(|to| [(RETRIED, 0, to), (OFFSETS, 0, to)]);
+        self.operate(polled.chain(others).filter_map(command).collect())
     }
 
     fn ambush(&mut self, to: Node, time: Duration) -> io::Result<()> {
         let deadline = Instant::now() + self.slowed(time);
         let follows = |it: &PartitionImage| it.isr.contains(&id(to)) && it.leader != Some(id(to));
         while Instant::now() < deadline {
-            if self.until(TICK, |run| run.cluster.view.partitions().any(follows))? {
-                self.move_leaders(|_| to)?;
+            if self.until(TICK, |run| run.cluster.view.polled().any(follows))? {
+                self.move_leaders(|_| to, Some(to))?;
                 self.until(TICK / 4, |_| false)?;
             }
         }
@@ -222,7 +244,9 @@ impl Run {
     fn create_topics(&mut self, segment_bytes: u32) -> io::Result<()> {
         let create = |name: &str| {
             let partitions = self.clients.partitions.iter().filter(|it| it.topic == name);
-            let replicas = partitions.map(|it| it.replicas.iter().copied().map(id).collect());
+            let own = [RETRIED, OFFSETS].iter().zip(&ORDERS).filter(|it| *it.0 == name);
+            let replicas = partitions.map(|it| &it.replicas[..]).chain(own.map(|it| &it.1[..]));
+            let replicas = replicas.map(|it| it.iter().copied().map(id).collect());
             let mut config = TopicConfig {
                 min_isr: 2,
                 retention_ms: None,
@@ -235,10 +259,10 @@ impl Run {
             let placement = Placement::Assigned(replicas.collect());
             Command::CreateTopic { name: name.to_owned(), placement, config }
         };
-        let commands = vec![create(STEADY), create(FLUSHED)];
+        let commands = [STEADY, FLUSHED, RETRIED, OFFSETS].map(create).to_vec();
         let attempt = |run: &mut Self| run.operate(commands.clone());
         self.insist("the topics were not created", attempt, |run| {
-            run.cluster.view.topics.len() == 2
+            run.cluster.view.topics.len() == commands.len()
         })
     }
 
@@ -281,7 +305,12 @@ impl Run {
         };
         self.insist(
             "the logs could not be written and read back",
-            |run| run.move_leaders(|it| it.audited.unwrap_or_default()),
+            |run| {
+                run.move_leaders(
+                    |it| it.audited.unwrap_or_default(),
+                    run.clients.partitions[0].audited,
+                )
+            },
             |run| run.clients.partitions.iter().zip(&ends).all(is_read),
         )
     }

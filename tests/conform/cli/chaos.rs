@@ -264,6 +264,10 @@ fn summary(ran: &[Ran], it: &Counts, seconds: f64) -> String {
             it.records_sent, it.records_acknowledged, it.records_polled
         ),
         format!(
+            "besides  {} retries recognised, {} deletions, {} offset commits",
+            it.retries, it.deletions, it.offset_commits
+        ),
+        format!(
             "brokers  {} kills, {} power losses ({} records cut), {} pauses, {} shutdowns",
             it.kills, it.power_losses, it.records_cut, it.pauses, it.shutdowns
         ),

@@ -235,13 +235,12 @@ fn replay_traces(args: &ReplayArgs, root: &Path, out: &mut impl Write) -> Result
     Ok(if detected < changed { UNEXPECTED } else { 0 })
 }
 
-/// The trace files in these folders that have no reassignment. Prints how many have one.
+/// The trace files in these folders that have no reassignment or retry. Prints how many have one.
 fn applicable(folders: &[PathBuf], out: &mut impl Write) -> Result<Vec<PathBuf>, Failure> {
-    let reassigns =
-        |path: &PathBuf| files::read(path).is_ok_and(|it| !it.header.bounds.has_fixed_replicas());
+    let reassigns = |path: &PathBuf| files::read(path).is_ok_and(|it| !it.header.bounds.is_plain());
     let found = files::find(folders).map_err(Failure::Usage)?;
     let (left_out, paths): (Vec<_>, Vec<_>) = found.into_iter().partition(reassigns);
-    writeln!(out, "not applicable: {} traces with reassignments", left_out.len())?;
+    writeln!(out, "not applicable: {} traces with reassignments or retries", left_out.len())?;
     Ok(paths)
 }
 

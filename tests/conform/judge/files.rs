@@ -203,6 +203,13 @@ impl Survey {
                 _ => (of, index, Vec::new()),
             },
             Line::Deleted { of, index } => (of, index, Vec::new()),
+            Line::Unmodelled { of: (topic, index), how } => {
+                let how = super::json(how).replace('"', "");
+                return Err(reader.finding(format!(
+                    "partition {index} of topic {topic} was {how}, which the judge cannot follow; \
+                     log a run without that"
+                )));
+            }
             _ => return Ok(()),
         };
         let nonce = *of.0.0.first_chunk().expect("an id has 16 bytes");

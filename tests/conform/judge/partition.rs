@@ -64,7 +64,7 @@ impl Partition {
             Line::Created { index, .. }
             | Line::Decided(Decision { index, .. })
             | Line::Deleted { index, .. } => self.apply(*index, line, lives),
-            Line::End { .. } => unreachable!("an end is of no partition"),
+            Line::End { .. } | Line::Unmodelled { .. } => unreachable!("it is of no step"),
         }
     }
 
@@ -117,11 +117,15 @@ impl Partition {
         self.to_read.remove(&broker);
         self.network.send(broker, step);
         let batches = match &step.took {
-            Input::Produce { .. } => 1,
+            Input::Produce { .. } | Input::Retry { .. } => 1,
             Input::FetchAnswer { answer, .. } => answer.batches.len(),
             _ => 0,
         };
         same("has a number of checksums of", &step.crcs.len(), &batches)?;
+        let log = &replica.state.log;
+        if let Input::Retry { base, records, .. } = step.took {
+            self.records.check_retry(log, base, (records, step.crcs[0]))?;
+        }
         for effect in &step.did {
             match (effect, &step.took) {
                 (&Effect::Append { base, epoch, .. }, _) => {
@@ -135,7 +139,7 @@ impl Partition {
                 (
                     &Effect::AnswerProduce { base_offset: Some(base), .. },
                     Input::CompleteProduces { .. },
-                ) => self.records.acknowledge(epoch.unwrap_or_default(), base),
+                ) => self.records.acknowledge(log, epoch.unwrap_or_default(), base),
                 (
                     Effect::AnswerFetch { read: Some(_), .. },
                     Input::Fetch { fetch, .. } | Input::Reread { fetch, .. },

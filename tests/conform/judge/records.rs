@@ -59,10 +59,28 @@ impl Records {
         self.epochs.get_mut(&epoch).expect("it has begun").batches.push(batch);
     }
 
-    pub fn acknowledge(&mut self, epoch: Epoch, base: Offset) {
-        let batches = &mut self.epochs.get_mut(&epoch).expect("it has begun").batches;
-        let at = batches.partition_point(|it| it.base < base);
-        batches[at].is_acknowledged = true;
+    /// By the leader of `epoch`. A retry's first copy may be of an earlier one, or deleted by now.
+    pub fn acknowledge(&mut self, log: &Log, epoch: Epoch, base: Offset) {
+        let is_own = self.epochs[&epoch].leo <= base;
+        let of = if is_own { Some(epoch) } else { log.epoch_at(base) };
+        if let Some(LeaderEpoch { batches, .. }) = of.and_then(|it| self.epochs.get_mut(&it)) {
+            let at = batches.partition_point(|it| it.base < base);
+            batches.get_mut(at).into_iter().for_each(|it| it.is_acknowledged = true);
+        }
+    }
+
+    /// What a leader takes for a retry is the batch at that offset, byte for byte.
+    pub fn check_retry(
+        &self,
+        log: &Log,
+        base: Offset,
+        (records, crc): (u32, u32),
+    ) -> Result<(), String> {
+        let Some(first) = self.at(log, base).filter(|_| base >= log.offsets.start) else {
+            return Ok(());
+        };
+        let retry = Batch { base, next: Offset(base.0 + u64::from(records)), crc, ..first };
+        same("takes for a retry the batch", &retry, &first)
     }
 
     /// The batch that has the record at this offset of this log.

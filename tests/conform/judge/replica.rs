@@ -91,7 +91,14 @@ impl Replica {
                 let own = image.brokers.get(&self.state.id);
                 self.has_resigned = own.is_some_and(|it| it.state != BrokerState::Active);
             }
-            Input::Produce { records: 0, .. } => return Err("a batch has no records".to_owned()),
+            Input::Produce { records: 0, .. } | Input::Retry { records: 0, .. } => {
+                return Err("a batch has no records".to_owned());
+            }
+            Input::Retry { base, records, .. }
+                if base.0.saturating_add((*records).into()) > self.state.log.offsets.leo.0 =>
+            {
+                return Err("the first copy of a retry is not in its log".to_owned());
+            }
             _ => {}
         }
         Ok(())
@@ -163,6 +170,7 @@ fn time_of(input: &Input) -> Option<i64> {
     match *input {
         Input::Metadata { now_ms, .. }
         | Input::Produce { now_ms, .. }
+        | Input::Retry { now_ms, .. }
         | Input::Fetch { now_ms, .. }
         | Input::FetchAnswer { now_ms, .. }
         | Input::AlterPartitionAnswer { now_ms, .. }

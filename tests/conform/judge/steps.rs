@@ -41,6 +41,11 @@ impl Stepper<'_> {
             Input::Produce { request, acks, records, timeout_ms, .. } => {
                 self.produce(request, acks, records, timeout_ms)
             }
+            Input::Retry { request, base, records, timeout_ms, .. } => {
+                let (next, now_ms) = (Offset(base.0 + u64::from(records)), self.state.now_ms);
+                let deadline_ms = now_ms.saturating_add(timeout_ms.into());
+                self.retry(Waiting { request, base, next, deadline_ms })
+            }
             Input::Fetch { request, ref fetch, .. } if follower_in(fetch).is_some() => {
                 self.serve(request, fetch)
             }
@@ -183,6 +188,7 @@ impl Stepper<'_> {
         let (state, error) = (&mut *self.state, ErrorCode::KafkaStorageError);
         state.standing.role = Role::Failed;
         state.followers.clear();
+        state.waiting.make_contiguous().sort_by_key(|it| it.request);
         let response =
             |it: Waiting| Effect::AnswerProduce { request: it.request, error, base_offset: None };
         state.waiting.drain(..).map(response).collect()
@@ -227,6 +233,32 @@ impl Stepper<'_> {
             .into_iter()
             .chain(responses)
             .collect()
+    }
+
+    /// A8: to the model the first copy is value 1, and every other record is the producer's next.
+    fn retry(&mut self, retry: Waiting) -> Vec<Effect> {
+        let mut reaction = self.state.before(|window| {
+            window.offsets.small(retry.next);
+            (CONTROLLER, Event::Send { value: 1 })
+        });
+        let first = usize::from(reaction.window.offsets.small(retry.next)) - 1;
+        for (at, record) in reaction.view.log.iter_mut().enumerate() {
+            record.value = if at == first { 1 } else { 2 };
+        }
+        let (waited, sent) = (reaction.view.waiting.len(), reaction.run());
+        if reaction.view.waiting.len() > waited {
+            let waiting = &mut self.state.waiting;
+            waiting.insert(waiting.partition_point(|it| it.next <= retry.next), retry);
+        }
+        let response = |(_, event)| match event {
+            Event::Answer(it) => Effect::AnswerProduce {
+                request: retry.request,
+                error: error_code(it.error),
+                base_offset: it.offset.map(|_| retry.base),
+            },
+            other => unreachable!("a retry causes no {other:?}"),
+        };
+        sent.map(response).collect()
     }
 
     /// A follower's fetch arrives.
@@ -471,7 +503,7 @@ fn response_event(
 fn rejection_by_failed(input: &Input) -> Vec<Effect> {
     let error = ErrorCode::KafkaStorageError;
     vec![match *input {
-        Input::Produce { request, acks: -1..=1, .. } => {
+        Input::Produce { request, acks: -1..=1, .. } | Input::Retry { request, .. } => {
             Effect::AnswerProduce { request, error, base_offset: None }
         }
         Input::Fetch { request, .. } | Input::Reread { request, .. } => {

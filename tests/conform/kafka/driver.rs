@@ -127,8 +127,8 @@ pub fn instruction(step: &Step) -> Value {
 /// Checks that a trace is small enough to replay, with fixed replicas. An error is one line.
 pub fn check_size(trace: &Trace) -> Result<(), String> {
     let ((brokers, records), bounds) = (MAX_SIZE, &trace.header.bounds);
-    if !bounds.has_fixed_replicas() {
-        let what = "Kafka's classes are not driven with reassignments or spare brokers";
+    if !bounds.is_plain() {
+        let what = "Kafka's classes are not driven with reassignments, spare brokers or sends";
         return Err(format!("line 1: {what}; run `conform replay` on this trace"));
     }
     if bounds.brokers > brokers || usize::from(bounds.records) > records {

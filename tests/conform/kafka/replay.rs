@@ -206,6 +206,7 @@ pub fn rules_of(action: Action) -> &'static str {
         A::Move { .. } | A::ControllerFailover | A::StepDown => "K1",
         A::ChangeMinIsr { .. } => "Z4, Z5",
         A::Reassign { .. } => "J1 to J6",
+        A::Send { .. } => "A8, A9",
     }
 }
 

@@ -78,8 +78,10 @@ pub fn walk(seed: u64) -> Trace {
     let (mut rng, suite) = (SplitMix64::new(seed), default_scenarios());
     let scenario = &suite[(seed % suite.len() as u64) as usize];
     let many = widened(&scenario.bounds);
-    let allowed = Budget::ALL
-        .map(|it| scenario.bounds.budget(it) > 0 || it != Budget::Reassignments && rng.ratio(1, 3));
+    let allowed = Budget::ALL.map(|it| {
+        scenario.bounds.budget(it) > 0
+            || ![Budget::Reassignments, Budget::Sends].contains(&it) && rng.ratio(1, 3)
+    });
     let budget = |it: Budget| if allowed[it as usize] { many.budget(it) } else { 0 };
     let mut bounds = with_budgets(&many, RECORDS_PER_WALK, many.acks.clone(), budget);
     if rng.ratio(1, 4) {

@@ -92,6 +92,11 @@ pub fn change(bounds: &Bounds, flag: &str) -> Result<Bounds, String> {
             "`{flag}`: simulations do not reassign; try `conform edges --scenario reassign`"
         ));
     }
+    if changed.sends > 0 {
+        return Err(format!(
+            "`{flag}`: simulations do not retry; try `conform edges --scenario retry`"
+        ));
+    }
     Ok(changed)
 }
 

@@ -468,7 +468,7 @@ impl Simulation {
             Action::ChangeMinIsr { to } => EventKind::ChangeMinIsr { to },
             Action::ControllerFailover => EventKind::TakeOver,
             Action::StepDown => EventKind::StepDown,
-            Action::Truncate { .. } | Action::Reassign { .. } => {
+            Action::Truncate { .. } | Action::Reassign { .. } | Action::Send { .. } => {
                 return Err(AdapterError::Internal(format!("{action}: no step")));
             }
         })

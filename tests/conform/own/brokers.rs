@@ -364,6 +364,7 @@ fn inputs<'a>(
         | Action::Move { .. }
         | Action::ChangeMinIsr { .. }
         | Action::Reassign { .. }
+        | Action::Send { .. }
         | Action::ControllerFailover
         | Action::AskOldController { .. }
         | Action::StepDown => Some(Vec::new()),

@@ -116,7 +116,7 @@ fn clients_of_model_and_code_see_the_same() {
         }
         broken += usize::from(!model.is_empty());
     }
-    assert_eq!(broken, 4, "a trace ends where a property breaks, mostly before clients notice");
+    assert_eq!(broken, 5, "a trace ends where a property breaks, mostly before clients notice");
 }
 
 #[test]
@@ -131,7 +131,8 @@ fn real_files_show_clients_the_same() {
 }
 
 /// For each class that a broken rule can show the one with which it takes the fewest steps.
-const FIRST: [(Class, Fault, usize); 6] = [
+const FIRST: [(Class, Fault, usize); 7] = [
+    (Class::Duplicate, Fault::RetryAppendedAgain, 5),
     (Class::LostWrite, Fault::ElectOutsideIsr, 8),
     (Class::InconsistentOffsets, Fault::AcknowledgeOnAppend, 4),
     (Class::AbortedRead, Fault::MinIsrNotCheckedBeforeAppend, 9),

@@ -64,6 +64,7 @@ impl Cluster {
             listen: voters[&id].clone(),
             folder: folder.path().join(format!("{id}/quorum")),
             election_timeout,
+            tls: None,
         };
         let configs = (1..=count).map(|id| (id, config(id))).collect();
         Self { running: BTreeMap::new(), configs, _folder: folder }

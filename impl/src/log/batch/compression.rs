@@ -1,6 +1,6 @@
-//! Decompresses the records of a batch, in the framings that Kafka's clients write.
+//! The compressed records of a batch, in the framings that Kafka's clients write.
 
-use std::io::Read;
+use std::io::{Read, Write as _};
 
 /// The codecs by their number in a batch's attributes.
 pub const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
@@ -33,6 +33,27 @@ pub(super) fn decompress(codec: u8, mut bytes: &[u8], out: &mut Vec<u8>) -> Opti
                 read_all(ruzstd::decoding::StreamingDecoder::new(&mut bytes).ok()?, out)?;
             }
             Some(())
+        }
+        _ => None,
+    }
+}
+
+/// The inverse of [`decompress`].
+pub(super) fn compress(codec: u8, bytes: Vec<u8>) -> Option<Vec<u8>> {
+    match codec {
+        0 => Some(bytes),
+        1 => {
+            let mut out = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
+            out.write_all(&bytes).and_then(|()| out.finish()).ok()
+        }
+        2 => snap::raw::Encoder::new().compress_vec(&bytes).ok(),
+        3 => {
+            let mut out = lz4_flex::frame::FrameEncoder::new(Vec::new());
+            out.write_all(&bytes).ok().and_then(|()| out.finish().ok())
+        }
+        4 => {
+            let level = ruzstd::encoding::CompressionLevel::Fastest;
+            Some(ruzstd::encoding::compress_to_vec(&bytes[..], level))
         }
         _ => None,
     }

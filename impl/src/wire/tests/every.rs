@@ -213,6 +213,12 @@ cases! {
     ListGroups: ListGroupsRequest, ListGroupsResponse;
     DescribeGroups: DescribeGroupsRequest, DescribeGroupsResponse;
     DeleteGroups: DeleteGroupsRequest, DeleteGroupsResponse;
+    AlterPartitionReassignments:
+        AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse;
+    DescribeLogDirs: DescribeLogDirsRequest, DescribeLogDirsResponse;
+    ListConfigResources: ListConfigResourcesRequest, ListConfigResourcesResponse;
+    SaslHandshake: SaslHandshakeRequest, SaslHandshakeResponse;
+    SaslAuthenticate: SaslAuthenticateRequest, SaslAuthenticateResponse;
 }
 
 #[test]

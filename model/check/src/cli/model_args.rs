@@ -93,6 +93,9 @@ pub struct ModelArgs {
     /// Budget of requests that start, replace or cancel a reassignment (KIP-455).
     #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
     pub reassignments: Option<u8>,
+    /// Budget of batches that an idempotent producer sends, retries included; it replaces --acks.
+    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    pub sends: Option<u8>,
     /// How many of the brokers have no replica at the start.
     #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=4))]
     pub spares: Option<u8>,
@@ -283,6 +286,7 @@ impl ModelArgs {
         set(&mut bounds.controller_failovers, self.controller_failovers);
         set(&mut bounds.flushes, self.flushes);
         set(&mut bounds.reassignments, self.reassignments);
+        set(&mut bounds.sends, self.sends);
         set(&mut bounds.spares, self.spares);
         set(&mut bounds.leader_epochs, self.leader_epochs);
         bounds.clock = self.clock.map_or(bounds.clock, Into::into);
@@ -308,6 +312,9 @@ impl ModelArgs {
 /// Rejects a budget that this clock never spends: the run would claim more than it explored.
 fn validate_clock(bounds: &Bounds) -> Result<(), UsageError> {
     let Some(budget) = bounds.never_spent().next() else { return Ok(()) };
+    if budget == trace::Budget::Deletions {
+        return Err("the model deletes no record of an idempotent producer; use --sends 0".into());
+    }
     let (clock, remedy) = match bounds.clock {
         trace::Clock::Slow => ("a slow", "add --clock exact"),
         trace::Clock::Exact => {

@@ -158,6 +158,7 @@ fn link_key(action: Action) -> String {
         Action::StepDown => "the old controller learns of the new one".into(),
         Action::Flush { broker } => format!("b{broker} begins to flush its log"),
         Action::Reassign { to } => format!("reassign {to}"),
+        Action::Send { broker, value } => format!("send {value} to b{broker}"),
     }
 }
 

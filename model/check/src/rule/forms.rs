@@ -168,6 +168,18 @@ pub(super) static FORMS: &[Form] = forms! { |line|
     told_end(hw: u8, start: u8) -> Option<u8>, Optional,
         "hw epoch_start" => line.optional(&[&hw, &start]);
         "if hw >= epoch_start then hw else none" "hw";
+    loads(hw: u8, leo: u8) -> Option<u8>, Optional,
+        "hw leo" => line.optional(&[&hw, &leo]);
+        "if hw = leo then leo else none" "hw";
+    is_retry(sequence: u8, next: u8) -> bool, Truth,
+        "sequence next" => line.truth(&[&sequence, &next]);
+        "sequence < next and next <= sequence + 5" "sequence + 1 = next";
+    retry_waits() -> bool, Truth,
+        "" => line.truth(&[]);
+        "true" "false";
+    in_sequence(sequence: u8, next: u8) -> bool, Truth,
+        "sequence next" => line.truth(&[&sequence, &next]);
+        "sequence = next" "sequence >= next";
 
     // A leader's side of a fetch.
     fence(asked: u8, mine: Option<u8>) -> Option<i16>, Error(&[1, 3, 6, 74, 75]),

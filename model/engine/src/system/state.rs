@@ -291,6 +291,12 @@ impl<'a, S: System> State<'a, S> {
         self.world.number
     }
 
+    /// The plain words; see [`System::words`].
+    #[inline]
+    pub fn plain_words(&self) -> &[u32] {
+        &self.words
+    }
+
     /// The n-th plain word; see [`System::words`].
     #[inline]
     pub fn word(&self, n: usize) -> u32 {

@@ -1,12 +1,15 @@
 //! What a partition knows of idempotent producers: the last batches of each (KIP-98, KIP-360).
 //!
-//! It is a function of the log, on followers too, so a new leader recognises a retry.
+//! It is a function of the log, on followers too, so a new leader recognises a retry. What deleted
+//! records said is in a snapshot, and the cleaner keeps the headers of these batches.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use super::records::Rejection;
+use crate::disk::Disk;
 use crate::log::batch::BatchHeader;
-use crate::partition::records::Rejection;
+use crate::log::{Log, LogError, snapshot};
 use crate::types::{ErrorCode, Offset};
 
 /// The most requests that an idempotent producer has in flight.
@@ -15,7 +18,7 @@ const WINDOW: usize = 5;
 /// Past this many producers, the half that has been silent for longest is forgotten.
 const MAX_PRODUCERS: usize = 10_000;
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Producers {
     /// Oldest first, and never empty: a window of committed batches, and all above those. So a
     /// truncation leaves a whole window.
@@ -23,27 +26,77 @@ pub struct Producers {
     /// An unknown producer with a higher id has never written here, so it must begin at 0. Or else
     /// its second batch could overtake a first one that was refused.
     highest_forgotten: i64,
+    /// Batches were dropped from windows since those below this offset were committed.
+    settled: Offset,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Batch {
     epoch: i16,
     /// Of its first record and of its last.
     sequences: (i32, i32),
     offsets: Range<Offset>,
+    timestamp: i64,
 }
 
 impl Batch {
     fn of(header: &BatchHeader) -> Self {
         let offsets = header.base_offset..header.next_offset();
         let sequences = (header.base_sequence, header.sequence(Offset(offsets.end.0 - 1)));
-        Self { epoch: header.producer_epoch, sequences, offsets }
+        Self { epoch: header.producer_epoch, sequences, offsets, timestamp: header.max_timestamp }
+    }
+
+    /// `None` for a producer of which Kafka has only seen the end of a transaction.
+    fn from_entry(
+        [_, epoch, sequence, offset, delta, timestamp, ..]: snapshot::Entry,
+    ) -> Option<Self> {
+        let first = u64::try_from(offset.checked_sub(delta)?).ok().filter(|_| delta >= 0)?;
+        let sequences = ((sequence - delta) as i32 & i32::MAX, sequence as i32);
+        let offsets = Offset(first)..Offset(offset as u64 + 1);
+        Some(Self { epoch: epoch as i16, sequences, offsets, timestamp })
+    }
+
+    fn entry(&self, producer: i64) -> snapshot::Entry {
+        let (first, last) = (self.offsets.start.0 as i64, self.offsets.end.0 as i64 - 1);
+        let (epoch, sequence) = (self.epoch.into(), self.sequences.1.into());
+        [producer, epoch, sequence, last, last - first, self.timestamp, -1, -1]
     }
 }
 
 impl Producers {
     pub fn new(highest_forgotten: i64) -> Self {
-        Self { batches: BTreeMap::new(), highest_forgotten }
+        Self { batches: BTreeMap::new(), highest_forgotten, settled: Offset(0) }
+    }
+
+    /// Forgets all, and reads the log's snapshot and the batches after it.
+    pub fn read<D: Disk>(&mut self, log: &Log<D>, hw: Offset) -> Result<(), LogError> {
+        *self = Self::new(self.highest_forgotten);
+        // A follower may never have had what is below its log start.
+        self.may_have_forgotten(if log.start().0 > 0 { i64::MAX } else { -1 });
+        let (from, entries) = log.snapshot()?;
+        for entry in entries {
+            if let Some(batch) = Batch::from_entry(entry) {
+                self.push(entry[0], batch, hw);
+            }
+            self.settled = from;
+        }
+        log.for_each_header(from, |header| self.append(header, hw))
+    }
+
+    /// Producers up to this id may have written records that this log does not tell of.
+    pub fn may_have_forgotten(&mut self, id: i64) {
+        self.highest_forgotten = self.highest_forgotten.max(id);
+    }
+
+    /// The batches that end at or below this offset.
+    pub fn snapshot(&self, at: Offset) -> Vec<snapshot::Entry> {
+        let all = self.batches.iter().flat_map(|(id, all)| all.iter().map(move |it| (*id, it)));
+        all.filter(|it| it.1.offsets.end <= at).map(|(id, batch)| batch.entry(id)).collect()
+    }
+
+    /// Where each batch begins whose retry is recognised.
+    pub fn bases(&self) -> impl Iterator<Item = Offset> {
+        self.batches.values().flatten().map(|batch| batch.offsets.start)
     }
 
     /// Where the batch is already, or `None` if it is to be appended.
@@ -71,12 +124,16 @@ impl Producers {
     }
 
     pub fn append(&mut self, header: &BatchHeader, hw: Offset) {
-        if header.producer_id < 0 {
-            return;
+        if header.producer_id >= 0 && !header.is_control() {
+            self.push(header.producer_id, Batch::of(header), hw);
         }
-        let batches = self.batches.entry(header.producer_id).or_default();
-        batches.push_back(Batch::of(header));
-        while batches.get(WINDOW).is_some_and(|it| it.offsets.end <= hw) {
+    }
+
+    fn push(&mut self, producer: i64, batch: Batch, hw: Offset) {
+        let batches = self.batches.entry(producer).or_default();
+        batches.push_back(batch);
+        while let Some(end) = batches.get(WINDOW).map(|it| it.offsets.end).filter(|it| *it <= hw) {
+            self.settled = self.settled.max(end);
             batches.pop_front();
         }
         if self.batches.len() > MAX_PRODUCERS {
@@ -89,12 +146,13 @@ impl Producers {
         }
     }
 
-    /// Only at or above each high watermark that [`append`](Self::append) was given.
-    pub fn truncate(&mut self, leo: Offset) {
+    /// Returns false if committed batches go, after an unclean election: the log must be read.
+    pub fn truncate(&mut self, leo: Offset) -> bool {
         self.batches.retain(|_, batches| {
             batches.retain(|it| it.offsets.end <= leo);
             !batches.is_empty()
         });
+        leo >= self.settled
     }
 }
 
@@ -135,7 +193,7 @@ mod tests {
         let mut it = Producers::new(-1);
         (0..20).for_each(|n| it.append(&header(7, 0, 2 * n, 2 * n as u64), Offset(20)));
         it.append(&header(8, 0, 0, 40), Offset(20));
-        it.truncate(Offset(20));
+        assert!(it.truncate(Offset(20)) && !it.clone().truncate(Offset(18)));
         let found = [10, 18, 20, 22].map(|sequence| check(&it, 7, 0, sequence));
         assert_eq!(found, [Ok(Some(10)), Ok(Some(18)), Ok(None), GAP]);
         assert_eq!((check(&it, 8, 0, 0), check(&it, 8, 0, 2)), (Ok(None), GAP));

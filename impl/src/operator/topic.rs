@@ -2,22 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::json;
 
-use crate::client::{ClientError, Connection};
+use super::{Access, Admin, OperatorError, TIMEOUT_MS, cell, incomplete, shown, table};
 use crate::data::layout::is_topic;
-use crate::server::settings::Endpoint;
 use crate::types::{BrokerId, Epoch, ErrorCode};
-use crate::wire::{self, RequestMessage, ResponseMessage, TopicId};
-
-/// How long a broker may take to greet, before the next is tried.
-const GREETING: Duration = Duration::from_secs(5);
-
-/// How long a broker may work on a change; the response may take [`GREETING`] longer.
-const TIMEOUT_MS: i32 = 30_000;
+use crate::wire::{self, TopicId};
 
 /// The arguments of `klog topic`.
 #[derive(Clone, Debug, clap::Args)]
@@ -25,19 +17,8 @@ const TIMEOUT_MS: i32 = 30_000;
 pub struct Arguments {
     #[command(subcommand)]
     action: Action,
-    /// Brokers of klog or Kafka; the first that answers is asked
-    #[arg(
-        long,
-        global = true,
-        default_value = "localhost:9092",
-        value_name = "HOST:PORT,...",
-        value_delimiter = ',',
-        value_parser = address
-    )]
-    bootstrap_server: Vec<String>,
-    /// Text for people, or one JSON document
-    #[arg(long, global = true, value_enum, default_value_t = Format::Human)]
-    format: Format,
+    #[command(flatten)]
+    access: Access,
 }
 
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -51,6 +32,12 @@ enum Action {
     /// Show the settings of a topic, or of all, and each partition's leader, replicas, ISR and ELR
     #[command(before_help = "Example: klog topic describe orders")]
     Describe(Name),
+    /// Change settings of a topic
+    #[command(before_help = "Example: klog topic alter orders --config retention.ms=86400000")]
+    Alter(Alter),
+    /// Move a partition to other brokers; it has both sets of replicas until the new are in sync
+    #[command(before_help = "Example: klog topic reassign orders --partition 0 --replicas 2,3,4")]
+    Reassign(Reassign),
     /// Delete a topic and its records
     #[command(before_help = "Example: klog topic delete orders")]
     Delete(Name),
@@ -72,6 +59,30 @@ struct Create {
 }
 
 #[derive(Clone, Debug, clap::Args)]
+struct Alter {
+    #[command(flatten)]
+    name: Name,
+    /// A setting of the topic; the others stay
+    #[arg(long, required = true, value_name = "NAME=VALUE", value_parser = setting)]
+    config: Vec<(String, String)>,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+struct Reassign {
+    #[command(flatten)]
+    name: Name,
+    /// The partition's number
+    #[arg(long)]
+    partition: i32,
+    /// The brokers that are to have it, the preferred leader first
+    #[arg(long, value_name = "ID,...", value_delimiter = ',', required_unless_present = "cancel")]
+    replicas: Vec<i32>,
+    /// Go back to the replicas from before the reassignment that is under way
+    #[arg(long, conflicts_with = "replicas")]
+    cancel: bool,
+}
+
+#[derive(Clone, Debug, clap::Args)]
 #[group(multiple = false)]
 struct Name {
     /// The topic's name
@@ -82,30 +93,7 @@ struct Name {
     topic: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Format {
-    Human,
-    Json,
-}
-
-/// Why `klog topic` has failed, in one line with a remedy.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum TopicError {
-    /// An argument is wrong, or the broker has said no.
-    #[error("{0}")]
-    Refused(String),
-    /// No broker has answered, or its quorum has not. A change may have been made all the same.
-    #[error("{0}")]
-    Unavailable(String),
-}
-
-fn address(text: &str) -> Result<String, &'static str> {
-    let endpoint = Endpoint::parse(text.trim()).filter(|it| !it.host.is_empty());
-    endpoint.map(|it| it.to_string()).ok_or("write HOST:PORT, such as localhost:9092")
-}
-
-fn topic_name(text: &str) -> Result<String, &'static str> {
+pub(super) fn topic_name(text: &str) -> Result<String, &'static str> {
     is_topic(text).then(|| text.to_owned()).ok_or("write 1 to 249 letters, digits, `.`, `_` or `-`")
 }
 
@@ -120,16 +108,16 @@ impl Name {
         self.positional.as_deref().or(self.topic.as_deref())
     }
 
-    fn required(&self, action: &str) -> Result<&str, TopicError> {
+    fn required(&self, action: &str) -> Result<&str, OperatorError> {
         let remedy = || format!("no topic is named; write `klog topic {action} TOPIC`");
-        self.get().ok_or_else(|| TopicError::Refused(remedy()))
+        self.get().ok_or_else(|| OperatorError::Refused(remedy()))
     }
 }
 
 impl Arguments {
     /// Returns what to print.
-    pub fn run(&self) -> Result<String, TopicError> {
-        let connect = || Admin::connect(&self.bootstrap_server);
+    pub fn run(&self) -> Result<String, OperatorError> {
+        let connect = || self.access.connect();
         let (text, json) = match &self.action {
             Action::Create(create) => {
                 let name = create.name.required("create")?;
@@ -145,66 +133,30 @@ impl Arguments {
                 let tables: Vec<_> = topics.iter().map(Topic::table).collect();
                 (tables.join("\n"), json!({ "topics": topics }))
             }
+            Action::Alter(alter) => {
+                let name = alter.name.required("alter")?;
+                connect()?.alter(name, &alter.config)?;
+                (format!("Altered topic {name}.\n"), json!({ "name": name }))
+            }
+            Action::Reassign(it) => {
+                let (name, partition) = (it.name.required("reassign")?, it.partition);
+                connect()?.reassign(name, it)?;
+                let done = if it.cancel { "Stopped" } else { "Began" };
+                let text = format!("{done} reassigning {name}-{partition}; see `klog describe`.\n");
+                (text, json!({"name": name, "partition": partition}))
+            }
             Action::Delete(name) => {
                 let name = name.required("delete")?;
                 let topic_id = connect()?.delete(name)?;
                 (format!("Deleted topic {name}.\n"), json!({"name": name, "topic_id": topic_id}))
             }
         };
-        Ok(if self.format == Format::Json { format!("{json}\n") } else { text })
+        Ok(self.access.printed(text, &json))
     }
-}
-
-/// A connection that knows its broker's versions.
-struct Admin {
-    address: String,
-    connection: Connection,
-    apis: Vec<wire::ApiRange>,
 }
 
 impl Admin {
-    fn connect(addresses: &[String]) -> Result<Self, TopicError> {
-        let mut failures = Vec::new();
-        for address in addresses {
-            match Self::greet(address) {
-                Ok(admin) => return Ok(admin),
-                Err(error) => failures.push(format!("{address}: {error}")),
-            }
-        }
-        Err(TopicError::Unavailable(format!(
-            "no broker answers at {}; start one with `klog cluster`, or name it with \
-             --bootstrap-server",
-            failures.join(", ")
-        )))
-    }
-
-    fn greet(address: &str) -> Result<Self, ClientError> {
-        let mut connection = Connection::open(address, GREETING)?;
-        let request =
-            wire::ApiVersionsRequest { client_software_name: "", client_software_version: "" };
-        let wire::ApiVersionsResponse { apis, .. } = connection.call(0, &request)?;
-        connection.set_timeout(Duration::from_millis(TIMEOUT_MS as u64) + GREETING);
-        Ok(Self { address: address.to_owned(), connection, apis })
-    }
-
-    /// Calls in the latest version that both sides have.
-    fn call<'q, 'r, Q: RequestMessage<'q>, R: ResponseMessage<'r>>(
-        &'r mut self,
-        request: &Q,
-    ) -> Result<R, TopicError> {
-        let (api, address) = (Q::API, &self.address);
-        let theirs = self.apis.iter().find(|it| it.key == api.key());
-        let common = theirs.and_then(|it| api.versions().rfind(|n| (it.min..=it.max).contains(n)));
-        let Some(version) = common else {
-            let remedy = "name a broker of klog, or of Kafka 4";
-            return Err(TopicError::Refused(format!("{address} does not serve {api:?}; {remedy}")));
-        };
-        self.connection.call(version, request).map_err(|error| {
-            TopicError::Unavailable(format!("{address}: {error}; {OUTCOME_UNKNOWN}"))
-        })
-    }
-
-    fn create(&mut self, name: &str, create: &Create) -> Result<TopicId, TopicError> {
+    fn create(&mut self, name: &str, create: &Create) -> Result<TopicId, OperatorError> {
         let configs = create.config.iter();
         let configs =
             configs.map(|(name, value)| wire::CreatableConfig { name, value: Some(value) });
@@ -222,7 +174,38 @@ impl Admin {
         check("create", name, created.error, created.error_message).map(|()| created.topic_id)
     }
 
-    fn delete(&mut self, name: &str) -> Result<TopicId, TopicError> {
+    fn alter(&mut self, name: &str, settings: &[(String, String)]) -> Result<(), OperatorError> {
+        let configs = settings.iter();
+        let configs = configs.map(|(name, value)| wire::AlterConfig {
+            name,
+            operation: 0,
+            value: Some(value),
+        });
+        let (resource_type, configs) = (wire::TOPIC_RESOURCE, configs.collect());
+        let resources = vec![wire::AlterResource { resource_type, name, configs }];
+        let response: wire::IncrementalAlterConfigsResponse<'_> =
+            self.call(&wire::IncrementalAlterConfigsRequest { resources, validate_only: false })?;
+        let altered = response.resources.first().ok_or_else(incomplete)?;
+        check("alter", name, altered.error, altered.error_message)
+    }
+
+    fn reassign(&mut self, name: &str, asked: &Reassign) -> Result<(), OperatorError> {
+        let (partition, replicas) =
+            (asked.partition, (!asked.cancel).then(|| asked.replicas.clone()));
+        let partitions = vec![wire::ReassignablePartition { partition, replicas }];
+        let response: wire::AlterPartitionReassignmentsResponse<'_> =
+            self.call(&wire::AlterPartitionReassignmentsRequest {
+                timeout_ms: TIMEOUT_MS,
+                allow_replication_factor_change: true,
+                topics: vec![wire::ReassignableTopic { name, partitions }],
+            })?;
+        check("reassign", name, response.error, response.error_message)?;
+        let it =
+            response.topics.iter().flat_map(|it| &it.partitions).next().ok_or_else(incomplete)?;
+        check("reassign", name, it.error, it.error_message)
+    }
+
+    fn delete(&mut self, name: &str) -> Result<TopicId, OperatorError> {
         // Each version sends one of the two.
         let topics = vec![wire::DeletableTopic { name: Some(name), topic_id: TopicId::default() }];
         let request =
@@ -232,7 +215,7 @@ impl Admin {
         check("delete", name, deleted.error, deleted.error_message).map(|()| deleted.topic_id)
     }
 
-    fn list(&mut self) -> Result<Vec<String>, TopicError> {
+    fn list(&mut self) -> Result<Vec<String>, OperatorError> {
         let response: wire::MetadataResponse<'_> = self.call(&wire::MetadataRequest {
             topics: None,
             allow_auto_topic_creation: false,
@@ -245,7 +228,7 @@ impl Admin {
         Ok(names)
     }
 
-    fn describe(&mut self, name: Option<&str>) -> Result<Vec<Topic>, TopicError> {
+    pub(super) fn describe(&mut self, name: Option<&str>) -> Result<Vec<Topic>, OperatorError> {
         let mut topics = BTreeMap::new();
         let mut cursor: Option<(String, i32)> = None;
         loop {
@@ -275,7 +258,7 @@ impl Admin {
     }
 
     /// Those that do not have their default, as Kafka's tool shows them.
-    fn add_settings(&mut self, topics: &mut [Topic]) -> Result<(), TopicError> {
+    fn add_settings(&mut self, topics: &mut [Topic]) -> Result<(), OperatorError> {
         let resources = topics.iter().map(|topic| wire::DescribeResource {
             resource_type: wire::TOPIC_RESOURCE,
             name: &topic.name,
@@ -291,6 +274,8 @@ impl Admin {
             let found = response.resources.iter().find(|it| it.name == topic.name);
             let found = found.ok_or_else(incomplete)?;
             check("describe", &topic.name, found.error, found.error_message)?;
+            let min_isr = found.configs.iter().find(|it| it.name == "min.insync.replicas");
+            topic.min_isr = min_isr.and_then(|it| it.value?.parse().ok()).unwrap_or(1);
             let set = found.configs.iter().filter(|it| it.source != wire::DEFAULT_SOURCE);
             topic.config = set.map(|it| (shown(it.name), shown(it.value.unwrap_or("")))).collect();
         }
@@ -298,23 +283,20 @@ impl Admin {
     }
 }
 
-const OUTCOME_UNKNOWN: &str = "see with `klog topic list` what was done, and try again";
-
-fn incomplete() -> TopicError {
-    TopicError::Unavailable(format!("the broker's response is incomplete; {OUTCOME_UNKNOWN}"))
-}
-
-/// A broker's text, without what would steer a terminal.
-fn shown(text: &str) -> String {
-    text.replace(char::is_control, " ")
-}
-
-fn check(action: &str, name: &str, error: ErrorCode, said: Option<&str>) -> Result<(), TopicError> {
+fn check(
+    action: &str,
+    name: &str,
+    error: ErrorCode,
+    said: Option<&str>,
+) -> Result<(), OperatorError> {
     let said = said.filter(|it| !it.is_empty()).map_or_else(|| format!("{error:?}"), shown);
     let line = |why: &str| format!("cannot {action} topic {}: {why}", shown(name));
-    Err(TopicError::Refused(line(&match error {
+    Err(OperatorError::Refused(line(&match error {
         ErrorCode::None => return Ok(()),
-        ErrorCode::RequestTimedOut => return Err(TopicError::Unavailable(line(&said))),
+        ErrorCode::RequestTimedOut => return Err(OperatorError::Unavailable(line(&said))),
+        ErrorCode::UnknownTopicOrPartition if action == "reassign" => {
+            format!("{said}; see `klog topic describe`")
+        }
         ErrorCode::UnknownTopicOrPartition => "there is none; see `klog topic list`".to_owned(),
         ErrorCode::TopicAlreadyExists => "it exists already; choose another name".to_owned(),
         _ => said,
@@ -322,23 +304,26 @@ fn check(action: &str, name: &str, error: ErrorCode, said: Option<&str>) -> Resu
 }
 
 #[derive(Serialize)]
-struct Topic {
-    name: String,
+pub(super) struct Topic {
+    pub name: String,
     #[serde(rename = "topic_id")]
     id: TopicId,
+    /// As it applies, be it the default.
+    #[serde(skip)]
+    pub min_isr: usize,
     config: BTreeMap<String, String>,
-    partitions: Vec<Partition>,
+    pub partitions: Vec<Partition>,
 }
 
-#[derive(Serialize)]
-struct Partition {
+#[derive(Clone, Serialize)]
+pub(super) struct Partition {
     #[serde(rename = "partition")]
-    index: i32,
-    leader: Option<BrokerId>,
-    leader_epoch: Option<Epoch>,
-    replicas: Vec<BrokerId>,
-    isr: Vec<BrokerId>,
-    elr: Vec<BrokerId>,
+    pub index: i32,
+    pub leader: Option<BrokerId>,
+    pub leader_epoch: Option<Epoch>,
+    pub replicas: Vec<BrokerId>,
+    pub isr: Vec<BrokerId>,
+    pub elr: Vec<BrokerId>,
     offline: Vec<BrokerId>,
 }
 
@@ -358,34 +343,21 @@ impl From<wire::DescribedPartition> for Partition {
 
 impl Topic {
     fn new(name: &str, id: TopicId) -> Self {
-        Self { name: shown(name), id, config: BTreeMap::new(), partitions: Vec::new() }
+        Self { name: shown(name), id, min_isr: 1, config: BTreeMap::new(), partitions: Vec::new() }
     }
 
     fn table(&self) -> String {
         let head = ["partition", "leader", "leader epoch", "replicas", "ISR", "ELR", "offline"];
-        let mut rows = vec![head.map(str::to_owned)];
-        rows.extend(self.partitions.iter().map(|it| {
+        let rows = self.partitions.iter().map(|it| {
             let (leader, epoch) = (cell(it.leader.as_slice()), cell(it.leader_epoch.as_slice()));
             let [replicas, isr, elr, offline] =
                 [&it.replicas, &it.isr, &it.elr, &it.offline].map(|ids| cell(ids));
             [it.index.to_string(), leader, epoch, replicas, isr, elr, offline]
-        }));
-        let widths = rows.iter().fold([0; 7], |widths: [usize; 7], row| {
-            std::array::from_fn(|column| widths[column].max(row[column].len()))
         });
         let mut text = format!("topic {}, id {}", self.name, self.id);
         for (name, value) in &self.config {
             let _ = write!(text, ", {name}={value}");
         }
-        for row in rows {
-            let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
-            let _ = write!(text, "\n  {}", cells.collect::<Vec<_>>().join("  ").trim_end());
-        }
-        text + "\n"
+        text + "\n" + &table(head, rows)
     }
-}
-
-fn cell(values: &[impl ToString]) -> String {
-    let texts: Vec<_> = values.iter().map(ToString::to_string).collect();
-    if texts.is_empty() { "-".to_owned() } else { texts.join(",") }
 }

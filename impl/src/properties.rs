@@ -6,12 +6,17 @@ use std::path::Path;
 
 const MAX_BYTES: u64 = 1 << 20;
 
-/// The text of a file in UTF-8, UTF-16 or Latin-1, or one line that says why there is none.
+/// The [`text`] of a file of settings, or one line that says why there is none.
 pub fn read(path: &Path) -> Result<String, String> {
+    text(path).map_err(|why| format!("{why}; name a file of settings"))
+}
+
+/// The text of a file in UTF-8, UTF-16 or Latin-1.
+pub fn text(path: &Path) -> Result<String, String> {
     let (mut bytes, shown) = (Vec::new(), path.display());
     File::open(path)
         .and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes))
-        .map_err(|error| format!("cannot read {shown}: {error}; name a file of settings"))?;
+        .map_err(|error| format!("cannot read {shown}: {error}"))?;
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
         String::from_utf16_lossy(&units)
@@ -23,9 +28,9 @@ pub fn read(path: &Path) -> Result<String, String> {
             .unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect()),
     };
     if bytes.len() as u64 > MAX_BYTES || text.contains('\0') {
-        return Err(format!("{shown} is not text of at most 1 MiB; name a file of settings"));
+        return Err(format!("{shown} is not text of at most 1 MiB"));
     }
-    Ok(text)
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
 /// The line, name and value of each property.

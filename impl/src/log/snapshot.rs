@@ -1,0 +1,87 @@
+//! Producer snapshots in Kafka's format: the idempotent producers as of the offset in the name.
+//!
+//! Kafka writes one entry for each producer, and of several it takes the last. klog writes one for
+//! each batch whose retry it would recognise, oldest first.
+
+use super::files::SNAPSHOT;
+use super::{Log, LogError, split_name};
+use crate::disk::Disk;
+use crate::types::Offset;
+
+const VERSION: [u8; 2] = [0, 1];
+
+/// The bytes of each field of an [`Entry`].
+const WIDTHS: [usize; 8] = [8, 2, 4, 8, 4, 8, 4, 8];
+
+/// Producer id and epoch; the batch's last sequence, last offset, last offset delta and timestamp;
+/// the coordinator's epoch and the first offset of an open transaction, or −1.
+pub type Entry = [i64; 8];
+
+/// A version, a CRC-32C of the rest, a count, and the entries. The error is what was expected.
+pub fn decode(bytes: &[u8]) -> Result<Vec<Entry>, &'static str> {
+    let (head, entries) = bytes.split_at_checked(10).ok_or("a header of 10 bytes")?;
+    if head[..2] != VERSION || head[2..6] != crc_fast::crc32_iscsi(&bytes[6..]).to_be_bytes() {
+        return Err("version 1 and a matching checksum");
+    }
+    let entries = entries.chunks_exact(WIDTHS.iter().sum());
+    let is_whole = entries.remainder().is_empty();
+    let entry = |mut rest: &[u8]| WIDTHS.map(|width| take_number(&mut rest, width));
+    is_whole.then(|| entries.map(entry).collect()).ok_or("whole entries")
+}
+
+/// Big-endian and signed. There must be so many bytes.
+pub fn take_number(bytes: &mut &[u8], width: usize) -> i64 {
+    let field = bytes.split_off(..width).expect("an entry has all its fields");
+    field.iter().fold(i64::from(field[0] as i8) >> 8, |sum, byte| sum << 8 | i64::from(*byte))
+}
+
+fn encode(entries: &[Entry]) -> Vec<u8> {
+    let mut rest = (entries.len() as i32).to_be_bytes().to_vec();
+    for (value, width) in entries.iter().flat_map(|entry| entry.iter().zip(WIDTHS)) {
+        rest.extend_from_slice(&value.to_be_bytes()[8 - width..]);
+    }
+    [&VERSION[..], &crc_fast::crc32_iscsi(&rest).to_be_bytes(), &rest].concat()
+}
+
+fn offset_of(name: &str) -> Option<Offset> {
+    split_name(name).filter(|it| it.1 == SNAPSHOT).map(|it| it.0)
+}
+
+impl<D: Disk> Log<D> {
+    /// The snapshot to go on from, with the offset at which to: the oldest that misses no deleted
+    /// record, or else the newest. One that is damaged is passed over, as in Kafka.
+    pub(crate) fn snapshot(&self) -> Result<(Offset, Vec<Entry>), LogError> {
+        let all = self.companions.iter().filter_map(|name| Some((offset_of(name)?, name)));
+        let mut all: Vec<_> = all.filter(|it| it.0 <= self.leo).collect();
+        all.sort_by_key(|it| (it.0 < self.start, it.0.0.abs_diff(self.start.0)));
+        for (offset, name) in all {
+            if let Ok(entries) = decode(&self.disk.read_file(name)?.unwrap_or_default()) {
+                return Ok((offset.max(self.start), entries));
+            }
+        }
+        Ok((self.start, Vec::new()))
+    }
+
+    /// The entries of the last snapshot, which Kafka writes when it shuts down.
+    pub(crate) fn newest_snapshot(&self) -> Result<Vec<Entry>, LogError> {
+        let Some(name) = self.companions.iter().max_by_key(|name| offset_of(name)) else {
+            return Ok(Vec::new());
+        };
+        Ok(decode(&self.disk.read_file(name)?.unwrap_or_default()).unwrap_or_default())
+    }
+
+    /// Durably writes a snapshot, and removes the older ones.
+    pub(crate) fn store_snapshot(&mut self, at: Offset, entries: &[Entry]) -> Result<(), LogError> {
+        self.check_writable()?;
+        let name = format!("{:020}{SNAPSHOT}", at.0);
+        let mut store = || {
+            self.disk.replace(&name, &encode(entries))?;
+            self.companions.retain(|it| *it != name);
+            let is_older = |it: &mut String| offset_of(it).is_some_and(|offset| offset < at);
+            self.companions.extract_if(.., is_older).try_for_each(|it| self.disk.remove(&it))
+        };
+        let stored = store().map_err(LogError::from);
+        self.companions.push(name);
+        self.fence_on_error(stored)
+    }
+}

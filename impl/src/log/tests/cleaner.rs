@@ -1,0 +1,196 @@
+//! Compaction against an oracle: on every short log, and with a crash at each call to the disk.
+
+use std::collections::BTreeMap;
+
+use super::{Disk, Epoch, Log, LogConfig, LogError, MemDisk, Offset, SMALL, open};
+use crate::disk::{AfterFault, Fault, FaultOn, FaultyDisk, Survival};
+use crate::log::batch::{self, NewHeader, NewRecord, build};
+use crate::log::cleaner::Policy;
+
+/// Offset, epoch, timestamp, key, and whether it has a value.
+type Seen = (u64, i32, i64, u8, bool);
+
+/// A letter is a key, and its capital a tombstone. A space ends a batch, and `/` an epoch too.
+fn log_of<D: Disk>(disk: D, config: LogConfig, text: &str) -> Log<D> {
+    let (mut log, _) = open(disk, config);
+    for (epoch, batches) in (0..).zip(text.split('/')) {
+        for letters in batches.split_whitespace() {
+            let (keys, leo) = (letters.to_lowercase(), log.leo());
+            let record = |(at, letter): (usize, char)| NewRecord {
+                key: Some(&keys.as_bytes()[at..=at]),
+                value: letter.is_lowercase().then_some(b"value"),
+                timestamp: 100 + leo.0 as i64 - at as i64,
+                headers: &[NewHeader { key: b"h", value: None }],
+            };
+            let records: Vec<_> = letters.char_indices().map(record).collect();
+            log.append_leader(&build(&records).unwrap(), leo, Epoch(epoch)).unwrap();
+        }
+    }
+    log.roll_now().unwrap();
+    log
+}
+
+fn seen<D: Disk>(log: &Log<D>) -> Vec<Seen> {
+    let mut all = Vec::new();
+    log.for_each_record(log.start(), log.leo(), |epoch, it| {
+        assert_eq!(it.headers.clone().count(), 1);
+        all.push((it.offset.0, epoch.0, it.timestamp, it.key.unwrap()[0], it.value.is_some()));
+    })
+    .unwrap();
+    all
+}
+
+fn latest(all: &[Seen]) -> Vec<Seen> {
+    let by_key: BTreeMap<_, _> = all.iter().map(|it| (it.3, *it)).collect();
+    all.iter().copied().filter(|it| by_key[&it.3] == *it).collect()
+}
+
+fn live(all: &[Seen]) -> Vec<Seen> {
+    latest(all).into_iter().filter(|it| it.4).collect()
+}
+
+fn at(wall_ms: i64) -> Policy {
+    let expires_ms = Some(wall_ms);
+    Policy { horizon_ms: wall_ms + 10, expires_ms, map_bytes: usize::MAX, ..Policy::default() }
+}
+
+/// Returns how far the log is clean.
+fn clean<D: Disk + Clone>(log: &mut Log<D>, from: u64, policy: &Policy) -> Result<u64, LogError> {
+    let (cleaning, old) = (log.plan_cleaning(Offset(from), log.leo()).unwrap(), log.disk().clone());
+    let cleaned = cleaning.run((&old, log.disk_mut()), policy, |_, _| {})?;
+    let upto = cleaned.clean.0;
+    assert!(log.swap_in(cleaned)?);
+    Ok(upto)
+}
+
+fn reopened(mut disk: MemDisk, config: LogConfig) -> Log<MemDisk> {
+    disk.power_loss(|_| Survival::FLUSHED);
+    let (log, recovery) = open(disk, config);
+    assert_eq!((recovery.cut, recovery.stale_epochs), (None, Vec::new()));
+    log
+}
+
+#[test]
+fn of_every_log_of_five_records_the_latest_stay_and_a_follower_can_copy_them() {
+    const NEXT: [&str; 7] = ["a", "b", "A", " a", " b", " B", "/a"];
+    for mut number in 0..NEXT.len().pow(4) {
+        let mut text = "a".to_owned();
+        for _ in 0..4 {
+            (text, number) = (text + NEXT[number % NEXT.len()], number / NEXT.len());
+        }
+        let mut log = log_of(MemDisk::new(), SMALL, &text);
+        let (all, epochs) = (seen(&log), log.epochs().to_vec());
+        for (wall_ms, expected) in [(0, latest(&all)), (9, latest(&all)), (10, live(&all))] {
+            clean(&mut log, if wall_ms == 0 { 0 } else { 5 }, &at(wall_ms)).unwrap();
+            log = reopened(log.into_disk(), SMALL);
+            assert_eq!((seen(&log), log.leo()), (expected, Offset(5)), "{text} at {wall_ms}");
+        }
+        let (mut follower, _) = open(MemDisk::new(), SMALL);
+        follower.append_follower(&log.read(Offset(0), log.leo(), u32::MAX).unwrap()).unwrap();
+        follower.flush().unwrap();
+        let follower = reopened(follower.into_disk(), SMALL);
+        let copy = (seen(&follower), follower.leo(), follower.epochs());
+        assert_eq!(copy, (live(&all), Offset(5), &epochs[..]), "{text}");
+    }
+}
+
+#[test]
+fn a_crash_at_each_step_loses_no_value_and_brings_none_back() {
+    let (mut calls, mut mixed) = (0, 0);
+    // The segments are small, and three fit into one afterwards.
+    let large = LogConfig { segment_bytes: 500, ..SMALL };
+    let mut before = log_of(MemDisk::new(), SMALL, "a b c d ab / e A c f B g / d C f h");
+    let all = seen(&before);
+    before.set_segment_bytes(large.segment_bytes);
+    for wall_ms in [0, 10] {
+        let names = before.disk().list().unwrap();
+        // All that is unflushed survives or none, but for one file. A rename is atomic, so a file
+        // is the same under each of its suffixes.
+        let odd: Vec<_> = names.into_iter().chain(["compacted".into(), "none".into()]).collect();
+        'calls: for after in 0.. {
+            let mut log = before.over(FaultyDisk::new(before.disk().clone()));
+            let fault =
+                Fault { on: FaultOn::Change, after, tear: 70, then: AfterFault::StaysBroken };
+            log.disk_mut().arm(fault);
+            if clean(&mut log, 0, &at(wall_ms)).is_ok() {
+                before = log.over(log.disk().inner().clone());
+                break 'calls;
+            }
+            calls += 1;
+            for (odd, others) in odd.iter().flat_map(|it| [(it, true), (it, false)]) {
+                let mut disk = log.disk().inner().clone();
+                disk.power_loss(|it| {
+                    if it.name.starts_with(odd) == others {
+                        Survival::FLUSHED
+                    } else {
+                        Survival::ALL
+                    }
+                });
+                let mut log = reopened(open(disk, large).0.into_disk(), large);
+                let (found, place) =
+                    (seen(&log), format!("call {after} at {wall_ms}, {odd} {others}"));
+                assert!(found.iter().all(|it| all.contains(it)), "{place}");
+                assert_eq!((live(&found), log.leo()), (live(&all), Offset(16)), "{place}");
+                mixed += usize::from(wall_ms == 0 && found != all && found != latest(&all));
+                clean(&mut log, 0, &at(20)).and_then(|_| clean(&mut log, 0, &at(30))).unwrap();
+                assert_eq!(seen(&log), live(&all), "{place}");
+            }
+        }
+    }
+    assert_eq!(seen(&before), live(&all));
+    assert!(calls > 60 && mixed > 0, "{calls} calls, {mixed} logs that were half compacted");
+}
+
+#[test]
+fn a_small_map_takes_several_turns() {
+    let mut log = log_of(MemDisk::new(), SMALL, "a b c a b c A b a c c");
+    let (all, mut turns) = (seen(&log), vec![0]);
+    while let Some(&from) = turns.last().filter(|it| **it < 11) {
+        turns.push(clean(&mut log, from, &Policy { map_bytes: 100, ..at(0) }).unwrap());
+        assert_eq!(latest(&seen(&log)), latest(&all));
+    }
+    assert_eq!((turns, seen(&log)), (vec![0, 2, 4, 6, 8, 10, 11], latest(&all)));
+}
+
+#[test]
+fn tombstones_and_pinned_headers_stay_if_the_policy_says_so() {
+    let mut log = log_of(MemDisk::new(), LogConfig::default(), "a a a A b");
+    let policy = |wall_ms| Policy { expires_ms: None, pinned: [Offset(2)].into(), ..at(wall_ms) };
+    clean(&mut log, 0, &policy(0)).and_then(|_| clean(&mut log, 0, &policy(99))).unwrap();
+    let headers = log.layout().unwrap().into_iter().map(|it| it.header);
+    let headers: Vec<_> =
+        headers.map(|it| (it.base_offset.0, it.records, it.delete_horizon())).collect();
+    assert_eq!(headers, [(0, 0, None), (2, 0, None), (3, 1, Some(10)), (4, 1, None)]);
+}
+
+#[test]
+fn a_damaged_segment_is_not_cleaned_and_a_deleted_one_not_brought_back() {
+    let mut log = log_of(MemDisk::new(), SMALL, "a a a a b");
+    let (cleaning, old) = (log.plan_cleaning(Offset(0), log.leo()).unwrap(), log.disk().clone());
+    let mut damaged = old.clone();
+    damaged.flip(super::FIRST_LOG, 70, 1);
+    let failed = cleaning.run((&damaged, &mut old.clone()), &at(0), |_, _| {});
+    assert!(matches!(failed, Err(LogError::Corrupt { .. })), "{failed:?}");
+    let cleaned = cleaning.run((&old, log.disk_mut()), &at(0), |_, _| {}).unwrap();
+    log.advance_start(Offset(2)).and_then(|()| log.delete_segments()).unwrap();
+    assert!(!log.swap_in(cleaned).unwrap());
+    log.discard_cleaned().unwrap();
+    assert!(log.disk().list().unwrap().iter().all(|name| !name.contains("cleaned")));
+    assert_eq!(seen(&log).len(), 3);
+}
+
+#[test]
+fn a_thinned_batch_keeps_its_codec() {
+    let record = |value| NewRecord { value: Some(value), timestamp: 7, ..NewRecord::default() };
+    let plain = build(&[record(b"one"), record(&vec![b'2'; 200_000]), record(b"three")]).unwrap();
+    let records: Vec<_> = batch::records(&plain).unwrap().map(Result::unwrap).collect();
+    for codec in 0..5 {
+        let header = batch::BatchHeader { attributes: codec, ..batch::verify(&plain).unwrap() };
+        let thinned = batch::thinned(&plain, &header, &records[1..], Some(99)).unwrap();
+        let header = batch::verify(&thinned).unwrap();
+        let unpacked = batch::unpack(&thinned, header).unwrap();
+        assert!(unpacked.records().map(Result::unwrap).eq(records[1..].iter().cloned()));
+        assert_eq!((header.compression(), header.next_offset()), (codec as u8, Offset(3)));
+        assert_eq!(thinned.len() < 20_000, codec > 0);
+    }
+}

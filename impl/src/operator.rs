@@ -1,0 +1,196 @@
+//! The commands for a running cluster, klog's or Kafka's. They speak only Kafka's protocol.
+//!
+//! This file has what they share: the way to a broker, and the form of a table.
+
+pub mod describe;
+pub mod may_stop;
+pub mod topic;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::client::{ClientError, Connection};
+use crate::security::Dialer;
+use crate::server::settings::Endpoint;
+use crate::types::BrokerId;
+use crate::wire::{self, RequestMessage, ResponseMessage};
+
+/// How long a broker may take to greet, before the next is tried.
+const GREETING: Duration = Duration::from_secs(5);
+
+/// How long a broker may work on a change; the response may take [`GREETING`] longer.
+const TIMEOUT_MS: i32 = 30_000;
+
+/// The options of every such command.
+#[derive(Clone, Debug, clap::Args)]
+struct Access {
+    /// Brokers of klog or Kafka; the first that answers is asked
+    #[arg(
+        long,
+        global = true,
+        default_value = "localhost:9092",
+        value_name = "HOST:PORT,...",
+        value_delimiter = ',',
+        value_parser = address
+    )]
+    bootstrap_server: Vec<String>,
+    /// A client's properties, for TLS and SASL: security.protocol, ssl.truststore.location, ...
+    #[arg(long, global = true, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+    /// Text for people, or one JSON document
+    #[arg(long, global = true, value_enum, default_value_t = Format::Human)]
+    format: Format,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Format {
+    Human,
+    Json,
+}
+
+/// Why a command has failed, in one line with a remedy.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum OperatorError {
+    /// An argument is wrong, or the broker has said no.
+    #[error("{0}")]
+    Refused(String),
+    /// No broker has answered, or its quorum has not. A change may have been made all the same.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+fn address(text: &str) -> Result<String, &'static str> {
+    let endpoint = Endpoint::parse(text.trim()).filter(|it| !it.host.is_empty());
+    endpoint.map(|it| it.to_string()).ok_or("write HOST:PORT, such as localhost:9092")
+}
+
+impl Access {
+    fn connect(&self) -> Result<Admin, OperatorError> {
+        let dialer = self.command_config.as_deref().map(Dialer::read).transpose();
+        let (dialer, mut failures) =
+            (dialer.map_err(OperatorError::Refused)?.unwrap_or_default(), Vec::new());
+        let mut remedy = "start one with `klog cluster`, or name it with --bootstrap-server";
+        for address in &self.bootstrap_server {
+            match Admin::greet(address, &dialer) {
+                Ok(admin) => return Ok(admin),
+                Err(error) => {
+                    if error.is_about_security() {
+                        remedy = SECURITY_REMEDY;
+                    }
+                    failures.push(format!("{address}: {error}"));
+                }
+            }
+        }
+        Err(OperatorError::Unavailable(format!(
+            "no broker answers at {}; {remedy}",
+            failures.join(", ")
+        )))
+    }
+
+    fn printed(&self, text: String, json: &serde_json::Value) -> String {
+        if self.format == Format::Json { format!("{json}\n") } else { text }
+    }
+}
+
+const SECURITY_REMEDY: &str = "check its listener's protocol against --command-config";
+
+/// A registered broker.
+struct Broker {
+    id: BrokerId,
+    address: String,
+    is_fenced: bool,
+    /// `None` if it is fenced, or does not answer.
+    admin: Option<Admin>,
+}
+
+/// A connection that knows its broker's versions.
+struct Admin {
+    address: String,
+    dialer: Dialer,
+    connection: Connection,
+    apis: Vec<wire::ApiRange>,
+}
+
+impl Admin {
+    fn greet(address: &str, dialer: &Dialer) -> Result<Self, ClientError> {
+        let mut connection = Connection::dial(address, GREETING, dialer)?;
+        let request =
+            wire::ApiVersionsRequest { client_software_name: "", client_software_version: "" };
+        let wire::ApiVersionsResponse { apis, .. } = connection.call(0, &request)?;
+        connection.set_timeout(Duration::from_millis(TIMEOUT_MS as u64) + GREETING);
+        Ok(Self { address: address.to_owned(), dialer: dialer.clone(), connection, apis })
+    }
+
+    /// Calls in the latest version that both sides have.
+    fn call<'q, 'r, Q: RequestMessage<'q>, R: ResponseMessage<'r>>(
+        &'r mut self,
+        request: &Q,
+    ) -> Result<R, OperatorError> {
+        let (api, address) = (Q::API, &self.address);
+        let theirs = self.apis.iter().find(|it| it.key == api.key());
+        let common = theirs.and_then(|it| api.versions().rfind(|n| (it.min..=it.max).contains(n)));
+        let Some(version) = common else {
+            let remedy = "name a broker of klog, or of Kafka 4";
+            return Err(OperatorError::Refused(format!(
+                "{address} does not serve {api:?}; {remedy}"
+            )));
+        };
+        self.connection.call(version, request).map_err(|error| {
+            let is_stranger = self.dialer.login.is_none() && matches!(error, ClientError::Closed);
+            let remedy = if is_stranger {
+                "if its listener has SASL, add --command-config"
+            } else {
+                OUTCOME_UNKNOWN
+            };
+            OperatorError::Unavailable(format!("{address}: {error}; {remedy}"))
+        })
+    }
+
+    /// Every registered broker, by id.
+    fn brokers(&mut self) -> Result<Vec<Broker>, OperatorError> {
+        let dialer = self.dialer.clone();
+        let response: wire::DescribeClusterResponse<'_> =
+            self.call(&wire::DescribeClusterRequest {
+                include_cluster_authorized_operations: false,
+                endpoint_type: wire::BROKER_ENDPOINTS,
+                include_fenced_brokers: true,
+            })?;
+        let broker = |&wire::DescribedBroker { broker_id, host, port, is_fenced, .. }| {
+            let address = Endpoint { host: shown(host), port: port as u16 }.to_string();
+            let admin = (!is_fenced).then(|| Self::greet(&address, &dialer).ok()).flatten();
+            Broker { id: broker_id, address, is_fenced, admin }
+        };
+        let mut all: Vec<_> = response.brokers.iter().map(broker).collect();
+        all.sort_by_key(|it| it.id);
+        Ok(all)
+    }
+}
+
+const OUTCOME_UNKNOWN: &str = "see with `klog topic list` what was done, and try again";
+
+fn incomplete() -> OperatorError {
+    OperatorError::Unavailable(format!("the broker's response is incomplete; {OUTCOME_UNKNOWN}"))
+}
+
+/// A broker's text, without what would steer a terminal.
+fn shown(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
+/// Indented, with a line for the head.
+fn table<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+    let rows: Vec<_> = [head.map(str::to_owned)].into_iter().chain(rows).collect();
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
+    let widths: [usize; N] = std::array::from_fn(|column| width(column).unwrap_or(0).min(999));
+    let line = |row: &[String; N]| {
+        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
+        format!("  {}\n", cells.collect::<Vec<_>>().join("  ").trim_end())
+    };
+    rows.iter().map(line).collect()
+}
+
+fn cell(values: &[impl ToString]) -> String {
+    let texts: Vec<_> = values.iter().map(ToString::to_string).collect();
+    if texts.is_empty() { "-".to_owned() } else { texts.join(",") }
+}

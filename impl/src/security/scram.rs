@@ -1,0 +1,227 @@
+//! SCRAM (RFC 5802, KIP-84): the file of users, and both sides of a login.
+//!
+//! A line of the file has a name, `=`, and for each mechanism what RFC 5803 stores of a password:
+//! `SCRAM-SHA-256$iterations:salt$StoredKey:ServerKey`.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD as BASE64;
+use rsasl::callback::{Context, Request, SessionCallback, SessionData};
+use rsasl::mechanisms::scram::properties::ScramStoredPassword;
+use rsasl::mechanisms::scram::tools::{derive_keys, hash_password};
+use rsasl::prelude::{Mechname, SASLClient, SASLConfig, SASLServer, Session, SessionError};
+use rsasl::property::{AuthId, AuthzId};
+use rsasl::validate::{Validate, Validation, ValidationError};
+use sha2::digest::core_api::BlockSizeUser;
+use sha2::digest::{Digest, FixedOutputReset};
+use sha2::{Sha256, Sha512};
+
+use crate::properties;
+
+/// The least that Kafka's clients accept.
+const ITERATIONS: u32 = 4096;
+
+/// A SASL mechanism.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Mechanism {
+    Sha256,
+    #[default]
+    Sha512,
+}
+
+impl Mechanism {
+    pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Sha256 => "SCRAM-SHA-256",
+            Self::Sha512 => "SCRAM-SHA-512",
+        }
+    }
+
+    pub fn parse(name: &str) -> Result<Self, String> {
+        let found = Self::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name));
+        found.ok_or_else(|| "write SCRAM-SHA-256 or SCRAM-SHA-512".to_owned())
+    }
+
+    fn for_rsasl(self) -> &'static Mechname {
+        Mechname::parse(self.name().as_bytes()).expect("it is the RFC's name")
+    }
+}
+
+// ---- The file of users ----
+
+/// The line of the file of users for this name and password, with a new salt.
+pub fn user_line(name: &str, password: &str) -> Result<String, String> {
+    let is_legal = |c: char| c.is_ascii_alphanumeric() || "._@-".contains(c);
+    if !(1..=255).contains(&name.len()) || !name.chars().all(is_legal) {
+        return Err("write a name of 1 to 255 letters, digits, `.`, `_`, `@` or `-`".to_owned());
+    }
+    // Kafka's clients do not agree on how to normalise any other.
+    if password.is_empty() || !password.chars().all(|c| c == ' ' || c.is_ascii_graphic()) {
+        return Err("write a password of printable ASCII to standard input".to_owned());
+    }
+    let mut salt = [0; 24];
+    getrandom::fill(&mut salt).map_err(|error| format!("no random bytes: {error}"))?;
+    let secrets = Mechanism::ALL.map(|mechanism| {
+        let keys = match mechanism {
+            Mechanism::Sha256 => keys::<Sha256>(password, &salt),
+            Mechanism::Sha512 => keys::<Sha512>(password, &salt),
+        };
+        format!("{}${ITERATIONS}:{}${keys}", mechanism.name(), BASE64.encode(salt))
+    });
+    Ok(format!("{name}={}", secrets.join(",")))
+}
+
+fn keys<D>(password: &str, salt: &[u8]) -> String
+where
+    D: Digest + BlockSizeUser + FixedOutputReset + Clone + Sync,
+{
+    let mut salted = sha2::digest::Output::<D>::default();
+    hash_password::<D>(password.as_bytes(), ITERATIONS, salt, &mut salted);
+    let (client, server) = derive_keys::<D>(&salted);
+    format!("{}:{}", BASE64.encode(D::digest(client)), BASE64.encode(server))
+}
+
+/// What is stored of one user's password for one mechanism.
+#[derive(Clone)]
+struct Secret {
+    user: String,
+    mechanism: Mechanism,
+    iterations: u32,
+    /// The salt, the stored key and the server key.
+    bytes: [Vec<u8>; 3],
+}
+
+/// The contents of a file of users.
+#[derive(Clone)]
+pub(crate) struct Users(Vec<Secret>);
+
+impl Users {
+    pub fn read(file: &Path) -> Result<Self, String> {
+        const REMEDY: &str = "`klog scram-user NAME` prints a line for it";
+        let text = properties::text(file).map_err(|why| format!("{why}; {REMEDY}"))?;
+        let mut all = Vec::<Secret>::new();
+        for (line, user, secrets) in properties::parse(&text) {
+            // The last line counts, so that a password is changed by appending one.
+            all.retain(|it| it.user != user);
+            for secret in secrets.split(',') {
+                let wrong = || format!("{}:{line}: this is no user; {REMEDY}", file.display());
+                all.push(Secret::parse(&user, secret.trim()).ok_or_else(wrong)?);
+            }
+        }
+        Ok(Self(all))
+    }
+}
+
+impl Secret {
+    fn parse(user: &str, text: &str) -> Option<Self> {
+        let parts: Vec<_> = text.split(['$', ':']).collect();
+        let [mechanism, iterations, salt, stored, server] = parts[..] else { return None };
+        let [salt, stored, server] = [salt, stored, server].map(|it| BASE64.decode(it).ok());
+        let (mechanism, iterations) = (Mechanism::parse(mechanism).ok()?, iterations.parse().ok()?);
+        Some(Self {
+            user: user.to_owned(),
+            mechanism,
+            iterations,
+            bytes: [salt?, stored?, server?],
+        })
+    }
+}
+
+// ---- The broker's side ----
+
+/// rsasl asks for it once the client has proved that it knows the password.
+struct Proved;
+
+impl Validation for Proved {
+    type Value = bool;
+}
+
+impl SessionCallback for Users {
+    fn callback(
+        &self,
+        session: &SessionData,
+        context: &Context<'_>,
+        request: &mut Request<'_>,
+    ) -> Result<(), SessionError> {
+        let asked = (context.get_ref::<AuthId>(), session.mechanism().mechanism.as_str());
+        if let Some(it) = self.0.iter().find(|it| (Some(&*it.user), it.mechanism.name()) == asked) {
+            let [salt, stored, server] = &it.bytes;
+            let secret = ScramStoredPassword::new(it.iterations, salt, stored, server);
+            request.satisfy::<ScramStoredPassword<'_>>(&secret)?;
+        }
+        Ok(())
+    }
+
+    fn validate(
+        &self,
+        _: &SessionData,
+        context: &Context<'_>,
+        validate: &mut Validate<'_>,
+    ) -> Result<(), ValidationError> {
+        let (user, acts_as) = (context.get_ref::<AuthId>(), context.get_ref::<AuthzId>());
+        validate.with::<Proved, _>(|| Ok(acts_as.is_none() || acts_as == user)).map(drop)
+    }
+}
+
+/// One client's attempt to log in.
+pub(crate) struct Challenge(Session<Proved>);
+
+impl Challenge {
+    pub fn new(mechanism: Mechanism, users: Users) -> Self {
+        let config = SASLConfig::builder().with_defaults().with_callback(users);
+        let server =
+            config.and_then(|it| SASLServer::new(it).start_suggested(mechanism.for_rsasl()));
+        Self(server.expect("both mechanisms are built in"))
+    }
+
+    /// The next token, and whether the client is in with that. `None` if it has failed.
+    pub fn step(&mut self, token: &[u8]) -> Option<(Vec<u8>, bool)> {
+        let mut out = Vec::new();
+        let is_over = self.0.step(Some(token), &mut out).ok()?.is_finished();
+        (!is_over || self.0.validation() == Some(true)).then_some((out, is_over))
+    }
+}
+
+// ---- The client's side ----
+
+#[derive(Clone)]
+pub(crate) struct Login {
+    pub mechanism: Mechanism,
+    config: Arc<SASLConfig>,
+}
+
+impl std::fmt::Debug for Login {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.mechanism.name())
+    }
+}
+
+impl Login {
+    pub fn new(mechanism: Mechanism, user: &str, password: &str) -> Result<Self, String> {
+        let config = SASLConfig::with_credentials(None, user.to_owned(), password.to_owned());
+        Ok(Self { mechanism, config: config.map_err(|error| error.to_string())? })
+    }
+
+    /// `exchange` sends a token, and returns the broker's. The broker proves itself too.
+    pub fn run<E>(
+        &self,
+        mut exchange: impl FnMut(&[u8]) -> Result<Vec<u8>, E>,
+        failed: impl Fn(String) -> E,
+    ) -> Result<(), E> {
+        let started =
+            SASLClient::new(self.config.clone()).start_suggested(&[self.mechanism.for_rsasl()]);
+        let (mut session, mut theirs) = (started.map_err(|it| failed(it.to_string()))?, None);
+        loop {
+            let mut ours = Vec::new();
+            let state = session.step(theirs.as_deref(), &mut ours);
+            if state.map_err(|it| failed(it.to_string()))?.is_finished() {
+                return Ok(());
+            }
+            theirs = Some(exchange(&ours)?);
+        }
+    }
+}

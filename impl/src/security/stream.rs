@@ -1,0 +1,123 @@
+//! A socket, with TLS or without, that one thread can read while another writes.
+
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
+use std::net::TcpStream;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
+
+/// The handshake is made by reading. A read that brings no bytes of the other side's own ends with
+/// [`ErrorKind::Interrupted`], so that its caller looks at its deadline.
+#[derive(Debug)]
+pub struct Stream {
+    pub socket: TcpStream,
+    tls: Option<Box<Tls>>,
+}
+
+#[derive(Debug)]
+struct Tls {
+    /// Never held while the socket blocks.
+    state: Mutex<Connection>,
+    /// Encrypted bytes. Who holds it writes next.
+    outgoing: Mutex<Vec<u8>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn invalid(error: impl std::fmt::Display) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, format!("TLS: {error}"))
+}
+
+impl Stream {
+    pub fn accept(socket: TcpStream, tls: Option<&Arc<ServerConfig>>) -> io::Result<Self> {
+        let state = tls.cloned().map(ServerConnection::new).transpose().map_err(invalid)?;
+        Ok(Self::new(socket, state.map(Into::into)))
+    }
+
+    /// The certificate must be for `host`.
+    pub fn connect(
+        mut socket: TcpStream,
+        host: &str,
+        tls: Option<&Arc<ClientConfig>>,
+    ) -> io::Result<Self> {
+        let Some(tls) = tls else { return Ok(Self::new(socket, None)) };
+        let name = ServerName::try_from(host.to_owned()).map_err(invalid)?;
+        let mut state = ClientConnection::new(tls.clone(), name).map_err(invalid)?;
+        while state.is_handshaking() {
+            state.complete_io(&mut socket).map_err(invalid)?;
+        }
+        Ok(Self::new(socket, Some(state.into())))
+    }
+
+    fn new(socket: TcpStream, state: Option<Connection>) -> Self {
+        let tls = |state| Box::new(Tls { state: Mutex::new(state), outgoing: Mutex::default() });
+        Self { socket, tls: state.map(tls) }
+    }
+
+    /// The socket, if what is written to it needs no encryption.
+    pub fn bare(&self) -> Option<&TcpStream> {
+        self.tls.is_none().then_some(&self.socket)
+    }
+}
+
+impl Tls {
+    /// Takes a part of `bytes`, and sends all that is due.
+    fn write(&self, mut socket: &TcpStream, bytes: &[IoSlice<'_>]) -> io::Result<usize> {
+        let (mut outgoing, mut state) = (lock(&self.outgoing), lock(&self.state));
+        let count = state.writer().write_vectored(bytes)?;
+        outgoing.clear();
+        while state.wants_write() {
+            state.write_tls(&mut *outgoing)?;
+        }
+        drop(state);
+        socket.write_all(&outgoing).map(|()| count)
+    }
+
+    fn read(&self, mut socket: &TcpStream, bytes: &mut [u8]) -> io::Result<usize> {
+        let take = |state: &mut Connection, bytes: &mut [u8]| match state.reader().read(bytes) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => None,
+            other => Some(other),
+        };
+        if let Some(taken) = take(&mut lock(&self.state), bytes) {
+            return taken;
+        }
+        socket.peek(&mut [0])?;
+        let mut state = lock(&self.state);
+        state.read_tls(&mut socket)?;
+        let (processed, owes) = (state.process_new_packets(), state.wants_write());
+        drop(state);
+        // Its part of the handshake, or the alert that says what is wrong.
+        let sent = if owes { self.write(socket, &[]) } else { Ok(0) };
+        processed.map_err(invalid).and(sent)?;
+        take(&mut lock(&self.state), bytes).unwrap_or(Err(ErrorKind::Interrupted.into()))
+    }
+}
+
+impl Read for &Stream {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        match &self.tls {
+            Some(tls) => tls.read(&self.socket, bytes),
+            None => (&self.socket).read(bytes),
+        }
+    }
+}
+
+impl Write for &Stream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, bytes: &[IoSlice<'_>]) -> io::Result<usize> {
+        match &self.tls {
+            Some(tls) => tls.write(&self.socket, bytes),
+            None => (&self.socket).write_vectored(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,148 @@
+//! Requests that move leaders and replicas.
+
+use std::collections::BTreeSet;
+
+use super::{Changes, Outcome, broker_ids, named, status};
+use crate::controller::{MoveOutcome, Reassignment};
+use crate::server::metadata::{Command, Metadata, Reply, refuse};
+use crate::server::requests::Requester;
+use crate::server::shared::Shared;
+use crate::types::ErrorCode;
+use crate::wire::{self};
+
+pub fn elect_leaders(
+    shared: &Shared,
+    request: &wire::ElectLeadersRequest<'_>,
+    to: Requester<'_>,
+) -> Vec<u8> {
+    let mut changes = Changes::up_to_date(shared, false);
+    let known = changes.draft.clone();
+    let all = known.topics().map(|topic| wire::TopicPartitions {
+        name: &topic.name,
+        partitions: topic.partition_ids().map(|id| id.1).collect(),
+    });
+    let asked = request.topics.clone().unwrap_or_else(|| all.collect());
+    let mut outcomes = Vec::new();
+    for wire::TopicPartitions { name, partitions } in asked {
+        let elect = |index| (index, elect(&mut changes, request.election_type, name, index));
+        // As in Kafka, a request for all partitions is told only of those that needed an election.
+        let is_told = |(_, outcome): &(i32, Outcome<()>)| {
+            request.topics.is_some() || status(outcome).0 != ErrorCode::ElectionNotNeeded
+        };
+        outcomes
+            .push((name, partitions.into_iter().map(elect).filter(is_told).collect::<Vec<_>>()));
+    }
+    let topics = outcomes.iter().map(|(name, outcomes)| {
+        let partitions = outcomes.iter().map(|(partition, outcome)| {
+            let (error, error_message) = status(outcome);
+            wire::ElectedPartition { partition: *partition, error, error_message }
+        });
+        wire::ElectedTopic { name, partitions: partitions.collect() }
+    });
+    let (error, topics) = (ErrorCode::None, topics.collect());
+    to.response(&wire::ElectLeadersResponse { throttle_time_ms: 0, error, topics })
+}
+
+fn elect(changes: &mut Changes<'_>, election_type: i8, name: &str, index: i32) -> Outcome<()> {
+    let topic = named(changes.draft()?, name)?;
+    let Some(controller) = topic.partition(index) else {
+        return refuse(ErrorCode::UnknownTopicOrPartition, "there is no such partition");
+    };
+    let (partition, to) = ((topic.id, index), controller.partition().replicas[0]);
+    match (election_type, controller.partition().leader) {
+        (0, _) => match changes.make(Command::MoveLeader { partition, to })? {
+            Reply::Moved(MoveOutcome::Moved) => Ok(()),
+            Reply::Moved(MoveOutcome::NotNeeded) => {
+                refuse(ErrorCode::ElectionNotNeeded, "the preferred replica leads already")
+            }
+            _ => refuse(
+                ErrorCode::PreferredLeaderNotAvailable,
+                format!("broker {to} is not running, or not in the ISR; wait until it is"),
+            ),
+        },
+        (1, Some(_)) => refuse(ErrorCode::ElectionNotNeeded, "it has a leader"),
+        (1, None) => refuse(
+            ErrorCode::EligibleLeadersNotAvailable,
+            "klog holds no unclean election on request; with unclean.leader.election.enable=true \
+             it holds one when a replica starts",
+        ),
+        _ => refuse(ErrorCode::InvalidRequest, "an election is preferred (0) or unclean (1)"),
+    }
+}
+
+pub fn alter_reassignments(
+    shared: &Shared,
+    request: &wire::AlterPartitionReassignmentsRequest<'_>,
+    to: Requester<'_>,
+) -> Vec<u8> {
+    let (mut changes, may_resize) =
+        (Changes::up_to_date(shared, false), request.allow_replication_factor_change);
+    let mut of_topic = |topic: &wire::ReassignableTopic<'_>| -> Vec<_> {
+        let each = |it| reassign(&mut changes, topic.name, it, may_resize);
+        topic.partitions.iter().map(each).collect()
+    };
+    let outcomes: Vec<_> = request.topics.iter().map(&mut of_topic).collect();
+    let topics = request.topics.iter().zip(&outcomes).map(|(topic, outcomes)| {
+        let partitions = topic.partitions.iter().zip(outcomes).map(|(it, outcome)| {
+            let (error, error_message) = status(outcome);
+            wire::ReassignedPartition { partition: it.partition, error, error_message }
+        });
+        wire::ReassignedTopic { name: topic.name, partitions: partitions.collect() }
+    });
+    to.response(&wire::AlterPartitionReassignmentsResponse {
+        throttle_time_ms: 0,
+        allow_replication_factor_change: may_resize,
+        error: ErrorCode::None,
+        error_message: None,
+        topics: topics.collect(),
+    })
+}
+
+fn reassign(
+    changes: &mut Changes<'_>,
+    name: &str,
+    asked: &wire::ReassignablePartition,
+    may_resize: bool,
+) -> Outcome<Reply> {
+    let (topic, target) =
+        (named(changes.draft()?, name)?, asked.replicas.as_deref().map(broker_ids));
+    let factor = topic
+        .partition(asked.partition)
+        .map(|it| it.partition().replicas.len() - it.reassignment().removing.len());
+    if !may_resize && factor.zip(target.as_ref()).is_some_and(|it| it.0 != it.1.len()) {
+        return refuse(
+            ErrorCode::InvalidReplicationFactor,
+            "name as many brokers as it has replicas",
+        );
+    }
+    changes.make(Command::Reassign { partition: (topic.id, asked.partition), target })
+}
+
+pub fn list_reassignments(
+    metadata: &Metadata,
+    request: &wire::ListPartitionReassignmentsRequest<'_>,
+    to: Requester<'_>,
+) -> Vec<u8> {
+    let asked = request.topics.iter().flatten();
+    let asked: BTreeSet<_> =
+        asked.flat_map(|it| it.partitions.iter().map(|at| (it.name, *at))).collect();
+    let topics = metadata.topics().map(|topic| {
+        let moving = (0..).zip(&topic.partitions).filter(|(index, it)| {
+            let is_asked = request.topics.is_none() || asked.contains(&(&topic.name, *index));
+            is_asked && *it.reassignment() != Reassignment::default()
+        });
+        let partitions = moving.map(|(partition, it)| wire::ReassigningPartition {
+            partition,
+            replicas: it.partition().replicas.clone(),
+            adding_replicas: it.reassignment().adding.iter().copied().collect(),
+            removing_replicas: it.reassignment().removing.iter().copied().collect(),
+        });
+        wire::ReassigningTopic { name: &topic.name, partitions: partitions.collect() }
+    });
+    to.response(&wire::ListPartitionReassignmentsResponse {
+        throttle_time_ms: 0,
+        error: ErrorCode::None,
+        error_message: None,
+        topics: topics.filter(|it| !it.partitions.is_empty()).collect(),
+    })
+}

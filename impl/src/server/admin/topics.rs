@@ -1,0 +1,203 @@
+//! Requests that create, grow and delete topics.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::configs::{Setting, set, topic_settings};
+use super::{Changes, NO_ID, Outcome, broker_ids, named, status};
+use crate::data::layout::is_topic;
+use crate::server::coordinator::OFFSETS_TOPIC;
+use crate::server::metadata::{Command, Placement, Refusal, Reply, Topic, refuse};
+use crate::server::requests::Requester;
+use crate::server::settings::{Cleanup, Settings, TopicConfig};
+use crate::server::shared::Shared;
+use crate::types::ErrorCode;
+use crate::wire::{self, TopicId};
+
+pub fn create_topics(
+    shared: &Shared,
+    request: &wire::CreateTopicsRequest<'_>,
+    to: Requester<'_>,
+) -> Vec<u8> {
+    let mut changes = Changes::up_to_date(shared, request.validate_only);
+    let outcomes: Vec<_> = request.topics.iter().map(|it| create_topic(&mut changes, it)).collect();
+    let topics = request.topics.iter().zip(&outcomes).map(|(topic, outcome)| {
+        let ((error, error_message), created) = (status(outcome), outcome.as_ref().ok());
+        wire::CreatedTopic {
+            name: topic.name,
+            topic_id: created.map_or(NO_ID, |it| it.id),
+            error,
+            error_message,
+            num_partitions: created.map_or(-1, |it| it.partitions),
+            replication_factor: created.map_or(-1, |it| it.replication_factor),
+            configs: created.map(|it| it.settings.iter().map(Setting::created).collect()),
+        }
+    });
+    to.response(&wire::CreateTopicsResponse { throttle_time_ms: 0, topics: topics.collect() })
+}
+
+struct Created {
+    id: TopicId,
+    partitions: i32,
+    replication_factor: i16,
+    settings: Vec<Setting>,
+}
+
+fn create_topic(changes: &mut Changes<'_>, topic: &wire::CreatableTopic<'_>) -> Outcome<Created> {
+    spare_offsets(topic.name)?;
+    let settings = &changes.shared.settings;
+    let mut config = settings.topic;
+    topic.configs.iter().try_for_each(|it| set(&mut config, it.name, it.value))?;
+    let (name, placement) = (topic.name.to_owned(), placement(settings, topic)?);
+    let id = match changes.make(Command::CreateTopic { name, placement, config })? {
+        Reply::Created(id) if !changes.validate_only => id,
+        _ => NO_ID,
+    };
+    let partitions = &named(&changes.draft, topic.name)?.partitions;
+    Ok(Created {
+        id,
+        partitions: partitions.len() as i32,
+        replication_factor: partitions[0].partition().replicas.len() as i16,
+        settings: topic_settings(settings, config),
+    })
+}
+
+fn placement(settings: &Settings, topic: &wire::CreatableTopic<'_>) -> Outcome<Placement> {
+    let (partitions, factor) = (topic.num_partitions, topic.replication_factor);
+    if topic.assignments.is_empty() {
+        return Ok(Placement::Spread {
+            partitions: if partitions == -1 { settings.partitions } else { partitions },
+            replication_factor: if factor == -1 { settings.replication_factor } else { factor },
+        });
+    }
+    if (partitions, factor) != (-1, -1) {
+        let message = "give either an assignment, or partitions and a replication factor";
+        return refuse(ErrorCode::InvalidRequest, message);
+    }
+    let by_index: BTreeMap<_, _> =
+        topic.assignments.iter().map(|it| (it.partition, broker_ids(&it.broker_ids))).collect();
+    if !by_index.keys().copied().eq(0..topic.assignments.len() as i32) {
+        let message = "number the partitions from 0 on, without gap or repeat";
+        return refuse(ErrorCode::InvalidReplicaAssignment, message);
+    }
+    Ok(Placement::Assigned(by_index.into_values().collect()))
+}
+
+/// The topics of a request of any version.
+pub fn deletable<'a>(
+    request: &wire::DeleteTopicsRequest<'a>,
+) -> impl Iterator<Item = wire::DeletableTopic<'a>> {
+    let by_name = |&name| wire::DeletableTopic { name: Some(name), topic_id: NO_ID };
+    request.topic_names.iter().map(by_name).chain(request.topics.iter().copied())
+}
+
+pub fn delete_topics(
+    shared: &Shared,
+    request: &wire::DeleteTopicsRequest<'_>,
+    to: Requester<'_>,
+) -> Vec<u8> {
+    let mut changes = Changes::up_to_date(shared, false);
+    let outcomes: Vec<_> = deletable(request).map(|it| delete_topic(&mut changes, it)).collect();
+    let topics = deletable(request).zip(&outcomes).map(|(asked, outcome)| {
+        let (error, error_message) = status(outcome);
+        let (name, topic_id) =
+            outcome.as_ref().map_or((asked.name, asked.topic_id), |it| (Some(&it.name), it.id));
+        wire::DeletedTopic { name, topic_id, error, error_message }
+    });
+    to.response(&wire::DeleteTopicsResponse { throttle_time_ms: 0, topics: topics.collect() })
+}
+
+fn delete_topic(changes: &mut Changes<'_>, asked: wire::DeletableTopic<'_>) -> Outcome<Arc<Topic>> {
+    let draft = changes.draft()?;
+    let topic = match (asked.name, asked.topic_id) {
+        (Some(name), NO_ID) => named(draft, name)?.clone(),
+        (None, id) => match draft.topic(id) {
+            Some(topic) => topic.clone(),
+            None => return refuse(ErrorCode::UnknownTopicId, format!("no topic has the id {id}")),
+        },
+        _ => return refuse(ErrorCode::InvalidRequest, "give a topic's name or its id, not both"),
+    };
+    spare_offsets(&topic.name)?;
+    changes.make(Command::DeleteTopic { topic: topic.id }).map(|_| topic)
+}
+
+pub fn create_partitions(
+    shared: &Shared,
+    request: &wire::CreatePartitionsRequest<'_>,
+    to: Requester<'_>,
+) -> Vec<u8> {
+    let mut changes = Changes::up_to_date(shared, request.validate_only);
+    let outcomes: Vec<_> = request.topics.iter().map(|it| grow_topic(&mut changes, it)).collect();
+    let topics = request.topics.iter().zip(&outcomes).map(|(topic, outcome)| {
+        let (error, error_message) = status(outcome);
+        wire::CreatePartitionsResult { name: topic.name, error, error_message }
+    });
+    to.response(&wire::CreatePartitionsResponse { throttle_time_ms: 0, topics: topics.collect() })
+}
+
+fn grow_topic(
+    changes: &mut Changes<'_>,
+    asked: &wire::CreatePartitionsTopic<'_>,
+) -> Outcome<Reply> {
+    spare_offsets(asked.name)?;
+    let topic = named(changes.draft()?, asked.name)?;
+    let (from, factor) = (topic.partitions.len(), topic.partitions[0].partition().replicas.len());
+    let more = asked.count.saturating_sub(from as i32);
+    if more < 1 {
+        let message = format!("topic {} has {from} partitions; ask for more", topic.name);
+        return refuse(ErrorCode::InvalidPartitions, message);
+    }
+    let placement = match asked.assignments.as_deref() {
+        None | Some([]) => {
+            Placement::Spread { partitions: more, replication_factor: factor as i16 }
+        }
+        Some(all) if all.len() == more as usize && all[0].broker_ids.len() == factor => {
+            Placement::Assigned(all.iter().map(|it| broker_ids(&it.broker_ids)).collect())
+        }
+        Some(_) => {
+            let message = format!("name {factor} brokers for each of the {more} new partitions");
+            return refuse(ErrorCode::InvalidReplicaAssignment, message);
+        }
+    };
+    changes.make(Command::AddPartitions { topic: topic.id, from, placement })
+}
+
+/// Returns the errors of those that may still be missing. One that another client has created
+/// first is not missing, so its error is never told.
+pub fn create_on_first_use<'a>(shared: &Shared, names: &[&'a str]) -> BTreeMap<&'a str, ErrorCode> {
+    let (known, mut changes) = (shared.metadata(), None);
+    let create = |&name: &&'a str| {
+        let (placement, config) = defaults(&shared.settings, name);
+        let changes = changes.get_or_insert_with(|| Changes::new(shared, false));
+        match changes.make(Command::CreateTopic { name: name.into(), placement, config }).err()? {
+            // Clients ask again after this error.
+            Refusal {
+                error: ErrorCode::RequestTimedOut | ErrorCode::TopicAlreadyExists, ..
+            } => Some((name, ErrorCode::LeaderNotAvailable)),
+            refusal => Some((name, refusal.error)),
+        }
+    };
+    let is_new = |name: &&&str| is_topic(name) && known.topic_named(name).is_none();
+    names.iter().filter(is_new).filter_map(create).collect()
+}
+
+fn defaults(it: &Settings, name: &str) -> (Placement, TopicConfig) {
+    let spread =
+        |partitions, replication_factor| Placement::Spread { partitions, replication_factor };
+    if name == OFFSETS_TOPIC {
+        let segment_bytes = it.offsets_segment_bytes;
+        let config = TopicConfig { cleanup: Cleanup::Compact, segment_bytes, ..it.topic };
+        (spread(it.offsets_partitions, it.offsets_replication_factor), config)
+    } else {
+        (spread(it.partitions, it.replication_factor), it.topic)
+    }
+}
+
+/// Groups would lose their offsets, or look for them in another partition.
+pub fn spare_offsets(name: &str) -> Outcome<()> {
+    if name == OFFSETS_TOPIC {
+        let message = format!("{name} is the brokers' own; see offsets.topic.num.partitions");
+        return refuse(ErrorCode::InvalidTopicException, message);
+    }
+    Ok(())
+}

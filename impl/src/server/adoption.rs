@@ -1,0 +1,178 @@
+//! Taking over the folders of a Kafka that was a single broker.
+//!
+//! Its logs are klog's as they are. Its metadata log says which topics there are, and with which
+//! settings. It is read once, and left as it is.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::ServerError;
+use super::metadata::{Legacy, MAX_PARTITIONS};
+use super::settings::{Settings, TopicConfig};
+use crate::data::Opened;
+use crate::data::layout::TopicPartition;
+use crate::disk::{Disk as _, FsDisk};
+use crate::log::batch::{self, BatchError};
+use crate::log::{Batches, LogError, split_name};
+use crate::types::{Epoch, Offset};
+use crate::wire::metadata_log::Change;
+use crate::wire::{self, TopicId};
+
+type Configs = BTreeMap<String, String>;
+
+/// Each one's replicas, and a leader epoch that it is not past.
+type Partitions = BTreeMap<i32, (Vec<i32>, i32)>;
+
+/// Kafka's metadata log, if these are Kafka's folders.
+pub fn metadata_log(settings: &Settings) -> Option<PathBuf> {
+    let folders =
+        settings.log_dirs.iter().map(PathBuf::as_path).chain(settings.quorum_dir.parent());
+    folders.map(|it| it.join("__cluster_metadata-0")).find(|it| it.is_dir())
+}
+
+/// What Kafka's controller knew.
+#[derive(Default)]
+struct Image {
+    topics: BTreeMap<TopicId, (String, Partitions)>,
+    /// By type and name of the resource.
+    configs: BTreeMap<(i8, String), Configs>,
+    next_producer_id: i64,
+    has_acls: bool,
+}
+
+/// Refuses what klog would serve wrongly. Also returns what it leaves out.
+pub fn read(
+    settings: &Settings,
+    (path, cluster_id): (&Path, &str),
+    logs: &BTreeMap<TopicPartition, Opened>,
+) -> Result<(Legacy, Vec<String>), ServerError> {
+    let refused = |why: String| ServerError::Refused(format!("{}: {why}", path.display()));
+    let (image, broker) = (Image::read(path).map_err(refused)?, settings.node_id);
+    if image.topics.values().map(|it| it.1.len()).sum::<usize>() > MAX_PARTITIONS {
+        return Err(refused(format!(
+            "klog has {MAX_PARTITIONS} partitions at most; delete topics"
+        )));
+    }
+    let (mut topics, mut left_out) = (BTreeMap::new(), Vec::new());
+    for (&id, (name, partitions)) in &image.topics {
+        let mut epochs = Vec::new();
+        for (index, (replicas, epoch)) in (0..).zip(partitions.values()) {
+            let log = logs.get(&(name.clone(), index)).filter(|it| it.topic_id == Some(id));
+            let Some(Opened { log, .. }) = log.filter(|_| *replicas == [broker.0]) else {
+                let why = format!("{name}-{index} is not in log.dirs, or has other replicas");
+                return Err(refused(format!("{why}; klog takes all folders of a single broker")));
+            };
+            let is_open = |it: &[i64; 8]| it[7] >= 0;
+            if log.has_aborted()? || log.newest_snapshot()?.iter().any(is_open) {
+                let why = format!("{name}-{index} has an aborted or open transaction");
+                let remedy = "klog would serve its records; delete the topic in Kafka";
+                return Err(refused(format!("{why}, and {remedy}")));
+            }
+            epochs.push(log.epochs().iter().map(|it| it.epoch).fold(Epoch(*epoch), Ord::max));
+        }
+        topics.insert(id, (name.clone(), image.config_of(name, settings, &mut left_out), epochs));
+    }
+    left_out
+        .extend(image.has_acls.then(|| "Kafka's ACLs: klog lets every client do all".to_owned()));
+    let next_producer_id = image.next_producer_id;
+    Ok((Legacy { cluster_id: cluster_id.to_owned(), broker, next_producer_id, topics }, left_out))
+}
+
+impl Image {
+    /// The latest snapshot, and the records after it.
+    fn read(path: &Path) -> Result<Self, String> {
+        let remedy = |error: LogError| format!("{error}; start Kafka on it once, and stop it");
+        let (disk, mut image) = (FsDisk::existing(path), Self::default());
+        let names = disk.list().map_err(|error| remedy(error.into()))?;
+        let snapshot = names.iter().rfind(|name| name.ends_with(".checkpoint"));
+        let mut next = snapshot.and_then(|name| split_name(name)).map_or(Offset(0), |it| it.0);
+        if let Some(name) = snapshot {
+            image.replay(Batches::in_file(&disk, name).map_err(remedy)?, &mut Offset(0))?;
+        }
+        image.replay(Batches::in_directory(&disk).map_err(remedy)?, &mut next)?;
+        Ok(image)
+    }
+
+    /// Applies the records from `next` on. None may be missing, or a topic might be.
+    fn replay(
+        &mut self,
+        mut batches: Batches<'_, FsDisk>,
+        next: &mut Offset,
+    ) -> Result<(), String> {
+        let unreadable = |offset: Offset, why: &dyn std::fmt::Display| {
+            format!("at offset {offset} expected {why}; start Kafka 4 on it once, and stop it")
+        };
+        while let Some(it) = batches.next_batch().map_err(|error| error.to_string())? {
+            let (from, bad) =
+                (*next, |error: BatchError| unreadable(it.header.base_offset, &error));
+            if it.header.base_offset > from {
+                return Err(unreadable(from, &"a batch"));
+            }
+            *next = it.header.next_offset().max(from);
+            for record in batch::unpack(it.bytes, it.header).map_err(bad)?.records() {
+                let record = record.map_err(bad)?;
+                if record.offset >= from && !it.header.is_control() {
+                    let change = Change::decode(record.value.unwrap_or_default());
+                    self.apply(
+                        change.map_err(|_| unreadable(record.offset, &"a record of Kafka 4"))?,
+                    );
+                }
+            }
+        }
+        batches.invalid.map_or(Ok(()), |(_, error)| Err(unreadable(*next, &error)))
+    }
+
+    fn apply(&mut self, change: Change<'_>) {
+        match change {
+            Change::Topic { name, id } => {
+                self.topics.insert(id, (name.into(), BTreeMap::new()));
+            }
+            Change::Partition { index, topic, replicas, leader_epoch } => {
+                self.topics.entry(topic).or_default().1.insert(index, (replicas, leader_epoch));
+            }
+            Change::Altered { index, topic } => {
+                let known = self.topics.get_mut(&topic).and_then(|it| it.1.get_mut(&index));
+                if let Some((_, epoch)) = known {
+                    *epoch = epoch.saturating_add(1);
+                }
+            }
+            Change::Config { resource_type, resource, name, value } => {
+                let configs = self.configs.entry((resource_type, resource.to_owned())).or_default();
+                match value {
+                    Some(value) => configs.insert(name.to_owned(), value.to_owned()),
+                    None => configs.remove(name),
+                };
+            }
+            Change::RemoveTopic(id) => {
+                let name = self.topics.remove(&id).unwrap_or_default().0;
+                self.configs.remove(&(wire::TOPIC_RESOURCE, name));
+            }
+            Change::NextProducerId(id) => self.next_producer_id = id,
+            Change::Acl => self.has_acls = true,
+            Change::Other => {}
+        }
+    }
+
+    /// In Kafka's order: the file, what was set for all brokers, for this one, and for the topic.
+    fn config_of(
+        &self,
+        topic: &str,
+        settings: &Settings,
+        left_out: &mut Vec<String>,
+    ) -> TopicConfig {
+        let of =
+            |kind, name: &str| self.configs.get(&(kind, name.to_owned())).into_iter().flatten();
+        let broker = settings.node_id.to_string();
+        let inherited = of(wire::BROKER_RESOURCE, "").chain(of(wire::BROKER_RESOURCE, &broker));
+        let inherited = inherited.filter_map(|it| Some((TopicConfig::inherited(it.0)?, it.1)));
+        let mut config = settings.topic;
+        for (name, value) in
+            inherited.chain(of(wire::TOPIC_RESOURCE, topic).map(|it| (&**it.0, it.1)))
+        {
+            left_out.extend(
+                config.set(name, value).err().map(|why| format!("of topic {topic}: {why}")),
+            );
+        }
+        config
+    }
+}

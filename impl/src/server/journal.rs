@@ -1,0 +1,83 @@
+//! What a broker tells its operator, on standard error: a sentence, or a line of JSON with the same
+//! sentence, the name of the event and its facts.
+
+use std::io::{self, Write as _};
+use std::sync::atomic::Ordering;
+
+use serde_json::{Value, json};
+
+use super::metadata::Topic;
+use super::shared::Shared;
+use crate::controller::Controller;
+use crate::data::layout::TopicPartition;
+use crate::types::BrokerId;
+
+impl Shared {
+    /// Something that happens in a healthy cluster.
+    pub fn info(&self, event: &str, facts: Value, message: &str) {
+        self.say("info", event, facts, message);
+    }
+
+    /// Something that an operator should look at.
+    pub fn warn(&self, event: &str, facts: Value, message: &str) {
+        self.say("warn", event, facts, message);
+    }
+
+    /// At most once a second, so that no client can fill the operator's disk.
+    pub fn warn_seldom(&self, event: &str, facts: Value, message: &str) {
+        let now_ms = self.now_ms();
+        let next = |at| (now_ms >= at).then_some(now_ms + 1000);
+        if self.next_warning_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok() {
+            self.warn(event, facts, message);
+        }
+    }
+
+    /// An [`info`](Self::info) about one partition, unless `klog.log.partitions` is off.
+    pub fn of_partition(&self, name: &TopicPartition, event: &str, facts: Value, message: &str) {
+        if self.settings.log.has_partitions {
+            self.info(event, about(name, facts), &format!("{}-{}: {message}", name.0, name.1));
+        }
+    }
+
+    /// A change of leader, ISR or replicas is told by the leader, or else by every replica.
+    pub fn of_change(&self, topic: &Topic, index: i32, before: &Controller, after: &Controller) {
+        let (old, new) = (before.partition(), after.partition());
+        let event = match () {
+            () if new.leader.is_some_and(|id| id != self.settings.node_id) => return,
+            () if new.replicas != old.replicas => "replicas-changed",
+            () if new.leader != old.leader => "leader-changed",
+            () if new.isr != old.isr => "isr-changed",
+            () => return,
+        };
+        let ids = |ids: &mut dyn Iterator<Item = &BrokerId>| ids.map(|it| it.0).collect::<Vec<_>>();
+        let [isr, elr] = [&new.isr, &new.elr].map(|it| ids(&mut it.iter()));
+        let (replicas, epoch) = (ids(&mut new.replicas.iter()), new.leader_epoch);
+        let leader = new.leader.map_or("none".to_owned(), |id| id.to_string());
+        let message = format!(
+            "leader {leader} in epoch {epoch}, replicas {replicas:?}, ISR {isr:?}, ELR {elr:?}"
+        );
+        let mut facts = json!({"leader": new.leader, "leader_epoch": epoch, "isr": isr});
+        (facts["elr"], facts["replicas"]) = (json!(elr), json!(replicas));
+        self.of_partition(&(topic.name.to_string(), index), event, facts, &message);
+    }
+
+    /// In one write, so that the lines of several brokers do not mix.
+    fn say(&self, level: &str, event: &str, mut facts: Value, message: &str) {
+        let broker = self.settings.node_id;
+        let line = if self.settings.log.is_json {
+            (facts["time_ms"], facts["level"]) = (json!(self.wall_ms()), json!(level));
+            (facts["broker"], facts["event"]) = (json!(broker), json!(event));
+            facts["message"] = json!(message);
+            format!("{facts}\n")
+        } else {
+            format!("klog: broker {broker}: {}\n", message.replace(char::is_control, " "))
+        };
+        drop(io::stderr().write_all(line.as_bytes()));
+    }
+}
+
+/// These facts with the partition that they are about.
+pub fn about((topic, partition): &TopicPartition, mut facts: Value) -> Value {
+    (facts["topic"], facts["partition"]) = (json!(topic), json!(partition));
+    facts
+}

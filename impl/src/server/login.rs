@@ -1,0 +1,123 @@
+//! The SASL exchange with which a connection begins, if its listener asks for one.
+
+use std::io::{self, BufReader, Write as _};
+use std::time::Instant;
+
+use serde_json::json;
+
+use super::admin;
+use super::connection::{frame_bytes, invalid, read_until};
+use super::requests::Requester;
+use super::shared::Shared;
+use crate::security::Stream;
+use crate::security::scram::{Challenge, Mechanism, Users};
+use crate::types::ErrorCode;
+use crate::wire::{self, Request};
+
+/// A stranger's frames are small, and few.
+const MAX_BYTES: u32 = 16 << 10;
+const MAX_FRAMES: usize = 8;
+
+/// Returns once the client is in. The users are read each time, so a change needs no restart.
+pub fn demand(
+    shared: &Shared,
+    reader: &mut BufReader<&Stream>,
+    deadline: Instant,
+) -> io::Result<()> {
+    let mut login = Login { shared, challenge: None, is_bare: false };
+    for _ in 0..MAX_FRAMES {
+        let mut frame = Vec::new();
+        read_until(reader, &mut frame, 4, deadline)?;
+        wire::next_frame(&frame, MAX_BYTES).map_err(|_| invalid(NOT_YET))?;
+        let end = frame_bytes(&frame);
+        read_until(reader, &mut frame, end, deadline)?;
+        let (response, outcome) = login.take(&frame);
+        reader.get_mut().write_all(&response)?;
+        if outcome.inspect_err(|_| _ = shared.metrics.failed_logins.inc()).map_err(invalid)? {
+            return Ok(());
+        }
+    }
+    Err(invalid(NOT_YET))
+}
+
+const NOT_YET: &str = "it has not logged in, and this listener has SASL";
+const WRONG: &str = "the name or the password is wrong";
+
+struct Login<'a> {
+    shared: &'a Shared,
+    challenge: Option<Challenge>,
+    /// Whether tokens come without a request around them.
+    is_bare: bool,
+}
+
+/// Whether the client is in, or why it never will be.
+type Outcome = Result<bool, &'static str>;
+
+impl Login<'_> {
+    fn take(&mut self, frame: &[u8]) -> (Vec<u8>, Outcome) {
+        if self.is_bare {
+            let (token, outcome) = self.step(&frame[4..]);
+            let length = (token.len() as u32).to_be_bytes();
+            return (outcome.map(|_| [&length, &token[..]].concat()).unwrap_or_default(), outcome);
+        }
+        let Ok((header, version, request)) = wire::decode_versioned_request(frame) else {
+            return admin::unsupported(frame)
+                .map_or((Vec::new(), Err(NOT_YET)), |it| (it, Ok(false)));
+        };
+        let from =
+            Requester { shared: self.shared, version, id: header.correlation_id, listener: "" };
+        match request {
+            Request::ApiVersions(_) => {
+                (admin::respond(from, &request).unwrap_or_default(), Ok(false))
+            }
+            Request::SaslHandshake(it) if self.challenge.is_none() => {
+                self.begin(from, it.mechanism)
+            }
+            Request::SaslAuthenticate(it) if self.challenge.is_some() => {
+                let (token, outcome) = self.step(it.token);
+                let error =
+                    outcome.map_or(ErrorCode::SaslAuthenticationFailed, |_| ErrorCode::None);
+                let (error_message, token) = (outcome.err(), &token[..]);
+                let response = wire::SaslAuthenticateResponse {
+                    error,
+                    error_message,
+                    token,
+                    session_lifetime_ms: 0,
+                };
+                (from.response(&response), outcome)
+            }
+            _ => (Vec::new(), Err(NOT_YET)),
+        }
+    }
+
+    fn begin(&mut self, from: Requester<'_>, asked: &str) -> (Vec<u8>, Outcome) {
+        let settings = &self.shared.settings;
+        let mechanisms = settings.mechanisms.iter().copied().map(Mechanism::name).collect();
+        let Some(&mechanism) = settings.mechanisms.iter().find(|it| it.name() == asked) else {
+            let error = ErrorCode::UnsupportedSaslMechanism;
+            let response = from.response(&wire::SaslHandshakeResponse { error, mechanisms });
+            return (response, Err("its mechanism is none of sasl.enabled.mechanisms"));
+        };
+        match users(self.shared) {
+            Ok(users) => self.challenge = Some(Challenge::new(mechanism, users)),
+            Err(why) => {
+                self.shared.warn_seldom("users-unreadable", json!({}), &why);
+                return (Vec::new(), Err("the file of users cannot be read"));
+            }
+        }
+        self.is_bare = from.version == 0;
+        (
+            from.response(&wire::SaslHandshakeResponse { error: ErrorCode::None, mechanisms }),
+            Ok(false),
+        )
+    }
+
+    fn step(&mut self, token: &[u8]) -> (Vec<u8>, Outcome) {
+        let next = self.challenge.as_mut().and_then(|it| it.step(token));
+        next.map_or((Vec::new(), Err(WRONG)), |(token, is_in)| (token, Ok(is_in)))
+    }
+}
+
+fn users(shared: &Shared) -> Result<Users, String> {
+    Users::read(shared.settings.users_file.as_ref().expect("a listener has SASL"))
+}

@@ -1,0 +1,143 @@
+//! Where a broker listens, and what it tells others of that.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::list;
+use crate::security::Protocol;
+use crate::types::BrokerId;
+
+/// A host and a port.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Endpoint {
+    /// Without the brackets of an IPv6 address. In a listener, empty means every interface.
+    pub host: String,
+    pub port: u16,
+}
+
+/// A port with its name. A client hears of the brokers' listeners of the name that it came by.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Listener {
+    pub name: String,
+    pub protocol: Protocol,
+    pub bound: Endpoint,
+    pub advertised: Endpoint,
+}
+
+/// The settings about listeners, as they are written.
+#[derive(Default)]
+pub(super) struct Written {
+    pub bound: Vec<(String, Endpoint)>,
+    pub advertised: Vec<(String, Endpoint)>,
+    pub protocols: Vec<(String, Protocol)>,
+    pub controller: Option<String>,
+    pub inter_broker: Option<String>,
+}
+
+/// A setting, and why it does not fit the others.
+type Misfit = (&'static str, String);
+
+fn named<'a, T>(all: &'a [(String, T)], name: &str) -> Option<&'a T> {
+    all.iter().find(|it| it.0 == name).map(|it| &it.1)
+}
+
+impl Written {
+    /// Those for clients, the followers' first, and the quorum's.
+    pub fn resolve(&self) -> Result<(Vec<Listener>, Listener), Misfit> {
+        let quorum = self.controller.as_deref().unwrap_or("CONTROLLER");
+        let mut all = Vec::<Listener>::new();
+        for (name, bound) in &self.bound {
+            if all.iter().any(|it| it.name == *name || it.bound == *bound) {
+                return Err(("listeners", "two have one name or port; give each its own".into()));
+            }
+            let protocol = named(&self.protocols, name).copied().or(Protocol::parse(name).ok());
+            let Some(protocol) = protocol.or((name == quorum).then(Protocol::default)) else {
+                let remedy =
+                    format!("add {name}:PLAINTEXT or so to listener.security.protocol.map");
+                return Err(("listeners", format!("a name has no protocol; {remedy}")));
+            };
+            let advertised = named(&self.advertised, name).unwrap_or(bound).clone();
+            all.push(Listener { name: name.clone(), protocol, bound: bound.clone(), advertised });
+        }
+        let is_known = |it: &(String, Endpoint)| named(&self.bound, &it.0).is_some();
+        let at = all.iter().position(|it| it.name == quorum).filter(|_| all.len() > 1);
+        let missing =
+            || ("listeners", format!("name one for clients, and {quorum} for the quorum"));
+        let controller = all.remove(at.ok_or_else(missing)?);
+        let is_nowhere = |it: &Listener| ["", "0.0.0.0", "::"].contains(&&*it.advertised.host);
+        if !self.advertised.iter().all(is_known) || all.iter().any(is_nowhere) {
+            let remedy = "write NAME://HOST:PORT for each of listeners";
+            let why = format!("clients need a host to reach this broker at; {remedy}");
+            return Err(("advertised.listeners", why));
+        }
+        if controller.protocol.has_sasl {
+            let why = format!("voters know each other by certificate; write {quorum}:SSL");
+            return Err(("listener.security.protocol.map", why));
+        }
+        let followers = self.inter_broker.as_deref().unwrap_or("PLAINTEXT");
+        match all.iter().position(|it| it.name == followers) {
+            Some(at) => all[..=at].rotate_right(1),
+            None if all.len() == 1 && self.inter_broker.is_none() => {}
+            None => {
+                let why = "followers need a listener; name one of listeners, but the quorum's";
+                return Err(("inter.broker.listener.name", why.to_owned()));
+            }
+        }
+        Ok((all, controller))
+    }
+}
+
+impl Endpoint {
+    /// Reads `host:port`.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (host, port) = text.rsplit_once(':')?;
+        let host = host.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(host);
+        let is_legal = |c: char| c.is_ascii_alphanumeric() || ".-_:%".contains(c);
+        let port = port.parse().ok().filter(|port| *port > 0)?;
+        (host.len() <= 255 && host.chars().all(is_legal)).then(|| Self { host: host.into(), port })
+    }
+}
+
+/// As a socket takes it.
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.host.as_str() {
+            "" => write!(f, "0.0.0.0:{}", self.port),
+            host if host.contains(':') => write!(f, "[{host}]:{}", self.port),
+            host => write!(f, "{host}:{}", self.port),
+        }
+    }
+}
+
+pub(super) fn listeners(text: &str) -> Result<Vec<(String, Endpoint)>, String> {
+    let one = |text: &str| {
+        let (name, endpoint) = text.split_once("://")?;
+        let is_legal = name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
+        is_legal.then_some((name.to_uppercase(), Endpoint::parse(endpoint)?))
+    };
+    let all: Option<_> = list(text).map(one).collect();
+    all.ok_or_else(|| "write NAME://HOST:PORT, with commas between them".to_owned())
+}
+
+pub(super) fn protocols(text: &str) -> Result<Vec<(String, Protocol)>, String> {
+    let one = |text: &str| {
+        let (name, protocol) = text.split_once(':').ok_or("write NAME:PROTOCOL for each")?;
+        Ok((name.to_uppercase(), Protocol::parse(protocol)?))
+    };
+    list(text).map(one).collect()
+}
+
+pub(super) fn voters(text: &str) -> Result<BTreeMap<BrokerId, Endpoint>, String> {
+    let one = |text: &str| {
+        let (id, endpoint) = text.split_once('@')?;
+        let id = id.parse().ok().filter(|id| *id >= 0)?;
+        Some((BrokerId(id), Endpoint::parse(endpoint).filter(|it| !it.host.is_empty())?))
+    };
+    let all: Option<BTreeMap<_, _>> = list(text).map(one).collect();
+    all.filter(|all| all.len() == list(text).count())
+        .ok_or_else(|| "write ID@HOST:PORT, with commas between them and each id once".to_owned())
+}

@@ -138,7 +138,7 @@ pub fn judge_files(logs: &[PathBuf]) -> Result<Allowed, JudgeError> {
 }
 
 /// A line of one of the survey's logs.
-#[derive(Clone, Copy)]
+#[derive(Default, Clone, Copy)]
 struct Place {
     log: usize,
     line: u64,

@@ -31,7 +31,8 @@ struct Produced {
     base: Offset,
     next: Offset,
     crc: u32,
-    is_acknowledged: bool,
+    /// The first leader epoch in which it was. A later one than its own, if only a retry was.
+    acknowledged_in: Option<Epoch>,
 }
 
 /// Counts of the records that were acknowledged with acks=all.
@@ -55,7 +56,7 @@ impl Records {
     }
 
     pub fn append(&mut self, Batch { base, next, epoch, crc }: Batch) {
-        let batch = Produced { base, next, crc, is_acknowledged: false };
+        let batch = Produced { base, next, crc, acknowledged_in: None };
         self.epochs.get_mut(&epoch).expect("it has begun").batches.push(batch);
     }
 
@@ -65,7 +66,9 @@ impl Records {
         let of = if is_own { Some(epoch) } else { log.epoch_at(base) };
         if let Some(LeaderEpoch { batches, .. }) = of.and_then(|it| self.epochs.get_mut(&it)) {
             let at = batches.partition_point(|it| it.base < base);
-            batches.get_mut(at).into_iter().for_each(|it| it.is_acknowledged = true);
+            if let Some(Produced { acknowledged_in: first, .. }) = batches.get_mut(at) {
+                *first = Some(first.map_or(epoch, |it| it.min(epoch)));
+            }
         }
     }
 
@@ -103,6 +106,17 @@ impl Records {
         Ok(())
     }
 
+    /// Whether this leader took office without the batch of `epoch` that ends at `next`.
+    fn lacks<'a>(&'a self, mut leader: &'a LeaderEpoch, epoch: Epoch, next: Offset) -> bool {
+        while leader.start < next {
+            match leader.follows.filter(|it| *it >= epoch && leader.leo >= next) {
+                Some(follows) if follows > epoch => leader = &self.epochs[&follows],
+                follows => return follows.is_none(),
+            }
+        }
+        false
+    }
+
     /// A leader's log continues the epoch that it follows, whose leader was checked in turn. So
     /// what it lacks beyond that is the rest of this epoch, and every epoch in between.
     pub fn acknowledged(&self) -> Acknowledged {
@@ -116,14 +130,47 @@ impl Records {
         }
         for (epoch, earlier) in &self.epochs {
             let worst = lacking.get(epoch).and_then(|all| all.iter().min_by_key(|it| it.1));
-            for batch in earlier.batches.iter().filter(|it| it.is_acknowledged) {
+            for batch in &earlier.batches {
+                let loser = match batch.acknowledged_in {
+                    None => continue,
+                    Some(it) if it == *epoch => worst.filter(|it| batch.next > it.1).map(|it| it.0),
+                    // The leaders in between may lack it.
+                    Some(it) => {
+                        let mut later = self.epochs.range(it..).map(|it| it.1);
+                        later.find(|later| self.lacks(later, *epoch, batch.next))
+                    }
+                };
                 count.all += batch.next.0 - batch.base.0;
-                if let Some((later, _)) = worst.filter(|(_, from)| batch.next > *from) {
+                if let Some(later) = loser {
                     count.lost += batch.next.0 - batch.base.0;
                     count.first_loss.get_or_insert((later.place, *epoch, batch.base));
                 }
             }
         }
         count
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Epoch 1 has one record, which the leader of 2 lacks and the leader of 3 acknowledges.
+    #[test]
+    fn a_retry_binds_the_leaders_after_its_acknowledgement() {
+        let lost = |last_follows| {
+            let mut records = Records::default();
+            for (epoch, follows) in [(1, None), (2, None), (3, Some(1)), (4, Some(last_follows))] {
+                let (start, leo) = (Offset(0), Offset(follows.is_some().into()));
+                let (follows, place) = (follows.map(Epoch), Place::default());
+                let begun = LeaderEpoch { place, start, leo, follows, batches: Vec::new() };
+                records.epochs.insert(Epoch(epoch), begun);
+            }
+            let (base, next, acknowledged_in) = (Offset(0), Offset(1), Some(Epoch(3)));
+            let batch = Produced { base, next, crc: 0, acknowledged_in };
+            records.epochs.get_mut(&Epoch(1)).unwrap().batches.push(batch);
+            records.acknowledged().lost
+        };
+        assert_eq!([1, 2, 3].map(lost), [0, 1, 0]);
     }
 }

@@ -17,6 +17,7 @@ use super::coordinator::{Coordinator, OFFSETS_TOPIC, Question};
 use super::fetcher::{Fetcher, Response};
 use super::hosted::{Hosted, Lookup, Outgoing, Produce, Report};
 use super::metadata::{Metadata, Topic};
+use super::settings::Cleanup;
 use super::shared::{Shared, lock};
 use super::waiting::{Slot, Visit};
 use crate::controller::Controller;
@@ -273,6 +274,10 @@ impl Shard {
             }
             let has_replica = |it: &Controller| it.partition().replicas.contains(&me);
             let known = before.and_then(|before| before.partition(id.1));
+            if topic.config.cleanup != Cleanup::Delete && may_have_been_away(me, known, controller)
+            {
+                self.unhost(id, topic, "is being added, and copies the log anew")?;
+            }
             if has_replica(controller) && !self.hosted.contains_key(&id) {
                 let hosted = self.host(id, topic)?;
                 self.hosted.insert(id, hosted);
@@ -288,22 +293,27 @@ impl Shard {
                 self.shared.of_change(topic, id.1, known, controller);
             }
             if !has_replica(controller) && known.is_none_or(has_replica) {
-                self.unhost(id, &(topic.name.to_string(), id.1))?;
+                self.unhost(id, topic, "has no replica any more, and has deleted its log")?;
             }
         }
         Ok(())
     }
 
     /// J9: the log of a replica that was moved away goes, also if this broker was down then.
-    fn unhost(&mut self, id: PartitionId, name: &TopicPartition) -> Result<(), ServerError> {
+    fn unhost(&mut self, id: PartitionId, topic: &Topic, why: &str) -> Result<(), ServerError> {
+        let name = &(topic.name.to_string(), id.1);
         self.cleaner.take_if(|it| it.partition == id);
         self.coordinators.remove(&id);
         let (was_hosted, mut storage) =
             (self.hosted.remove(&id).map(Hosted::close).is_some(), lock(&self.storage));
         if was_hosted || storage.recovered.remove(name).is_some() {
             storage.dirs().remove(std::slice::from_ref(name))?;
-            let message = "this broker has no replica any more, and has deleted its log";
-            self.shared.of_partition(name, "replica-removed", json!({}), message);
+            self.shared.of_partition(
+                name,
+                "replica-removed",
+                json!({}),
+                &format!("this broker {why}"),
+            );
         }
         Ok(())
     }
@@ -465,4 +475,16 @@ impl Shard {
         self.responses.clear();
         Ok(())
     }
+}
+
+/// Whether this broker may have been removed and put back since it last looked, which begins a
+/// leader epoch. No tombstone has waited for it meanwhile, so a compacted log must not be kept.
+///
+/// Nothing counts on that log: the leader has not heard from this broker in its epoch, or at a
+/// start not under its broker epoch, so no proposal to add it can succeed.
+fn may_have_been_away(me: BrokerId, known: Option<&Controller>, now: &Controller) -> bool {
+    let it = now.partition();
+    now.reassignment().adding.contains(&me)
+        && !(it.isr.contains(&me) || it.elr.contains(&me) || it.leader.is_none())
+        && known.is_none_or(|known| known.partition().leader_epoch != it.leader_epoch)
 }

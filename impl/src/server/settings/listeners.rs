@@ -74,6 +74,12 @@ impl Written {
             let why = format!("clients need a host to reach this broker at; {remedy}");
             return Err(("advertised.listeners", why));
         }
+        let is_secured = all.iter().any(|it| it.protocol != Protocol::default());
+        if is_secured && named(&self.protocols, quorum).is_none() && !controller.protocol.has_tls {
+            let remedy = format!("write {quorum}:SSL, or {quorum}:PLAINTEXT for a closed network");
+            let why = format!("whoever reaches the quorum's port would rule the cluster; {remedy}");
+            return Err(("listener.security.protocol.map", why));
+        }
         if controller.protocol.has_sasl {
             let why = format!("voters know each other by certificate; write {quorum}:SSL");
             return Err(("listener.security.protocol.map", why));

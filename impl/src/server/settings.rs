@@ -389,14 +389,22 @@ impl Draft {
 fn complaint(name: &str, value: &str, why: &str) -> String {
     let show =
         |text: &str| -> String { text.chars().take(80).flat_map(char::escape_debug).collect() };
-    let is_secret = ["password", "jaas", "key"].iter().any(|it| name.to_lowercase().contains(it));
-    let value = if is_secret && !name.starts_with("ssl.keystore.t") { "..." } else { value };
-    format!("{}={}: {why}", show(name), show(value))
+    // A secret that was wrapped, or lacks its `=`, is read as a name.
+    let is_plain = |c: char| c.is_ascii_alphabetic() || "._-".contains(c);
+    let is_glued = name.strip_prefix("sasl.password").is_some_and(|rest| !rest.is_empty());
+    if is_glued || !name.contains('.') && name != "listeners" || !name.chars().all(is_plain) {
+        return "this is no setting; write NAME=VALUE, and `\\` before a line break".to_owned();
+    }
+    let is_secret =
+        ["pas", "jaas", "key", "sasl"].iter().any(|it| name.to_lowercase().contains(it));
+    let is_shown = !is_secret || name.starts_with("ssl.keystore.t") || name.contains("mechanism");
+    format!("{}={}: {why}", show(name), show(if is_shown { value } else { "..." }))
 }
 
 fn unknown(name: &str) -> String {
     let name: String = name.to_lowercase().chars().take(80).collect();
     let all = SETTINGS.iter().map(|it| it.0).chain(TopicConfig::INHERITED.map(|it| it.0));
+    let all = all.chain(["sasl.username", "sasl.password"]);
     let near = all.map(|it| (strsim::levenshtein(it, &name), it)).min();
     match (name.as_str(), near) {
         ("log.retention.hours" | "log.retention.minutes", _) => "write log.retention.ms".to_owned(),

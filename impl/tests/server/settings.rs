@@ -66,12 +66,21 @@ klog: s: controller.quorum.voters is missing; add it, with a value like 1@localh
 }
 
 #[test]
+fn no_mistyped_secret_is_printed() {
+    for line in ["sasl.pasword=s3", "sasl.password=\ns3", "sasl.passwords3", "ssl.key=a\nMIs3/A=="]
+    {
+        let said = Settings::parse("s", &format!("{CLEAN}{line}")).unwrap_err().to_string();
+        assert!(!said.contains("s3"), "{said}");
+    }
+}
+
+#[test]
 fn settings_that_do_not_fit_each_other_are_refused() {
     for (from, to, expected) in [
         ("node.id=2", "node.id=3", "s:5: controller.quorum.voters: every broker is a voter"),
         ("advertised.", "#", "s: advertised.listeners: clients need a host"),
         ("PLAINTEXT://:", "INSIDE://:", "s:3: listeners: a name has no protocol"),
-        ("PLAINTEXT://", "SASL_SSL://", "s: klog.sasl.users.file: a listener has SASL"),
+        ("PLAINTEXT://", "SSL://", "s: listener.security.protocol.map: whoever reaches"),
         (
             "# A comment",
             "default.replication.factor=3",

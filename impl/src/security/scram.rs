@@ -97,22 +97,27 @@ struct Secret {
 
 /// The contents of a file of users.
 #[derive(Clone)]
-pub(crate) struct Users(Vec<Secret>);
+pub(crate) struct Users {
+    secrets: Vec<Secret>,
+    /// About the first line that is no user's. It shuts out only its own name.
+    pub complaint: Option<String>,
+}
 
 impl Users {
     pub fn read(file: &Path) -> Result<Self, String> {
         const REMEDY: &str = "`klog scram-user NAME` prints a line for it";
         let text = properties::text(file).map_err(|why| format!("{why}; {REMEDY}"))?;
-        let mut all = Vec::<Secret>::new();
+        let (mut all, mut complaint) = (Vec::<Secret>::new(), None);
         for (line, user, secrets) in properties::parse(&text) {
             // The last line counts, so that a password is changed by appending one.
             all.retain(|it| it.user != user);
-            for secret in secrets.split(',') {
-                let wrong = || format!("{}:{line}: this is no user; {REMEDY}", file.display());
-                all.push(Secret::parse(&user, secret.trim()).ok_or_else(wrong)?);
-            }
+            let parse = |secret: &str| Secret::parse(&user, secret.trim());
+            let parsed: Option<Vec<_>> = secrets.split(',').map(parse).collect();
+            let wrong = || format!("{}:{line}: this is no user; {REMEDY}", file.display());
+            complaint = complaint.or_else(|| parsed.is_none().then(wrong));
+            all.extend(parsed.into_iter().flatten());
         }
-        Ok(Self(all))
+        Ok(Self { secrets: all, complaint })
     }
 }
 
@@ -148,7 +153,9 @@ impl SessionCallback for Users {
         request: &mut Request<'_>,
     ) -> Result<(), SessionError> {
         let asked = (context.get_ref::<AuthId>(), session.mechanism().mechanism.as_str());
-        if let Some(it) = self.0.iter().find(|it| (Some(&*it.user), it.mechanism.name()) == asked) {
+        if let Some(it) =
+            self.secrets.iter().find(|it| (Some(&*it.user), it.mechanism.name()) == asked)
+        {
             let [salt, stored, server] = &it.bytes;
             let secret = ScramStoredPassword::new(it.iterations, salt, stored, server);
             request.satisfy::<ScramStoredPassword<'_>>(&secret)?;

@@ -99,7 +99,12 @@ impl Login<'_> {
             return (response, Err("its mechanism is none of sasl.enabled.mechanisms"));
         };
         match users(self.shared) {
-            Ok(users) => self.challenge = Some(Challenge::new(mechanism, users)),
+            Ok(users) => {
+                if let Some(why) = &users.complaint {
+                    self.shared.warn_seldom("users-unreadable", json!({}), why);
+                }
+                self.challenge = Some(Challenge::new(mechanism, users));
+            }
             Err(why) => {
                 self.shared.warn_seldom("users-unreadable", json!({}), &why);
                 return (Vec::new(), Err("the file of users cannot be read"));

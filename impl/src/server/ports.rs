@@ -51,7 +51,8 @@ impl Bound {
             TcpListener::bind(at.to_string())
                 .map_err(|error| format!("cannot listen on {at}: {error}; change {setting}"))
         };
-        settings.users_file.as_deref().map(Users::read).transpose()?;
+        let users = settings.users_file.as_deref().map(Users::read).transpose()?;
+        users.and_then(|it| it.complaint).map_or(Ok(()), Err)?;
         let listener = |it: &Listener| {
             // As in Kafka, a client that logs in needs no certificate.
             let auth = if it.protocol.has_sasl { ClientAuth::None } else { settings.client_auth };

@@ -12,8 +12,10 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
@@ -134,6 +136,20 @@ impl Credentials {
             ServerConfig::builder_with_provider(ring()).with_safe_default_protocol_versions();
         let builder = builder.expect(VERSIONS).with_client_cert_verifier(verifier);
         self.with_key(|chain, key| builder.with_single_cert(chain, key))
+    }
+
+    /// Whether the other voters, if they trust the same, accept this one's certificate at `host`.
+    pub fn check_own(&self, host: &str) -> Result<(), String> {
+        let (place, _, chain) = certificates("ssl.keystore.location", self.keystore.as_deref())?;
+        let verifier = WebPkiServerVerifier::builder_with_provider(self.roots()?, ring()).build();
+        let (Ok(verifier), Ok(name)) = (verifier, ServerName::try_from(host)) else {
+            return Ok(());
+        };
+        let verified =
+            verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], UnixTime::now());
+        verified.map(drop).map_err(|error| {
+            format!("{place}: {error}; have the truststore's CA sign a certificate for {host}")
+        })
     }
 
     fn with_key<T>(

@@ -90,6 +90,7 @@ impl Shared {
             credentials.dialer(settings.listeners[0].protocol).map_err(ServerError::Refused)?;
         let tls = settings.controller_listener.protocol.has_tls.then(|| {
             let server = credentials.server(ClientAuth::Required)?;
+            credentials.check_own(&settings.voters[&settings.node_id].host)?;
             Ok(klog_quorum::Tls { server, client: credentials.client()? })
         });
         let tls = tls.transpose().map_err(ServerError::Refused)?;

@@ -38,7 +38,7 @@ impl ClientError {
     pub fn is_about_security(&self) -> bool {
         match self {
             Self::Io(error) => error.kind() == io::ErrorKind::InvalidData,
-            Self::Login(_) | Self::Closed => true,
+            Self::Closed => true,
             // A TLS alert reads as the length of a huge frame.
             Self::Undecodable(error) => match error.reason {
                 wire::Reason::FrameTooLarge { length, .. } => length >> 16 == 0x1503,

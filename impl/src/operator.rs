@@ -74,6 +74,10 @@ impl Access {
         for address in &self.bootstrap_server {
             match Admin::greet(address, &dialer) {
                 Ok(admin) => return Ok(admin),
+                Err(error @ ClientError::Login(_)) => {
+                    let remedy = "check the user, password and mechanism of --command-config";
+                    return Err(OperatorError::Refused(format!("{address}: {error}; {remedy}")));
+                }
                 Err(error) => {
                     if error.is_about_security() {
                         remedy = SECURITY_REMEDY;
@@ -93,7 +97,7 @@ impl Access {
     }
 }
 
-const SECURITY_REMEDY: &str = "check its listener's protocol against --command-config";
+const SECURITY_REMEDY: &str = "check its protocol and certificate against --command-config";
 
 /// A registered broker.
 struct Broker {

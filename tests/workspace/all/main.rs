@@ -28,6 +28,7 @@ mod own_rules;
 mod reassignment;
 mod replay;
 mod results;
+mod retries;
 mod spellings;
 mod support;
 mod tidy;

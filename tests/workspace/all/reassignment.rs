@@ -23,7 +23,7 @@ fn reassign(to: &[u8]) -> Action {
 }
 
 /// The trace of a path, with which the real code must agree.
-fn replayed(system: &System, path: &[Action]) -> Trace {
+pub fn replayed(system: &System, path: &[Action]) -> Trace {
     let purpose = Purpose { scenario: "script", property: "isr-sound", verdict: "holds" };
     let trace = Trace::parse(&record(system, path, &purpose).to_text()).expect("it reads back");
     if let Err(failure) = replay::<MemDisk>(&trace, StaleCheck::Once) {
@@ -57,12 +57,13 @@ fn a_replica_that_is_put_back_keeps_its_log_only_within_one_image() {
 }
 
 /// A walk with few failures, so that reassignments can complete, and how many did so by a join.
-fn walk(system: &System, rng: &mut XorShift) -> (Vec<Action>, usize) {
+pub fn walk(system: &System, rng: &mut XorShift) -> (Vec<Action>, usize) {
     let (mut state, mut path, mut completed) = (system.initial(), Vec::new(), 0);
     while path.len() < 150 {
         let mut enabled = Vec::new();
         system.enabled(&state, &mut enabled);
-        let weight = |action| if Budget::of(action).is_some() { 1 } else { 25 };
+        let weight =
+            |action| if Budget::of(action).is_some_and(|it| it != Budget::Sends) { 1 } else { 25 };
         let lots: Vec<Action> = enabled.into_iter().flat_map(|it| vec![it; weight(it)]).collect();
         let Some(&action) = lots.get(rng.below(lots.len().max(1))) else { break };
         let may_complete = state.controller().image.is_reassigning()
@@ -106,7 +107,11 @@ fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
 #[test]
 #[ignore = "slow"]
 fn every_edge_with_reassignments_agrees() {
-    for name in ["reassign", "put-back", "reassign-twice"] {
+    every_edge_agrees(&["reassign", "put-back", "reassign-twice"]);
+}
+
+pub fn every_edge_agrees(scenarios: &[&str]) {
+    for name in scenarios {
         let ran = run("conform", &["edges", "--memo", "--scenario", name, "--format", "json"]);
         assert_eq!(ran.code, Some(0), "{}", ran.err);
         let run = &serde_json::from_str::<Value>(&ran.out).expect("one document")["runs"][0];

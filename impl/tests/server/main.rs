@@ -1,8 +1,11 @@
 //! Real brokers on loopback: in this process, and as the processes of `klog cluster`.
 
 mod cluster;
+mod compaction;
 mod groups;
 mod hostile;
+mod logins;
+mod operating;
 mod producers;
 mod records;
 mod retention;

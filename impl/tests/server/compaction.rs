@@ -1,0 +1,143 @@
+//! Compacted topics in a cluster: each replica cleans its own log, and a follower copies the gaps.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use klog::log::batch::{self, NewRecord};
+use klog::server::sync_file;
+use klog::types::ErrorCode;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tempfile::tempdir;
+
+use crate::cluster::{restart, start};
+use crate::operating::{run, until};
+use crate::support::{Client, broker, eventually, klog, signal};
+
+const COMPACTED: [&str; 4] = [
+    "log.cleanup.policy=compact",
+    "log.segment.bytes=1024",
+    "log.cleaner.min.cleanable.ratio=0",
+    "log.cleaner.backoff.ms=20",
+];
+
+/// The key and the value at each offset.
+type Records = BTreeMap<u64, (String, Option<String>)>;
+
+/// Whichever of these brokers leads takes it.
+fn put(brokers: &[(String, u32)], sent: &mut Records, key: &str, value: Option<String>) {
+    let (key_bytes, bytes) = (Some(key.as_bytes()), value.as_ref().map(String::as_bytes));
+    let record = NewRecord { key: key_bytes, value: bytes, ..NewRecord::default() };
+    let batch = batch::build(&[record]).unwrap();
+    let takes = |broker: &(String, u32)| {
+        let mut client = Client::to(&broker.0);
+        client.send_batch(-1, 30_000, &[0], &batch);
+        client.produced()[0].ok()
+    };
+    let offset = eventually("a leader acknowledges", || brokers.iter().find_map(takes));
+    sent.insert(offset, (key.to_owned(), value));
+}
+
+/// Enough to fill some segments, with three keys.
+fn overwrite(brokers: &[(String, u32)], sent: &mut Records) {
+    for n in 0..12 {
+        put(brokers, sent, &format!("busy {}", n % 3), Some(format!("{:>300}", sent.len())));
+    }
+}
+
+/// `None` if a file went away meanwhile.
+fn stored(dir: &Path, id: usize) -> Option<Records> {
+    let folder = format!("klog-data/broker-{id}/orders-0");
+    let (_, dump, _) = klog(dir, &["dump-log", &folder, "--records", "--format", "json"]);
+    let dump: Value = serde_json::from_str(&dump).ok()?;
+    let all = dump["batches"].as_array()?.iter().flat_map(|it| it["contents"].as_array().unwrap());
+    let text = |value: &Value| value.as_str().map(str::to_owned);
+    let record = |it: &Value| {
+        (it["offset"].as_u64().unwrap(), (text(&it["key"]).unwrap(), text(&it["value"])))
+    };
+    Some(all.map(record).collect())
+}
+
+fn latest(records: &Records) -> BTreeMap<&str, (u64, &str)> {
+    let last: BTreeMap<_, _> = records.iter().map(|(at, it)| (&*it.0, (*at, &it.1))).collect();
+    last.into_iter().filter_map(|(key, it)| Some((key, (it.0, it.1.as_deref()?)))).collect()
+}
+
+#[test]
+fn a_follower_that_was_away_gets_the_gaps_and_misses_no_tombstone() {
+    let (dir, mut sent) = (tempdir().unwrap(), Records::new());
+    let settings = [&COMPACTED[..], &["log.cleaner.delete.retention.ms=0"]].concat();
+    let (mut cluster, brokers) = start(dir.path(), &settings);
+    put(&brokers, &mut sent, "deleted", Some("old".into()));
+    put(&brokers, &mut sent, "kept", Some("only".into()));
+    signal(brokers[2].1, Signal::KILL);
+    put(&brokers[..2], &mut sent, "deleted", None);
+    let has = |id, value: Option<&str>| {
+        let wanted = ("deleted".to_owned(), value.map(str::to_owned));
+        stored(dir.path(), id).map(|all| all.values().any(|it| *it == wanted))
+    };
+    // Its time is over at once, so that Kafka would remove the tombstone in the second round.
+    for _ in 0..3 {
+        let before = *sent.last_key_value().unwrap().0;
+        overwrite(&brokers[..2], &mut sent);
+        let is_clean =
+            |id| stored(dir.path(), id).is_some_and(|it| !it.contains_key(&(before + 1)));
+        eventually("both have cleaned", || (is_clean(1) && is_clean(2)).then_some(()));
+    }
+    for id in [1, 2] {
+        let found = eventually("a dump", || has(id, Some("old")).zip(has(id, None)));
+        assert_eq!(found, (false, true), "broker {id}");
+    }
+
+    let mut back = restart(dir.path(), &mut cluster);
+    back.line("serves");
+    eventually("with a full ISR the tombstone goes, and no value comes back", || {
+        overwrite(&brokers, &mut sent);
+        let is_gone = |id| has(id, None) == Some(false) && has(id, Some("old")) == Some(false);
+        (1..=3).all(is_gone).then_some(())
+    });
+    for id in 1..=3 {
+        let is_whole = |it: &Records| latest(it) == latest(&sent);
+        let kept = eventually("the latest of each", || stored(dir.path(), id).filter(is_whole));
+        // One that was not acknowledged may be there too.
+        assert!(kept.iter().all(|(offset, it)| sent.get(offset).is_none_or(|sent| sent == it)));
+    }
+    back.interrupt();
+    cluster.interrupt();
+}
+
+#[test]
+fn a_replica_that_was_removed_and_put_back_while_it_was_down_brings_no_key_back() {
+    let (dir, mut sent) = (tempdir().unwrap(), Records::new());
+    let settings = [&COMPACTED[..], &["log.cleaner.delete.retention.ms=0"]].concat();
+    let (mut cluster, brokers) = start(dir.path(), &settings);
+    let reassign = |to: &str| {
+        let command = format!("topic reassign orders --partition 0 --replicas {to}");
+        eventually("it begins", || (run(&brokers[0], &command).0 == 0).then_some(()));
+    };
+    let lacks_it = |id| stored(dir.path(), id).filter(|all| all.values().all(|it| it.0 != "key"));
+    put(&brokers, &mut sent, "key", Some("old".into()));
+    signal(brokers[2].1, Signal::KILL);
+    reassign("1,2");
+    put(&brokers[..2], &mut sent, "key", None);
+    eventually("the tombstone goes", || {
+        overwrite(&brokers[..2], &mut sent);
+        lacks_it(1).and(lacks_it(2))
+    });
+    reassign("1,2,3");
+    let mut back = restart(dir.path(), &mut cluster);
+    back.line("serves");
+    until(&brokers[0], &json!({"isr": [1, 2, 3]}));
+    let copied = eventually("a dump", || stored(dir.path(), 3));
+    assert_eq!(latest(&copied), latest(&sent));
+    back.interrupt();
+    cluster.interrupt();
+}
+
+#[test]
+fn a_record_without_a_key_is_refused() {
+    let dir = tempdir().unwrap();
+    let (broker, mut client) = broker(dir.path(), COMPACTED[0], sync_file);
+    assert_eq!(client.produce(0, "no key"), Err(ErrorCode::InvalidRecord));
+    broker.shut_down().unwrap();
+}

@@ -1,0 +1,82 @@
+//! SASL/SCRAM without TLS, which needs no certificates. The clients' test has both.
+
+use std::fs;
+use std::io::Write as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use klog::security::scram::user_line;
+use klog::server::settings::Settings;
+use klog::server::{Broker, sync_file};
+use tempfile::tempdir;
+
+use crate::support::{Client, alone, klog};
+
+fn settings(dir: &Path) -> Settings {
+    let more = format!(
+        "klog.sasl.users.file={}/users\nsasl.username=app\nsasl.password=first\n\
+         listener.security.protocol.map=CONTROLLER:PLAINTEXT",
+        dir.display()
+    );
+    let text = alone(&dir.join("data"), &more).replace("=PLAINTEXT", "=SASL_PLAINTEXT");
+    Settings::parse("test", &text).unwrap()
+}
+
+/// What `klog topic list` says to this user; nothing if it is let in.
+fn log_in(dir: &Path, address: &str, mechanism: &str, (user, password): (&str, &str)) -> String {
+    let properties = format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\nsasl.jaas.config=\
+         org.apache.kafka.common.security.scram.ScramLoginModule required \\\n  \
+         username=\"{user}\" password=\"{password}\";\n"
+    );
+    fs::write(dir.join("client"), properties).unwrap();
+    klog(dir, &["topic", "list", "--bootstrap-server", address, "--command-config", "client"]).2
+}
+
+#[test]
+fn only_a_user_with_its_password_is_served() {
+    let (temporary, users) = (tempdir().unwrap(), user_line("app", "first").unwrap());
+    let dir = temporary.path();
+    fs::write(dir.join("users"), format!("\u{feff}# Ours\r\n{users}\r\n")).unwrap();
+    let settings = settings(dir);
+    let address = settings.listeners[0].bound.to_string();
+    let broker = Broker::start(settings, sync_file).unwrap();
+    for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
+        assert_eq!(log_in(dir, &address, mechanism, ("app", "first")), "");
+        for wrong in [("app", "First"), ("nobody", "first")] {
+            let said = log_in(dir, &address, mechanism, wrong);
+            assert!(said.contains("it does not take this name and password"), "{said}");
+        }
+    }
+    let mut stranger = Client::to(&address);
+    stranger.send_fetch(&[0], 0, 1, 0);
+    assert!(stranger.is_closed());
+    let said = klog(dir, &["topic", "list", "--bootstrap-server", &address]).2;
+    assert!(said.ends_with("if its listener has SASL, add --command-config\n"), "{said}");
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_klog"));
+    let appended = fs::OpenOptions::new().append(true).open(dir.join("users")).unwrap();
+    command.args(["scram-user", "app"]).stdin(Stdio::piped()).stdout(appended);
+    let mut child = command.spawn().unwrap();
+    child.stdin.take().unwrap().write_all(b"a second one\r\n").unwrap();
+    assert!(child.wait().unwrap().success());
+    assert_ne!(log_in(dir, &address, "SCRAM-SHA-512", ("app", "first")), "");
+    assert_eq!(log_in(dir, &address, "SCRAM-SHA-512", ("app", "a second one")), "");
+
+    let users = fs::read_to_string(dir.join("users")).unwrap();
+    fs::write(dir.join("users"), format!("{users}another=mistake\n")).unwrap();
+    assert_eq!(log_in(dir, &address, "SCRAM-SHA-512", ("app", "a second one")), "");
+    fs::write(dir.join("users"), format!("{users}app=mistake\n")).unwrap();
+    assert_ne!(log_in(dir, &address, "SCRAM-SHA-512", ("app", "a second one")), "");
+    fs::remove_file(dir.join("users")).unwrap();
+    assert_ne!(log_in(dir, &address, "SCRAM-SHA-512", ("app", "a second one")), "");
+    broker.shut_down().unwrap();
+}
+
+#[test]
+fn a_broker_does_not_start_on_a_password_in_the_file_of_users() {
+    let dir = tempdir().unwrap();
+    fs::write(dir.path().join("users"), "\napp=hunter2\n").unwrap();
+    let said = Broker::start(settings(dir.path()), sync_file).err().unwrap().to_string();
+    assert!(said.contains("users:2: this is no user") && !said.contains("hunter2"), "{said}");
+}

@@ -1,0 +1,162 @@
+//! What an operator sees and does: `describe`, `may-stop`, metrics, logs, and moving partitions.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::Path;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tempfile::tempdir;
+
+use crate::cluster::{consume, produce, restart, start};
+use crate::groups::{commit, connect};
+use crate::support::{Process, TOPIC, alone, eventually, klog, signal, stop};
+
+/// A command's exit code and all that it prints.
+pub fn run(broker: &(String, u32), command: &str) -> (i32, String) {
+    let arguments: Vec<_> = command.split(' ').chain(["--bootstrap-server", &broker.0]).collect();
+    let (code, out, err) = klog(Path::new("."), &arguments);
+    (code, out + &err)
+}
+
+/// Waits until the first partition has these fields.
+pub fn until(broker: &(String, u32), fields: &Value) {
+    eventually(&fields.to_string(), || {
+        let (_, all) = run(broker, &format!("describe partitions {TOPIC} --format json"));
+        let all: Value = serde_json::from_str(&all).ok()?;
+        let has = |(name, value): (&String, &Value)| all["partitions"][0][name] == *value;
+        fields.as_object()?.iter().all(has).then_some(())
+    });
+}
+
+fn get(address: &str, path: &str) -> String {
+    let (mut stream, mut response) = (TcpStream::connect(address).unwrap(), String::new());
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: klog\r\n\r\n").unwrap();
+    stream.read_to_string(&mut response).unwrap();
+    response
+}
+
+/// Waits until each of these metrics has this sum over these brokers.
+fn sums(listeners: &[String], expected: &[(&str, u64)]) {
+    eventually(&format!("{expected:?}"), || {
+        let all: String = listeners.iter().map(|it| get(it, "/metrics")).collect();
+        let sum = |name: &str| -> Option<u64> {
+            let values = all.lines().filter_map(|it| it.strip_prefix(&format!("klog_{name} ")));
+            values.map(|it| it.parse::<u64>().unwrap()).reduce(|a, b| a + b)
+        };
+        expected.iter().all(|it| sum(it.0) == Some(it.1)).then_some(())
+    });
+}
+
+fn metrics_listeners(cluster: &mut Process) -> Vec<String> {
+    let line = cluster.line("metrics at ");
+    line.split(' ').filter_map(|it| Some(it.split('/').nth(2)?.to_owned())).collect()
+}
+
+#[test]
+fn describe_may_stop_and_the_metrics_follow_a_broker_that_lags_dies_and_returns() {
+    let dir = tempdir().unwrap();
+    let settings =
+        ["broker.session.timeout.ms=900000", "leader.imbalance.check.interval.seconds=1"];
+    let (mut cluster, brokers) = start(dir.path(), &settings);
+    let listeners = metrics_listeners(&mut cluster);
+    assert!(get(&listeners[0], "/").starts_with("HTTP/1.1 404"));
+    assert_eq!(produce(&brokers, "one"), 0);
+    until(&brokers[1], &json!({"high_watermark": 1, "log_ends": [1, 1, 1], "lags": [0, 0, 0]}));
+    let healthy = [("under_replicated_partitions", 0), ("preferred_replica_imbalance", 0)];
+    sums(&listeners, &[("leaders", 1), ("partitions", 3), ("records_in_total", 1), healthy[0]]);
+    assert_eq!(run(&brokers[1], "may-stop 1").0, 0);
+    assert_eq!(run(&brokers[1], "may-stop 4").0, 2);
+
+    stop(brokers[2].1);
+    let mut client = crate::support::Client::to(&brokers[0].0);
+    client.send_produce(1, 30_000, &[0], "two");
+    assert_eq!(client.produced(), [Ok(1)]);
+    let lag = "follower_lag{topic=\"orders\",partition=\"0\",follower=\"3\"}";
+    let mark = "high_watermark{topic=\"orders\",partition=\"0\"}";
+    sums(&listeners[..1], &[(lag, 1), (mark, 1)]);
+    signal(brokers[2].1, Signal::CONT);
+    until(&brokers[1], &json!({"high_watermark": 2}));
+
+    signal(brokers[0].1, Signal::KILL);
+    until(&brokers[1], &json!({"leader": 2, "isr": [2, 3], "log_ends": [null, 2, 2]}));
+    let degraded = ["under_replicated_partitions", "at_min_isr_partitions", "fenced_brokers"];
+    sums(&listeners[1..], &degraded.map(|name| (name, 1)));
+    sums(&listeners[1..], &[("active_controller", 1), ("offline_partitions", 0)]);
+    let no = "No. Without broker 2:\n  the quorum has 1 of 3 voters, which is no majority\n  \
+              orders-0 has the ISR 3, and min ISR 2\n";
+    assert_eq!(run(&brokers[2], "may-stop 2"), (1, no.into()));
+    let table = run(&brokers[2], "describe brokers").1;
+    let row: Vec<_> = table.lines().nth(2).unwrap().split_whitespace().collect();
+    assert_eq!(row, ["1", &brokers[0].0, "fenced", "1", "0", "1", "1"], "{table}");
+
+    let mut back = restart(dir.path(), &mut cluster);
+    back.line("serves");
+    assert_eq!(run(&brokers[2], "may-stop 2 --wait 60").0, 0);
+    until(&brokers[1], &json!({"leader": 1, "isr": [1, 2, 3]}));
+    sums(&listeners, &[healthy[0], healthy[1], ("isr_expands_total", 1)]);
+
+    eventually("a commit", || commit(&mut connect(&brokers[0].0, "billing")?, "billing", 1..2));
+    let groups = run(&brokers[0], "describe groups billing --format json").1;
+    let position = &serde_json::from_str::<Value>(&groups).unwrap()["groups"][0]["partitions"][0];
+    assert_eq!([&position["committed"], &position["high_watermark"], &position["lag"]], [1, 2, 1]);
+    back.interrupt();
+    cluster.interrupt();
+}
+
+#[test]
+fn a_partition_moves_with_its_records_and_a_move_can_be_cancelled() {
+    let dir = tempdir().unwrap();
+    let settings = ["default.replication.factor=1", "min.insync.replicas=1"];
+    let (cluster, brokers) = start(dir.path(), &settings);
+    assert_eq!(produce(&brokers, "one"), 0);
+    let reassign =
+        |to: &str| run(&brokers[0], &format!("topic reassign {TOPIC} --partition 0 {to}"));
+    for wrong in ["--replicas 2,2", "--replicas 9", "--cancel"] {
+        let (code, said) = reassign(wrong);
+        assert!(code == 2 && said.lines().count() == 1, "{wrong}: {said}");
+    }
+
+    // The new replica cannot catch up, so the old one stays.
+    signal(brokers[2].1, Signal::KILL);
+    eventually("it begins", || (reassign("--replicas 3").0 == 0).then_some(()));
+    until(&brokers[0], &json!({"leader": 1, "replicas": [3, 1], "isr": [1]}));
+    produce(&brokers[..2], "two");
+    assert_eq!(reassign("--cancel").0, 0);
+    until(&brokers[0], &json!({"replicas": [1]}));
+
+    assert_eq!(reassign("--replicas 2").0, 0);
+    until(&brokers[0], &json!({"leader": 2, "replicas": [2], "isr": [2]}));
+    assert_eq!(produce(&brokers[..2], "three"), 1);
+    assert_eq!(consume(&brokers[..2], 3), ["one", "two", "three"]);
+    let old = dir.path().join("klog-data/broker-1/orders-0");
+    eventually("the old replica is deleted", || (!old.exists()).then_some(()));
+
+    assert_eq!(reassign("--replicas 1").0, 0);
+    until(&brokers[0], &json!({"leader": 1, "replicas": [1], "log_ends": [3]}));
+    assert_eq!(consume(&brokers[..1], 3), ["one", "two", "three"]);
+    cluster.interrupt();
+}
+
+#[test]
+fn each_line_of_the_log_can_be_json() {
+    let dir = tempdir().unwrap();
+    let settings = alone(&dir.path().join("data"), "klog.log.format=json");
+    std::fs::write(dir.path().join("settings"), settings).unwrap();
+    let log = std::fs::File::create(dir.path().join("log")).unwrap();
+    let mut broker = Process::logging(dir.path(), &["serve", "--config", "settings"], log.into());
+    let address = (broker.line("serves").rsplit(' ').next().unwrap().to_owned(), 0);
+    assert_eq!(run(&address, &format!("topic create {TOPIC}")).0, 0);
+    TcpStream::connect(&address.0).unwrap().write_all(b"GET /\n\"no\" HTTP/1.1\r\n").unwrap();
+    let events = || -> Vec<Value> {
+        let log = std::fs::read_to_string(dir.path().join("log")).unwrap();
+        let whole = log.split_inclusive('\n').filter(|it| it.ends_with('\n'));
+        whole.map(|line| serde_json::from_str(line).expect(line)).collect()
+    };
+    eventually("a warning", || events().into_iter().find(|it| it["level"] == "warn"));
+    assert_eq!(broker.interrupt(), Some(0));
+    let events = events();
+    assert!(events.iter().all(|it| it["broker"] == 1 && it["time_ms"].is_u64()), "{events:?}");
+    let change = events.iter().find(|it| it["event"] == "leader-changed").expect("it resigns");
+    assert_eq!([&change["topic"], &change["leader"]], [&json!(TOPIC), &Value::Null]);
+}

@@ -1,6 +1,7 @@
 //! What every client is asked to do, and what must come of it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -28,8 +29,8 @@ pub struct Client {
 }
 
 impl Client {
-    pub fn start(name: &'static str, servers: &str) -> Self {
-        let driver = driver::start(name, servers);
+    pub fn start(name: &'static str, servers: &str, authority: Option<&Path>) -> Self {
+        let driver = driver::start(name, servers, authority);
         let (sending, acknowledged) = (Vec::new(), BTreeMap::new());
         Self { name, driver, sending, acknowledged, next_offsets: [0; 3] }
     }
@@ -88,7 +89,11 @@ impl Client {
     /// Reads on, and finds each acknowledged record at its offset, and nothing else. It may read
     /// again only what it has not committed, which is what it reads in this call.
     pub fn reads_back(&mut self) {
-        let committed = self.next_offsets;
+        self.reads_on(self.next_offsets);
+    }
+
+    /// The same, if it is known to have committed only these offsets.
+    pub fn reads_on(&mut self, committed: [u64; 3]) {
         while let count @ 1.. =
             self.acknowledged.len() as u64 - self.next_offsets.iter().sum::<u64>()
         {

@@ -14,7 +14,8 @@
 //! | `produce` | topic, codec, records | their offsets, acknowledged to an idempotent producer |
 //! | `consume` | topic, count | so many more pairs of offset and record |
 //!
-//! Its consumer is in a group with the topic's name, and commits what it has read.
+//! Its consumer is in a group with the topic's name, and commits what it has read. If `KLOG_CA`
+//! names the certificate of a CA, it logs in over TLS as `app`.
 
 use std::ffi::OsString;
 use std::fs;
@@ -112,12 +113,13 @@ pub fn pause(time: Duration) {
 }
 
 /// Starts the driver of a client, which is installed first if need be.
-pub fn start(client: &str, servers: &str) -> Process {
+pub fn start(client: &str, servers: &str, authority: Option<&Path>) -> Process {
     let mut command = match client {
         "java" => java(),
         "kafkajs" => node(),
-        _ => python(client),
+        _ => python(&format!("by_{}", client.replace('-', "_"))),
     };
+    command.envs(authority.map(|it| ("KLOG_CA", it)));
     Process::start(client, command.arg(servers).process_group(0))
 }
 
@@ -144,7 +146,7 @@ fn node() -> Command {
     node
 }
 
-fn python(client: &str) -> Command {
+pub fn python(script: &str) -> Command {
     static FOLDER: LazyLock<PathBuf> = LazyLock::new(|| {
         let list = format!("{DRIVERS}/requirements.txt");
         installed("python", &fs::read_to_string(&list).unwrap(), |folder| {
@@ -159,7 +161,7 @@ fn python(client: &str) -> Command {
     });
     let mut python = Command::new(FOLDER.join("bin/python"));
     python.env("PYTHONPYCACHEPREFIX", FOLDER.join("cache"));
-    python.arg(format!("{DRIVERS}/by_{}.py", client.replace('-', "_")));
+    python.arg(format!("{DRIVERS}/{script}.py"));
     python
 }
 
@@ -175,7 +177,7 @@ fn installed(name: &str, versions: &str, install: impl Fn(&Path)) -> PathBuf {
     folder
 }
 
-fn run(command: &mut Command) {
+pub fn run(command: &mut Command) {
     let output = command.output().unwrap_or_else(|e| panic!("{command:?} does not start: {e}"));
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
 }

@@ -1,12 +1,13 @@
 //! Unmodified Kafka clients against `klog cluster`, before and after a `kill -9` of a leader.
 //!
-//! `cargo test -p klog --test clients -- --ignored` needs kcat, Python, npm, a JDK and Maven, and
-//! installs the other clients in `target/clients`. The script `suites` runs clients' own tests.
+//! `cargo test -p klog --test clients -- --ignored` needs kcat, openssl, Python, npm, a JDK and
+//! Maven, and installs the other clients in `target/clients`. `suites` runs clients' own tests.
 
 mod client;
 mod driver;
 #[path = "../kafka/maven.rs"]
 mod maven;
+mod secured;
 mod tools;
 
 use std::collections::BTreeSet;
@@ -80,6 +81,20 @@ fn clients_carry_on_when_a_leader_is_killed() {
     }
 }
 
+/// The long runs of docs/results.md, for a moment.
+#[test]
+#[ignore = "installs a client"]
+fn a_short_soak_loses_nothing() {
+    driver::run(driver::python("soak").args([
+        "--klog",
+        KLOG,
+        "--minutes",
+        "0.4",
+        "--speed",
+        "144",
+    ]));
+}
+
 /// The cluster, its bootstrap servers, and the process of broker 1.
 fn cluster(folder: &Path) -> (Process, String, Pid) {
     let mut klog = Command::new(KLOG);
@@ -96,7 +111,7 @@ fn cluster(folder: &Path) -> (Process, String, Pid) {
 }
 
 fn with_three_brokers(name: &'static str, servers: &str) -> Client {
-    let mut client = Client::start(name, servers);
+    let mut client = Client::start(name, servers, None);
     // kcat has no admin calls; its topic is made by first use.
     if name != "kcat" {
         client.administer();

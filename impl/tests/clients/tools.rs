@@ -11,7 +11,7 @@ pub struct Tools(Process);
 
 impl Tools {
     pub fn start(servers: &str) -> Self {
-        Self(driver::start("java", servers))
+        Self(driver::start("java", servers, None))
     }
 
     fn run(&mut self, tool: &str, arguments: &str, input: &str) -> String {

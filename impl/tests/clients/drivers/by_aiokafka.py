@@ -1,7 +1,6 @@
 """Drives aiokafka."""
 
 import asyncio
-import sys
 from collections.abc import Callable, Coroutine
 from threading import Thread
 from typing import Any, ParamSpec, TypeVar
@@ -11,9 +10,8 @@ from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import KafkaConnectionError, NodeNotReadyError
 
-from driver import Read, Record, encoded, read, serve
+from driver import KEYWORDS, Read, Record, encoded, read, serve
 
-SERVERS = sys.argv[1].split(",")
 LOOP = asyncio.new_event_loop()
 Thread(target=LOOP.run_forever, daemon=True).start()
 P = ParamSpec("P")
@@ -32,7 +30,7 @@ class Aiokafka:
 
     @blocking
     async def connect(self) -> None:
-        self.admin = AIOKafkaAdminClient(bootstrap_servers=SERVERS)
+        self.admin = AIOKafkaAdminClient(**KEYWORDS)
         await self.admin.start()
 
     @blocking
@@ -73,7 +71,7 @@ class Aiokafka:
     async def produce(self, topic: str, codec: str, records: list[Record]) -> list[int]:
         if codec not in self.producers:
             self.producers[codec] = AIOKafkaProducer(
-                bootstrap_servers=SERVERS,
+                **KEYWORDS,
                 enable_idempotence=True,
                 compression_type=None if codec == "none" else codec,
             )
@@ -86,7 +84,7 @@ class Aiokafka:
         if self.consumer is None:
             self.consumer = AIOKafkaConsumer(
                 topic,
-                bootstrap_servers=SERVERS,
+                **KEYWORDS,
                 group_id=topic,
                 auto_offset_reset="earliest",
                 auto_commit_interval_ms=200,

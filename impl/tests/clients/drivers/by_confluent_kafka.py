@@ -13,9 +13,9 @@ from confluent_kafka.admin import (  # type: ignore[attr-defined]
     NewTopic,
 )
 
-from driver import Read, Record, encoded, read, serve
+from driver import LIBRDKAFKA, Read, Record, encoded, read, serve
 
-SERVERS: dict[str, Any] = {"bootstrap.servers": sys.argv[1]}
+SERVERS: dict[str, Any] = {"bootstrap.servers": sys.argv[1]} | LIBRDKAFKA
 
 
 @cache

@@ -1,32 +1,27 @@
 """Drives kafka-python."""
 
-import sys
 from functools import cache
 from itertools import islice
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer
 from kafka.admin import ConfigResource
 
-from driver import Read, Record, encoded, read, serve
-
-SERVERS = sys.argv[1].split(",")
+from driver import KEYWORDS, Read, Record, encoded, read, serve
 
 
 @cache
 def producer(codec: str) -> KafkaProducer:
     compression = None if codec == "none" else codec
-    return KafkaProducer(bootstrap_servers=SERVERS, compression_type=compression)
+    return KafkaProducer(**KEYWORDS, compression_type=compression)
 
 
 @cache
 def consumer(topic: str) -> KafkaConsumer:
-    return KafkaConsumer(
-        topic, bootstrap_servers=SERVERS, group_id=topic, auto_offset_reset="earliest"
-    )
+    return KafkaConsumer(topic, **KEYWORDS, group_id=topic, auto_offset_reset="earliest")
 
 
 class KafkaPython:
-    admin = KafkaAdminClient(bootstrap_servers=SERVERS)
+    admin = KafkaAdminClient(**KEYWORDS)
 
     def create(self, topic: str, name: str, value: str) -> None:
         options = {"num_partitions": 3, "replication_factor": 3, "configs": {name: value}}

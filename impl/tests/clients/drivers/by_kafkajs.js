@@ -1,11 +1,17 @@
 // Drives kafkajs; the requests are described in ../driver.rs. It brings no codec but gzip.
+const { readFileSync } = require("node:fs");
 const { createInterface } = require("node:readline");
 const { setTimeout } = require("node:timers/promises");
 const { CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = require("kafkajs");
 
 /** @typedef {{partition: number, key: string, value: string, headers: string[][]}} Sent */
 
-const kafka = new Kafka({ brokers: process.argv[2].split(","), logLevel: logLevel.ERROR });
+const { KLOG_CA } = process.env;
+const login = KLOG_CA && {
+  ssl: { ca: [readFileSync(KLOG_CA)] },
+  sasl: { mechanism: "scram-sha-256", username: "app", password: "app secret" },
+};
+const kafka = new Kafka({ brokers: process.argv[2].split(","), logLevel: logLevel.ERROR, ...login });
 const [admin, producer] = [kafka.admin(), kafka.producer({ idempotent: true })];
 const type = ConfigResourceTypes.TOPIC;
 

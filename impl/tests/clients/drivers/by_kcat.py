@@ -6,10 +6,15 @@ import re
 import sys
 from subprocess import PIPE, Popen, check_output
 
-from driver import PARTITIONS, Read, Record, serve
+from driver import CA, PARTITIONS, Read, Record, serve
 
 # Without -E, kcat ends when it loses a connection.
 KCAT = ["kcat", "-E", "-b", sys.argv[1]]
+if CA:
+    # Before 2.6.1 librdkafka sends its SCRAM nonce twice, which Kafka 4 refuses too.
+    own = CA.replace("ca.pem", "keystore.pem")
+    KCAT += ["-Xsecurity.protocol=SSL", f"-Xssl.ca.location={CA}"]
+    KCAT += [f"-Xssl.certificate.location={own}", f"-Xssl.key.location={own}"]
 
 
 class Kcat:

@@ -1,6 +1,8 @@
 """What the drivers in Python share. The requests are described in ../driver.rs."""
 
 import json
+import os
+import ssl
 import sys
 from collections.abc import Iterable
 from typing import Any, TypedDict
@@ -15,6 +17,18 @@ class Record(TypedDict):
 
 Read = tuple[int, Record]
 PARTITIONS = range(3)
+
+# With the certificate of a CA, a driver logs in over TLS.
+CA = os.environ.get("KLOG_CA")
+USER, PASSWORD = "app", "app secret"
+LIBRDKAFKA: dict[str, Any] = {}
+KEYWORDS: dict[str, Any] = {"bootstrap_servers": sys.argv[1].split(",")}
+if CA:
+    LIBRDKAFKA |= {"security.protocol": "SASL_SSL", "sasl.mechanism": "SCRAM-SHA-256"}
+    LIBRDKAFKA |= {"ssl.ca.location": CA, "sasl.username": USER, "sasl.password": PASSWORD}
+    KEYWORDS |= {"security_protocol": "SASL_SSL", "sasl_mechanism": "SCRAM-SHA-512"}
+    KEYWORDS |= {"sasl_plain_username": USER, "sasl_plain_password": PASSWORD}
+    KEYWORDS |= {"ssl_context": ssl.create_default_context(cafile=CA)}
 
 
 def encoded(record: Record) -> dict[str, Any]:

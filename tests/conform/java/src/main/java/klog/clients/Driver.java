@@ -26,6 +26,7 @@ import org.apache.kafka.clients.producer.Producer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.security.scram.ScramLoginModule;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
@@ -40,7 +41,7 @@ public final class Driver {
 
   private Driver(String servers) {
     this.servers = servers;
-    admin = Admin.create(Map.of("bootstrap.servers", servers));
+    admin = Admin.create(with(Map.of()));
   }
 
   /** Takes the bootstrap servers. */
@@ -147,6 +148,16 @@ public final class Driver {
   private Map<String, Object> with(Map<String, ?> settings) {
     Map<String, Object> all = new HashMap<>(settings);
     all.put("bootstrap.servers", servers);
+    String authority = System.getenv("KLOG_CA");
+    if (authority != null) {
+      all.put("security.protocol", "SASL_SSL");
+      all.put("ssl.truststore.type", "PEM");
+      all.put("ssl.truststore.location", authority);
+      all.put("sasl.mechanism", "SCRAM-SHA-512");
+      all.put(
+          "sasl.jaas.config",
+          ScramLoginModule.class.getName() + " required username=app password=\"app secret\";");
+    }
     return all;
   }
 }

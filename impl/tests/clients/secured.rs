@@ -1,0 +1,167 @@
+//! A cluster with TLS and SCRAM, as docs/operating.md sets it up, in a rolling restart.
+
+use std::fs;
+use std::net::TcpListener;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::thread;
+use std::time::Duration;
+
+use klog::security::scram::user_line;
+
+use crate::client::Client;
+use crate::driver::{self, Process};
+use crate::{CLIENTS, KLOG};
+
+#[test]
+#[ignore = "installs and runs six clients"]
+fn clients_log_in_over_tls_and_have_no_error_in_a_rolling_restart() {
+    let temporary = tempfile::tempdir().unwrap();
+    let (dir, ports) = (temporary.path(), configure(temporary.path()));
+    let list = |ports: &[u16]| ports.iter().map(|it| format!("localhost:{it}")).collect::<Vec<_>>();
+    let [servers, by_certificate] = [&ports[..3], &ports[6..]].map(|it| list(it).join(","));
+    let misnamed =
+        fs::read_to_string(dir.join("1.properties")).unwrap().replace("1@localhost", "1@127.0.0.1");
+    fs::write(dir.join("misnamed"), misnamed).unwrap();
+    let said = Command::new(KLOG).args(["serve", "--config", "misnamed"]).current_dir(dir).output();
+    let said = String::from_utf8(said.unwrap().stderr).unwrap();
+    assert!(said.ends_with("sign a certificate for 127.0.0.1\n"), "{said}");
+    let mut brokers = [1, 2, 3].map(|id| Some(serve(dir, id)));
+    brokers.iter().flatten().for_each(until_it_serves);
+    strangers_are_refused(dir, &servers, [ports[3], ports[6]]);
+    for name in CLIENTS {
+        operate(dir, &servers, "operator", &format!("topic create {name}"));
+    }
+
+    let (is_over, rounds) = (AtomicBool::new(false), CLIENTS.map(|_| AtomicUsize::new(0)));
+    let (servers, by_certificate, is_over) = (&servers, &by_certificate, &is_over);
+    thread::scope(|scope| {
+        // A driver ends at the first error of its client, and the test with it.
+        let work = move |(name, rounds): (&'static str, &AtomicUsize)| {
+            let servers = if name == "kcat" { by_certificate } else { servers };
+            let mut client = Client::start(name, servers, Some(&dir.join("ca.pem")));
+            while !is_over.load(SeqCst) {
+                client.send("none");
+                client.is_acknowledged();
+                // Its commits are not waited for.
+                client.reads_on([0; 3]);
+                rounds.fetch_add(1, SeqCst);
+                driver::pause(Duration::from_millis(20));
+            }
+        };
+        let clients: Vec<_> =
+            CLIENTS.into_iter().zip(&rounds).map(|it| scope.spawn(move || work(it))).collect();
+        let all_go_on = || {
+            for (client, rounds) in clients.iter().zip(&rounds) {
+                let before = rounds.load(SeqCst);
+                while rounds.load(SeqCst) == before && !client.is_finished() {
+                    driver::pause(Duration::from_millis(20));
+                }
+            }
+        };
+        let restart_all = || {
+            all_go_on();
+            for (id, broker) in (1..).zip(&mut brokers) {
+                let answer = operate(dir, servers, "operator", &format!("may-stop {id} --wait 60"));
+                assert!(answer.starts_with("Yes"), "{answer}");
+                // SIGTERM, and the wait for its end.
+                *broker = None;
+                until_it_serves(broker.insert(serve(dir, id)));
+                all_go_on();
+            }
+        };
+        let restarted = catch_unwind(AssertUnwindSafe(restart_all));
+        is_over.store(true, SeqCst);
+        restarted.unwrap();
+    });
+}
+
+/// Writes the certificates, the users and the settings. Returns the ports, by listener.
+fn configure(dir: &Path) -> [u16; 9] {
+    let certify = |name: &str, more: &str| {
+        let request = format!(
+            "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name} \
+             -keyout {name}.key -out {name}.pem {more}"
+        );
+        driver::run(Command::new("openssl").args(request.split_whitespace()).current_dir(dir));
+    };
+    certify("ca", "-addext keyUsage=keyCertSign");
+    certify("other", "");
+    let leaf = "-addext subjectAltName=DNS:localhost -addext basicConstraints=CA:false";
+    certify("broker", &format!("-CA ca.pem -CAkey ca.key {leaf}"));
+    let write = |name: &str, text: String| fs::write(dir.join(name), text).unwrap();
+    let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
+    write("keystore.pem", read("broker.key") + &read("broker.pem"));
+    write(
+        "users",
+        ["app", "broker"].map(|it| user_line(it, &format!("{it} secret")).unwrap()).join("\n"),
+    );
+    let login = "security.protocol=SASL_SSL\nsasl.username=app\nsasl.password=app secret";
+    write("operator", format!("{login}\nssl.truststore.location=ca.pem"));
+    write("mistrustful", format!("{login}\nssl.truststore.location=other.pem"));
+    write("plain", login.replace("SASL_SSL", "SASL_PLAINTEXT"));
+
+    let bound = [0; 9].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
+    let ports = bound.map(|it| it.local_addr().unwrap().port());
+    let voters = [1, 2, 3].map(|id| format!("{id}@localhost:{}", ports[id + 2])).join(",");
+    for id in 1..=3 {
+        let [port, quorum, tls] = [0, 3, 6].map(|first| ports[first + id - 1]);
+        let settings = format!(
+            "node.id={id}\nlog.dirs=data-{id}\ncontroller.quorum.voters={voters}\n\
+             listeners=SASL_SSL://localhost:{port},CONTROLLER://localhost:{quorum},\
+             SSL://localhost:{tls}\ninter.broker.listener.name=SASL_SSL\nssl.client.auth=required\n\
+             listener.security.protocol.map=CONTROLLER:SSL\n\
+             ssl.keystore.location=keystore.pem\nssl.truststore.location=ca.pem\n\
+             klog.sasl.users.file=users\nsasl.username=broker\nsasl.password=broker secret\n\
+             num.partitions=3\ndefault.replication.factor=3\nmin.insync.replicas=2\n\
+             offsets.topic.num.partitions=3\ngroup.initial.rebalance.delay.ms=0\n\
+             klog.log.partitions=false\n"
+        );
+        write(&format!("{id}.properties"), settings);
+    }
+    ports
+}
+
+fn serve(dir: &Path, id: usize) -> Process {
+    let mut klog = Command::new(KLOG);
+    klog.args(["serve", "--config", &format!("{id}.properties")]).current_dir(dir);
+    Process::start(&format!("broker {id}"), &mut klog)
+}
+
+fn until_it_serves(broker: &Process) {
+    broker.read("its start", |line| line.contains(" serves ").then_some(()));
+}
+
+/// All that a command of `klog` prints.
+fn operate(dir: &Path, servers: &str, config: &str, command: &str) -> String {
+    let mut klog = Command::new(KLOG);
+    klog.args(command.split(' ')).args(["--bootstrap-server", servers, "--command-config", config]);
+    let output = klog.current_dir(dir).output().unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+fn strangers_are_refused(dir: &Path, servers: &str, ports: [u16; 2]) {
+    for (config, why) in [("mistrustful", "UnknownIssuer"), ("plain", "--command-config")] {
+        let said = operate(dir, servers, config, "topic list");
+        assert!(said.starts_with("klog: no broker answers") && said.contains(why), "{said}");
+    }
+    // In TLS 1.2 a client learns in the handshake whether its certificate is accepted.
+    let is_accepted = |port: u16, name: Option<&str>| {
+        let own = name.map(|it| format!("-cert {it}.pem -key {it}.key")).unwrap_or_default();
+        let arguments = format!("s_client -tls1_2 -connect localhost:{port} {own}");
+        let mut openssl = Command::new("openssl");
+        openssl
+            .args(arguments.split_whitespace())
+            .current_dir(dir)
+            .output()
+            .unwrap()
+            .status
+            .success()
+    };
+    for port in ports {
+        let accepted = [Some("broker"), Some("other"), None].map(|it| is_accepted(port, it));
+        assert_eq!(accepted, [true, false, false]);
+    }
+}

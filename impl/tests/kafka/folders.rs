@@ -59,6 +59,7 @@ fn the_folders_of_the_latest_release_are_read_as_kafka_reads_them() {
     let old = codecs.iter().flat_map(|codec| [0, 1].map(|it| format!("codec {codec}, magic {it}")));
     let more: Vec<_> = old.chain(["a metadata log without its start".to_owned()]).collect();
     conclude(&tallies, &more);
+    crate::broker::takes_over(&mut kafka, &killed);
 }
 
 #[test]
@@ -103,6 +104,22 @@ fn check(kafka: &mut Kafka, data: &Path) -> Tally {
         check.tally.differences.len()
     );
     check.tally
+}
+
+/// Kafka's tool and klog read the same in each file of these data folders, which hold these kinds.
+pub fn files_are_read_alike(kafka: &mut Kafka, folders: &[PathBuf], kinds: &[&str]) {
+    let mut tally = Tally::default();
+    for data in folders {
+        let mut check = Check { kafka, data, tally };
+        for partition in partitions(data) {
+            let printed = check.kafka.ask(&json!(["dump", data.join(&partition)]));
+            check.single_files(&partition, &printed);
+        }
+        tally = check.tally;
+    }
+    println!("{} folders, {} files, {} entries", folders.len(), tally.files, tally.entries);
+    assert_eq!(tally.differences.join("\n"), "");
+    assert!(kinds.iter().all(|it| tally.kinds.contains(*it)), "only {:?}", tally.kinds);
 }
 
 /// No difference, and that in folders which hold all that they should.
@@ -208,9 +225,12 @@ impl Check<'_> {
             };
             if is_segment(file) {
                 let batches = tool::batches(file, text).into();
+                self.tally.kinds.extend(list(&batches).iter().flat_map(kinds_of_batch));
                 self.compare(&place, "batches", &batches, &tool::batches_of_klog(&dump));
             } else if let Some(entries) = tool::entries(file, text) {
                 self.tally.entries += entries.len();
+                let is_snapshot = file.ends_with(".snapshot") && !entries.is_empty();
+                self.tally.kinds.extend(present([("a snapshot", is_snapshot)]));
                 self.compare(&place, "entries", &entries.into(), &dump["entries"]);
             } else {
                 println!("{place}: not compared, as DumpLogSegments fails on it");

@@ -4,6 +4,7 @@
 //! folders that Kafka wrote stay in `target/kafka/folders`, its logs in `target/kafka/beside`.
 
 mod binary;
+mod broker;
 mod damage;
 mod dump_log_segments;
 mod election;
@@ -14,4 +15,7 @@ mod injury;
 mod java;
 mod maven;
 mod server;
+#[path = "../server/support.rs"]
+#[expect(dead_code, reason = "the tests of the server use the rest")]
+mod support;
 mod wire;

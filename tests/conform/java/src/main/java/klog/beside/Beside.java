@@ -63,6 +63,12 @@ public final class Beside {
       case "serve" -> {
         return Consumed.fromBrokerOn(servers, Path.of(first));
       }
+      case "drop transactions" -> {
+        return Folders.dropTransactions(servers, Path.of(first));
+      }
+      case "consume" -> {
+        return Consumed.from(first, "read_committed");
+      }
       case "elect uncleanly" -> {
         election = new Election(servers);
         return election.diverge();

@@ -32,27 +32,32 @@ record Consumed(long start, long end, List<Map<String, Object>> records) {
         "broker.session.timeout.ms", 2000);
   }
 
-  /** Starts a broker on a data folder, and reads all partitions at both isolation levels. */
-  static Map<String, Map<String, Consumed>> fromBrokerOn(Servers servers, Path data)
-      throws Exception {
+  static Node brokerOn(Servers servers, Path data) throws Exception {
     Properties meta = Utils.loadProps(data.resolve("meta.properties").toString());
     int id = Integer.parseInt(meta.getProperty("node.id"));
     Node broker = servers.configured(id, Optional.empty(), onlyServing(data));
     Servers.start(broker);
+    return broker;
+  }
+
+  /** Starts a broker on a data folder, and reads all partitions at both isolation levels. */
+  static Map<String, Map<String, Consumed>> fromBrokerOn(Servers servers, Path data)
+      throws Exception {
+    Node broker = brokerOn(servers, data);
     Map<String, Map<String, Consumed>> byLevel = new TreeMap<>();
     for (String level : List.of("read_uncommitted", "read_committed")) {
-      byLevel.put(level, from(broker, level));
+      byLevel.put(level, from(broker.address(), level));
     }
     Servers.kill(broker);
     return byLevel;
   }
 
   /** Reads every partition of the cluster, from its start to its end. */
-  static Map<String, Consumed> from(Node broker, String isolation) throws Exception {
+  static Map<String, Consumed> from(String address, String isolation) throws Exception {
     Map<String, Object> config =
         Map.of(
             "bootstrap.servers",
-            broker.address(),
+            address,
             "isolation.level",
             isolation,
             "auto.offset.reset",
@@ -79,7 +84,7 @@ record Consumed(long start, long end, List<Map<String, Object>> records) {
             each.toString(), new Consumed(starts.get(each), ends.get(each), new ArrayList<>()));
       }
       Await.until(
-          "a consumer to read all of " + broker,
+          "a consumer to read all of " + address,
           () -> {
             for (ConsumerRecord<byte[], byte[]> it : consumer.poll(Duration.ofMillis(50))) {
               read.get(it.topic() + "-" + it.partition()).records().add(describe(it));

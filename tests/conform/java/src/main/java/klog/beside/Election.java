@@ -57,7 +57,7 @@ final class Election {
     write(old, 0, Shape::common);
     Servers.stop(elected);
     write(old, 1, Shape::old);
-    Map<String, Consumed> before = Consumed.from(old, "read_uncommitted");
+    Map<String, Consumed> before = Consumed.from(old.address(), "read_uncommitted");
     Servers.stop(old);
 
     Servers.start(elected);
@@ -70,7 +70,7 @@ final class Election {
         "old", old.file("-data").toString(),
         "elected", elected.file("-data").toString(),
         "before", before,
-        "after", Consumed.from(elected, "read_uncommitted"));
+        "after", Consumed.from(elected.address(), "read_uncommitted"));
   }
 
   /** Returns, for each partition that b1 truncates, the offset that it says it truncates to. */

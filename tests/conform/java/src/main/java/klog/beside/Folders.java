@@ -13,7 +13,9 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.TreeMap;
 import java.util.stream.Stream;
+import klog.lose.Await;
 import klog.lose.Node;
+import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.consumer.ConsumerGroupMetadata;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
@@ -92,6 +94,23 @@ final class Folders {
     Servers.kill(broker);
     Swap.interrupt(data);
     Files.move(data, killed);
+  }
+
+  /** Deletes the topics with transactions, commits an offset, and reads all until kill -9. */
+  static Map<String, Consumed> dropTransactions(Servers servers, Path data) throws Exception {
+    Node broker = Consumed.brokerOn(servers, data);
+    try (Admin admin = Servers.admin(broker)) {
+      List<String> doomed =
+          Stream.concat(Stream.of(TRANSACTIONAL), Stream.of(Swap.TOPIC, "__consumer_offsets"))
+              .toList();
+      admin.deleteTopics(doomed).all().get();
+      Await.until("the deletion", () -> !Files.exists(data.resolve("__consumer_offsets-0")));
+      var offsets = Map.of(new TopicPartition("defaults", 0), new OffsetAndMetadata(7));
+      admin.alterConsumerGroupOffsets("kept", offsets).all().get();
+    }
+    Map<String, Consumed> served = Consumed.from(broker.address(), "read_committed");
+    Servers.kill(broker);
+    return served;
   }
 
   private void live(int life) throws Exception {

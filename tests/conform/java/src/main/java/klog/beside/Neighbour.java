@@ -60,7 +60,7 @@ final class Neighbour {
         "broker", broker.address(),
         "controller", controller.address(),
         "data", broker.file("-data").toString(),
-        "partitions", Consumed.from(broker, "read_uncommitted"));
+        "partitions", Consumed.from(broker.address(), "read_uncommitted"));
   }
 
   Controller controller() {

@@ -19,7 +19,7 @@ import org.apache.kafka.common.TopicPartition;
  * all files of before and after, so that the last renames can be taken back.
  */
 final class Swap {
-  private static final String TOPIC = "compact-swap";
+  static final String TOPIC = "compact-swap";
   private static final int OLD_SEGMENTS = 3;
   private static final Duration SEGMENT = Duration.ofMinutes(5);
 

@@ -1,0 +1,122 @@
+//! A running klog broker: on folders that Kafka wrote, and under Kafka's DumpLogSegments.
+
+use std::fs;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::thread;
+
+use klog::log::batch::{self, NewRecord};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::binary::{difference, list};
+use crate::java::{self, Kafka};
+use crate::support::{Client, Process, TOPIC, alone, eventually, klog, signal};
+use crate::{files, folders};
+
+const SERVE: [&str; 3] = ["serve", "--config", "settings"];
+
+fn configure(dir: &Path, data: &Path, more: &str) {
+    fs::write(dir.join("settings"), alone(data, &format!("klog.log.partitions=false\n{more}")))
+        .unwrap();
+}
+
+fn serve(dir: &Path) -> (Process, String) {
+    let mut broker = Process::start(dir, &SERVE);
+    let address = broker.line("serves").rsplit(' ').next().unwrap().to_owned();
+    (broker, address)
+}
+
+/// klog refuses these folders for their transactions. Once Kafka has deleted those topics, Kafka's
+/// consumer gets from klog what it got from Kafka, and a group goes on where it was.
+pub fn takes_over(kafka: &mut Kafka, written: &Path) {
+    let dir = files::emptied(kafka.folder.join("taken-over"));
+    let data = dir.join("data");
+    files::copy(written, &data);
+    configure(
+        &dir,
+        &data,
+        "log.retention.check.interval.ms=3600000\nlog.cleaner.backoff.ms=3600000",
+    );
+    let (code, _, said) = klog(&dir, &SERVE);
+    assert!(code != 0 && said.contains("has an aborted or open transaction"), "{said}");
+
+    let served = kafka.ask(&json!(["drop transactions", data]));
+    for life in 0..2 {
+        let (broker, address) = serve(&dir);
+        let read = kafka.ask(&json!(["consume", address]));
+        assert_eq!(difference(&served, &read), None, "life {life}");
+        let ask =
+            |command: &[&str]| klog(&dir, &[command, &["--bootstrap-server", &address]].concat()).1;
+        let group: Value = eventually("the group is loaded", || {
+            serde_json::from_str(&ask(&["describe", "groups", "kept", "--format", "json"])).ok()
+        });
+        assert_eq!(group["groups"][0]["partitions"][0]["committed"], 7);
+        assert!(ask(&["topic", "describe", "compact"]).contains("cleanup.policy=compact"));
+        assert_eq!(broker.interrupt(), Some(0));
+    }
+    let partitions = served.as_object().unwrap();
+    let records: usize = partitions.values().map(|it| list(&it["records"]).len()).sum();
+    println!("klog serves {} partitions of Kafka's, with {records} records", partitions.len());
+    assert!(partitions.len() >= 20 && records > 5000);
+}
+
+#[test]
+#[ignore = "needs Java"]
+fn dump_log_segments_reads_a_broker_at_work_wherever_it_is_paused() {
+    let Some(mut kafka) = Kafka::start("at-work", java::LATEST) else { return };
+    let (dir, data) = (kafka.folder.clone(), kafka.folder.join("data"));
+    let busy = "log.cleanup.policy=compact,delete\nlog.segment.bytes=10000\nlog.retention.ms=-1\n\
+                log.retention.bytes=30000\nlog.retention.check.interval.ms=5\n\
+                log.cleaner.backoff.ms=1\nlog.cleaner.min.cleanable.ratio=0";
+    configure(&dir, &data, busy);
+    let (broker, address) = serve(&dir);
+    klog(&dir, &["topic", "create", TOPIC, "--bootstrap-server", &address]);
+    let (is_over, pid) = (AtomicBool::new(false), broker.child.id());
+    let moments: Vec<_> = (0..30).map(|n| dir.join(format!("moment-{n}"))).collect();
+    thread::scope(|scope| {
+        scope.spawn(|| produce(&address, &is_over));
+        let paused = scope
+            .spawn(|| {
+                let snapshot = || files::with_extension(&data.join("orders-0"), "snapshot").pop();
+                eventually("retention has begun", snapshot);
+                for moment in &moments {
+                    let before = files::names(&data.join("orders-0"));
+                    eventually("it works", || {
+                        (files::names(&data.join("orders-0")) != before).then_some(())
+                    });
+                    crate::support::stop(pid);
+                    fs::create_dir(moment).unwrap();
+                    files::copy(&data.join("orders-0"), &moment.join("orders-0"));
+                    signal(pid, Signal::CONT);
+                }
+            })
+            .join();
+        is_over.store(true, SeqCst);
+        paused.unwrap();
+    });
+    broker.interrupt();
+    folders::files_are_read_alike(
+        &mut kafka,
+        &moments,
+        &["a gap in a batch", "a null value", "a snapshot"],
+    );
+}
+
+/// As an idempotent producer. Of each batch one record stays, until its segment is deleted.
+fn produce(address: &str, is_over: &AtomicBool) {
+    let mut client = Client::to(address);
+    for n in (0_i32..).take_while(|_| !is_over.load(SeqCst)) {
+        let key = format!("{n:>100}");
+        let records =
+            [(key.as_bytes(), Some(&b"once"[..])), (b"busy", Some(b"again")), (b"gone", None)]
+                .map(|(key, value)| NewRecord { key: Some(key), value, ..NewRecord::default() });
+        let mut batch = batch::build(&records).unwrap();
+        // The first is by another one, which only a snapshot remembers.
+        batch::sign(&mut batch, (i64::from(n > 0), 0), (n - 1).max(0) * 3);
+        eventually("it is acknowledged", || {
+            client.send_batch(-1, 30_000, &[0], &batch);
+            client.produced()[0].ok()
+        });
+    }
+}

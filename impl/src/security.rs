@@ -145,9 +145,9 @@ impl Credentials {
         let (Ok(verifier), Ok(name)) = (verifier, ServerName::try_from(host)) else {
             return Ok(());
         };
-        let verified =
+        let outcome =
             verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], UnixTime::now());
-        verified.map(drop).map_err(|error| {
+        outcome.map(drop).map_err(|error| {
             format!("{place}: {error}; have the truststore's CA sign a certificate for {host}")
         })
     }

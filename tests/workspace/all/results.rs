@@ -15,7 +15,9 @@ fn results(page: &str, flags: &[&str]) -> (CommandResult, String) {
     for folder in ["docs", "traces/core"] {
         fs::create_dir_all(path(folder)).unwrap();
     }
-    let traces = files::find(&[root().join("traces/core")]).unwrap();
+    let mut traces = files::find(&[root().join("traces/core")]).unwrap();
+    // The numbered ones conform.
+    traces.retain(|it| it.file_name().unwrap().to_str().unwrap().starts_with('0'));
     let smallest = traces.iter().min_by_key(|trace| trace.metadata().unwrap().len()).unwrap();
     fs::copy(smallest, path("traces/core/001.jsonl")).unwrap();
     fs::write(path("docs/results.md"), page).unwrap();

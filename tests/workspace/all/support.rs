@@ -26,7 +26,7 @@ pub fn binary(name: &str) -> &'static Path {
 fn build() -> BTreeMap<String, PathBuf> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(root()).args(["build", "--bins", "--examples", "--message-format=json"]);
-    // What cargo has told this test. ring's build script watches these, so all would be built again.
+    // ring's build script watches what cargo has told this test, so all would be built again.
     let is_of_package =
         |name: &String| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     let names = std::env::vars_os().filter_map(|it| it.0.into_string().ok());

@@ -53,7 +53,7 @@ pub enum PathSource {
 }
 
 /// Counterexamples found by a search: name, scenario, protocol, goal. One for each detected fault,
-/// and a few for public reports.
+/// a few for public reports, and the one that plain `check` prints.
 fn searched() -> Vec<(&'static str, &'static str, Protocol, Goal)> {
     let of_fault = |fault: &Fault| {
         if !fault.shows_in_traces() {
@@ -82,6 +82,12 @@ fn searched() -> Vec<(&'static str, &'static str, Protocol, Goal)> {
             "both-lose-power",
             version("kafka-0.10"),
             Goal::Violate(Property::LogsMatch),
+        ),
+        (
+            "without-epochs",
+            "shutdown",
+            Protocol::klog_with(&[Fault::TruncateToHw]),
+            Goal::Violate(Property::CommittedSurvives),
         ),
         ("kip279-a-b-a", "fast-failover", exact, Goal::Violate(Property::LogsMatch)),
     ]);

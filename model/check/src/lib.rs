@@ -10,6 +10,7 @@ pub mod cli;
 pub mod config;
 pub mod explorer;
 pub mod names;
+pub mod question;
 pub mod refusal;
 pub mod rule;
 

@@ -6,6 +6,7 @@
 
 #![expect(missing_docs, reason = "an inner crate")]
 
+pub mod cause;
 pub mod cli;
 pub mod config;
 pub mod explorer;

@@ -1,0 +1,143 @@
+//! Why a record was lost: which faults the steps need, or which failure the guarantee leaves out.
+
+use klog_model::fault::Fault;
+use klog_model::protocol::Protocol;
+use klog_model::record::{split_enabled, start_of, step_of};
+use klog_model::system::System;
+use klog_show::history::{Fate, History, Removal, Replica};
+use klog_trace::acks::Loss;
+use klog_trace::trace::{Elr, Unclean};
+use klog_trace::{Acks, Action, ClusterView};
+
+/// A failure or setting that loses a record although every rule is followed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    Acks0,
+    Acks1,
+    EveryCopyLostPower,
+    /// At least min ISR copies were lost, and another one was on no eligible replica.
+    MinIsrCopiesLostPower,
+    UncleanElection,
+    /// The unclean election that no setting turns off.
+    LastKnownLeader,
+    NoElr,
+}
+
+impl Cause {
+    /// The cause of a loss in this state. `None` if the guarantee covers it: then a rule is wrong.
+    pub fn of(loss: Loss, fate: &Fate, view: &ClusterView) -> Option<Self> {
+        let lost_power = |copy: &Replica| matches!(copy.gone, Some((_, Removal::PowerLoss)));
+        Some(match loss.acks {
+            Acks::None if !loss.readable => Self::Acks0,
+            Acks::Leader if !loss.readable => Self::Acks1,
+            _ if view.ghost.lost_too_much() && fate.copies.iter().all(lost_power) => {
+                Self::EveryCopyLostPower
+            }
+            _ if view.ghost.lost_too_much() => Self::MinIsrCopiesLostPower,
+            _ if view.ghost.unclean && view.policy.unclean == Unclean::Allowed => {
+                Self::UncleanElection
+            }
+            _ if view.ghost.unclean => Self::LastKnownLeader,
+            _ if view.policy.elr == Elr::Off && fate.copies.iter().any(lost_power) => Self::NoElr,
+            _ => return None,
+        })
+    }
+
+    /// In a few words.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Acks0 => "acks=0",
+            Self::Acks1 => "acks=1",
+            Self::EveryCopyLostPower => "every copy lost power",
+            Self::MinIsrCopiesLostPower => "min ISR copies lost power",
+            Self::UncleanElection => "unclean election",
+            Self::LastKnownLeader => "unclean election of the last known leader",
+            Self::NoElr => "power loss without eligible leader replicas",
+        }
+    }
+
+    /// What happened, as a sentence.
+    pub fn why(self) -> &'static str {
+        match self {
+            Self::Acks0 | Self::Acks1 => {
+                "Its producer did not wait for replication, and a broker without it became leader."
+            }
+            Self::EveryCopyLostPower => {
+                "Every broker that held it lost power before it was flushed."
+            }
+            Self::MinIsrCopiesLostPower => {
+                "Power failed before it was flushed, on as many brokers as the min ISR was when \
+                 it was committed."
+            }
+            Self::UncleanElection => {
+                "No member of the ISR or ELR was available, so the election was unclean."
+            }
+            Self::LastKnownLeader => {
+                "Every member of the ISR and ELR had crashed, so the controller elected the last \
+                 known leader without looking at its log."
+            }
+            Self::NoElr => {
+                "Without an ELR, the last member of the ISR leads again whatever its log has lost."
+            }
+        }
+    }
+
+    /// The setting that decides, as a sentence.
+    pub fn remedy(self) -> &'static str {
+        match self {
+            Self::Acks0 | Self::Acks1 => "With acks=all it would not have counted as written.",
+            Self::EveryCopyLostPower => "It takes more copies, or flush.messages=1.",
+            Self::MinIsrCopiesLostPower => {
+                "It takes a higher min ISR at that moment, or flush.messages=1."
+            }
+            Self::UncleanElection => {
+                "With unclean.leader.election.enable=false the controller waits longer."
+            }
+            Self::LastKnownLeader => "It takes more replicas, or flush.messages=1.",
+            Self::NoElr => "It takes eligible leader replicas (KIP-966).",
+        }
+    }
+}
+
+/// The state after the enabled steps of a script, and what they did to each record.
+pub fn ending(system: &System, script: &[Action]) -> (ClusterView, History) {
+    let (mut state, mut history) = (system.initial(), History::default());
+    let mut view = ClusterView::at(&start_of(system, &state), system.bounds.policy());
+    for (number, action) in (1..).zip(split_enabled(system, script).0) {
+        let outcome = system.step(&state, action);
+        let step = step_of(system, number, &state, action, &outcome);
+        let after = view.after(&step);
+        history = history.after(&view, &step, &after);
+        (state, view) = (outcome.row, after);
+    }
+    (view, history)
+}
+
+/// `klog` with those of the system's faults and own rules that the harm needs: without any one of
+/// them, `harms` is false.
+pub fn needed(system: &System, harms: &dyn Fn(&System) -> bool) -> Protocol {
+    let harms = |protocol: &Protocol| harms(&System::new(protocol.clone(), system.bounds.clone()));
+    if harms(&Protocol::klog()) {
+        return Protocol::klog();
+    }
+    let mut needed = Protocol { name: "klog".into(), ..system.protocol.clone() };
+    let mut faults = needed.faults.clone();
+    // Gaps go first, so that they are not blamed for what happens without them too.
+    faults.sort_by_key(|fault| gap(*fault).is_none());
+    for fault in faults {
+        let mut fewer = needed.clone();
+        fewer.faults.retain(|it| *it != fault);
+        needed = if harms(&fewer) { fewer } else { needed };
+    }
+    for at in (0..needed.own.len()).rev() {
+        let mut fewer = needed.clone();
+        fewer.own.remove(at);
+        needed = if harms(&fewer) { fewer } else { needed };
+    }
+    needed
+}
+
+/// The code of a fault in docs/findings.md, such as X1.
+pub fn gap(fault: Fault) -> Option<&'static str> {
+    fault.info().report.split(',').next().filter(|it| it.starts_with('X'))
+}

@@ -14,6 +14,7 @@ pub mod names;
 pub mod question;
 pub mod refusal;
 pub mod rule;
+pub mod sweep;
 
 // What a user of `klog_conform::explore::WithCode` has to name; these paths are stable.
 pub use explorer::{library, models, serve};

@@ -570,5 +570,5 @@ fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
     let versions =
         runs.iter().filter(|run| run["protocol"] != "klog" || run["faults"][0].is_null());
     let lines: Vec<String> = [columns.join(",")].into_iter().chain(versions.map(line)).collect();
-    golden("tests/workspace/state-counts.csv", &(lines.join("\n") + "\n"));
+    golden("model/check/state-counts.csv", &(lines.join("\n") + "\n"));
 }

@@ -14,7 +14,8 @@ use super::UsageError;
 use crate::names;
 use crate::rule::{Line, caveat};
 
-pub const DEFAULT_SCENARIO: &str = "one-crash";
+pub use crate::sweep::DEFAULT_SCENARIO;
+
 pub const DEFAULT_PROTOCOL: &str = "klog";
 
 /// A scenario, a protocol, and overrides of their faults and bounds.

@@ -1,0 +1,140 @@
+//! Tries changed rules where they matter: in one scenario after another, cheapest first, until a
+//! committed record is lost.
+//!
+//! Another violation does not end the sweep, since a loss says more, but it is the answer if no
+//! scenario loses a record.
+
+use klog_model::fault::Fault;
+use klog_model::protocol::Protocol;
+use klog_model::report::{Job, Outcome, Report};
+use klog_model::scenario::{self, Scenario};
+use klog_model::search::{Checks, Goal, Limits};
+use klog_model::suite;
+use klog_trace::property::Kind;
+use klog_trace::property::Property::CommittedSurvives;
+use levelwise::ResumeError;
+
+use crate::refusal;
+
+/// Where every sweep starts, and what `check run` searches under unchanged rules.
+pub const DEFAULT_SCENARIO: &str = "one-crash";
+
+/// The size of each search of the standard suite. A test keeps it current.
+const STATE_COUNTS: &str = include_str!("../state-counts.csv");
+
+/// The size assumed of a search that is not listed there.
+const UNKNOWN_STATES: u64 = 150_000;
+
+/// Runs one search. The caller adds what it needs, such as files or a status line.
+pub type Search<'a> = dyn FnMut(&Job, &Limits) -> Result<Report, ResumeError> + 'a;
+
+/// What to look for, and how.
+#[derive(Clone, Debug)]
+pub struct Sweep {
+    pub protocol: Protocol,
+    /// Look only for this property or witness, and end where it is hit.
+    pub only: Option<&'static str>,
+    /// Whether to check the progress properties too, until something is violated.
+    pub checks: Checks,
+    /// Whether to reduce by symmetry where that is sound.
+    pub symmetry: bool,
+}
+
+impl Sweep {
+    /// The default scenario, then by size the standard ones and any other that catches a known
+    /// fault of a changed rule.
+    pub fn scenarios(&self) -> Vec<Scenario> {
+        let of_rules = self.protocol.replaced_rules().into_iter().flat_map(suite::faults_of_rule);
+        let faults: Vec<Fault> = of_rules.chain(self.protocol.faults.iter().copied()).collect();
+        let catching: Vec<_> = faults.into_iter().flat_map(suite::of_fault).collect();
+        let mut scenarios = scenario::scenarios();
+        scenarios.retain(|it| {
+            it.suite == scenario::Suite::Ci || catching.iter().any(|run| run.scenario == it.name)
+        });
+        scenarios.sort_by_key(|it| (it.name != DEFAULT_SCENARIO, size(it.name, "klog")));
+        scenarios
+    }
+
+    /// The report of each scenario that was searched, in order. `limits` apply to each search.
+    pub fn run(
+        &self,
+        limits: &Limits,
+        search: &mut Search<'_>,
+    ) -> Result<Vec<Report>, ResumeError> {
+        let (mut runs, mut postponed) = (Vec::new(), Vec::new());
+        for scenario in self.scenarios() {
+            // A changed rule can make a small scenario huge, and must not hold up the others.
+            let cap = 2 * size(scenario.name, "klog") + 100_000;
+            let states = Some(limits.states.map_or(cap, |states| states.min(cap)));
+            let report = search(&self.job(&scenario, &runs), &Limits { states, ..limits.clone() })?;
+            if report.bounded_by == Some("states") && states != limits.states {
+                postponed.push((runs.len(), scenario));
+            }
+            let is_last = self.ends_with(&report);
+            runs.push(report);
+            if is_last {
+                return Ok(runs);
+            }
+        }
+        for (at, scenario) in postponed {
+            if decisive(&runs).is_some() {
+                break;
+            }
+            runs[at] = search(&self.job(&scenario, &runs), limits)?;
+            if self.ends_with(&runs[at]) {
+                break;
+            }
+        }
+        Ok(runs)
+    }
+
+    fn job(&self, scenario: &Scenario, earlier: &[Report]) -> Job {
+        let asked = if decisive(earlier).is_some() { Checks::Safety } else { self.checks };
+        let needs_graph = match self.only {
+            Some(id) => Goal::needs_graph(Goal::of(id), Checks::Safety),
+            None => asked == Checks::Progress,
+        };
+        Job {
+            scenario: scenario.name.to_owned(),
+            protocol: self.protocol.clone(),
+            bounds: scenario.bounds.clone(),
+            only: self.only,
+            asked,
+            symmetry: self.symmetry && !needs_graph && self.protocol.asymmetric_rule().is_none(),
+            expected: None,
+        }
+    }
+
+    fn ends_with(&self, run: &Report) -> bool {
+        let cannot_go_on = match &run.panic {
+            Some(panic) => refusal::sentence(&panic.message).as_deref() != Some(refusal::ENDLESS),
+            None => matches!(run.bounded_by, Some("interruption" | "time" | "disk")),
+        };
+        cannot_go_on || hits(run, self.only.unwrap_or(CommittedSurvives.id()))
+    }
+}
+
+/// The run that answers a sweep: the one that loses a record, else the first that violates an
+/// invariant, else the first that violates a progress property.
+pub fn decisive(runs: &[Report]) -> Option<&Report> {
+    let breaks_invariant =
+        |run: &&Report| run.violated().any(|row| row.kind == Kind::Always.name());
+    let loses = runs.iter().find(|run| hits(run, CommittedSurvives.id()));
+    let violates = || runs.iter().find(|run| run.violated().next().is_some());
+    loses.or_else(|| runs.iter().find(breaks_invariant)).or_else(violates)
+}
+
+/// Whether the run violates this property, or shows this witness.
+pub fn hits(run: &Report, id: &str) -> bool {
+    let is_hit = |result| matches!(result, Outcome::Violated | Outcome::Witnessed);
+    run.properties.iter().any(|row| row.id == id && is_hit(row.result))
+}
+
+/// About how many states the standard suite searches in this scenario under this protocol.
+pub fn size(scenario: &str, protocol: &str) -> u64 {
+    let states = |line: &str| match line.split(',').collect::<Vec<_>>()[..] {
+        [of, under, _, unique, ..] if (of, under) == (scenario, protocol) => unique.parse().ok(),
+        _ => None,
+    };
+    STATE_COUNTS.lines().find_map(states).unwrap_or(UNKNOWN_STATES)
+}

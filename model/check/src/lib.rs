@@ -10,10 +10,12 @@ pub mod cause;
 pub mod cli;
 pub mod config;
 pub mod explorer;
+pub mod help;
 pub mod names;
 pub mod question;
 pub mod refusal;
 pub mod rule;
+pub mod screen;
 pub mod sweep;
 
 // What a user of `klog_conform::explore::WithCode` has to name; these paths are stable.

@@ -463,6 +463,33 @@ pub mod system {
     pub type Told = crate::system::StepOutput;
 }
 
+pub mod text {
+    use crate::report::Report;
+    use crate::text::{align, findings, protocol, status, thousands, verdict};
+
+    #[deprecated(note = "lay out `findings`, `verdict` and `status` with `align`")]
+    pub fn table(reports: &[Report]) -> String {
+        let header = [
+            "scenario", "protocol", "result", "states", "outside", "depth", "seconds", "search", "",
+        ];
+        let mut rows = vec![header.map(String::from)];
+        rows.extend(reports.iter().map(|r| {
+            [
+                r.scenario.clone(),
+                protocol(r),
+                findings(r),
+                thousands(r.unique),
+                thousands(r.outside_claim),
+                r.depth.to_string(),
+                format!("{:.1}", r.seconds),
+                verdict(r),
+                status(r).into(),
+            ]
+        }));
+        align(&rows, &[3, 4, 5, 6])
+    }
+}
+
 pub mod bench {
     #[deprecated(note = "renamed to `Measurement`")]
     pub type Measured = crate::bench::Measurement;

@@ -1,4 +1,4 @@
-//! Plain-text output: the table of a suite, and the report of a run.
+//! Plain-text output: the report of a run, whole and in parts.
 
 use std::fmt::Write as _;
 
@@ -6,6 +6,8 @@ use klog_trace::Acks;
 use klog_trace::trace::{Bounds, Budget, Clock, Elr, Flush, Interleaving, Metadata, Unclean};
 
 use crate::report::{Audit, Outcome, Report, Row, RunBounds};
+
+pub use crate::deprecated::text::*;
 
 /// The protocol of a report as one word: the version, then `+fault` for each added fault.
 pub fn protocol(report: &Report) -> String {
@@ -26,6 +28,13 @@ pub fn thousands(n: u64) -> String {
         text.push(digit);
     }
     text
+}
+
+/// A number and a regular plural, which becomes singular after 1: "1 crash", "2 crashes".
+pub fn counted(n: u64, plural: &str) -> String {
+    let ending = if plural.ends_with("hes") || plural.ends_with("sses") { "es" } else { "s" };
+    let noun = plural.strip_suffix(ending).filter(|_| n == 1).unwrap_or(plural);
+    format!("{} {noun}", thousands(n))
 }
 
 /// Whether the state space was exhausted, or what ended the search.
@@ -54,14 +63,14 @@ pub fn findings(report: &Report) -> String {
     let is_open = held == 0 || report.properties.iter().any(Row::is_open);
     match (is_open, report.loss().and_then(|row| row.steps)) {
         (true, None) => "no violation found".into(),
-        (true, Some(steps)) => format!("no violation found; a record CAN BE LOST in {steps}"),
+        (true, Some(steps)) => format!("a record is LOST in {steps}; no violation found"),
         (false, None) => format!("all {held} properties hold"),
-        (false, Some(steps)) => format!("as promised, but a record CAN BE LOST in {steps}"),
+        (false, Some(steps)) => format!("a record is LOST in {steps}, beyond the guarantee"),
     }
 }
 
 /// Whether a run meets its expectation. For a bounded search only what it found counts.
-fn status(report: &Report) -> &'static str {
+pub fn status(report: &Report) -> &'static str {
     let differs = |r: &Row| !r.as_expected() && r.result != Outcome::NotFound;
     if report.properties.iter().any(differs) {
         "NOT AS EXPECTED"
@@ -89,27 +98,6 @@ pub fn brief(report: &Report) -> String {
     )
 }
 
-/// The table of a suite: one line per run.
-pub fn table(reports: &[Report]) -> String {
-    let header =
-        ["scenario", "protocol", "result", "states", "outside", "depth", "seconds", "search", ""];
-    let mut rows = vec![header.map(String::from)];
-    rows.extend(reports.iter().map(|r| {
-        [
-            r.scenario.clone(),
-            protocol(r),
-            findings(r),
-            thousands(r.unique),
-            thousands(r.outside_claim),
-            r.depth.to_string(),
-            format!("{:.1}", r.seconds),
-            verdict(r),
-            status(r).into(),
-        ]
-    }));
-    align(&rows, &[3, 4, 5, 6])
-}
-
 /// Aligns cells in columns; those in `right` are right-aligned.
 pub fn align<const N: usize>(rows: &[[String; N]], right: &[usize]) -> String {
     let width = |c: usize| rows.iter().map(|r| r[c].chars().count()).max().unwrap_or(0);
@@ -131,7 +119,11 @@ pub fn align<const N: usize>(rows: &[[String; N]], right: &[usize]) -> String {
 
 /// The whole report of one run.
 pub fn report(report: &Report) -> String {
-    let mut text = format!("{} under {}\n\n", report.scenario, protocol(report));
+    format!("{} under {}\n\n{}", report.scenario, protocol(report), details(report))
+}
+
+/// Every property and witness of a run, and all its counters.
+pub fn details(report: &Report) -> String {
     let rows: Vec<[String; 4]> = report
         .properties
         .iter()
@@ -141,9 +133,12 @@ pub fn report(report: &Report) -> String {
             [r.kind.into(), r.id.into(), row_text(r, report.exhausted()), note.into()]
         })
         .collect();
-    text += &align(&rows, &[]);
+    let mut text = align(&rows, &[]);
     text.push('\n');
     text += &statistics(report);
+    if let Some(rate) = report.memo_hit_rate {
+        let _ = writeln!(text, "memo hit rate of actor reactions: {:.3} %", rate * 100.0);
+    }
     text += &notes(report);
     if report.properties.iter().all(|r| r.expected.is_none()) {
         text +=
@@ -178,20 +173,14 @@ fn statistics(report: &Report) -> String {
     let rejected = report.refused.iter().map(|(guard, n)| format!("{guard} {}", thousands(*n)));
     let rejected: Vec<String> = rejected.collect();
     format!(
-        "{}: {} states{}, {} generated, depth {}, {:.1} s, {} MiB\n\
+        "{}\n\
          within: {}\n\
          left unexpanded: {}; outside the claim: {}; fingerprint collision probability at most \
          {:.1e}\n\
          actions taken: {}\n\
          never taken: {}\n\
          rejected by guard: {}\n",
-        ending(report),
-        thousands(report.unique),
-        if report.symmetry { " up to symmetry" } else { "" },
-        thousands(report.generated),
-        report.depth,
-        report.seconds,
-        report.peak_rss_bytes >> 20,
+        extent(report),
         bounds_text(report),
         report.boundary_cut.map_or_else(|| "not counted".into(), thousands),
         thousands(report.outside_claim),
@@ -202,12 +191,23 @@ fn statistics(report: &Report) -> String {
     )
 }
 
-/// The optional lines of a report.
-fn notes(report: &Report) -> String {
+/// How a search ended and how large it was, in one line.
+pub fn extent(report: &Report) -> String {
+    format!(
+        "{}: {} states{}, {} generated, depth {}, {:.1} s, {} MiB",
+        ending(report),
+        thousands(report.unique),
+        if report.symmetry { " up to symmetry" } else { "" },
+        thousands(report.generated),
+        report.depth,
+        report.seconds,
+        report.peak_rss_bytes >> 20,
+    )
+}
+
+/// A line each for an audit, spilling, resuming and a panic, if the run had any.
+pub fn notes(report: &Report) -> String {
     let mut text = String::new();
-    if let Some(rate) = report.memo_hit_rate {
-        let _ = writeln!(text, "memo hit rate of actor reactions: {:.3} %", rate * 100.0);
-    }
     let _ = match report.audit {
         None => Ok(()),
         Some(Audit::Same) => writeln!(text, "audit: the same with other fingerprints"),
@@ -230,7 +230,8 @@ fn notes(report: &Report) -> String {
     text
 }
 
-fn bounds_text(report: &Report) -> String {
+/// The bounds of a run in words.
+pub fn bounds_text(report: &Report) -> String {
     match &report.bounds {
         RunBounds::Scenario(bounds) => within(bounds),
         RunBounds::Twin(constants) => {
@@ -250,18 +251,18 @@ pub fn within(b: &Bounds) -> String {
     };
     let min_isr = b.effective_min_isr();
     let mut words = vec![
-        format!("{} brokers", b.brokers),
+        counted(b.brokers.into(), "brokers"),
         format!("min ISR {min_isr}{configured}"),
-        format!("{} records", b.records),
-        format!("acks {}", acks.join(" or ")),
+        counted(b.records.into(), "records"),
+        format!("acks={}", acks.join(" or ")),
     ];
     let budgets = Budget::ALL.into_iter().filter(|budget| b.budget(*budget) > 0);
-    words.extend(budgets.map(|budget| format!("{} {}", b.budget(budget), budget.label())));
+    words.extend(budgets.map(|budget| counted(b.budget(budget).into(), budget.label())));
     if b.spares > 0 {
         words.insert(1, format!("{} of them spare", b.spares));
     }
     if b.leader_epochs > 0 {
-        words.push(format!("{} leader epochs", b.leader_epochs));
+        words.push(counted(b.leader_epochs.into(), "leader epochs"));
     }
     let options = [
         (b.clock == Clock::Exact, "exact clock"),

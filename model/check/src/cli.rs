@@ -34,12 +34,12 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use clap::{CommandFactory, Parser};
+use clap::CommandFactory;
 use klog_trace::usage::{one_line, print_error};
 use levelwise::panic_message;
 
 use crate::names::arguments::respell;
-use crate::refusal;
+use crate::{help, refusal};
 use args::{Args, Command};
 
 /// One line that says what is wrong and what to do.
@@ -52,7 +52,7 @@ type CommandResult = Result<(u8, String), UsageError>;
 pub fn main() -> ExitCode {
     report_panics_in_one_line();
     let words = respell(&Args::command(), std::env::args_os());
-    let args = match Args::try_parse_from(&words) {
+    let args = match help::parse::<Args>(&words, &args::MAINTAINERS) {
         Ok(args) => args,
         Err(error) if error.use_stderr() => {
             let is_command = |word: &&str| Args::command().find_subcommand(word).is_some();

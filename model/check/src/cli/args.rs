@@ -8,52 +8,56 @@ use klog_show::export;
 use klog_show::predicate::HELP;
 
 use super::formats::{FORMATS, Format};
-use super::model_args::{ModelArgs, in_range};
+use super::model_args::{ModelArgs, WHAT, in_range};
 use crate::names::arguments::{BYTES, quantity};
+
+/// The commands that the help lists apart.
+pub const MAINTAINERS: [&str; 4] = ["twin", "mutants", "bench", "record"];
+
+const ABOUT: &str = "\
+A model checker for Kafka-style log replication: does any interleaving lose a committed record?
+Without a command it answers with leader epochs and without them, and runs the standard suite.";
 
 const EXAMPLES: &str = "\
 Examples:
-  check                                             the standard suite, about a minute
-  check config --min.insync.replicas 2 --acks 1     what these settings can lose
-  check --suite deep                                large scenarios, up to an hour
-  check run --scenario one-crash --protocol kafka-0.10
-                                                    the shortest trace that loses a record
-  check run --scenario one-crash --protocol kafka-0.10 --record out
-                                                    the same, saved for show and conform replay
-  check run --scenario shutdown --fault truncate-to-hw
-                                                    a known bug, and the record it loses
-  check run --scenario isr-race --rule 'joins: leo + 1 >= hw and eligible'
-                                                    a rule of your own, and the record it loses
-  check run --brokers 3 --min-isr 2 --crashes 1     your own bounds: no failures but these
-  check run --scenario three-brokers --memory-limit 256M --spill tmp --checkpoint ckpt
-                                                    spill to disk, and write a checkpoint
-  check run --scenario three-brokers --resume ckpt  resume that search
-  check twin --module kip320 --replicas 3 --log-size 2 --max-records 2 --max-leader-epoch 2
-                                                    the public TLA+ module, with TLC's state counts
-  check list faults                                 the known bugs, and what catches each
-  check show traces/diverge/kip101-scenario-1.jsonl
-  check export traces/diverge/kip101-scenario-1.jsonl --to mermaid
-  check explain traces/diverge/kip101-scenario-1.jsonl
-  check compare kafka-0.10 klog --trace traces/diverge/kip101-scenario-1.jsonl
-  check find 'b1.hw < b2.hw and controller.leader = b1' --scenario fast-failover
-  check explore --scenario one-crash --protocol kafka-0.10
+  check run --fault KIP-101                         # a known bug, and the record that it loses
+  check run --rule 'cut_on_following: hw'           # the same bug as a rule of your own
+  check config --min.insync.replicas 2 --acks 1     # what these settings can lose
+  check explore traces/diverge/without-epochs.jsonl
+  check compare klog+truncate-to-hw klog --trace traces/diverge/without-epochs.jsonl
 ";
 
-/// Does a replication rule lose a committed record under any interleaving?
+const RUN_EXAMPLES: &str = "\
+Examples:
+  check run --protocol kafka-0.10                   # the shortest loss of an old Kafka
+  check run --fault KIP-101                         # a known bug, in scenario after scenario
+  check run --brokers 3 --min-isr 2 --crashes 1     # your own bounds: no failures but these
+";
+
+const TWIN_EXAMPLES: &str = "\
+Examples:
+  check twin --module kip320 --replicas 3 --log-size 2 --max-records 2 --max-leader-epoch 2
+";
+
+/// The headings of the help.
+const OUTPUT: &str = "Output";
+const LIMITS: &str = "Limits (exit 3)";
+const ENGINE: &str = "Engine";
+const LARGE: &str = "Large searches";
+
 #[derive(Debug, Parser)]
 #[command(
     name = "check",
     version,
-    before_help = EXAMPLES,
-    max_term_width = 100,
+    about = ABOUT,
+    after_help = EXAMPLES,
     args_conflicts_with_subcommands = true
 )]
 pub struct Args {
     #[command(subcommand)]
     pub command: Option<Command>,
-    /// The suite to run when no command is given. On two cores with 16 GiB, ci takes a minute and
-    /// deep up to an hour.
-    #[arg(long, value_enum, default_value_t = Suite::Ci)]
+    /// The suite to run: ci takes a minute on two cores, and deep up to an hour.
+    #[arg(long, value_enum, default_value_t = Suite::Ci, hide_possible_values = true)]
     pub suite: Suite,
     #[command(flatten)]
     pub options: SearchOptions,
@@ -78,69 +82,74 @@ impl Args {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Search every interleaving of a protocol, a known bug or a rule of your own.
+    #[command(after_help = RUN_EXAMPLES)]
+    Run(Run),
+    /// Step through a loss or a scenario in the browser.
+    Explore(Explore),
     /// Say what a topic's settings can lose, and which would survive more.
     Config(super::config::Args),
-    /// Model-check one protocol in one scenario.
-    Run(Run),
-    /// Run the checks in a suite file and compare them with its expected results.
-    Suite(CustomSuite),
-    /// Check a port of one of Kafka's public TLA+ modules, for comparison with TLC.
-    Twin(Twin),
-    /// Mutate each rule of the model and report which check kills each mutant.
-    Mutants(Mutants),
-    /// Benchmark the search engine against other model checkers.
-    Bench(Bench),
     /// List protocols, faults, rules, properties, actions, scenarios, traces or bug reports.
     List(List),
-    /// Regenerate the committed counterexample and witness traces.
-    Record(Record),
-    /// Print a trace step by step, or draw it.
-    Show(Show),
-    /// Convert a trace to another tool's format, or to an HTML report.
-    Export(Export),
     /// Explain a trace: the effect of each step, and the point of no return.
     Explain(Explain),
+    /// Print a trace step by step, or draw it.
+    Show(Show),
     /// Replay one trace under two protocols and show where they diverge.
     Compare(Compare),
+    /// Convert a trace to another tool's format, or to an HTML report.
+    Export(Export),
     /// Find the shortest path to a state that satisfies a predicate.
     Find(Find),
+    /// Run the checks in a suite file and compare them with its expected results.
+    Suite(CustomSuite),
     /// Print a shell completion script.
     Completions {
         /// The shell to generate it for.
         shell: clap_complete::Shell,
     },
-    /// Step through a scenario in the browser.
-    Explore(Explore),
+    /// Check a port of one of Kafka's public TLA+ modules, for comparison with TLC.
+    #[command(after_help = TWIN_EXAMPLES)]
+    Twin(Twin),
+    /// Mutate each rule of the model and report which check kills each mutant.
+    Mutants(Mutants),
+    /// Benchmark the search engine against other model checkers.
+    Bench(Bench),
+    /// Regenerate the committed counterexample and witness traces.
+    Record(Record),
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct Run {
+    /// Check only this property or witness (`check list properties`).
+    #[arg(long, value_name = "NAME", help_heading = WHAT, display_order = 4)]
+    pub property: Option<String>,
+    /// Also check the progress (liveness) properties.
+    ///
+    /// The partition can settle, delayed produces can complete, and no fair behaviour livelocks.
+    /// This keeps the whole state graph in memory.
+    #[arg(long, conflicts_with_all = ["hosts", "spill", "checkpoint", "resume", "property"])]
+    #[arg(help_heading = WHAT, display_order = 5)]
+    pub progress: bool,
+    /// Save each counterexample and witness as a trace in this folder.
+    #[arg(long, value_name = "FOLDER", help_heading = OUTPUT)]
+    pub record: Option<PathBuf>,
+    #[command(flatten)]
+    pub options: SearchOptions,
     #[command(flatten)]
     pub model: ModelArgs,
-    /// Check only this property or witness (`check list properties`).
-    #[arg(long)]
-    pub property: Option<String>,
-    /// Also check the progress (liveness) properties: the partition can settle, delayed produces
-    /// can complete, and no fair behaviour livelocks. Keeps the whole state graph in memory.
-    #[arg(long, conflicts_with_all = ["hosts", "spill", "checkpoint", "resume", "property"])]
-    pub progress: bool,
     /// Merge equivalent states: renumber partition epochs from the oldest in use, and ignore the
     /// progress of followers that do not count for the high watermark. The default where it is
     /// sound, except with checkpoints.
-    #[arg(long, conflicts_with = "progress")]
+    #[arg(long, conflicts_with = "progress", help_heading = ENGINE)]
     pub symmetry: bool,
     /// Count and visit equivalent states separately.
-    #[arg(long, conflicts_with = "symmetry")]
+    #[arg(long, conflicts_with = "symmetry", help_heading = ENGINE)]
     pub no_symmetry: bool,
-    /// Save each counterexample and witness as a trace in this folder.
-    #[arg(long, value_name = "FOLDER")]
-    pub record: Option<PathBuf>,
     #[command(flatten)]
     pub files: FileOptions,
     #[command(flatten)]
     pub hosts: HostOptions,
-    #[command(flatten)]
-    pub options: SearchOptions,
 }
 
 #[derive(Debug, ClapArgs)]
@@ -185,11 +194,11 @@ pub struct Twin {
     #[arg(long)]
     pub symmetry: bool,
     #[command(flatten)]
+    pub options: SearchOptions,
+    #[command(flatten)]
     pub files: FileOptions,
     #[command(flatten)]
     pub hosts: HostOptions,
-    #[command(flatten)]
-    pub options: SearchOptions,
 }
 
 #[derive(Debug, ClapArgs)]
@@ -357,62 +366,67 @@ pub struct Explore {
     /// A trace file to open.
     #[arg(conflicts_with = "stock")]
     pub trace: Option<PathBuf>,
-    #[command(flatten)]
-    pub model: ModelArgs,
     /// Serve stateright's own Explorer instead.
     #[arg(long)]
     pub stock: bool,
     /// The address to listen on.
     #[arg(long, default_value = "127.0.0.1:3000")]
     pub address: std::net::SocketAddr,
+    #[command(flatten)]
+    pub model: ModelArgs,
 }
 
 /// The limits, engine and output format of a search.
 #[derive(Clone, Debug, ClapArgs)]
 pub struct SearchOptions {
+    /// Also list every search, property and counter.
+    #[arg(long, short, help_heading = OUTPUT)]
+    pub verbose: bool,
     /// Output format.
     #[arg(long, value_name = "FORMAT", default_value = FORMATS[0].name, value_parser = format())]
+    #[arg(help_heading = OUTPUT)]
     pub format: Format,
-    /// How to report the status of a long search on standard error. (Unrelated to `check run
-    /// --progress`, which checks liveness.)
-    #[arg(long, value_name = "HOW", value_enum, default_value_t = ShowProgress::Auto)]
-    pub show_progress: ShowProgress,
-    /// Stop each search after this many distinct states, plus the remaining successors of the state
-    /// being expanded (exit 3).
+    /// Stop each search after this many distinct states.
+    ///
+    /// The remaining successors of the state that is being expanded are added.
     #[arg(long, value_name = "N", allow_negative_numbers = true,
-        value_parser = count)]
+        value_parser = count, help_heading = LIMITS)]
     pub max_states: Option<u64>,
-    /// Stop the whole command after this time, such as 90, 10s or 5m (exit 3).
+    /// Stop the whole command after this time, such as 90, 10s or 5m.
     #[arg(long, value_name = "S", allow_negative_numbers = true,
-        value_parser = clap::value_parser!(i64).range(1..=31_536_000))]
+        value_parser = clap::value_parser!(i64).range(1..=31_536_000), help_heading = LIMITS)]
     pub max_seconds: Option<i64>,
-    /// Stop each search at this depth; the initial state has depth 1 (exit 3).
+    /// Stop each search at this depth; the initial state has depth 1.
     #[arg(long, value_name = "N", allow_negative_numbers = true,
-        value_parser = clap::value_parser!(u32).range(1..))]
+        value_parser = clap::value_parser!(u32).range(1..), help_heading = LIMITS)]
     pub max_depth: Option<u32>,
-    /// Stop each search whose states need more memory than this, such as 512M or 16G (exit 3),
-    /// unless --spill is given.
+    /// Stop each search at this much memory, such as 16G, unless it may --spill.
     #[arg(long, value_name = "SIZE", allow_negative_numbers = true, value_parser = size)]
+    #[arg(help_heading = LIMITS)]
     pub memory_limit: Option<u64>,
     /// Number of threads; one per core by default. A suite uses them to run searches in parallel.
     /// Does not affect the result.
     #[arg(long, value_name = "N", allow_negative_numbers = true,
-        value_parser = clap::value_parser!(u16).range(1..=256))]
+        value_parser = clap::value_parser!(u16).range(1..=256), help_heading = ENGINE)]
     pub threads: Option<u16>,
     /// The search engine.
-    #[arg(long, value_enum, default_value_t = Engine::Levelwise)]
+    #[arg(long, value_enum, default_value_t = Engine::Levelwise, help_heading = ENGINE)]
     pub engine: Engine,
     /// Search again with another hash seed and without memoized steps (exit 70 if the results
     /// differ).
-    #[arg(long)]
+    #[arg(long, help_heading = ENGINE)]
     pub audit: bool,
+    /// How to report the status of a long search on standard error.
+    #[arg(long, value_name = "HOW", value_enum, default_value_t = ShowProgress::Auto)]
+    #[arg(help_heading = ENGINE)]
+    pub show_progress: ShowProgress,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ShowProgress {
-    /// `line` on a terminal, `plain` otherwise.
+    /// `line` on a terminal. Otherwise `plain`, or `none` for the screen of plain `check`.
     Auto,
-    /// One line, redrawn up to ten times a second.
+    /// One line, with a bar if there are several searches, redrawn ten times a second.
     Line,
     /// A line after 1, 2, 5 and 10 seconds, then every 10.
     Plain,
@@ -438,14 +452,14 @@ pub enum Engine {
 pub struct FileOptions {
     /// When --memory-limit is reached, spill to this folder instead of stopping. The result is the
     /// same.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "FOLDER", help_heading = LARGE)]
     pub spill: Option<PathBuf>,
     /// Write a checkpoint to this folder after each level of the search, for --resume.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "FOLDER", help_heading = LARGE)]
     pub checkpoint: Option<PathBuf>,
     /// Resume from the checkpoint in this folder and keep updating it. The result is that of an
     /// uninterrupted search.
-    #[arg(long, value_name = "FOLDER", conflicts_with = "checkpoint")]
+    #[arg(long, value_name = "FOLDER", conflicts_with = "checkpoint", help_heading = LARGE)]
     pub resume: Option<PathBuf>,
 }
 
@@ -454,13 +468,13 @@ pub struct FileOptions {
 pub struct HostOptions {
     /// Distribute the search over the processes in this file, one HOST:PORT per line.
     #[arg(long, value_name = "FILE", requires = "process")]
-    #[arg(conflicts_with_all = ["spill", "checkpoint", "resume"])]
+    #[arg(conflicts_with_all = ["spill", "checkpoint", "resume"], help_heading = LARGE)]
     pub hosts: Option<PathBuf>,
     /// The index of this process in the hosts file, from 0.
-    #[arg(long, value_name = "N", requires = "hosts")]
+    #[arg(long, value_name = "N", requires = "hosts", help_heading = LARGE)]
     pub process: Option<usize>,
     /// How long to wait for the other processes to connect.
-    #[arg(long, value_name = "S", default_value_t = 60, requires = "hosts")]
+    #[arg(long, value_name = "S", default_value_t = 60, requires = "hosts", help_heading = LARGE)]
     pub wait_seconds: u16,
 }
 

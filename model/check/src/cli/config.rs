@@ -36,7 +36,7 @@ Examples:
 ";
 
 #[derive(Debug, clap::Args)]
-#[command(before_help = EXAMPLES)]
+#[command(after_help = EXAMPLES)]
 pub struct Args {
     /// Properties files, or the output of `kafka-topics --describe` or `kafka-configs --describe`;
     /// `-` for standard input. Flags override them.

@@ -18,108 +18,118 @@ pub use crate::sweep::DEFAULT_SCENARIO;
 
 pub const DEFAULT_PROTOCOL: &str = "klog";
 
+/// The headings of the help.
+pub const WHAT: &str = "What to check";
+const CLUSTER: &str = "Cluster and clients";
+const FAILURES: &str = "Budgets of failures";
+const SETTINGS: &str = "Settings of the model";
+
 /// A scenario, a protocol, and overrides of their faults and bounds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, ClapArgs)]
+#[command(allow_negative_numbers = true)]
 pub struct ModelArgs {
-    /// The scenario (`check list scenarios`) [default: one-crash]. Bounds without a scenario start
-    /// from 2 brokers, min ISR 1, 2 records with acks=all, and no failures.
-    #[arg(long)]
+    /// The scenario (`check list scenarios`) [default: one-crash].
+    ///
+    /// Bounds without a scenario start from 2 brokers, min ISR 1, 2 records with acks=all, and no
+    /// failures.
+    #[arg(long, value_name = "NAME", help_heading = WHAT, display_order = 0)]
     pub scenario: Option<String>,
-    /// The protocol (`check list protocols`), or a release of Kafka such as kafka-3.9.
-    #[arg(long, default_value = DEFAULT_PROTOCOL)]
+    /// klog, or a release of Kafka such as kafka-3.9.
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_PROTOCOL)]
+    #[arg(help_heading = WHAT, display_order = 1)]
     pub protocol: String,
-    /// Inject this fault (`check list faults`), or that of a report (KIP-101); may be repeated.
-    #[arg(long = "fault", value_name = "FAULT")]
+    /// Inject a known bug (`check list faults`), such as KIP-101; repeatable.
+    #[arg(long = "fault", value_name = "FAULT", help_heading = WHAT, display_order = 2)]
     pub faults: Vec<String>,
-    /// Replace a rule (`check list rules`), as in `joins: leo >= hw and eligible`; may be repeated.
-    #[arg(long = "rule", value_name = "NAME: EXPRESSION")]
+    /// Replace a rule (`check list rules`) by 'NAME: EXPRESSION'; repeatable.
+    #[arg(long = "rule", value_name = "RULE", help_heading = WHAT, display_order = 3)]
     pub rules: Vec<String>,
     /// Number of brokers, 1 to 5.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(1..=5))]
+    #[arg(long, help_heading = CLUSTER, value_parser = in_range(1..=5))]
     pub brokers: Option<u8>,
     /// `min.insync.replicas`, 1 to 5.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(1..=5))]
+    #[arg(long, help_heading = CLUSTER, value_parser = in_range(1..=5))]
     pub min_isr: Option<u8>,
     /// Number of records that clients produce.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = CLUSTER, value_parser = in_range(0..=20))]
     pub records: Option<u8>,
     /// An `acks` setting that producers may use; may be repeated.
-    #[arg(long, value_enum, allow_negative_numbers = true)]
+    #[arg(long, value_enum, allow_negative_numbers = true, help_heading = CLUSTER)]
     pub acks: Vec<Acks>,
     /// Budget of leadership moves.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub moves: Option<u8>,
     /// Budget of process crashes.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub crashes: Option<u8>,
     /// Budget of power losses.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub power_losses: Option<u8>,
     /// Budget of lag checks that find a lagging follower, with `--clock slow`.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub lag_checks: Option<u8>,
     /// Budget of high watermark checkpoints.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub checkpoints: Option<u8>,
     /// Budget of session expiries that fence a running broker.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub fences: Option<u8>,
     /// Budget of controlled shutdowns.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub shutdowns: Option<u8>,
     /// Budget of connection resets between running nodes.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub resets: Option<u8>,
     /// Budget of changes to `min.insync.replicas`.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub min_isr_changes: Option<u8>,
     /// Budget of produce timeouts.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub timeouts: Option<u8>,
     /// Budget of clock jumps past the lag limit, with `--clock exact`.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub clock_jumps: Option<u8>,
     /// Budget of backward clock jumps, with `--clock exact`.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub clock_setbacks: Option<u8>,
     /// Budget of deletions of committed records by a leader.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub deletions: Option<u8>,
     /// Budget of controller failovers that leave a stale controller running.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub controller_failovers: Option<u8>,
     /// Budget of flushes that run concurrently with writes to the log.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub flushes: Option<u8>,
     /// Budget of requests that start, replace or cancel a reassignment (KIP-455).
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub reassignments: Option<u8>,
     /// Budget of batches that an idempotent producer sends, retries included; it replaces --acks.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = CLUSTER, value_parser = in_range(0..=20))]
     pub sends: Option<u8>,
     /// How many of the brokers have no replica at the start.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=4))]
+    #[arg(long, help_heading = CLUSTER, value_parser = in_range(0..=4))]
     pub spares: Option<u8>,
     /// Number of leader epochs to explore; 0 for no limit.
-    #[arg(long, allow_negative_numbers = true, value_parser = in_range(0..=20))]
+    #[arg(long, help_heading = CLUSTER, value_parser = in_range(0..=20))]
     pub leader_epochs: Option<u8>,
     /// How time passes.
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, help_heading = SETTINGS)]
     pub clock: Option<Clock>,
     /// How much of the unflushed log survives a power loss.
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, help_heading = SETTINGS)]
     pub flush: Option<Flush>,
     /// Whether the controller tracks eligible leader replicas (KIP-966).
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, help_heading = SETTINGS)]
     pub elr: Option<Elr>,
     /// Whether a broker outside ISR and ELR may be elected.
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, help_heading = SETTINGS)]
     pub unclean: Option<Unclean>,
     /// Whether a broker may apply several metadata records in one step.
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, help_heading = SETTINGS)]
     pub metadata: Option<Metadata>,
     /// Whether to merge steps whose interleaving cannot be observed.
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, help_heading = SETTINGS)]
     pub interleaving: Option<Interleaving>,
 }
 
@@ -259,6 +269,11 @@ impl ModelArgs {
         Ok((scenario, protocol, bounds))
     }
 
+    /// Whether neither a scenario nor a bound is given.
+    pub fn leaves_scenario_open(&self) -> bool {
+        self.scenario.is_none() && !self.has_bounds()
+    }
+
     /// Whether any flag sets a bound.
     fn has_bounds(&self) -> bool {
         let Self { scenario, protocol, faults, rules, .. } = self.clone();
@@ -327,16 +342,21 @@ fn validate_clock(bounds: &Bounds) -> Result<(), UsageError> {
 
 /// The flags of `check run` and `check explore` for these rules and bounds.
 pub fn model_flags(scenario: &str, rules: &str, bounds: &Bounds) -> String {
+    let overrides =
+        names::scenario(scenario).map(|scenario| override_flags(&scenario.bounds, bounds));
+    format!(" --scenario {scenario}{}{}", protocol_flags(rules), overrides.unwrap_or_default())
+}
+
+/// The flags for a protocol with faults and rules, such as `klog+truncate-to-hw`.
+pub fn protocol_flags(rules: &str) -> String {
     let parts = names::parts(rules);
     // A line that parses has no quote in it.
     let flag = |part: &&str| match names::line_of(part) {
         Some(line) => format!(" --rule '{line}'"),
         None => format!(" --fault {part}"),
     };
-    let protocol = parts[0].to_owned() + &parts[1..].iter().map(flag).collect::<String>();
-    let overrides =
-        names::scenario(scenario).map(|scenario| override_flags(&scenario.bounds, bounds));
-    format!(" --scenario {scenario} --protocol {protocol}{}", overrides.unwrap_or_default())
+    let version = (parts[0] != DEFAULT_PROTOCOL).then(|| format!(" --protocol {}", parts[0]));
+    version.into_iter().chain(parts[1..].iter().map(flag)).collect()
 }
 
 /// The flags that turn the bounds `from` into `to`. Each flag is named after its field.

@@ -10,20 +10,7 @@ use super::failures::{FAILURES, Failures};
 use super::finding::Finding;
 use super::orderly::Producers;
 use super::{Alternative, Analysis, Row};
-
-const WIDTH: usize = 100;
-
-/// Breaks a paragraph into lines, each with this indentation.
-fn wrap(paragraph: &str, indent: &str) -> String {
-    let mut lines: Vec<String> = Vec::new();
-    for word in paragraph.split(' ') {
-        match lines.last_mut() {
-            Some(line) if line.len() + word.len() < WIDTH => line.extend([" ", word]),
-            _ => lines.push(format!("{indent}{word}")),
-        }
-    }
-    lines.join("\n") + "\n"
-}
+use crate::screen::wrap;
 
 /// The steps to each loss. The smallest sets come last, next to the table.
 pub fn stories(analysis: &Analysis) -> String {
@@ -33,7 +20,7 @@ pub fn stories(analysis: &Analysis) -> String {
         paths.dedup_by_key(|path| path.actions.clone());
         for path in paths {
             let Some((loss, steps)) = path.sentences.split_last() else { continue };
-            let story = wrap(&format!("{}. So {loss}.", steps.join("; ")), "    ");
+            let story = wrap("    ", &format!("{}. So {loss}.", steps.join("; ")));
             let _ = writeln!(text, "{}, {} steps:\n{story}", row.failures, steps.len());
         }
     }

@@ -25,6 +25,7 @@ mod answer;
 mod counterexample;
 pub mod exit;
 pub mod formats;
+mod invocation;
 mod progress;
 
 pub(crate) mod parallel;

@@ -112,6 +112,11 @@ const EXEMPT: &[(&str, Impurity, &str)] = &[
         Impurity::Environment,
         "reads its arguments again, to name the subcommand whose help says more",
     ),
+    (
+        "model/check/src/cli/invocation.rs",
+        Impurity::Environment,
+        "spells a suggested command as this process was started",
+    ),
     ("model/check/src/cli/traces.rs", Impurity::Environment, "embeds traces at compile time"),
     ("model/check/src/", Impurity::Process, "ends the process with a code"),
 ];

@@ -1,10 +1,11 @@
 //! Shared by the tests: the workspace's binaries, traces, files and golden files.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::OnceLock;
+use std::{env, fs};
 
 use klog_conform::{core_set, files};
 use klog_trace::{Expect, Trace};
@@ -29,7 +30,7 @@ fn build() -> BTreeMap<String, PathBuf> {
     // ring's build script watches what cargo has told this test, so all would be built again.
     let is_of_package =
         |name: &String| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
-    let names = std::env::vars_os().filter_map(|it| it.0.into_string().ok());
+    let names = env::vars_os().filter_map(|it| it.0.into_string().ok());
     for name in names.filter(is_of_package) {
         cargo.env_remove(name);
     }
@@ -57,9 +58,23 @@ pub fn run(name: &str, args: &[&str]) -> CommandResult {
 
 /// Runs a binary from this folder.
 pub fn run_in(folder: &Path, name: &str, args: &[&str]) -> CommandResult {
-    let mut command = Command::new(binary(name));
-    let output = command.current_dir(folder).args(args).output();
+    let output = installed(binary(name)).current_dir(folder).args(args).output();
     CommandResult::from(output.expect("the binary starts"))
+}
+
+/// Starts a program as a shell does that has the workspace's binaries on its path.
+pub fn installed(program: &Path) -> Command {
+    let binaries = binary("check").parent().expect("a folder").to_owned();
+    let path = env::var_os("PATH").unwrap_or_default();
+    let path = env::join_paths([binaries].into_iter().chain(env::split_paths(&path)));
+    let mut command = Command::new(program);
+    command.arg0(program.file_name().expect("a file")).env("PATH", path.expect("a path"));
+    command
+}
+
+/// A text with each run of white space as one space, so that its line breaks do not matter.
+pub fn unwrapped(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// What a binary did.
@@ -197,7 +212,7 @@ pub fn metadata() -> Value {
 /// Compares a text with a committed file; with `UPDATE_GOLDEN=1` writes the file instead.
 pub fn golden(file: &str, text: &str) {
     let path = root().join(file);
-    if std::env::var_os(UPDATE).is_some_and(|v| v == "1") {
+    if env::var_os(UPDATE).is_some_and(|v| v == "1") {
         fs::write(&path, text).unwrap_or_else(|e| panic!("{file}: {e}"));
         return;
     }

@@ -1,6 +1,7 @@
 //! A counterexample as text: the effects of each step, and the commands to examine it further.
 
 use std::fmt::Write as _;
+use std::path::Path;
 
 use klog_model::report::{Outcome, Report, Row, RunBounds};
 use klog_model::{scenario, text};
@@ -10,6 +11,7 @@ use klog_trace::property::{Reason, violations};
 use klog_trace::{Action, ClusterView, Step};
 use levelwise::fingerprint::of_value;
 
+use super::invocation::{Invocation, quoted};
 use super::model_args::model_flags;
 use crate::explorer::link::StepCode;
 use crate::explorer::models::ModelSide;
@@ -17,6 +19,7 @@ use crate::explorer::navigator::{
     CachingNavigator, Navigator as _, describe_recoverability, new_violations, taken,
 };
 use crate::explorer::search::holders;
+use crate::screen::wrap;
 
 /// Limits the search for the point of no return to a second or two.
 const MAX_STATES: usize = 50_000;
@@ -38,7 +41,7 @@ pub fn counterexample(run: &Report, row: &Row) -> String {
     if row.result == Outcome::Witnessed {
         return text;
     }
-    format!("{text}\n{}\n", describe_recoverability(&navigator, &path, MAX_STATES))
+    format!("{text}\n{}", wrap("", &describe_recoverability(&navigator, &path, MAX_STATES)))
 }
 
 /// `None` for a TLA+ twin and for custom rules, which cannot be replayed here.
@@ -51,8 +54,9 @@ fn navigator_and_path(
     Some((CachingNavigator::new(side), path.iter().copied().map(StepCode::of).collect()))
 }
 
-/// The commands that open, record, replay and export the path of a result row.
-pub fn follow_up_commands(run: &Report, row: &Row) -> String {
+/// The commands that open, record and replay the path of a result row.
+pub fn follow_up_commands(run: &Report, row: &Row, programs: &Invocation) -> String {
+    let Invocation { check, conform, install_conform } = programs;
     let (RunBounds::Scenario(bounds), Some(path)) = (&run.bounds, &row.path) else {
         return String::new();
     };
@@ -66,23 +70,19 @@ pub fn follow_up_commands(run: &Report, row: &Row) -> String {
     let out =
         if is_named { "out".into() } else { format!("out/{:08x}", of_value(&flags, 0) >> 32) };
     let (record, file) = match &row.trace {
-        Some(file) => (String::new(), quoted(file)),
+        Some(file) => (String::new(), quoted(Path::new(file))),
         None => (
-            format!("  record   check run{flags} --property {} --record {out}\n", row.id),
+            format!("  record   {check} run{flags} --property {} --record {out}\n", row.id),
             format!("{out}/{}", super::record::file_name(of, &rules, row.id)),
         ),
     };
+    let install =
+        install_conform.as_ref().map(|it| format!("  install  {it}\n")).unwrap_or_default();
     format!(
-        "  open     check explore{flags}\n           \
+        "  open     {check} explore{flags}\n           \
          http://127.0.0.1:3000/?of={of}&rules={link}&way={codes}&at={at}\n\
-         {record}  replay   conform replay {file}\n  export   check export {file} --to html\n"
+         {record}{install}  replay   {conform} replay {file}\n"
     )
-}
-
-/// A path as one word of a shell.
-fn quoted(path: &str) -> String {
-    let is_plain = path.chars().all(|c| c.is_alphanumeric() || "/._+-".contains(c));
-    if is_plain { path.into() } else { format!("'{}'", path.replace('\'', r"'\''")) }
 }
 
 /// How to print steps that change no log, high watermark, leader or ISR.
@@ -90,7 +90,7 @@ fn quoted(path: &str) -> String {
 pub enum QuietSteps {
     /// One line each.
     List,
-    /// One line for each run of consecutive ones.
+    /// One line for each run of consecutive ones, and one for all the effects of another step.
     Fold,
 }
 
@@ -105,6 +105,9 @@ pub fn describe_steps(start: &ClusterView, steps: &[Step], quiet: QuietSteps) ->
     for step in steps {
         let after = view.after(step);
         let mut lines = gist(&view, step);
+        if quiet == QuietSteps::Fold && !lines.is_empty() {
+            lines = vec![lines.join("; ")];
+        }
         if let Some(record) = lost {
             let (then, now) = (record.holders(&view), record.holders(&after));
             if then != now {
@@ -126,10 +129,10 @@ pub fn describe_steps(start: &ClusterView, steps: &[Step], quiet: QuietSteps) ->
         let mark = if broken.is_empty() { ' ' } else { '✗' };
         let _ = writeln!(text, "{mark}{:>3}  {}", step.step, step.action);
         for line in lines {
-            let _ = writeln!(text, "        {line}");
+            text += &wrap("        ", &line);
         }
         for (id, reason) in broken {
-            let _ = writeln!(text, "        ✗ {id}: {reason}");
+            text += &wrap("        ✗ ", &format!("{id}: {reason}"));
         }
     }
     text + &fold(&mut folded)

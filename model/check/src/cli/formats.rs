@@ -93,7 +93,7 @@ fn run_text(report: &Report) -> String {
         let _ = write!(text, "\n{} is {how} by:\n\n{}", row.id, counterexample(report, row));
     }
     let _ = writeln!(text, "\n{}", answer(report).join("\n"));
-    text + &shown.map(|row| follow_up_commands(report, row)).unwrap_or_default()
+    text + &shown.map(|row| follow_up_commands(report, row, &super::invocation::Invocation::current())).unwrap_or_default()
 }
 
 fn suite_text(reports: &[Report], code: u8) -> String {
@@ -109,7 +109,7 @@ fn suite_text(reports: &[Report], code: u8) -> String {
         && let Some(steps) = row.told.as_ref().map(Vec::len)
     {
         let (protocol, scenario) = (text::protocol(report), &report.scenario);
-        let (path, next) = (counterexample(report, row), follow_up_commands(report, row));
+        let (path, next) = (counterexample(report, row), follow_up_commands(report, row, &super::invocation::Invocation::current()));
         let _ = writeln!(
             text,
             "\nThe shortest interleaving of {scenario} in which {protocol} loses a record \

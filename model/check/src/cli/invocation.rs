@@ -1,0 +1,60 @@
+//! How to spell `check` and `conform` in a suggested command, so that it works as printed.
+
+use std::env;
+use std::path::{Path, PathBuf};
+
+/// The beginning of a command line for each program.
+#[derive(Clone, Debug)]
+pub struct Invocation {
+    pub check: String,
+    pub conform: String,
+    /// The command that must come first if `conform` is not installed.
+    pub install_conform: Option<String>,
+}
+
+impl Invocation {
+    /// As this process was started: by cargo, by a path, or by its name.
+    pub fn current() -> Self {
+        // Cargo tells a program that it runs which package it belongs to.
+        if env::var_os("CARGO_PKG_NAME").is_some_and(|name| name == env!("CARGO_PKG_NAME")) {
+            return Self::by_cargo();
+        }
+        let typed = PathBuf::from(env::args_os().next().unwrap_or_else(|| "check".into()));
+        let check = quoted(&typed);
+        let beside = typed.with_file_name("conform");
+        if beside.components().count() > 1 && beside.is_file() {
+            return Self { check, conform: quoted(&beside), install_conform: None };
+        }
+        let path = env::var_os("PATH").unwrap_or_default();
+        let is_installed = env::split_paths(&path).any(|folder| folder.join("conform").is_file());
+        let install_conform = (!is_installed).then(|| match checkout() {
+            Some(root) => format!("cargo install --locked --path {}", quoted(&root.join("tests"))),
+            None => "cargo install --locked --path tests    # in a checkout of kaen-log".into(),
+        });
+        Self { check, conform: "conform".into(), install_conform }
+    }
+
+    fn by_cargo() -> Self {
+        let here = env::current_dir().and_then(|here| here.canonicalize()).ok();
+        let elsewhere = checkout().filter(|root| root.canonicalize().ok() != here);
+        let manifest =
+            |root: PathBuf| format!(" --manifest-path {}", quoted(&root.join("Cargo.toml")));
+        let manifest = elsewhere.map(manifest).unwrap_or_default();
+        let profile = if cfg!(debug_assertions) { "" } else { " --release" };
+        let run = |program| format!("cargo run{profile}{manifest} --bin {program} --");
+        Self { check: run("check"), conform: run("conform"), install_conform: None }
+    }
+}
+
+/// The workspace that this program was built from, if it is still there.
+fn checkout() -> Option<PathBuf> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2)?;
+    root.join("tests/conform/main.rs").is_file().then(|| root.to_owned())
+}
+
+/// A path as one word of a shell.
+pub fn quoted(path: &Path) -> String {
+    let path = path.to_string_lossy();
+    let is_plain = path.chars().all(|c| c.is_alphanumeric() || "/._+-".contains(c));
+    if is_plain { path.into() } else { format!("'{}'", path.replace('\'', r"'\''")) }
+}

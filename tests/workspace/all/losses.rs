@@ -11,7 +11,7 @@ use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 
 use crate::check_cli::refused;
-use crate::support::{golden, root, run, run_in};
+use crate::support::{golden, root, run, run_in, unwrapped};
 
 const OWN: &str = "check run --scenario one-crash --records 1 --moves 0";
 const ACKS_1: &str = "check run --scenario one-crash --records 1 --crashes 0 --acks 1";
@@ -30,23 +30,26 @@ fn output(line: &str, code: i32) -> String {
 }
 
 fn assert_near_end(out: &str, text: &str) {
-    assert!(out.lines().rev().take(10).any(|line| line.contains(text)), "no {text:?} in {out}");
+    let end = out.lines().skip(out.lines().count().saturating_sub(10)).collect::<Vec<_>>();
+    assert!(unwrapped(&end.join(" ")).contains(text), "no {text:?} in {out}");
 }
 
 #[test]
 fn a_loss_within_bounds_of_ones_own_ends_with_14_and_is_said_last() {
-    for (flags, steps) in [
-        ("--lag-checks 1 --power-losses 1 --crashes 0", 10),
-        ("--lag-checks 1 --unclean allowed", 7),
-        ("--lag-checks 1 --unclean allowed --property committed-survives", 7),
-        ("--acks 1", 4),
-        ("--acks 1 --engine stateright", 4),
-        ("--acks 1 --engine timely", 4),
-        ("--acks 0 --acks all --progress", 4),
+    for (flags, steps, cause) in [
+        ("--lag-checks 1 --power-losses 1 --crashes 0", 10, "every copy lost power"),
+        ("--lag-checks 1 --unclean allowed", 7, "unclean election"),
+        ("--lag-checks 1 --unclean allowed --property committed-survives", 7, "unclean election"),
+        ("--acks 1", 4, "acks=1"),
+        ("--acks 1 --engine stateright", 4, "acks=1"),
+        ("--acks 1 --engine timely", 4, "acks=1"),
+        ("--acks 0 --acks all --progress", 4, "acks=0"),
     ] {
         let out = output(&format!("{OWN} {flags}"), 14);
-        assert_near_end(&out, "holds as promised");
-        assert_near_end(&out, &format!("CAN BE LOST in {steps} steps"));
+        assert_near_end(&out, &format!("is LOST in {steps} steps. Cause: {cause}."));
+        assert_near_end(&out, "The guarantee covers acks=all");
+        let after_holds = out.split_once(" holds").expect(&out).1;
+        assert_eq!(after_holds, " within these bounds.\n", "no loss follows what holds");
         assert!(out.contains("✗ lost: value 1 was "), "{out}");
     }
     for harmless in ["--lag-checks 1", "--acks 1 --crashes 0 --deletions 1"] {
@@ -58,7 +61,10 @@ fn a_loss_within_bounds_of_ones_own_ends_with_14_and_is_said_last() {
 fn a_named_scenario_keeps_its_code_and_says_its_loss_in_every_format() {
     for format in ["human", "json", "jsonl", "junit", "github"] {
         let out = output(&format!("check run --scenario unclean --format {format}"), 0);
-        assert!(out.contains("CAN BE LOST in "), "{out}");
+        assert!(
+            out.contains("is LOST in 12 steps") && out.contains("Cause: unclean election"),
+            "{out}"
+        );
     }
 }
 
@@ -74,7 +80,7 @@ fn a_suite_row_says_its_loss_and_can_forbid_it() {
         }]});
         fs::write(folder.path().join("suite.json"), suite.to_string()).unwrap();
         let out = output_in(&folder, "check suite suite.json", code);
-        assert_eq!(out.contains("CAN BE LOST in 10"), min_isr == 1, "{out}");
+        assert_eq!(out.contains("LOST in 10 (every copy lost power)"), min_isr == 1, "{out}");
     }
 }
 
@@ -94,7 +100,41 @@ fn the_promises_of_acks_1_and_acks_0_can_be_broken() {
 #[test]
 fn a_fault_that_is_not_caught_names_a_run_that_catches_it() {
     let out = output("check run --scenario one-crash --fault truncate-to-hw", 0);
-    output(out.lines().last().unwrap(), 12);
+    assert_near_end(&out, "Other failures may catch the changed rules");
+    let command =
+        |out: &str| out.lines().find_map(|it| it.strip_prefix("  try ")).unwrap().to_owned();
+    assert_eq!(command(&out).trim(), "check run --fault truncate-to-hw");
+    let out = output("check run --protocol kafka-4.x", 0);
+    output(&format!("{} --property candidates-complete", command(&out)), 12);
+}
+
+#[test]
+fn a_loss_under_a_release_names_the_faults_that_it_needs() {
+    for (flags, needed) in [
+        ("kafka-0.10", &["truncate-to-hw", "resume-epoch-after-restart"][..]),
+        ("kafka-0.11", &["join-isr-while-fenced", "equal-partition-epoch-cancels-pending"]),
+        ("kafka-3.7 --scenario last-replica", &["last-replica-standing-without-elr"]),
+    ] {
+        let out =
+            output(&format!("check run --property committed-survives --protocol {flags}"), 12);
+        let verdict = unwrapped(out.split_once("\nCause: ").expect(&out).1);
+        let named = verdict.split("the fault ").skip(1).filter_map(|it| it.split(' ').next());
+        assert_eq!(named.collect::<Vec<_>>(), needed, "{out}");
+    }
+}
+
+#[test]
+fn a_loss_that_no_fault_causes_is_named_by_its_setting() {
+    for (flags, code, cause) in [
+        ("last-replica --elr off", 12, "power loss without eligible leader replicas"),
+        ("last-replica", 0, "unclean election of the last known leader"),
+        ("checkpoint --moves 1 --crashes 1 --records 1 --acks all", 14, "lost power"),
+    ] {
+        assert_near_end(
+            &output(&format!("check run --scenario {flags}"), code),
+            &format!("{cause}. "),
+        );
+    }
 }
 
 #[test]

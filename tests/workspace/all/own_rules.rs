@@ -78,7 +78,7 @@ fn traces_and_checkpoints_know_a_rule_by_its_text() {
     let out = file.rsplit_once('/').expect("a folder").0;
     let ran = check(LOSES, &["--record", out, "--checkpoint", "kept"]);
     assert_eq!(ran.code, Some(12), "{}", ran.err);
-    assert!(ran.out.contains(&format!("--protocol klog --rule '{LOSES}' ")), "{}", ran.out);
+    assert!(ran.out.contains(&format!("--scenario custom --rule '{LOSES}' ")), "{}", ran.out);
     assert!(ran.out.contains("&rules=klog%2Bown%3A%28joins%3A%20leo%20%2B"), "{}", ran.out);
     for (program, command, says) in [
         ("check", "explain", LOSES),
@@ -149,7 +149,7 @@ fn a_panic_of_a_rule_in_rust_is_an_internal_error() {
     job.protocol = job.protocol.with_own("bug", |rules| rules.waits = |_| panic!("a bug"));
     let report = klog_model::report::run(&job, &Limits::default(), &Files::default());
     let (runs, criterion) = ([report.expect("it starts")], Criterion::Properties);
-    let results = Results { runs: &runs, criterion, exit: criterion.exit(&runs) };
+    let results = Results { runs: &runs, criterion, exit: criterion.exit(&runs), verbose: false };
     let written = |format| Format::by_name(format).expect("a format").write(&results);
     assert_eq!(results.exit, 70);
     assert!(written("human").contains("the model PANICKED: a bug"));

@@ -1,117 +1,226 @@
-//! The verdict of a run in sentences: what holds, under which promise, and what can be lost.
+//! The verdict of a run in sentences: what is violated or lost and why, and what holds.
+//!
+//! A loss always comes before what holds, with its cause and with what the guarantee covers.
 
-use klog_model::fault::{Detection, Fault};
+use std::collections::BTreeMap;
+
+use klog_model::fault::Fault;
 use klog_model::protocol::Protocol;
 use klog_model::report::{Outcome, Report, Row, RunBounds};
-use klog_model::{suite, text};
+use klog_model::system::System;
+use klog_model::text::{self, counted};
 use klog_trace::Acks;
-use klog_trace::acks::{AcksGoal, weak_acks};
-use klog_trace::property::Kind;
+use klog_trace::acks::{AcksGoal, Loss, weak_acks};
+use klog_trace::progress::PROGRESS;
+use klog_trace::property::Property::CommittedSurvives;
+use klog_trace::property::{Kind, Property};
 
-/// One sentence a line. It depends on lengths only, so every engine gives the same.
+use crate::cause::{Cause, ending, needed};
+use crate::names;
+use crate::rule::forms::Form;
+
+/// The failures that replication promises to survive.
+pub const GUARANTEE: &str = "The guarantee covers acks=all through lag, crashes and leader changes, \
+    as long as every election is clean and fewer than min ISR copies of a record lose power.";
+
+/// One sentence or two in each element.
 pub fn answer(run: &Report) -> Vec<String> {
-    let violated = run.violated().count();
-    if violated > 0 {
-        let others = (violated > 1).then(|| "--property NAME shows the steps of each".to_owned());
-        return [text::findings(run)].into_iter().chain(others).collect();
+    if let Some(row) = worst_violation(run) {
+        return violation(run, row);
     }
-    let RunBounds::Scenario(bounds) = &run.bounds else { return vec![result(run)] };
-    let row = |goal: AcksGoal| run.properties.iter().find(|row| row.id == goal.id());
-    let mut lines = vec![result(run)];
-    if let Some(Row { id, steps: Some(steps), .. }) = run.loss() {
-        if run.properties.iter().any(|row| row.result == Outcome::Holds) {
-            lines[0] += " as promised:";
-            lines.extend(bounds.acks.iter().map(|acks| format!("  {}", promise(*acks))));
-        }
-        let weak = weak_acks(&bounds.acks).filter(|_| *id == AcksGoal::DataLoss.id());
-        let record = match weak {
-            Some(Acks::Leader) => "a record acknowledged with acks=1",
-            Some(_) => "a record appended with acks=0",
-            None => "a committed (readable or acknowledged) record",
-        };
-        lines.push(format!("with these failures {record} CAN BE LOST in {steps} steps"));
-        if let Some(steps) = weak.and(row(AcksGoal::ReadDataLoss)).and_then(|row| row.steps) {
-            lines.push(format!("one that consumers could read CAN BE LOST in {steps} steps"));
-        }
-        lines.push(String::from(match bounds.reassignments {
- 0 => "`check config` says which setting would survive more",
- _ => "a reassignment can leave fewer copies than min ISR, which is capped at the replicas",
-}));
-    } else if run.exhausted() && row(AcksGoal::DataLoss).is_some() {
-        lines[0] += ", and no record can be lost within these bounds";
-    }
-    let inherited = Protocol::by_name(&run.protocol).map_or(0, |version| version.faults.len());
-    let added = run.faults.iter().skip(inherited).filter_map(|name| Fault::by_name(name));
-    lines.extend(added.map(where_caught));
-    lines.extend(run.faults.iter().filter_map(|name| where_tested(name, &run.scenario)));
+    let mut lines = run.loss().map(|row| loss(run, row)).unwrap_or_default();
+    lines.extend(missing_witnesses(run));
+    lines.extend(result(run));
     lines
 }
 
-/// The result of a run without a violation.
-fn result(run: &Report) -> String {
+/// What a run found, in a few words.
+pub fn findings(run: &Report) -> String {
+    match loss_cause(run) {
+        Some((cause, steps)) => format!("LOST in {steps} ({}); no violation", cause.name()),
+        None => text::findings(run),
+    }
+}
+
+/// The violation to show: a lost record, else the shortest of an invariant, else of progress.
+pub fn worst_violation(run: &Report) -> Option<&Row> {
+    let rank = |row: &&Row| {
+        (row.id != CommittedSurvives.id(), row.kind != Kind::Always.name(), row.steps.unwrap_or(!0))
+    };
+    run.violated().min_by_key(rank)
+}
+
+/// The causes of the losses that violate nothing, each with the number of its runs.
+pub fn causes<'a>(runs: impl IntoIterator<Item = &'a Report>) -> Option<String> {
+    let mut counts: BTreeMap<Cause, u64> = BTreeMap::new();
+    for (cause, _) in runs.into_iter().filter_map(loss_cause) {
+        *counts.entry(cause).or_default() += 1;
+    }
+    let each = counts.iter().map(|(cause, runs)| format!("{} ({runs})", cause.name()));
+    Some(each.collect::<Vec<_>>().join(", ")).filter(|list| !list.is_empty())
+}
+
+/// The faults and own rules that were added to a release of Kafka, or to `klog`.
+pub fn changes(run: &Report) -> &[String] {
+    let inherited = Protocol::by_name(&run.protocol).map_or(0, |version| version.faults.len());
+    run.faults.get(inherited..).unwrap_or_default()
+}
+
+fn violation(run: &Report, row: &Row) -> Vec<String> {
+    let length = |row: &Row| row.steps.map_or("?".into(), |steps| counted(steps as u64, "steps"));
+    let mut lines = vec![format!("VIOLATED {} in {}{}.", row.id, length(row), meaning(run, row))];
+    let culprits = culprits(run, row);
+    if culprits.is_empty() && row.id == CommittedSurvives.id() {
+        lines.extend(cause_of(run, row).map(explain));
+    }
+    lines.extend(blame("Cause:", culprits));
+    let others = run.violated().filter(|other| other.id != row.id);
+    let others: Vec<String> = others.map(|it| format!("{} in {}", it.id, length(it))).collect();
+    if !others.is_empty() {
+        lines.push(format!("Also violated: {}; see --property NAME.", others.join(", ")));
+    }
+    lines
+}
+
+/// What the violation of this row comes to, after a colon; empty for a TLA+ module.
+fn meaning(run: &Report, row: &Row) -> String {
+    if row.id == CommittedSurvives.id() {
+        return ": a committed record is lost".into();
+    }
+    let reason = || {
+        let view = ending(&system(run)?, row.path.as_ref()?).0;
+        Some(format!(": {}", Property::by_id(row.id)?.check(&view)?))
+    };
+    let of_progress = PROGRESS.iter().find(|it| it.1 == row.id).map(|it| it.2);
+    let demand = of_progress.or(AcksGoal::by_id(row.id).map(AcksGoal::sentence));
+    reason().or(demand.map(|demand| format!(". It demands that {demand}"))).unwrap_or_default()
+}
+
+/// The faults and own rules without any one of which the steps of this row do no harm.
+fn culprits(run: &Report, row: &Row) -> Vec<String> {
+    let (Some(system), Some(path)) = (system(run), &row.path) else { return Vec::new() };
+    let names = match (Property::by_id(row.id), row.result) {
+        (Some(property), _) => {
+            needed(&system, &|it| property.check(&ending(it, path).0).is_some()).fault_names()
+        }
+        (None, Outcome::Witnessed) => {
+            needed(&system, &|it| ending(it, path).1.losses().next().is_some()).fault_names()
+        }
+        // No replay shows a lack of progress, so only a single change can be blamed for it.
+        (None, _) if run.faults.len() == 1 => run.faults.clone(),
+        (None, _) => Vec::new(),
+    };
+    names.iter().map(|name| describe(name)).collect()
+}
+
+fn explain(cause: Cause) -> String {
+    format!("Cause: {}. {} {}", cause.name(), cause.why(), cause.remedy())
+}
+
+fn blame(label: &str, culprits: Vec<String>) -> Vec<String> {
+    match &culprits[..] {
+        [] => culprits,
+        [one] => vec![format!("{label} {one}")],
+        _ => {
+            let head = format!("{label} {} broken rules together.", culprits.len());
+            [head].into_iter().chain(culprits.iter().map(|it| format!("- {it}"))).collect()
+        }
+    }
+}
+
+/// A fault with its source and what it does, or an own rule beside the correct one.
+fn describe(name: &str) -> String {
+    if let Some(info) = Fault::by_name(name).map(Fault::info) {
+        let source = info.report.split(" (").next().filter(|source| *source != "derived");
+        let source = source.map(|source| format!(" ({source})")).unwrap_or_default();
+        return format!("the fault {name}{source}: {}.", info.sentence);
+    }
+    let line = names::line_of(name).unwrap_or(name);
+    match line.split_once(':').and_then(|(rule, _)| Form::of(rule)) {
+        Some(form) => format!("your rule `{line}`. klog's is `{}: {}`.", form.name, form.correct),
+        None => format!("your rule `{line}`."),
+    }
+}
+
+/// A loss that violates nothing that was checked.
+fn loss(run: &Report, row: &Row) -> Vec<String> {
+    let (RunBounds::Scenario(bounds), Some(steps)) = (&run.bounds, row.steps) else {
+        return Vec::new();
+    };
+    let weak = weak_acks(&bounds.acks).filter(|_| row.id == AcksGoal::DataLoss.id());
+    let record = match weak {
+        Some(Acks::Leader) => "An acknowledged record",
+        Some(_) => "An appended record",
+        None => "A committed record",
+    };
+    let cause = cause_of(run, row);
+    let mut lines = vec![format!("{record} is LOST in {}.", counted(steps as u64, "steps"))];
+    lines.extend(cause.map(explain));
+    if !matches!(cause, Some(Cause::Acks0 | Cause::Acks1)) {
+        let label = if cause.is_some() { "These steps also need" } else { "Cause:" };
+        lines.extend(blame(label, culprits(run, row)));
+    }
+    if cause.is_some() && bounds.reassignments > 0 {
+        lines.push("A reassignment can leave fewer replicas than the configured min ISR.".into());
+    }
+    let read = run.properties.iter().find(|it| it.id == AcksGoal::ReadDataLoss.id());
+    if let Some((read, steps)) = weak.and(read).and_then(|read| Some((read, read.steps?))) {
+        let by = cause_of(run, read).map(|it| format!(" ({})", it.name())).unwrap_or_default();
+        lines.push(format!("A record that consumers could read is LOST in {steps} steps{by}."));
+    }
+    lines.extend(cause.map(|_| GUARANTEE.to_owned()));
+    lines
+}
+
+fn missing_witnesses(run: &Report) -> Option<String> {
+    let is_missing = |row: &&Row| row.result == Outcome::NotFound && !row.as_expected();
+    let ids: Vec<&str> = run.properties.iter().filter(is_missing).map(|row| row.id).collect();
+    (run.exhausted() && !ids.is_empty())
+        .then(|| format!("NOT AS EXPECTED: the search does not show {}.", ids.join(", ")))
+}
+
+/// What holds in a run without a violation.
+fn result(run: &Report) -> Option<String> {
     let is_property = |row: &&Row| row.kind != Kind::Witness.name();
     let properties: Vec<&Row> = run.properties.iter().filter(is_property).collect();
-    match (&properties[..], run.properties.first()) {
+    let holds = match (&properties[..], run.properties.first()) {
+        ([], _) if run.loss().is_some() => return None,
         ([], Some(Row { id, steps: Some(steps), .. })) => {
-            format!("{id} is witnessed in {steps} steps; no property was checked")
+            return Some(format!("{id} is witnessed in {steps} steps; no property was checked."));
         }
-        _ if !run.exhausted() => format!("no violation found so far: {}", text::verdict(run)),
-        ([], Some(row)) => format!("{} cannot happen", row.id),
+        _ if !run.exhausted() => {
+            return Some(format!("No violation found so far: {}.", text::verdict(run)));
+        }
+        ([], Some(row)) => return Some(format!("{} cannot happen within these bounds.", row.id)),
         (rows, _) if rows.iter().any(|row| row.is_open()) => {
-            "no violation found, but steps lead out of the bounds".to_owned()
+            return Some("No violation found, but steps lead out of the bounds.".into());
         }
         ([row], _) => format!("{} holds", row.id),
         _ => "every property holds".to_owned(),
-    }
-}
-
-fn promise(acks: Acks) -> &'static str {
-    match acks {
-        Acks::All => {
-            "acks=all keeps a record while fewer than min ISR machines lose it and no election is \
-             unclean"
-        }
-        Acks::Leader => "acks=1 keeps a record only while its leader stays leader",
-        Acks::None => "acks=0 writes a record at most once and in order, or not at all",
-    }
-}
-
-fn where_caught(fault: Fault) -> String {
-    let name = fault.info().name;
-    let (with, scenario, goal, steps) = match fault.info().caught {
-        Detection::By(scenario, goal, steps) => (String::new(), scenario, goal, steps),
-        Detection::With(other, scenario, goal, steps) => {
-            (format!(" --fault {}", other.info().name), scenario, goal, steps)
-        }
-        Detection::Never(_, why) => return format!("no scenario catches {name}: {why}"),
     };
-    format!(
-        "{name} is a broken rule that this run does not catch. This one does, in {steps} steps:\n  \
-         check run --scenario {scenario} --fault {name}{with} --property {}",
-        goal.row().0
-    )
+    let sought_loss = run.properties.iter().any(|row| row.id == AcksGoal::DataLoss.id());
+    Some(match (run.loss(), sought_loss) {
+        (Some(_), _) => format!("No promise is broken: {holds} within these bounds."),
+        (None, true) => format!("Within these bounds {holds}, and no record can be lost."),
+        (None, false) => format!("Within these bounds {holds}."),
+    })
 }
 
-/// For a rule of one's own, `own:(RULE: EXPRESSION)`: the other scenarios that catch its faults.
-fn where_tested(name: &str, tried: &str) -> Option<String> {
-    let rule = name.strip_prefix("own:(")?.split(':').next()?;
-    let runs = suite::faults_of_rule(rule).into_iter().flat_map(suite::of_fault);
-    let runs = runs.filter(|run| run.only.is_some() && run.scenario != tried);
-    let mut scenarios: Vec<&str> = runs.map(|run| run.scenario).collect();
-    scenarios.sort_unstable();
-    scenarios.dedup();
-    let names = scenarios.join(" or ");
-    let hint = format!("known faults of `{rule}` are caught with --progress --scenario {names}");
-    (!scenarios.is_empty()).then_some(hint)
+/// The cause and the length of a loss that violates nothing.
+fn loss_cause(run: &Report) -> Option<(Cause, usize)> {
+    let row = run.loss().filter(|_| run.violated().next().is_none())?;
+    cause_of(run, row).zip(row.steps)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::where_tested;
+fn cause_of(run: &Report, row: &Row) -> Option<Cause> {
+    let (view, history) = ending(&system(run)?, row.path.as_ref()?);
+    let mut losses = history.losses();
+    let is_meant = |it: &(Loss, _)| row.id == AcksGoal::DataLoss.id() || it.0.readable;
+    losses.find(is_meant).and_then(|(loss, fate)| Cause::of(loss, fate, &view))
+}
 
-    #[test]
-    fn a_rule_of_ones_own_is_sent_to_the_scenarios_of_its_faults() {
-        let hint = |tried| where_tested("own:(joins: true)", tried).unwrap_or_default();
-        assert!(hint("lag").contains("isr-race") && !hint("isr-race").contains("isr-race"));
-    }
+/// `None` for a TLA+ module and for rules in Rust, which cannot be replayed here.
+fn system(run: &Report) -> Option<System> {
+    let RunBounds::Scenario(bounds) = &run.bounds else { return None };
+    Some(System::new(names::protocol(&text::protocol(run)).ok()?, bounds.clone()))
 }

@@ -3,8 +3,10 @@
 //! docs/check.schema.json is generated from [`Document`] and [`Line`], doc comments included.
 
 mod junit;
+mod run;
+pub(super) mod suite;
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::io::IsTerminal;
 
 use clap::builder::styling::{AnsiColor, Style};
@@ -14,7 +16,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::answer::answer;
-use super::counterexample::{counterexample, follow_up_commands};
+use super::counterexample::counterexample;
 use super::exit::{self, Criterion, RowStatus, has_internal_error};
 
 /// The results of `check run`, `check twin` or a suite.
@@ -24,6 +26,8 @@ pub struct Results<'a> {
     pub runs: &'a [Report],
     pub criterion: Criterion,
     pub exit: u8,
+    /// Whether plain text lists every property and counter.
+    pub verbose: bool,
 }
 
 /// A value of `--format`.
@@ -60,6 +64,10 @@ impl Format {
         FORMATS.into_iter().find(|format| format.name == name)
     }
 
+    pub fn is_human(self) -> bool {
+        self.name == FORMATS[0].name
+    }
+
     pub fn write(self, results: &Results<'_>) -> String {
         (self.write)(results)
     }
@@ -71,80 +79,15 @@ impl fmt::Debug for Format {
     }
 }
 
-/// The report of one run, or the table of a suite.
 fn human(results: &Results<'_>) -> String {
-    match (results.criterion, results.runs) {
-        (Criterion::Properties, [run]) => run_text(run),
-        (_, runs) => suite_text(runs, results.exit),
+    match results.criterion {
+        Criterion::Properties => run::text(results.runs, results.verbose),
+        Criterion::Expectations => suite::text(results.runs, results.exit),
     }
-}
-
-/// Ends with what a reader came for: one path, the answer, and what to do next.
-fn run_text(report: &Report) -> String {
-    let mut text = text::report(report);
-    for file in report.properties.iter().filter_map(|row| row.trace.as_ref()) {
-        let _ = writeln!(text, "recorded to {file}");
-    }
-    let asked = report.properties.first().filter(|_| report.properties.len() == 1);
-    let shown = report.violated().next().or(report.loss()).or(asked);
-    let shown = shown.filter(|row| row.told.is_some());
-    if let Some(row) = shown {
-        let how = if row.result == Outcome::Violated { "violated" } else { "witnessed" };
-        let _ = write!(text, "\n{} is {how} by:\n\n{}", row.id, counterexample(report, row));
-    }
-    let _ = writeln!(text, "\n{}", answer(report).join("\n"));
-    text + &shown.map(|row| follow_up_commands(report, row, &super::invocation::Invocation::current())).unwrap_or_default()
-}
-
-fn suite_text(reports: &[Report], code: u8) -> String {
-    let mut text = text::table(reports);
-    text += "\noutside: states with more failures than the protocol claims to tolerate; the \
-             properties\nabout committed records are not checked there\n";
-    let violation = reports
-        .iter()
-        .find_map(|r| r.violated().find(|row| row.id == "committed-survives").map(|row| (r, row)));
-    let losses = || reports.iter().filter_map(|r| Some((r, r.loss()?)));
-    let unexpected = losses().find(|(_, row)| !row.as_expected());
-    if let Some((report, row)) = unexpected.or(violation).or_else(|| losses().next())
-        && let Some(steps) = row.told.as_ref().map(Vec::len)
-    {
-        let (protocol, scenario) = (text::protocol(report), &report.scenario);
-        let (path, next) = (counterexample(report, row), follow_up_commands(report, row, &super::invocation::Invocation::current()));
-        let _ = writeln!(
-            text,
-            "\nThe shortest interleaving of {scenario} in which {protocol} loses a record \
-             ({steps} steps):\n\n{path}\n{next}"
-        );
-    }
-    let klog = || reports.iter().filter(|r| r.faults.is_empty());
-    let sum = |field: fn(&Report) -> u64| {
-        text::thousands(klog().filter(|r| r.exhausted()).map(field).sum())
-    };
-    let (states, outside) = (sum(|r| r.unique), sum(|r| r.outside_claim));
-    let _ = writeln!(
-        text,
-        "klog: {states} states in exhausted searches, {outside} of them outside the claim."
-    );
-    for r in klog().filter(|r| !r.exhausted()) {
-        let _ = writeln!(text, "{}", text::brief(r));
-    }
-    let losing = losses().filter(|(run, _)| run.violated().next().is_none()).count();
-    if losing > 0 {
-        let _ = writeln!(
-            text,
-            "In {losing} of {} runs a record CAN BE LOST outside the claim. In a suite file, \
-             \"expect\": \"loses-nothing\" forbids that.",
-            reports.len()
-        );
-    }
-    if code != exit::OK {
-        let _ = writeln!(text, "NOT everything is as expected and complete (exit {code}).");
-    }
-    text
 }
 
 /// Colour only emphasises these words; it carries no information of its own.
-const HIGHLIGHTED: [&str; 5] = ["VIOLATED", "CAN BE LOST", "NOT AS EXPECTED", "PANICKED", "✗"];
+const HIGHLIGHTED: [&str; 5] = ["VIOLATED", "LOST", "NOT AS EXPECTED", "PANICKED", "✗"];
 
 /// Highlights failures on a terminal, or if `CLICOLOR_FORCE` is set. Respects `NO_COLOR` and
 /// `TERM=dumb`.
@@ -304,12 +247,12 @@ fn workflow_command(kind: &str, title: &str, message: &str) -> String {
 }
 
 /// For example `one-crash under kafka-0.10`.
-fn title(run: &Report) -> String {
+pub(super) fn title(run: &Report) -> String {
     format!("{} under {}", run.scenario, text::protocol(run))
 }
 
 /// The result of a row, and the expected result if it differs.
-fn verdict(row: &Row) -> String {
+pub(super) fn verdict(row: &Row) -> String {
     let describe = |outcome: Outcome, steps: Option<usize>| {
         let word = match outcome {
             Outcome::Holds => "holds",
@@ -355,7 +298,8 @@ mod tests {
         let mut run = loss();
         run.scenario = "100 %, a:b\r\n::error::".to_owned();
         let runs = [run];
-        let results = Results { runs: &runs, criterion: Criterion::Properties, exit: 12 };
+        let results =
+            Results { runs: &runs, criterion: Criterion::Properties, exit: 12, verbose: false };
         let text = Format::by_name("github").expect("a format").write(&results);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), 2, "{text}");

@@ -56,7 +56,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
             print_error(&format!("check: {error}"));
             exit = exit::INTERNAL;
         }
-        let results = Results { runs: &[report], criterion: Criterion::Properties, exit };
+        let results = Results { runs: &[report], criterion: Criterion::Properties, exit, verbose: command.options.verbose };
         (exit, render(&results, command.options.format))
     })
 }
@@ -248,9 +248,9 @@ pub fn finish(
 }
 
 /// The exit code and the output for these runs.
-pub fn evaluate(runs: &[Report], criterion: Criterion, format: Format) -> (u8, String) {
+pub fn evaluate(runs: &[Report], criterion: Criterion, options: &SearchOptions) -> (u8, String) {
     let exit = criterion.exit(runs);
-    (exit, render(&Results { runs, criterion, exit }, format))
+    (exit, render(&Results { runs, criterion, exit, verbose: options.verbose }, options.format))
 }
 
 fn render(results: &Results<'_>, format: Format) -> String {

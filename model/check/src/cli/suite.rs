@@ -37,7 +37,7 @@ pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, 
     // Start the largest first, so that it does not run alone at the end.
     let order: Vec<usize> = (0..jobs.len()).rev().collect();
     let reports = run_all(&|at| jobs[at].clone(), &order, options, interrupted);
-    evaluate(&reports, Criterion::Expectations, options.format)
+    evaluate(&reports, Criterion::Expectations, options)
 }
 
 /// Runs the deep suite sequentially: each search needs all threads and all memory.
@@ -57,7 +57,7 @@ pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, Stri
         print_error(&format!("check: {}", text::brief(&report)));
         reports.push(report);
     }
-    evaluate(&reports, Criterion::Expectations, options.format)
+    evaluate(&reports, Criterion::Expectations, options)
 }
 
 /// `check suite`.
@@ -78,7 +78,7 @@ pub fn custom(command: &args::CustomSuite, interrupted: &Arc<AtomicBool>) -> Com
         row.with_expectations(report)
     });
     let reports: Vec<Report> = reports.collect();
-    Ok(evaluate(&reports, Criterion::Expectations, command.options.format))
+    Ok(evaluate(&reports, Criterion::Expectations, &options))
 }
 
 /// Runs the searches in parallel, each on one thread.

@@ -28,7 +28,7 @@ pub fn twin(command: &args::Twin, interrupted: &Arc<AtomicBool>) -> CommandResul
     limits.watch = ProgressReporter::new(options.show_progress, 1).watch(&command.module);
     let run = if options.audit { run_twice } else { run };
     finish(run(&job, &limits, &files), |report| {
-        evaluate(&[report], Criterion::Properties, options.format)
+        evaluate(&[report], Criterion::Properties, options)
     })
 }
 

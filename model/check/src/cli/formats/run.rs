@@ -1,0 +1,169 @@
+//! `check run` as plain text: the story, what to type next, and the verdict.
+
+use std::fmt::Write as _;
+
+use klog_model::fault::{Detection, Fault};
+use klog_model::report::{Outcome, Report, RunBounds};
+use klog_model::text::{self, counted};
+use klog_model::{scenario, suite};
+use klog_trace::property::Kind;
+use klog_trace::property::Property::CommittedSurvives;
+
+use super::suite::table;
+use crate::cli::answer::{GUARANTEE, answer, causes, changes, worst_violation};
+use crate::cli::counterexample::{counterexample, follow_up_commands};
+use crate::cli::invocation::Invocation;
+use crate::cli::model_args::protocol_flags;
+use crate::screen::wrap;
+use crate::sweep::{decisive, hits};
+
+/// One search, or the searches of a sweep.
+pub fn text(runs: &[Report], verbose: bool) -> String {
+    let [.., last] = runs else { return String::new() };
+    let found_goal = last.bounded_by == Some("goal") || last.panic.is_some();
+    match decisive(runs).or(Some(last).filter(|_| runs.len() == 1 || found_goal)) {
+        Some(run) => of_run(run, runs, verbose),
+        None => of_clean_sweep(runs, verbose),
+    }
+}
+
+/// `run` is the one among `runs` that has something to show.
+fn of_run(run: &Report, runs: &[Report], verbose: bool) -> String {
+    let title = format!("{} under {}", run.scenario, text::protocol(run));
+    let mut parts = vec![format!("{title}\n{}", wrap("within ", &text::bounds_text(run)))];
+    let asked = run.properties.first().filter(|_| run.properties.len() == 1);
+    let shown = worst_violation(run).or(run.loss()).or(asked).filter(|row| row.told.is_some());
+    if let Some(row) = shown {
+        let how = if row.result == Outcome::Violated { "violated" } else { "witnessed" };
+        parts.push(format!("{} is {how} by:\n\n{}", row.id, counterexample(run, row)));
+    }
+    let programs = Invocation::current();
+    let mut next = String::new();
+    for file in run.properties.iter().filter_map(|row| row.trace.as_ref()) {
+        let _ = writeln!(next, "recorded to {file}");
+    }
+    next += &shown.map(|row| follow_up_commands(run, row, &programs)).unwrap_or_default();
+    let doubt = untried(run, &programs).filter(|_| runs.len() == 1);
+    next += doubt.as_ref().map_or("", |(command, _)| command);
+    parts.push(next);
+    if verbose && runs.len() > 1 {
+        parts.push(table(runs, false));
+    }
+    let mut verdict = if verbose {
+        parts.push(text::details(run));
+        String::new()
+    } else {
+        text::notes(run) + &text::extent(run) + "\n"
+    };
+    let tried = (runs.len() > 1).then(|| tried(runs));
+    let sentences = tried.into_iter().chain(answer(run)).chain(doubt.map(|(_, doubt)| doubt));
+    verdict.extend(sentences.map(|sentence| match sentence.strip_prefix("- ") {
+        Some(item) => wrap("- ", item),
+        None => wrap("", &sentence),
+    }));
+    parts.push(verdict);
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n")
+}
+
+/// If broken rules passed one search: a command that tries them where it matters, and the warning.
+fn untried(run: &Report, programs: &Invocation) -> Option<(String, String)> {
+    let is_model = matches!(run.bounds, RunBounds::Scenario(_));
+    if !is_model || run.faults.is_empty() || run.violated().next().is_some() {
+        return None;
+    }
+    let flags = protocol_flags(&text::protocol(run));
+    let (scenario, doubt) = if changes(run).is_empty() {
+        let failing = suite::suite().into_iter().find(|it| it.protocol.name == run.protocol)?;
+        let doubt = format!("{} has known faults that this search does not reach", run.protocol);
+        (format!(" --scenario {}", failing.scenario), doubt)
+    } else {
+        (String::new(), "Other failures may catch the changed rules".to_owned())
+    };
+    let command = format!("  try      {} run{scenario}{flags}\n", programs.check);
+    Some((command, format!("{doubt}; try the command above.")))
+}
+
+/// What a sweep searched before it gave this answer.
+fn tried(runs: &[Report]) -> String {
+    let count = counted(runs.len() as u64, "scenarios");
+    let sought_loss = runs[0].properties.iter().any(|row| row.id == CommittedSurvives.id());
+    if !sought_loss || runs.iter().any(|run| hits(run, CommittedSurvives.id())) {
+        return format!("Tried {count}, cheapest first, and stopped at this one.");
+    }
+    let exhausted = runs.iter().filter(|run| run.exhausted()).count();
+    let ends = match runs.len() - exhausted {
+        0 => "all exhausted".to_owned(),
+        bounded => format!("{exhausted} exhausted, {bounded} bounded"),
+    };
+    format!("Tried {count} ({ends}). None violated committed-survives, but this one fails:")
+}
+
+/// A sweep in which nothing was violated or witnessed.
+fn of_clean_sweep(runs: &[Report], verbose: bool) -> String {
+    let count = counted(runs.len() as u64, "scenarios");
+    let mut text = format!("{} in {count}, cheapest first\n\n", text::protocol(&runs[0]));
+    if verbose {
+        text += &(table(runs, false) + "\n");
+    }
+    let (exhausted, bounded): (Vec<&Report>, Vec<&Report>) =
+        runs.iter().partition(|run| run.exhausted());
+    let states = text::thousands(exhausted.iter().map(|run| run.unique).sum());
+    let seconds: f64 = runs.iter().map(|run| run.seconds).sum();
+    let _ = writeln!(
+        text,
+        "exhausted: {} of {count}, {states} states, {seconds:.1} s",
+        exhausted.len()
+    );
+    let mut sentences: Vec<String> =
+        changes(&runs[0]).iter().filter_map(|it| known(it, runs)).collect();
+    if let Some(causes) = causes(runs) {
+        sentences
+            .push(format!("Some scenarios go beyond the guarantee, and lose a record: {causes}."));
+        sentences.push(GUARANTEE.to_owned());
+    }
+    sentences.push(if bounded.is_empty() { all_hold(runs) } else { unfinished(&bounded, runs) });
+    text + &sentences.iter().map(|sentence| wrap("", sentence)).collect::<String>()
+}
+
+/// Why a known fault passed, as far as the suite knows.
+fn known(name: &str, runs: &[Report]) -> Option<String> {
+    match Fault::by_name(name)?.info().caught {
+        Detection::Never(_, why) => Some(format!("{name} is known to pass: {why}.")),
+        Detection::With(other, ..) if !runs[0].faults.iter().any(|it| it == other.info().name) => {
+            Some(format!("{name} is caught together with --fault {}.", other.info().name))
+        }
+        Detection::By(..) | Detection::With(..) => None,
+    }
+}
+
+fn all_hold(runs: &[Report]) -> String {
+    let rows = &runs[0].properties;
+    let checked: Vec<_> = rows.iter().filter(|row| row.kind != Kind::Witness.name()).collect();
+    let open = runs.iter().filter(|run| run.properties.iter().any(|row| row.is_open())).count();
+    let what = match checked[..] {
+        _ if open > 0 => return format!("No violation found; {open} lead out of their bounds."),
+        [] => format!("{} cannot happen", rows[0].id),
+        [row] => format!("{} holds", row.id),
+        _ if checked.iter().any(|row| row.kind == Kind::Progress.name()) => {
+            "every invariant and progress property holds".into()
+        }
+        _ => "progress was not checked, and every invariant holds".into(),
+    };
+    format!("All {} scenarios were exhausted: within their bounds {what}.", runs.len())
+}
+
+fn unfinished(bounded: &[&Report], runs: &[Report]) -> String {
+    let each = bounded.iter().map(|run| format!("{} ({})", run.scenario, text::verdict(run)));
+    let mut list: Vec<String> = each.collect();
+    if list.len() > 3 {
+        let more = list.split_off(3).len();
+        list.push(format!("{more} more"));
+    }
+    let is_tried = |name| runs.iter().any(|run| run.scenario == name);
+    let untried = match scenario::standard().iter().filter(|it| !is_tried(it.name)).count() {
+        0 => String::new(),
+        count => format!(" Not tried: {}.", counted(count as u64, "scenarios")),
+    };
+    format!("No violation found so far. Not exhausted: {}.{untried}", list.join(", "))
+}

@@ -1,0 +1,120 @@
+//! A suite as plain text: a row for each search, fitted to the terminal.
+
+use std::fmt::Write as _;
+
+use klog_model::report::Report;
+use klog_model::text::{self, align, thousands};
+use klog_trace::property::Property::CommittedSurvives;
+
+use super::title;
+use crate::cli::answer::{GUARANTEE, causes, findings};
+use crate::cli::counterexample::{counterexample, follow_up_commands};
+use crate::cli::exit;
+use crate::cli::invocation::Invocation;
+use crate::screen::{column, terminal_width, wrap};
+
+/// The table, one loss in full, and the totals.
+pub fn text(runs: &[Report], code: u8) -> String {
+    let mut text = table(runs, true);
+    let within =
+        |run| Some((run, Report::violated(run).find(|it| it.id == CommittedSurvives.id())?));
+    let losses = || runs.iter().filter_map(|run| Some((run, run.loss()?)));
+    let unexpected = losses().find(|(_, row)| !row.as_expected());
+    if let Some((run, row)) = unexpected.or(runs.iter().find_map(within)).or(losses().next())
+        && let Some(steps) = row.steps
+    {
+        let next = follow_up_commands(run, row, &Invocation::current());
+        let head = wrap("", &format!("The shortest loss of {}, in {steps} steps:", title(run)));
+        let _ = write!(text, "\n{head}\n{}\n{next}", counterexample(run, row));
+    }
+    text.push('\n');
+    if let Some(causes) = causes(runs) {
+        let forbid = "In a suite file, \"expect\": \"loses-nothing\" forbids that.";
+        text += &wrap(
+            "",
+            &format!("Some runs go beyond the guarantee, and lose a record: {causes}. {forbid}"),
+        );
+        text += &wrap("", GUARANTEE);
+    }
+    let klog = || runs.iter().filter(|run| run.faults.is_empty() && run.exhausted());
+    if klog().next().is_some() {
+        let sum = |field: fn(&Report) -> u64| thousands(klog().map(field).sum());
+        let (states, outside) = (sum(|run| run.unique), sum(|run| run.outside_claim));
+        let _ = writeln!(
+            text,
+            "klog: {states} states in exhausted searches, {outside} of them outside."
+        );
+    }
+    text + &conclusion(code)
+}
+
+/// The last word on a suite with this exit code.
+pub fn conclusion(code: u8) -> String {
+    match code {
+        exit::OK => "Every result is as expected.\n".into(),
+        _ => format!("NOT everything is as expected and complete (exit {code}).\n"),
+    }
+}
+
+/// A row for each run. A suite has `expectations`, and a sweep does not.
+pub fn table(runs: &[Report], expectations: bool) -> String {
+    let header = ["search", "result", "states", "outside", "depth", "seconds"].map(String::from);
+    let row = |run: &Report| {
+        let status = if expectations { format!("; {}", text::status(run)) } else { String::new() };
+        [
+            title(run),
+            format!("{}; {}{status}", findings(run), text::verdict(run)),
+            thousands(run.unique),
+            thousands(run.outside_claim),
+            run.depth.to_string(),
+            format!("{:.1}", run.seconds),
+        ]
+    };
+    let rows: Vec<[String; 6]> = [header].into_iter().chain(runs.iter().map(row)).collect();
+    let width = terminal_width();
+    let legend = "outside: states with more failures than the guarantee covers";
+    format!("{}\n{}\n", fit(&rows, width), column(legend, width).join("\n"))
+}
+
+/// Breaks the first two cells of each row into lines, so that the table has this width.
+fn fit(rows: &[[String; 6]], width: usize) -> String {
+    let widest = |at: usize| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0);
+    let numbers: usize = (2..6).map(|at| widest(at) + 2).sum();
+    let room = width.saturating_sub(numbers + 2).max(24);
+    let first = widest(0).min((room / 2).max(room.saturating_sub(widest(1))));
+    let mut lines = Vec::new();
+    for row in rows {
+        let texts = [column(&row[0], first), column(&row[1], room - first)];
+        for at in 0..texts[0].len().max(texts[1].len()) {
+            lines.push(std::array::from_fn::<_, 6, _>(|cell| match texts.get(cell) {
+                Some(text) => text.get(at).cloned().unwrap_or_default(),
+                None if at == 0 => row[cell].clone(),
+                None => String::new(),
+            }));
+        }
+    }
+    align(&lines, &[2, 3, 4, 5])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::fit;
+
+    #[test]
+    fn a_table_fits_any_width_and_loses_no_character() {
+        let search = "isr-race under klog+reply-matched-by-nothing+slot-freed-by-metadata";
+        let result = "VIOLATED candidates-complete in 7; ended at the goal; as expected";
+        let rows = [[search, result, "2,317,637", "24,748", "35", "12.5"].map(String::from)];
+        let sorted = |text: &str| {
+            let mut characters: Vec<char> = text.split_whitespace().flat_map(str::chars).collect();
+            characters.sort_unstable();
+            characters
+        };
+        for width in 60..200 {
+            let table = fit(&rows, width);
+            assert!(table.lines().all(|line| line.len() <= width), "{width}:\n{table}");
+            assert_eq!(sorted(&table), sorted(&rows[0].concat()));
+        }
+        assert_eq!(fit(&rows, 200).lines().count(), 1);
+    }
+}

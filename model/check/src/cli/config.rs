@@ -109,7 +109,7 @@ pub fn config(args: &Args) -> CommandResult {
         ..Limits::default()
     };
     let question = Question { settings, protocol, failures: args.failures.into(), limits };
-    let reporter = ProgressReporter::new(args.show_progress, 1);
+    let reporter = ProgressReporter::new(args.show_progress);
     let analysis = analyse(&question, &|set| reporter.watch(&set.to_string()));
     drop(reporter);
     let (mut traces, mut exit) = (Vec::new(), exit::OK);

@@ -1,6 +1,8 @@
 //! Status output on standard error during a long search (`--show-progress`).
 
 use std::io::{IsTerminal, Write};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -17,10 +19,16 @@ const REDRAW: Duration = Duration::from_millis(100);
 /// Fits an 80-column terminal.
 const WIDTH: usize = 79;
 
+/// The characters of the bar.
+const BAR: u64 = 20;
+
 /// Reports the status of a command's searches. Clears its line when dropped.
 pub struct ProgressReporter {
     mode: ShowProgress,
     searches: usize,
+    /// The expected states of all searches, and those searched so far.
+    total: u64,
+    done: AtomicU64,
     started: Instant,
     state: Mutex<ReporterState>,
 }
@@ -33,6 +41,7 @@ struct ReporterState {
     ended: usize,
     /// Whether a status line is on the screen.
     drawn: bool,
+    note: Option<&'static str>,
 }
 
 /// One report; `--show-progress json` prints it as is.
@@ -50,21 +59,69 @@ struct Status<'a> {
     bytes: u64,
 }
 
+/// One search among several. It counts as ended when it is dropped.
+pub struct Task {
+    reporter: Arc<ProgressReporter>,
+    scenario: String,
+    size: u64,
+    /// The part of `size` that the bar shows already.
+    shown: Arc<AtomicU64>,
+}
+
+/// Whether standard error is a terminal on which a line can be redrawn.
+pub fn can_redraw() -> bool {
+    std::io::stderr().is_terminal() && anstyle_query::term_supports_color()
+}
+
 impl ProgressReporter {
-    pub fn new(mode: ShowProgress, searches: usize) -> Arc<Self> {
-        let redraws = || std::io::stderr().is_terminal() && anstyle_query::term_supports_color();
+    /// For a command that counts as one search.
+    pub fn new(mode: ShowProgress) -> Arc<Self> {
+        Self::of_searches(mode, &[1])
+    }
+
+    /// For searches of about this many states each.
+    pub fn of_searches(mode: ShowProgress, sizes: &[u64]) -> Arc<Self> {
         let mode = match mode {
-            ShowProgress::Auto if redraws() => ShowProgress::Line,
+            ShowProgress::Auto if can_redraw() => ShowProgress::Line,
             ShowProgress::Auto => ShowProgress::Plain,
             mode => mode,
         };
         let next = if mode == ShowProgress::Line { REDRAW } else { next_due(Duration::ZERO) };
-        let state = Mutex::new(ReporterState { next, ..ReporterState::default() });
-        Arc::new(Self { mode, searches, started: Instant::now(), state })
+        Arc::new(Self {
+            mode,
+            searches: sizes.len(),
+            total: sizes.iter().sum(),
+            done: AtomicU64::new(0),
+            started: Instant::now(),
+            state: Mutex::new(ReporterState { next, ..ReporterState::default() }),
+        })
     }
 
-    /// The callback for one search.
+    /// The callback for the one search of a command.
     pub fn watch(self: &Arc<Self>, scenario: &str) -> Observer {
+        self.observer(scenario, |_| 0)
+    }
+
+    pub fn start(self: &Arc<Self>, scenario: &str, size: u64) -> Task {
+        Task { reporter: Arc::clone(self), scenario: scenario.into(), size, shown: Arc::default() }
+    }
+
+    /// Makes room for a line of other output.
+    pub fn clear_line(&self) {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).clear_line();
+    }
+
+    /// Puts these words beside the bar, in place of the current scenario.
+    pub fn note(&self, words: &'static str) {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).note = Some(words);
+    }
+
+    /// `advance` says how far a search moves the bar by reaching this many states.
+    fn observer(
+        self: &Arc<Self>,
+        scenario: &str,
+        advance: impl Fn(u64) -> u64 + Send + Sync + 'static,
+    ) -> Observer {
         if self.mode == ShowProgress::None {
             return Observer::default();
         }
@@ -72,17 +129,11 @@ impl ProgressReporter {
         // A resumed search starts with the checkpoint's states, which must not count for the rate.
         let first = OnceLock::new();
         Observer::by(move |now| {
+            reporter.done.fetch_add(advance(now.unique), Relaxed);
             let (unique, seconds) = *first.get_or_init(|| (now.unique, now.seconds));
-            let per_second = rate(now.unique - unique, now.seconds - seconds);
+            let per_second = rate(now.unique.saturating_sub(unique), now.seconds - seconds);
             reporter.update(&scenario, now, per_second);
         })
-    }
-
-    /// Counts a finished search, and clears the line for its result.
-    pub fn ended(&self) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.ended += 1;
-        state.clear_line();
     }
 
     fn update(&self, scenario: &str, now: &Progress, per_second: u64) {
@@ -93,7 +144,7 @@ impl ProgressReporter {
         }
         let now = Status {
             scenario,
-            ended: state.ended,
+            ended: state.ended.min(self.searches),
             searches: self.searches,
             seconds: elapsed.as_secs_f64(),
             level: now.depth,
@@ -107,7 +158,11 @@ impl ProgressReporter {
             state.next = elapsed + REDRAW;
             state.drawn = true;
             // Leave the cursor at the start, so that any other output overwrites the line.
-            let line: String = now.text().chars().take(WIDTH).collect();
+            let line = match self.searches {
+                1 => now.text(),
+                _ => now.bar(self.done.load(Relaxed) * BAR / self.total.max(1), state.note),
+            };
+            let line: String = line.chars().take(WIDTH).collect();
             draw(&format!("\x1b[K{line}\r"));
         } else {
             state.next = next_due(elapsed);
@@ -116,6 +171,24 @@ impl ProgressReporter {
                 _ => format!("check: so far: {}", now.text()),
             });
         }
+    }
+}
+
+impl Task {
+    pub fn watch(&self) -> Observer {
+        let (size, shown) = (self.size, Arc::clone(&self.shown));
+        self.reporter.observer(&self.scenario, move |states| {
+            // The last part is left for the end of the search.
+            let states = states.min(size.saturating_sub(1));
+            states.saturating_sub(shown.fetch_max(states, Relaxed))
+        })
+    }
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.reporter.done.fetch_add(self.size - self.shown.load(Relaxed), Relaxed);
+        self.reporter.state.lock().unwrap_or_else(PoisonError::into_inner).ended += 1;
     }
 }
 
@@ -147,6 +220,13 @@ fn next_due(elapsed: Duration) -> Duration {
 }
 
 impl Status<'_> {
+    fn bar(&self, filled: u64, note: Option<&str>) -> String {
+        let Self { scenario, ended, searches, seconds, unique, .. } = self;
+        let bar: String = (0..BAR).map(|at| if at < filled { '#' } else { '.' }).collect();
+        let current = format!("{scenario}, {} states", abbreviate(*unique));
+        format!("[{bar}] {ended}/{searches} in {seconds:.0} s; {}", note.unwrap_or(&current))
+    }
+
     fn text(&self) -> String {
         let suite = match self.searches {
             1 => String::new(),

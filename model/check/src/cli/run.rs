@@ -44,7 +44,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     }
     let mut limits = limits(&command.options, interrupted);
     connect_hosts(&command.hosts, &command.options, &identity, &mut limits)?;
-    limits.watch = ProgressReporter::new(command.options.show_progress, 1).watch(&job.scenario);
+    limits.watch = ProgressReporter::new(command.options.show_progress).watch(&job.scenario);
     let run = if command.options.audit { run_twice } else { run };
     let result = crate::refusal::cut_short(&job, &limits, &|limits| run(&job, limits, &files));
     finish(result, |mut report| {

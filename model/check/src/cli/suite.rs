@@ -2,6 +2,7 @@
 //!
 //! docs/suite.schema.json is generated from [`SuiteFile`], doc comments included.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read as _;
@@ -27,17 +28,24 @@ use super::progress::ProgressReporter;
 use super::run::{evaluate, goal, limits};
 use super::{CommandResult, UsageError};
 use crate::names::arguments::respell;
-use crate::refusal;
 use crate::rule::SLOTS;
+use crate::{refusal, sweep};
 
 const MAX_FILE_BYTES: usize = 1 << 20;
 
+/// Plain `check`.
 pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
+    let (options, limits) = (options.clone(), limits(options, interrupted));
     let jobs: Vec<Job> = suite::suite().iter().map(suite::SuiteRun::job).collect();
-    // Start the largest first, so that it does not run alone at the end.
-    let order: Vec<usize> = (0..jobs.len()).rev().collect();
-    let reports = run_all(&|at| jobs[at].clone(), &order, options, interrupted);
-    evaluate(&reports, Criterion::Expectations, options)
+    let sizes: Vec<u64> = jobs.iter().map(size).collect();
+    let reports = run_all(&|at| jobs[at].clone(), &sizes, &options, &limits);
+    evaluate(&reports, Criterion::Expectations, &options)
+}
+
+/// About how many states a search of the standard suite takes. One for a fault ends at its goal.
+fn size(job: &Job) -> u64 {
+    let whole = sweep::size(&job.scenario, &job.protocol.name);
+    if job.only.is_some() && job.protocol.name == DEFAULT_PROTOCOL { whole / 4 } else { whole }
 }
 
 /// Runs the deep suite sequentially: each search needs all threads and all memory.
@@ -45,14 +53,15 @@ pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, Stri
     let limits = limits(options, interrupted);
     let run = if options.audit { run_twice } else { run };
     let rows = suite::deep();
-    let reporter = ProgressReporter::new(options.show_progress, rows.len());
+    let reporter = ProgressReporter::of_searches(options.show_progress, &vec![1; rows.len()]);
     let mut reports = Vec::new();
     for row in rows {
         let (job, depth) = (row.job(), [limits.depth, row.levels].into_iter().flatten().min());
-        let limits = Limits { depth, watch: reporter.watch(&job.scenario), ..limits.clone() };
+        let task = reporter.start(&job.scenario, 1);
+        let limits = Limits { depth, watch: task.watch(), ..limits.clone() };
         let report = run(&job, &limits, &Files::default()).expect("only files can fail");
         let report = Report { levels: row.levels, ..report };
-        reporter.ended();
+        reporter.clear_line();
         // The suite takes long, so report each result as it arrives.
         print_error(&format!("check: {}", text::brief(&report)));
         reports.push(report);
@@ -63,14 +72,13 @@ pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, Stri
 /// `check suite`.
 pub fn custom(command: &args::CustomSuite, interrupted: &Arc<AtomicBool>) -> CommandResult {
     let rows = read(&command.file)?;
-    let order: Vec<usize> = (0..rows.len()).collect();
     // A job holds a slot for each of its rules, so it is made only when it runs.
     let job = |at| job(&rows[at], ModelArgs::resolve_quietly).expect("the row was validated");
     let mut options = command.options.clone();
     if rows.iter().filter(|row| row.flags().concat().contains(':')).count() > SLOTS {
         options.threads = Some(threads(options.threads).min(SLOTS) as u16);
     }
-    let reports = run_all(&job, &order, &options, interrupted);
+    let reports = run_all(&job, &vec![1; rows.len()], &options, &limits(&options, interrupted));
     let reports = (1..).zip(&rows).zip(reports).map(|((number, row), mut report)| {
         if let Some(sentence) = refusal::take(&mut report) {
             print_error(&format!("check: {}: row {number}: {sentence}", command.file.display()));
@@ -81,25 +89,25 @@ pub fn custom(command: &args::CustomSuite, interrupted: &Arc<AtomicBool>) -> Com
     Ok(evaluate(&reports, Criterion::Expectations, &options))
 }
 
-/// Runs the searches in parallel, each on one thread.
+/// Runs the searches in parallel, each on one thread. There is one for each of `sizes`, and the
+/// largest start first, so that none runs alone at the end.
 fn run_all(
     job: &(dyn Fn(usize) -> Job + Sync),
-    order: &[usize],
+    sizes: &[u64],
     options: &SearchOptions,
-    interrupted: &Arc<AtomicBool>,
+    limits: &Limits,
 ) -> Vec<Report> {
-    let limits = Limits { threads: 1, ..limits(options, interrupted) };
+    let mut order: Vec<usize> = (0..sizes.len()).collect();
+    order.sort_by_key(|at| Reverse(sizes[*at]));
     let run = if options.audit { run_twice } else { run };
-    let reporter = ProgressReporter::new(options.show_progress, order.len());
-    let run = |job: &Job| {
-        let limits = Limits { watch: reporter.watch(&job.scenario), ..limits.clone() };
-        let report =
-            refusal::cut_short(job, &limits, &|limits| run(job, limits, &Files::default()));
-        let report = report.expect("only files can fail");
-        reporter.ended();
-        report
+    let reporter = ProgressReporter::of_searches(options.show_progress, sizes);
+    let run = |job: &Job, size| {
+        let task = reporter.start(&job.scenario, size);
+        let limits = Limits { threads: 1, watch: task.watch(), ..limits.clone() };
+        refusal::cut_short(job, &limits, &|limits| run(job, limits, &Files::default()))
+            .expect("only files can fail")
     };
-    parallel_map(threads(options.threads), "suite", order, |at| Some(run(&job(at))))
+    parallel_map(threads(options.threads), "suite", &order, |at| Some(run(&job(at), sizes[at])))
 }
 
 fn read(file: &Path) -> Result<Vec<SuiteRow>, UsageError> {

@@ -25,11 +25,9 @@ pub fn twin(command: &args::Twin, interrupted: &Arc<AtomicBool>) -> CommandResul
     let identity = job.identity();
     let files = search_files(&command.files, options, &identity)?;
     connect_hosts(&command.hosts, options, &identity, &mut limits)?;
-    limits.watch = ProgressReporter::new(options.show_progress, 1).watch(&command.module);
+    limits.watch = ProgressReporter::new(options.show_progress).watch(&command.module);
     let run = if options.audit { run_twice } else { run };
-    finish(run(&job, &limits, &files), |report| {
-        evaluate(&[report], Criterion::Properties, options)
-    })
+    finish(run(&job, &limits, &files), |report| evaluate(&[report], Criterion::Properties, options))
 }
 
 fn job(command: &args::Twin) -> Result<Job, UsageError> {

@@ -31,5 +31,6 @@ mod results;
 mod retries;
 mod spellings;
 mod support;
+mod sweep;
 mod tidy;
 mod walks;

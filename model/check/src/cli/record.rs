@@ -7,8 +7,9 @@ use std::io::Write as _;
 use std::path::Path;
 
 use klog_model::catalogue::{Entry, TraceFile, catalogue};
+use klog_model::protocol::Protocol;
 use klog_model::record::{Purpose, record};
-use klog_model::report::{Job, Report};
+use klog_model::report::{Report, RunBounds};
 use klog_model::system::System;
 use klog_model::text;
 use klog_trace::Trace;
@@ -74,16 +75,21 @@ pub fn prepare(folder: &Path) -> Result<(), UsageError> {
 
 /// Saves every path of the report and notes the file names in it. Never overwrites a file; the
 /// first error is returned after all other paths are saved.
-pub fn record_paths(job: &Job, report: &mut Report, folder: &Path) -> Result<(), UsageError> {
-    let system = System::new(job.protocol.clone(), job.bounds.clone());
+pub fn record_paths(
+    rules: &Protocol,
+    report: &mut Report,
+    folder: &Path,
+) -> Result<(), UsageError> {
+    let RunBounds::Scenario(bounds) = &report.bounds else { return Ok(()) };
+    let system = System::new(rules.clone(), bounds.clone());
     let protocol = text::protocol(report);
     let mut result = Ok(());
     for row in &mut report.properties {
         let Some(path) = &row.path else { continue };
         let verdict = if row.kind == Kind::Witness.name() { "witnessed" } else { "violated" };
-        let purpose = Purpose { scenario: &job.scenario, property: row.id, verdict };
+        let purpose = Purpose { scenario: &report.scenario, property: row.id, verdict };
         let text = record(&system, path, &purpose).to_text();
-        let file = folder.join(file_name(&job.scenario, &protocol, row.id));
+        let file = folder.join(file_name(&report.scenario, &protocol, row.id));
         match write_new(&file, &text) {
             Ok(()) => row.trace = Some(file.display().to_string()),
             Err(error) => result = result.and(Err(error)),

@@ -19,10 +19,12 @@ use levelwise_timely::{Cluster, ClusterConfig, Hosts};
 
 use super::args::{self, HostOptions, SearchOptions};
 use super::exit::{self, Criterion};
-use super::formats::{FORMATS, Format, Results, colourize};
+use super::formats::{Format, Results, colourize};
 use super::parallel::threads;
 use super::progress::ProgressReporter;
 use super::{CommandResult, UsageError, record};
+use crate::refusal;
+use crate::sweep::{Sweep, decisive, size};
 
 /// A process that is silent for this long is considered lost.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,22 +45,86 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         record::prepare(folder)?;
     }
     let mut limits = limits(&command.options, interrupted);
+    let run = if command.options.audit { run_twice } else { run };
+    let search = |job: &Job, limits: &Limits| {
+        refusal::cut_short(job, limits, &|limits| run(job, limits, &files))
+    };
+    if let Some(sweep) = sweep_of(command, &job) {
+        let runs = run_sweep(&sweep, command.options.show_progress, &limits, &search)?;
+        return Ok(conclude(command, &job.protocol, runs));
+    }
     connect_hosts(&command.hosts, &command.options, &identity, &mut limits)?;
     limits.watch = ProgressReporter::new(command.options.show_progress).watch(&job.scenario);
-    let run = if command.options.audit { run_twice } else { run };
-    let result = crate::refusal::cut_short(&job, &limits, &|limits| run(&job, limits, &files));
-    finish(result, |mut report| {
-        let mut exit = Criterion::Properties.exit(std::slice::from_ref(&report));
-        // A search may have taken hours, so print its result even if recording fails.
-        if let Some(folder) = &command.record
-            && let Err(error) = record::record_paths(&job, &mut report, folder)
-        {
-            print_error(&format!("check: {error}"));
-            exit = exit::INTERNAL;
-        }
-        let results = Results { runs: &[report], criterion: Criterion::Properties, exit, verbose: command.options.verbose };
-        (exit, render(&results, command.options.format))
+    let result = search(&job, &limits);
+    drop(limits);
+    finish(result, |report| conclude(command, &job.protocol, vec![report]))
+}
+
+/// Changed rules are swept, unless the flags choose one search: by a scenario or bounds, or by a
+/// checkpoint or hosts, which belong to a single one.
+fn sweep_of(command: &args::Run, job: &Job) -> Option<Sweep> {
+    let version = Protocol::by_name(&job.protocol.name)?;
+    let files = &command.files;
+    let is_single = [&files.checkpoint, &files.resume, &command.hosts.hosts].map(Option::is_some);
+    let is_swept = version.fault_names() != job.protocol.fault_names()
+        && command.model.leaves_scenario_open()
+        && !is_single.contains(&true);
+    let has_graph = !command.symmetry && validate_progress(command, None, Checks::Progress).is_ok();
+    is_swept.then(|| Sweep {
+        protocol: job.protocol.clone(),
+        only: job.only,
+        checks: if has_graph { Checks::Progress } else { Checks::Safety },
+        symmetry: !command.no_symmetry,
     })
+}
+
+/// Refuses a sweep that the rules cut short, unless it has found a violation.
+fn run_sweep(
+    sweep: &Sweep,
+    mode: args::ShowProgress,
+    limits: &Limits,
+    search: &dyn Fn(&Job, &Limits) -> Result<Report, ResumeError>,
+) -> Result<Vec<Report>, UsageError> {
+    let sizes: Vec<u64> = sweep.scenarios().iter().map(|it| size(it.name, "klog")).collect();
+    let reporter = ProgressReporter::of_searches(mode, &sizes);
+    let runs = sweep.run(limits, &mut |job, limits| {
+        let task = reporter.start(&job.scenario, size(&job.scenario, "klog"));
+        let report = search(job, &Limits { watch: task.watch(), ..limits.clone() })?;
+        if report.violated().next().is_some() {
+            reporter.note("violated; looking for a loss");
+        }
+        Ok(report)
+    });
+    let mut runs = runs.map_err(|error| error.to_string())?;
+    let refusals: Vec<_> = runs.iter_mut().map(refusal::take).collect();
+    let mut refused = runs.iter().zip(refusals).filter_map(|(run, it)| Some((run, it?)));
+    if let (None, Some((run, sentence))) = (decisive(&runs), refused.next_back()) {
+        return Err(format!("in the scenario {}, {sentence}", run.scenario));
+    }
+    for error in runs.iter().filter_map(|run| run.disk.as_ref()) {
+        print_error(&format!("check: {error}"));
+    }
+    Ok(runs)
+}
+
+/// Records the run that has the answer, if that is asked for, and renders all.
+fn conclude(command: &args::Run, protocol: &Protocol, mut runs: Vec<Report>) -> (u8, String) {
+    let (criterion, options) = (Criterion::Properties, &command.options);
+    let mut exit = criterion.exit(&runs);
+    let answering = decisive(&runs).map(|run| run.scenario.clone());
+    let at = runs.iter().position(|run| Some(&run.scenario) == answering.as_ref());
+    let at = at.unwrap_or(runs.len() - 1);
+    // A search may have taken hours, so print its result even if recording fails.
+    if let Some(folder) = &command.record
+        && let Err(error) = record::record_paths(protocol, &mut runs[at], folder)
+    {
+        print_error(&format!("check: {error}"));
+        exit = exit::INTERNAL;
+    }
+    (
+        exit,
+        render(&Results { runs: &runs, criterion, exit, verbose: options.verbose }, options.format),
+    )
 }
 
 /// Looks up a property or witness: its id and kind.
@@ -227,7 +293,7 @@ pub fn finish(
             for error in report.disk.iter().chain(&report.trouble) {
                 print_error(&format!("check: {error}"));
             }
-            Ok(render(crate::refusal::review(report)?))
+            Ok(render(refusal::review(report)?))
         }
         Err(error @ ResumeError::Interrupted { .. }) => {
             print_error(&format!("check: {error}"));
@@ -255,5 +321,5 @@ pub fn evaluate(runs: &[Report], criterion: Criterion, options: &SearchOptions) 
 
 fn render(results: &Results<'_>, format: Format) -> String {
     let text = format.write(results);
-    if format.name == FORMATS[0].name { colourize(text) } else { text }
+    if format.is_human() { colourize(text) } else { text }
 }

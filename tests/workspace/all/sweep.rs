@@ -1,0 +1,113 @@
+//! `check run` with a changed rule and no scenario tries one scenario after another.
+
+use klog_check::sweep::{DEFAULT_SCENARIO, Sweep, decisive, size};
+use klog_model::fault::{Detection, Fault};
+use klog_model::protocol::Protocol;
+use klog_model::search::{Checks, Files, Limits};
+use klog_model::{report, scenario};
+use serde_json::Value;
+use tempfile::tempdir;
+
+use crate::support::{run, run_in, unwrapped};
+
+fn sweep(faults: &[Fault]) -> Sweep {
+    Sweep {
+        protocol: Protocol::klog_with(faults),
+        only: None,
+        checks: Checks::Progress,
+        symmetry: true,
+    }
+}
+
+/// The exit code, and the scenario of each run.
+fn tried(flags: &[&str]) -> (Option<i32>, Vec<String>) {
+    let ran = run("check", &[&["run", "--format", "json"], flags].concat());
+    let document: Value = serde_json::from_str(&ran.out).expect(&ran.err);
+    let runs = document["runs"].as_array().expect("runs").iter();
+    (ran.code, runs.map(|run| run["scenario"].as_str().expect("a name").to_owned()).collect())
+}
+
+#[test]
+fn the_textbook_bug_loses_a_record_as_a_fault_and_as_a_rule() {
+    for (flag, change, cause) in [
+        ("--fault", "KIP-101", "Cause: the fault truncate-to-hw (KIP-101"),
+        ("--rule", "cut_on_following: hw", "klog's is `cut_on_following: leo`"),
+    ] {
+        let folder = tempdir().expect("a folder");
+        let ran = run_in(folder.path(), "check", &["run", flag, change, "--record", "out"]);
+        assert_eq!((ran.code, ran.err.as_str()), (Some(12), ""), "{}", ran.out);
+        let out = unwrapped(&ran.out);
+        assert!(out.starts_with("shutdown under klog+") && out.contains(cause), "{}", ran.out);
+        assert!(out.contains("VIOLATED committed-survives in 13 steps"), "{}", ran.out);
+        assert!(out.contains("replay conform replay out/shutdown-klog+"), "{}", ran.out);
+        assert_eq!(run_in(folder.path(), "conform", &["replay", "out"]).code, Some(0));
+    }
+}
+
+#[test]
+fn the_default_scenario_comes_first_and_then_every_standard_one_by_size() {
+    let scenarios = sweep(&[Fault::TruncateToHw]).scenarios();
+    assert_eq!(
+        (scenarios[0].name, scenarios.len()),
+        (DEFAULT_SCENARIO, scenario::standard().len())
+    );
+    assert!(scenarios[1..].is_sorted_by_key(|it| size(it.name, "klog")));
+    assert!(size("fast-failover", "klog") < 2_000 && size("three-power", "klog") > 2_000_000);
+}
+
+#[test]
+fn a_scenario_a_bound_or_a_checkpoint_means_one_search() {
+    let folder = tempdir().expect("a folder");
+    let checkpoint = folder.path().to_str().expect("UTF-8");
+    for flags in [["--scenario", "one-crash"], ["--moves", "1"], ["--checkpoint", checkpoint]] {
+        let (code, scenarios) = tried(&[&["--fault", "KIP-101"], &flags[..]].concat());
+        assert_eq!((code, scenarios.len()), (Some(0), 1), "{flags:?}");
+    }
+    assert_eq!(tried(&["--protocol", "kafka-4.x"]).1, [DEFAULT_SCENARIO]);
+}
+
+#[test]
+fn one_property_ends_the_sweep_where_it_is_violated() {
+    let (code, scenarios) = tried(&["--protocol=klog+KIP-101", "--property=candidates-complete"]);
+    assert_eq!((code, scenarios.last().map(String::as_str)), (Some(12), Some("fast-failover")));
+}
+
+#[test]
+fn a_bounded_sweep_says_so_and_keeps_a_violation_that_loses_nothing() {
+    let ran = run("check", &["run", "--rule", "cut_on_following: leo", "--max-states", "100"]);
+    assert_eq!(ran.code, Some(3), "{}", ran.out);
+    assert!(ran.out.contains("No violation found so far") && !ran.out.contains("holds"));
+    let ran = run("check", &["run", "--fault", "KIP-101", "--max-states", "2000"]);
+    assert_eq!(ran.code, Some(12), "{}", ran.out);
+    assert!(ran.out.contains("\nVIOLATED candidates-complete in 7 steps"), "{}", ran.out);
+    assert!(unwrapped(&ran.out).contains("bounded). None violated committed-survives"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_harmless_rule_exhausts_every_scenario() {
+    let ran = run("check", &["run", "--rule", "cut_on_following: leo", "--property", "hw-in-log"]);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
+    let all = scenario::standard().len();
+    let verdict =
+        format!("All {all} scenarios were exhausted: within their bounds hw-in-log holds.");
+    assert!(unwrapped(&ran.out).ends_with(&verdict), "{}", ran.out);
+}
+
+/// Other scenarios can only add a violation, so their searches are cut to one state.
+#[test]
+#[ignore = "slow"]
+fn every_fault_that_the_suite_catches_is_caught_by_a_sweep() {
+    for &fault in Fault::ALL {
+        let (faults, catching) = match fault.info().caught {
+            Detection::By(scenario, ..) => (vec![fault], scenario),
+            Detection::With(other, scenario, ..) => (vec![fault, other], scenario),
+            Detection::Never(..) => continue,
+        };
+        let runs = sweep(&faults).run(&Limits::default(), &mut |job, limits| {
+            let states = if job.scenario == catching { limits.states } else { Some(1) };
+            report::run(job, &Limits { states, ..limits.clone() }, &Files::default())
+        });
+        assert!(decisive(&runs.expect("it starts")).is_some(), "{}", fault.info().name);
+    }
+}

@@ -15,6 +15,7 @@ pub mod palette;
 pub mod predicate;
 pub mod scene;
 pub mod sequence;
+pub mod table;
 #[cfg(test)]
 mod tests;
 pub mod text;

@@ -15,6 +15,7 @@ mod config;
 mod inspect;
 mod list;
 mod mutants;
+mod overview;
 mod record;
 mod run;
 pub mod suite;
@@ -125,8 +126,7 @@ fn report_panics_in_one_line() {
 
 /// Prints the result. Exits with `code`, unless writing fails.
 fn print(text: &str, code: u8) -> ExitCode {
-    let mut out = std::io::stdout().lock();
-    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+    match write(text) {
         // A closed pipe (`check | head`) is not an error.
         Err(e) if e.kind() != std::io::ErrorKind::BrokenPipe => {
             print_error(&format!("check: cannot write the result: {e}; free some space"));
@@ -134,6 +134,11 @@ fn print(text: &str, code: u8) -> ExitCode {
         }
         _ => ExitCode::from(code),
     }
+}
+
+fn write(text: &str) -> std::io::Result<()> {
+    let mut out = std::io::stdout().lock();
+    out.write_all(text.as_bytes()).and_then(|()| out.flush())
 }
 
 /// Makes a termination signal stop the search, so that the partial result is printed. If a handler

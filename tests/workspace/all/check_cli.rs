@@ -129,7 +129,10 @@ fn a_lasso_is_reported_with_the_start_of_its_cycle() {
 fn a_loss_ends_with_12_and_shows_its_counterexample() {
     let (code, out, err) = check(&LOSS);
     assert_eq!((code, err.as_str()), (Some(12), ""), "{out}");
-    assert!(out.contains("committed-survives is violated by:\n\n   1  "), "{out}");
+    let story = out.split_once("committed-survives is violated by:\n\n   1  ").expect(&out);
+    assert_eq!(story.0.lines().count(), 3, "only the title comes before the story: {out}");
+    let verdict = out.rsplit("\n\n").next().expect("a paragraph");
+    assert!(verdict.contains("\nVIOLATED committed-survives in 9 steps: a committed"), "{out}");
     // Who has the lost record, where that changes; the failing step; and what can be done next.
     for text in [
         "\n        → 2 copies of value 1: b1, b2\n",
@@ -146,10 +149,10 @@ fn a_loss_ends_with_12_and_shows_its_counterexample() {
 #[test]
 fn a_progress_violation_ends_with_13_unless_something_worse_is_found() {
     let lost = ["run", "--scenario", "fast-failover", "--fault", "t5-uses-leader-end"];
-    let (code, out, _) = check(&[&lost[..], &["--progress"]].concat());
+    let (code, out, _) = check(&[&lost[..], &["--progress", "--verbose"]].concat());
     let worse = out.lines().any(|line| line.starts_with("always ") && line.contains("VIOLATED"));
     assert_eq!((code, worse), (Some(13), false), "{out}");
-    let (code, out, _) = check(&[&LOSS[..], &["--progress"]].concat());
+    let (code, out, _) = check(&[&LOSS[..], &["--progress", "--verbose"]].concat());
     let both = out.lines().any(|line| line.starts_with("progress ") && line.contains("VIOLATED"));
     assert_eq!((code, both), (Some(12), true), "{out}");
 }
@@ -196,7 +199,12 @@ fn search_progress_is_printed_on_standard_error_alone() {
 fn a_clean_run_ends_with_0_and_says_that_it_saw_everything() {
     let (code, out, err) = check(&["run", "--scenario", "fast-failover"]);
     assert_eq!((code, err.as_str()), (Some(0), ""), "{out}");
-    assert!(out.contains("exhausted: ") && out.contains("left unexpanded: 0"), "{out}");
+    assert!(out.contains("\nexhausted: ") && out.lines().count() <= 6, "{out}");
+    let verbose = check(&["run", "--scenario", "fast-failover", "--verbose"]).1;
+    for counter in ["left unexpanded: 0", "rejected by guard", "memo hit rate", "cannot happen"] {
+        assert!(verbose.contains(counter) && !out.contains(counter), "{counter}: {out}{verbose}");
+    }
+    assert_eq!(verbose.lines().last(), out.lines().last(), "both end with the verdict");
 }
 
 #[test]
@@ -250,7 +258,7 @@ fn a_bounded_run_ends_with_3_and_proves_nothing() {
 
 #[test]
 fn a_witness_is_not_expected_within_changed_bounds() {
-    let (code, out, _) = check(&["run", "--scenario", "lag", "--lag-checks", "0", "--acks", "all"]);
+    let (code, out, _) = check(&["run", "--scenario=lag", "--lag-checks=0", "--acks=all", "-v"]);
     assert_eq!(code, Some(0), "changed bounds expect nothing: {out}");
     assert!(out.contains("not found: it cannot happen here"), "{out}");
 }
@@ -544,14 +552,6 @@ fn a_trace_is_explained_compared_and_found_in_words() {
     let (code, _, slip) = find("b1.hwm = 1", &[]);
     assert!(code == Some(2) && slip.contains("did you mean `hw`?"), "{slip}");
     assert!(check(&["completions", "bash"]).1.contains("complete -F _check"));
-}
-
-#[test]
-fn the_picture_is_drawn_from_the_trace() {
-    let trace = "traces/diverge/kip101-scenario-1.jsonl";
-    let svg = run("check", &["show", trace, "--as", "svg"]).out;
-    assert!(svg.starts_with("<svg"));
-    golden("docs/img/kip101-scenario-1.svg", &svg);
 }
 
 /// The counts change with the state space of a protocol version, and with nothing else: a reduction

@@ -17,6 +17,7 @@ mod documents;
 mod edges;
 mod explorer;
 mod extending;
+mod first_screen;
 mod formats;
 mod judge;
 mod kafka;

@@ -20,13 +20,14 @@ use schemars::JsonSchema;
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::args::{self, SearchOptions};
+use super::args::{self, SearchOptions, ShowProgress};
 use super::exit::Criterion;
+use super::formats::colourize;
 use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, Resolved};
 use super::parallel::{parallel_map, threads};
-use super::progress::ProgressReporter;
+use super::progress::{ProgressReporter, can_redraw};
 use super::run::{evaluate, goal, limits};
-use super::{CommandResult, UsageError};
+use super::{CommandResult, UsageError, overview};
 use crate::names::arguments::respell;
 use crate::rule::SLOTS;
 use crate::{refusal, sweep};
@@ -35,11 +36,22 @@ const MAX_FILE_BYTES: usize = 1 << 20;
 
 /// Plain `check`.
 pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
-    let (options, limits) = (options.clone(), limits(options, interrupted));
+    let (mut options, limits) = (options.clone(), limits(options, interrupted));
+    if options.format.is_human() {
+        // The answer need not wait for the suite. If it cannot be written, nor can the rest.
+        let _ = super::write(&colourize(overview::question(&limits)));
+        if options.show_progress == ShowProgress::Auto && !can_redraw() {
+            options.show_progress = ShowProgress::None;
+        }
+    }
     let jobs: Vec<Job> = suite::suite().iter().map(suite::SuiteRun::job).collect();
     let sizes: Vec<u64> = jobs.iter().map(size).collect();
     let reports = run_all(&|at| jobs[at].clone(), &sizes, &options, &limits);
-    evaluate(&reports, Criterion::Expectations, &options)
+    if !options.format.is_human() {
+        return evaluate(&reports, Criterion::Expectations, &options);
+    }
+    let exit = Criterion::Expectations.exit(&reports);
+    (exit, colourize(overview::rest(&reports, exit, options.verbose)))
 }
 
 /// About how many states a search of the standard suite takes. One for a fault ends at its goal.

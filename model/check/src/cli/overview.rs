@@ -1,0 +1,216 @@
+//! The screen of plain `check`: do committed records survive without epoch-based truncation, and
+//! with it? Then the standard suite in a few lines, and what to type next.
+
+use std::fmt::Write as _;
+
+use klog_model::fault::{Detection, Fault};
+use klog_model::protocol::Protocol;
+use klog_model::record::{Purpose, record};
+use klog_model::report::{Job, Report, run};
+use klog_model::scenario;
+use klog_model::search::{Checks, Files, Limits};
+use klog_model::system::System;
+use klog_model::text::{self, counted, thousands};
+use klog_show::history::Removal;
+use klog_show::scene::Scene;
+use klog_show::table::table;
+
+use klog_trace::property::Property::CommittedSurvives;
+use klog_trace::{Trace, World as _};
+
+use super::answer::{GUARANTEE, answer, causes};
+use super::exit::{Criterion, RowStatus, has_internal_error};
+use super::formats::{suite, title, verdict};
+use super::invocation::Invocation;
+use crate::question::{self, SCENARIO, TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
+use crate::screen::wrap;
+
+/// Searches the scenario under both truncation rules, which takes about a second.
+pub fn question(limits: &Limits) -> String {
+    let bounds = scenario::by_name(SCENARIO).expect("a standard scenario").bounds;
+    let search = |protocol: Protocol, only| {
+        let (scenario, bounds, asked) = (SCENARIO.into(), bounds.clone(), Checks::Safety);
+        let job = Job { scenario, protocol, bounds, only, asked, symmetry: false, expected: None };
+        run(&job, limits, &Files::default()).expect("only files can fail")
+    };
+    let without = search(question::without_epochs(), Some(CommittedSurvives.id()));
+    let with = search(question::with_epochs(), None);
+    let loss = without.violated().next().and_then(|row| row.path.as_ref()).map(|path| {
+        let property = CommittedSurvives.id();
+        let purpose = Purpose { scenario: SCENARIO, property, verdict: "violated" };
+        record(&System::new(question::without_epochs(), bounds.clone()), path, &purpose)
+    });
+    let head = "Do committed records survive? Two searches of every interleaving, which differ in one \
+                rule.";
+    let scenario = format!("Scenario `{SCENARIO}`: {}.", text::within(&bounds));
+    let parts =
+        [wrap("", head) + &wrap("", &scenario), without_epochs(&without, loss), with_epochs(&with)];
+    parts.join("\n") + "\n"
+}
+
+fn without_epochs(run: &Report, loss: Option<Trace>) -> String {
+    let rule =
+        "WITHOUT leader epochs, a follower truncates its log to its own high watermark (HW).";
+    let Some(trace) = loss else { return wrap("", &format!("{rule} {}", answer(run).join(" "))) };
+    let verdict = "A committed record is LOST. The shortest trace:";
+    format!("{rule}\n{verdict}\n\n{}\n{}", table(&trace), wrap("", &moral(&trace)))
+}
+
+/// What became of each copy of the lost record.
+fn moral(trace: &Trace) -> String {
+    let scenes: Vec<Scene> = Scene::along(trace).collect();
+    let Some((loss, fate)) = scenes[scenes.len() - 1].history.losses().next() else {
+        return String::new();
+    };
+    let record = format!("v{}", loss.value);
+    let committed = fate.committed.map(|step| format!("Step {step} commits the record {record}."));
+    let mut gone: Vec<_> =
+        fate.copies.iter().filter_map(|it| Some((it.gone?, it.broker))).collect();
+    gone.sort_by_key(|((step, _), _)| *step);
+    let removals = gone.into_iter().map(|((step, removal), broker)| match removal {
+        Removal::Truncated => format!(
+            "The rule loses it in step {step}: b{broker} has not yet heard of the commit, so its \
+             HW is still {}, and it truncates its copy away.",
+            scenes[step].view.broker(broker).hw
+        ),
+        _ => format!("In step {step} b{broker} loses its unflushed copy, which is survivable."),
+    });
+    let end = format!("In step {} b{} leads without {record}.", loss.step, loss.leader);
+    committed.into_iter().chain(removals).chain([end]).collect::<Vec<_>>().join(" ")
+}
+
+fn with_epochs(run: &Report) -> String {
+    let rule = "WITH leader epochs (KIP-101, the fix), a follower keeps its log and sends its last epoch \
+                with each fetch. It truncates only where the leader says that their logs diverge.";
+    let is_safe = run.exhausted() && run.violated().next().is_none() && run.loss().is_none();
+    let verdict = if is_safe {
+        format!(
+            "Every committed record SURVIVES. The search is exhausted: {} states.",
+            thousands(run.unique)
+        )
+    } else {
+        answer(run).join(" ")
+    };
+    wrap("", rule) + &wrap("", &verdict)
+}
+
+/// The suite in a few lines, or with `verbose` in full, and the commands to go on with.
+pub fn rest(runs: &[Report], code: u8, verbose: bool) -> String {
+    let mut text = if verbose { suite::table(runs, true) + "\n" } else { String::new() };
+    let hint = if verbose { "" } else { " (--verbose lists them)" };
+    let _ = write!(text, "The standard suite has {} searches{hint}. ", runs.len());
+    text += &suite::conclusion(code);
+    let is_release = |run: &&Report| run.protocol != Protocol::klog().name;
+    let (releases, of_klog): (Vec<&Report>, Vec<&Report>) = runs.iter().partition(is_release);
+    let (correct, faulty): (Vec<&Report>, Vec<&Report>) =
+        of_klog.into_iter().partition(|run| run.faults.is_empty());
+    text += &wrap("  klog    ", &klog(&correct));
+    text += &wrap("  Kafka   ", &kafka(&releases));
+    text += &wrap("  faults  ", &faults(&faulty));
+    text.extend(runs.iter().filter_map(unexpected));
+    text + "\n" + &next(&Invocation::current())
+}
+
+fn klog(runs: &[&Report]) -> String {
+    let passes = |run: &&&Report| run.exhausted() && run.violated().next().is_none();
+    let passed: Vec<&&Report> = runs.iter().filter(passes).collect();
+    let states = thousands(passed.iter().map(|run| run.unique).sum());
+    let (passed, all) = (passed.len(), runs.len());
+    let exhausted = format!(
+        "Our protocol, with epochs: {passed} of {all} scenarios exhausted without a violation, \
+         {states} states."
+    );
+    match causes(runs.iter().copied()) {
+        Some(causes) => {
+            format!(
+                "{exhausted} {GUARANTEE} Some scenarios go beyond it, and lose a record: {causes}."
+            )
+        }
+        None => exhausted,
+    }
+}
+
+fn kafka(runs: &[&Report]) -> String {
+    let mut releases: Vec<&str> = runs.iter().map(|run| run.protocol.as_str()).collect();
+    releases.dedup();
+    let fails = |name: &&&str| {
+        runs.iter().any(|run| run.protocol == **name && run.violated().next().is_some())
+    };
+    let (failing, all) = (releases.iter().filter(fails).count(), releases.len());
+    let (first, last) = (releases[0], releases[all - 1]);
+    format!(
+        "{failing} of {all} modelled releases, {first} to {last}, violate a property by a known fault."
+    )
+}
+
+fn faults(runs: &[&Report]) -> String {
+    let of = |fault: &Fault| {
+        let name = fault.info().name;
+        runs.iter().filter(move |run| run.faults[0] == name)
+    };
+    let is_caught = |fault: &&Fault| of(fault).any(|run| run.violated().next().is_some());
+    let is_harmless = |fault: &&Fault| {
+        let holds = |run: &&Report| run.exhausted() && run.violated().next().is_none();
+        matches!(fault.info().caught, Detection::Never(..)) && of(fault).all(holds)
+    };
+    let caught = Fault::ALL.iter().filter(is_caught).count();
+    let harmless = Fault::ALL.iter().filter(is_harmless).count();
+    let all = counted(Fault::ALL.len() as u64, "known faults");
+    format!(
+        "{caught} of {all} are caught when put into klog; {harmless} violate nothing where tried."
+    )
+}
+
+/// The row of a run that failed. One that was only bounded has not.
+fn unexpected(run: &Report) -> Option<String> {
+    let failed = |row: &&_| Criterion::Expectations.status(run, row) == RowStatus::Failed;
+    let rows = run.properties.iter().filter(failed);
+    let mut rows: Vec<String> = rows.map(|row| format!("{} {}", row.id, verdict(row))).collect();
+    if has_internal_error(run) {
+        rows.push(text::notes(run));
+    }
+    (!rows.is_empty())
+        .then(|| wrap("  NOT AS EXPECTED  ", &format!("{}: {}", title(run), rows.join(". "))))
+}
+
+fn next(programs: &Invocation) -> String {
+    let Invocation { check, conform, install_conform } = programs;
+    let install = install_conform.as_ref().map(|it| format!("  {it}\n")).unwrap_or_default();
+    format!(
+        "Next, step through the loss in the Explorer, in your browser:\n  \
+         {check} explore {TRACE_WITHOUT_EPOCHS}\n\
+         Replay both traces on the real replica.rs, which must refuse the first and follow the \
+         second:\n{install}  \
+         {conform} replay {TRACE_WITHOUT_EPOCHS}\n  \
+         {conform} replay {TRACE_WITH_EPOCHS}\n"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use klog_model::suite::suite;
+
+    use super::*;
+    use crate::cli::traces::read_trace;
+
+    #[test]
+    fn the_table_is_that_of_the_trace_which_the_commands_open() {
+        let screen = question(&Limits::default());
+        let trace = read_trace(TRACE_WITHOUT_EPOCHS.as_ref()).expect("it is built in");
+        assert!(screen.contains(&table(&trace)) && screen.contains("SURVIVES"), "{screen}");
+        let truncation = screen.lines().find(|line| line.ends_with("< TRUNCATED"));
+        assert!(truncation.is_some_and(|line| line.starts_with("  10  b2 ")), "{screen}");
+        assert!(screen.contains("loses it in step 10: b2"), "{screen}");
+    }
+
+    #[test]
+    fn only_an_unexpected_result_gets_a_row() {
+        let mut job = suite()[0].job();
+        let search =
+            |job: &Job| run(job, &Limits::default(), &Files::default()).expect("it starts");
+        assert_eq!(unexpected(&search(&job)), None);
+        job.protocol = Protocol::klog();
+        let row = unexpected(&search(&job)).expect("a row");
+        assert!(row.contains("one-crash under klog: committed-survives holds; expected"), "{row}");
+    }
+}

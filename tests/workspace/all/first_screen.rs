@@ -1,0 +1,134 @@
+//! What a newcomer sees first: the screen of plain `check`, its commands, and `--help`.
+//!
+//! The whole suite takes a minute, so these bound it. `.ci/tutorial` runs it in full.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use klog_check::question::{TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
+use klog_check::screen::{LINES, WIDTH};
+use tempfile::tempdir;
+
+use crate::support::{CommandResult, binary, golden, installed, root, run};
+
+const BOUNDED: [&str; 2] = ["--max-states", "1"];
+
+fn assert_fits(text: &str) {
+    assert!(text.lines().count() <= LINES, "{text}");
+    assert!(text.lines().all(|line| line.chars().count() <= WIDTH), "{text}");
+}
+
+/// The commands at the end of the screen.
+fn commands(mut check: Command) -> Vec<String> {
+    let out = CommandResult::from(check.args(BOUNDED).output().expect("check starts")).out;
+    let next = out.split_once("\nNext").expect(&out).1;
+    next.lines().filter_map(|line| line.strip_prefix("  ")).map(String::from).collect()
+}
+
+#[test]
+fn a_bounded_screen_fits_and_claims_nothing() {
+    let ran = run("check", &BOUNDED);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(3), ""), "{}", ran.out);
+    assert_fits(&ran.out);
+    for claim in ["SURVIVES", "LOST", "Every result is as expected", "NOT AS EXPECTED"] {
+        assert!(!ran.out.contains(claim), "{claim}: {}", ran.out);
+    }
+    assert!(
+        ran.out.contains(" 0 of 39 scenarios") && ran.out.contains("; 0 violate"),
+        "{}",
+        ran.out
+    );
+}
+
+#[test]
+fn the_verbose_table_has_every_search_and_fits() {
+    let out = run("check", &[&BOUNDED[..], &["--verbose"]].concat()).out;
+    assert!(out.lines().all(|line| line.chars().count() <= WIDTH), "{out}");
+    assert_eq!(out.matches("finished").count(), klog_model::suite::suite().len(), "{out}");
+}
+
+#[test]
+fn the_commands_work_as_printed_in_an_empty_folder() {
+    let folder = tempdir().expect("a folder");
+    let [explore, replays @ ..] = &commands(installed(binary("check")))[..] else { panic!() };
+    let shell = |line: &str| {
+        let mut shell = installed(Path::new("sh"));
+        shell.current_dir(&folder).args(["-c", &format!("exec {line}")]);
+        shell
+    };
+    assert_eq!(replays.len(), 2);
+    for line in replays {
+        let ran = CommandResult::from(shell(line).output().expect("a shell"));
+        assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{line}: {}", ran.out);
+    }
+    let mut server = shell(&format!("{explore} --address 127.0.0.1:0"));
+    let mut server = server.stdout(Stdio::piped()).spawn().expect("a shell");
+    let line = BufReader::new(server.stdout.take().expect("a pipe")).lines().next();
+    server.kill().expect("the server is running");
+    server.wait().expect("the server exits");
+    assert!(line.and_then(Result::ok).is_some_and(|line| line.contains("http://127.0.0.1:")));
+}
+
+#[test]
+fn the_commands_are_spelled_as_check_was_started() {
+    let replay = |conform: &str| format!("{conform} replay {TRACE_WITH_EPOCHS}");
+    let mut by_cargo = Command::new(binary("check"));
+    by_cargo.current_dir(root()).env("CARGO_PKG_NAME", "klog-check");
+    let profile = if cfg!(debug_assertions) { "" } else { " --release" };
+    assert_eq!(commands(by_cargo)[2], replay(&format!("cargo run{profile} --bin conform --")));
+
+    let mut by_path = Command::new("./check");
+    by_path.current_dir(binary("check").parent().expect("a folder"));
+    assert_eq!(commands(by_path)[2], replay("./conform"));
+
+    let folder = tempdir().expect("a folder");
+    let alone = folder.path().join("it's here");
+    std::os::unix::fs::symlink(binary("check"), &alone).expect("a link");
+    let mut check = Command::new(&alone);
+    check.env("PATH", folder.path());
+    let lines = commands(check);
+    assert!(lines[0].ends_with(&format!(r"it'\''s here' explore {TRACE_WITHOUT_EPOCHS}")));
+    let package = lines[1].strip_prefix("cargo install --locked --path ").expect(&lines[1]);
+    let manifest = fs::read_to_string(Path::new(package.trim_matches('\'')).join("Cargo.toml"));
+    assert!(manifest.expect("a package").contains("name = \"conform\""));
+    assert_eq!(lines[3], replay("conform"));
+}
+
+#[test]
+fn the_pictures_are_drawn_from_the_two_traces() {
+    for (trace, picture) in [(TRACE_WITHOUT_EPOCHS, "without"), (TRACE_WITH_EPOCHS, "with")] {
+        let svg = run("check", &["show", trace, "--as", "svg"]).out;
+        assert!(svg.starts_with("<svg"));
+        golden(&format!("docs/img/{picture}-epochs.svg"), &svg);
+    }
+}
+
+/// The names at the start of the indented lines under this heading.
+fn listed<'a>(help: &'a str, heading: &str) -> Vec<&'a str> {
+    let section = help.split_once(heading).expect(help).1.split("\n\n").next().expect("a section");
+    section.lines().filter_map(|line| line.split_whitespace().next()).collect()
+}
+
+#[test]
+fn every_help_fits_a_screen_and_names_every_flag() {
+    let top = run("check", &["--help"]).out;
+    let (users, maintainers) =
+        (listed(&top, "\nCommands:\n"), listed(&top, "\nFor maintainers:\n"));
+    assert!(top.starts_with("A model checker") && maintainers.contains(&"mutants"), "{top}");
+    assert_eq!(users.len() + maintainers.len(), 16, "{top}");
+    let commands = users.iter().chain(&maintainers).filter(|name| **name != "help");
+    for words in commands.map(|name| vec![*name]).chain([Vec::new()]) {
+        let help = run("check", &[&words[..], &["--help"]].concat()).out;
+        assert_fits(&help);
+        assert!(!help.starts_with("Usage") && !help.starts_with("Examples"), "{help}");
+        let whole = run("check", &[&["help"], &words[..]].concat()).out;
+        let flags = whole.lines().filter_map(|line| line.strip_prefix("      --"));
+        for flag in flags.filter_map(|line| line.split(' ').next()) {
+            let is_it = |word: &str| word.strip_prefix("--") == Some(flag);
+            assert!(help.split_whitespace().any(is_it), "--{flag} is not in {help}");
+        }
+    }
+    assert!(run("check", &["help", "run"]).out.contains("Budget of power losses"));
+}

@@ -188,10 +188,10 @@ fn every_dependency_comes_from_the_table_of_the_workspace() {
     }
 }
 
-/// Crates with their features, as cargo resolves them for these kinds of dependency.
+/// The crates of a plain cargo command with their features, for these kinds of dependency.
 fn resolved(kinds: &str) -> BTreeSet<String> {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.current_dir(root()).args(["tree", "--workspace", "--prefix=none", "--format={p} {f}"]);
+    cargo.current_dir(root()).args(["tree", "--prefix=none", "--format={p} {f}"]);
     let output = cargo.args(["--edges", kinds]).output().expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).expect("cargo speaks UTF-8");
@@ -205,6 +205,15 @@ fn tests_and_binaries_share_one_build_of_every_dependency() {
     let (tests, binaries) = (resolved("normal,build,dev"), resolved("normal,build"));
     let twice: Vec<_> = binaries.difference(&tests).collect();
     assert!(twice.is_empty(), "name their features in tests/Cargo.toml: {twice:?}");
+}
+
+/// The mutants match lines of `impl/src`, so an edit of one of those would fail the whole build.
+#[test]
+fn plain_cargo_commands_build_every_member_but_the_mutants() {
+    let built = resolved("normal,build,dev");
+    let is_built = |name: &String| built.iter().any(|it| it.starts_with(&format!("{name} v")));
+    let left_out: Vec<_> = members(&metadata()).into_iter().filter(|it| !is_built(it)).collect();
+    assert_eq!(left_out, ["klog-mutated"]);
 }
 
 #[test]

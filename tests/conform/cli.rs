@@ -203,20 +203,19 @@ fn cores() -> usize {
     available_parallelism().map_or(1, NonZero::get)
 }
 
-/// The traces at these paths, or every committed trace if there are none.
+/// The traces at these paths. If there are none, every committed trace, or outside a checkout the
+/// embedded ones.
 fn find_traces(named: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     if !named.is_empty() {
         return files::find(named);
     }
     let here = std::env::current_dir()
         .map_err(|e| format!("the current directory: {e}; name the traces to replay"))?;
-    committed_from(&here)
-}
-
-/// The committed traces, relative to `here` where possible.
-fn committed_from(here: &Path) -> Result<Vec<PathBuf>, String> {
-    let shorten = |path: PathBuf| path.strip_prefix(here).map_or(path.clone(), Path::to_owned);
-    Ok(files::committed(here)?.into_iter().map(shorten).collect())
+    if files::checkout_around(&here).is_none() {
+        return klog_check::cli::traces::committed();
+    }
+    let shorten = |path: PathBuf| path.strip_prefix(&here).map_or(path.clone(), Path::to_owned);
+    Ok(files::committed(&here)?.into_iter().map(shorten).collect())
 }
 
 /// Between them: leadership moving away and back, lag among three brokers, ELR with a power loss,

@@ -1,8 +1,12 @@
 //! Finding and reading trace files.
+//!
+//! A path below `traces/conform` or `traces/diverge` that does not exist stands for the trace that
+//! is embedded in this program, as it does for `check`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use klog_check::cli::traces as embedded;
 use klog_trace::Trace;
 
 /// The subfolders that `check record` writes.
@@ -29,7 +33,7 @@ pub fn find(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
                 found.extend(traces_in(folder)?);
             }
         } else {
-            found.push(path.clone());
+            found.extend(embedded::embedded_or_itself(path));
         }
     }
     Ok(found)
@@ -37,8 +41,7 @@ pub fn find(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
 
 /// The committed traces, searched for in this folder and its ancestors.
 pub fn committed(here: &Path) -> Result<Vec<PathBuf>, String> {
-    let is_root = |folder: &&Path| COMMITTED.iter().any(|name| folder.join(name).is_dir());
-    let root = here.ancestors().find(is_root).ok_or_else(|| {
+    let root = checkout_around(here).ok_or_else(|| {
         format!(
             "{}: no {} here or above; name the traces to replay",
             here.display(),
@@ -46,6 +49,11 @@ pub fn committed(here: &Path) -> Result<Vec<PathBuf>, String> {
         )
     })?;
     find(&COMMITTED.map(|name| root.join(name)))
+}
+
+/// This folder or its nearest ancestor with committed traces.
+pub fn checkout_around(here: &Path) -> Option<&Path> {
+    here.ancestors().find(|folder| COMMITTED.iter().any(|name| folder.join(name).is_dir()))
 }
 
 fn traces_in(folder: &Path) -> Result<Vec<PathBuf>, String> {
@@ -71,6 +79,6 @@ fn traces_in(folder: &Path) -> Result<Vec<PathBuf>, String> {
 pub fn read(path: &Path) -> Result<Trace, String> {
     let shown = path.display();
     let bytes =
-        fs::read(path).map_err(|e| format!("{shown}: {e}; name a file that can be read"))?;
+        embedded::read(path).map_err(|e| format!("{shown}: {e}; name a file that can be read"))?;
     Trace::from_bytes(&bytes).map_err(|error| format!("{shown}: {error}"))
 }

@@ -6,7 +6,7 @@
 // Input.
 mod args;
 mod model_args;
-mod traces;
+pub mod traces;
 
 // Subcommands.
 mod bench;

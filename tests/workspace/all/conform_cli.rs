@@ -8,6 +8,8 @@ use tempfile::TempDir;
 
 use crate::support::{CommandResult, conforming, root, run, run_in};
 
+const BROKEN: &str = "traces/diverge/truncate-to-hw.jsonl";
+
 /// A trace to spoil.
 fn sample() -> Trace {
     let mut traces: Vec<_> = conforming().map(|t| t.trace).collect();
@@ -153,11 +155,26 @@ fn no_trace_is_a_failure() {
     let empty = run_in(folder.path(), "conform", &["replay", "."]);
     refused(&empty, 2, ".: the folder has no trace", &["; record some"]);
     assert_eq!(empty.out, "");
-    let nothing = run_in(folder.path(), "conform", &["replay"]);
-    assert_eq!(nothing.code, Some(2));
-    assert!(nothing.err.contains("here or above; name the traces"));
     let missing = run_in(folder.path(), "conform", &["replay", "absent.jsonl"]);
     refused(&missing, 2, "absent.jsonl: ", &["; name a file that can be read"]);
+}
+
+#[test]
+fn the_embedded_traces_replay_in_an_empty_folder_unless_a_file_has_their_path() {
+    let folder = TempDir::new().expect("a folder");
+    let replay = |here: &Path, traces: &[&str]| {
+        let flags = ["replay", "--disk", "memory", "--format", "json"];
+        run_in(here, "conform", &[&flags, traces].concat())
+    };
+    let both = ["traces/conform", "traces/diverge"];
+    for (named, in_checkout) in [(&[BROKEN][..], &[BROKEN][..]), (&both, &both), (&[], &both)] {
+        let ran = replay(folder.path(), named);
+        assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{named:?}");
+        assert!(ran.out == replay(root(), in_checkout).out, "{named:?}");
+    }
+    fs::create_dir_all(folder.path().join("traces/diverge")).expect("a folder");
+    fs::write(folder.path().join(BROKEN), "").expect("a file");
+    refused(&replay(folder.path(), &[BROKEN]), 2, BROKEN, &["the file is empty"]);
 }
 
 #[test]

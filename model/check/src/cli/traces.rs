@@ -1,7 +1,8 @@
 //! Finding and reading trace files.
 //!
 //! The traces of `traces/conform` and `traces/diverge` are embedded, so those paths work in any
-//! directory. A real file or folder of the same path takes precedence.
+//! directory, for `check` and for `conform`. A real file or folder of the same path takes
+//! precedence.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -34,7 +35,8 @@ pub fn read_trace(path: &Path) -> Result<Trace, UsageError> {
     Ok(trace)
 }
 
-fn read(path: &Path) -> io::Result<Vec<u8>> {
+/// The bytes of a real or embedded file.
+pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     match embedded_fallback(path).find(|(file, _)| *file == relative(path)) {
         Some((_, bytes)) => Ok(bytes.to_vec()),
         None => fs::read(path),
@@ -46,9 +48,15 @@ pub fn expand(path: &Path) -> Result<Vec<PathBuf>, UsageError> {
     if path.is_dir() {
         return traces_in(path);
     }
+    Ok(embedded_or_itself(path))
+}
+
+/// The traces below `path` if it is a folder that is only embedded, otherwise `path` itself.
+pub fn embedded_or_itself(path: &Path) -> Vec<PathBuf> {
+    let is_below = |file: &PathBuf| path != Path::new("") && file.starts_with(relative(path));
     let files = embedded_fallback(path).map(|(file, _)| file.to_owned());
-    let files: Vec<PathBuf> = files.filter(|file| file.parent() == Some(relative(path))).collect();
-    Ok(if files.is_empty() { vec![path.to_owned()] } else { files })
+    let files: Vec<PathBuf> = files.filter(is_below).collect();
+    if files.is_empty() { vec![path.to_owned()] } else { files }
 }
 
 /// The embedded traces, or none if `path` exists.

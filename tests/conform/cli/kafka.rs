@@ -8,7 +8,7 @@ use std::{fs, process};
 use clap::Subcommand;
 use klog_conform::class::Class;
 use klog_conform::files;
-use klog_conform::kafka::driver::{Driver as _, Kafka, check_size, checkout, java_command};
+use klog_conform::kafka::driver::{Driver as _, Kafka, checkout, java_command, obstacle};
 use klog_conform::kafka::findings::{Finding, cause, findings, gap_of};
 use klog_conform::kafka::replay::{Replay, Verdict, action_of, corrupt, replay, rules_of};
 use klog_conform::kafka::traces::{self, classes};
@@ -189,11 +189,10 @@ fn exec(_: &mut process::Command) -> Failure {
 
 fn replay_traces(args: &ReplayArgs, root: &Path, out: &mut impl Write) -> Result<u8, Failure> {
     let committed = ["traces", TRACES, "traces/kafka-config"].map(|folder| root.join(folder));
-    let paths =
-        if args.traces.is_empty() { applicable(&committed, out)? } else { args.traces.clone() };
-    let traces = read_traces(&paths, root)?;
-    let mut kafka = Kafka::start().map_err(Failure::Usage)?;
+    let paths = if args.traces.is_empty() { &committed[..] } else { &args.traces };
     let (mut folders, mut again) = (BTreeMap::<String, Totals>::new(), None::<Totals>);
+    let traces = applicable(read_traces(paths, root)?, &mut folders, out)?;
+    let mut kafka = Kafka::start().map_err(Failure::Usage)?;
     let (mut changed, mut detected) = (0, 0);
     for (path, trace) in traces {
         let shown = path.display().to_string();
@@ -210,8 +209,7 @@ fn replay_traces(args: &ReplayArgs, root: &Path, out: &mut impl Write) -> Result
                 writeln!(out, "  on Kafka, after step {}, {loss}", loss.step)?;
             }
         }
-        let folder = path.parent().filter(|it| *it != Path::new("")).unwrap_or(Path::new("."));
-        folders.entry(folder.display().to_string()).or_default().add(&replayed);
+        folders.entry(folder_of(&path)).or_default().add(&replayed);
         if let Some(under_kafka) = &replayed.under_kafka {
             again.get_or_insert_default().add(under_kafka);
         }
@@ -235,20 +233,38 @@ fn replay_traces(args: &ReplayArgs, root: &Path, out: &mut impl Write) -> Result
     Ok(if detected < changed { UNEXPECTED } else { 0 })
 }
 
-/// The trace files in these folders that have no reassignment or retry. Prints how many have one.
-fn applicable(folders: &[PathBuf], out: &mut impl Write) -> Result<Vec<PathBuf>, Failure> {
-    let reassigns = |path: &PathBuf| files::read(path).is_ok_and(|it| !it.header.bounds.is_plain());
-    let found = files::find(folders).map_err(Failure::Usage)?;
-    let (left_out, paths): (Vec<_>, Vec<_>) = found.into_iter().partition(reassigns);
-    writeln!(out, "not applicable: {} traces with reassignments or retries", left_out.len())?;
-    Ok(paths)
+/// The traces that Kafka's classes can be driven through. Each other one is printed with its
+/// reason, and counted. It is an error if none is left, since nothing would be compared.
+fn applicable(
+    traces: Vec<(PathBuf, Trace)>,
+    folders: &mut BTreeMap<String, Totals>,
+    out: &mut impl Write,
+) -> Result<Vec<(PathBuf, Trace)>, Failure> {
+    let mut left = Vec::new();
+    for (path, trace) in traces {
+        if let Some(why) = obstacle(&trace) {
+            writeln!(out, "{}  not applicable: {why}", path.display())?;
+            folders.entry(folder_of(&path)).or_default().not_applicable += 1;
+        } else {
+            left.push((path, trace));
+        }
+    }
+    if left.is_empty() {
+        let what = "no trace is applicable to Kafka's classes; `conform replay` runs them on klog";
+        return Err(Failure::Usage(what.to_owned()));
+    }
+    Ok(left)
+}
+
+fn folder_of(path: &Path) -> String {
+    let folder = path.parent().filter(|it| *it != Path::new(""));
+    folder.unwrap_or(Path::new(".")).display().to_string()
 }
 
 /// The traces at these paths, each with its path relative to `root` where possible.
 fn read_traces(paths: &[PathBuf], root: &Path) -> Result<Vec<(PathBuf, Trace)>, Failure> {
     let read = |path: PathBuf| {
         let trace = files::read(&path)?;
-        check_size(&trace).map_err(|what| format!("{}: {what}", path.display()))?;
         Ok((path.strip_prefix(root).unwrap_or(&path).to_owned(), trace))
     };
     files::find(paths)

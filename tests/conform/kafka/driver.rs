@@ -124,19 +124,29 @@ pub fn instruction(step: &Step) -> Value {
     json!({"action": action, "idle": idle, "published_to": published_to, "discarded": discarded})
 }
 
-/// Checks that a trace is small enough to replay, with fixed replicas. An error is one line.
-pub fn check_size(trace: &Trace) -> Result<(), String> {
+/// Why Kafka's classes cannot be driven through this trace, if they cannot.
+pub fn obstacle(trace: &Trace) -> Option<String> {
     let ((brokers, records), bounds) = (MAX_SIZE, &trace.header.bounds);
-    if !bounds.is_plain() {
-        let what = "Kafka's classes are not driven with reassignments, spare brokers or sends";
-        return Err(format!("line 1: {what}; run `conform replay` on this trace"));
-    }
-    if bounds.brokers > brokers || usize::from(bounds.records) > records {
-        return Err(format!(
-            "line 1: more than {brokers} brokers or {records} records; record a smaller trace"
-        ));
-    }
-    Ok(())
+    let what = if bounds.reassignments > 0 {
+        "reassignments".to_owned()
+    } else if bounds.spares > 0 {
+        "brokers without a replica".to_owned()
+    } else if bounds.sends > 0 {
+        "a producer that retries".to_owned()
+    } else if bounds.brokers > brokers {
+        format!("more than {brokers} brokers")
+    } else if usize::from(bounds.records) > records {
+        format!("more than {records} records")
+    } else {
+        return None;
+    };
+    Some(format!("the harness does not run Kafka with {what}"))
+}
+
+/// The [`obstacle`] as an error of one line.
+pub fn check_size(trace: &Trace) -> Result<(), String> {
+    let refusal = |why| Err(format!("line 1: {why}; run `conform replay` on this trace"));
+    obstacle(trace).map_or(Ok(()), refusal)
 }
 
 /// Executes the steps of a trace: [`Kafka`], or a stand-in in tests.

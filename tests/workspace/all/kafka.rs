@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use klog_conform::files;
-use klog_conform::kafka::driver::{Driver, Run, instruction};
+use klog_conform::kafka::driver::{Driver, Run, instruction, obstacle};
 use klog_conform::kafka::findings::{Finding, cause, findings, gap_of};
 use klog_conform::kafka::limits::LIMITS;
 use klog_conform::kafka::replay::{Replay, Verdict, compare, corrupt, replay};
@@ -188,6 +188,38 @@ fn a_trace_that_the_kafka_model_made_with_fewer_faults_is_followed_under_those()
     assert!(code == Some(0) && !out.contains("does not have it there"), "{out}{err}");
 }
 
+fn without_java(asked: &str) -> CommandResult {
+    let mut conform = Command::new(binary("conform"));
+    conform.current_dir(root()).env("PATH", "").arg("kafka").args(asked.split(' '));
+    CommandResult::from(conform.output().unwrap())
+}
+
+#[test]
+fn a_trace_that_the_harness_cannot_run_is_not_applicable_and_the_others_go_to_kafka() {
+    let CommandResult { out, err, .. } = without_java("replay traces/conform");
+    assert!(err.contains("Kafka needs Java"), "{err}");
+    for (name, why) in [
+        ("removal-without-leader-epoch", "reassignments"),
+        ("retry-appended-again", "a producer that retries"),
+    ] {
+        let file = format!("traces/conform/{name}-corrected.jsonl");
+        let row = format!("{file}  not applicable: the harness does not run Kafka with {why}\n");
+        assert!(out.contains(&row), "{out}");
+        let alone = without_java(&format!("replay {file}"));
+        assert_eq!((alone.code, alone.out), (Some(2), row));
+        assert!(alone.err.starts_with("no trace is applicable"), "{}", alone.err);
+    }
+    let with = |change: fn(&mut Bounds)| {
+        let mut trace = trace("kafka/x1");
+        change(&mut trace.header.bounds);
+        obstacle(&trace).unwrap_or_default()
+    };
+    assert_eq!(with(|it| (it.brokers, it.records) = (8, 31)), "");
+    assert!(with(|it| it.spares = 1).ends_with("brokers without a replica"));
+    assert!(with(|it| it.brokers = 9).ends_with("more than 8 brokers"));
+    assert!(with(|it| it.records = 32).ends_with("more than 31 records"));
+}
+
 #[test]
 fn wrong_use_and_a_machine_without_java_get_one_line() {
     for (asked, said) in [
@@ -199,9 +231,7 @@ fn wrong_use_and_a_machine_without_java_get_one_line() {
         ("lose X1 --release 4.2.2/..", "such as 4.2.2"),
         ("replay README.md", "README.md: line 1"),
     ] {
-        let mut conform = Command::new(binary("conform"));
-        conform.current_dir(root()).env("PATH", "").arg("kafka").args(asked.split(' '));
-        let CommandResult { code, err, .. } = CommandResult::from(conform.output().unwrap());
+        let CommandResult { code, err, .. } = without_java(asked);
         assert!(
             code == Some(2) && err.lines().count() == 1 && err.contains(said),
             "{asked}: {err}"

@@ -45,6 +45,14 @@ pub fn replay<D: Storage>(
     trace: &Trace,
     stale_check: StaleCheck,
 ) -> Result<ReplaySummary, Box<Failure>> {
+    replay_with_differences::<D>(trace, stale_check).map(|(summary, _)| summary)
+}
+
+/// Like [`replay`], and also returns all that differs in the step of a predicted divergence.
+pub fn replay_with_differences<D: Storage>(
+    trace: &Trace,
+    stale_check: StaleCheck,
+) -> Result<(ReplaySummary, Vec<NodeDifference>), Box<Failure>> {
     check_shape(trace)?;
     let mut run = Run::<D>::start(trace)?;
     for step in &trace.steps {
@@ -55,14 +63,14 @@ pub fn replay<D: Storage>(
             let what = "it changes nothing and sends nothing".to_owned();
             return Err(Failure::at(step.step, Some(step.action), FailureKind::NotEnabled(what)));
         }
-        let diverged_at = check_divergence(trace, step, differences)?;
+        let diverged_at = check_divergence(trace, step, &differences)?;
         let committed = run.advance_ghost(step, &output, &before);
         if let Some((property, reason)) = run.violations().next() {
             let why = FailureKind::Broken { property: property.id(), reason: reason.to_string() };
             return Err(Failure::at(step.step, Some(step.action), why));
         }
         if diverged_at.is_some() {
-            return Ok(run.summary(diverged_at));
+            return Ok((run.summary(diverged_at), differences));
         }
         run.compare_committed(step, &committed)?;
         let discarded = run.cluster.discard(&step.discarded);
@@ -73,7 +81,7 @@ pub fn replay<D: Storage>(
         }
     }
     match &trace.header.expect {
-        Expect::Conform => Ok(run.summary(None)),
+        Expect::Conform => Ok((run.summary(None), Vec::new())),
         Expect::Diverge(predicted) => Err(missing_divergence(trace, trace.steps.len(), predicted)),
     }
 }
@@ -103,7 +111,7 @@ pub fn follow<D: Storage>(
     for step in &trace.steps {
         let before = run.observed.clone();
         let output = run.step(step)?;
-        check_divergence(&trace, step, run.compare(step, &output))?;
+        check_divergence(&trace, step, &run.compare(step, &output))?;
         let committed = run.advance_ghost(step, &output, &before);
         run.compare_committed(step, &committed)?;
         let new = run.violations().map(|(property, _)| (property.id(), step.step));
@@ -324,7 +332,7 @@ fn predicted_at<'t>(trace: &'t Trace, step: &Step) -> Option<&'t Divergence> {
 fn check_divergence(
     trace: &Trace,
     step: &Step,
-    differences: Vec<NodeDifference>,
+    differences: &[NodeDifference],
 ) -> Result<Option<usize>, Box<Failure>> {
     let predicted = predicted_at(trace, step);
     match (predicted, differences.first()) {
@@ -332,7 +340,7 @@ fn check_divergence(
         (Some(predicted), None) => Err(missing_divergence(trace, step.step, predicted)),
         (Some(predicted), Some(first)) if first.is(predicted) => Ok(Some(step.step)),
         (predicted, Some(_)) => {
-            let mut mismatch = Mismatch::new(trace, step.step, differences);
+            let mut mismatch = Mismatch::new(trace, step.step, differences.to_vec());
             mismatch.predicted = predicted.cloned();
             Err(Failure::at(step.step, Some(step.action), FailureKind::Differs(mismatch)))
         }

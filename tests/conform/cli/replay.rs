@@ -1,7 +1,9 @@
 //! `conform replay`: replays traces on the implementation and reports each result.
 
-use std::io::{self, Write};
-use std::path::PathBuf;
+mod account;
+mod text;
+
+use std::path::{Path, PathBuf};
 
 use klog::disk::{FsDisk, MemDisk};
 use klog_conform::adapter::Storage;
@@ -14,7 +16,7 @@ use serde::Serialize;
 
 use super::{
     DIFFERS, DiskKind, Format, INTERNAL, NO_REPLAY, USAGE, complain, exit_after_output,
-    find_traces, print_document,
+    find_traces, print_document, print_text,
 };
 
 /// When replays fail in different ways, the first of these exit codes wins.
@@ -30,6 +32,23 @@ pub struct Args {
     /// The output format.
     #[arg(long, default_value = "human")]
     format: Format,
+    /// Print a row for each trace on each kind of disk, and the report of every failure.
+    #[arg(long, short)]
+    verbose: bool,
+}
+
+/// A trace with its outcomes, of which there is at least one.
+struct Replayed {
+    /// `None` if it is unreadable.
+    trace: Option<Trace>,
+    outcomes: Vec<Outcome>,
+}
+
+impl Replayed {
+    /// The outcome that decides its exit code, unless that is 0.
+    fn failure(&self) -> Option<&Outcome> {
+        worst(self.outcomes.iter())
+    }
 }
 
 /// The result of one trace on one kind of disk.
@@ -68,9 +87,9 @@ struct FieldDifference {
 }
 
 #[derive(Debug, Serialize)]
-struct Document {
+struct Document<'a> {
     schema: &'static str,
-    replays: Vec<Outcome>,
+    replays: &'a [&'a Outcome],
     steps: usize,
     failed: usize,
     exit: u8,
@@ -81,35 +100,55 @@ pub fn run(args: &Args) -> u8 {
         Ok(found) => found,
         Err(what) => return complain(&what),
     };
-    let mut outcomes = Vec::new();
-    for path in super::progress::counted("trace", found) {
-        let shown = path.display().to_string();
-        match files::read(&path) {
-            Ok(trace) => {
-                let from = outcomes.len();
-                outcomes.extend(replay_on_disks(&shown, &trace, args.disk));
-                // Check the header last: a difference is the more useful error.
-                if outcomes[from..].iter().all(|o| o.exit == 0)
-                    && let Err(what) = check_header(&trace)
-                {
-                    outcomes.truncate(from);
-                    outcomes.push(unreadable(shown.clone(), format!("{shown}: {what}")));
-                }
-            }
-            Err(report) => outcomes.push(unreadable(shown, report)),
+    let paths = super::progress::counted("trace", found);
+    let all: Vec<Replayed> = paths.map(|path| replay_file(&path, args.disk)).collect();
+    let outcomes: Vec<&Outcome> = all.iter().flat_map(|it| &it.outcomes).collect();
+    let exit = worst(outcomes.iter().copied()).map_or(0, |it| it.exit);
+    if args.format == Format::Human && !args.verbose {
+        let (text, reports) = text::brief(&all);
+        let printed = print_text(&text);
+        for report in reports {
+            print_error(report.trim_end());
         }
+        return exit_after_output(printed, exit);
     }
-    let exit = exit_of(&outcomes);
-    // Reports first: they are the result, and standard output may be closed already.
-    for outcome in outcomes.iter().filter(|outcome| !outcome.report.is_empty()) {
-        print_error(outcome.report.trim_end());
+    let failures = outcomes.iter().filter(|it| it.exit != 0);
+    for failure in failures.clone() {
+        print_error(failure.report.trim_end());
     }
-    exit_after_output(print(outcomes, args.format, exit), exit)
+    let printed = match args.format {
+        Format::Human => print_text(&text::table(&outcomes)),
+        Format::Json => print_document(&Document {
+            schema: "klog-conform/1",
+            replays: &outcomes,
+            steps: outcomes.iter().map(|it| it.steps).sum(),
+            failed: failures.count(),
+            exit,
+        }),
+    };
+    exit_after_output(printed, exit)
 }
 
-fn exit_of(outcomes: &[Outcome]) -> u8 {
-    let wins = |code: &u8| outcomes.iter().any(|o| o.exit == *code);
-    PRIORITY.into_iter().find(wins).unwrap_or(0)
+/// The first failure with the exit code that wins.
+fn worst<'a>(outcomes: impl Iterator<Item = &'a Outcome>) -> Option<&'a Outcome> {
+    let failures = outcomes.filter(|it| it.exit != 0);
+    failures.min_by_key(|it| PRIORITY.iter().position(|code| *code == it.exit))
+}
+
+fn replay_file(path: &Path, only: Option<DiskKind>) -> Replayed {
+    let shown = path.display().to_string();
+    let replayed = files::read(path).and_then(|trace| {
+        let outcomes = replay_on_disks(&shown, &trace, only);
+        // Check the header last: a difference is the more useful error.
+        if outcomes.iter().all(|it| it.exit == 0) {
+            check_header(&trace).map_err(|what| format!("{shown}: {what}"))?;
+        }
+        Ok(Replayed { trace: Some(trace), outcomes })
+    });
+    replayed.unwrap_or_else(|report| Replayed {
+        trace: None,
+        outcomes: vec![unreadable(shown, report)],
+    })
 }
 
 fn replay_on_disks(path: &str, trace: &Trace, only: Option<DiskKind>) -> Vec<Outcome> {
@@ -194,26 +233,4 @@ fn unreadable(trace: String, report: String) -> Outcome {
         exit: USAGE,
         report: report + "\n",
     }
-}
-
-fn print(replays: Vec<Outcome>, format: Format, exit: u8) -> io::Result<()> {
-    let failed = replays.iter().filter(|o| o.exit != 0).count();
-    let steps = replays.iter().map(|o| o.steps).sum();
-    if format == Format::Json {
-        let schema = "klog-conform/1";
-        return print_document(&Document { schema, replays, steps, failed, exit });
-    }
-    let mut out = io::stdout().lock();
-    for Outcome { trace, disk, steps, result, parted, .. } in &replays {
-        match parted {
-            Some(step) => writeln!(
-                out,
-                "{trace}  {disk}  {steps} steps  diverges as predicted in step {step}"
-            )?,
-            None => writeln!(out, "{trace}  {disk}  {steps} steps  {result}")?,
-        }
-    }
-    let count = replays.len();
-    writeln!(out, "{count} replays, {steps} steps, {failed} failed")?;
-    out.flush()
 }

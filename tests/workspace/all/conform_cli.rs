@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use klog_conform::files;
 use klog_trace::{Action, Trace};
 use tempfile::TempDir;
 
@@ -36,7 +37,7 @@ fn refused(ran: &CommandResult, code: i32, begins: &str, words: &[&str]) {
 
 #[test]
 fn the_committed_traces_replay() {
-    let ran = run("conform", &["replay"]);
+    let ran = run("conform", &["replay", "--verbose"]);
     assert_eq!(ran.code, Some(0), "{}", ran.err);
     assert_eq!(ran.err, "");
     let lines: Vec<_> = ran.out.lines().collect();
@@ -51,6 +52,72 @@ fn the_committed_traces_replay() {
     }
     let below = run_in(&root().join("tests"), "conform", &["replay", "--disk", "memory"]);
     assert_eq!(below.code, Some(0), "found from a folder below: {}", below.err);
+    let summary: Vec<_> = below.out.lines().map(str::trim).collect();
+    let passed = "Passed: the real code does what the model predicts in";
+    assert_eq!(summary[0], format!("{passed} {} traces, with logs in memory.", count / 2));
+    for (line, result) in [(1, "agree"), (2, "diverge")] {
+        let rows = lines.iter().filter(|it| it.contains(&format!(" steps  {result}"))).count();
+        assert!(summary[line].starts_with(&format!("{} {result}", rows / 2)), "{}", below.out);
+    }
+    assert_fits(&below.out, 4);
+}
+
+fn assert_fits(text: &str, lines: usize) {
+    assert!(text.lines().count() <= lines, "{text}");
+    assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
+}
+
+#[test]
+fn a_few_traces_are_explained_in_plain_words() {
+    let ran = run("conform", &["replay", BROKEN, "traces/conform/truncate-to-hw-corrected.jsonl"]);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
+    assert_fits(&ran.out, 20);
+    let words = ran.out.split_whitespace().collect::<Vec<_>>().join(" ");
+    for sentence in [
+        "under a broken rule, truncate-to-hw: a follower truncates to its own high watermark",
+        "replica.rs does not follow it in step 7",
+        "The trace truncates b2's log from LEO 1 to 0; replica.rs keeps it.",
+        "under the correct rules. replica.rs agrees with the model in all 7 steps.",
+    ] {
+        assert_eq!(words.matches(sentence).count(), 1, "{sentence}: {}", ran.out);
+    }
+}
+
+#[test]
+fn every_diverging_trace_names_a_broken_rule_and_a_difference() {
+    let diverging = files::find(&[root().join("traces/diverge")]).expect("traces");
+    let names = diverging.iter().map(|it| it.strip_prefix(root()).ok()?.to_str());
+    for names in names.collect::<Option<Vec<_>>>().expect("names").chunks(4) {
+        let ran = run("conform", &[&["replay", "--disk", "memory"], names].concat());
+        assert_fits(&ran.out, 50);
+        assert_eq!(ran.out.split("\n\n").count(), names.len() + 1, "{}{}", ran.out, ran.err);
+        for (name, account) in names.iter().zip(ran.out.split("\n\n")) {
+            let faults = files::read(&root().join(name)).expect("a trace").header.faults;
+            assert!(faults.iter().any(|it| account.contains(&format!(" {it}:"))), "{account}");
+            let (_, after) = account.split_once("\n  Step ").expect(account);
+            assert!(after.contains("he trace") || after.contains(" differs."), "{account}");
+        }
+    }
+}
+
+#[test]
+fn many_failures_fit_a_screen_and_verbose_reports_them_all() {
+    let folder = TempDir::new().expect("a folder");
+    for (n, mut trace) in conforming().map(|it| it.trace).take(30).enumerate() {
+        if n > 0 {
+            trace.start.brokers.values_mut().for_each(|view| view.hw_checkpoint += 1);
+        }
+        fs::write(folder.path().join(format!("{n:02}.jsonl")), trace.to_text()).expect("a file");
+    }
+    let ran = run_in(folder.path(), "conform", &["replay", ".", "--disk", "memory"]);
+    assert_eq!(ran.code, Some(17), "{}", ran.err);
+    assert!(ran.out.starts_with("FAILED: 29 of 30 traces "), "{}", ran.out);
+    assert!(ran.out.contains("\n  the code differs at the start: ./01.jsonl\n"));
+    assert!(ran.out.contains("\n  and 19 more\n") && !ran.out.contains("00.jsonl"), "{}", ran.out);
+    assert_fits(&ran.out, 20);
+    assert_eq!(ran.err.matches(".jsonl: line 2: ").count(), 1, "{}", ran.err);
+    let all = run_in(folder.path(), "conform", &["replay", ".", "--disk", "memory", "--verbose"]);
+    assert_eq!((all.code, all.err.matches(".jsonl: line 2: ").count()), (Some(17), 29));
 }
 
 #[test]
@@ -93,7 +160,8 @@ fn a_mismatch_says_where_and_how_it_came_there() {
     // The trace was changed, and not the code: that does what the model does.
     let does = format!("  the code matches the model's step: {}", trace.steps[at].action);
     assert!(report.last().is_some_and(|line| line.starts_with(&does)), "{}", ran.err);
-    assert!(ran.out.ends_with("1 replays, ".to_owned().as_str()) || ran.out.contains("1 failed"));
+    let failed = format!("  FAILED: the code differs in step {}.\n", at + 1);
+    assert!(ran.out.contains(&failed), "{}", ran.out);
 }
 
 #[test]

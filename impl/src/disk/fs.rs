@@ -1,5 +1,7 @@
 //! A directory of the file system.
 
+mod lock;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -9,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Disk, DiskError, DiskOp, MemDisk};
+pub use lock::Lock;
 
 /// The first of these paths that leads to the same place as an earlier one.
 pub(crate) fn named_twice(paths: &[PathBuf]) -> Option<&PathBuf> {
@@ -22,12 +25,6 @@ pub(crate) fn named_twice(paths: &[PathBuf]) -> Option<&PathBuf> {
 pub struct FsDisk {
     root: PathBuf,
     files: BTreeMap<String, Arc<File>>,
-}
-
-/// See [`FsDisk::lock`].
-#[derive(Debug)]
-pub struct Lock {
-    _file: File,
 }
 
 /// The clone shares the directory, but has its own file handles.
@@ -73,16 +70,11 @@ impl FsDisk {
         if path.exists() { remove().map_err(self.fail(DiskOp::Remove, name)) } else { Ok(()) }
     }
 
-    /// Locks the file `name` against other processes, until the result is dropped. Java's locks and
-    /// Rust's do not see each other, so it takes both.
+    /// Locks the file `name` until the result is dropped: against other processes, Java's among
+    /// them, and against a second call in this one. Nothing else in this process may open the file
+    /// meanwhile, because closing it would release the lock.
     pub fn lock(&self, name: &str) -> Result<Lock, DiskError> {
-        let lock = || -> io::Result<File> {
-            let file = OpenOptions::new().create(true).append(true).open(self.path(name))?;
-            file.try_lock()?;
-            rustix::fs::fcntl_lock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
-            Ok(file)
-        };
-        lock().map(|file| Lock { _file: file }).map_err(self.fail(DiskOp::Open, name))
+        Lock::take(&self.path(name)).map_err(self.fail(DiskOp::Open, name))
     }
 
     /// The owner's user id, if that is not root and new files in it would be root's.

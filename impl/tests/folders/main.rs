@@ -5,6 +5,7 @@ mod compare;
 mod damage;
 mod dump;
 mod injury;
+mod lock;
 mod start;
 
 use std::collections::BTreeMap;

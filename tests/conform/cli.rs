@@ -9,6 +9,7 @@ mod cover;
 mod crash_points;
 mod edges;
 mod explore;
+mod help;
 mod kafka;
 #[cfg(feature = "mutants")]
 mod mutants;
@@ -43,42 +44,14 @@ const NO_REPLAY: u8 = 18;
 /// Exit code when this program itself fails.
 pub const INTERNAL: u8 = 70;
 
-const EXAMPLES: &str = "\
-Examples:
-  conform replay                        replay every committed trace, in memory and on files
-  conform replay traces/conform         replay a folder of traces
-  conform replay x.jsonl --disk memory  replay one trace, in memory only
-  conform replay --format json          print the results as JSON
-  conform edges                         compare every transition of six scenarios
-  conform edges --scenario unclean      ... of one scenario
-  conform edges --all                   ... of the standard suite (slow)
-  conform crash-points                  crash brokers at every write and flush, check recovery
-  conform cover --scenario lag          cover every transition in the fewest steps
-  conform core --check                  check that the core set is up to date
-  conform corrupt                       check that altered traces are rejected
-  conform simulate --seed 7 --out run   run the cluster on a random schedule, write its logs
-  conform accept run                    validate those logs against the model
-  conform chaos --runs 20               run real brokers under faults; ask clients and the model
-  conform anomalies                     list the anomalies that clients see in each trace
-  conform anomalies --broken            ... that each fault can cause
-  conform explore                       compare model and implementation in the browser
-  conform kafka lose X1                 make stock Kafka brokers lose an acknowledged record
-  conform results --check               check that the figures in docs/results.md are current
-  conform mutants                       test mutants (needs a build with --features mutants)
+/// The commands that the help lists apart.
+pub const FOR_MAINTAINERS: [&str; 6] =
+    ["crash-points", "cover", "core", "corrupt", "mutants", "results"];
 
-Exit codes:
-  0   every check passed
-  2   usage error or unreadable input
-  16  the core set or a figure is out of date, or an altered trace passes for no known reason
-  17  the model and the implementation differ, or clients of the implementation see an anomaly
-  18  a trace no longer replays (a step is not enabled, or a predicted divergence is missing),
-      or a mutant has an unexpected result
-  70  internal error
-";
-
-/// Checks that the implementation (klog) conforms to the model.
+/// conform checks that real code does what the model of log replication does. It runs the model's
+/// traces on klog (replica.rs) or on Apache Kafka, and compares their state after every step.
 #[derive(Debug, Parser)]
-#[command(name = "conform", version, before_help = EXAMPLES, arg_required_else_help = true)]
+#[command(name = "conform", version, after_help = help::CONFORM, arg_required_else_help = true)]
 pub struct Args {
     #[command(subcommand)]
     command: Command,
@@ -87,47 +60,50 @@ pub struct Args {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Replay traces on the implementation, comparing its state after every step.
-    #[command(before_help = EXAMPLES)]
+    #[command(after_help = help::REPLAY)]
     Replay(replay::Args),
     /// Compare the model and the implementation on every transition of a scenario.
-    #[command(before_help = EXAMPLES)]
+    #[command(after_help = help::EDGES)]
     Edges(edges::Args),
     /// Crash brokers at every write and flush of the traces, and check each recovery.
-    #[command(before_help = EXAMPLES)]
+    #[command(after_help = help::CRASH_POINTS)]
     CrashPoints(crash_points::Args),
     /// Cover every transition of a scenario in the fewest steps, and replay those traces.
-    #[command(before_help = EXAMPLES)]
+    #[command(after_help = help::COVER)]
     Cover(cover::Args),
     /// Generate the core set: a few traces that cover every class of step.
-    #[command(before_help = EXAMPLES)]
+    #[command(after_help = help::CORE)]
     Core(core_set::Args),
     /// Alter every field of the traces in turn, and check that the change is detected.
-    #[command(before_help = EXAMPLES)]
+    #[command(after_help = help::CORRUPT)]
     Corrupt(corrupt::Args),
     /// Switch on mutants of the implementation, and report which checks kill them.
     #[cfg(feature = "mutants")]
-    #[command(before_help = EXAMPLES)]
+    #[command(after_help = help::MUTANTS)]
     Mutants(mutants::Args),
     /// Run the implementation on a seeded random schedule, with one log per process.
-    #[command(before_help = EXAMPLES)]
+    #[command(after_help = help::SIMULATE)]
     Simulate(simulate::Args),
     /// Step through a scenario in the browser, comparing the model with the implementation.
+    #[command(after_help = help::EXPLORE)]
     Explore(explore::Explore),
     /// Validate process logs against the model.
-    #[command(before_help = EXAMPLES)]
+    #[command(after_help = help::ACCEPT)]
     Accept(accept::Args),
-    /// Run broker processes under kills, pauses, cut links and bad disks, and judge each run.
-    #[command(before_help = EXAMPLES)]
+    /// Run real brokers under kills, pauses, cut links and bad disks, and check each run.
+    #[command(after_help = help::CHAOS)]
     Chaos(chaos::Args),
     /// One broker of `conform chaos`.
     #[command(hide = true)]
     ChaosBroker(chaos::BrokerArgs),
     /// Find client-visible anomalies, named as in Jepsen's Kafka workload.
-    #[command(before_help = EXAMPLES)]
+    #[command(after_help = help::ANOMALIES)]
     Anomalies(anomalies::Args),
     /// Test Apache Kafka: reproduce data loss on its brokers, replay traces on its classes.
+    #[command(after_help = help::KAFKA)]
     Kafka(kafka::Args),
     /// Measure the figures that the results page has marks for, and update them.
+    #[command(after_help = help::RESULTS)]
     Results(results::Args),
 }
 

@@ -7,10 +7,10 @@ mod cli;
 
 use std::process::ExitCode;
 
+use clap::CommandFactory;
 use clap::error::ErrorKind;
-use clap::{CommandFactory, Parser};
 use klog_check::names::arguments::respell;
-use klog_check::refusal;
+use klog_check::{help, refusal};
 use klog_trace::usage::{one_line, print_error};
 use mimalloc::MiMalloc;
 
@@ -23,7 +23,7 @@ const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcomman
 
 fn main() -> ExitCode {
     let words = respell(&cli::Args::command(), std::env::args_os());
-    let args = match cli::Args::try_parse_from(&words) {
+    let args = match help::parse::<cli::Args>(&words, &cli::FOR_MAINTAINERS) {
         Ok(args) => args,
         Err(error) if error.use_stderr() && error.kind() != NO_COMMAND => {
             let is_command = |word: &&str| cli::Args::command().find_subcommand(word).is_some();

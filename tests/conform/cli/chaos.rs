@@ -21,33 +21,39 @@ use super::{DIFFERS, Format, INTERNAL, complain, exit_after_output, print_text, 
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The seed of the first run; each further run has the next.
-    #[arg(long, default_value = "0")]
+    #[arg(long, default_value = "0", help_heading = "What happens in a run")]
     seed: u64,
     /// Take the schedule of an earlier run from its schedule.jsonl, instead of a seed's.
     #[arg(long, value_name = "FILE", conflicts_with = "seed")]
+    #[arg(help_heading = "What happens in a run")]
     schedule: Option<PathBuf>,
     /// Give each run only this episode, such as `storm`, instead of three by its seed; repeatable.
     #[arg(long, value_name = "NAME", conflicts_with = "schedule")]
+    #[arg(help_heading = "What happens in a run")]
     episode: Vec<String>,
     /// The number of runs [default: 7, which have every episode; for a mutant at most 28].
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
+    #[arg(help_heading = "What happens in a run")]
     runs: Option<u64>,
     /// How many runs go side by side [default: one per core].
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=64))]
+    #[arg(help_heading = "On this machine")]
     jobs: Option<u16>,
     /// Where each run gets its folder; fastest on tmpfs [default: the temporary folder].
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", help_heading = "On this machine")]
     out: Option<PathBuf>,
     /// Also keep the folders of runs that pass, and those of mutants.
-    #[arg(long)]
+    #[arg(long, help_heading = "On this machine")]
     keep: bool,
     /// How long a healed cluster may take to recover before the run fails.
     #[arg(long, value_name = "SECONDS", default_value = "60")]
     #[arg(value_parser = value_parser!(u16).range(1..))]
+    #[arg(help_heading = "On this machine")]
     patience: u16,
     /// Make every timer and wait so many times as long: brokers that cannot keep up only time out
     /// [default: 1, and 3 in a debug build].
     #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(1..=20))]
+    #[arg(help_heading = "On this machine")]
     slowdown: Option<u8>,
     #[cfg(feature = "mutants")]
     #[command(flatten)]

@@ -17,36 +17,13 @@ use klog_trace::usage::print_error;
 use klog_trace::{Action, Trace};
 
 use super::core_set::sync_folder;
-use super::{DIFFERS, INTERNAL, Threads, UNEXPECTED, complain, exit_after_output};
-
-const EXAMPLES: &str = "\
-Examples:
-  conform kafka lose X1                  make stock brokers lose an acknowledged record
-  conform kafka lose X1 --control        run the same without the cause: nothing is lost
-  conform kafka lose X1 --release 4.2.2  use another Kafka release
-  conform kafka replay                   replay the committed traces on Kafka's own classes
-  conform kafka replay x.jsonl           replay one trace
-  conform kafka walk                     compare the model's protocol kafka-4.x with Kafka
-
-These need JDK 17 or newer, Maven (which downloads Kafka), and the checkout that this program was
-built from.
-
-Exit codes:
-  0   the expected outcome occurred, and every difference is explained
-  1   lose: the opposite outcome occurred
-  2   usage error, unreadable trace, no Java, or no checkout
-  3   lose: the scenario could not be set up
-  16  an altered field is not detected, a class of step is not covered, or traces are out of date
-  17  Kafka differs from the model for no known reason
-  70  internal error
-";
+use super::{DIFFERS, INTERNAL, Threads, UNEXPECTED, complain, exit_after_output, help};
 
 /// The scripted traces and the core set of `kafka-4.x`, relative to the checkout.
 const TRACES: &str = "traces/kafka";
 const CORE_SET: &str = "traces/kafka-core";
 
 #[derive(Debug, clap::Args)]
-#[command(before_help = EXAMPLES)]
 pub struct Args {
     #[command(subcommand)]
     command: Command,
@@ -55,12 +32,17 @@ pub struct Args {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Reproduce a finding on stock brokers on loopback, and verify it with Kafka's own clients.
+    #[command(after_help = help::KAFKA_LOSE)]
     Lose(LoseArgs),
     /// Replay traces on Kafka's own classes, comparing their state after every step.
+    #[command(after_help = help::KAFKA_REPLAY)]
     Replay(ReplayArgs),
     /// Replay the core set and random walks of kafka-4.x, and check Kafka's states for violations.
+    #[command(after_help = help::KAFKA_WALK)]
     Walk(WalkArgs),
     /// Regenerate the committed traces of the protocol kafka-4.x; needs no Java.
+    // Hidden among the others, because `help::KAFKA` lists it apart.
+    #[command(after_help = help::KAFKA_RECORD, hide = true)]
     Record(RecordArgs),
 }
 

@@ -24,7 +24,7 @@ const PRIORITY: [u8; 4] = [INTERNAL, DIFFERS, NO_REPLAY, USAGE];
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Trace files or folders [default: every committed trace].
+    /// Trace files or folders [default: every committed trace, or the embedded ones].
     traces: Vec<PathBuf>,
     /// The storage for the brokers' logs [default: both].
     #[arg(long)]

@@ -13,24 +13,6 @@ use serde_json::Value;
 
 use super::{UNEXPECTED, complain, exit_after_output, print_text};
 
-const EXAMPLES: &str = "\
-Examples:
-  conform results                        update the figures in docs/results.md
-  conform results --check                check that they are current
-  conform results --only crash-points    update one figure
-  conform results --print 'edges --all'  print a figure in full
-
-In the page, a figure is the text between a line with one of these marks and <!-- end -->:
-  <!-- conform FIGURE -->                the full figure, with its table
-  <!-- conform FIGURE: total -->         its total, in one line
-
-Exit codes:
-  0   the figures were updated or are current
-  2   usage error, a missing or malformed mark, or a measurement failed
-  16  with --check: a figure is out of date
-  70  internal error
-";
-
 const OPEN: &str = "<!-- conform ";
 const TOTAL: &str = ": total";
 const END: &str = "<!-- end -->";
@@ -39,7 +21,6 @@ const END: &str = "<!-- end -->";
 const FOLDER: &str = "RUNS";
 
 #[derive(Debug, clap::Args)]
-#[command(before_help = EXAMPLES)]
 pub struct Args {
     /// The page to update.
     #[arg(value_name = "FILE", default_value = "docs/results.md")]

@@ -28,30 +28,34 @@ type Output = Result<(String, u8), (String, u8)>;
 pub struct Args {
     /// The seed of the first run; later runs count up from it.
     #[arg(long, value_name = "N", default_value_t = 1)]
+    #[arg(help_heading = "What is run")]
     seed: u64,
     /// The number of runs.
     #[arg(long, value_name = "N", default_value_t = 1)]
+    #[arg(help_heading = "What is run")]
     runs: u64,
     /// Steps per run. A run ends early if an epoch reaches 250.
     #[arg(long, value_name = "N", default_value_t = 1000)]
+    #[arg(help_heading = "What is run")]
     steps: usize,
     /// Use the bounds of this scenario (see `check list scenarios`).
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", help_heading = "What is run")]
     scenario: Option<String>,
     /// Override a bound, such as crashes=3 or clock=exact; repeatable.
     #[arg(long = "bound", value_name = "NAME=VALUE")]
+    #[arg(help_heading = "What is run")]
     bounds: Vec<String>,
     /// Write the logs to this folder, in one subfolder per run if there are several.
     #[arg(long, value_name = "FOLDER", required_unless_present_any = ["accept", "coverage"])]
     out: Option<PathBuf>,
     /// Validate each run against the model, and write only the logs of rejected runs.
-    #[arg(long)]
+    #[arg(long, help_heading = "What is checked")]
     accept: bool,
     /// Also poll with consumers after every step, and check for client-visible anomalies.
-    #[arg(long, requires = "accept")]
+    #[arg(long, requires = "accept", help_heading = "What is checked")]
     clients: bool,
     /// Count the classes of step covered by a random and by a coverage-guided schedule.
-    #[arg(long, conflicts_with = "accept")]
+    #[arg(long, conflicts_with = "accept", help_heading = "What is checked")]
     coverage: bool,
     #[command(flatten)]
     threads: Threads,

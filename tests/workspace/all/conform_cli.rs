@@ -252,9 +252,6 @@ fn a_wrong_use_is_2() {
         assert_eq!(ran.code, Some(2), "{args:?}: {}", ran.err);
         assert_eq!(ran.out, "", "{args:?}");
     }
-    let help = run("conform", &["-h"]);
-    assert_eq!(help.code, Some(0));
-    assert!(help.out.starts_with("Examples:\n"), "{}", help.out);
 }
 
 #[test]

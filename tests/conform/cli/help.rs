@@ -1,0 +1,157 @@
+//! What follows the flags in each command's help: its own examples, and exit codes.
+
+pub const CONFORM: &str = "\
+The command `mutants`, which puts bugs into the code, needs a build with `--features mutants`.
+
+Examples:
+  conform replay         replay the model's traces on the real code
+  conform explore        compare model and code in the browser
+  conform replay --help  show a command's flags and examples
+
+Exit codes:
+  0   every check passed
+  2   usage error or unreadable input
+  16  the core set or a figure is out of date, or an altered trace passes for no known reason
+  17  the model and the implementation differ, or clients of the implementation see an anomaly
+  18  a trace no longer replays (a step is not enabled, or a predicted divergence is missing),
+      or a mutant has an unexpected result
+  70  internal error
+";
+
+pub const REPLAY: &str = "\
+Examples:
+  conform replay traces/diverge/truncate-to-hw.jsonl  explain where the code leaves a broken rule
+  conform replay                                      replay every committed trace
+  conform replay traces/conform --verbose             replay a folder, with a row for each trace
+  conform replay x.jsonl --disk memory                replay one trace, in memory only
+  conform replay --format json                        print the results as JSON
+";
+
+pub const EDGES: &str = "\
+Examples:
+  conform edges                     compare every transition of six scenarios
+  conform edges --scenario unclean  ... of one scenario
+  conform edges --all               ... of the standard suite (slow)
+";
+
+pub const CRASH_POINTS: &str = "\
+Examples:
+  conform crash-points          crash brokers along every committed trace
+  conform crash-points x.jsonl  ... along one trace
+";
+
+pub const COVER: &str = "\
+Examples:
+  conform cover --scenario lag  cover every transition of one scenario
+";
+
+pub const CORE: &str = "\
+Examples:
+  conform core          write traces/core anew (minutes)
+  conform core --check  check that the core set is up to date
+";
+
+pub const CORRUPT: &str = "\
+Examples:
+  conform corrupt  check that altered traces of the core set are rejected
+";
+
+#[cfg(feature = "mutants")]
+pub const MUTANTS: &str = "\
+Examples:
+  conform mutants                          test every mutant
+  conform mutants --mutant truncate-to-hw  test the mutant of one fault
+";
+
+pub const SIMULATE: &str = "\
+Examples:
+  conform simulate --seed 7 --out run   run one random schedule, and write its logs
+  conform simulate --runs 100 --accept  validate 100 runs against the model
+";
+
+pub const EXPLORE: &str = "\
+Examples:
+  conform explore --scenario shutdown                  step through a scenario
+  conform explore traces/diverge/truncate-to-hw.jsonl  open a trace
+";
+
+pub const ACCEPT: &str = "\
+Examples:
+  conform accept run  validate the logs that `conform simulate --out run` wrote
+";
+
+pub const CHAOS: &str = "\
+Examples:
+  conform chaos --runs 20        run real brokers under faults, 20 times
+  conform chaos --episode storm  run only one kind of episode
+";
+
+pub const ANOMALIES: &str = "\
+Examples:
+  conform anomalies           list the anomalies that clients see in each trace
+  conform anomalies --broken  ... that each fault can cause
+";
+
+pub const KAFKA: &str = "\
+For maintainers:
+  record  Regenerate the committed traces of the protocol kafka-4.x; needs no Java
+
+Examples:
+  conform kafka lose X1  make stock brokers lose an acknowledged record
+  conform kafka replay   replay the committed traces on Kafka's own classes
+
+These need JDK 17 or newer, Maven (which downloads Kafka), and the checkout that this program was
+built from.
+
+Exit codes:
+  0   the expected outcome occurred, and every difference is explained
+  1   lose: the opposite outcome occurred
+  2   usage error, unreadable trace, no Java, or no checkout
+  3   lose: the scenario could not be set up
+  16  an altered field is not detected, a class of step is not covered, or traces are out of date
+  17  Kafka differs from the model for no known reason
+  70  internal error
+";
+
+pub const KAFKA_LOSE: &str = "\
+Examples:
+  conform kafka lose X1                  make stock brokers lose an acknowledged record
+  conform kafka lose X1 --control        run the same without the cause: nothing is lost
+  conform kafka lose X1 --release 4.2.2  use another Kafka release
+";
+
+pub const KAFKA_REPLAY: &str = "\
+Examples:
+  conform kafka replay          replay the committed traces on Kafka's own classes
+  conform kafka replay x.jsonl  replay one trace
+";
+
+pub const KAFKA_WALK: &str = "\
+Examples:
+  conform kafka walk               compare the model's protocol kafka-4.x with Kafka
+  conform kafka walk --walks 2000  ... on more random walks
+";
+
+pub const KAFKA_RECORD: &str = "\
+Examples:
+  conform kafka record          write traces/kafka anew
+  conform kafka record --check  check that those traces are up to date
+";
+
+pub const RESULTS: &str = "\
+Examples:
+  conform results                        update the figures in docs/results.md
+  conform results --check                check that they are current
+  conform results --only crash-points    update one figure
+  conform results --print 'edges --all'  print a figure in full
+
+In the page, a figure is the text between a line with one of these marks and <!-- end -->:
+  <!-- conform FIGURE -->                the full figure, with its table
+  <!-- conform FIGURE: total -->         its total, in one line
+
+Exit codes:
+  0   the figures were updated or are current
+  2   usage error, a missing or malformed mark, or a measurement failed
+  16  with --check: a figure is out of date
+  70  internal error
+";

@@ -35,8 +35,10 @@ const EXIT_IO: u8 = 74;
 #[command(
     name = "klog",
     version,
-    about = "A Kafka-shaped replicated log",
-    before_help = "Example: klog cluster --nodes 3",
+    about = "klog is a broker for Kafka's clients: a replicated log with Kafka's protocol and \
+             files. It also operates clusters and reads data folders, its own and Kafka's.",
+    max_term_width = 100,
+    after_help = "Example: klog cluster --nodes 3",
     arg_required_else_help = true
 )]
 struct Cli {
@@ -47,39 +49,39 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     /// Run a cluster for Kafka's clients on this machine, a process for each broker
-    #[command(before_help = "Example: klog cluster --nodes 3")]
+    #[command(after_help = "Example: klog cluster --nodes 3")]
     Cluster(command::Cluster),
     /// Run one broker of a cluster
-    #[command(before_help = "Example: klog serve --config server.properties")]
+    #[command(after_help = "Example: klog serve --config server.properties")]
     Serve(command::Serve),
     /// Create, list, describe, alter, reassign or delete topics, of klog or Kafka
-    #[command(before_help = "Example: klog topic create orders --partitions 8")]
+    #[command(after_help = "Example: klog topic create orders --partitions 8")]
     Topic(topic::Arguments),
     /// Show brokers, partitions and groups with their offsets and lags, of klog or Kafka
-    #[command(before_help = "Example: klog describe partitions orders")]
+    #[command(after_help = "Example: klog describe partitions orders")]
     Describe(describe::Arguments),
     /// Ask whether a broker may stop now, and every partition still take acks=all; 1 is no
-    #[command(before_help = "Example: klog may-stop 2 --wait 600")]
+    #[command(after_help = "Example: klog may-stop 2 --wait 600")]
     MayStop(may_stop::Arguments),
     /// Print a user's line for klog.sasl.users.file; the password is read from standard input
-    #[command(before_help = "Example: klog scram-user alice < password >> users")]
+    #[command(after_help = "Example: klog scram-user alice < password >> users")]
     ScramUser {
         /// The name to log in with
         name: String,
     },
     /// Replicate one partition between two brokers, step by step, and check each claim
     #[command(
-        before_help = "Example: klog replica-demo --rounds 4 --min-isr 2 --now-ms 1700000000000"
+        after_help = "Example: klog replica-demo --rounds 4 --min-isr 2 --now-ms 1700000000000"
     )]
     ReplicaDemo(ReplicaDemo),
     /// Show a partition, a data folder or a single file of klog or Kafka, without changing it
-    #[command(before_help = "Example: klog dump-log /var/lib/kafka/orders-0 --records")]
+    #[command(after_help = "Example: klog dump-log /var/lib/kafka/orders-0 --records")]
     DumpLog(DumpLog),
     /// Show where the replicas of a partition diverge, and which records the leader lacks
-    #[command(before_help = "Example: klog compare b1/orders-0 b2/orders-0 --export lost.jsonl")]
+    #[command(after_help = "Example: klog compare b1/orders-0 b2/orders-0 --export lost.jsonl")]
     Compare(Compare),
     /// Do to a stopped broker's data folders what a start does: check every log, and mend it
-    #[command(before_help = "Example: klog recover /var/lib/kafka")]
+    #[command(after_help = "Example: klog recover /var/lib/kafka")]
     Recover(Recover),
 }
 

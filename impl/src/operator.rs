@@ -31,11 +31,12 @@ struct Access {
         default_value = "localhost:9092",
         value_name = "HOST:PORT,...",
         value_delimiter = ',',
-        value_parser = address
+        value_parser = address,
+        help_heading = "Connection"
     )]
     bootstrap_server: Vec<String>,
     /// A client's properties, for TLS and SASL: security.protocol, ssl.truststore.location, ...
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE", help_heading = "Connection")]
     command_config: Option<PathBuf>,
     /// Text for people, or one JSON document
     #[arg(long, global = true, value_enum, default_value_t = Format::Human)]

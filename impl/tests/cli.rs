@@ -77,15 +77,3 @@ fn wrong_arguments_exit_with_2_and_say_what_is_right() {
         assert_eq!(output.stdout, b"");
     }
 }
-
-#[test]
-fn help_begins_with_an_example() {
-    for (arguments, command) in
-        [(&["--help"][..], "cluster"), (&["replica-demo", "--help"], "replica-demo")]
-    {
-        let output = klog(arguments);
-        assert_eq!(output.status.code(), Some(0));
-        let text = String::from_utf8(output.stdout).unwrap();
-        assert!(text.starts_with(&format!("Example: klog {command} ")), "{text}");
-    }
-}

@@ -22,17 +22,17 @@ pub struct Arguments {
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Part {
     /// Each broker's state, and how many partitions it has, leads and lags in
-    #[command(before_help = "Example: klog describe brokers")]
+    #[command(after_help = "Example: klog describe brokers")]
     Brokers,
     /// Leader, ISR, ELR, log start, high watermark, and each replica's log end and lag
-    #[command(before_help = "Example: klog describe partitions orders")]
+    #[command(after_help = "Example: klog describe partitions orders")]
     Partitions {
         /// Only this topic's
         #[arg(value_parser = topic_name)]
         topic: Option<String>,
     },
     /// Each group's state, and its committed offset, lag and member in each partition
-    #[command(before_help = "Example: klog describe groups billing")]
+    #[command(after_help = "Example: klog describe groups billing")]
     Groups {
         /// Only this group
         group: Option<String>,

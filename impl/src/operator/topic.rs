@@ -24,22 +24,22 @@ pub struct Arguments {
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Action {
     /// Create a topic
-    #[command(before_help = "Example: klog topic create orders --partitions 8")]
+    #[command(after_help = "Example: klog topic create orders --partitions 8")]
     Create(Create),
     /// List the names of all topics
-    #[command(before_help = "Example: klog topic list")]
+    #[command(after_help = "Example: klog topic list")]
     List,
     /// Show the settings of a topic, or of all, and each partition's leader, replicas, ISR and ELR
-    #[command(before_help = "Example: klog topic describe orders")]
+    #[command(after_help = "Example: klog topic describe orders")]
     Describe(Name),
     /// Change settings of a topic
-    #[command(before_help = "Example: klog topic alter orders --config retention.ms=86400000")]
+    #[command(after_help = "Example: klog topic alter orders --config retention.ms=86400000")]
     Alter(Alter),
     /// Move a partition to other brokers; it has both sets of replicas until the new are in sync
-    #[command(before_help = "Example: klog topic reassign orders --partition 0 --replicas 2,3,4")]
+    #[command(after_help = "Example: klog topic reassign orders --partition 0 --replicas 2,3,4")]
     Reassign(Reassign),
     /// Delete a topic and its records
-    #[command(before_help = "Example: klog topic delete orders")]
+    #[command(after_help = "Example: klog topic delete orders")]
     Delete(Name),
 }
 

@@ -19,6 +19,7 @@ mod explorer;
 mod extending;
 mod first_screen;
 mod formats;
+mod help_pages;
 mod judge;
 mod kafka;
 mod klog_cli;

@@ -1,0 +1,51 @@
+//! The help of `conform` and `klog`, and of every subcommand of theirs.
+
+use crate::support::run;
+
+/// The names under a heading of the page.
+fn listed<'a>(page: &'a str, heading: &str) -> Vec<&'a str> {
+    let lines = page.lines().skip_while(|line| *line != heading).skip(1);
+    let rows = lines.take_while(|line| !line.is_empty()).filter(|line| !line.starts_with("   "));
+    rows.filter_map(|row| row.split_whitespace().next()).filter(|name| *name != "help").collect()
+}
+
+/// Checks the page of this command and those below it. Returns how many there are.
+fn check_pages(command: &str) -> usize {
+    let words: Vec<&str> = command.split(' ').chain(["--help"]).collect();
+    let ran = run(words[0], &words[1..]);
+    let page = ran.out;
+    assert_eq!(ran.code, Some(0), "{command}: {}", ran.err);
+    assert!(page.lines().count() <= 50, "{page}");
+    assert!(page.lines().all(|line| line.chars().count() <= 100), "{page}");
+    let (about, rest) = page.split_once("\n\n").expect(&page);
+    assert!(!about.contains("Example") && rest.starts_with(&format!("Usage: {command}")), "{page}");
+    let (_, examples) = rest.split_once("\nExample").expect(&page);
+    let examples = examples.split_once(':').expect(&page).1.split("\n\n").next().expect(&page);
+    for example in examples.trim().lines() {
+        assert!(example.trim_start().starts_with(command), "{command} shows `{example}`");
+    }
+    let is_flag = |line: &&str| line.trim_start().starts_with('-');
+    for group in rest.split("\n\n") {
+        assert!(group.lines().filter(is_flag).count() <= 8, "too many for one heading: {group}");
+    }
+    let below = [listed(&page, "Commands:"), listed(&page, "For maintainers:")].concat();
+    1 + below.iter().map(|name| check_pages(&format!("{command} {name}"))).sum::<usize>()
+}
+
+#[test]
+fn every_page_says_what_the_command_is_and_fits_a_screen_with_its_own_examples() {
+    assert_eq!((check_pages("conform"), check_pages("klog")), (18, 20));
+}
+
+#[test]
+fn the_commands_of_maintainers_are_listed_apart() {
+    let page = run("conform", &["--help"]).out;
+    let users = ["replay", "edges", "simulate", "explore", "accept", "chaos", "anomalies", "kafka"];
+    assert_eq!(listed(&page, "Commands:"), users);
+    let maintainers = ["crash-points", "cover", "core", "corrupt", "results"];
+    assert_eq!(listed(&page, "For maintainers:"), maintainers);
+    assert!(page.contains("`mutants`"), "{page}");
+    let kafka = run("conform", &["kafka", "--help"]).out;
+    assert_eq!(listed(&kafka, "Commands:"), ["lose", "replay", "walk"]);
+    assert_eq!(listed(&kafka, "For maintainers:"), ["record"]);
+}

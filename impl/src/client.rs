@@ -4,6 +4,8 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::{Duration, Instant};
 
+use rustix::io::Errno;
+
 use crate::security::scram::Login;
 use crate::security::{Dialer, Stream};
 use crate::types::ErrorCode;
@@ -72,9 +74,9 @@ impl Connection {
             stream = stream.or_else(|_| TcpStream::connect_timeout(&address, timeout));
         }
         let stream = stream?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(timeout))?;
-        stream.set_write_timeout(Some(timeout))?;
+        despite_reset(stream.set_nodelay(true))?;
+        despite_reset(stream.set_read_timeout(Some(timeout)))?;
+        despite_reset(stream.set_write_timeout(Some(timeout)))?;
         let host = address.rsplit_once(':').map_or(address, |it| it.0).trim_matches(['[', ']']);
         let stream = Stream::connect(stream, host, dialer.tls.as_ref())?;
         let mut connection = Self { stream, timeout, last_id: CorrelationId(0), frame: Vec::new() };
@@ -101,7 +103,8 @@ impl Connection {
 
     /// For a caller that has more than one request in flight.
     pub(crate) fn into_stream(self) -> io::Result<Stream> {
-        self.stream.socket.set_read_timeout(Some(self.timeout)).map(|()| self.stream)
+        despite_reset(self.stream.socket.set_read_timeout(Some(self.timeout)))?;
+        Ok(self.stream)
     }
 
     /// Sets how long each later call may take.
@@ -124,7 +127,7 @@ impl Connection {
         self.frame.clear();
         let client_id = Some("klog");
         wire::encode_versioned_request(&mut self.frame, version, self.last_id, client_id, request);
-        self.stream.socket.set_write_timeout(Some(self.timeout))?;
+        despite_reset(self.stream.socket.set_write_timeout(Some(self.timeout)))?;
         (&self.stream).write_all(&self.frame).map_err(|error| self.failure(error))?;
         self.receive(deadline)?;
         match wire::decode_versioned_response(&self.frame, version)? {
@@ -142,7 +145,7 @@ impl Connection {
             if left.is_zero() {
                 return Err(ClientError::TimedOut(self.timeout));
             }
-            self.stream.socket.set_read_timeout(Some(left))?;
+            despite_reset(self.stream.socket.set_read_timeout(Some(left)))?;
             match (&self.stream).read(&mut chunk) {
                 Ok(0) => return Err(ClientError::Closed),
                 Ok(count) => self.frame.extend_from_slice(&chunk[..count]),
@@ -163,5 +166,27 @@ impl Connection {
             | io::ErrorKind::UnexpectedEof => ClientError::Closed,
             _ => error.into(),
         }
+    }
+}
+
+/// The result of setting an option of a socket. macOS refuses that with EINVAL once the connection
+/// is reset; the next read or write then says that it is closed, as on other systems.
+fn despite_reset(set: io::Result<()>) -> io::Result<()> {
+    match set {
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) => Ok(()),
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Errno, despite_reset, io};
+
+    #[test]
+    fn only_the_refusal_of_an_option_after_a_reset_is_ignored() {
+        assert!(despite_reset(Err(Errno::INVAL.into())).is_ok());
+        assert!(despite_reset(Err(Errno::BADF.into())).is_err());
+        // What the standard library says of a timeout of zero.
+        assert!(despite_reset(Err(io::ErrorKind::InvalidInput.into())).is_err());
     }
 }

@@ -14,7 +14,6 @@ fn frame(json: &str) -> Vec<u8> {
 /// What the voter says before it closes the connection.
 fn last_words(mut stream: &TcpStream) -> String {
     let mut said = Vec::new();
-    stream.set_read_timeout(Some(LONG)).unwrap();
     if let Err(error) = stream.read_to_end(&mut said) {
         assert_eq!(error.kind(), ErrorKind::ConnectionReset);
     }
@@ -27,6 +26,8 @@ fn garbage_closes_its_connection_and_harms_nothing() {
     let [leader, follower, _] = cluster.roles();
     let send = |bytes: &[u8]| {
         let mut stream = TcpStream::connect(&cluster.configs[&leader].listen).unwrap();
+        // Now, because macOS sets no option of a socket that has been reset.
+        stream.set_read_timeout(Some(LONG)).unwrap();
         stream.write_all(bytes).unwrap();
         stream
     };

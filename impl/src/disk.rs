@@ -18,7 +18,7 @@ use std::path::PathBuf;
 pub use crate::deprecated::disk::*;
 pub use faulty::{AfterFault, Fault, FaultOn, FaultyDisk};
 pub(crate) use fs::named_twice;
-pub use fs::{FsDisk, Lock, copy_in_memory, files_in};
+pub use fs::{FsDisk, Lock, copy_in_memory, files_in, raise_file_limit};
 pub use mem::{DataFate, EntryChange, EntryFate, MemDisk, Survival, UnflushedFile};
 
 /// Suffix of the temporary file that [`Disk::replace`] renames into place. One that a crash left

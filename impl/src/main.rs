@@ -14,7 +14,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use klog::compare::{self, CompareError, Export};
 use klog::data::{DataError, LogDirs, Options, layout};
 use klog::demo::{self, DemoError, Settings};
-use klog::disk::{Disk as _, FsDisk};
+use klog::disk::{Disk as _, FsDisk, raise_file_limit};
 use klog::dump::Printer;
 use klog::log::{LogError, checkpoint, holds_records};
 use klog::operator::{OperatorError, describe, may_stop, topic};
@@ -304,6 +304,7 @@ fn recover(arguments: &Recover, out: &mut dyn Write) -> io::Result<u8> {
     if let Some(why) = arguments.folders.iter().find_map(|path| unfit_for_recovery(path)) {
         return Ok(fail(EXIT_USAGE, &why));
     }
+    raise_file_limit();
     let options = Options { accept_loss: arguments.accept_loss, ..Options::default() };
     let run = || -> Result<_, DataError> {
         let (dirs, mut started) = LogDirs::open(&arguments.folders, &options)?;

@@ -34,6 +34,7 @@ fn main() -> ExitCode {
         // Prints the help or the version.
         Err(error) => error.exit(),
     };
+    klog::disk::raise_file_limit();
     ExitCode::from(match refusal::guard(|| cli::run(&args)) {
         Ok(code) => code,
         Err(Some(sentence)) => {

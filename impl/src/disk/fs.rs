@@ -10,8 +10,22 @@ use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 use super::{Disk, DiskError, DiskOp, MemDisk};
 pub use lock::Lock;
+
+/// Lets this process open as many files as the system allows. Each segment and each connection
+/// takes one, and macOS starts a process with 256.
+pub fn raise_file_limit() {
+    /// What macOS always grants. It reports no hard limit, but may refuse an unlimited soft one.
+    const OPEN_MAX: u64 = 10_240;
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum });
+    if raise(maximum).is_err() && current.is_some_and(|it| it < OPEN_MAX) {
+        raise(Some(OPEN_MAX)).ok();
+    }
+}
 
 /// The first of these paths that leads to the same place as an earlier one.
 pub(crate) fn named_twice(paths: &[PathBuf]) -> Option<&PathBuf> {

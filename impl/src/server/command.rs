@@ -12,13 +12,12 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 
 use super::settings::{Settings, SettingsError};
 use super::shared::pause;
 use super::{Broker, ServerError, sync_file};
-use crate::disk::{Disk as _, FsDisk};
+use crate::disk::{Disk as _, FsDisk, raise_file_limit};
 use crate::witness::{self, End};
 
 /// How often signals and failures are looked for.
@@ -78,9 +77,7 @@ impl Serve {
     /// Serves until a signal or a failure. It prints one line when the broker is active.
     pub fn run(&self, out: &mut dyn Write) -> Result<(), ServerError> {
         let (settings, stop) = (Settings::read(&self.config)?, stop_flag()?);
-        // Each connection and each segment takes a file.
-        let maximum = getrlimit(Resource::Nofile).maximum;
-        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).ok();
+        raise_file_limit();
         if self.supervised {
             let stop = stop.clone();
             thread::spawn(move || {

@@ -3,7 +3,6 @@
 use std::io::Write as _;
 use std::time::Duration;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::tempdir;
 
 use crate::support::{Client, Process, TOPIC, alone, eventually, klog};
@@ -33,8 +32,7 @@ fn head(length: usize, key: u8) -> Vec<u8> {
 #[test]
 #[cfg(target_os = "linux")]
 fn a_thousand_idle_connections_garbage_half_frames_and_huge_lengths() {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
+    klog::disk::raise_file_limit();
     let dir = tempdir().unwrap();
     let (broker, address) = serve(dir.path(), "");
     assert_eq!(klog(dir.path(), &["topic", "create", TOPIC, "--bootstrap-server", &address]).0, 0);

@@ -60,6 +60,7 @@ const EXEMPT: &[(&str, Impurity, &str)] = &[
         Impurity::File,
         "is the disk of real files, the only one who touches them",
     ),
+    ("impl/src/disk/fs.rs", Impurity::Process, "raises the limit on open files"),
     ("impl/src/client.rs", Impurity::Socket, "is a broker's client"),
     ("impl/src/client.rs", Impurity::Clock, "gives up on a broker that is silent"),
     ("impl/src/compare/export.rs", Impurity::File, "writes the file that --export names"),

@@ -30,7 +30,7 @@ fn head(length: usize, key: u8) -> Vec<u8> {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux tells the peak memory of a process")]
 fn a_thousand_idle_connections_garbage_half_frames_and_huge_lengths() {
     klog::disk::raise_file_limit();
     let dir = tempdir().unwrap();

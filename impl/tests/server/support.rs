@@ -97,11 +97,15 @@ pub fn signal(pid: u32, signal: Signal) {
 /// SIGSTOP, which takes a moment to reach every thread.
 pub fn stop(pid: u32) {
     signal(pid, Signal::STOP);
-    let runs = |thread: std::fs::DirEntry| {
-        std::fs::read_to_string(thread.path().join("stat")).is_ok_and(|it| !it.contains(") T "))
-    };
-    let threads = || std::fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten();
-    eventually("it stops", || (!threads().any(runs)).then_some(()));
+    // On Linux `ps` shows only the first thread without `-L`. macOS stops all at once.
+    let threads = cfg!(target_os = "linux").then_some("-L");
+    let mut ps = Command::new("ps");
+    ps.args(threads).args(["-o", "stat=", "-p", &pid.to_string()]);
+    eventually("it stops", || {
+        let states = String::from_utf8(ps.output().expect("`ps` runs").stdout).unwrap();
+        assert!(!states.is_empty(), "process {pid} is gone");
+        states.lines().all(|state| state.trim_start().starts_with('T')).then_some(())
+    });
 }
 
 /// The exit code, standard output and standard error.

@@ -2,6 +2,8 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
 use klog_conform::chaos::{Schedule, Step, generate};
 use serde_json::Value;
@@ -97,21 +99,16 @@ fn a_power_loss_of_all_brokers_is_noticed() {
     assert_eq!(Schedule::read(Path::new(again.expect("a command"))), Schedule::read(file.as_ref()));
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 fn no_broker_outlives_the_command_not_even_a_stopped_one() {
-    use std::process::{Command, Stdio};
-    use std::time::{Duration, Instant};
-
     let out = folder();
     let file = write(out.path(), vec![Step::Pause { broker: 2 }, Step::Wait { ms: 60_000 }]);
     // The state of each process that has a file of this folder among its arguments.
     let states = || -> Vec<String> {
-        let processes = fs::read_dir("/proc").expect("Linux").flatten().map(|it| it.path());
-        let read =
-            |process: &Path, name| fs::read_to_string(process.join(name)).unwrap_or_default();
-        let ours = processes.filter(|it| read(it, "cmdline").contains(text(out.path())));
-        ours.map(|it| read(&it, "stat")).collect()
+        let ps = Command::new("ps").args(["-A", "-ww", "-o", "stat=", "-o", "args="]).output();
+        let all = String::from_utf8_lossy(&ps.expect("`ps` runs").stdout).into_owned();
+        let ours = all.lines().filter(|line| line.contains(text(out.path())));
+        ours.map(|line| line.trim_start().to_owned()).collect()
     };
     let comes = |is_so: &dyn Fn() -> bool| {
         let deadline = Instant::now() + Duration::from_secs(40);
@@ -123,7 +120,7 @@ fn no_broker_outlives_the_command_not_even_a_stopped_one() {
     let mut command = Command::new(crate::support::binary("conform"));
     command.args(["chaos", "--schedule", &file, "--out", text(out.path())]).stderr(Stdio::null());
     let mut command = command.spawn().expect("it starts");
-    let was_stopped = comes(&|| states().iter().any(|stat| stat.contains(") T ")));
+    let was_stopped = comes(&|| states().iter().any(|stat| stat.starts_with('T')));
     command.kill().and_then(|()| command.wait()).expect("it ends");
     assert!(was_stopped);
     assert!(comes(&|| states().is_empty()), "{:?}", states());

@@ -101,21 +101,22 @@ fn two_processes_print_the_document_of_one() {
     }
 }
 
-/// Comes back when a process has been busy for half a second.
-#[cfg(target_os = "linux")]
+/// Comes back when a process has been busy for half a second, or on Linux, whose `ps` counts whole
+/// seconds, for one.
+#[expect(clippy::disallowed_methods, reason = "a real process takes real time")]
 fn has_worked(process: u32) {
-    let busy = || {
-        let stat = fs::read_to_string(format!("/proc/{process}/stat")).expect("it runs");
-        let (_, figures) = stat.rsplit_once(')').expect("the name stands in brackets");
-        // The time in user mode, in hundredths of a second.
-        figures.split_whitespace().nth(11).expect("a figure").parse::<u64>().expect("a number")
+    let mut ps = Command::new("ps");
+    ps.args(["-o", "time=", "-p", &process.to_string()]);
+    let mut seconds = || {
+        let time = String::from_utf8(ps.output().expect("`ps` runs").stdout).expect("text");
+        let parts = time.trim().split(':').map(|it| it.parse::<f64>().expect("it runs"));
+        parts.fold(0.0, |sum, part| sum * 60.0 + part)
     };
-    while busy() < 50 {
-        std::thread::yield_now();
+    while seconds() < 0.5 {
+        std::thread::sleep(std::time::Duration::from_millis(20));
     }
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 fn a_process_that_is_killed_is_reported_and_nothing_holds() {
     let folder = TempDir::new().expect("a folder");

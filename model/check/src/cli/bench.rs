@@ -229,7 +229,8 @@ fn load() -> Option<f64> {
 fn table(document: &Document, runs: u8) -> String {
     let mut text = format!("median of {runs} runs, each in a separate process\n\n");
     for (bench, load) in document.benches.iter().zip(&document.load) {
-        let _ = writeln!(text, "{}  (load {})", bench.name, load.unwrap_or(f64::NAN));
+        let load = load.map(|load| format!("  (load {load})")).unwrap_or_default();
+        let _ = writeln!(text, "{}{load}", bench.name);
         let mut line = |label: &str, run: &Figures| {
             let _ = writeln!(
                 text,

@@ -73,6 +73,8 @@ fn cold(files: &[PathBuf], bytes: u64, pass: impl FnOnce() -> io::Result<()>) ->
     for path in files {
         rustix::fs::fadvise(File::open(path)?, 0, None, rustix::fs::Advice::DontNeed)?;
     }
+    #[cfg(not(target_os = "linux"))]
+    let _ = files;
     let began = Instant::now();
     pass()?;
     Ok(bytes as f64 / 1e6 / began.elapsed().as_secs_f64())

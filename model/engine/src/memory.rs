@@ -45,7 +45,7 @@ impl Words {
             let _ = self.map.advise_range(memmap2::Advice::HugePage, from, whole);
         }
         #[cfg(not(all(target_os = "linux", not(miri))))]
-        let _ = len;
+        let _ = (self, len);
     }
 
     #[inline]

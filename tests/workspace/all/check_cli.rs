@@ -215,7 +215,7 @@ fn a_loss_that_was_recorded_replays_on_the_real_code() {
     assert_eq!((code, err.as_str()), (Some(12), ""), "{out}");
     let file = folder.path().join("one-crash-kafka-0.10-committed-survives.jsonl");
     assert!(out.contains(&format!("\nrecorded to {}\n", file.display())), "{out}");
-    let ran = run("conform", &["replay", to]);
+    let ran = run("conform", &["replay", to, "--verbose"]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
     assert!(
         ran.out.contains("committed-survives.jsonl  files  6 steps  diverges as predicted in ")

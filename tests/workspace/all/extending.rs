@@ -47,7 +47,7 @@ fn the_real_code_diverges_from_a_rule_of_ones_own_where_its_trace_says() {
 
     let folder = tempfile::tempdir().expect("a temporary folder");
     fs::write(folder.path().join("own.jsonl"), trace.to_text()).expect("a file");
-    let ran = run("conform", &["replay", folder.path().to_str().expect("UTF-8")]);
+    let ran = run("conform", &["replay", "--verbose", folder.path().to_str().expect("UTF-8")]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
     assert_eq!(ran.out.matches("diverges as predicted").count(), 2, "{}", ran.out);
 }

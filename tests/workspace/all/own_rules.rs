@@ -82,7 +82,7 @@ fn traces_and_checkpoints_know_a_rule_by_its_text() {
     assert!(ran.out.contains("&rules=klog%2Bown%3A%28joins%3A%20leo%20%2B"), "{}", ran.out);
     for (program, command, says) in [
         ("check", "explain", LOSES),
-        ("conform", "replay", "diverges as predicted"),
+        ("conform", "replay", "does not follow it in step"),
         ("conform", "anomalies", "1 trace"),
     ] {
         let ran = run_in(folder.path(), program, &[command, file]);
@@ -181,7 +181,6 @@ fn an_endless_search_is_refused_and_keeps_what_it_found() {
     }
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 #[ignore = "slow"]
 fn the_examples_of_the_help_with_a_broken_rule_lose_a_record() {

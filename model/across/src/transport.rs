@@ -407,7 +407,11 @@ impl Stream for PeerStream {
             let peer = connections.peer(self.process);
             let mut writer = peer.writer.lock().unwrap_or_else(PoisonError::into_inner);
             let sent = writer.send(DONE, &[]);
-            let sent = sent.and_then(|()| writer.socket.shutdown(Shutdown::Write));
+            let sent = sent.and_then(|()| match writer.socket.shutdown(Shutdown::Write) {
+                // What macOS says if the peer has read `DONE` and closed meanwhile.
+                Err(error) if error.kind() == io::ErrorKind::NotConnected => Ok(()),
+                other => other,
+            });
             writer.done = true;
             drop(writer);
             if let Err(error) = sent {

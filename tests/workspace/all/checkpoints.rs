@@ -378,17 +378,15 @@ fn a_damaged_checkpoint_is_refused_with_the_file() {
 }
 
 /// Runs `check` where no file may grow beyond some ten thousand bytes.
-#[cfg(target_os = "linux")]
 fn on_a_small_disk(arguments: &[&str]) -> Summary {
     let arguments = format!("{} --format json", arguments.join(" "));
     told_by(crate::support::run_in_shell("check", "ulimit -f 100;", &arguments))
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 fn a_disk_that_is_full_bounds_a_search_and_keeps_its_checkpoint() {
     let (_folder, path) = folder();
-    let (spill, kept, full) = (path("spill"), path("kept"), path("full"));
+    let (spill, kept) = (path("spill"), path("kept"));
     let whole = summary(&TWIN);
     let flags = with(&LITTLE, &["--spill", &spill, "--checkpoint", &kept]);
     for (cut, place) in [
@@ -406,6 +404,13 @@ fn a_disk_that_is_full_bounds_a_search_and_keeps_its_checkpoint() {
     // A violation that was found stands.
     let violated = on_a_small_disk(&with(&LARGE, &["--checkpoint", &path("large")]));
     proves_nothing(&violated, "disk", 12);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux has /dev/full")]
+fn a_device_that_is_full_bounds_a_search_and_leaves_an_incomplete_checkpoint() {
+    let (_folder, path) = folder();
+    let full = path("full");
     fs::create_dir(&full).expect("room");
     std::os::unix::fs::symlink("/dev/full", path("full/links")).expect("a link");
     let cut = summary(&with(&SMALL, &["--checkpoint", &full]));

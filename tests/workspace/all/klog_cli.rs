@@ -214,7 +214,6 @@ fn the_demo_refuses_what_it_cannot_do_with_2() {
     }
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 fn a_disk_that_fails_under_the_demo_ends_it_with_74() {
     let folder = tempfile::tempdir().expect("a temporary folder");

@@ -137,7 +137,6 @@ pub fn conforming() -> impl Iterator<Item = NamedTrace> {
 
 /// Runs a command line in a shell that lets no file grow beyond a few hundred bytes, or gives it
 /// a full device to print to.
-#[cfg(target_os = "linux")]
 pub fn run_in_shell(name: &str, before: &str, arguments: &str) -> CommandResult {
     let program = binary(name).display().to_string();
     let line = format!("{before} exec '{program}' {arguments}");

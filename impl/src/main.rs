@@ -80,7 +80,7 @@ enum Command {
     /// Show where the replicas of a partition diverge, and which records the leader lacks
     #[command(after_help = "Example: klog compare b1/orders-0 b2/orders-0 --export lost.jsonl")]
     Compare(Compare),
-    /// Do to a stopped broker's data folders what a start does: check every log, and mend it
+    /// Do to a stopped broker's data folders what a start does: check every log, and repair it
     #[command(after_help = "Example: klog recover /var/lib/kafka")]
     Recover(Recover),
 }

@@ -47,7 +47,7 @@ Examples:
 
 pub const CORE: &str = "\
 Examples:
-  conform core          write traces/core anew (minutes)
+  conform core          rewrite traces/core (minutes)
   conform core --check  check that the core set is up to date
 ";
 
@@ -134,7 +134,7 @@ Examples:
 
 pub const KAFKA_RECORD: &str = "\
 Examples:
-  conform kafka record          write traces/kafka anew
+  conform kafka record          rewrite traces/kafka
   conform kafka record --check  check that those traces are up to date
 ";
 

@@ -21,12 +21,12 @@ pub fn wrap(label: &str, text: &str) -> String {
     textwrap::fill(text.trim_end(), options) + "\n"
 }
 
-/// The lines of a text in a column of this width.
+/// The lines of a text in a column of this width. Only a word that is wider is split.
 pub fn column(text: &str, width: usize) -> Vec<String> {
-    textwrap::wrap(text, options(width)).into_iter().map(String::from).collect()
+    textwrap::wrap(text, options(width).break_words(true)).into_iter().map(String::from).collect()
 }
 
-/// Names such as `truncate-to-hw` are never split, so that they can be copied.
+/// Names such as `truncate-to-hw` are not split at their hyphens, so that they can be copied.
 fn options<'a>(width: usize) -> Options<'a> {
     Options::new(width).break_words(false).word_splitter(WordSplitter::NoHyphenation)
 }

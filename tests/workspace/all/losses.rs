@@ -113,7 +113,10 @@ fn a_loss_under_a_release_names_the_faults_that_it_needs() {
     for (flags, needed) in [
         ("kafka-0.10", &["truncate-to-hw", "resume-epoch-after-restart"][..]),
         ("kafka-0.11", &["join-isr-while-fenced", "equal-partition-epoch-cancels-pending"]),
-        ("kafka-3.7 --scenario last-replica", &["last-replica-standing-without-elr"]),
+        (
+            "kafka-3.7 --scenario last-replica",
+            &["last-replica-standing-without-elr", "hw-under-min-isr"],
+        ),
     ] {
         let out =
             output(&format!("check run --property committed-survives --protocol {flags}"), 12);

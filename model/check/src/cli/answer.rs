@@ -20,8 +20,9 @@ use crate::names;
 use crate::rule::forms::Form;
 
 /// The failures that replication promises to survive.
-pub const GUARANTEE: &str = "The guarantee covers acks=all through lag, crashes and leader changes, \
-    as long as every election is clean and fewer than min ISR copies of a record lose power.";
+pub const GUARANTEE: &str = "The guarantee covers acks=all through lag, crashes and leader \
+    changes, as long as every election is clean and fewer than min ISR copies of a record lose \
+    power.";
 
 /// One sentence or two in each element.
 pub fn answer(run: &Report) -> Vec<String> {

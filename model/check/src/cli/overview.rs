@@ -1,8 +1,6 @@
 //! The screen of plain `check`: do committed records survive without epoch-based truncation, and
 //! with it? Then the standard suite in a few lines, and what to type next.
 
-use std::fmt::Write as _;
-
 use klog_model::fault::{Detection, Fault};
 use klog_model::protocol::Protocol;
 use klog_model::record::{Purpose, record};
@@ -40,8 +38,8 @@ pub fn question(limits: &Limits) -> String {
         let purpose = Purpose { scenario: SCENARIO, property, verdict: "violated" };
         record(&System::new(question::without_epochs(), bounds.clone()), path, &purpose)
     });
-    let head = "Do committed records survive? Two searches of every interleaving, which differ in one \
-                rule.";
+    let head = "Do committed records survive? Two searches of every interleaving, which differ in \
+                one rule.";
     let scenario = format!("Scenario `{SCENARIO}`: {}.", text::within(&bounds));
     let parts =
         [wrap("", head) + &wrap("", &scenario), without_epochs(&without, loss), with_epochs(&with)];
@@ -80,8 +78,9 @@ fn moral(trace: &Trace) -> String {
 }
 
 fn with_epochs(run: &Report) -> String {
-    let rule = "WITH leader epochs (KIP-101, the fix), a follower keeps its log and sends its last epoch \
-                with each fetch. It truncates only where the leader says that their logs diverge.";
+    let rule = "WITH leader epochs (KIP-101, the fix), a follower keeps its log and sends its last \
+                epoch with each fetch. It truncates only where the leader says that their logs \
+                diverge.";
     let is_safe = run.exhausted() && run.violated().next().is_none() && run.loss().is_none();
     let verdict = if is_safe {
         format!(
@@ -98,8 +97,8 @@ fn with_epochs(run: &Report) -> String {
 pub fn rest(runs: &[Report], code: u8, verbose: bool) -> String {
     let mut text = if verbose { suite::table(runs, true) + "\n" } else { String::new() };
     let hint = if verbose { "" } else { " (--verbose lists them)" };
-    let _ = write!(text, "The standard suite has {} searches{hint}. ", runs.len());
-    text += &suite::conclusion(code);
+    let (count, conclusion) = (runs.len(), suite::conclusion(runs, code));
+    text += &wrap("", &format!("The standard suite has {count} searches{hint}. {conclusion}"));
     let is_release = |run: &&Report| run.protocol != Protocol::klog().name;
     let (releases, of_klog): (Vec<&Report>, Vec<&Report>) = runs.iter().partition(is_release);
     let (correct, faulty): (Vec<&Report>, Vec<&Report>) =
@@ -139,7 +138,8 @@ fn kafka(runs: &[&Report]) -> String {
     let (failing, all) = (releases.iter().filter(fails).count(), releases.len());
     let (first, last) = (releases[0], releases[all - 1]);
     format!(
-        "{failing} of {all} modelled releases, {first} to {last}, violate a property by a known fault."
+        "{failing} of {all} modelled releases, {first} to {last}, violate a property by a known \
+         fault."
     )
 }
 

@@ -11,6 +11,7 @@ use crate::cli::answer::{GUARANTEE, causes, findings};
 use crate::cli::counterexample::{counterexample, follow_up_commands};
 use crate::cli::exit;
 use crate::cli::invocation::Invocation;
+use crate::names;
 use crate::screen::{column, terminal_width, wrap};
 
 /// The table, one loss in full, and the totals.
@@ -45,14 +46,15 @@ pub fn text(runs: &[Report], code: u8) -> String {
             "klog: {states} states in exhausted searches, {outside} of them outside."
         );
     }
-    text + &conclusion(code)
+    text + &wrap("", &conclusion(runs, code))
 }
 
 /// The last word on a suite with this exit code.
-pub fn conclusion(code: u8) -> String {
-    match code {
-        exit::OK => "Every result is as expected.\n".into(),
-        _ => format!("NOT everything is as expected and complete (exit {code}).\n"),
+pub fn conclusion(runs: &[Report], code: u8) -> String {
+    match (code, runs.iter().filter(|run| !run.as_far_as_asked()).count()) {
+        (exit::OK, _) => "Every result is as expected.".into(),
+        (_, 0) => format!("NOT every result is as expected (exit {code})."),
+        (_, cut) => format!("NOT complete: {cut} of the searches ended early (exit {code})."),
     }
 }
 
@@ -60,10 +62,10 @@ pub fn conclusion(code: u8) -> String {
 pub fn table(runs: &[Report], expectations: bool) -> String {
     let header = ["search", "result", "states", "outside", "depth", "seconds"].map(String::from);
     let row = |run: &Report| {
-        let status = if expectations { format!("; {}", text::status(run)) } else { String::new() };
+        let status = if expectations { format!("{}: ", text::status(run)) } else { String::new() };
         [
-            title(run),
-            format!("{}; {}{status}", findings(run), text::verdict(run)),
+            format!("{} under {}", run.scenario, names::parts(&text::protocol(run)).join(" +")),
+            format!("{status}{}; {}", findings(run), text::verdict(run)),
             thousands(run.unique),
             thousands(run.outside_claim),
             run.depth.to_string(),
@@ -81,7 +83,7 @@ fn fit(rows: &[[String; 6]], width: usize) -> String {
     let widest = |at: usize| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0);
     let numbers: usize = (2..6).map(|at| widest(at) + 2).sum();
     let room = width.saturating_sub(numbers + 2).max(24);
-    let first = widest(0).min((room / 2).max(room.saturating_sub(widest(1))));
+    let first = widest(0).min((room * 3 / 5).max(room.saturating_sub(widest(1))));
     let mut lines = Vec::new();
     for row in rows {
         let texts = [column(&row[0], first), column(&row[1], room - first)];

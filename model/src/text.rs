@@ -193,15 +193,16 @@ fn statistics(report: &Report) -> String {
 
 /// How a search ended and how large it was, in one line.
 pub fn extent(report: &Report) -> String {
+    let memory = Some(report.peak_rss_bytes >> 20).filter(|_| report.peak_rss_bytes > 0);
+    let memory = memory.map(|mebibytes| format!(", {mebibytes} MiB")).unwrap_or_default();
     format!(
-        "{}: {} states{}, {} generated, depth {}, {:.1} s, {} MiB",
+        "{}: {} states{}, {} generated, depth {}, {:.1} s{memory}",
         ending(report),
         thousands(report.unique),
         if report.symmetry { " up to symmetry" } else { "" },
         thousands(report.generated),
         report.depth,
         report.seconds,
-        report.peak_rss_bytes >> 20,
     )
 }
 

@@ -4,12 +4,11 @@
 //! Another violation does not end the sweep, since a loss says more, but it is the answer if no
 //! scenario loses a record.
 
-use klog_model::fault::Fault;
 use klog_model::protocol::Protocol;
 use klog_model::report::{Job, Outcome, Report};
 use klog_model::scenario::{self, Scenario};
 use klog_model::search::{Checks, Goal, Limits};
-use klog_model::suite;
+use klog_model::suite::{self, SuiteRun};
 use klog_trace::property::Kind;
 use klog_trace::property::Property::CommittedSurvives;
 use levelwise::ResumeError;
@@ -34,7 +33,7 @@ pub struct Sweep {
     pub protocol: Protocol,
     /// Look only for this property or witness, and end where it is hit.
     pub only: Option<&'static str>,
-    /// Whether to check the progress properties too, until something is violated.
+    /// Whether to check the progress properties too.
     pub checks: Checks,
     /// Whether to reduce by symmetry where that is sound.
     pub symmetry: bool,
@@ -44,9 +43,7 @@ impl Sweep {
     /// The default scenario, then by size the standard ones and any other that catches a known
     /// fault of a changed rule.
     pub fn scenarios(&self) -> Vec<Scenario> {
-        let of_rules = self.protocol.replaced_rules().into_iter().flat_map(suite::faults_of_rule);
-        let faults: Vec<Fault> = of_rules.chain(self.protocol.faults.iter().copied()).collect();
-        let catching: Vec<_> = faults.into_iter().flat_map(suite::of_fault).collect();
+        let catching = self.catching();
         let mut scenarios = scenario::scenarios();
         scenarios.retain(|it| {
             it.suite == scenario::Suite::Ci || catching.iter().any(|run| run.scenario == it.name)
@@ -88,8 +85,19 @@ impl Sweep {
         Ok(runs)
     }
 
+    /// The runs of the suite for the known faults of the changed rules.
+    fn catching(&self) -> Vec<SuiteRun> {
+        let of_rules = self.protocol.replaced_rules().into_iter().flat_map(suite::faults_of_rule);
+        of_rules.chain(self.protocol.faults.iter().copied()).flat_map(suite::of_fault).collect()
+    }
+
     fn job(&self, scenario: &Scenario, earlier: &[Report]) -> Job {
-        let asked = if decisive(earlier).is_some() { Checks::Safety } else { self.checks };
+        // Progress is costly. After a violation it is checked only where it is known to fail.
+        let stalls = |run: &SuiteRun| {
+            run.scenario == scenario.name && matches!(run.only, Some(Goal::Lose(_)))
+        };
+        let is_open = decisive(earlier).is_none() || self.catching().iter().any(stalls);
+        let asked = if is_open { self.checks } else { Checks::Safety };
         let needs_graph = match self.only {
             Some(id) => Goal::needs_graph(Goal::of(id), Checks::Safety),
             None => asked == Checks::Progress,

@@ -1,6 +1,6 @@
 //! `check run` with a changed rule and no scenario tries one scenario after another.
 
-use klog_check::sweep::{DEFAULT_SCENARIO, Sweep, decisive, size};
+use klog_check::sweep::{DEFAULT_SCENARIO, Sweep, hits, size};
 use klog_model::fault::{Detection, Fault};
 use klog_model::protocol::Protocol;
 use klog_model::search::{Checks, Files, Limits};
@@ -99,15 +99,25 @@ fn a_harmless_rule_exhausts_every_scenario() {
 #[ignore = "slow"]
 fn every_fault_that_the_suite_catches_is_caught_by_a_sweep() {
     for &fault in Fault::ALL {
-        let (faults, catching) = match fault.info().caught {
-            Detection::By(scenario, ..) => (vec![fault], scenario),
-            Detection::With(other, scenario, ..) => (vec![fault, other], scenario),
+        let (faults, catching, goal) = match fault.info().caught {
+            Detection::By(scenario, goal, _) => (vec![fault], scenario, goal),
+            Detection::With(other, scenario, goal, _) => (vec![fault, other], scenario, goal),
             Detection::Never(..) => continue,
         };
         let runs = sweep(&faults).run(&Limits::default(), &mut |job, limits| {
             let states = if job.scenario == catching { limits.states } else { Some(1) };
             report::run(job, &Limits { states, ..limits.clone() }, &Files::default())
         });
-        assert!(decisive(&runs.expect("it starts")).is_some(), "{}", fault.info().name);
+        let is_caught = runs.expect("it starts").iter().any(|run| hits(run, goal.row().0));
+        assert!(is_caught, "{}", fault.info().name);
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_stall_is_reported_although_its_partner_violates_an_invariant_first() {
+    let faults = ["--fault", "no-hw-after-revert", "--fault", "refusal-without-epoch"];
+    let ran = run("check", &[&["run", "--max-states", "150000"], &faults[..]].concat());
+    let out = unwrapped(&ran.out);
+    assert!(out.contains("VIOLATED isr-sound") && out.contains("served (reset)"), "{}", ran.out);
 }

@@ -56,7 +56,8 @@ fn of_run(run: &Report, runs: &[Report], verbose: bool) -> String {
         text::notes(run) + &text::extent(run) + "\n"
     };
     let tried = (runs.len() > 1).then(|| tried(runs));
-    let sentences = tried.into_iter().chain(answer(run)).chain(doubt.map(|(_, doubt)| doubt));
+    let last = elsewhere(run, runs).or(doubt.map(|(_, doubt)| doubt));
+    let sentences = tried.into_iter().chain(answer(run)).chain(last);
     verdict.extend(sentences.map(|sentence| match sentence.strip_prefix("- ") {
         Some(item) => wrap("- ", item),
         None => wrap("", &sentence),
@@ -97,6 +98,19 @@ fn tried(runs: &[Report]) -> String {
         bounded => format!("{exhausted} exhausted, {bounded} bounded"),
     };
     format!("Tried {count} ({ends}). None violated committed-survives, but this one fails:")
+}
+
+/// The properties that only other runs violate, each with the first such scenario.
+fn elsewhere(shown: &Report, runs: &[Report]) -> Option<String> {
+    let mut seen: Vec<&str> = shown.violated().map(|row| row.id).collect();
+    let mut others = Vec::new();
+    for (run, row) in runs.iter().flat_map(|run| run.violated().map(move |row| (run, row))) {
+        if !seen.contains(&row.id) {
+            seen.push(row.id);
+            others.push(format!("{} ({})", row.id, run.scenario));
+        }
+    }
+    (!others.is_empty()).then(|| format!("Violated in other scenarios: {}.", others.join(", ")))
 }
 
 /// A sweep in which nothing was violated or witnessed.

@@ -183,7 +183,7 @@ pub fn explore(command: &Explore) -> CommandResult {
         let address = server.announce("")?;
         // stateright binds the address itself and panics on failure, so ours was only a probe.
         drop(server);
-        let model = StockModel(System::new(protocol, bounds));
+        let model = StockModel(Arc::new(System::new(protocol, bounds)));
         let stock = std::thread::spawn(move || model.checker().serve(address));
         stock.join().map_err(|_| format!("the Explorer on {address} ended"))?;
         return Ok((exit::OK, String::new()));

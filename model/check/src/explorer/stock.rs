@@ -1,60 +1,195 @@
 //! `check explore --stock`: adapts the model to stateright's own Explorer.
 
-use klog_model::record::{Purpose, record, start_of, step_of};
-use klog_model::system::System;
-use klog_show::{sequence, text};
-use klog_trace::property::{PROPERTIES, Property};
-use klog_trace::{Action, ClusterView};
-use stateright::{Model, Path};
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
 
-/// stateright checks the first safety property in the background while it serves.
-pub struct StockModel(pub System);
+use klog_model::network;
+use klog_model::record::{Purpose, record, start_of, step_of};
+use klog_model::state::{State, StateExt as _};
+use klog_model::system::System;
+use klog_show::lanes::lanes_text;
+use klog_show::{sequence, text};
+use klog_trace::acks::AcksGoal;
+use klog_trace::property::{Kind, PROPERTIES};
+use klog_trace::trace::Budget;
+use klog_trace::{Action, ClusterView, Connection, World as _};
+use stateright::{Model, Path, Property};
+
+/// stateright checks every invariant in the states that are visited, and in all of them on "Run to
+/// completion".
+pub struct StockModel(pub Arc<System>);
+
+/// A state that can describe itself: stateright's page prints its `Debug`.
+#[derive(Clone)]
+pub struct StockState {
+    /// The ids of its interned components, which identify it.
+    row: Vec<u32>,
+    system: Arc<System>,
+}
+
+impl StockState {
+    fn decoded(&self) -> State<'_> {
+        self.system.state(&self.row)
+    }
+
+    fn view(&self) -> ClusterView {
+        let (system, state) = (&self.system, self.decoded());
+        let view = ClusterView::at(&start_of(system, &state), system.bounds.policy());
+        ClusterView { ghost: state.ghost().clone(), ..view }
+    }
+}
+
+impl PartialEq for StockState {
+    fn eq(&self, other: &Self) -> bool {
+        self.row == other.row
+    }
+}
+
+impl Hash for StockState {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.row.hash(hasher);
+    }
+}
+
+impl fmt::Debug for StockState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (state, view) = (self.decoded(), self.view());
+        f.write_str(&lanes_text(&view))?;
+        for message in network::messages(&state) {
+            let envelope = &message.envelope;
+            let (from, to) = (text::node(envelope.from), text::node(envelope.to));
+            let is_broken = message.connection == Connection::Broken;
+            let broken = if is_broken { " (its connection broke)" } else { "" };
+            writeln!(f, "in flight {from}→{to}: {}{broken}", text::message(&envelope.message))?;
+        }
+        for node in view.nodes() {
+            let count = network::unread(&state, node).count();
+            if count > 0 {
+                writeln!(f, "metadata records that b{node} has yet to apply: {count}")?;
+            }
+        }
+        let left = Budget::ALL.into_iter().filter(|budget| state.budgets().has(*budget));
+        let left: Vec<&str> = left.map(Budget::label).collect();
+        let left = if left.is_empty() { "nothing".to_owned() } else { left.join(", ") };
+        write!(f, "budget left for: {left}")
+    }
+}
+
+/// A property of stateright is a function pointer, which cannot capture the invariant that it
+/// checks. So there is one function for each index into [`StockModel::invariants`].
+macro_rules! conditions {
+    ($($at:literal)*) => { [$(|model, state| model.holds($at, state)),*] };
+}
+
+const CONDITIONS: [fn(&StockModel, &StockState) -> bool; 32] = conditions!(
+    0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31
+);
+
+const _: () = assert!(PROPERTIES.len() + AcksGoal::ALL.len() <= CONDITIONS.len());
+
+impl StockModel {
+    /// The invariants of acks=1 and acks=0 that apply to this scenario's producers.
+    fn acks_invariants(&self) -> impl Iterator<Item = AcksGoal> {
+        let all = AcksGoal::ALL.iter().copied();
+        all.filter(|goal| goal.kind() == Kind::Always && goal.applies_to(&self.0.bounds.acks))
+    }
+
+    /// The ids of the invariants that `check run` checks.
+    fn invariants(&self) -> impl Iterator<Item = &'static str> {
+        PROPERTIES.iter().map(|row| row.1).chain(self.acks_invariants().map(AcksGoal::id))
+    }
+
+    fn holds(&self, at: usize, state: &StockState) -> bool {
+        let state = state.decoded();
+        let view = self.0.view(&state);
+        if let Some((property, ..)) = PROPERTIES.get(at) {
+            return property.check(&view).is_none();
+        }
+        let goal = self.acks_invariants().nth(at - PROPERTIES.len()).expect("an invariant");
+        !goal.is_hit(&view, state.client().produced, &self.0.bounds.acks)
+    }
+
+    fn state(&self, row: Vec<u32>) -> StockState {
+        StockState { row, system: Arc::clone(&self.0) }
+    }
+}
 
 impl Model for StockModel {
-    /// The ids of the state's interned components.
-    type State = Vec<u32>;
+    type State = StockState;
     type Action = Action;
 
-    fn init_states(&self) -> Vec<Vec<u32>> {
-        vec![self.0.initial().row()]
+    fn init_states(&self) -> Vec<StockState> {
+        vec![self.state(self.0.initial().row())]
     }
 
-    fn actions(&self, row: &Vec<u32>, actions: &mut Vec<Action>) {
-        self.0.enabled(&self.0.state(row), actions);
+    fn actions(&self, state: &StockState, actions: &mut Vec<Action>) {
+        self.0.enabled(&state.decoded(), actions);
     }
 
-    fn next_state(&self, before: &Vec<u32>, action: Action) -> Option<Vec<u32>> {
-        let after = self.0.step(&self.0.state(before), action).row.row();
+    fn next_state(&self, before: &StockState, action: Action) -> Option<StockState> {
+        let after = self.state(self.0.step(&before.decoded(), action).row.row());
         // Drop stuttering steps.
         Some(after).filter(|after| after != before)
     }
 
-    fn within_boundary(&self, row: &Vec<u32>) -> bool {
-        self.0.admits(row)
+    fn within_boundary(&self, state: &StockState) -> bool {
+        self.0.admits(&state.row)
     }
 
-    fn properties(&self) -> Vec<stateright::Property<Self>> {
-        const FIRST: (Property, &str, &str) = PROPERTIES[0];
-        vec![stateright::Property::always(FIRST.1, |Self(system), row: &Vec<u32>| {
-            FIRST.0.check(&system.view(&system.state(row))).is_none()
-        })]
+    fn properties(&self) -> Vec<Property<Self>> {
+        self.invariants().zip(CONDITIONS).map(|(id, holds)| Property::always(id, holds)).collect()
     }
 
     fn format_action(&self, action: &Action) -> String {
         action.to_string()
     }
 
-    /// What the step changes, as `check show` prints it.
-    fn format_step(&self, before: &Vec<u32>, action: Action) -> Option<String> {
-        let before = self.0.state(before);
-        let outcome = self.0.step(&before, action);
-        let step = step_of(&self.0, 1, &before, action, &outcome);
-        let start = ClusterView::at(&start_of(&self.0, &before), self.0.bounds.policy());
-        Some(text::indented(&text::changes(&start, &step)))
+    /// The page shows this in the place of the state, so it has both: what the step changes, as
+    /// `check show` prints it, and the state after it.
+    fn format_step(&self, before: &StockState, action: Action) -> Option<String> {
+        let state = before.decoded();
+        let outcome = self.0.step(&state, action);
+        let step = step_of(&self.0, 1, &state, action, &outcome);
+        let changes = text::indented(&text::changes(&before.view(), &step));
+        Some(format!("{action}\n{changes}\n{:?}", self.state(outcome.row.row())))
     }
 
-    fn as_svg(&self, path: Path<Vec<u32>, Action>) -> Option<String> {
+    fn as_svg(&self, path: Path<StockState, Action>) -> Option<String> {
         let purpose = Purpose { scenario: "path", property: "this path", verdict: "shown" };
-        Some(sequence::sequence(&record(&self.0, &path.into_actions(), &purpose)))
+        let diagram = sequence::sequence(&record(&self.0, &path.into_actions(), &purpose));
+        // At its own size it is wider than the page's column, and hides the state below it.
+        Some(diagram.replacen("<svg ", "<svg style=\"width:100%;height:auto;max-height:45vh\" ", 1))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klog_model::report::{Job, run};
+    use klog_model::search::{Checks, Files, Limits};
+    use klog_trace::Acks;
+    use klog_trace::trace::Bounds;
+    use stateright::Checker as _;
+
+    use super::*;
+    use crate::names;
+
+    #[test]
+    fn stateright_finds_the_violations_that_the_engine_finds() {
+        let protocol = names::protocol("klog+resume-epoch-after-restart").expect("a protocol");
+        let acks = vec![Acks::Leader];
+        let bounds = Bounds { min_isr: 2, records: 1, power_losses: 1, acks, ..Bounds::NOTHING };
+        let model = StockModel(Arc::new(System::new(protocol.clone(), bounds.clone())));
+        let mut found: Vec<&str> =
+            model.checker().spawn_bfs().join().discoveries().into_keys().collect();
+        let (scenario, asked) = (String::new(), Checks::Safety);
+        let job =
+            Job { scenario, protocol, bounds, only: None, asked, symmetry: false, expected: None };
+        let report = run(&job, &Limits::default(), &Files::default()).expect("it starts");
+        let mut expected: Vec<&str> = report.violated().map(|row| row.id).collect();
+        found.sort_unstable();
+        expected.sort_unstable();
+        assert_eq!(found, expected);
+        assert!(found.contains(&"acks-1-leader-keeps") && found.len() > 2, "{found:?}");
     }
 }

@@ -314,3 +314,18 @@ fn a_configuration_gets_the_answer_of_the_command_and_a_link_for_each_loss() {
         assert_eq!((status, message.lines().count()), (404, 1), "{wrong}: {message}");
     }
 }
+
+#[test]
+fn a_configuration_is_judged_under_the_chosen_version() {
+    let explorer = Explorer::start("check");
+    let page = explorer.get("/config?replication.factor=1&protocol=kafka-0.10").1;
+    assert!(page.contains("kafka-0.10 has no eligible leader replicas"), "{page}");
+    assert!(page.contains("&amp;rules=kafka-0.10&amp;"), "{page}");
+    let command = between(&page, "<code>check ", "</code>");
+    let printed = run("check", &command.split(' ').collect::<Vec<_>>()).out;
+    let answer = between(&page, "<ul class=\"answer\">", "</ul>");
+    let answer = answer.replace("<li>", "").replace("</li>", "");
+    assert!(command.ends_with("--protocol kafka-0.10"), "{command}");
+    assert_eq!(printed.lines().last(), Some(answer.as_str()));
+    assert_eq!(explorer.get("/config?protocol=kafka-9").0, 404);
+}

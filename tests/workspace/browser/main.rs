@@ -251,5 +251,8 @@ fn the_page_fits_on_every_screen() {
         chromium.open(&format!("http://{}/{page}", explorer.host));
         screenshot(&mut chromium, &format!("{name}.png"), 1280, 800);
         screenshot(&mut chromium, &format!("{name}-390.png"), 390, 844);
+        let scrolled = "[...document.querySelectorAll('.watched')]\
+                        .filter(it => it.scrollWidth > it.clientWidth).length";
+        assert_eq!(chromium.eval(scrolled), 0, "{name}: a column is out of sight");
     }
 }

@@ -1,5 +1,6 @@
 //! The first page: the three questions, and the stories.
 
+use klog_model::protocol::KAFKA;
 use klog_show::lanes::svg;
 use maud::{Markup, PreEscaped, html};
 
@@ -35,7 +36,7 @@ pub fn home(library: &dyn Library) -> Result<Markup, String> {
             div.questions {
                 section {
                     h2 { "What can my configuration lose?" }
-                    (config::form(Settings::DEFAULT))
+                    (config::form(Settings::DEFAULT, KAFKA))
                 }
                 section { h2 { "What does my own rule lose?" } (own_rule(library)) }
             }

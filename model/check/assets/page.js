@@ -122,6 +122,16 @@ function choose(by) {
   if (by) reveal(all[at]);
 }
 
+/**
+ * Moves the focus within the open menu of a broker.
+ * @param {number} by
+ */
+function offer(by) {
+  const all = [...one(":popover-open").querySelectorAll("button")];
+  const at = all.findIndex((step) => step === document.activeElement);
+  all.at(at < 0 ? Math.min(by, 0) : (at + by) % all.length)?.focus();
+}
+
 /** @param {Element} element */
 function reveal(element) {
   element.closest("details")?.setAttribute("open", "");
@@ -133,6 +143,7 @@ addEventListener("submit", async (event) => {
   event.preventDefault();
   pause();
   const button = /** @type {HTMLButtonElement | null} */ (event.submitter);
+  one(":popover-open")?.hidePopover();
   const more = button?.name ? { [button.name]: button.value } : {};
   const by = { back: -1, forward: 1 }[button?.dataset.key ?? ""];
   if (by) {
@@ -147,6 +158,8 @@ addEventListener("submit", async (event) => {
 });
 
 addEventListener("click", (event) => {
+  // A broker's menu is about this state, so the path must not play on.
+  if (/** @type {Element} */ (event.target).matches(".broker")) pause();
   if (event.target !== one("[data-key=play]")) return;
   const { value: at, max } = one("[name=to]");
   if (timer) pause();
@@ -178,6 +191,7 @@ addEventListener("keydown", (event) => {
   if (key === "Enter" && target.matches(".tool input")) one(`[name=${target.getAttribute("name")}] + button`).click();
   else if (target.matches("select, input:not([type=range])")) return;
   else if ((key === "Enter" || key === " ") && target.matches("a, button, summary")) return;
+  else if (by && one(":popover-open")) offer(by);
   else if (by) choose(by);
   else if (key === "Enter") one(".next .chosen")?.click();
   else if (key === "?") one("#keys").toggleAttribute("open") && reveal(one("#keys dl"));

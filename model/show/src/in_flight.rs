@@ -174,7 +174,7 @@ impl InFlight {
 }
 
 /// The node at which a step happens.
-pub(crate) fn node_of(action: Action) -> Node {
+pub fn node_of(action: Action) -> Node {
     route(action).0
 }
 

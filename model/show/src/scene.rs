@@ -7,6 +7,7 @@ use klog_trace::{ClusterView, Connection, Envelope, Trace, World as _};
 
 use crate::history::History;
 use crate::in_flight::InFlight;
+pub use crate::in_flight::node_of;
 use crate::lanes::lanes_text;
 use crate::text;
 

@@ -174,6 +174,14 @@ impl Chromium {
         std::fs::read_to_string(file.path()).expect("a text")
     }
 
+    /// Clicks on this point of the window.
+    pub fn click(&mut self, x: f64, y: f64) {
+        for kind in ["mousePressed", "mouseReleased"] {
+            let mouse = json!({"type": kind, "x": x, "y": y, "button": "left", "clickCount": 1});
+            self.call("Input.dispatchMouseEvent", &mouse);
+        }
+    }
+
     /// Drags the mouse through these points of the window.
     pub fn drag(&mut self, points: &[(f64, f64)], mut at_each: impl FnMut(&mut Self)) {
         let mouse = |kind, (x, y)| json!({"type": kind, "x": x, "y": y, "button": "left"});

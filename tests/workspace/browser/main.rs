@@ -1,6 +1,7 @@
 //! The Explorer in a real browser: keyboard, links, accessibility and layout. Needs Debian's
 //! `chromium`.
 
+mod brokers;
 mod chromium;
 mod drawings;
 mod exports;
@@ -22,6 +23,13 @@ const STORY: &str = "?of=kip101-scenario-1";
 
 fn target() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace").join("target")
+}
+
+/// Where the tests leave pictures to look at.
+fn screenshot_path(name: &str) -> PathBuf {
+    let folder = target().join("screenshots");
+    fs::create_dir_all(&folder).expect("a folder");
+    folder.join(name)
 }
 
 /// A running `conform explore` process, killed on drop.
@@ -226,12 +234,10 @@ fn emulate_media(chromium: &mut Chromium, medium: &str, scheme: &str) {
 /// Nothing may be wider than the window. Also saves screenshots to `target/screenshots/`.
 #[test]
 fn the_page_fits_on_every_screen() {
-    let folder = target().join("screenshots");
-    fs::create_dir_all(&folder).expect("a folder");
     let explorer = Explorer::start();
     let mut chromium = explorer.page(&format!("{STORY}&go=loss"));
     let screenshot = |chromium: &mut Chromium, name: &str, width, height| {
-        chromium.screenshot(&folder.join(name), width, height);
+        chromium.screenshot(&screenshot_path(name), width, height);
         let wide = chromium.eval("document.documentElement.scrollWidth");
         assert_eq!(wide, width, "{name}: the page is wider than the window");
     };

@@ -3,6 +3,7 @@
 //! A page is a function of its URL. Every button submits a form, so it works without JavaScript.
 
 mod account;
+mod brokers;
 pub mod config;
 pub mod home;
 mod menus;
@@ -56,6 +57,8 @@ fn shell(title: &str, body: &Markup) -> Markup {
 pub fn fragment(page: &PageState) -> Markup {
     let here = page.navigator.follow(page.here(), HISTORY_STEPS);
     let states = here.states();
+    let next = page.navigator.next(page.here());
+    let picture = brokers::picture(page, &here, &next);
     let violated: Vec<_> = violations(&here.scene.view).collect();
     let end = (page.at < page.path.len()).then(|| page.navigator.follow(&page.path, 0).scene);
     html! {
@@ -65,8 +68,9 @@ pub fn fragment(page: &PageState) -> Markup {
                 button hidden {}
                 div hidden { (page.hidden()) }
                 section.cluster aria-label="cluster" {
-                    @if let Some(with) = &page.with { (comparison(page, with.as_ref(), &here)) }
-                    @else { (PreEscaped(svg::draw(&here.scene))) (legend()) }
+                    @if let Some(with) = &page.with {
+                        (comparison(page, with.as_ref(), &here, &picture))
+                    } @else { (picture) (legend()) }
                 }
                 (player(page, &end.as_ref().unwrap_or(&here.scene).history))
                 div.side {
@@ -77,7 +81,7 @@ pub fn fragment(page: &PageState) -> Markup {
                         (account::account(page, &here.scene))
                         (evidence(page))
                     }
-                    (next::enabled_steps(page, &here))
+                    (next::enabled_steps(page, &here, &next))
                     (tools::tools(page, &here, &states))
                     (tools::history(page, &here, &states))
                     (tools::properties(&here.scene.view, &violated))
@@ -97,7 +101,8 @@ fn legend() -> Markup {
         p.legend {
             "A box is a record with its value and leader epoch (e0); hatched, it is above the "
             span.hw { "high watermark (HW)" } ". Left of the " span.good { "green line" }
-            " all is committed. Arrows are messages in flight."
+            " all is committed. Arrows are messages in flight. "
+            b { "Click a broker" } " to see what can happen to it."
         }
     }
 }
@@ -235,7 +240,12 @@ fn evidence(page: &PageState) -> Markup {
 }
 
 /// Two sides on the same path, and the first step at which they diverge.
-fn comparison(page: &PageState, other: &dyn Navigator, here: &Position) -> Markup {
+fn comparison(
+    page: &PageState,
+    other: &dyn Navigator,
+    here: &Position,
+    picture: &Markup,
+) -> Markup {
     let there = other.follow(page.here(), 0);
     let (ours, theirs) = (page.navigator.states(page.here()), other.states(page.here()));
     let differences = |at: usize| {
@@ -252,14 +262,14 @@ fn comparison(page: &PageState, other: &dyn Navigator, here: &Position) -> Marku
                 @else if let Some(id) = violated { span.violated { "✗ " (id) } }
                 @else { span.good { "✓ nothing is lost" } }
             }
-            (PreEscaped(svg::draw(scene)))
         }
     };
     html! {
         div.sides {
-            div { (side(page.navigator.name(), &here.scene)) }
+            div { (side(page.navigator.name(), &here.scene)) (picture) }
             div {
                 (side(other.name(), &there.scene))
+                (PreEscaped(svg::draw(&there.scene)))
                 (twin(&there.scene))
             }
         }

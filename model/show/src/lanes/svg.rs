@@ -68,19 +68,41 @@ pub struct Picture {
     pub height: usize,
     /// Its height with one line of messages between two rows.
     usual_height: usize,
+    /// See [`Canvas::rows`].
+    rows: Vec<(usize, usize)>,
 }
 
 /// A scene as an inline SVG, whose page also needs [`STYLE`] and [`crate::palette::css`].
 pub fn draw(scene: &Scene) -> String {
-    let Picture { body, width, height, usual_height } = Picture::of(scene, 400);
-    let first = violations(&scene.view).next();
-    let verdict = first.map_or(no_violation(&scene.view).to_owned(), |it| format!("✗ {}", it.1));
-    format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"lanes\" role=\"img\" \
-         aria-label=\"The cluster: {}\" viewBox=\"0 0 {width} {height}\" \
-         style=\"--shape:{width}/{usual_height}\">{body}</svg>",
-        escape(&verdict),
-    )
+    Drawing::of(scene).svg
+}
+
+/// What [`draw`] gives, and what a page needs to lay controls over it.
+pub struct Drawing {
+    pub svg: String,
+    /// Its usual width over its height, as a ratio in CSS.
+    pub shape: String,
+    /// The top and the height of each broker's row, in percent of the drawing's height.
+    pub rows: Vec<(f64, f64)>,
+}
+
+impl Drawing {
+    pub fn of(scene: &Scene) -> Self {
+        let Picture { body, width, height, usual_height, rows } = Picture::of(scene, 400);
+        let first = violations(&scene.view).next();
+        let verdict =
+            first.map_or(no_violation(&scene.view).to_owned(), |it| format!("✗ {}", it.1));
+        let shape = format!("{width}/{usual_height}");
+        let svg = format!(
+            "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"lanes\" role=\"img\" \
+             aria-label=\"The cluster: {}\" viewBox=\"0 0 {width} {height}\" \
+             style=\"--shape:{shape}\">{body}</svg>",
+            escape(&verdict),
+        );
+        let percent = |y: usize| 100.0 * f64::from(y as u32) / f64::from(height as u32);
+        let rows = rows[1..].iter().map(|(top, bottom)| (percent(*top), percent(bottom - top)));
+        Self { svg, shape, rows: rows.collect() }
+    }
 }
 
 impl Picture {
@@ -114,7 +136,7 @@ impl Picture {
         for placed in &messages {
             canvas.message(placed);
         }
-        Self { body: canvas.body, width, height, usual_height }
+        Self { body: canvas.body, width, height, usual_height, rows: canvas.rows }
     }
 }
 

@@ -10,15 +10,14 @@ use crate::explorer::navigator::{Position, Successor};
 use crate::explorer::query::PageState;
 
 /// A button for each enabled step, with its effects.
-pub fn enabled_steps(page: &PageState, here: &Position) -> Markup {
-    let next = page.navigator.next(page.here());
+pub fn enabled_steps(page: &PageState, here: &Position, next: &[Successor]) -> Markup {
     let on_path = page.path.get(page.at);
     html! {
         details.next {
             summary { "Take another step (" (next.len()) ")" }
             @if next.is_empty() { p { "No step is enabled within these bounds." } }
             ol {
-                @for next in &next {
+                @for next in next {
                     @let code = StepCode::of(next.step.action);
                     li {
                         button name="take" value=(code) data-on-path[on_path == Some(&code)] {
@@ -39,7 +38,7 @@ pub fn enabled_steps(page: &PageState, here: &Position) -> Markup {
                 }
             }
             (budgets(page, here))
-            (disabled_steps(page.navigator.bounds(), here, &next))
+            (disabled_steps(page.navigator.bounds(), here, next))
         }
     }
 }

@@ -1,0 +1,104 @@
+//! The picture with a menu on each broker: what can happen to it now, and why the rest cannot.
+
+use klog_show::lanes::svg::Drawing;
+use klog_show::scene::node_of;
+use klog_trace::action::Node;
+use klog_trace::trace::Budget;
+use klog_trace::{Action, World as _};
+use maud::{Markup, PreEscaped, html};
+
+use crate::explorer::link::StepCode;
+use crate::explorer::navigator::{Position, Successor};
+use crate::explorer::query::PageState;
+
+/// An invisible button lies over each broker's row and opens a popover, which needs no script.
+pub fn picture(page: &PageState, here: &Position, next: &[Successor]) -> Markup {
+    let Drawing { svg, shape, rows } = Drawing::of(&here.scene);
+    html! {
+        div.picture style={ "--shape:" (shape) } {
+            (PreEscaped(svg))
+            @for (node, (top, height)) in (1..).zip(rows) {
+                @let id = format!("broker-{node}");
+                button.broker type="button" popovertarget=(id)
+                    aria-label={ "what can happen to b" (node) " now" }
+                    style=(format!("top:{top:.1}%;height:{height:.1}%")) {}
+                div.offers id=(id) popover { (menu(page, here, next, node)) }
+            }
+        }
+    }
+}
+
+fn menu(page: &PageState, here: &Position, next: &[Successor], node: Node) -> Markup {
+    let mut steps: Vec<&Successor> =
+        next.iter().filter(|it| concerns(it.step.action, node)).collect();
+    steps.sort_by_key(|it| label(it.step.action).is_none());
+    let is_offered = |name| steps.iter().any(|it| label(it.step.action) == Some(name));
+    let is_up = here.scene.view.is_up(node);
+    let expected = [if is_up { CRASH } else { RESTART }, POWER_LOSS];
+    html! {
+        b { @if steps.is_empty() { "Nothing" } @else { "What" } " can happen to b" (node) " now" }
+        @for next in &steps {
+            button name="take" value=(StepCode::of(next.step.action)) {
+                @if let Some(label) = label(next.step.action) { b { (label) ":" } " " }
+                (next.step.action)
+                @for id in &next.violates { " " span.violated { "✗ " (id) } }
+            }
+        }
+        @for name in expected.into_iter().filter(|name| !is_offered(name)) {
+            small { "No " (name.to_lowercase()) ": " (obstacle(page, here, next, node, name)) "." }
+        }
+    }
+}
+
+const CRASH: &str = "Crash";
+const POWER_LOSS: &str = "Power loss";
+const RESTART: &str = "Restart";
+
+/// The name of a step that people look for.
+fn label(action: Action) -> Option<&'static str> {
+    match action {
+        Action::Crash { .. } => Some(CRASH),
+        Action::PowerLoss { .. } => Some(POWER_LOSS),
+        Action::Restart { .. } => Some(RESTART),
+        _ => None,
+    }
+}
+
+/// Whether the step happens at this broker, or the controller does it to this broker.
+fn concerns(action: Action, node: Node) -> bool {
+    match action {
+        Action::Fence { broker }
+        | Action::FenceRunning { broker }
+        | Action::Unfence { broker }
+        | Action::ShutDown { broker }
+        | Action::Move { to: broker } => broker == node,
+        Action::Reset { one, other } => one == node || other == node,
+        _ => node_of(action) == node,
+    }
+}
+
+/// Why the step with this label is not enabled.
+fn obstacle(
+    page: &PageState,
+    here: &Position,
+    next: &[Successor],
+    node: Node,
+    label: &str,
+) -> String {
+    let can_fence = next.iter().any(|it| it.step.action == Action::Fence { broker: node });
+    let budget = match label {
+        RESTART if can_fence => return "the controller has to fence it first".to_owned(),
+        RESTART if !next.is_empty() => return "the controller does not let it register".to_owned(),
+        RESTART => return "no step is enabled within this scenario's bounds".to_owned(),
+        CRASH => Budget::Crashes,
+        _ => Budget::PowerLosses,
+    };
+    match page.navigator.bounds().budget(budget) {
+        0 => format!("this scenario has no {}", budget.label()),
+        all if here.spent[budget as usize] >= all => {
+            format!("this scenario allows {all}, and that budget is spent")
+        }
+        _ if next.is_empty() => "no step is enabled within this scenario's bounds".to_owned(),
+        _ => "it has lost power already, or has stopped cleanly".to_owned(),
+    }
+}

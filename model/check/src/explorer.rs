@@ -2,11 +2,12 @@
 //!
 //! A request arrives in [`serve`]. [`query`] resolves its parameters: it opens a scenario of the
 //! [`library`] (which [`models`] fills with the model and its [`stories`]) and decodes the path in
-//! the [`link`]. A [`navigator`] replays that path, can [`search`] from its end, and finds and
-//! explains a [`loss`]. [`page`] renders the result.
+//! the [`link`]. A [`navigator`] replays that path, can [`search`] from its end, finds a [`loss`],
+//! and says what is to [`blame`] for it. [`page`] renders the result.
 //!
 //! The command line uses the same navigator to explain and compare traces.
 
+pub mod blame;
 pub mod library;
 pub mod link;
 pub mod loss;

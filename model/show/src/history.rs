@@ -4,8 +4,10 @@
 
 use klog_trace::acks::{Appended, Loss};
 use klog_trace::action::Node;
+use klog_trace::property::{Property, Reason};
 use klog_trace::{Action, ClusterView, Step, World as _};
 
+use crate::harm::Harm;
 use crate::in_flight::{Unapplied, node_of};
 
 /// What a picture shows beyond the state itself.
@@ -17,6 +19,8 @@ pub struct History {
     appended: Appended,
     /// In the order of `appended`.
     fates: Vec<Fate>,
+    /// A divergence that no truncation has repaired, with the step that showed it.
+    diverged: Option<(usize, Harm)>,
 }
 
 /// The life of one record, by step numbers.
@@ -27,6 +31,7 @@ pub struct Fate {
     /// The broker that appended it as leader, and its epoch.
     pub leader: (Node, u8),
     pub written: usize,
+    /// A follower's high watermark commits nothing, even if it passes the record.
     pub committed: Option<usize>,
     pub acknowledged: Option<usize>,
     /// Every broker that has held it, first holder first.
@@ -72,10 +77,13 @@ impl History {
             });
         }
         for (fate, record) in next.fates.iter_mut().zip(next.appended.records()) {
-            fate.committed = fate.committed.or(record.readable.then_some(step.step));
+            fate.committed = fate.committed.or(fate.is_committed(step, after).then_some(step.step));
             fate.acknowledged = fate.acknowledged.or(record.acknowledged.then_some(step.step));
             fate.follow_copies(step, after);
         }
+        let found = || Some((step.step, divergence(after)?));
+        // A crash takes a high watermark away, but does not repair a log.
+        next.diverged = next.diverged.filter(|it| it.1.logs_differ(after)).or_else(found);
         next
     }
 
@@ -85,30 +93,80 @@ impl History {
         all.filter(|(record, _)| record.step > 0)
     }
 
+    pub fn loss_of(&self, value: u8) -> Option<(Loss, &Fate)> {
+        self.losses().find(|it| it.0.value == value)
+    }
+
     pub fn fates(&self) -> &[Fate] {
         &self.fates
     }
 
-    /// The steps that matter most for the first lost record or, without one, for the last record:
-    /// each with one word, the most telling first. A step may be listed twice.
+    /// Each with the step that completed it, the gravest first: a divergence, the committed records
+    /// that are lost, then the other lost ones.
+    pub fn harms(&self) -> Vec<(usize, Harm)> {
+        let lost = self.losses().map(|(loss, fate)| {
+            let harm = Harm::Lost { value: loss.value, is_committed: fate.committed.is_some() };
+            // A stale leader can commit a record that the current one already lacks.
+            (loss.step.max(fate.committed.unwrap_or(0)), harm)
+        });
+        let mut harms: Vec<_> = self.diverged.into_iter().chain(lost).collect();
+        harms.sort_by_key(|it| matches!(it.1, Harm::Lost { is_committed: false, .. }));
+        harms
+    }
+
+    /// Whether this path too has done a harm that another one has, or a graver one of its kind.
+    pub fn shows(&self, harm: Harm) -> bool {
+        match harm {
+            Harm::Diverged { .. } => self.diverged.is_some(),
+            Harm::Lost { value, is_committed } => {
+                self.loss_of(value).is_some_and(|it| !is_committed || it.1.committed.is_some())
+            }
+            Harm::Stalled { value } => {
+                self.fates.iter().any(|fate| fate.value == value && fate.committed.is_none())
+            }
+        }
+    }
+
+    /// The steps that matter most for a divergence and the gravest loss or, without a loss, for the
+    /// last record: each with one word, the most telling first. A step may be listed twice.
     pub fn milestones(&self) -> Vec<(usize, &'static str)> {
-        let loss = self.losses().next();
+        let loss = self.losses().min_by_key(|it| it.1.committed.is_none());
         let Some(fate) = loss.map(|it| it.1).or(self.fates.last()) else { return Vec::new() };
+        let before_the_loss = |step: &usize| loss.is_none_or(|it| *step <= it.0.step);
         let mut copies = fate.copies.iter().filter(|copy| copy.cut().is_some());
         let of_leader = |copy: &&Replica| loss.is_some_and(|it| it.0.leader == copy.broker);
         let cut = copies.clone().find(of_leader).or(copies.next()).and_then(Replica::cut);
         let steps = [
+            (self.diverged.map(|it| it.0), "diverged"),
             (loss.map(|it| it.0.step), "lost"),
-            (fate.committed, "committed"),
+            (fate.committed.filter(before_the_loss), "committed"),
             (cut, "cut"),
             (Some(fate.written), "written"),
-            (fate.acknowledged, "acknowledged"),
+            (fate.acknowledged.filter(before_the_loss), "acknowledged"),
         ];
         steps.into_iter().filter_map(|(step, word)| Some((step?, word))).collect()
     }
 }
 
+fn divergence(view: &ClusterView) -> Option<Harm> {
+    let Reason::Differ { one, other, offset } = Property::LogsMatch.check(view)? else {
+        return None;
+    };
+    Some(Harm::Diverged { one, other, offset })
+}
+
 impl Fate {
+    /// Whether this step acknowledges it with acks=all, or leaves it below the high watermark of a
+    /// broker that believes it leads.
+    fn is_committed(&self, step: &Step, after: &ClusterView) -> bool {
+        let has = |node| {
+            after.log(node).get(usize::from(self.offset)).is_some_and(|it| it.value == self.value)
+        };
+        let mut leaders = after.nodes().filter(|node| after.leads(*node).is_some());
+        step.committed.contains(&(self.offset, self.value))
+            || leaders.any(|node| has(node) && self.offset < after.hw(node))
+    }
+
     fn follow_copies(&mut self, step: &Step, after: &ClusterView) {
         for &broker in step.brokers.keys() {
             let view = after.broker(broker);
@@ -194,6 +252,7 @@ impl Replica {
 mod tests {
     use klog_trace::acks::losses_in;
 
+    use crate::harm::Harm;
     use crate::scene::Scene;
     use crate::tests::{committed, read};
 
@@ -217,6 +276,17 @@ mod tests {
             count += last.losses().count();
         }
         assert!(count > 10, "{count} losses");
+    }
+
+    /// b2's high watermark passes value 2 long after b1 has led without it.
+    #[test]
+    fn a_follower_commits_nothing() {
+        let trace = read("diverge/kip279-as-told.jsonl");
+        let history = Scene::along(&trace).last().expect("a state").history;
+        let diverged = Harm::Diverged { one: 1, other: 2, offset: 0 };
+        let lost = Harm::Lost { value: 2, is_committed: false };
+        assert_eq!(history.harms(), [(12, diverged), (7, lost)]);
+        assert_eq!(history.milestones()[..3], [(12, "diverged"), (7, "lost"), (4, "written")]);
     }
 
     #[test]

@@ -8,6 +8,7 @@
 pub mod export;
 pub mod frames;
 pub mod gist;
+pub mod harm;
 pub mod history;
 mod in_flight;
 pub mod lanes;

@@ -1,6 +1,5 @@
-//! Searches what is open for its shortest counterexample, and finds the rules that a loss needs.
+//! Searches what is open for its shortest counterexample.
 
-use klog_model::fault::Fault;
 use klog_model::report::{Job, Report, run};
 use klog_model::search::{Checks, Files, Limits};
 use klog_model::system::System;
@@ -10,8 +9,7 @@ use klog_trace::property::Property::CommittedSurvives;
 use super::link::StepCode;
 use super::search::{SearchResult, cancellation};
 use crate::cli::parallel::threads;
-use crate::config::finding::needed;
-use crate::{names, refusal};
+use crate::refusal;
 
 /// Limits the search to a few seconds.
 const MAX_STATES: u64 = 3_000_000;
@@ -55,41 +53,24 @@ fn path(report: &Report) -> Option<&Vec<Action>> {
     within.or(report.loss()).or_else(other)?.path.as_ref()
 }
 
-/// What a loss needs of its protocol: without any one of these, its steps lose nothing. Empty if
-/// they lose the record under `klog` too.
-#[derive(Clone, Debug, Default)]
-pub struct Culprits {
-    pub faults: Vec<Fault>,
-    /// The user's own rules.
-    pub lines: Vec<String>,
-    /// The rules that the first of them replaces, an own rule before a fault.
-    pub rules: Vec<&'static str>,
-}
-
-impl Culprits {
-    /// `actions` must end in a loss.
-    pub fn of(system: &System, actions: &[Action]) -> Self {
-        let protocol = needed(system, actions);
-        let names = protocol.fault_names();
-        let lines = names.iter().filter_map(|it| names::line_of(it)).map(str::to_owned).collect();
-        let mut first = protocol.clone();
-        first.own.truncate(1);
-        first.faults.truncate(1 - first.own.len());
-        Self { rules: first.replaced_rules(), faults: protocol.faults, lines }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use klog_model::fault::Fault;
     use klog_model::scenario::by_name;
 
     use super::*;
+    use crate::cause::Cause;
+    use crate::explorer::blame::Blame;
     use crate::explorer::models::ModelSide;
     use crate::explorer::navigator::{CachingNavigator, Navigator};
 
     fn open(rules: &str, scenario: &str) -> impl Navigator {
         let bounds = by_name(scenario).expect("a scenario").bounds;
         CachingNavigator::new(ModelSide::new(rules, scenario, bounds).expect("rules"))
+    }
+
+    fn blame(navigator: &impl Navigator, path: &[StepCode]) -> Blame {
+        navigator.blame(path, navigator.follow(path, 0).scene.history.harms()[0].1)
     }
 
     /// The page's own breadth-first search shares no code with the engine.
@@ -112,8 +93,8 @@ mod tests {
             let lost = |view: &_| CommittedSurvives.check(view).is_some();
             let SearchResult::Path(other) = navigator.find(&[], 1 << 20, &lost) else { panic!() };
             assert!(lost(&navigator.follow(&path, 0).scene.view) && path.len() == other.len());
-            let culprits = navigator.culprits(&path);
-            assert_eq!(culprits.faults, faults);
+            let Blame::Rules(culprits) = blame(&navigator, &path) else { panic!("{rules}") };
+            assert_eq!([culprits.faults, culprits.enablers].concat(), faults);
             assert_eq!(culprits.lines, lines);
         }
     }
@@ -123,7 +104,7 @@ mod tests {
         let navigator = open("klog+no-hw-after-revert", "unclean");
         let Ok(SearchResult::Path(path)) = navigator.counterexample() else { panic!("no loss") };
         assert!(navigator.follow(&path, 0).scene.view.ghost.outside_claim());
-        assert_eq!(navigator.culprits(&path).rules, [""; 0]);
+        assert_eq!(blame(&navigator, &path), Blame::Beyond(Cause::UncleanElection));
     }
 
     #[test]

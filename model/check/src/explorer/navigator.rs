@@ -1,17 +1,19 @@
 //! Replays paths on the model or the real code, and caches the states along them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use klog_model::system::System;
+use klog_show::harm::Harm;
 use klog_show::history::History;
 use klog_show::scene::Scene;
 use klog_trace::property::{PROPERTIES, Reason, Transition, WITNESSES, Witness, violations};
 use klog_trace::trace::{Bounds, Budget, Start};
 use klog_trace::{Action, ClusterView, Connection, Envelope, Step, Trace};
 
+use super::blame::Blame;
 use super::link::StepCode;
-use super::loss::{Culprits, shortest_counterexample};
+use super::loss::shortest_counterexample;
 use super::search::{Recoverability, Search, SearchResult, StateMap, map, recoverability};
 
 /// The cache of path nodes is cleared when it grows beyond this.
@@ -87,8 +89,9 @@ pub trait Navigator: Send + Sync {
     /// See [`shortest_counterexample`].
     fn counterexample(&self) -> Result<SearchResult, String>;
 
-    /// What the first record that is lost at the end of the path owes its loss to.
-    fn culprits(&self, path: &[StepCode]) -> Culprits;
+    /// What a harm at the end of the path is due to. A loss is judged in the step that completed
+    /// it. A divergence is judged at the end, since a correct follower would have repaired it.
+    fn blame(&self, path: &[StepCode], harm: Harm) -> Blame;
 
     /// Finds the path's point of no return.
     fn recoverability(&self, path: &[StepCode], max_states: usize) -> Recoverability;
@@ -183,8 +186,8 @@ struct PathNode<T> {
     /// The witnesses seen along the path.
     witnesses: BTreeSet<Witness>,
     history: History,
-    /// Found when first asked for, and shared by the nodes with the same first loss.
-    culprits: Arc<OnceLock<Culprits>>,
+    /// For the harms that are judged in this state, each found when first asked for.
+    blames: Mutex<Vec<(Harm, Blame)>>,
 }
 
 impl<T> PathNode<T> {
@@ -245,7 +248,7 @@ impl<S: Side> CachingNavigator<S> {
                 spent,
                 witnesses,
                 history: History::default(),
-                culprits: Arc::default(),
+                blames: Mutex::default(),
             };
             (0, Arc::new(node))
         });
@@ -282,12 +285,11 @@ impl<S: Side> CachingNavigator<S> {
             ReplayedStep::Taken(step) => before.history.after(&before.view, step, &view),
             ReplayedStep::Skipped(_) => before.history.clone(),
         };
-        let is_same = first_loss(&history) == first_loss(&before.history);
         PathNode {
             state,
             view,
             history,
-            culprits: if is_same { Arc::clone(&before.culprits) } else { Arc::default() },
+            blames: Mutex::default(),
             parent: Some((replayed, before)),
             depth,
             first_skipped,
@@ -374,11 +376,19 @@ impl<S: Side> Navigator for CachingNavigator<S> {
         shortest_counterexample(self.side.system())
     }
 
-    fn culprits(&self, path: &[StepCode]) -> Culprits {
-        let node = self.node(path);
-        let Some(step) = first_loss(&node.history) else { return Culprits::default() };
-        let find = || Culprits::of(self.side.system(), &self.node(&path[..step]).actions());
-        node.culprits.get_or_init(find).clone()
+    fn blame(&self, path: &[StepCode], harm: Harm) -> Blame {
+        let mut node = self.node(path);
+        let completed = node.history.harms().into_iter().find(|it| it.1 == harm);
+        if let Some((step, Harm::Lost { .. })) = completed {
+            node = self.node(&path[..step]);
+        }
+        let mut blames = node.blames.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, known)) = blames.iter().find(|it| it.0 == harm) {
+            return known.clone();
+        }
+        let blame = Blame::of(self.side.system(), &node.actions(), harm);
+        blames.push((harm, blame.clone()));
+        blame
     }
 
     fn recoverability(&self, path: &[StepCode], max_states: usize) -> Recoverability {
@@ -405,11 +415,6 @@ impl<S: Side> Navigator for CachingNavigator<S> {
             None => self.side.record(&actions, PROPERTIES[0].1, "holds"),
         }
     }
-}
-
-/// The step that lost the oldest of the lost records.
-fn first_loss(history: &History) -> Option<usize> {
-    history.losses().next().map(|(loss, _)| loss.step)
 }
 
 /// The witnesses that a step shows.

@@ -11,6 +11,7 @@ mod next;
 mod tools;
 
 use klog_show::gist::{self, gist};
+use klog_show::harm::Harm;
 use klog_show::history::History;
 use klog_show::lanes::svg;
 use klog_show::scene::Scene;
@@ -19,6 +20,7 @@ use klog_trace::ClusterView;
 use klog_trace::property::{Reason, violations};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
+use super::CODE;
 use super::library::Library;
 use super::navigator::{Navigator, Position, ReplayedStep, first_divergence};
 use super::query::{FIND_EXAMPLE, PageState, Query, RULE_EXAMPLE, WATCH_EXAMPLE};
@@ -77,7 +79,7 @@ pub fn fragment(page: &PageState) -> Markup {
                     div.told aria-live="polite" {
                         (notices(page, &here))
                         (step(page, &here, &states))
-                        @if here.scene.history.losses().next().is_none() { (broken(&violated)) }
+                        @if !is_accounted_for(&here.scene) { (broken(&violated)) }
                         (account::account(page, &here.scene))
                         (evidence(page))
                     }
@@ -87,6 +89,26 @@ pub fn fragment(page: &PageState) -> Markup {
                     (tools::properties(&here.scene.view, &violated))
                     (twin(&here.scene))
                 }
+            }
+        }
+    }
+}
+
+/// Whether the account explains what is violated. That of a loss by acks=1 does not.
+fn is_accounted_for(scene: &Scene) -> bool {
+    let harms = scene.history.harms();
+    harms.first().is_some_and(|it| !matches!(it.1, Harm::Lost { is_committed: false, .. }))
+}
+
+/// Says what `klog` and `replica.rs` are, which a newcomer cannot know.
+fn compare_button(other: &str) -> Markup {
+    html! {
+        button.link name="compare" value=(other) {
+            "Compare with "
+            @match other {
+                "klog" => "the correct rules (klog)",
+                CODE => { "the real code (" (CODE) ")" },
+                _ => (other),
             }
         }
     }
@@ -117,13 +139,16 @@ fn player(page: &PageState, end: &History) -> Markup {
             labels.push((percent, word));
         }
     }
-    let is_harmless_story = page.is_story() && end.losses().next().is_none();
+    let is_harmless_story = page.is_story() && end.harms().is_empty();
+    let diverges = matches!(end.harms().first(), Some((_, Harm::Diverged { .. })));
     html! {
         nav.player aria-label="path" {
             @if is_harmless_story {
                 button.primary name="go" value=(all) data-key="loss" { "▶ Play it through" }
             } @else {
-                button.primary name="go" value="loss" data-key="loss" { "▶ Show me the loss" }
+                button.primary name="go" value="loss" data-key="loss" {
+                    @if diverges { "▶ Watch it diverge" } @else { "▶ Show me the loss" }
+                }
             }
             button name="go" value=(at.saturating_sub(1)) data-key="back" aria-label="step back"
                 disabled[at == 0] { "‹" }

@@ -4,7 +4,9 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use klog_model::text::thousands;
+use klog_show::harm::Harm;
 use klog_show::predicate::{Predicate, Watch};
+use klog_show::scene::Scene;
 use klog_trace::property::violations;
 use klog_trace::usage::spelled;
 use maud::{Markup, html};
@@ -15,6 +17,7 @@ use super::link::StepCode;
 use super::models::IMPORT_PREFIX;
 use super::navigator::Navigator;
 use super::search::SearchResult;
+use super::stories::Gap;
 use crate::rule::{Line, caveat, replaces};
 use crate::{config, names};
 
@@ -215,8 +218,8 @@ impl PageState {
             }
             Some("loss") => {
                 let end = self.navigator.follow(&self.path, 0).scene;
-                match end.history.losses().next() {
-                    Some((loss, _)) => self.at = loss.step,
+                match end.history.harms().first() {
+                    Some((step, _)) => self.at = *step,
                     None => self.go_to_shortest(),
                 }
             }
@@ -327,6 +330,15 @@ impl PageState {
     pub fn told(&self) -> Option<&Story> {
         let story = self.story.as_deref().filter(|story| !story.captions.is_empty())?;
         (story.rules == self.rules && story.path.starts_with(self.here())).then_some(story)
+    }
+
+    /// The harms of the current scene, gravest first, with the stall that a story ends in.
+    pub fn harms(&self, scene: &Scene) -> Vec<(usize, Harm)> {
+        let ended = self.told().filter(|story| story.path.len() == self.at);
+        let stalls = ended.and_then(|story| story.gap.as_ref()).is_some_and(Gap::is_stall);
+        let waiting = scene.history.fates().iter().filter(|it| stalls && it.committed.is_none());
+        let stalled = waiting.map(|fate| (self.at, Harm::Stalled { value: fate.value }));
+        scene.history.harms().into_iter().chain(stalled).collect()
     }
 
     /// Whether the path is that of a story or trace, under its own rules.

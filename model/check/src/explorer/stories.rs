@@ -38,7 +38,10 @@ pub struct StoryFile {
     pub rules: String,
     /// The protocol that makes the most instructive comparison.
     pub compare_with: String,
-    /// The rule that would have saved the record, if the story loses one.
+    /// What its last step blames: a fault, or what the guarantee leaves out. The page finds that by
+    /// itself, and a test compares the two.
+    pub cause: Option<String>,
+    /// The rule that would have prevented its harm, if a fault causes that.
     pub saved_by: Option<String>,
     pub gap: Option<Gap>,
     #[serde(flatten)]
@@ -55,6 +58,13 @@ pub struct Gap {
     /// What was held open by hand.
     pub held: String,
     pub command: String,
+}
+
+impl Gap {
+    /// Whether a produce only waits, and nothing is lost.
+    pub fn is_stall(&self) -> bool {
+        self.harm == "stall"
+    }
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -90,13 +100,20 @@ pub fn stories() -> Vec<StoryFile> {
 
 #[cfg(test)]
 mod tests {
+    use klog_model::protocol::Protocol;
+    use klog_model::system::System;
     use klog_show::predicate::Predicate;
-    use klog_trace::ClusterView;
+    use klog_show::scene::Scene;
+    use klog_trace::{Acks, Action, ClusterView};
 
-    use super::stories;
-    use crate::explorer::library::Library as _;
+    use super::{StoryFile, stories};
+    use crate::cause::{Cause, ending, gap};
+    use crate::explorer::library::{Library as _, Story};
     use crate::explorer::models::Models;
     use crate::explorer::navigator::ReplayedStep;
+    use crate::explorer::page::fragment;
+    use crate::explorer::query::{PageState, Query};
+    use crate::names;
 
     #[test]
     fn every_claim_of_a_story_holds() {
@@ -138,37 +155,82 @@ mod tests {
         }
     }
 
+    /// The page of a story's last step.
+    fn last_step(models: &Models, story: &Story) -> (PageState, Scene) {
+        let (of, at) = (Some(story.name.clone()), Some(usize::MAX));
+        let page = PageState::resolve(models, &Query { of, at, ..Query::default() });
+        let page = page.expect("it can be opened");
+        let scene = page.navigator.follow(page.here(), 0).scene;
+        (page, scene)
+    }
+
     #[test]
-    fn a_story_that_loses_by_a_rule_names_the_rule_that_does_not() {
+    fn the_last_step_names_the_cause_that_the_story_declares() {
+        let models = Models::new("one-crash", klog_trace::trace::Bounds::NOTHING);
+        for (story, file) in models.stories().iter().zip(stories()) {
+            let html = fragment(&last_step(&models, story).0).into_string();
+            let why = html.split_once("<dd class=\"why\">").and_then(|it| it.1.split_once("</dd>"));
+            let named =
+                why.and_then(|it| it.0.split_once("<span class=\"quiet\">(")?.1.split_once(')'));
+            assert_eq!(named.map(|it| it.0), file.cause.as_deref(), "{}: {why:?}", story.name);
+            assert!(!html.contains("flaw of klog"), "{}", story.name);
+        }
+    }
+
+    #[test]
+    fn without_its_cause_a_story_does_no_harm() {
+        let models = Models::new("one-crash", klog_trace::trace::Bounds::NOTHING);
+        for (story, file) in models.stories().iter().zip(stories()) {
+            let (page, scene) = last_step(&models, story);
+            let (name, harm) = (&story.name, page.harms(&scene).first().map(|it| it.1));
+            assert_eq!(harm.is_some(), file.cause.is_some(), "{name}");
+            let Some((harm, cause)) = harm.zip(file.cause) else { continue };
+            let mut protocol = names::protocol(&story.rules).expect("a protocol");
+            let mut actions: Vec<Action> = file.steps.iter().map(|step| step.action).collect();
+            let bounds = page.navigator.bounds();
+            let harms = |protocol: &Protocol, actions: &[Action]| {
+                ending(&System::new(protocol.clone(), bounds.clone()), actions).1.shows(harm)
+            };
+            assert!(harms(&protocol, &actions), "{name}");
+            if cause == Cause::Acks1.name() {
+                for action in &mut actions {
+                    if let Action::Produce { acks, .. } = action {
+                        *acks = Acks::All;
+                    }
+                }
+            } else {
+                let fault = names::fault(&cause).expect("a fault");
+                protocol.faults.retain(|it| *it != fault);
+                let other = names::protocol(&story.compare_with).expect("a protocol");
+                assert!(story.saved_by.is_some() && !harms(&other, &actions), "{name}");
+            }
+            assert!(!harms(&protocol, &actions), "{name}: without {cause}, {harm}");
+        }
+    }
+
+    #[test]
+    fn the_milestones_of_every_step_are_in_a_possible_order() {
         let models = Models::new("one-crash", klog_trace::trace::Bounds::NOTHING);
         for story in models.stories() {
-            let open = |rules: &str| models.open(&story.name, rules).expect("it can be opened");
-            let blames_a_rule = !open(&story.rules).culprits(&story.path).rules.is_empty();
-            assert_eq!(blames_a_rule, story.saved_by.is_some(), "{}", story.name);
-            // Its comparison mends the divergence and not the loss, as its text says.
-            if blames_a_rule && story.name != "kip101-scenario-2" {
-                let other = open(&story.compare_with).follow(&story.path, 0).scene.history;
-                assert!(other.losses().next().is_none(), "{}", story.name);
+            let navigator = models.open(&story.name, &story.rules).expect("it can be opened");
+            for at in 0..=story.path.len() {
+                let history = navigator.follow(&story.path[..at], 0).scene.history;
+                let milestones = history.milestones();
+                let step = |word| milestones.iter().find(|it| it.1 == word).map(|it| it.0);
+                let steps = ["written", "committed", "lost"].into_iter().filter_map(step);
+                assert!(steps.is_sorted(), "{}: {milestones:?}", story.name);
+                for (loss, fate) in history.losses() {
+                    assert!(fate.committed <= Some(loss.step), "{}: {fate:?}", story.name);
+                }
             }
         }
     }
 
-    /// A stall breaks no invariant, so its claims alone would also hold if nothing were wrong.
     #[test]
-    fn each_gap_has_a_story_whose_loss_or_stall_is_due_to_that_gap() {
-        let models = Models::new("one-crash", klog_trace::trace::Bounds::NOTHING);
-        let gaps: Vec<_> = models.stories().iter().filter(|story| story.gap.is_some()).collect();
-        assert_eq!(gaps.len(), 8);
-        for (number, story) in (1..).zip(gaps) {
-            let open = |rules: &str| models.open(&story.name, rules).expect("it can be opened");
-            if story.saved_by.is_some() {
-                let faults = open(&story.rules).culprits(&story.path).faults;
-                let is_gap = |report: &str| report.starts_with(&format!("X{number},"));
-                assert!(faults.iter().any(|it| is_gap(it.info().report)), "X{number}: {faults:?}");
-            } else {
-                let hw = |rules: &str| open(rules).follow(&story.path, 0).scene.view.brokers[0].hw;
-                assert_eq!((hw(&story.rules), hw("klog")), (0, 1), "X{number}");
-            }
-        }
+    fn each_gap_has_a_story_whose_cause_is_that_gap() {
+        let gaps = stories().into_iter().filter(|story| story.gap.is_some());
+        let code = |story: StoryFile| gap(names::fault(&story.cause?).ok()?);
+        let expected = ["X1", "X2", "X3", "X4", "X5", "X6", "X7", "X8"].map(Some);
+        assert_eq!(gaps.map(code).collect::<Vec<_>>(), expected);
     }
 }

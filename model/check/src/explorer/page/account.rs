@@ -1,116 +1,164 @@
-//! The account of a lost record: who wrote it, who had it, which step lost it, why, and what would
-//! have saved it.
+//! The account of a harm. For a lost record: who wrote it, who had it, which step lost it, why, and
+//! what would have saved it.
 
 use klog_model::rules::Rules;
+use klog_show::harm::Harm;
 use klog_show::scene::Scene;
-use klog_trace::acks::Loss;
-use klog_trace::trace::{Elr, Unclean};
-use klog_trace::{Acks, ClusterView, World as _};
+use klog_trace::action::Node;
+use klog_trace::{ClusterView, World as _};
 use maud::{Markup, html};
 
-use crate::explorer::loss::Culprits;
+use super::sentence;
+use crate::explorer::blame::{Blame, Culprits};
+use crate::explorer::library::Story;
 use crate::explorer::query::PageState;
 use crate::rule::forms::Form;
 
 /// A correct rule that is longer is only named; `check list rules` has it.
 const MAX_LINE: usize = 60;
 
-/// Empty unless a record is lost in this scene.
+/// Empty unless this scene shows a harm. It is about the gravest one.
 pub fn account(page: &PageState, scene: &Scene) -> Markup {
-    let mut losses = scene.history.losses();
-    let Some((loss, fate)) = losses.next() else { return html! {} };
-    let culprits = page.navigator.culprits(page.here());
-    let (why, remedy) = if culprits.rules.is_empty() {
-        let (why, remedy) = by_settings(loss, &scene.view);
-        (
-            html! { (why) },
-            html! { "No rule: klog loses it too, with every rule in place. " (remedy) },
-        )
-    } else {
-        (by_rules(&culprits), remedy(page, &culprits))
+    let harms = page.harms(scene);
+    let Some(&(step, harm)) = harms.first() else { return html! {} };
+    let blame = page.navigator.blame(page.here(), harm);
+    let (heading, facts) = match harm {
+        Harm::Lost { value, .. } => loss(scene, value, &harms[1..]),
+        Harm::Diverged { one, other, offset } => {
+            (heading(harm), divergence(&scene.view, [one, other], offset, step))
+        }
+        Harm::Stalled { .. } => (heading(harm), html! {}),
     };
-    let leader = scene.view.broker(loss.leader);
-    let in_its_place = leader.records().find(|it| it.0 == usize::from(loss.offset)).map(|it| it.1);
+    let is_loss = matches!(harm, Harm::Lost { .. });
     html! {
-        section.account aria-label="the loss" {
-            h2 {
-                "✗ Value " (loss.value) " is lost"
-                @if let Some(other) = in_its_place { ", " (other.value) " has its offset" }
-                @for (other, _) in losses { " " span.too { "(" (other.value) " too)" } }
-            }
+        section.account aria-label="what went wrong" {
+            h2 { "✗ " (heading) }
             dl {
-                dt { "Written" } dd { (fate.origin()) }
-                dt { "Held by" } dd { (fate.holders()) }
-                dt { "Lost" } dd { b { "In step " (loss.step) ". " } (fate.absence(loss.leader)) }
-                dt { "Why" } dd { (why) }
-                dt { "Saved by" } dd { (remedy) }
+                (facts)
+                dt { "Why" } dd.why { (why(&blame)) }
+                dt { @if is_loss { "Saved by" } @else { "Fixed by" } }
+                dd { (remedy(page, harm, &blame)) }
+                @if let Some(&(_, also)) = harms.get(1).filter(|_| !is_loss) {
+                    dt { "Also" } dd { (other_loss(page, scene, also)) }
+                }
             }
         }
     }
 }
 
-fn by_rules(culprits: &Culprits) -> Markup {
-    html! {
-        @for fault in culprits.faults.iter().map(|fault| fault.info()) {
-            (super::sentence(fault.sentence)) " "
-            span.quiet { "(" (fault.name) ") " }
+fn heading(harm: Harm) -> Markup {
+    html! { (sentence(&harm.to_string()).trim_end_matches('.')) }
+}
+
+/// The heading and the first rows for a lost value.
+fn loss(scene: &Scene, value: u8, others: &[(usize, Harm)]) -> (Markup, Markup) {
+    let (loss, fate) = scene.history.loss_of(value).expect("it is lost");
+    let leader = scene.view.broker(loss.leader);
+    let in_its_place = leader.records().find(|it| it.0 == usize::from(loss.offset)).map(|it| it.1);
+    let heading = html! {
+        "Value " (value) " is lost"
+        @if let Some(other) = in_its_place { ", " (other.value) " has its offset" }
+        @for (_, other) in others {
+            @if let Harm::Lost { value, .. } = other { " " span.too { "(" (value) " too)" } }
         }
-        @for line in &culprits.lines { "Your rule " code { (line) } ". " }
+    };
+    let facts = html! {
+        dt { "Written" } dd { (fate.origin()) }
+        dt { "Held by" } dd { (fate.holders()) }
+        dt { "Lost" } dd { b { "In step " (loss.step) ". " } (fate.absence(loss.leader)) }
+    };
+    (heading, facts)
+}
+
+fn divergence(view: &ClusterView, [one, other]: [Node; 2], offset: u8, step: usize) -> Markup {
+    let value = |node: Node| view.log(node)[usize::from(offset)].value;
+    html! {
+        dt { "Diverged" }
+        dd {
+            b { "In step " (step) ". " }
+            "b" (one) " has value " (value(one)) " and b" (other) " value " (value(other))
+            ", below both high watermarks."
+        }
+    }
+}
+
+/// A loss beside a divergence, which may have another cause.
+fn other_loss(page: &PageState, scene: &Scene, harm: Harm) -> Markup {
+    let Harm::Lost { value, .. } = harm else { return html! {} };
+    let (loss, fate) = scene.history.loss_of(value).expect("it is lost");
+    html! {
+        (heading(harm)) " in step " (loss.step) ". " (fate.absence(loss.leader)) " "
+        span.quiet { "(" (page.navigator.blame(page.here(), harm).name()) ")" }
+    }
+}
+
+fn why(blame: &Blame) -> Markup {
+    html! {
+        @match blame {
+            Blame::Rules(Culprits { lines, faults, enablers, .. }) => {
+                @for line in lines { "Your rule " code { (line) } ". " }
+                @for fault in faults.iter().map(|fault| fault.info()) {
+                    (sentence(fault.sentence)) " " span.quiet { "(" (fault.name) ") " }
+                }
+                @for (number, fault) in enablers.iter().map(|fault| fault.info()).enumerate() {
+                    span.quiet title=(fault.sentence) {
+                        @if number == 0 { "These steps also need " } @else { " and " }
+                        (fault.name)
+                        @if number + 1 == enablers.len() { "." }
+                    }
+                }
+            }
+            Blame::Beyond(cause) => { (cause.why()) " " span.quiet { "(" (cause.name()) ")" } }
+            Blame::Klog => {
+                "The same steps do this under klog, and the guarantee covers them, so it is a flaw \
+                 of klog's rules."
+            }
+            Blame::Code => "The model does not do this in the same steps: the real code differs.",
+        }
+    }
+}
+
+fn remedy(page: &PageState, harm: Harm, blame: &Blame) -> Markup {
+    match blame {
+        Blame::Rules(culprits) => correct_rules(page, harm, culprits),
+        Blame::Beyond(cause) => {
+            html! { "No rule: the guarantee does not cover this loss. " (cause.remedy()) }
+        }
+        Blame::Klog | Blame::Code => html! { "Nothing yet. Please report it." },
     }
 }
 
 /// The story's own words if it has some, else the correct rules.
-fn remedy(page: &PageState, culprits: &Culprits) -> Markup {
-    let told = page.told().and_then(|story| story.saved_by.as_ref());
-    let decides = |rule: &str| {
-        let doc =
-            Rules::NAMES.iter().zip(Rules::DOCS).find(|it| *it.0 == rule).map_or("", |it| it.1);
-        doc.split_once(": ")
-            .map_or(doc, |it| it.1)
-            .split(['.', ';', ':', ','])
-            .next()
-            .unwrap_or_default()
+fn correct_rules(page: &PageState, harm: Harm, culprits: &Culprits) -> Markup {
+    // Its words are about its last step, and an earlier one may show another harm or cause.
+    let is_its_harm = |story: &&Story| {
+        let end = page.navigator.follow(&story.path, 0).scene.history;
+        let is_same = |blame| matches!(blame, Blame::Rules(it) if it == *culprits);
+        let is_last = |last| last == harm && is_same(page.navigator.blame(&story.path, harm));
+        end.harms().first().is_none_or(|it| is_last(it.1))
     };
+    let told = page.told().filter(is_its_harm).and_then(|story| story.saved_by.as_ref());
     let other = if told.is_some() { &page.compare_with } else { "klog" };
     html! {
         @if let Some(told) = told { (told) " " } @else {
-            "klog's rule for "
+            "The correct rule for "
             @for (number, rule) in culprits.rules.iter().enumerate() {
                 @let line = Form::of(rule).map(|it| it.correct).filter(|it| it.len() <= MAX_LINE);
                 @if number > 0 { ", and for " }
                 (decides(rule)) " (" code { (rule) @if let Some(line) = line { ": " (line) } } ")"
             }
-            ". Under klog these steps lose nothing. "
-        }
-        @if page.with.is_none() {
-            button.link name="compare" value=(other) {
-                "Compare with " (other) @if other == "klog" { ", our corrected protocol" }
+            ". "
+            @if let Some(cause) = culprits.under_klog {
+                "These steps then still lose it, but beyond the guarantee (" (cause.name()) "). "
             }
         }
+        @if page.with.is_none() { (super::compare_button(other)) }
     }
 }
 
-/// Why correct rules lose it, and the setting that decides.
-fn by_settings(loss: Loss, view: &ClusterView) -> (&'static str, &'static str) {
-    if loss.acks != Acks::All && !loss.readable {
-        let why = "Its producer did not wait for replication, and the leader changed first.";
-        (why, "With acks=all it would not have counted as written.")
-    } else if view.ghost.lost_too_much() {
-        let why = "Power failed before it was flushed, on as many brokers as the min ISR was when \
-                   it was committed.";
-        (why, "It takes a higher min ISR at that moment, or flush.messages=1.")
-    } else if view.ghost.unclean && view.policy.unclean == Unclean::Allowed {
-        let why = "No member of the ISR or ELR was available, so the election was unclean.";
-        (why, "With unclean.leader.election.enable=false the controller waits longer.")
-    } else if view.ghost.unclean {
-        let why = "Every member of the ISR and ELR had crashed, so the controller elected the last \
-                   known leader without looking at its log.";
-        (why, "It takes more replicas, or flush.messages=1.")
-    } else if view.policy.elr == Elr::Off {
-        let why =
-            "Without an ELR, the last member of the ISR leads again whatever its log has lost.";
-        (why, "It takes eligible leader replicas (KIP-966).")
-    } else {
-        ("The state is within the claim, so this is a flaw of klog's rules.", "Please report it.")
-    }
+/// What a rule decides: the first phrase of its documentation.
+pub fn decides(rule: &str) -> &'static str {
+    let doc = Rules::NAMES.iter().zip(Rules::DOCS).find(|it| *it.0 == rule).map_or("", |it| it.1);
+    let text = doc.split_once(": ").map_or(doc, |it| it.1);
+    text.split(['.', ';', ':', ',']).next().unwrap_or_default()
 }

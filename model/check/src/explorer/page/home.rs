@@ -82,7 +82,7 @@ fn card(story: &Story) -> Markup {
             b { (story.title) }
             small {
                 @if let Some(gap) = &story.gap {
-                    span.harm[gap.harm != "stall"] { (gap.harm) }
+                    span.harm[!gap.is_stall()] { (gap.harm) }
                     " · confirmed on " (gap.confirmed_on)
                 } @else { (story.rules) }
                 " · " (story.path.len()) " steps"

@@ -1,7 +1,5 @@
 //! One question about one set of failures: the search, and the path to a loss.
 
-use klog_model::fault::Fault;
-use klog_model::protocol::Protocol;
 use klog_model::record::{split_enabled, start_of, step_of};
 use klog_model::report::{Job, run};
 use klog_model::search::{Checks, Files, Limits};
@@ -9,6 +7,8 @@ use klog_model::system::System;
 use klog_trace::acks::{AcksGoal, Loss, losses};
 use klog_trace::{Acks, Action, ClusterView};
 use serde::Serialize;
+
+use crate::cause::{gap, needed};
 
 /// The scenario's name in a recorded trace.
 pub const SCENARIO: &str = "config";
@@ -108,41 +108,12 @@ impl Path {
 
     /// The gaps of docs/findings.md that this loss needs or, if none, the other faults.
     pub(super) fn causes(&self, system: &System) -> Vec<&'static str> {
-        let needed = needed(system, &self.actions).faults;
+        let needed = needed(system, &|it| replay(it, &self.actions).is_some()).faults;
         let mut gaps: Vec<_> = needed.iter().copied().filter_map(gap).collect();
         gaps.sort_unstable();
         gaps.dedup();
         if gaps.is_empty() { needed.iter().map(|it| it.info().name).collect() } else { gaps }
     }
-}
-
-fn gap(fault: Fault) -> Option<&'static str> {
-    fault.info().report.split(',').next().filter(|it| it.starts_with('X'))
-}
-
-/// `klog` with those of the system's faults and own rules that these steps need to lose a record.
-pub fn needed(system: &System, actions: &[Action]) -> Protocol {
-    let loses = |protocol: &Protocol| {
-        replay(&System::new(protocol.clone(), system.bounds.clone()), actions).is_some()
-    };
-    if loses(&Protocol::klog()) {
-        return Protocol::klog();
-    }
-    let mut needed = Protocol { name: "klog".into(), ..system.protocol.clone() };
-    let mut faults = needed.faults.clone();
-    // Gaps go first, so that they are not blamed for what happens without them too.
-    faults.sort_by_key(|fault| gap(*fault).is_none());
-    for fault in faults {
-        let mut fewer = needed.clone();
-        fewer.faults.retain(|it| *it != fault);
-        needed = if loses(&fewer) { fewer } else { needed };
-    }
-    for at in (0..needed.own.len()).rev() {
-        let mut fewer = needed.clone();
-        fewer.own.remove(at);
-        needed = if loses(&fewer) { fewer } else { needed };
-    }
-    needed
 }
 
 fn is_relied_on(loss: Loss) -> bool {

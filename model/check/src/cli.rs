@@ -10,6 +10,7 @@ pub mod traces;
 
 // Subcommands.
 mod bench;
+mod compare;
 mod comparison;
 mod config;
 mod inspect;
@@ -103,7 +104,7 @@ fn dispatch(args: Args, interrupted: &Arc<AtomicBool>) -> CommandResult {
         Some(Command::Show(command)) => inspect::show(&command),
         Some(Command::Export(command)) => inspect::export(&command),
         Some(Command::Explain(command)) => inspect::explain(&command),
-        Some(Command::Compare(command)) => inspect::compare(&command),
+        Some(Command::Compare(command)) => compare::compare(&command),
         Some(Command::Find(command)) => inspect::find(&command),
         Some(Command::Completions { shell }) => {
             let mut text = Vec::new();

@@ -5,9 +5,10 @@
 //! the [`link`]. A [`navigator`] replays that path, can [`search`] from its end, finds a [`loss`],
 //! and says what is to [`blame`] for it. [`page`] renders the result.
 //!
-//! The command line uses the same navigator to explain and compare traces.
+//! The command line uses the same navigator to explain a trace, and the same [`comparison`].
 
 pub mod blame;
+pub mod comparison;
 pub mod library;
 pub mod link;
 pub mod loss;

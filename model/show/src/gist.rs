@@ -4,7 +4,7 @@
 use klog_trace::action::Node;
 use klog_trace::message::Image;
 use klog_trace::view::{BrokerView, ProcessState, Role, World as _};
-use klog_trace::{ClusterView, Step};
+use klog_trace::{ClusterView, Record, Step};
 
 use crate::text::{log, node, produce_outcome, session};
 
@@ -32,25 +32,55 @@ pub fn gist(before: &ClusterView, step: &Step) -> Vec<String> {
     phrases
 }
 
-/// The relevant differences between two states, each as `what: one | other`.
-pub fn parting(one: &ClusterView, other: &ClusterView) -> Vec<String> {
-    let mut rows = Vec::new();
-    for (id, (a, b)) in (1..).zip(one.brokers.iter().zip(&other.brokers)) {
-        rows.push((format!("b{id}"), life(a.life).to_owned(), life(b.life).to_owned()));
-        rows.push((format!("b{id}'s log"), log(&a.log), log(&b.log)));
-        rows.push((format!("b{id}'s HW"), a.hw.to_string(), b.hw.to_string()));
-        rows.push((format!("b{id}"), role(&a.role), role(&b.role)));
+/// What matters to a record and differs between two sides after a step, in phrases for each side:
+/// logs, high watermarks, commits, who leads, and the ISR. Epochs and proposals matter only through
+/// these.
+pub fn parting(before: [&ClusterView; 2], after: [&ClusterView; 2]) -> [Vec<String>; 2] {
+    let mut rows: Vec<[String; 2]> = Vec::new();
+    for id in after[0].nodes() {
+        if after[0].log(id) != after[1].log(id) {
+            rows.push([0, 1].map(|side| log_change(id, before[side].log(id), after[side].log(id))));
+        }
+        // A broker that is down has no high watermark, and no role.
+        if after.iter().all(|view| view.is_up(id)) {
+            rows.push(after.map(|view| format!("b{id}'s HW is {}", view.hw(id))));
+            rows.push(after.map(|view| match view.leads(id) {
+                Some(_) => format!("b{id} acts as leader"),
+                None => format!("b{id} does not act as leader"),
+            }));
+            rows.push(after.map(|view| {
+                let waiting = view.broker(id).waiting.iter().map(|it| it.value);
+                format!("produces that wait on b{id}: {}", values(waiting))
+            }));
+        }
     }
-    let (a, b) = (&one.controller.image, &other.controller.image);
-    let leader = |image: &Image| {
-        let name = image.leader.map_or("none".to_owned(), node);
-        format!("{name} in epoch {}", image.leader_epoch)
-    };
-    rows.push(("the leader".to_owned(), leader(a), leader(b)));
-    rows.push(("the ISR".to_owned(), brokers(&a.isr), brokers(&b.isr)));
-    rows.push(("the ELR".to_owned(), brokers(&a.elr), brokers(&b.elr)));
-    let rows = rows.into_iter().filter(|(_, one, other)| one != other);
-    rows.map(|(what, one, other)| format!("{what}: {one} | {other}")).collect()
+    rows.push(after.map(|view| {
+        format!("committed: {}", values(view.ghost.committed.iter().flatten().copied()))
+    }));
+    let images = after.map(|view| &view.controller.image);
+    rows.push(images.map(|it| format!("the leader is {}", it.leader.map_or("none".into(), node))));
+    rows.push(images.map(|it| format!("the ISR is {}", brokers(&it.isr))));
+    rows.retain(|[one, other]| one != other);
+    [0, 1].map(|side| rows.iter().map(|row| row[side].clone()).collect())
+}
+
+fn log_change(id: Node, old: &[Record], new: &[Record]) -> String {
+    if old == new {
+        format!("b{id} keeps its log {}", log(new))
+    } else if old.starts_with(new) {
+        format!("b{id} truncates its log to {}", log(new))
+    } else {
+        format!("b{id}'s log becomes {}", log(new))
+    }
+}
+
+fn values(values: impl Iterator<Item = u8>) -> String {
+    let values: Vec<String> = values.map(|value| value.to_string()).collect();
+    match values.len() {
+        0 => "no value".to_owned(),
+        1 => format!("value {}", values[0]),
+        _ => format!("values {}", values.join(", ")),
+    }
 }
 
 fn broker(id: Node, old: &BrokerView, new: &BrokerView, phrases: &mut Vec<String>) {

@@ -114,6 +114,11 @@ impl History {
         harms
     }
 
+    /// Whether logs have diverged, or a committed record is lost.
+    pub fn has_grave_harm(&self) -> bool {
+        self.diverged.is_some() || self.losses().any(|it| it.1.committed.is_some())
+    }
+
     /// Whether this path too has done a harm that another one has, or a graver one of its kind.
     pub fn shows(&self, harm: Harm) -> bool {
         match harm {

@@ -179,7 +179,27 @@ fn the_real_code_can_be_compared_with_the_model() {
     assert!(page.contains("Both sides agree in every state so far."), "{page}");
     let diverging = "/view?of=kip101-scenario-1&with=replica.rs&go=failing";
     let page = explorer.get(diverging).1;
-    assert!(page.contains("They diverge at step 13"), "{page}");
+    assert!(page.contains("They diverge at step 14"), "{page}");
+    assert!(page.contains("b2 truncates its log to []"), "{page}");
+    let page = explorer.get("/view?of=kip101-scenario-1&with=replica.rs&at=13").1;
+    assert!(page.contains("They differ from step 13 on, but so far in nothing that"), "{page}");
+}
+
+#[test]
+fn the_second_scenario_of_kip_101_shows_what_epochs_repair_and_what_they_do_not() {
+    let explorer = Explorer::start("check");
+    let page = explorer.get("/view?of=kip101-scenario-2&at=99&with=kafka-0.11").1;
+    let without = between(&page, "<h2>kafka-0.10", "</h2>");
+    let with = between(&page, "<h2>kafka-0.11", "</h2>");
+    assert!(without.contains("✗ the logs of b1 and b2 diverge"), "{without}");
+    assert!(with.contains("✓ the logs agree") && !with.contains("diverge"), "{with}");
+    let difference = between(&page, "<p class=\"divergence\">", "</p>");
+    assert!(
+        difference.contains("<b>kafka-0.11</b>, b1 truncates its log to [e0:1]"),
+        "{difference}"
+    );
+    assert!(difference.contains("Value 2 is lost on both sides"), "{difference}");
+    assert!(difference.contains("a power loss took its copy in step 10"), "{difference}");
 }
 
 #[test]

@@ -1,6 +1,5 @@
-//! The commands that examine one path: `show`, `export`, `explain`, `compare`, `find`, `explore`.
+//! The commands that examine one path: `show`, `export`, `explain`, `find`, `explore`.
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use klog_model::system::System;
@@ -10,11 +9,10 @@ use klog_show::frames::frames;
 use klog_show::lanes::lanes_text;
 use klog_show::predicate::Predicate;
 use klog_show::sequence;
-use klog_show::text::differences;
 use klog_trace::{ClusterView, Step, Trace};
 use stateright::Model as _;
 
-use super::args::{Compare, Explain, Explore, Export, Find, Show, ShowAs};
+use super::args::{Explain, Explore, Export, Find, Show, ShowAs};
 use super::counterexample::{QuietSteps, describe_losses, describe_steps, final_view};
 use super::formats::colourize;
 use super::model_args::{DEFAULT_PROTOCOL, DEFAULT_SCENARIO};
@@ -24,7 +22,7 @@ use crate::explorer::library::Library as _;
 use crate::explorer::link::StepCode;
 use crate::explorer::models::{ModelSide, Models, navigator_for, protocol_spec};
 use crate::explorer::navigator::{
-    CachingNavigator, Navigator as _, describe_recoverability, first_divergence, taken,
+    CachingNavigator, Navigator as _, describe_recoverability, taken,
 };
 use crate::explorer::query::percent_encode;
 use crate::explorer::search::SearchResult;
@@ -96,49 +94,6 @@ pub fn explain(command: &Explain) -> CommandResult {
     );
     let path = describe_path(&title, &start, &trace.steps);
     Ok((exit::OK, format!("{path}\n{recoverability}\n{}", describe_losses(&start, &trace.steps))))
-}
-
-pub fn compare(command: &Compare) -> CommandResult {
-    let trace = read_trace(&command.trace)?;
-    let path = StepCode::path(&trace.steps);
-    let side = |rules: &str| {
-        let bounds = trace.header.bounds.clone();
-        Ok::<_, String>(CachingNavigator::new(ModelSide::new(
-            rules,
-            &trace.header.scenario,
-            bounds,
-        )?))
-    };
-    let (one, other) = (side(&command.one)?, side(&command.other)?);
-    let mut skipped = String::new();
-    for navigator in [&one, &other] {
-        if let Some(step) = navigator.follow(&path, 0).first_skipped {
-            let name = navigator.name();
-            let _ = writeln!(skipped, "step {step} is not enabled under {name} and was skipped");
-        }
-    }
-    let (ours, theirs) = (one.states(&path), other.states(&path));
-    let (one, other) = (&command.one, &command.other);
-    let Some(at) = first_divergence(&ours, &theirs) else {
-        let all = trace.steps.len();
-        return Ok((exit::OK, format!("{skipped}{one} and {other} agree in all {all} steps\n")));
-    };
-    let mut text = format!("{skipped}{one} and {other} diverge at {}:\n", step_label(&trace, at));
-    for row in differences(&ours[at], &theirs[at]) {
-        let _ = writeln!(text, "        {row}");
-    }
-    for (name, states) in [(one, &ours), (other, &theirs)] {
-        let last = states.last().expect("a path has a start");
-        let _ = write!(text, "\nat the end under {name}:\n{}", lanes_text(last));
-    }
-    Ok((exit::OK, text))
-}
-
-fn step_label(trace: &Trace, at: usize) -> String {
-    match at.checked_sub(1) {
-        Some(step) => format!("step {at}, {}", trace.steps[step].action),
-        None => "the initial state".to_owned(),
-    }
 }
 
 pub fn find(command: &Find) -> CommandResult {

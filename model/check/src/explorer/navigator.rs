@@ -451,14 +451,6 @@ pub fn describe_recoverability(
     }
 }
 
-/// The index of the first state in which the brokers or the controller differ.
-pub fn first_divergence(one: &[ClusterView], other: &[ClusterView]) -> Option<usize> {
-    let differ = |(one, other): (&ClusterView, &ClusterView)| {
-        (&one.brokers, &one.controller) != (&other.brokers, &other.controller)
-    };
-    one.iter().zip(other).position(differ)
-}
-
 #[cfg(test)]
 mod tests {
     use klog_model::scenario::by_name;

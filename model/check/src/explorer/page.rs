@@ -8,21 +8,21 @@ pub mod config;
 pub mod home;
 mod menus;
 mod next;
+mod sides;
 mod tools;
 
-use klog_show::gist::{self, gist};
+use klog_show::gist::gist;
 use klog_show::harm::Harm;
 use klog_show::history::History;
-use klog_show::lanes::svg;
 use klog_show::scene::Scene;
 use klog_show::text;
 use klog_trace::ClusterView;
 use klog_trace::property::{Reason, violations};
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Markup, html};
 
 use super::CODE;
 use super::library::Library;
-use super::navigator::{Navigator, Position, ReplayedStep, first_divergence};
+use super::navigator::{Position, ReplayedStep};
 use super::query::{FIND_EXAMPLE, PageState, Query, RULE_EXAMPLE, WATCH_EXAMPLE};
 
 /// How many of the last steps are shown.
@@ -71,7 +71,7 @@ pub fn fragment(page: &PageState) -> Markup {
                 div hidden { (page.hidden()) }
                 section.cluster aria-label="cluster" {
                     @if let Some(with) = &page.with {
-                        (comparison(page, with.as_ref(), &here, &picture))
+                        (sides::sides(page, with.as_ref(), &picture))
                     } @else { (picture) (legend()) }
                 }
                 (player(page, &end.as_ref().unwrap_or(&here.scene).history))
@@ -79,7 +79,8 @@ pub fn fragment(page: &PageState) -> Markup {
                     div.told aria-live="polite" {
                         (notices(page, &here))
                         (step(page, &here, &states))
-                        @if !is_accounted_for(&here.scene) { (broken(&violated)) }
+                        // The account of a loss by acks=1 explains no violation.
+                        @if !here.scene.history.has_grave_harm() { (broken(&violated)) }
                         (account::account(page, &here.scene))
                         (evidence(page))
                     }
@@ -92,12 +93,6 @@ pub fn fragment(page: &PageState) -> Markup {
             }
         }
     }
-}
-
-/// Whether the account explains what is violated. That of a loss by acks=1 does not.
-fn is_accounted_for(scene: &Scene) -> bool {
-    let harms = scene.history.harms();
-    harms.first().is_some_and(|it| !matches!(it.1, Harm::Lost { is_committed: false, .. }))
 }
 
 /// Says what `klog` and `replica.rs` are, which a newcomer cannot know.
@@ -260,56 +255,6 @@ fn evidence(page: &PageState) -> Markup {
                 "Confirmed on Kafka 4.4's " (gap.confirmed_on) ", with " (gap.held) ": "
                 code { (gap.command) }
             }
-        }
-    }
-}
-
-/// Two sides on the same path, and the first step at which they diverge.
-fn comparison(
-    page: &PageState,
-    other: &dyn Navigator,
-    here: &Position,
-    picture: &Markup,
-) -> Markup {
-    let there = other.follow(page.here(), 0);
-    let (ours, theirs) = (page.navigator.states(page.here()), other.states(page.here()));
-    let differences = |at: usize| {
-        let differences = gist::parting(&ours[at], &theirs[at]);
-        if differences.is_empty() { text::differences(&ours[at], &theirs[at]) } else { differences }
-    };
-    let side = |name: &str, scene: &Scene| {
-        let violated = violations(&scene.view).next().map(|it| it.0);
-        let is_lost = scene.history.losses().next().is_some();
-        html! {
-            h2 {
-                (name) " "
-                @if is_lost { span.violated { "✗ a record is lost" } }
-                @else if let Some(id) = violated { span.violated { "✗ " (id) } }
-                @else { span.good { "✓ nothing is lost" } }
-            }
-        }
-    };
-    html! {
-        div.sides {
-            div { (side(page.navigator.name(), &here.scene)) (picture) }
-            div {
-                (side(other.name(), &there.scene))
-                (PreEscaped(svg::draw(&there.scene)))
-                (twin(&there.scene))
-            }
-        }
-        p.divergence {
-            @match first_divergence(&ours, &theirs) {
-                None => "Both sides agree in every state so far. ",
-                Some(at) => {
-                    "They diverge at step " (at) ": "
-                    @for row in differences(at).iter().take(3) { small { (row) } }
-                }
-            }
-            @if let Some(at) = there.first_skipped {
-                "Step " (at) " is not enabled under " (other.name()) " and was skipped there. "
-            }
-            button.link name="compare" value="off" { "Stop comparing" }
         }
     }
 }

@@ -1,0 +1,107 @@
+//! `check compare`: one trace under two protocols. The answer comes first, the last states last.
+
+use std::fmt::Write as _;
+
+use klog_model::fault::Fault;
+use klog_model::protocol::{LADDER, Protocol};
+use klog_show::lanes::lanes_text;
+use klog_show::text::indented;
+use klog_trace::Trace;
+use klog_trace::trace::Header;
+
+use super::args::Compare;
+use super::traces::read_trace;
+use super::{CommandResult, exit};
+use crate::explorer::blame::Blame;
+use crate::explorer::comparison::{Comparison, Difference};
+use crate::explorer::link::StepCode;
+use crate::explorer::models::ModelSide;
+use crate::explorer::navigator::{CachingNavigator, Navigator, ReplayedStep};
+
+pub fn compare(command: &Compare) -> CommandResult {
+    let trace = read_trace(&command.trace)?;
+    let path = StepCode::path(&trace.steps);
+    let Header { scenario, bounds, .. } = &trace.header;
+    let open = |rules| ModelSide::new(rules, scenario, bounds.clone()).map(CachingNavigator::new);
+    let names = [command.one.as_str(), command.other.as_str()];
+    let sides: [&dyn Navigator; 2] = [&open(names[0])?, &open(names[1])?];
+    let comparison = Comparison::of(sides, &path);
+    let mut text = difference(&comparison.difference, &trace, names);
+    for (at, name) in names.iter().enumerate() {
+        let _ = write!(text, "\nunder {name}:\n{}", indented(&outcome(&comparison, at)));
+        text += &indented(skipped(sides[at], &trace, &path).as_slice());
+    }
+    if let Some((fault, version)) = shared_fault(&comparison) {
+        let name = fault.info().name;
+        let _ = writeln!(text, "\nboth have the fault {name}; {version} is the first without it");
+    }
+    if !matches!(comparison.difference, Difference::None) {
+        for (name, side) in names.iter().zip(&comparison.sides) {
+            let _ = write!(text, "\nat the end under {name}:\n{}", lanes_text(&side.scene.view));
+        }
+    }
+    Ok((exit::OK, text))
+}
+
+fn difference(difference: &Difference, trace: &Trace, names: [&str; 2]) -> String {
+    let [one, other] = names;
+    let label = |at: usize| match at.checked_sub(1) {
+        Some(step) => format!("step {at}, {}", trace.steps[step].action),
+        None => "the initial state".to_owned(),
+    };
+    match difference {
+        Difference::None => {
+            let all = trace.steps.len();
+            format!("this trace does not tell {one} from {other}: all {all} steps do the same\n")
+        }
+        Difference::Internal { step, lines } => format!(
+            "{one} and {other} differ in nothing that matters to a record\n\
+             other fields differ from {}:\n{}",
+            label(*step),
+            indented(lines)
+        ),
+        Difference::Records(partings) => {
+            let openings =
+                [format!("{one} and {other} diverge at"), "their logs differ from".into()];
+            let mut text = String::new();
+            for (opening, parting) in openings.iter().zip(partings) {
+                let _ = writeln!(text, "{opening} {}:", label(parting.step));
+                for (name, phrases) in names.iter().zip(&parting.sides) {
+                    let lines: Vec<_> = phrases.iter().map(|it| format!("{name}: {it}")).collect();
+                    text += &indented(&lines);
+                }
+            }
+            text
+        }
+    }
+}
+
+/// What becomes of the records on one side, and why.
+fn outcome(comparison: &Comparison, side: usize) -> Vec<String> {
+    let ending = &comparison.sides[side];
+    let harms = ending.harms.iter().map(|(harm, blame)| format!("{harm} ({})", blame.name()));
+    comparison.spared(side).into_iter().chain(harms).chain(ending.other_violation()).collect()
+}
+
+/// The steps that a side cannot take, without which its outcome may say little.
+fn skipped(side: &dyn Navigator, trace: &Trace, path: &[StepCode]) -> Option<String> {
+    let end = side.follow(path, usize::MAX);
+    let first = end.first_skipped?;
+    let count = end.recent.iter().filter(|it| matches!(it, ReplayedStep::Skipped(_))).count();
+    let more = if count > 1 { format!(", with {} more", count - 1) } else { String::new() };
+    let action = trace.steps[first - 1].action;
+    Some(format!("step {first} ({action}) is not enabled and was skipped{more}"))
+}
+
+/// A fault that the gravest harm of both sides needs, and the version that fixes it.
+fn shared_fault(comparison: &Comparison) -> Option<(Fault, &'static str)> {
+    let faults = |side: usize| match &comparison.sides[side].harms.first()?.1 {
+        Blame::Rules(culprits) => Some(&culprits.faults),
+        _ => None,
+    };
+    let (ours, theirs) = (faults(0)?, faults(1)?);
+    let fault = *ours.iter().find(|fault| theirs.contains(fault))?;
+    let has = |name: &str| Protocol::by_name(name).is_some_and(|it| it.faults.contains(&fault));
+    let last = LADDER.iter().rposition(|version| has(version.0))?;
+    Some((fault, LADDER.get(last + 1)?.0))
+}

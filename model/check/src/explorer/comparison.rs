@@ -1,0 +1,133 @@
+//! One path under two protocols: where they first differ, and what becomes of the records.
+
+use klog_show::gist::parting;
+use klog_show::harm::Harm;
+use klog_show::history::History;
+use klog_show::scene::Scene;
+use klog_show::text;
+use klog_trace::ClusterView;
+use klog_trace::property::violations;
+
+use super::blame::Blame;
+use super::link::StepCode;
+use super::navigator::Navigator;
+
+pub struct Comparison {
+    pub difference: Difference,
+    pub sides: [Ending; 2],
+}
+
+pub enum Difference {
+    /// Every node is in the same state after every step.
+    None,
+    /// They differ from this step on, but never in what matters to a record. Each line is a field,
+    /// as `check show` prints a change from the first side to the second.
+    Internal { step: usize, lines: Vec<String> },
+    /// The first step that matters to a record and, if the logs differ only later, that step too.
+    Records(Vec<Parting>),
+}
+
+/// What one step leaves different.
+pub struct Parting {
+    pub step: usize,
+    /// What is so on each side, in phrases.
+    pub sides: [Vec<String>; 2],
+}
+
+/// The end of the path on one side.
+pub struct Ending {
+    pub scene: Scene,
+    /// The gravest first.
+    pub harms: Vec<(Harm, Blame)>,
+    pub first_skipped: Option<usize>,
+}
+
+impl Comparison {
+    pub fn of(sides: [&dyn Navigator; 2], path: &[StepCode]) -> Self {
+        let [ours, theirs] = sides.map(|side| side.states(path));
+        let sides = sides.map(|side| Ending::of(side, path));
+        Self { difference: Difference::of(&ours, &theirs), sides }
+    }
+
+    /// What is good on a side where the other has a harm, or where neither has one.
+    pub fn spared(&self, side: usize) -> Vec<String> {
+        let (ours, theirs) = (&self.sides[side], &self.sides[1 - side]);
+        let Scene { view, history, .. } = &ours.scene;
+        let mut phrases = Vec::new();
+        for (harm, _) in &theirs.harms {
+            match *harm {
+                Harm::Diverged { .. } if logs_agree(view) => phrases.push("the logs agree".into()),
+                Harm::Lost { value, .. } if history.loss_of(value).is_none() => {
+                    phrases.push(whereabouts(history, value));
+                }
+                _ => {}
+            }
+        }
+        if phrases.is_empty() && ours.harms.is_empty() {
+            phrases.push("no record is lost".to_owned());
+        }
+        phrases
+    }
+}
+
+/// Whether no two logs have different records at an offset.
+fn logs_agree(view: &ClusterView) -> bool {
+    let all = || view.brokers.iter();
+    all().all(|one| all().all(|other| one.first_difference(other, u8::MAX).is_none()))
+}
+
+/// What became of a value that is not lost.
+fn whereabouts(history: &History, value: u8) -> String {
+    let Some(fate) = history.fates().iter().find(|fate| fate.value == value) else {
+        return format!("value {value} is never written");
+    };
+    let holders = fate.copies.iter().filter(|copy| copy.gone.is_none());
+    let holders: Vec<String> = holders.map(|copy| text::node(copy.broker)).collect();
+    match (fate.committed, holders.join(" and ")) {
+        (None, _) if fate.acknowledged.is_none() => {
+            format!("value {value} is not committed or acknowledged")
+        }
+        (_, holders) if holders.is_empty() => format!("value {value} is in no log any more"),
+        (None, holders) => format!("value {value} survives on {holders}"),
+        (Some(_), holders) => format!("committed value {value} survives on {holders}"),
+    }
+}
+
+impl Difference {
+    fn of(ours: &[ClusterView], theirs: &[ClusterView]) -> Self {
+        let at = |step: usize| {
+            let before = step.saturating_sub(1);
+            let sides = parting([&ours[before], &theirs[before]], [&ours[step], &theirs[step]]);
+            Some(Parting { step, sides }).filter(|it| !it.sides[0].is_empty())
+        };
+        let logs_differ = |step: &usize| {
+            let mut pairs = ours[*step].brokers.iter().zip(&theirs[*step].brokers);
+            pairs.any(|(one, other)| one.log != other.log)
+        };
+        let differs = |step: &usize| {
+            let (one, other) = (&ours[*step], &theirs[*step]);
+            (&one.brokers, &one.controller) != (&other.brokers, &other.controller)
+        };
+        let Some(step) = (0..ours.len()).find(differs) else { return Self::None };
+        let Some(first) = (step..ours.len()).find_map(at) else {
+            return Self::Internal { step, lines: text::differences(&ours[step], &theirs[step]) };
+        };
+        let in_logs = (step..ours.len()).find(logs_differ).filter(|step| *step > first.step);
+        Self::Records([first].into_iter().chain(in_logs.and_then(at)).collect())
+    }
+}
+
+impl Ending {
+    fn of(side: &dyn Navigator, path: &[StepCode]) -> Self {
+        let end = side.follow(path, 0);
+        let harms = end.scene.history.harms().into_iter();
+        let harms = harms.map(|(_, harm)| (harm, side.blame(path, harm))).collect();
+        Self { scene: end.scene, harms, first_skipped: end.first_skipped }
+    }
+
+    /// The first invariant that is violated, unless a harm says as much.
+    pub fn other_violation(&self) -> Option<String> {
+        let (id, reason) = violations(&self.scene.view).next()?;
+        (!self.scene.history.has_grave_harm()).then(|| format!("{id} is violated: {reason}"))
+    }
+}

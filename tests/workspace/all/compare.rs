@@ -1,0 +1,59 @@
+//! `check compare`: it points at what matters to a record, and says what becomes of the record.
+
+use crate::support::run;
+
+/// The lines before the last states, without their indentation.
+fn compare(one: &str, other: &str, trace: &str) -> Vec<String> {
+    let result =
+        run("check", &["compare", one, other, "--trace", &format!("traces/{trace}.jsonl")]);
+    assert_eq!(result.code, Some(0), "{}", result.err);
+    let answer = result.out.lines().take_while(|line| !line.starts_with("at the end"));
+    answer.map(|line| line.trim().to_owned()).filter(|line| !line.is_empty()).collect()
+}
+
+#[test]
+fn the_first_difference_is_the_truncation_and_not_a_broker_epoch() {
+    let expected = [
+        "kafka-0.10 and klog diverge at step 7, b2 applies the next metadata record:",
+        "kafka-0.10: b2 truncates its log to []",
+        "klog: b2 keeps its log [e0:1]",
+        "under kafka-0.10:",
+        "committed value 1 is lost (truncate-to-hw)",
+        "under klog:",
+        "committed value 1 survives on b1 and b2",
+        "step 6 (b2 restarts and registers) is not enabled and was skipped, with 2 more",
+    ];
+    assert_eq!(compare("kafka-0.10", "klog", "diverge/kip101-scenario-1"), expected);
+}
+
+#[test]
+fn epochs_end_the_divergence_and_do_not_undo_a_power_loss() {
+    let lines = compare("kafka-0.10", "kafka-0.11", "diverge/kip101-scenario-2-as-told");
+    assert!(lines[0].starts_with("kafka-0.10 and kafka-0.11 diverge at step 18"), "{lines:#?}");
+    assert!(lines.contains(&"kafka-0.11: b1 truncates its log to [e0:1]".into()), "{lines:#?}");
+    let count = |start: &str| lines.iter().filter(|line| line.starts_with(start)).count();
+    assert_eq!(
+        count("the logs of b1 and b2 diverge at offset 1 (truncate-to-hw)"),
+        1,
+        "{lines:#?}"
+    );
+    assert_eq!((count("the logs agree"), count("committed value 2 is lost")), (1, 2), "{lines:#?}");
+}
+
+#[test]
+fn a_harm_on_both_sides_is_not_called_agreement() {
+    let lines = compare("kafka-0.10", "kafka-0.11", "diverge/kip101-scenario-2");
+    let first = "this trace does not tell kafka-0.10 from kafka-0.11: all 9 steps do the same";
+    let harm = "the logs of b1 and b2 diverge at offset 0 (resume-epoch-after-restart)";
+    let last = "both have the fault resume-epoch-after-restart; kafka-2.1 is the first without it";
+    assert_eq!([&lines[0], &lines[lines.len() - 1]], [first, last]);
+    assert_eq!(lines.iter().filter(|line| *line == harm).count(), 2, "{lines:#?}");
+}
+
+#[test]
+fn a_difference_that_matters_to_no_record_is_called_that() {
+    let fault = "no-epoch-entry-without-records";
+    let lines = compare(&format!("klog+{fault}"), "klog", &format!("diverge/{fault}"));
+    assert!(lines[0].ends_with("differ in nothing that matters to a record"), "{lines:#?}");
+    assert!(lines[2].contains(" epochs "), "{lines:#?}");
+}

@@ -5,10 +5,13 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
+use klog_check::explorer::link::StepCode;
+use klog_check::{question, sweep};
+use klog_model::text::thousands;
 use klog_trace::{Action, Connection, Trace};
 use tempfile::TempDir;
 
-use crate::support::{binary, run};
+use crate::support::{binary, read, run};
 
 const FETCH: Action = Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open };
 const START: &str = "/?of=one-crash&rules=klog";
@@ -345,4 +348,34 @@ fn a_configuration_is_judged_under_the_chosen_version() {
     assert!(command.ends_with("--protocol kafka-0.10"), "{command}");
     assert_eq!(printed.lines().last(), Some(answer.as_str()));
     assert_eq!(explorer.get("/config?protocol=kafka-9").0, 404);
+}
+
+#[test]
+fn the_first_page_answers_the_question_before_the_stories_and_the_gaps() {
+    let explorer = Explorer::start("check");
+    let page = explorer.get("/").1;
+    let parts = [
+        "<h1>Do committed records survive with epoch-based truncation",
+        "Without epochs",
+        "✗ Committed value 1 is lost",
+        "With epochs",
+        "✓ They survive",
+        "How replication works",
+        "Gaps confirmed in Apache Kafka",
+    ];
+    let places = parts.map(|part| page.find(part).unwrap_or_else(|| panic!("no {part}: {page}")));
+    assert!(places.is_sorted(), "{places:?}");
+    let states = thousands(sweep::size(question::SCENARIO, "klog"));
+    assert!(page.contains(&format!(" in all {states} reachable states")), "{page}");
+    // Both buttons play the steps that plain `check` prints, and only one of them loses the record.
+    let printed = Trace::parse(&read(question::TRACE_WITHOUT_EPOCHS)).expect("a trace");
+    let way = format!("&way={}", StepCode::encode(&StepCode::path(&printed.steps)));
+    let loses = |button: &str| {
+        let link = format!("/?{}", between(button, "/?", "&amp;play=on").replace("&amp;", "&"));
+        let end = explorer.get(&format!("{link}&at=99")).1;
+        assert!(link.ends_with(&way) && !end.contains("was skipped"), "{link}");
+        end.contains("Value 1 is lost")
+    };
+    let buttons = page.split("<a class=\"primary\"").skip(1);
+    assert_eq!(buttons.map(loses).collect::<Vec<_>>(), [true, false]);
 }

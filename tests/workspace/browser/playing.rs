@@ -1,4 +1,4 @@
-//! What a newcomer does: asks one of the three questions, watches the loss, and reads why.
+//! What a newcomer does: asks one of the first page's questions, watches the loss, and reads why.
 
 use serde_json::json;
 
@@ -31,8 +31,10 @@ fn each_question_of_the_first_page_ends_in_a_loss_that_plays_by_itself() {
     let explorer = Explorer::start();
     let mut chromium = explorer.page("");
     chromium.call("Page.addScriptToEvaluateOnNewDocument", &json!({"source": HURRY}));
-    follow(&mut chromium, ".hero a");
-    assert!(watch(&mut chromium).contains("Truncation by leader epoch"));
+    follow(&mut chromium, ".hero a.primary");
+    assert!(watch(&mut chromium).contains("(truncate-to-hw)"));
+    click(&mut chromium, ".account [name=compare]");
+    chromium.wait("document.querySelector('.sides')?.innerText.includes('value 1 survives')");
 
     follow(&mut chromium, ".brand");
     chromium.eval("document.querySelector('.questions [name=rule]').value = ''");

@@ -16,7 +16,7 @@ const MAX_STATES: u64 = 3_000_000;
 
 /// A shortest path to a loss within the claim; else to one outside it; else to any violation.
 /// Fails if a rule of the user's own ends the search first.
-pub fn shortest_counterexample(system: &System) -> Result<SearchResult, String> {
+pub fn shortest_counterexample(system: &System, symmetry: bool) -> Result<SearchResult, String> {
     let search = |only, states| {
         let job = Job {
             scenario: String::new(),
@@ -24,7 +24,7 @@ pub fn shortest_counterexample(system: &System) -> Result<SearchResult, String> 
             bounds: system.bounds.clone(),
             only,
             asked: Checks::Safety,
-            symmetry: system.protocol.asymmetric_rule().is_none(),
+            symmetry: symmetry && system.protocol.asymmetric_rule().is_none(),
             expected: None,
         };
         let (interrupted, threads) = (cancellation(), threads(None));

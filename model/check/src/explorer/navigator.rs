@@ -373,7 +373,7 @@ impl<S: Side> Navigator for CachingNavigator<S> {
     }
 
     fn counterexample(&self) -> Result<SearchResult, String> {
-        shortest_counterexample(self.side.system())
+        shortest_counterexample(self.side.system(), true)
     }
 
     fn blame(&self, path: &[StepCode], harm: Harm) -> Blame {

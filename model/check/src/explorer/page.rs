@@ -8,6 +8,7 @@ pub mod config;
 pub mod home;
 mod menus;
 mod next;
+mod question;
 mod sides;
 mod tools;
 

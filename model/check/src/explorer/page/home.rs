@@ -1,37 +1,25 @@
-//! The first page: the three questions, and the stories.
+//! The first page: the project's question, the stories, and two forms for questions of one's own.
 
 use klog_model::protocol::KAFKA;
-use klog_show::lanes::svg;
-use maud::{Markup, PreEscaped, html};
+use maud::{Markup, html};
 
+use super::question::question;
 use super::{RULE_EXAMPLE, config, menus, shell};
 use crate::config::settings::Settings;
 use crate::explorer::library::{Library, Story};
-
-/// The story that introduces the page.
-const FIRST_LOSS: &str = "kip101-scenario-1";
 
 /// Where the example of a rule loses a record.
 const RULE_SCENARIO: &str = "isr-race";
 
 pub fn home(library: &dyn Library) -> Result<Markup, String> {
-    let story = library.story(FIRST_LOSS).ok_or("the first story is missing")?;
-    let end = library.open(&story.name, &story.rules)?.follow(&story.path, 0).scene;
     let (gaps, others): (Vec<_>, Vec<_>) =
         library.stories().iter().partition(|it| it.gap.is_some());
     let body = html! {
         main.home {
-            section.hero {
-                div {
-                    h1 { "See a loss happen" }
-                    p {
-                        "A client is told that its record is safe. Two crashes later the new "
-                        "leader does not have it. Watch it step by step, under the rules of Kafka "
-                        "0.10."
-                    }
-                    a.primary href={ "/?of=" (story.name) "&play=on" } { "▶ Show me the loss" }
-                }
-                (PreEscaped(svg::draw(&end)))
+            (question(library)?)
+            section {
+                h2 { "How replication works, and how it went wrong" }
+                ul.stories { @for story in others { (card(story)) } }
             }
             div.questions {
                 section {
@@ -47,10 +35,6 @@ pub fn home(library: &dyn Library) -> Result<Markup, String> {
                     "often that happens by chance is not known."
                 }
                 ul.stories { @for story in gaps { (card(story)) } }
-            }
-            section {
-                h2 { "How replication works, and how it went wrong" }
-                ul.stories { @for story in others { (card(story)) } }
             }
         }
     };

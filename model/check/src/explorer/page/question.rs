@@ -1,0 +1,93 @@
+//! The top of the first page: the same steps without epoch-based truncation, and with it.
+
+use std::sync::{Arc, OnceLock};
+
+use klog_model::scenario::by_name;
+use klog_model::system::System;
+use klog_model::text::thousands;
+use klog_show::lanes::svg;
+use klog_show::scene::Scene;
+use maud::{Markup, PreEscaped, html};
+
+use super::sentence;
+use crate::explorer::library::Library;
+use crate::explorer::link::StepCode;
+use crate::explorer::loss::shortest_counterexample;
+use crate::explorer::models::protocol_spec;
+use crate::explorer::query::percent_encode;
+use crate::explorer::search::{SearchResult, with_cancellation};
+use crate::question::{SCENARIO, with_epochs, without_epochs};
+
+/// Searches both protocols once. Without symmetry, the states are those that plain `check` counts.
+fn results() -> Result<&'static [SearchResult; 2], String> {
+    static RESULTS: OnceLock<[SearchResult; 2]> = OnceLock::new();
+    if let Some(known) = RESULTS.get() {
+        return Ok(known);
+    }
+    let bounds = by_name(SCENARIO).expect("a standard scenario").bounds;
+    let search = |protocol| {
+        let system = System::new(protocol, bounds.clone());
+        // The result is kept, so a visitor who leaves must not cut it short.
+        with_cancellation(Arc::default(), || shortest_counterexample(&system, false))
+    };
+    let results = [search(without_epochs())?, search(with_epochs())?];
+    Ok(RESULTS.get_or_init(|| results))
+}
+
+/// Each protocol is drawn at the end of the shortest loss without epochs.
+pub fn question(library: &dyn Library) -> Result<Markup, String> {
+    let names = [without_epochs(), with_epochs()].map(|protocol| protocol_spec(&protocol));
+    let (without, with) = (library.open(SCENARIO, &names[0])?, library.open(SCENARIO, &names[1])?);
+    let results = results()?;
+    let path = if let SearchResult::Path(path) = &results[0] { &path[..] } else { &[] };
+    let link = |rules: &str| {
+        let (rules, way) = (percent_encode(rules), StepCode::encode(path));
+        format!("/?of={SCENARIO}&rules={rules}&way={way}&play=on")
+    };
+    let cards = [
+        (&without, "Without epochs", "A follower truncates its log to its own high watermark."),
+        (&with, "With epochs", "A follower truncates only where its leader's log diverges."),
+    ];
+    let buttons = ["▶ Show me the loss", "▶ Play the same steps"];
+    let scenario = by_name(SCENARIO).expect("a standard scenario");
+    Ok(html! {
+        section.hero {
+            h1 { "Do committed records survive with epoch-based truncation, and without it?" }
+            p {
+                "There are " (scenario.bounds.brokers) " brokers; " (scenario.sentence) ". The "
+                "checker tries every order of events, under two protocols that differ in the "
+                "truncation rule alone. "
+                a href={ (link(&names[0])) "&with=" (names[1]) } { "Play both side by side" }
+            }
+            @for (at, (side, title, rule)) in cards.into_iter().enumerate() {
+                @let end = side.follow(path, 0).scene;
+                div {
+                    h2 { (title) " " code.quiet { (side.name()) } }
+                    p { (rule) }
+                    @match &results[at] {
+                        SearchResult::Path(own) => (harmed(&side.follow(own, 0).scene, own.len())),
+                        SearchResult::Exhausted(states) => p.verdict {
+                            span.good { "✓ They survive" } " in all " (thousands(*states as u64))
+                            " reachable states."
+                        },
+                        SearchResult::Bounded(states) => p.verdict {
+                            "Not known: the search stopped after " (thousands(*states as u64))
+                            " states."
+                        },
+                    }
+                    a.primary href=(link(side.name())) { (buttons[at]) }
+                    (PreEscaped(svg::draw(&end)))
+                }
+            }
+        }
+    })
+}
+
+/// The verdict for the last scene of a counterexample.
+fn harmed(end: &Scene, steps: usize) -> Markup {
+    let harm = end.history.harms().first().map(|it| it.1.to_string());
+    let harm = sentence(&harm.unwrap_or_else(|| "an invariant is violated".to_owned()));
+    html! {
+        p.verdict { span.harm { "✗ " (harm.trim_end_matches('.')) } " after " (steps) " steps." }
+    }
+}

@@ -379,3 +379,27 @@ fn the_first_page_answers_the_question_before_the_stories_and_the_gaps() {
     let buttons = page.split("<a class=\"primary\"").skip(1);
     assert_eq!(buttons.map(loses).collect::<Vec<_>>(), [true, false]);
 }
+
+#[test]
+fn a_changed_rule_without_a_scenario_is_tried_until_it_loses_a_record() {
+    let explorer = Explorer::start("check");
+    assert!(explorer.get("/").1.contains("<select name=\"of\"><option value=\"\">"));
+    let page = explorer.get("/?rules=klog&go=loss&rule=cut_on_following:+hw&of=&try=on").1;
+    assert!(page.contains("Value 1 is lost"), "{page}");
+    assert!(page.contains("Your rule <code>cut_on_following: hw</code>"), "{page}");
+    // This scenario does not catch the fault, and says where to go on.
+    let page = explorer.get("/?of=fast-failover&rules=klog%2Belect-outside-isr&go=loss").1;
+    let link = between(&page, "rule is safe. <a href=\"", "&amp;play=on").replace("&amp;", "&");
+    assert!(explorer.get(&link).1.contains("(elect-outside-isr)"), "{link}");
+}
+
+#[test]
+fn a_refused_rule_is_explained_once_and_stays_text() {
+    let explorer = Explorer::start("check");
+    for scenario in ["", "one-crash", "kip101-scenario-1"] {
+        let page = explorer.get(&format!("/?go=loss&of={scenario}&rule=truncate%3Cb%3E:+hw")).1;
+        assert_eq!(page.matches("unknown rule `truncate&lt;b&gt;`").count(), 1, "{page}");
+        assert!(page.contains("value=\"truncate&lt;b&gt;: hw\""), "{page}");
+        assert!(page.contains("<code>cut_on_following: leo</code>"), "{page}");
+    }
+}

@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use chromium::Chromium;
 
 const STORY: &str = "?of=kip101-scenario-1";
+const REFUSED_RULE: &str = "?rules=klog&go=loss&rule=truncate:+hw";
 
 fn target() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace").join("target")
@@ -207,6 +208,7 @@ fn axe_finds_nothing_serious() {
         for page in [
             String::new(),
             "config?replication.factor=1".to_owned(),
+            REFUSED_RULE.to_owned(),
             format!("{STORY}&go=failing"),
             format!("{STORY}&go=loss&watch=b1.hw&map=on"),
             format!("{STORY}&go=loss&with=klog"),
@@ -253,7 +255,11 @@ fn the_page_fits_on_every_screen() {
     chromium.wait("document.getAnimations().length === 0");
     screenshot(&mut chromium, "comparison.png", 1280, 800);
     screenshot(&mut chromium, "comparison-390.png", 390, 844);
-    for (name, page) in [("first", ""), ("config", "config?replication.factor=2&acks=1")] {
+    for (name, page) in [
+        ("first", ""),
+        ("config", "config?replication.factor=2&acks=1"),
+        ("refused-rule", REFUSED_RULE),
+    ] {
         chromium.open(&format!("http://{}/{page}", explorer.host));
         screenshot(&mut chromium, &format!("{name}.png"), 1280, 800);
         screenshot(&mut chromium, &format!("{name}-390.png"), 390, 844);

@@ -1,8 +1,10 @@
-//! Searches what is open for its shortest counterexample.
+//! Searches what is open for its shortest counterexample, or one scenario after another.
 
+use klog_model::protocol::Protocol;
 use klog_model::report::{Job, Report, run};
-use klog_model::search::{Checks, Files, Limits};
+use klog_model::search::{Checks, Files, Limits, ModelPanic};
 use klog_model::system::System;
+use klog_model::text::thousands;
 use klog_trace::Action;
 use klog_trace::property::Property::CommittedSurvives;
 
@@ -10,6 +12,7 @@ use super::link::StepCode;
 use super::search::{SearchResult, cancellation};
 use crate::cli::parallel::threads;
 use crate::refusal;
+use crate::sweep::{self, DEFAULT_SCENARIO, Sweep};
 
 /// Limits the search to a few seconds.
 const MAX_STATES: u64 = 3_000_000;
@@ -27,9 +30,7 @@ pub fn shortest_counterexample(system: &System, symmetry: bool) -> Result<Search
             symmetry: symmetry && system.protocol.asymmetric_rule().is_none(),
             expected: None,
         };
-        let (interrupted, threads) = (cancellation(), threads(None));
-        let limits = Limits { states: Some(states), interrupted, threads, ..Limits::default() };
-        run(&job, &limits, &Files::default()).expect("only files can fail")
+        run(&job, &limits(states), &Files::default()).expect("only files can fail")
     };
     // Most losses are near, and a search for one property ends as soon as it has it.
     let mut report = search(Some(CommittedSurvives.id()), MAX_STATES / 8);
@@ -39,12 +40,71 @@ pub fn shortest_counterexample(system: &System, symmetry: bool) -> Result<Search
     let states = report.unique as usize;
     match (path(&report), &report.panic) {
         (Some(path), _) => Ok(SearchResult::Path(path.iter().copied().map(StepCode::of).collect())),
-        (None, Some(panic)) => {
-            Err(refusal::sentence(&panic.message).unwrap_or_else(|| panic.message.clone()))
-        }
+        (None, Some(panic)) => Err(refused(panic)),
         (None, None) if report.exhausted() => Ok(SearchResult::Exhausted(states)),
         (None, None) => Ok(SearchResult::Bounded(states)),
     }
+}
+
+/// What a [`Sweep`] has found.
+pub struct Swept {
+    pub scenario: String,
+    /// Empty if nothing is violated.
+    pub path: Vec<StepCode>,
+    /// The verdict, unless the path loses a committed record and so speaks for itself.
+    pub note: Option<String>,
+}
+
+/// Tries a protocol in the scenarios that `check run` takes when it is given none.
+pub fn in_each_scenario(protocol: Protocol) -> Swept {
+    let sweep = Sweep { protocol, only: None, checks: Checks::Progress, symmetry: true };
+    let runs =
+        sweep.run(&limits(MAX_STATES), &mut |job, limits| run(job, limits, &Files::default()));
+    let runs = runs.expect("only files can fail");
+    let Some(report) = sweep::decisive(&runs) else {
+        let note = Some(without_violation(&runs));
+        return Swept { scenario: DEFAULT_SCENARIO.to_owned(), path: Vec::new(), note };
+    };
+    let loss = report.violated().find(|row| row.id == CommittedSurvives.id());
+    let row = loss.or_else(|| report.violated().min_by_key(|row| row.steps));
+    let note = row.filter(|_| loss.is_none()).map(|row| {
+        let (all, id) = (runs.len(), &row.id);
+        format!(
+            "These steps show a violation of {id}. None of {all} scenarios lost a record \
+                 that the guarantee covers."
+        )
+    });
+    let actions = row.and_then(|row| row.path.clone()).unwrap_or_default();
+    let path = actions.into_iter().map(StepCode::of).collect();
+    Swept { scenario: report.scenario.clone(), path, note }
+}
+
+/// The verdict of a sweep that found nothing.
+fn without_violation(runs: &[Report]) -> String {
+    if let Some(panic) = runs.iter().rev().find_map(|run| run.panic.as_ref()) {
+        return refused(panic);
+    }
+    let (all, states) = (runs.len(), thousands(runs.iter().map(|run| run.unique).sum()));
+    let bounded = runs.iter().filter(|run| !run.exhausted());
+    match bounded.map(|run| run.scenario.as_str()).collect::<Vec<_>>().join(", ") {
+        names if names.is_empty() => format!(
+            "All {all} scenarios are exhausted, with {states} states: no property is violated, so \
+             every record that the guarantee covers survives."
+        ),
+        names => format!(
+            "No violation was found in {all} scenarios, but the search of {names} was bounded; \
+             `check run` searches further."
+        ),
+    }
+}
+
+fn limits(states: u64) -> Limits {
+    let (interrupted, threads) = (cancellation(), threads(None));
+    Limits { states: Some(states), interrupted, threads, ..Limits::default() }
+}
+
+fn refused(panic: &ModelPanic) -> String {
+    refusal::sentence(&panic.message).unwrap_or_else(|| panic.message.clone())
 }
 
 fn path(report: &Report) -> Option<&Vec<Action>> {
@@ -105,6 +165,19 @@ mod tests {
         let Ok(SearchResult::Path(path)) = navigator.counterexample() else { panic!("no loss") };
         assert!(navigator.follow(&path, 0).scene.view.ghost.outside_claim());
         assert_eq!(blame(&navigator, &path), Blame::Beyond(Cause::UncleanElection));
+    }
+
+    /// A whole sweep without a violation takes too long for a test, so this gives it two runs.
+    #[test]
+    fn a_sweep_without_a_violation_claims_no_more_than_it_has_searched() {
+        let bounds = by_name("fast-failover").expect("a scenario").bounds;
+        let (scenario, protocol) = ("fast-failover".to_owned(), Protocol::klog());
+        let (only, asked, expected) = (None, Checks::Safety, None);
+        let job = Job { scenario, protocol, bounds, only, asked, symmetry: false, expected };
+        let runs = [MAX_STATES, MAX_STATES, 10]
+            .map(|states| run(&job, &limits(states), &Files::default()).expect("it starts"));
+        assert!(without_violation(&runs[..2]).starts_with("All 2 scenarios are exhausted"));
+        assert!(without_violation(&runs).contains("the search of fast-failover was bounded"));
     }
 
     #[test]

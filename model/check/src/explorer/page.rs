@@ -9,6 +9,7 @@ pub mod home;
 mod menus;
 mod next;
 mod question;
+mod rule;
 mod sides;
 mod tools;
 
@@ -24,7 +25,7 @@ use maud::{DOCTYPE, Markup, html};
 use super::CODE;
 use super::library::Library;
 use super::navigator::{Position, ReplayedStep};
-use super::query::{FIND_EXAMPLE, PageState, Query, RULE_EXAMPLE, WATCH_EXAMPLE};
+use super::query::{FIND_EXAMPLE, PageState, Query, RULE_EXAMPLE, WATCH_EXAMPLE, percent_encode};
 
 /// How many of the last steps are shown.
 const HISTORY_STEPS: usize = 8;
@@ -35,6 +36,9 @@ const LABEL_DISTANCE: usize = 16;
 /// The whole HTML document.
 pub fn document(library: &dyn Library, query: &Query) -> Result<Markup, String> {
     let page = PageState::resolve(library, query)?;
+    if !page.rule_text.is_empty() {
+        return Ok(rule::refused(library, &page, query.of.as_deref().unwrap_or_default()));
+    }
     let body = html! { (menus::header(library, Some(&page))) (fragment(&page)) (shortcuts()) };
     Ok(shell(&page.title(), &body))
 }
@@ -170,6 +174,14 @@ fn notices(page: &PageState, here: &Position) -> Markup {
     html! {
         div {
             @if let Some(note) = &page.note { pre.warning { (note) } }
+            @if page.is_exhausted && !["klog", CODE].contains(&page.rules.as_str()) {
+                p {
+                    "One scenario does not show that a changed rule is safe. "
+                    a href={ "/?rules=" (percent_encode(&page.rules)) "&go=loss&play=on" } {
+                        "Try the standard scenarios"
+                    }
+                }
+            }
             @if page.is_stale_link {
                 p.warning {
                     "This link was made with other bounds or by another version, and now leads to \

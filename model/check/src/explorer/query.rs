@@ -12,13 +12,16 @@ use klog_trace::usage::spelled;
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use super::CODE;
 use super::library::{Library, Story};
 use super::link::StepCode;
+use super::loss::{Swept, in_each_scenario};
 use super::models::IMPORT_PREFIX;
 use super::navigator::Navigator;
 use super::search::SearchResult;
 use super::stories::Gap;
 use crate::rule::{Line, caveat, replaces};
+use crate::sweep::DEFAULT_SCENARIO;
 use crate::{config, names};
 
 /// Limits each search of a page to a second or two.
@@ -36,7 +39,8 @@ pub const RULE_EXAMPLE: &str = "joins: leo + 1 >= hw and eligible";
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Query {
-    /// A scenario, a story or an imported trace.
+    /// A scenario, a story or an imported trace. Without one, a search for a loss under `rules` or
+    /// with a `rule` tries one scenario after another.
     pub of: Option<String>,
     /// The protocol.
     pub rules: Option<String>,
@@ -84,6 +88,7 @@ pub struct Query {
 }
 
 /// What a page shows: a [`Query`] with its names resolved and its commands applied.
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct PageState {
     /// The scenario, story or imported trace.
     pub of: String,
@@ -103,6 +108,8 @@ pub struct PageState {
     pub rule_text: String,
     /// A search result or parse error to show.
     pub note: Option<String>,
+    /// Whether a search of this scenario alone has just found nothing.
+    pub is_exhausted: bool,
     pub show_map: bool,
     /// Whether the page begins to play by itself.
     pub plays: bool,
@@ -118,6 +125,32 @@ pub struct PageState {
 impl PageState {
     /// Fails with a message for the user if the query names something unknown.
     pub fn resolve(library: &dyn Library, query: &Query) -> Result<Self, String> {
+        let has_rules = query.rules.is_some() || query.rule.is_some() || query.try_rule.is_some();
+        let searches = matches!(query.go.as_deref(), Some("loss" | "shortest"));
+        if non_empty(query.of.as_ref()).is_none() && has_rules && searches {
+            return Self::swept(library, query);
+        }
+        Self::open(library, query)
+    }
+
+    /// Opens the first scenario in which the query's protocol loses a record, at that loss.
+    fn swept(library: &dyn Library, query: &Query) -> Result<Self, String> {
+        let of = Some(DEFAULT_SCENARIO.to_owned());
+        let query = Query { of, go: None, own: None, path: None, end: None, ..query.clone() };
+        let start = Self::open(library, &query)?;
+        if !start.rule_text.is_empty() {
+            return Ok(start);
+        }
+        let rules = if start.rules == CODE { "klog" } else { &start.rules };
+        let Swept { scenario, path, note } = in_each_scenario(names::protocol(rules)?);
+        let (of, at, path) = (Some(scenario), Some(path.len()), Some(StepCode::encode(&path)));
+        let play = query.play.clone().filter(|_| note.is_none());
+        let mut page = Self::open(library, &Query { of, path, at, play, ..query })?;
+        page.note = note.map(|note| note + &page.caveats());
+        Ok(page)
+    }
+
+    fn open(library: &dyn Library, query: &Query) -> Result<Self, String> {
         let first = library.stories().first().map(|story| story.name.as_str());
         let of = non_empty(query.of.as_ref()).or(first).ok_or("there is nothing to show")?;
         let of = respelled(library, of)?;
@@ -156,6 +189,7 @@ impl PageState {
             rule_text: line.filter(|_| note.is_some()).unwrap_or_default().to_owned(),
             note,
             show_map: non_empty(query.map.as_ref()).is_some(),
+            is_exhausted: false,
             plays: false,
             watched: Vec::new(),
             fields: Vec::new(),
@@ -235,7 +269,9 @@ impl PageState {
 
     fn go_to_shortest(&mut self) {
         let states = |count: usize| thousands(count as u64);
-        let mut note = match self.navigator.counterexample() {
+        let found = self.navigator.counterexample();
+        self.is_exhausted = matches!(found, Ok(SearchResult::Exhausted(_)));
+        let note = match found {
             Ok(SearchResult::Path(path)) => return (self.at, self.path) = (path.len(), path),
             Ok(SearchResult::Exhausted(all)) => format!(
                 "Nothing is lost, and no invariant is violated, in all {} states of this scenario \
@@ -249,14 +285,20 @@ impl PageState {
             ),
             Err(sentence) => return self.note = Some(sentence),
         };
+        self.note = Some(note + &self.caveats());
+    }
+
+    /// What a search that found nothing has left out, in sentences.
+    fn caveats(&self) -> String {
+        let mut note = String::new();
         for line in names::parts(&self.rules).into_iter().filter_map(names::line_of) {
             let rule = line.split(':').next().unwrap_or_default();
             note.extend(caveat(rule).map(|caveat| format!(" Whatever `{rule}` says, {caveat}.")));
         }
-        if self.rules == crate::explorer::CODE {
+        if self.rules == CODE {
             note += " This searched klog's model; `conform edges` compares the code with it.";
         }
-        self.note = Some(note);
+        note
     }
 
     /// Advances to a state that satisfies the predicate, or notes that there is none.

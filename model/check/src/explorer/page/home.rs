@@ -4,12 +4,9 @@ use klog_model::protocol::KAFKA;
 use maud::{Markup, html};
 
 use super::question::question;
-use super::{RULE_EXAMPLE, config, menus, shell};
+use super::{RULE_EXAMPLE, config, menus, rule, shell};
 use crate::config::settings::Settings;
 use crate::explorer::library::{Library, Story};
-
-/// Where the example of a rule loses a record.
-const RULE_SCENARIO: &str = "isr-race";
 
 pub fn home(library: &dyn Library) -> Result<Markup, String> {
     let (gaps, others): (Vec<_>, Vec<_>) =
@@ -26,7 +23,15 @@ pub fn home(library: &dyn Library) -> Result<Markup, String> {
                     h2 { "What can my configuration lose?" }
                     (config::form(Settings::DEFAULT, KAFKA))
                 }
-                section { h2 { "What does my own rule lose?" } (own_rule(library)) }
+                section {
+                    h2 { "What does my own rule lose?" }
+                    p.quiet {
+                        "Replace one decision of the protocol. The example lets a follower into "
+                        "the ISR although it lacks one committed record; "
+                        code { "cut_on_following: hw" } " truncates to the high watermark."
+                    }
+                    (rule::form(library, "klog", RULE_EXAMPLE, ""))
+                }
             }
             section {
                 h2 { "Gaps confirmed in Apache Kafka 4.4" }
@@ -39,25 +44,6 @@ pub fn home(library: &dyn Library) -> Result<Markup, String> {
         }
     };
     Ok(shell("kaen-log", &html! { (menus::header(library, None)) (body) }))
-}
-
-fn own_rule(library: &dyn Library) -> Markup {
-    html! {
-        form.fields action="/" {
-            input type="hidden" name="rules" value="klog";
-            input type="hidden" name="go" value="loss";
-            input type="hidden" name="play" value="on";
-            p.quiet {
-                "Replace one decision of the protocol. The example lets a follower into the ISR "
-                "although it lacks one committed record."
-            }
-            label.wide { "rule" (menus::rule_field(RULE_EXAMPLE)) }
-            label {
-                "scenario" select name="of" { (menus::options(library.scenarios(), RULE_SCENARIO)) }
-            }
-            button name="try" value="on" { "Search every interleaving" }
-        }
-    }
 }
 
 fn card(story: &Story) -> Markup {

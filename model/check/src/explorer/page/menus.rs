@@ -14,7 +14,7 @@ pub fn header(library: &dyn Library, page: Option<&PageState>) -> Markup {
             a.brand href="/" { "kaen-log" }
             @if let Some(page) = page { h1 { (page.heading(library)) } }
             @else { p.quiet { "Can replication lose a committed record?" } }
-            details #menus open[page.is_some_and(|page| !page.rule_text.is_empty())] {
+            details #menus {
                 summary { "Open" }
                 div.menu {
                     (scenario_and_protocol(library, page))
@@ -60,10 +60,7 @@ fn own_rule(page: &PageState) -> Markup {
         form.fields action="/" {
             input type="hidden" name="of" value=(page.of);
             input type="hidden" name="rules" value=(page.rules);
-            label.wide { "own rule" (rule_field(&page.rule_text)) }
-            @if let Some(note) = page.note.as_ref().filter(|_| !page.rule_text.is_empty()) {
-                p.warning { (note) }
-            }
+            label.wide { "own rule" (rule_field("")) }
             button name="try" value="on" { "Use this rule" }
         }
     }

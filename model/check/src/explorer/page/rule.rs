@@ -1,0 +1,53 @@
+//! The form for a rule of one's own, and the page for a rule that is refused.
+
+use klog_model::rules::Rules;
+use maud::{Markup, html};
+
+use super::account::decides;
+use super::{menus, shell};
+use crate::explorer::library::Library;
+use crate::explorer::query::PageState;
+use crate::rule::forms::Form;
+
+/// An empty `scenario` tries one after another.
+pub fn form(library: &dyn Library, rules: &str, rule: &str, scenario: &str) -> Markup {
+    let is_listed = library.scenarios().iter().any(|item| item.name == scenario);
+    html! {
+        form.fields action="/" {
+            input type="hidden" name="rules" value=(rules);
+            input type="hidden" name="go" value="loss";
+            input type="hidden" name="play" value="on";
+            label.wide { "rule" (menus::rule_field(rule)) }
+            label { "scenario" select name="of" {
+                option value="" { "each, until one loses a record" }
+                @if !is_listed && !scenario.is_empty() { option selected { (scenario) } }
+                (menus::options(library.scenarios(), scenario))
+            } }
+            button name="try" value="on" { "Search every interleaving" }
+        }
+    }
+}
+
+/// Says why, keeps the text to be corrected, and lists the rules that there are.
+pub fn refused(library: &dyn Library, page: &PageState, scenario: &str) -> Markup {
+    let title = "This rule cannot be used";
+    let body = html! {
+        (menus::header(library, None))
+        main.home {
+            section { h1 { (title) } pre.warning { (page.note.as_deref().unwrap_or_default()) } }
+            div.questions { section { (form(library, &page.rules, &page.rule_text, scenario)) } }
+            section {
+                h2 { "The rules, as they are when correct" }
+                dl.rules {
+                    @for form in Rules::NAMES.iter().filter_map(|name| Form::of(name)) {
+                        div {
+                            dt { code { (form.name) ": " (form.correct) } }
+                            dd { (decides(form.name)) }
+                        }
+                    }
+                }
+            }
+        }
+    };
+    shell(title, &body)
+}

@@ -301,7 +301,7 @@ fn the_loss_is_searched_for_and_a_search_without_one_says_how_far_it_went() {
     let page = loss("of=fast-failover&rules=klog&play=on");
     assert!(page.contains("(exhausted)") && !page.contains("data-play"), "{page}");
     let page = loss("of=unclean&rules=klog");
-    assert!(page.contains("(unclean election)") && page.contains("Outside the claim:"), "{page}");
+    assert!(page.contains("No property covers this loss (unclean election)"), "{page}");
     let page = loss("of=one-crash&rules=kafka-0.10&rule=joins:+nonsense");
     assert!(page.contains("step 0 of 0 ") && page.contains("nonsense"), "{page}");
     let page = loss("of=one-crash&rules=klog&rule=raised:+hw+-+1");

@@ -123,7 +123,7 @@ fn a_story_from_the_menu_brings_its_rules_and_empty_fields_mean_their_placeholde
          menu.value = 'kip101-scenario-1'; \
          menu.dispatchEvent(new Event('change', {bubbles: true})); }",
     );
-    assert!(chromium.text("document.querySelector('.under').innerText").ends_with("kafka-0.10"));
+    assert_eq!(chromium.text("document.querySelector('.under b').innerText"), "kafka-0.10");
 
     chromium.press("/");
     go(&mut chromium, "Enter", 17);

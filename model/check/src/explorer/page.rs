@@ -92,7 +92,7 @@ pub fn fragment(page: &PageState) -> Markup {
                     (next::enabled_steps(page, &here, &next))
                     (tools::tools(page, &here, &states))
                     (tools::history(page, &here, &states))
-                    (tools::properties(&here.scene.view, &violated))
+                    (tools::properties(&here.scene, &violated))
                     (twin(&here.scene))
                 }
             }
@@ -209,11 +209,15 @@ fn notices(page: &PageState, here: &Position) -> Markup {
 /// The last step's sentence: the story's, or else the action and what it changed.
 fn step(page: &PageState, here: &Position, states: &[ClusterView]) -> Markup {
     let caption = page.told().and_then(|story| story.captions.get(page.at.checked_sub(1)?));
+    // The account of a harm has a button of its own.
+    let offers_comparison =
+        !page.path.is_empty() && page.with.is_none() && page.harms(&here.scene).is_empty();
     html! {
         div.step {
             p.under {
                 @if page.at == 0 { "Start" } @else { "Step " (page.at) " of " (page.path.len()) }
                 " · under " b { (page.rules) }
+                @if offers_comparison { " · " (compare_button(&page.compare_with)) }
             }
             @match (here.recent.last(), caption) {
                 (Some(ReplayedStep::Taken(step)), Some(caption)) => {

@@ -2,11 +2,13 @@
 
 use klog_show::gist::gist;
 use klog_show::predicate::Watch;
+use klog_show::scene::Scene;
 use klog_trace::ClusterView;
 use klog_trace::property::{PROPERTIES, Property, Reason};
 use maud::{Markup, html};
 
 use super::{FIND_EXAMPLE, WATCH_EXAMPLE};
+use crate::cause::Cause;
 use crate::explorer::link::StepCode;
 use crate::explorer::navigator::{Position, ReplayedStep};
 use crate::explorer::query::{MAX_STATES, PageState};
@@ -157,7 +159,9 @@ pub fn history(page: &PageState, here: &Position, states: &[ClusterView]) -> Mar
 }
 
 /// Which properties hold in the current state, and why the others do not.
-pub fn properties(view: &ClusterView, violated: &[(&str, Reason)]) -> Markup {
+pub fn properties(scene: &Scene, violated: &[(&str, Reason)]) -> Markup {
+    let Scene { view, history, .. } = scene;
+    let cause = history.losses().find_map(|(loss, fate)| Cause::of(loss, fate, view));
     let is_outside = view.ghost.outside_claim();
     let is_skipped = |property: Property| is_outside && property.within_claim_only();
     let (all, skipped) =
@@ -166,7 +170,12 @@ pub fn properties(view: &ClusterView, violated: &[(&str, Reason)]) -> Markup {
         details.properties {
             summary {
                 @if !violated.is_empty() { (violated.len()) " of " (all) " properties violated" }
-                @else if is_outside { "Outside the claim: " (skipped) " properties do not apply" }
+                @else if let Some(cause) = cause {
+                    "No property covers this loss (" (cause.name()) ")"
+                }
+                @else if is_outside {
+                    "Beyond the guarantee: " (skipped) " properties do not apply"
+                }
                 @else { "✓ All " (all) " properties hold here" }
             }
             dl {

@@ -9,6 +9,7 @@ mod instructions;
 mod long_path;
 mod packages;
 mod playing;
+mod stock;
 
 use std::fs;
 use std::io::{BufRead, BufReader};

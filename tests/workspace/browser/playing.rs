@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::chromium::Chromium;
-use crate::{Explorer, STORY, go};
+use crate::{Explorer, STORY, go, screenshot_path};
 
 const SCENARIO: &str = "?of=one-crash&rules=kafka-0.10";
 const STEP: &str = "document.querySelector('[name=to]').valueAsNumber";
@@ -147,6 +147,7 @@ const OUT_OF_SIGHT: &str = "(() => { \
       ...buttons.filter(it => it.offsetHeight < 40 || it.scrollWidth > it.offsetWidth)] \
       .map(it => it.outerHTML.slice(0, 80)); })()";
 
+/// Also saves a picture of each story's last step.
 #[test]
 fn every_loss_is_answered_on_the_first_screen_of_a_laptop_and_a_phone() {
     let explorer = Explorer::start();
@@ -158,12 +159,17 @@ fn every_loss_is_answered_on_the_first_screen_of_a_laptop_and_a_phone() {
     for page in stories.map(|it| format!("{it}&at=99")).chain([format!("{SCENARIO}&go=loss")]) {
         chromium.open(&format!("http://{}/{page}", explorer.host));
         let answers = chromium.eval("document.querySelectorAll('.account dd:not(:empty)').length");
-        assert!(answers == 5 || answers == 0, "{page}: {answers} answers");
-        losses += usize::from(answers == 5);
+        let heading = chromium.text("document.querySelector('.account h2')?.innerText ?? ''");
+        let expected = [("is lost", 5), ("diverge", 4), ("is still not committed", 2)];
+        let expected = expected.iter().find(|it| heading.contains(it.0)).map_or(0, |it| it.1);
+        assert_eq!(answers, expected, "{page}: {heading}");
+        losses += usize::from(expected == 5);
         for (width, height) in [(1280, 800), (390, 844)] {
             chromium.resize(width, height);
             assert_eq!(chromium.eval(OUT_OF_SIGHT), json!([]), "{page} at {width}");
         }
+        let name = page.trim_start_matches("?of=").split('&').next().unwrap_or_default();
+        chromium.screenshot(&screenshot_path(&format!("end-of-{name}.png")), 1280, 800);
     }
     assert!(losses >= 10, "{losses} losses");
 }

@@ -5,13 +5,17 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
+use klog_check::explorer::blame::Blame;
 use klog_check::explorer::link::StepCode;
+use klog_check::explorer::models::navigator_for;
+use klog_check::explorer::navigator::Navigator as _;
 use klog_check::{question, sweep};
 use klog_model::text::thousands;
+use klog_trace::property::Property;
 use klog_trace::{Action, Connection, Trace};
 use tempfile::TempDir;
 
-use crate::support::{binary, read, run};
+use crate::support::{binary, committed, read, run};
 
 const FETCH: Action = Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open };
 const START: &str = "/?of=one-crash&rules=klog";
@@ -402,4 +406,23 @@ fn a_refused_rule_is_explained_once_and_stays_text() {
         assert!(page.contains("value=\"truncate&lt;b&gt;: hw\""), "{page}");
         assert!(page.contains("<code>cut_on_following: leo</code>"), "{page}");
     }
+}
+
+#[test]
+fn no_trace_blames_klog_and_a_loss_within_the_guarantee_blames_a_fault() {
+    let (mut by_rules, mut beyond) = (0, 0);
+    for named in committed() {
+        let (name, path) = (&named.name, StepCode::path(&named.trace.steps));
+        let navigator = navigator_for(&named.trace).expect("a known protocol");
+        let end = navigator.follow(&path, 0).scene;
+        let is_violated = Property::CommittedSurvives.check(&end.view).is_some();
+        for (number, (_, harm)) in end.history.harms().into_iter().enumerate() {
+            match navigator.blame(&path, harm) {
+                Blame::Rules(_) => by_rules += 1,
+                Blame::Beyond(_) if number > 0 || !is_violated => beyond += 1,
+                blame => panic!("{name}: {harm}: {blame:?}"),
+            }
+        }
+    }
+    assert!(by_rules > 10 && beyond > 3, "{by_rules} by rules, {beyond} beyond the guarantee");
 }

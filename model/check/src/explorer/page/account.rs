@@ -122,7 +122,12 @@ fn remedy(page: &PageState, harm: Harm, blame: &Blame) -> Markup {
     match blame {
         Blame::Rules(culprits) => correct_rules(page, harm, culprits),
         Blame::Beyond(cause) => {
-            html! { "No rule: the guarantee does not cover this loss. " (cause.remedy()) }
+            html! {
+                "No rule: the guarantee does not cover this loss. " (cause.remedy())
+                @if page.told().is_some() && page.with.is_none() {
+                    " " (super::compare_button(&page.compare_with))
+                }
+            }
         }
         Blame::Klog | Blame::Code => html! { "Nothing yet. Please report it." },
     }

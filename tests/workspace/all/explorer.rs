@@ -305,7 +305,7 @@ fn the_loss_is_searched_for_and_a_search_without_one_says_how_far_it_went() {
     let page = loss("of=fast-failover&rules=klog&play=on");
     assert!(page.contains("(exhausted)") && !page.contains("data-play"), "{page}");
     let page = loss("of=unclean&rules=klog");
-    assert!(page.contains("No property covers this loss (unclean election)"), "{page}");
+    assert!(page.contains("No invariant covers this loss (unclean election)"), "{page}");
     let page = loss("of=one-crash&rules=kafka-0.10&rule=joins:+nonsense");
     assert!(page.contains("step 0 of 0 ") && page.contains("nonsense"), "{page}");
     let page = loss("of=one-crash&rules=klog&rule=raised:+hw+-+1");
@@ -363,14 +363,14 @@ fn the_first_page_answers_the_question_before_the_stories_and_the_gaps() {
         "Without epochs",
         "✗ Committed value 1 is lost",
         "With epochs",
-        "✓ They survive",
+        "✓ Committed records survive",
         "How replication works",
         "Gaps confirmed in Apache Kafka",
     ];
     let places = parts.map(|part| page.find(part).unwrap_or_else(|| panic!("no {part}: {page}")));
     assert!(places.is_sorted(), "{places:?}");
     let states = thousands(sweep::size(question::SCENARIO, "klog"));
-    assert!(page.contains(&format!(" in all {states} reachable states")), "{page}");
+    assert!(page.contains(&format!(" in all {states} states")), "{page}");
     // Both buttons play the steps that plain `check` prints, and only one of them loses the record.
     let printed = Trace::parse(&read(question::TRACE_WITHOUT_EPOCHS)).expect("a trace");
     let way = format!("&way={}", StepCode::encode(&StepCode::path(&printed.steps)));

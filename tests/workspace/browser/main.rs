@@ -260,6 +260,7 @@ fn the_page_fits_on_every_screen() {
         ("first", ""),
         ("config", "config?replication.factor=2&acks=1"),
         ("refused-rule", REFUSED_RULE),
+        ("divergence", "?of=kip101-scenario-2&at=99&with=kafka-0.11"),
     ] {
         chromium.open(&format!("http://{}/{page}", explorer.host));
         screenshot(&mut chromium, &format!("{name}.png"), 1280, 800);

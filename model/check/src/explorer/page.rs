@@ -217,7 +217,7 @@ fn step(page: &PageState, here: &Position, states: &[ClusterView]) -> Markup {
             p.under {
                 @if page.at == 0 { "Start" } @else { "Step " (page.at) " of " (page.path.len()) }
                 " · under " b { (page.rules) }
-                @if offers_comparison { " · " (compare_button(&page.compare_with)) }
+                @if offers_comparison { " " (compare_button(&page.compare_with)) }
             }
             @match (here.recent.last(), caption) {
                 (Some(ReplayedStep::Taken(step)), Some(caption)) => {

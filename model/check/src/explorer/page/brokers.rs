@@ -94,7 +94,7 @@ fn obstacle(
         _ => Budget::PowerLosses,
     };
     match page.navigator.bounds().budget(budget) {
-        0 => format!("this scenario has no {}", budget.label()),
+        0 => "this scenario allows none".to_owned(),
         all if here.spent[budget as usize] >= all => {
             format!("this scenario allows {all}, and that budget is spent")
         }

@@ -54,8 +54,8 @@ pub fn question(library: &dyn Library) -> Result<Markup, String> {
         section.hero {
             h1 { "Do committed records survive with epoch-based truncation, and without it?" }
             p {
-                "There are " (scenario.bounds.brokers) " brokers; " (scenario.sentence) ". The "
-                "checker tries every order of events, under two protocols that differ in the "
+                "In this scenario of " (scenario.bounds.brokers) " brokers, " (scenario.sentence)
+                ". The checker tries every order of events, under two protocols that differ in the "
                 "truncation rule alone. "
                 a href={ (link(&names[0])) "&with=" (names[1]) } { "Play both side by side" }
             }
@@ -67,8 +67,9 @@ pub fn question(library: &dyn Library) -> Result<Markup, String> {
                     @match &results[at] {
                         SearchResult::Path(own) => (harmed(&side.follow(own, 0).scene, own.len())),
                         SearchResult::Exhausted(states) => p.verdict {
-                            span.good { "✓ They survive" } " in all " (thousands(*states as u64))
-                            " reachable states."
+                            span.good { "✓ Committed records survive" }
+                            " in all " (thousands(*states as u64))
+                            " states."
                         },
                         SearchResult::Bounded(states) => p.verdict {
                             "Not known: the search stopped after " (thousands(*states as u64))

@@ -19,7 +19,7 @@ pub fn form(library: &dyn Library, rules: &str, rule: &str, scenario: &str) -> M
             input type="hidden" name="play" value="on";
             label.wide { "rule" (menus::rule_field(rule)) }
             label { "scenario" select name="of" {
-                option value="" { "each, until one loses a record" }
+                option value="" { "all, cheapest first" }
                 @if !is_listed && !scenario.is_empty() { option selected { (scenario) } }
                 (menus::options(library.scenarios(), scenario))
             } }

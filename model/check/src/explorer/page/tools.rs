@@ -169,14 +169,14 @@ pub fn properties(scene: &Scene, violated: &[(&str, Reason)]) -> Markup {
     html! {
         details.properties {
             summary {
-                @if !violated.is_empty() { (violated.len()) " of " (all) " properties violated" }
+                @if !violated.is_empty() { (violated.len()) " of " (all) " invariants violated" }
                 @else if let Some(cause) = cause {
-                    "No property covers this loss (" (cause.name()) ")"
+                    "No invariant covers this loss (" (cause.name()) ")"
                 }
                 @else if is_outside {
-                    "Beyond the guarantee: " (skipped) " properties do not apply"
+                    "Beyond the guarantee: " (skipped) " invariants do not apply"
                 }
-                @else { "✓ All " (all) " properties hold here" }
+                @else { "✓ All " (all) " invariants hold here" }
             }
             dl {
                 @for (id, reason) in violated { dt.violated { "✗ " (id) } dd { (reason) } }

@@ -55,7 +55,7 @@ fn nothing_leaves_its_border_and_no_text_covers_another() {
 /// A README shows it as an image, on a page whose colours need not be the system's.
 #[test]
 fn the_figure_of_the_readme_has_its_own_background_in_light_and_dark() {
-    let figure = target().join("../docs/img/kip101-scenario-1.svg");
+    let figure = target().join("../docs/img/without-epochs.svg");
     let mut chromium = Chromium::start();
     chromium.open(&format!("file://{}", figure.display()));
     let fills = "['rect', '.say'].map(it => getComputedStyle(document.querySelector(it)).fill)";

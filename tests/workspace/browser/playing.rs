@@ -32,7 +32,9 @@ fn each_question_of_the_first_page_ends_in_a_loss_that_plays_by_itself() {
     let mut chromium = explorer.page("");
     chromium.call("Page.addScriptToEvaluateOnNewDocument", &json!({"source": HURRY}));
     follow(&mut chromium, ".hero a.primary");
-    assert!(watch(&mut chromium).contains("(truncate-to-hw)"));
+    let account = watch(&mut chromium);
+    assert!(account.contains("(truncate-to-hw)"), "{account}");
+    assert!(account.contains("Truncation by leader epoch"), "{account}");
     click(&mut chromium, ".account [name=compare]");
     chromium.wait("document.querySelector('.sides')?.innerText.includes('value 1 survives')");
 

@@ -1,6 +1,7 @@
 //! The account of a harm. For a lost record: who wrote it, who had it, which step lost it, why, and
 //! what would have saved it.
 
+use klog_model::fault::Fault;
 use klog_model::rules::Rules;
 use klog_show::harm::Harm;
 use klog_show::scene::Scene;
@@ -145,7 +146,12 @@ fn correct_rules(page: &PageState, harm: Harm, culprits: &Culprits) -> Markup {
     let told = page.told().filter(is_its_harm).and_then(|story| story.saved_by.as_ref());
     let other = if told.is_some() { &page.compare_with } else { "klog" };
     html! {
-        @if let Some(told) = told { (told) " " } @else {
+        @if let Some(told) = told { (told) " " }
+        @else if culprits.lines.is_empty() && culprits.faults == [Fault::TruncateToHw] {
+            "Truncation by leader epoch (KIP-101): a follower keeps its log ("
+            code { "cut_on_following: leo" } "), and truncates only where its epochs diverge from "
+            "the leader's. "
+        } @else {
             "The correct rule for "
             @for (number, rule) in culprits.rules.iter().enumerate() {
                 @let line = Form::of(rule).map(|it| it.correct).filter(|it| it.len() <= MAX_LINE);
@@ -153,9 +159,9 @@ fn correct_rules(page: &PageState, harm: Harm, culprits: &Culprits) -> Markup {
                 (decides(rule)) " (" code { (rule) @if let Some(line) = line { ": " (line) } } ")"
             }
             ". "
-            @if let Some(cause) = culprits.under_klog {
-                "These steps then still lose it, but beyond the guarantee (" (cause.name()) "). "
-            }
+        }
+        @if let Some(cause) = culprits.under_klog {
+            "These steps then still lose it, but beyond the guarantee (" (cause.name()) "). "
         }
         @if page.with.is_none() { (super::compare_button(other)) }
     }

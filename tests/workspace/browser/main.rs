@@ -104,7 +104,7 @@ fn a_story_is_stepped_by_keyboard_and_downloaded_as_a_trace() {
     chromium.press("c");
     chromium.wait("document.querySelectorAll('.sides > div').length === 2");
     let divergence = chromium.text("document.querySelector('.divergence').innerText");
-    assert!(divergence.starts_with("They diverge at step "), "{divergence}");
+    assert!(divergence.starts_with("They first differ in step "), "{divergence}");
     assert!(divergence.lines().count() > 1, "{divergence}");
     chromium.eval("history.back()");
     chromium.wait("!document.querySelector('.sides')");

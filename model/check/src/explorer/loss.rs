@@ -70,8 +70,8 @@ pub fn in_each_scenario(protocol: Protocol) -> Swept {
     let note = row.filter(|_| loss.is_none()).map(|row| {
         let (all, id) = (runs.len(), &row.id);
         format!(
-            "These steps show a violation of {id}. None of {all} scenarios lost a record \
-                 that the guarantee covers."
+            "These steps show a violation of {id}. No loss of a record that the guarantee covers \
+                 was found in {all} scenarios."
         )
     });
     let actions = row.and_then(|row| row.path.clone()).unwrap_or_default();

@@ -158,8 +158,11 @@ impl Model for StockModel {
     fn as_svg(&self, path: Path<StockState, Action>) -> Option<String> {
         let purpose = Purpose { scenario: "path", property: "this path", verdict: "shown" };
         let diagram = sequence::sequence(&record(&self.0, &path.into_actions(), &purpose));
-        // At its own size it is wider than the page's column, and hides the state below it.
-        Some(diagram.replacen("<svg ", "<svg style=\"width:100%;height:auto;max-height:45vh\" ", 1))
+        // At its own size it would hide the state below it. The box starts scrolled to its end.
+        let diagram =
+            diagram.replacen("<svg ", "<svg style=\"width:100%;height:auto;flex:none\" ", 1);
+        let style = "max-height:40vh;overflow:auto;display:flex;flex-direction:column-reverse";
+        Some(format!("<div style=\"{style}\">{diagram}</div>"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Two protocols side by side: the outcome of each, their pictures, and where they diverge.
+//! Two protocols side by side: the outcome of each, their pictures, and where they first differ.
 
 use klog_show::lanes::svg;
 use maud::{Markup, PreEscaped, html};
@@ -62,7 +62,8 @@ fn difference(difference: &Difference, names: [&str; 2]) -> Markup {
                 @for line in lines.iter().take(MAX_FIELDS) { small { (line) } }
             }
             Difference::Records(partings) => @for (number, parting) in partings.iter().enumerate() {
-                @if number == 0 { "They diverge at step " } @else { "Their logs differ from step " }
+                @if number == 0 { "They first differ in step " }
+                @else { "Their logs differ from step " }
                 (parting.step) ": "
                 @for (name, phrases) in names.iter().zip(&parting.sides) {
                     span.side-by-side { "Under " b { (name) } ", " (phrases.join("; ")) ". " }

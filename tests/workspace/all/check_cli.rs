@@ -535,9 +535,10 @@ fn a_trace_is_explained_compared_and_found_in_words() {
     assert_eq!(code, Some(0));
     assert!(out.starts_with("kafka-0.10 and kafka-0.11 diverge at step 14, b2 applies"), "{out}");
     let same = |rules| check(&["compare", rules, rules, "--trace", file]).1;
-    assert_eq!(same("kafka-0.10"), "kafka-0.10 and kafka-0.10 agree in all 9 steps\n");
+    let out = same("kafka-0.10");
+    assert!(out.contains("kafka-0.10 from kafka-0.10: all 9 steps do the same\n"), "{out}");
     let out = same("klog");
-    assert!(out.starts_with("step 6 is not enabled under klog and was skipped\n"), "{out}");
+    assert!(out.contains("step 6 (b2 restarts and registers) is not enabled"), "{out}");
     assert!(refused(&["explore", file, "--crashes", "2"]).contains("remove the other options"));
     assert!(refused(&["compare", "klog", "kafka-9", "--trace", file]).contains("list protocols"));
     let find = |what: &str, more: &[&str]| {

@@ -65,7 +65,10 @@ impl Explorer {
         // The server may already have rejected the body as too large.
         let _ = stream.write_all(body);
         let mut response = String::new();
-        stream.read_to_string(&mut response).expect("a UTF-8 response");
+        // It then closes with the body unread, which resets the connection after its response.
+        if let Err(error) = stream.read_to_string(&mut response) {
+            assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
+        }
         let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
         let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
         assert!(

@@ -105,7 +105,10 @@ fn culprits(run: &Report, row: &Row) -> Vec<String> {
             needed(&system, &|it| property.check(&ending(it, path).0).is_some()).fault_names()
         }
         (None, Outcome::Witnessed) => {
-            needed(&system, &|it| ending(it, path).1.losses().next().is_some()).fault_names()
+            let Some(&(_, harm)) = ending(&system, path).1.harms().first() else {
+                return Vec::new();
+            };
+            needed(&system, &|it| ending(it, path).1.shows(harm)).fault_names()
         }
         // No replay shows a lack of progress, so only a single change can be blamed for it.
         (None, _) if run.faults.len() == 1 => run.faults.clone(),

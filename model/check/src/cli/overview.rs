@@ -111,8 +111,8 @@ pub fn rest(runs: &[Report], code: u8, verbose: bool) -> String {
 }
 
 fn klog(runs: &[&Report]) -> String {
-    let passes = |run: &&&Report| run.exhausted() && run.violated().next().is_none();
-    let passed: Vec<&&Report> = runs.iter().filter(passes).collect();
+    let is_clean = |run: &&&Report| run.exhausted() && run.violated().next().is_none();
+    let passed: Vec<&&Report> = runs.iter().filter(is_clean).collect();
     let states = thousands(passed.iter().map(|run| run.unique).sum());
     let (passed, all) = (passed.len(), runs.len());
     let exhausted = format!(

@@ -52,8 +52,31 @@ pub fn shown(typed: &str) -> String {
     typed.chars().take(60).map(|c| if c.is_control() { '?' } else { c }).collect()
 }
 
+/// A rule, by its name. The error says what the rules that may be meant decide.
 pub fn rule(typed: &str) -> Result<&'static str, String> {
-    pick("rule", typed, Rules::NAMES.iter().copied(), "rules")
+    spelled(typed, Rules::NAMES.iter().copied()).ok_or_else(|| {
+        let names: Vec<String> = Rules::NAMES.iter().map(ToString::to_string).collect();
+        let mut near = suggestions(typed, &names);
+        // The stem of "truncation" finds "truncates" too.
+        let stem: String = typed.trim().to_lowercase().chars().take(7).collect();
+        let is_about = |name: &String| name.contains(&stem) || decides(name).contains(&stem);
+        if near.is_empty() && stem.len() > 2 {
+            near.extend(names.into_iter().filter(is_about));
+        }
+        let each = near.iter().take(3).map(|name| format!("`{name}` ({})", decides(name)));
+        let meant = match each.collect::<Vec<_>>().join(", or ") {
+            list if list.is_empty() => list,
+            list => format!(" did you mean {list}?"),
+        };
+        format!("unknown rule `{}`:{meant} `check list rules` describes them all", shown(typed))
+    })
+}
+
+/// What a rule decides: the first phrase of its documentation.
+pub fn decides(rule: &str) -> &'static str {
+    let doc = Rules::NAMES.iter().zip(Rules::DOCS).find(|it| *it.0 == rule).map_or("", |it| it.1);
+    let text = doc.split_once(": ").map_or(doc, |it| it.1);
+    text.split(['.', ';', ':', ',']).next().unwrap_or_default()
 }
 
 /// A fault, by its name or by its report: KAFKA-6361, KIP-279, X1, B03.
@@ -214,6 +237,14 @@ mod tests {
             }
             assert!(Rules::NAMES.iter().all(|name| rule(&typed(name)) == Ok(name)));
         }
+    }
+
+    #[test]
+    fn an_unknown_rule_is_matched_with_what_the_rules_decide() {
+        let error = rule("truncate").expect_err("no such rule");
+        assert!(error.contains("`cut_on_following` (the offset to which a broker"), "{error}");
+        assert!(rule("joinz").is_err_and(|it| it.contains("did you mean `joins` (whether")));
+        assert!(rule("zzzzz").is_err_and(|it| it.len() < 80));
     }
 
     #[test]

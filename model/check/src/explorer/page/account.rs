@@ -2,7 +2,6 @@
 //! what would have saved it.
 
 use klog_model::fault::Fault;
-use klog_model::rules::Rules;
 use klog_show::harm::Harm;
 use klog_show::scene::Scene;
 use klog_trace::action::Node;
@@ -13,6 +12,7 @@ use super::sentence;
 use crate::explorer::blame::{Blame, Culprits};
 use crate::explorer::library::Story;
 use crate::explorer::query::PageState;
+use crate::names::decides;
 use crate::rule::forms::Form;
 
 /// A correct rule that is longer is only named; `check list rules` has it.
@@ -165,11 +165,4 @@ fn correct_rules(page: &PageState, harm: Harm, culprits: &Culprits) -> Markup {
         }
         @if page.with.is_none() { (super::compare_button(other)) }
     }
-}
-
-/// What a rule decides: the first phrase of its documentation.
-pub fn decides(rule: &str) -> &'static str {
-    let doc = Rules::NAMES.iter().zip(Rules::DOCS).find(|it| *it.0 == rule).map_or("", |it| it.1);
-    let text = doc.split_once(": ").map_or(doc, |it| it.1);
-    text.split(['.', ';', ':', ',']).next().unwrap_or_default()
 }

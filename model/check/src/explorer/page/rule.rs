@@ -3,10 +3,10 @@
 use klog_model::rules::Rules;
 use maud::{Markup, html};
 
-use super::account::decides;
 use super::{menus, shell};
 use crate::explorer::library::Library;
 use crate::explorer::query::PageState;
+use crate::names::decides;
 use crate::rule::forms::Form;
 
 /// An empty `scenario` tries one after another.

@@ -23,7 +23,7 @@ const FRAME_STYLE: &str = "\
     .frames>rect{fill:var(--klog-page);stroke:var(--klog-edge)}\
     .frames>text{font:13px system-ui,sans-serif;fill:var(--klog-ink)}\
     .frames>.head{font-size:18px;font-weight:700}.frames>.committed{fill:var(--klog-good)}\
-    .frames>.cut,.frames>.lost,.frames>.violated{fill:var(--klog-bad)}\
+    .frames>.truncated,.frames>.lost,.frames>.violated{fill:var(--klog-bad)}\
     .frames>.by{font-size:12px;fill:var(--klog-soft)}";
 
 struct Frame {
@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn a_loss_is_committed_cut_and_lost() {
         let svg = frames(&read("diverge/kip101-scenario-1.jsonl"));
-        assert_eq!(headings(&svg), ["Step 4: committed", "Step 7: cut", "Step 9: lost"]);
+        assert_eq!(headings(&svg), ["Step 4: committed", "Step 7: truncated", "Step 9: lost"]);
     }
 
     #[test]

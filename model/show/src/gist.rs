@@ -88,7 +88,9 @@ fn broker(id: Node, old: &BrokerView, new: &BrokerView, phrases: &mut Vec<String
         phrases.push(format!("b{id} {}", life(new.life)));
     }
     if old.log != new.log {
-        let what = if old.log.starts_with(&new.log) {
+        let what = if new.life == ProcessState::PowerLost {
+            "shrinks to"
+        } else if old.log.starts_with(&new.log) {
             "is truncated to"
         } else if new.log.starts_with(&old.log) {
             "grows to"

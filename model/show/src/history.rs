@@ -140,12 +140,13 @@ impl History {
         let before_the_loss = |step: &usize| loss.is_none_or(|it| *step <= it.0.step);
         let mut copies = fate.copies.iter().filter(|copy| copy.cut().is_some());
         let of_leader = |copy: &&Replica| loss.is_some_and(|it| it.0.leader == copy.broker);
-        let cut = copies.clone().find(of_leader).or(copies.next()).and_then(Replica::cut);
+        let gone = copies.clone().find(of_leader).or(copies.next()).and_then(|copy| copy.gone);
+        let is_power = gone.is_some_and(|it| it.1 == Removal::PowerLoss);
         let steps = [
             (self.diverged.map(|it| it.0), "diverged"),
             (loss.map(|it| it.0.step), "lost"),
             (fate.committed.filter(before_the_loss), "committed"),
-            (cut, "cut"),
+            (gone.map(|it| it.0), if is_power { "power loss" } else { "truncated" }),
             (Some(fate.written), "written"),
             (fate.acknowledged.filter(before_the_loss), "acknowledged"),
         ];
@@ -303,6 +304,6 @@ mod tests {
         assert_eq!(fate.holders(), "b1 still has it; b2 until step 7.");
         let absence = "b2 leads without it: it truncated its copy in step 7.";
         assert_eq!(fate.absence(loss.leader), absence);
-        assert_eq!(history.milestones()[..3], [(9, "lost"), (4, "committed"), (7, "cut")]);
+        assert_eq!(history.milestones()[..3], [(9, "lost"), (4, "committed"), (7, "truncated")]);
     }
 }

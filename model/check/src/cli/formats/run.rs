@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use klog_model::fault::{Detection, Fault};
-use klog_model::report::{Outcome, Report, RunBounds};
+use klog_model::report::{Outcome, Report, Row, RunBounds};
 use klog_model::text::{self, counted};
 use klog_model::{scenario, suite};
 use klog_trace::property::Kind;
@@ -154,7 +154,7 @@ fn known(name: &str, runs: &[Report]) -> Option<String> {
 fn all_hold(runs: &[Report]) -> String {
     let rows = &runs[0].properties;
     let checked: Vec<_> = rows.iter().filter(|row| row.kind != Kind::Witness.name()).collect();
-    let open = runs.iter().filter(|run| run.properties.iter().any(|row| row.is_open())).count();
+    let open = runs.iter().filter(|run| run.properties.iter().any(Row::is_open)).count();
     let what = match checked[..] {
         _ if open > 0 => return format!("No violation found; {open} lead out of their bounds."),
         [] => format!("{} cannot happen", rows[0].id),

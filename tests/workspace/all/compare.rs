@@ -2,13 +2,12 @@
 
 use crate::support::run;
 
-/// The lines before the last states, without their indentation.
+/// The lines, without their indentation.
 fn compare(one: &str, other: &str, trace: &str) -> Vec<String> {
     let result =
         run("check", &["compare", one, other, "--trace", &format!("traces/{trace}.jsonl")]);
     assert_eq!(result.code, Some(0), "{}", result.err);
-    let answer = result.out.lines().take_while(|line| !line.starts_with("at the end"));
-    answer.map(|line| line.trim().to_owned()).filter(|line| !line.is_empty()).collect()
+    result.out.lines().map(|line| line.trim().to_owned()).filter(|line| !line.is_empty()).collect()
 }
 
 #[test]
@@ -24,6 +23,13 @@ fn the_first_difference_is_the_truncation_and_not_a_broker_epoch() {
         "step 6 (b2 restarts and registers) is not enabled and was skipped, with 2 more",
     ];
     assert_eq!(compare("kafka-0.10", "klog", "diverge/kip101-scenario-1"), expected);
+}
+
+#[test]
+fn the_last_states_are_printed_on_request() {
+    let trace = "--trace=traces/diverge/without-epochs.jsonl";
+    let out = run("check", &["compare", "klog+KIP-101", "klog", trace, "--verbose"]).out;
+    assert_eq!(out.matches("\nat the end under klog").count(), 2, "{out}");
 }
 
 #[test]

@@ -347,6 +347,9 @@ pub struct Compare {
     /// The trace to replay under both.
     #[arg(long)]
     pub trace: PathBuf,
+    /// Also print the last state of each side.
+    #[arg(long, short)]
+    pub verbose: bool,
 }
 
 #[derive(Debug, ClapArgs)]

@@ -1,4 +1,4 @@
-//! `check compare`: one trace under two protocols. The answer comes first, the last states last.
+//! `check compare`: one trace under two protocols. Where do they diverge, and what is lost?
 
 use std::fmt::Write as _;
 
@@ -35,7 +35,7 @@ pub fn compare(command: &Compare) -> CommandResult {
         let name = fault.info().name;
         let _ = writeln!(text, "\nboth have the fault {name}; {version} is the first without it");
     }
-    if !matches!(comparison.difference, Difference::None) {
+    if command.verbose {
         for (name, side) in names.iter().zip(&comparison.sides) {
             let _ = write!(text, "\nat the end under {name}:\n{}", lanes_text(&side.scene.view));
         }

@@ -28,6 +28,7 @@ use crate::explorer::query::percent_encode;
 use crate::explorer::search::SearchResult;
 use crate::explorer::serve::Server;
 use crate::explorer::stock::StockModel;
+use crate::screen::wrap;
 
 /// Limits the search for each trace's point of no return to a few seconds.
 const EXPORT_MAX_STATES: usize = 200_000;
@@ -93,7 +94,8 @@ pub fn explain(command: &Explain) -> CommandResult {
         command.max_states,
     );
     let path = describe_path(&title, &start, &trace.steps);
-    Ok((exit::OK, format!("{path}\n{recoverability}\n{}", describe_losses(&start, &trace.steps))))
+    let losses = describe_losses(&start, &trace.steps);
+    Ok((exit::OK, format!("{path}\n{}{losses}", wrap("", &recoverability))))
 }
 
 pub fn find(command: &Find) -> CommandResult {

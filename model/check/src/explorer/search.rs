@@ -184,10 +184,11 @@ impl fmt::Display for Recoverability {
             Self::Until { at, recovery, explored } => write!(
                 f,
                 "step {} is the point of no return: before it, the partition can {goal} in {} \
-                 steps; after it, it cannot within these bounds ({explored} states explored, \
+                 steps; after it, it cannot within these bounds ({} explored, \
                  stopping wherever a record's last copy is lost)",
                 at + 1,
-                recovery.len()
+                recovery.len(),
+                klog_model::text::counted(*explored as u64, "states")
             ),
             Self::Never => write!(f, "within these bounds the partition can never {goal}"),
             Self::Unknown { at, explored } => write!(

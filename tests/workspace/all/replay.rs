@@ -14,11 +14,18 @@ use klog_model::rules::Rules;
 use klog_trace::trace::{DiscardedMessage, Divergence};
 use klog_trace::{Connection, EpochStart, Expect, Trace};
 
-use crate::support::{NamedTrace, committed, conforming, is_conform};
+use crate::support::{NamedTrace, committed, conforming, is_conform, root};
 
 fn replay_on<D: Storage>(NamedTrace { name, trace }: &NamedTrace) -> ReplaySummary {
     let done = replay::<D>(trace, StaleCheck::Once);
-    done.unwrap_or_else(|failure| panic!("{}", failure.report(name, D::NAME)))
+    done.unwrap_or_else(|failure| panic!("{}", failure.report(&path_of(name), D::NAME)))
+}
+
+/// The file of a committed trace, so that the commands in a report work as printed.
+fn path_of(name: &str) -> String {
+    let paths =
+        ["conform", "core", "diverge"].map(|folder| format!("traces/{folder}/{name}.jsonl"));
+    paths.into_iter().find(|path| root().join(path).is_file()).unwrap_or_else(|| name.into())
 }
 
 fn shows_what_it_must<D: Storage>(named: &NamedTrace) {

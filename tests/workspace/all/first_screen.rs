@@ -74,10 +74,15 @@ fn the_commands_work_as_printed_in_an_empty_folder() {
 #[test]
 fn the_commands_are_spelled_as_check_was_started() {
     let replay = |conform: &str| format!("{conform} replay {TRACE_WITH_EPOCHS}");
-    let mut by_cargo = Command::new(binary("check"));
-    by_cargo.current_dir(root()).env("CARGO_PKG_NAME", "klog-check");
+    let by_cargo = |folder: &Path| {
+        let mut check = Command::new(binary("check"));
+        check.env("CARGO_PKG_NAME", "klog-check").current_dir(folder);
+        check.env("CARGO_MANIFEST_DIR", root().join("model/check"));
+        commands(check).remove(2)
+    };
     let profile = if cfg!(debug_assertions) { "" } else { " --release" };
-    assert_eq!(commands(by_cargo)[2], replay(&format!("cargo run{profile} --bin conform --")));
+    assert_eq!(by_cargo(root()), replay(&format!("cargo run{profile} --bin conform --")));
+    assert!(by_cargo(&root().join("model")).contains(" --manifest-path "));
 
     let mut by_path = Command::new("./check");
     by_path.current_dir(binary("check").parent().expect("a folder"));

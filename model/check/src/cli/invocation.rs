@@ -27,7 +27,8 @@ impl Invocation {
         }
         let path = env::var_os("PATH").unwrap_or_default();
         let is_installed = env::split_paths(&path).any(|folder| folder.join("conform").is_file());
-        let install_conform = (!is_installed).then(|| match checkout() {
+        let built_from = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let install_conform = (!is_installed).then(|| match checkout(built_from) {
             Some(root) => format!("cargo install --locked --path {}", quoted(&root.join("tests"))),
             None => "cargo install --locked --path tests    # in a checkout of kaen-log".into(),
         });
@@ -36,7 +37,8 @@ impl Invocation {
 
     fn by_cargo() -> Self {
         let here = env::current_dir().and_then(|here| here.canonicalize()).ok();
-        let elsewhere = checkout().filter(|root| root.canonicalize().ok() != here);
+        let root = env::var_os("CARGO_MANIFEST_DIR").and_then(|package| checkout(package.as_ref()));
+        let elsewhere = root.filter(|root| root.canonicalize().ok() != here);
         let manifest =
             |root: PathBuf| format!(" --manifest-path {}", quoted(&root.join("Cargo.toml")));
         let manifest = elsewhere.map(manifest).unwrap_or_default();
@@ -46,9 +48,9 @@ impl Invocation {
     }
 }
 
-/// The workspace that this program was built from, if it is still there.
-fn checkout() -> Option<PathBuf> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2)?;
+/// The workspace around the folder of this package, if it is there.
+fn checkout(package: &Path) -> Option<PathBuf> {
+    let root = package.ancestors().nth(2)?;
     root.join("tests/conform/main.rs").is_file().then(|| root.to_owned())
 }
 

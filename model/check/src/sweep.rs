@@ -2,15 +2,20 @@
 //! committed record is lost.
 //!
 //! Another violation does not end the sweep, since a loss says more, but it is the answer if no
-//! scenario loses a record.
+//! scenario loses a record. A rule could also pass by forcing a state outside the claim, or by
+//! accepting no write. So a sweep expects that a scenario which loses nothing without the change
+//! loses nothing with it, and that a write succeeds wherever one did.
 
 use klog_model::protocol::Protocol;
-use klog_model::report::{Job, Outcome, Report};
+use klog_model::report::{self, Job, Outcome, Report, Row, RunBounds};
 use klog_model::scenario::{self, Scenario};
-use klog_model::search::{Checks, Goal, Limits};
+use klog_model::search::{Checks, Files, Goal, Limits, Observer};
 use klog_model::suite::{self, SuiteRun};
+use klog_trace::Acks;
+use klog_trace::acks::AcksGoal;
 use klog_trace::property::Kind;
 use klog_trace::property::Property::CommittedSurvives;
+use klog_trace::property::Witness::Acknowledged;
 use levelwise::ResumeError;
 
 use crate::refusal;
@@ -63,7 +68,8 @@ impl Sweep {
             // A changed rule can make a small scenario huge, and must not hold up the others.
             let cap = 2 * size(scenario.name, "klog") + 100_000;
             let states = Some(limits.states.map_or(cap, |states| states.min(cap)));
-            let report = search(&self.job(&scenario, &runs), &Limits { states, ..limits.clone() })?;
+            let report =
+                self.search(&scenario, &runs, &Limits { states, ..limits.clone() }, search)?;
             if report.bounded_by == Some("states") && states != limits.states {
                 postponed.push((runs.len(), scenario));
             }
@@ -77,12 +83,35 @@ impl Sweep {
             if decisive(&runs).is_some() {
                 break;
             }
-            runs[at] = search(&self.job(&scenario, &runs), limits)?;
+            runs[at] = self.search(&scenario, &runs, limits, search)?;
             if self.ends_with(&runs[at]) {
                 break;
             }
         }
         Ok(runs)
+    }
+
+    /// Searches one scenario, and notes in the report what was expected of it.
+    fn search(
+        &self,
+        scenario: &Scenario,
+        earlier: &[Report],
+        limits: &Limits,
+        search: &mut Search<'_>,
+    ) -> Result<Report, ResumeError> {
+        let job = self.job(scenario, earlier);
+        let mut report = search(&job, limits)?;
+        let is_explained = hits(&report, CommittedSurvives.id());
+        let writes = self.only.is_none() && scenario.witnesses.contains(&Acknowledged);
+        for row in &mut report.properties {
+            let is_loss = row.result == Outcome::Witnessed && AcksGoal::by_id(row.id).is_some();
+            if is_loss && !is_explained && is_unreachable_unchanged(&job, row.id, limits)? {
+                row.expected = Some(Outcome::NotFound);
+            } else if writes && row.id == Acknowledged.id() {
+                row.expected = Some(Outcome::Witnessed);
+            }
+        }
+        Ok(report)
     }
 
     /// The runs of the suite for the known faults of the changed rules.
@@ -118,18 +147,50 @@ impl Sweep {
             Some(panic) => refusal::sentence(&panic.message).as_deref() != Some(refusal::ENDLESS),
             None => matches!(run.bounded_by, Some("interruption" | "time" | "disk")),
         };
-        cannot_go_on || hits(run, self.only.unwrap_or(CommittedSurvives.id()))
+        let goal = self.only.unwrap_or(CommittedSurvives.id());
+        // Some scenarios lose a record under any rules.
+        let is_usual = run.loss().is_some_and(|row| row.id == goal) && new_loss(run).is_none();
+        cannot_go_on || hits(run, goal) && !is_usual
     }
 }
 
-/// The run that answers a sweep: the one that loses a record, else the first that violates an
-/// invariant, else the first that violates a progress property.
+/// Whether the job's protocol, without what was added to it, never shows this witness.
+fn is_unreachable_unchanged(
+    job: &Job,
+    witness: &'static str,
+    limits: &Limits,
+) -> Result<bool, ResumeError> {
+    let protocol = Protocol::by_name(&job.protocol.name).unwrap_or_else(Protocol::klog);
+    let symmetry = protocol.asymmetric_rule().is_none();
+    let job = Job { protocol, only: Some(witness), symmetry, ..job.clone() };
+    let limits = Limits { watch: Observer::default(), ..limits.clone() };
+    let unchanged = report::run(&job, &limits, &Files::default())?;
+    Ok(unchanged.exhausted() && !hits(&unchanged, witness))
+}
+
+/// A loss that violates nothing, but that the scenario does not have without the change.
+pub fn new_loss(run: &Report) -> Option<&Row> {
+    run.properties.iter().find(|row| row.result == Outcome::Witnessed && !row.as_expected())
+}
+
+/// Whether producers wait for acks=all, and none of them ever succeeds.
+pub fn is_vacuous(run: &Report) -> bool {
+    let RunBounds::Scenario(bounds) = &run.bounds else { return false };
+    let is_missing = |row: &Row| row.id == Acknowledged.id() && row.result == Outcome::NotFound;
+    let produces = bounds.records > 0 && bounds.acks.contains(&Acks::All);
+    produces && run.exhausted() && run.properties.len() > 1 && run.properties.iter().any(is_missing)
+}
+
+/// The run that answers a sweep: the first with the gravest kind of result.
 pub fn decisive(runs: &[Report]) -> Option<&Report> {
-    let breaks_invariant =
-        |run: &&Report| run.violated().any(|row| row.kind == Kind::Always.name());
-    let loses = runs.iter().find(|run| hits(run, CommittedSurvives.id()));
-    let violates = || runs.iter().find(|run| run.violated().next().is_some());
-    loses.or_else(|| runs.iter().find(breaks_invariant)).or_else(violates)
+    let kinds: [fn(&Report) -> bool; 5] = [
+        |run| hits(run, CommittedSurvives.id()),
+        |run| run.violated().any(|row| row.kind == Kind::Always.name()),
+        |run| new_loss(run).is_some(),
+        |run| run.violated().next().is_some(),
+        is_vacuous,
+    ];
+    kinds.iter().find_map(|is_of_kind| runs.iter().find(|run| is_of_kind(run)))
 }
 
 /// Whether the run violates this property, or shows this witness.

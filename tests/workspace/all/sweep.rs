@@ -80,7 +80,41 @@ fn a_bounded_sweep_says_so_and_keeps_a_violation_that_loses_nothing() {
     let ran = run("check", &["run", "--fault", "KIP-101", "--max-states", "2000"]);
     assert_eq!(ran.code, Some(12), "{}", ran.out);
     assert!(ran.out.contains("\nVIOLATED candidates-complete in 7 steps"), "{}", ran.out);
-    assert!(unwrapped(&ran.out).contains("bounded). None violated committed-survives"));
+    assert!(unwrapped(&ran.out).contains("of them only in part. None that was tried violated"));
+}
+
+/// Without an ELR the rule forces an unclean election, after which no invariant looks at a loss.
+#[test]
+fn a_rule_cannot_pass_by_leaving_the_claim() {
+    for flags in [&["--property", "data-loss"], &["--property", "committed-survives"]] {
+        let rule = ["run", "--rule", "eligible_after: false", "--max-states", "25000"];
+        let ran = run("check", &[&rule[..], flags].concat());
+        let out = unwrapped(&ran.out);
+        assert_eq!(ran.code, Some(14), "{}", ran.out);
+        assert!(out.contains("Cause: your rule `eligible_after: false`"), "{}", ran.out);
+        assert!(out.contains("Unchanged, klog has no such loss here."), "{}", ran.out);
+    }
+}
+
+#[test]
+fn a_loss_that_every_protocol_has_does_not_end_the_sweep() {
+    let (code, scenarios) = tried(&["--fault=KIP-101", "--property=data-loss"]);
+    assert_eq!((code, scenarios.last().map(String::as_str)), (Some(14), Some("shutdown")));
+    assert!(scenarios.contains(&"lag".to_owned()), "it loses by acks=1");
+}
+
+#[test]
+fn a_rule_cannot_pass_by_accepting_no_write() {
+    let ran = run("check", &["run", "--rule", "admits: refuse", "--max-states", "2000"]);
+    assert_eq!(ran.code, Some(15), "{}", ran.out);
+    assert!(ran.out.contains("VACUOUS: no write with acks=all ever succeeds"), "{}", ran.out);
+}
+
+#[test]
+fn a_loss_of_the_release_is_not_blamed_on_the_change() {
+    let flags = ["run", "--protocol=kafka-0.10", "--rule=readable: hw"];
+    let out = unwrapped(&run("check", &flags).out);
+    assert!(out.contains("These steps need only kafka-0.10, not your change"), "{out}");
 }
 
 #[test]

@@ -18,6 +18,7 @@ use klog_trace::property::{Kind, Property};
 use crate::cause::{Cause, ending, needed};
 use crate::names;
 use crate::rule::forms::Form;
+use crate::sweep::{is_vacuous, new_loss};
 
 /// The failures that replication promises to survive.
 pub const GUARANTEE: &str = "The guarantee covers acks=all through lag, crashes and leader \
@@ -29,9 +30,12 @@ pub fn answer(run: &Report) -> Vec<String> {
     if let Some(row) = worst_violation(run) {
         return violation(run, row);
     }
-    let mut lines = run.loss().map(|row| loss(run, row)).unwrap_or_default();
+    let mut lines = new_loss(run).or(run.loss()).map(|row| loss(run, row)).unwrap_or_default();
     lines.extend(missing_witnesses(run));
     lines.extend(result(run));
+    if is_vacuous(run) {
+        lines.push("That is VACUOUS: no write with acks=all ever succeeds here.".into());
+    }
     lines
 }
 
@@ -74,7 +78,15 @@ fn violation(run: &Report, row: &Row) -> Vec<String> {
     if culprits.is_empty() && row.id == CommittedSurvives.id() {
         lines.extend(cause_of(run, row).map(explain));
     }
-    lines.extend(blame("Cause:", culprits));
+    lines.extend(blame(&culprits));
+    let changed = changes(run);
+    if !changed.is_empty()
+        && !culprits.is_empty()
+        && !changed.iter().any(|it| culprits.contains(it))
+    {
+        let release = &run.protocol;
+        lines.push(format!("These steps need only {release}, not your change; try it on klog."));
+    }
     let others = run.violated().filter(|other| other.id != row.id);
     let others: Vec<String> = others.map(|it| format!("{} in {}", it.id, length(it))).collect();
     if !others.is_empty() {
@@ -100,7 +112,7 @@ fn meaning(run: &Report, row: &Row) -> String {
 /// The faults and own rules without any one of which the steps of this row do no harm.
 fn culprits(run: &Report, row: &Row) -> Vec<String> {
     let (Some(system), Some(path)) = (system(run), &row.path) else { return Vec::new() };
-    let names = match (Property::by_id(row.id), row.result) {
+    match (Property::by_id(row.id), row.result) {
         (Some(property), _) => {
             needed(&system, &|it| property.check(&ending(it, path).0).is_some()).fault_names()
         }
@@ -113,21 +125,28 @@ fn culprits(run: &Report, row: &Row) -> Vec<String> {
         // No replay shows a lack of progress, so only a single change can be blamed for it.
         (None, _) if run.faults.len() == 1 => run.faults.clone(),
         (None, _) => Vec::new(),
-    };
-    names.iter().map(|name| describe(name)).collect()
+    }
+}
+
+/// Like [`culprits`]. A producer that does not wait needs no broken rule to lose its record.
+pub fn loss_culprits(run: &Report, row: &Row) -> Vec<String> {
+    match cause_of(run, row) {
+        Some(Cause::Acks0 | Cause::Acks1) => Vec::new(),
+        _ => culprits(run, row),
+    }
 }
 
 fn explain(cause: Cause) -> String {
     format!("Cause: {}. {} {}", cause.name(), cause.why(), cause.remedy())
 }
 
-fn blame(label: &str, culprits: Vec<String>) -> Vec<String> {
-    match &culprits[..] {
-        [] => culprits,
-        [one] => vec![format!("{label} {one}")],
+fn blame(culprits: &[String]) -> Vec<String> {
+    match culprits {
+        [] => Vec::new(),
+        [one] => vec![format!("Cause: {}", describe(one))],
         _ => {
-            let head = format!("{label} {} broken rules together.", culprits.len());
-            [head].into_iter().chain(culprits.iter().map(|it| format!("- {it}"))).collect()
+            let each = culprits.iter().map(|it| format!("- {}", describe(it)));
+            [format!("Cause: these {} together.", culprits.len())].into_iter().chain(each).collect()
         }
     }
 }
@@ -141,6 +160,9 @@ fn describe(name: &str) -> String {
     }
     let line = names::line_of(name).unwrap_or(name);
     match line.split_once(':').and_then(|(rule, _)| Form::of(rule)) {
+        Some(form) if line == format!("{}: {}", form.name, form.correct) => {
+            format!("your rule `{line}`. It is klog's, and undoes only that part of a fault.")
+        }
         Some(form) => format!("your rule `{line}`. klog's is `{}: {}`.", form.name, form.correct),
         None => format!("your rule `{line}`."),
     }
@@ -159,10 +181,13 @@ fn loss(run: &Report, row: &Row) -> Vec<String> {
     };
     let cause = cause_of(run, row);
     let mut lines = vec![format!("{record} is LOST in {}.", counted(steps as u64, "steps"))];
-    lines.extend(cause.map(explain));
-    if !matches!(cause, Some(Cause::Acks0 | Cause::Acks1)) {
-        let label = if cause.is_some() { "These steps also need" } else { "Cause:" };
-        lines.extend(blame(label, culprits(run, row)));
+    match (cause, loss_culprits(run, row)) {
+        (Some(cause), culprits) if culprits.is_empty() => lines.push(explain(cause)),
+        (cause, culprits) => {
+            lines.extend(blame(&culprits));
+            lines
+                .extend(cause.map(|it| format!("That leads beyond the guarantee: {}.", it.name())));
+        }
     }
     if cause.is_some() && bounds.reassignments > 0 {
         lines.push("A reassignment can leave fewer replicas than the configured min ISR.".into());
@@ -204,7 +229,7 @@ fn result(run: &Report) -> Option<String> {
     };
     let sought_loss = run.properties.iter().any(|row| row.id == AcksGoal::DataLoss.id());
     Some(match (run.loss(), sought_loss) {
-        (Some(_), _) => format!("No promise is broken: {holds} within these bounds."),
+        (Some(_), _) => format!("As far as the guarantee goes, {holds} within these bounds."),
         (None, true) => format!("Within these bounds {holds}, and no record can be lost."),
         (None, false) => format!("Within these bounds {holds}."),
     })

@@ -19,7 +19,8 @@ pub const INCOMPLETE: u8 = 3;
 pub const VIOLATION: u8 = 12;
 /// A progress property is violated.
 pub const NO_PROGRESS: u8 = 13;
-/// Nothing is violated, but within bounds of the user's own a record can be lost.
+/// Nothing is violated, but a record can be lost within bounds of the user's own, or by a changed
+/// rule in a scenario that loses none without it.
 pub const LOSS: u8 = 14;
 /// A witness was not found.
 pub const NO_WITNESS: u8 = 15;
@@ -61,6 +62,7 @@ impl Criterion {
                 let missing = row.expected == Some(Outcome::Witnessed);
                 violated
                     || is_failing_loss(run, row)
+                    || row.result == Outcome::Witnessed && !row.as_expected()
                     || missing && row.result == Outcome::NotFound && run.complete()
             }
             Self::Expectations => !row.as_expected() && (violated || run.complete()),

@@ -67,13 +67,26 @@ pub fn in_each_scenario(protocol: Protocol) -> Swept {
     };
     let loss = report.violated().find(|row| row.id == CommittedSurvives.id());
     let row = loss.or_else(|| report.violated().min_by_key(|row| row.steps));
-    let note = row.filter(|_| loss.is_none()).map(|row| {
-        let (all, id) = (runs.len(), &row.id);
-        format!(
-            "These steps show a violation of {id}. No loss of a record that the guarantee covers \
-                 was found in {all} scenarios."
-        )
-    });
+    let note = match (row, sweep::new_loss(report)) {
+        _ if loss.is_some() => None,
+        (Some(row), _) => Some(format!(
+            "These steps show a violation of {}. No loss of a record that the guarantee covers was \
+             found in {} scenarios.",
+            row.id,
+            runs.len()
+        )),
+        (None, Some(_)) => Some(
+            "These steps lose a record beyond the guarantee. Without the change this scenario has \
+             no such loss."
+                .to_owned(),
+        ),
+        (None, None) => Some(format!(
+            "Nothing is violated, but that is vacuous: in the scenario {} no write with acks=all \
+             ever succeeds.",
+            report.scenario
+        )),
+    };
+    let row = row.or(sweep::new_loss(report));
     let actions = row.and_then(|row| row.path.clone()).unwrap_or_default();
     let path = actions.into_iter().map(StepCode::of).collect();
     Swept { scenario: report.scenario.clone(), path, note }

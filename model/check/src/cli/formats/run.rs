@@ -10,17 +10,18 @@ use klog_trace::property::Kind;
 use klog_trace::property::Property::CommittedSurvives;
 
 use super::suite::table;
-use crate::cli::answer::{GUARANTEE, answer, causes, changes, worst_violation};
+use crate::cli::answer::{GUARANTEE, answer, causes, changes, loss_culprits, worst_violation};
 use crate::cli::counterexample::{counterexample, follow_up_commands};
 use crate::cli::invocation::Invocation;
 use crate::cli::model_args::protocol_flags;
 use crate::screen::wrap;
-use crate::sweep::{decisive, hits};
+use crate::sweep::{decisive, hits, new_loss};
 
 /// One search, or the searches of a sweep.
 pub fn text(runs: &[Report], verbose: bool) -> String {
     let [.., last] = runs else { return String::new() };
-    let found_goal = last.bounded_by == Some("goal") || last.panic.is_some();
+    let found_goal =
+        last.bounded_by == Some("goal") && last.loss().is_none() || last.panic.is_some();
     match decisive(runs).or(Some(last).filter(|_| runs.len() == 1 || found_goal)) {
         Some(run) => of_run(run, runs, verbose),
         None => of_clean_sweep(runs, verbose),
@@ -32,7 +33,8 @@ fn of_run(run: &Report, runs: &[Report], verbose: bool) -> String {
     let title = format!("{} under {}", run.scenario, text::protocol(run));
     let mut parts = vec![format!("{title}\n{}", wrap("within ", &text::bounds_text(run)))];
     let asked = run.properties.first().filter(|_| run.properties.len() == 1);
-    let shown = worst_violation(run).or(run.loss()).or(asked).filter(|row| row.told.is_some());
+    let shown = worst_violation(run).or(new_loss(run)).or(run.loss()).or(asked);
+    let shown = shown.filter(|row| row.told.is_some());
     if let Some(row) = shown {
         let how = if row.result == Outcome::Violated { "violated" } else { "witnessed" };
         parts.push(format!("{} is {how} by:\n\n{}", row.id, counterexample(run, row)));
@@ -55,9 +57,11 @@ fn of_run(run: &Report, runs: &[Report], verbose: bool) -> String {
     } else {
         text::notes(run) + &text::extent(run) + "\n"
     };
-    let tried = (runs.len() > 1).then(|| tried(runs));
+    let tried = (runs.len() > 1).then(|| tried(run, runs));
     let last = elsewhere(run, runs).or(doubt.map(|(_, doubt)| doubt));
-    let sentences = tried.into_iter().chain(answer(run)).chain(last);
+    let is_new = new_loss(run).is_some() && run.violated().next().is_none();
+    let contrast = is_new.then(|| format!("Unchanged, {} has no such loss here.", run.protocol));
+    let sentences = tried.into_iter().chain(answer(run)).chain(contrast).chain(last);
     verdict.extend(sentences.map(|sentence| match sentence.strip_prefix("- ") {
         Some(item) => wrap("- ", item),
         None => wrap("", &sentence),
@@ -70,7 +74,9 @@ fn of_run(run: &Report, runs: &[Report], verbose: bool) -> String {
 /// If broken rules passed one search: a command that tries them where it matters, and the warning.
 fn untried(run: &Report, programs: &Invocation) -> Option<(String, String)> {
     let is_model = matches!(run.bounds, RunBounds::Scenario(_));
-    if !is_model || run.faults.is_empty() || run.violated().next().is_some() {
+    let is_caught = run.violated().next().is_some()
+        || run.loss().is_some_and(|row| !loss_culprits(run, row).is_empty());
+    if !is_model || run.faults.is_empty() || is_caught || cut_short(run).is_some() {
         return None;
     }
     let flags = protocol_flags(&text::protocol(run));
@@ -85,58 +91,77 @@ fn untried(run: &Report, programs: &Invocation) -> Option<(String, String)> {
     Some((command, format!("{doubt}; try the command above.")))
 }
 
-/// What a sweep searched before it gave this answer.
-fn tried(runs: &[Report]) -> String {
-    let count = counted(runs.len() as u64, "scenarios");
+/// What a sweep searched before it answered with `shown`.
+fn tried(shown: &Report, runs: &[Report]) -> String {
     let sought_loss = runs[0].properties.iter().any(|row| row.id == CommittedSurvives.id());
-    if !sought_loss || runs.iter().any(|run| hits(run, CommittedSurvives.id())) {
+    if !sought_loss || hits(shown, CommittedSurvives.id()) {
+        let count = counted(runs.len() as u64, "scenarios");
         return format!("Tried {count}, cheapest first, and stopped at this one.");
     }
-    let exhausted = runs.iter().filter(|run| run.exhausted()).count();
-    let ends = match runs.len() - exhausted {
-        0 => "all exhausted".to_owned(),
-        bounded => format!("{exhausted} exhausted, {bounded} bounded"),
-    };
-    format!("Tried {count} ({ends}). None violated committed-survives, but this one fails:")
+    format!(
+        "{} None that was tried violated committed-survives, but this one fails.",
+        coverage(runs)
+    )
 }
 
-/// The properties that only other runs violate, each with the first such scenario.
+/// How many scenarios a sweep finished, and what kept it from the others.
+fn coverage(runs: &[Report]) -> String {
+    let count = counted(runs.len() as u64, "scenarios");
+    let ends = match runs.iter().filter(|run| !run.complete()).count() {
+        0 if runs.iter().all(Report::exhausted) => ", all exhausted".to_owned(),
+        0 => String::new(),
+        bounded => format!(", {bounded} of them only in part"),
+    };
+    let is_tried = |name| runs.iter().any(|run| run.scenario == name);
+    let left = scenario::standard().iter().filter(|it| !is_tried(it.name)).count();
+    match runs.iter().find_map(cut_short) {
+        Some(by) if left > 0 => format!("Tried {count}{ends}; {left} were NOT tried ({by})."),
+        _ => format!("Tried {count}{ends}."),
+    }
+}
+
+/// What ended the whole command in this run, if anything did.
+fn cut_short(run: &Report) -> Option<String> {
+    matches!(run.bounded_by, Some("interruption" | "time" | "disk")).then(|| text::verdict(run))
+}
+
+fn failures(run: &Report) -> impl Iterator<Item = &Row> {
+    run.violated().chain(new_loss(run))
+}
+
+/// The violations and new losses that only other runs have, each with the first such scenario.
 fn elsewhere(shown: &Report, runs: &[Report]) -> Option<String> {
-    let mut seen: Vec<&str> = shown.violated().map(|row| row.id).collect();
+    let mut seen: Vec<&str> = failures(shown).map(|row| row.id).collect();
     let mut others = Vec::new();
-    for (run, row) in runs.iter().flat_map(|run| run.violated().map(move |row| (run, row))) {
+    for (run, row) in runs.iter().flat_map(|run| failures(run).map(move |row| (run, row))) {
         if !seen.contains(&row.id) {
             seen.push(row.id);
             others.push(format!("{} ({})", row.id, run.scenario));
         }
     }
-    (!others.is_empty()).then(|| format!("Violated in other scenarios: {}.", others.join(", ")))
+    (!others.is_empty()).then(|| format!("Found in other scenarios: {}.", others.join(", ")))
 }
 
 /// A sweep in which nothing was violated or witnessed.
 fn of_clean_sweep(runs: &[Report], verbose: bool) -> String {
-    let count = counted(runs.len() as u64, "scenarios");
-    let mut text = format!("{} in {count}, cheapest first\n\n", text::protocol(&runs[0]));
+    let mut text = format!("{} in scenario after scenario\n\n", text::protocol(&runs[0]));
     if verbose {
         text += &(table(runs, false) + "\n");
     }
-    let (exhausted, bounded): (Vec<&Report>, Vec<&Report>) =
-        runs.iter().partition(|run| run.exhausted());
-    let states = text::thousands(exhausted.iter().map(|run| run.unique).sum());
+    let bounded: Vec<&Report> = runs.iter().filter(|run| !run.complete()).collect();
+    let states = text::thousands(runs.iter().map(|run| run.unique).sum());
     let seconds: f64 = runs.iter().map(|run| run.seconds).sum();
-    let _ = writeln!(
-        text,
-        "exhausted: {} of {count}, {states} states, {seconds:.1} s",
-        exhausted.len()
-    );
+    text += &wrap("", &format!("{} That took {states} states and {seconds:.1} s.", coverage(runs)));
     let mut sentences: Vec<String> =
         changes(&runs[0]).iter().filter_map(|it| known(it, runs)).collect();
     if let Some(causes) = causes(runs) {
-        sentences
-            .push(format!("Some scenarios go beyond the guarantee, and lose a record: {causes}."));
+        sentences.push(format!(
+            "With or without the change, some scenarios go beyond the guarantee and lose a \
+             record: {causes}."
+        ));
         sentences.push(GUARANTEE.to_owned());
     }
-    sentences.push(if bounded.is_empty() { all_hold(runs) } else { unfinished(&bounded, runs) });
+    sentences.push(if bounded.is_empty() { all_hold(runs) } else { unfinished(&bounded) });
     text + &sentences.iter().map(|sentence| wrap("", sentence)).collect::<String>()
 }
 
@@ -157,6 +182,9 @@ fn all_hold(runs: &[Report]) -> String {
     let open = runs.iter().filter(|run| run.properties.iter().any(Row::is_open)).count();
     let what = match checked[..] {
         _ if open > 0 => return format!("No violation found; {open} lead out of their bounds."),
+        [] if runs.iter().any(|run| run.loss().is_some()) => {
+            return format!("Only scenarios that show {} without the change show it.", rows[0].id);
+        }
         [] => format!("{} cannot happen", rows[0].id),
         [row] => format!("{} holds", row.id),
         _ if checked.iter().any(|row| row.kind == Kind::Progress.name()) => {
@@ -167,17 +195,12 @@ fn all_hold(runs: &[Report]) -> String {
     format!("All {} scenarios were exhausted: within their bounds {what}.", runs.len())
 }
 
-fn unfinished(bounded: &[&Report], runs: &[Report]) -> String {
+fn unfinished(bounded: &[&Report]) -> String {
     let each = bounded.iter().map(|run| format!("{} ({})", run.scenario, text::verdict(run)));
     let mut list: Vec<String> = each.collect();
     if list.len() > 3 {
         let more = list.split_off(3).len();
         list.push(format!("{more} more"));
     }
-    let is_tried = |name| runs.iter().any(|run| run.scenario == name);
-    let untried = match scenario::standard().iter().filter(|it| !is_tried(it.name)).count() {
-        0 => String::new(),
-        count => format!(" Not tried: {}.", counted(count as u64, "scenarios")),
-    };
-    format!("No violation found so far. Not exhausted: {}.{untried}", list.join(", "))
+    format!("No violation found so far. Not exhausted: {}.", list.join(", "))
 }

@@ -14,10 +14,17 @@ pub fn terminal_width() -> usize {
     terminal_size_of(std::io::stdout()).map_or(WIDTH, |(Width(columns), _)| columns.into())
 }
 
-/// A paragraph that begins with `label`, and whose other lines are indented as far.
+/// The columns of the terminal on standard error, if there is one.
+pub fn status_width() -> Option<usize> {
+    terminal_size_of(std::io::stderr()).map(|(Width(columns), _)| columns.into())
+}
+
+/// A paragraph that begins with `label`, and whose other lines are indented as far. It is
+/// narrower than [`WIDTH`] only on a narrower terminal.
 pub fn wrap(label: &str, text: &str) -> String {
     let indent = " ".repeat(label.chars().count());
-    let options = options(WIDTH).initial_indent(label).subsequent_indent(&indent);
+    let options =
+        options(terminal_width().min(WIDTH)).initial_indent(label).subsequent_indent(&indent);
     textwrap::fill(text.trim_end(), options) + "\n"
 }
 

@@ -26,7 +26,7 @@ const PRIORITY: [u8; 4] = [INTERNAL, DIFFERS, NO_REPLAY, USAGE];
 pub struct Args {
     /// Trace files or folders [default: every committed trace, or the embedded ones].
     traces: Vec<PathBuf>,
-    /// The storage for the brokers' logs [default: both].
+    /// Keep the brokers' logs only here, instead of replaying once on each.
     #[arg(long)]
     disk: Option<DiskKind>,
     /// The output format.

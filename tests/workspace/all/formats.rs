@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
 
-use crate::support::{files, golden, read, run, unwrapped};
+use crate::support::{files, golden, read, run};
 
 const LOSS: [&str; 5] = ["run", "--scenario", "one-crash", "--protocol", "kafka-0.10"];
 const CUT: [&str; 5] = ["run", "--scenario", "one-crash", "--max-states", "500"];
@@ -62,7 +62,7 @@ fn a_suite_of_ones_own_is_measured_by_what_it_expects() {
     };
     let met = ran(&example);
     assert_eq!((met.code, met.err.as_str()), (Some(0), ""), "{}", met.out);
-    assert!(unwrapped(&met.out).contains("VIOLATED committed-survives in 9"), "{}", met.out);
+    assert!(met.out.contains("VIOLATED committed-survives in 9"), "{}", met.out);
     let other = ran(&example.replace("\"steps\": 9", "\"steps\": 8"));
     assert_eq!(other.code, Some(16), "{}", other.out);
     assert!(other.out.contains("NOT AS EXPECTED"), "{}", other.out);

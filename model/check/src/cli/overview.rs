@@ -103,9 +103,13 @@ pub fn rest(runs: &[Report], code: u8, verbose: bool) -> String {
     let (releases, of_klog): (Vec<&Report>, Vec<&Report>) = runs.iter().partition(is_release);
     let (correct, faulty): (Vec<&Report>, Vec<&Report>) =
         of_klog.into_iter().partition(|run| run.faults.is_empty());
+    let so_far = |runs: &[&Report]| match runs.iter().filter(|run| !run.complete()).count() {
+        0 => String::new(),
+        cut => format!("So far, with {cut} of {} searches unfinished: ", runs.len()),
+    };
     text += &wrap("  klog    ", &klog(&correct));
-    text += &wrap("  Kafka   ", &kafka(&releases));
-    text += &wrap("  faults  ", &faults(&faulty));
+    text += &wrap("  Kafka   ", &(so_far(&releases) + &kafka(&releases)));
+    text += &wrap("  faults  ", &(so_far(&faulty) + &faults(&faulty)));
     text.extend(runs.iter().filter_map(unexpected));
     text + "\n" + &next(&Invocation::current())
 }

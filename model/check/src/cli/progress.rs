@@ -12,6 +12,7 @@ use levelwise::Progress;
 use serde::Serialize;
 
 use super::args::ShowProgress;
+use crate::screen::status_width;
 
 /// The minimum time between redraws.
 const REDRAW: Duration = Duration::from_millis(100);
@@ -160,9 +161,11 @@ impl ProgressReporter {
             // Leave the cursor at the start, so that any other output overwrites the line.
             let line = match self.searches {
                 1 => now.text(),
-                _ => now.bar(self.done.load(Relaxed) * BAR / self.total.max(1), state.note),
+                _ => now.bar(self.done.load(Relaxed) * 100 / self.total.max(1), state.note),
             };
-            let line: String = line.chars().take(WIDTH).collect();
+            // A line that wraps would not be overwritten.
+            let width = status_width().map_or(WIDTH, |columns| columns.saturating_sub(1));
+            let line: String = line.chars().take(width).collect();
             draw(&format!("\x1b[K{line}\r"));
         } else {
             state.next = next_due(elapsed);
@@ -220,11 +223,13 @@ fn next_due(elapsed: Duration) -> Duration {
 }
 
 impl Status<'_> {
-    fn bar(&self, filled: u64, note: Option<&str>) -> String {
-        let Self { scenario, ended, searches, seconds, unique, .. } = self;
+    fn bar(&self, percent: u64, note: Option<&str>) -> String {
+        let Self { scenario, seconds, unique, .. } = self;
+        // A sweep may search a scenario twice.
+        let (percent, filled) = (percent.min(99), percent * BAR / 100);
         let bar: String = (0..BAR).map(|at| if at < filled { '#' } else { '.' }).collect();
         let current = format!("{scenario}, {} states", abbreviate(*unique));
-        format!("[{bar}] {ended}/{searches} in {seconds:.0} s; {}", note.unwrap_or(&current))
+        format!("[{bar}] {percent:>2} % in {seconds:.0} s; {}", note.unwrap_or(&current))
     }
 
     fn text(&self) -> String {
@@ -272,6 +277,13 @@ mod tests {
         }
         assert_eq!(due, [1, 2, 5, 10, 20, 30, 40].map(Duration::from_secs));
         assert_eq!(next_due(Duration::from_millis(17_300)), Duration::from_secs(20));
+    }
+
+    #[test]
+    fn the_bar_advances_by_the_size_of_each_search() {
+        let reporter = ProgressReporter::of_searches(ShowProgress::None, &[30, 70]);
+        drop(reporter.start("small", 30));
+        assert_eq!((reporter.done.load(Relaxed), reporter.total), (30, 100));
     }
 
     #[test]

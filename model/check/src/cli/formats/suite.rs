@@ -86,7 +86,7 @@ fn fit(rows: &[[String; 6]], width: usize) -> String {
     let first = widest(0).min((room * 3 / 5).max(room.saturating_sub(widest(1))));
     let mut lines = Vec::new();
     for row in rows {
-        let texts = [column(&row[0], first), column(&row[1], room - first)];
+        let texts = [column(&row[0], first), clauses(&row[1], room - first)];
         for at in 0..texts[0].len().max(texts[1].len()) {
             lines.push(std::array::from_fn::<_, 6, _>(|cell| match texts.get(cell) {
                 Some(text) => text.get(at).cloned().unwrap_or_default(),
@@ -96,6 +96,18 @@ fn fit(rows: &[[String; 6]], width: usize) -> String {
         }
     }
     align(&lines, &[2, 3, 4, 5])
+}
+
+/// Like [`column`], but breaks after a colon or semicolon where it can.
+fn clauses(text: &str, width: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for clause in text.split_inclusive([':', ';']) {
+        match lines.last_mut() {
+            Some(line) if line.len() + clause.len() <= width => *line += clause,
+            _ => lines.extend(column(clause.trim_start(), width)),
+        }
+    }
+    lines
 }
 
 #[cfg(test)]

@@ -36,8 +36,10 @@ fn event(action: Action, before: &ClusterView, after: &ClusterView) -> String {
     let (led, leads) = (before.controller.image.leader, after.controller.image.leader);
     match action {
         Action::ApplyMetadata { broker, .. } => match after.broker(broker).role {
-            Role::Leader { .. } => format!("b{broker} learns that it leads"),
-            Role::Follower { leader: Some(id), .. } => format!("b{broker} starts to follow b{id}"),
+            Role::Leader { .. } => format!("b{broker} applies metadata: it leads"),
+            Role::Follower { leader: Some(id), .. } => {
+                format!("b{broker} applies metadata: it follows b{id}")
+            }
             _ => action.to_string(),
         },
         Action::Unfence { broker } if led != leads && leads == Some(broker) => {

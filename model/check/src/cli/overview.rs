@@ -13,6 +13,7 @@ use klog_show::history::Removal;
 use klog_show::scene::Scene;
 use klog_show::table::table;
 
+use klog_trace::acks::Loss;
 use klog_trace::property::Property::CommittedSurvives;
 use klog_trace::{Trace, World as _};
 
@@ -38,8 +39,8 @@ pub fn question(limits: &Limits) -> String {
         let purpose = Purpose { scenario: SCENARIO, property, verdict: "violated" };
         record(&System::new(question::without_epochs(), bounds.clone()), path, &purpose)
     });
-    let head = "Do committed records survive? Two searches of every interleaving, which differ in \
-                one rule.";
+    let head = "Do committed records survive? Two searches of every order of messages and \
+                failures, under today's protocol (klog) with two different truncation rules.";
     let scenario = format!("Scenario `{SCENARIO}`: {}.", text::within(&bounds));
     let parts =
         [wrap("", head) + &wrap("", &scenario), without_epochs(&without, loss), with_epochs(&with)];
@@ -50,7 +51,7 @@ fn without_epochs(run: &Report, loss: Option<Trace>) -> String {
     let rule =
         "WITHOUT leader epochs, a follower truncates its log to its own high watermark (HW).";
     let Some(trace) = loss else { return wrap("", &format!("{rule} {}", answer(run).join(" "))) };
-    let verdict = "A committed record is LOST. The shortest trace:";
+    let verdict = "A committed record is LOST. The shortest trace (a fenced broker may not lead):";
     format!("{rule}\n{verdict}\n\n{}\n{}", table(&trace), wrap("", &moral(&trace)))
 }
 
@@ -61,7 +62,9 @@ fn moral(trace: &Trace) -> String {
         return String::new();
     };
     let record = format!("v{}", loss.value);
-    let committed = fate.committed.map(|step| format!("Step {step} commits the record {record}."));
+    let committed = fate.committed.map(|step| {
+        format!("Step {step} commits the record {record}: that fetch shows that all have it.")
+    });
     let mut gone: Vec<_> =
         fate.copies.iter().filter_map(|it| Some((it.gone?, it.broker))).collect();
     gone.sort_by_key(|((step, _), _)| *step);
@@ -73,18 +76,20 @@ fn moral(trace: &Trace) -> String {
         ),
         _ => format!("In step {step} b{broker} loses its unflushed copy, which is survivable."),
     });
-    let end = format!("In step {} b{} leads without {record}.", loss.step, loss.leader);
+    let how = if scenes[loss.step].view.ghost.unclean { "uncleanly" } else { "cleanly" };
+    let Loss { step, leader, .. } = loss;
+    let end = format!("The loss shows in step {step}: b{leader}, elected {how}, leads without it.");
     committed.into_iter().chain(removals).chain([end]).collect::<Vec<_>>().join(" ")
 }
 
 fn with_epochs(run: &Report) -> String {
-    let rule = "WITH leader epochs (KIP-101, the fix), a follower keeps its log and sends its last \
-                epoch with each fetch. It truncates only where the leader says that their logs \
-                diverge.";
+    let rule = "WITH leader epochs (KIP-101, the fix), each record has the number of the \
+                leadership that wrote it. A follower truncates only where its epochs diverge from \
+                the leader's.";
     let is_safe = run.exhausted() && run.violated().next().is_none() && run.loss().is_none();
     let verdict = if is_safe {
         format!(
-            "Every committed record SURVIVES. The search is exhausted: {} states.",
+            "Every committed record SURVIVES. The search is exhausted: it saw all {} states.",
             thousands(run.unique)
         )
     } else {
@@ -119,16 +124,13 @@ fn klog(runs: &[&Report]) -> String {
     let passed: Vec<&&Report> = runs.iter().filter(is_clean).collect();
     let states = thousands(passed.iter().map(|run| run.unique).sum());
     let (passed, all) = (passed.len(), runs.len());
-    let exhausted = format!(
-        "Our protocol, with epochs: {passed} of {all} scenarios exhausted without a violation, \
-         {states} states."
-    );
+    let exhausted =
+        format!("{passed} of {all} scenarios exhausted without a violation, {states} states.");
     match causes(runs.iter().copied()) {
-        Some(causes) => {
-            format!(
-                "{exhausted} {GUARANTEE} Some scenarios go beyond it, and lose a record: {causes}."
-            )
-        }
+        Some(causes) => format!(
+            "{exhausted} {GUARANTEE} Losses beyond it, which scenarios provoke on purpose: \
+             {causes}."
+        ),
         None => exhausted,
     }
 }
@@ -142,8 +144,8 @@ fn kafka(runs: &[&Report]) -> String {
     let (failing, all) = (releases.iter().filter(fails).count(), releases.len());
     let (first, last) = (releases[0], releases[all - 1]);
     format!(
-        "{failing} of {all} modelled releases, {first} to {last}, violate a property by a known \
-         fault."
+        "{failing} of {all} modelled releases, {first} to {last}, violate a property through \
+         bugs of their own. For the narrow races that remain in 4.x, see docs/findings.md."
     )
 }
 
@@ -159,9 +161,10 @@ fn faults(runs: &[&Report]) -> String {
     };
     let caught = Fault::ALL.iter().filter(is_caught).count();
     let harmless = Fault::ALL.iter().filter(is_harmless).count();
-    let all = counted(Fault::ALL.len() as u64, "known faults");
+    let all = counted(Fault::ALL.len() as u64, "known bugs");
     format!(
-        "{caught} of {all} are caught when put into klog; {harmless} violate nothing where tried."
+        "{caught} of {all} are caught when put into klog, and {harmless} are harmless in their \
+         scenarios."
     )
 }
 
@@ -183,8 +186,8 @@ fn next(programs: &Invocation) -> String {
     format!(
         "Next, step through the loss in the Explorer, in your browser:\n  \
          {check} explore {TRACE_WITHOUT_EPOCHS}\n\
-         Replay both traces on the real replica.rs, which must refuse the first and follow the \
-         second:\n{install}  \
+         Replay the steps on the real replica.rs. It must not repeat the loss, and must agree \
+         with epochs:\n{install}  \
          {conform} replay {TRACE_WITHOUT_EPOCHS}\n  \
          {conform} replay {TRACE_WITH_EPOCHS}\n"
     )

@@ -454,11 +454,11 @@ fn marks(Scene { view, history, .. }: &Scene, node: Node) -> Vec<Mark> {
         |value: u8| history.fates().iter().find(|fate| fate.value == value)?.copy_on(node)?.cut();
     let missing = (0..view.ghost.committed.len()).filter_map(|offset| {
         let value = missing_value(view, node, offset)?;
-        Some((offset, value, "missing", if cut(value).is_some() { "cut" } else { "no" }))
+        Some((offset, value, "missing", if cut(value).is_some() { "gone" } else { "no" }))
     });
     let now = history.last.map(|last| last.0);
     let just_cut = history.fates().iter().filter(|it| now.is_some() && cut(it.value) == now);
-    let just_cut = just_cut.map(|fate| (fate.offset.into(), fate.value, "missing", "cut"));
+    let just_cut = just_cut.map(|fate| (fate.offset.into(), fate.value, "missing", "gone"));
     let mut marks: Vec<Mark> = Vec::new();
     for (offset, value, class, word) in lost.chain(missing).chain(just_cut) {
         if marks.iter().all(|mark| mark.offset != offset) {

@@ -3,6 +3,7 @@
 
 use klog_model::fault::Fault;
 use klog_show::harm::Harm;
+use klog_show::history::Replica;
 use klog_show::scene::Scene;
 use klog_trace::action::Node;
 use klog_trace::{ClusterView, World as _};
@@ -63,10 +64,17 @@ fn loss(scene: &Scene, value: u8, others: &[(usize, Harm)]) -> (Markup, Markup) 
             @if let Harm::Lost { value, .. } = other { " " span.too { "(" (value) " too)" } }
         }
     };
+    let gone: Option<Vec<usize>> = fate.copies.iter().map(Replica::cut).collect();
+    let when = match gone.and_then(|steps| steps.into_iter().max()).filter(|it| *it < loss.step) {
+        Some(step) => {
+            format!("In step {step}, with its last copy; it shows in step {}.", loss.step)
+        }
+        None => format!("In step {}.", loss.step),
+    };
     let facts = html! {
         dt { "Written" } dd { (fate.origin()) }
         dt { "Held by" } dd { (fate.holders()) }
-        dt { "Lost" } dd { b { "In step " (loss.step) ". " } (fate.absence(loss.leader)) }
+        dt { "Lost" } dd { b { (when) " " } (fate.absence(loss.leader)) }
     };
     (heading, facts)
 }

@@ -127,6 +127,13 @@ fn a_loss_under_a_release_names_the_faults_that_it_needs() {
 }
 
 #[test]
+fn a_release_is_not_blamed_for_an_unclean_election() {
+    let out = output("check run --scenario unclean --protocol kafka-3.7 --property data-loss", 0);
+    assert_near_end(&out, "Cause: unclean election.");
+    assert_near_end(&out, "These steps also need the fault hw-under-min-isr");
+}
+
+#[test]
 fn a_loss_that_no_fault_causes_is_named_by_its_setting() {
     for (flags, code, cause) in [
         ("last-replica --elr off", 12, "power loss without eligible leader replicas"),

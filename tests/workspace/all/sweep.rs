@@ -86,8 +86,8 @@ fn a_bounded_sweep_says_so_and_keeps_a_violation_that_loses_nothing() {
 /// Without an ELR the rule forces an unclean election, after which no invariant looks at a loss.
 #[test]
 fn a_rule_cannot_pass_by_leaving_the_claim() {
-    for flags in [&["--property", "data-loss"], &["--property", "committed-survives"]] {
-        let rule = ["run", "--rule", "eligible_after: false", "--max-states", "25000"];
+    for flags in [&["--property", "data-loss"][..], &[]] {
+        let rule = ["run", "--rule", "eligible_after: false", "--max-states", "60000"];
         let ran = run("check", &[&rule[..], flags].concat());
         let out = unwrapped(&ran.out);
         assert_eq!(ran.code, Some(14), "{}", ran.out);

@@ -183,10 +183,17 @@ fn loss(run: &Report, row: &Row) -> Vec<String> {
     let mut lines = vec![format!("{record} is LOST in {}.", counted(steps as u64, "steps"))];
     match (cause, loss_culprits(run, row)) {
         (Some(cause), culprits) if culprits.is_empty() => lines.push(explain(cause)),
+        // The failure may lose a record without these faults too, by other steps.
+        (Some(cause), culprits) if row.as_expected() => {
+            lines.push(format!("Cause: {}. {}", cause.name(), cause.why()));
+            lines.extend(
+                culprits.iter().map(|it| format!("These steps also need {}", describe(it))),
+            );
+        }
         (cause, culprits) => {
             lines.extend(blame(&culprits));
-            lines
-                .extend(cause.map(|it| format!("That leads beyond the guarantee: {}.", it.name())));
+            let leads = |it: Cause| format!("That leads beyond the guarantee: {}.", it.name());
+            lines.extend(cause.map(leads));
         }
     }
     if cause.is_some() && bounds.reassignments > 0 {

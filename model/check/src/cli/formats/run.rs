@@ -155,10 +155,9 @@ fn of_clean_sweep(runs: &[Report], verbose: bool) -> String {
     let mut sentences: Vec<String> =
         changes(&runs[0]).iter().filter_map(|it| known(it, runs)).collect();
     if let Some(causes) = causes(runs) {
-        sentences.push(format!(
-            "With or without the change, some scenarios go beyond the guarantee and lose a \
-             record: {causes}."
-        ));
+        let some = if bounded.is_empty() { "With or without the change, some" } else { "Some" };
+        sentences
+            .push(format!("{some} scenarios go beyond the guarantee and lose a record: {causes}."));
         sentences.push(GUARANTEE.to_owned());
     }
     sentences.push(if bounded.is_empty() { all_hold(runs) } else { unfinished(&bounded) });

@@ -28,7 +28,9 @@ fn the_help_examples_that_name_a_trace_work() {
     let folder = tempdir().expect("a folder");
     let help = output(&folder, "--help", 0);
     let examples = help.lines().filter_map(|line| line.strip_prefix("  check "));
-    let examples: Vec<&str> = examples.filter(|line| line.contains("traces/")).collect();
+    // The Explorer serves until it is stopped, and has a test of its own.
+    let ends = |line: &&str| !line.starts_with("explore ");
+    let examples: Vec<&str> = examples.filter(ends).filter(|it| it.contains("traces/")).collect();
     assert!(!examples.is_empty(), "{help}");
     for example in examples {
         output(&folder, example, 0);

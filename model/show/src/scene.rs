@@ -77,7 +77,7 @@ impl Scene {
             for copy in &fate.copies {
                 let Some(step) = copy.cut() else { continue };
                 let (value, broker) = (fate.value, copy.broker);
-                let _ = writeln!(text, "value {value} was cut from b{broker} in step {step}");
+                let _ = writeln!(text, "value {value} is gone from b{broker} since step {step}");
             }
         }
         for (loss, _) in self.history.losses() {

@@ -287,7 +287,7 @@ const TRUNCATION: &[Case] = &[
         title: "recovery treats epoch 0 as undefined and omits it from the rebuilt epoch cache",
         report: "KAFKA-10432",
         how: Coverage::Test(
-            "impl/src/log/tests/suite.rs::\
+            "impl/src/storage/log/tests/suite.rs::\
              epochs_are_stored_before_records_and_truncated_with_them",
         ),
     },
@@ -305,7 +305,7 @@ const TRUNCATION: &[Case] = &[
         title: "a crash while the epoch checkpoint is truncated leaves a torn file",
         report: "KAFKA-15046, KAFKA-16541",
         how: Coverage::Test(
-            "impl/src/log/tests/faults.rs::\
+            "impl/src/storage/log/tests/faults.rs::\
              a_multi_segment_truncation_is_atomic_at_every_failure_point",
         ),
     },
@@ -615,7 +615,7 @@ const HIGH_WATERMARK: &[Case] = &[
         title: "a restart ends the index at the confirmed offset, and assigns later offsets twice",
         report: "RocketMQ #6609, RocketMQ #7689",
         how: Coverage::Test(
-            "impl/src/log/tests/histories.rs::\
+            "impl/src/storage/log/tests/histories.rs::\
              every_three_step_history_matches_the_oracle_in_a_directory",
         ),
     },
@@ -635,7 +635,7 @@ const STORAGE: &[Case] = &[
         title: "recovery treats data that it has only read as flushed",
         report: "KAFKA-10101",
         how: Coverage::Test(
-            "impl/src/log/tests/histories.rs::\
+            "impl/src/storage/log/tests/histories.rs::\
              every_four_step_history_matches_the_oracle_in_many_segments",
         ),
     },
@@ -644,7 +644,7 @@ const STORAGE: &[Case] = &[
         title: "a flushed file vanishes in a power loss, as its directory entry was not durable",
         report: "KAFKA-3968, KAFKA-1539",
         how: Coverage::Test(
-            "impl/src/log/tests/faults.rs::\
+            "impl/src/storage/log/tests/faults.rs::\
              an_append_leaves_whole_batches_at_every_failure_point",
         ),
     },
@@ -671,7 +671,7 @@ const STORAGE: &[Case] = &[
         title: "a torn last record keeps the server from starting",
         report: "Fluss #2941, Fluss #3009, etcd #6515, etcd #5230",
         how: Coverage::Test(
-            "impl/src/log/tests/recovery.rs::\
+            "impl/src/storage/log/tests/recovery.rs::\
              a_tail_torn_at_any_byte_is_truncated_in_a_directory",
         ),
     },
@@ -689,7 +689,7 @@ const STORAGE: &[Case] = &[
         code: "B83",
         title: "after a failed write the next one succeeds and leaves a hole",
         report: "KAFKA-10778",
-        how: Coverage::Test("impl/src/log/tests/faults.rs::a_full_disk_leaves_no_hole"),
+        how: Coverage::Test("impl/src/storage/log/tests/faults.rs::a_full_disk_leaves_no_hole"),
     },
     Case {
         code: "B86",
@@ -701,14 +701,17 @@ const STORAGE: &[Case] = &[
         code: "B87",
         title: "truncating at a segment's base offset leaves a duplicate segment or a bad index",
         report: "KAFKA-19407, KAFKA-6492, KAFKA-12153",
-        how: Coverage::Test("impl/src/log/tests/suite.rs::truncation_works_at_every_offset"),
+        how: Coverage::Test(
+            "impl/src/storage/log/tests/suite.rs::truncation_works_at_every_offset",
+        ),
     },
     Case {
         code: "B89",
         title: "one flipped bit silently drops all later records",
         report: "NATS #7549",
         how: Coverage::Test(
-            "impl/src/log/tests/recovery.rs::every_flipped_bit_in_the_middle_is_an_error_in_memory",
+            "impl/src/storage/log/tests/recovery.rs::\
+             every_flipped_bit_in_the_middle_is_an_error_in_memory",
         ),
     },
 ];
@@ -720,7 +723,7 @@ const RETRIES: &[Case] = &[
         report: "KAFKA-6683",
         how: Coverage::NotHere {
             why: "there are no idempotent producers: an append changes only the log",
-            nearest: "impl/src/log/tests/suite.rs::a_rejected_batch_writes_nothing",
+            nearest: "impl/src/storage/log/tests/suite.rs::a_rejected_batch_writes_nothing",
         },
     },
     Case {
@@ -729,7 +732,7 @@ const RETRIES: &[Case] = &[
         report: "KAFKA-6003",
         how: Coverage::NotHere {
             why: "there are no idempotent producers: a follower checks only offsets and epochs",
-            nearest: "impl/src/log/tests/suite.rs::\
+            nearest: "impl/src/storage/log/tests/suite.rs::\
              a_follower_appends_the_leaders_bytes_unchanged",
         },
     },

@@ -123,15 +123,15 @@ rows! {
         }";
 
     // The file keeps the truncated bytes until the next append.
-    "truncation-not-durable" "log.rs"
+    "truncation-not-durable" "storage/log.rs"
         "disk.truncate(&segment.log_name, position)?;
         disk.sync_file(&segment.log_name)?;" =>
         "if !$on || several { $was }";
-    "truncation-not-durable" "log.rs"
+    "truncation-not-durable" "storage/log.rs"
         "self.disk.append(&segment.log_name, bytes)?;" =>
         "if $on { self.disk.truncate(&segment.log_name, segment.bytes)?; } $was";
 
-    "flush-result-without-epoch" "log.rs"
+    "flush-result-without-epoch" "storage/log.rs"
         "self.flushes.iter_mut().for_each(|flush| flush.1 = flush.1.min(self.leo));" =>
         "if !$on { $was }";
 

@@ -54,20 +54,20 @@ const SWEPT: [&str; 5] =
 
 /// Who may, and why. The first part is the start of a path. An entry that nobody needs fails.
 const EXEMPT: &[(&str, Impurity, &str)] = &[
-    ("impl/src/disk.rs", Impurity::File, "names the module of the disk of real files"),
+    ("impl/src/storage/disk.rs", Impurity::File, "names the module of the disk of real files"),
     (
-        "impl/src/disk/fs",
+        "impl/src/storage/disk/fs",
         Impurity::File,
         "is the disk of real files, the only one who touches them",
     ),
-    ("impl/src/disk/fs.rs", Impurity::Process, "raises the limit on open files"),
+    ("impl/src/storage/disk/fs.rs", Impurity::Process, "raises the limit on open files"),
     ("impl/src/client.rs", Impurity::Socket, "is a broker's client"),
     ("impl/src/client.rs", Impurity::Clock, "gives up on a broker that is silent"),
-    ("impl/src/compare/export.rs", Impurity::File, "writes the file that --export names"),
-    ("impl/src/demo", Impurity::File, "decides nothing: it makes the folder of its logs"),
-    ("impl/src/operator/may_stop.rs", Impurity::Clock, "asks real brokers until --wait is over"),
-    ("impl/src/operator/may_stop.rs", Impurity::Wait, "pauses between two questions"),
-    ("impl/src/operator/may_stop.rs", Impurity::Thread, "pauses its own"),
+    ("impl/src/cli/compare/export.rs", Impurity::File, "writes the file that --export names"),
+    ("impl/src/cli/demo", Impurity::File, "decides nothing: it makes the folder of its logs"),
+    ("impl/src/cli/operator/may_stop.rs", Impurity::Clock, "asks brokers until --wait is over"),
+    ("impl/src/cli/operator/may_stop.rs", Impurity::Wait, "pauses between two questions"),
+    ("impl/src/cli/operator/may_stop.rs", Impurity::Thread, "pauses its own"),
     ("impl/src/properties.rs", Impurity::File, "reads settings, users and certificates"),
     ("impl/src/security/scram.rs", Impurity::Chance, "salts a password"),
     ("impl/src/security/stream.rs", Impurity::Socket, "is a socket with or without TLS"),
@@ -164,7 +164,7 @@ fn the_protocol_has_no_exemption() {
     let core = [
         "impl/src/replica",
         "impl/src/controller",
-        "impl/src/log",
+        "impl/src/storage/log",
         "impl/src/wire",
         "impl/src/node",
         "model/src/rules",
@@ -330,8 +330,8 @@ fn a_test_module_is_left_out_and_what_follows_is_not() {
 #[test]
 fn files_of_tests_are_recognised_by_path() {
     for name in [
-        "impl/src/log/tests/suite.rs",
-        "impl/src/log/tests.rs",
+        "impl/src/storage/log/tests/suite.rs",
+        "impl/src/storage/log/tests.rs",
         "tests/workspace/all/main.rs",
         "tests/benches/replay.rs",
     ] {

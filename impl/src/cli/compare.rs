@@ -14,6 +14,8 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use klog_host::os::OsFiles;
+
 use crate::data::layout::{Directory, parse_directory};
 use crate::disk::{FsDisk, named_twice};
 use crate::dump::transactions::Transactions;
@@ -125,7 +127,7 @@ struct Replica {
 /// Compares the replicas in these directories, and writes what the leader lacks to `export`.
 pub fn compare(paths: &[PathBuf], export: Option<&mut Export>) -> Result<Comparison, CompareError> {
     let replicas = paths.iter().map(|path| Replica::read(path)).collect::<Result<Vec<_>, _>>()?;
-    if let Some(path) = named_twice(paths) {
+    if let Some(path) = named_twice(&*OsFiles::shared(), paths) {
         let remedy = "name the partition's directory on each broker";
         return Err(CompareError::Unrelated(format!(
             "{} is named twice; {remedy}",

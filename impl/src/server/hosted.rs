@@ -350,7 +350,8 @@ impl Hosted {
         if let Some(witness) = witness {
             witness.of(self.id).read(request, &records);
         }
-        Ok(if is_copied { Piece::Bytes(records) } else { Piece::File(disk.share(&file)?, bytes) })
+        let shared = if is_copied { None } else { disk.share(&file)? };
+        Ok(shared.map_or(Piece::Bytes(records), |file| Piece::File(file, bytes)))
     }
 
     pub fn look_up(&mut self, lookup: Lookup, slot: Slot, now_ms: i64) {

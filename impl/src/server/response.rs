@@ -1,10 +1,11 @@
 //! A response on its way to the socket. Records are not copied into its frame, and a consumer's go
 //! from the page cache to the socket without passing through this process.
 
-use std::fs::File;
 use std::io::{self, ErrorKind, IoSlice, Write as _};
 use std::ops::Range;
 use std::sync::Arc;
+
+use klog_host::File;
 
 use crate::security::Stream;
 use crate::wire;
@@ -13,7 +14,7 @@ use crate::wire;
 pub enum Piece {
     Bytes(Vec<u8>),
     /// It is read when it is sent, so it must be committed: a truncation would change it (Q4b).
-    File(Arc<File>, Range<u64>),
+    File(Arc<dyn File>, Range<u64>),
 }
 
 impl Piece {
@@ -57,7 +58,7 @@ impl Response {
                     write_all(stream, &mut std::mem::take(&mut slices))?;
                     let mut at = range.start;
                     while at < range.end {
-                        progress(send_file(stream, file, &mut at, range.end))?;
+                        progress(send_file(stream, &**file, &mut at, range.end))?;
                     }
                 }
             }
@@ -84,14 +85,14 @@ fn progress(written: io::Result<usize>) -> io::Result<usize> {
 }
 
 /// TLS, and any system but Linux, need a copy.
-fn send_file(mut stream: &Stream, file: &File, at: &mut u64, end: u64) -> io::Result<usize> {
+fn send_file(mut stream: &Stream, file: &dyn File, at: &mut u64, end: u64) -> io::Result<usize> {
     #[cfg(target_os = "linux")]
-    if let Some(socket) = stream.bare() {
+    if let Some((socket, file)) = stream.bare().zip(file.of_os()) {
         let count = (end - *at) as usize;
         return Ok(rustix::fs::sendfile(socket, file, Some(at), count)?);
     }
     let mut bytes = vec![0; (end - *at).min(1 << 18) as usize];
-    std::os::unix::fs::FileExt::read_exact_at(file, &mut bytes, *at)?;
+    file.read_at(&mut bytes, *at)?;
     stream.write_all(&bytes)?;
     *at += bytes.len() as u64;
     Ok(bytes.len())

@@ -9,6 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use klog_host::Files;
+use klog_host::os::OsFiles;
 
 use crate::disk::{Disk as _, DiskError, FsDisk, Lock, named_twice};
 use crate::log::checkpoint::{self, Offsets};
@@ -109,17 +113,25 @@ struct Surveyed {
 impl LogDirs {
     /// Starts on these folders, and creates those that are missing. It reads every log in full.
     pub fn open(paths: &[PathBuf], options: &Options) -> Result<(Self, Started), DataError> {
+        Self::open_on(&OsFiles::shared(), paths, options)
+    }
+
+    pub(crate) fn open_on(
+        files: &Arc<dyn Files>,
+        paths: &[PathBuf],
+        options: &Options,
+    ) -> Result<(Self, Started), DataError> {
         let mut dirs = Self { folders: Vec::new(), config: options.log };
         let mut started =
             Started { clean_shutdown: None, logs: BTreeMap::new(), notes: Vec::new() };
         let (mut surveyed, mut markers) = (BTreeMap::new(), Vec::new());
         let mut identity = options.identity.clone();
-        if let Some(path) = named_twice(paths) {
+        if let Some(path) = named_twice(&**files, paths) {
             let path = path.display();
             return Err(DataError::Mismatch(format!("{path} is named twice; name it once")));
         }
         for path in paths {
-            let mut folder = Folder::open(path, &mut identity)?;
+            let mut folder = Folder::open(FsDisk::open_on(files, path)?, &mut identity)?;
             markers.push(folder.survey(options, &mut surveyed, &mut started.notes)?);
             dirs.folders.push(folder);
         }
@@ -166,7 +178,7 @@ impl LogDirs {
         let name = format!("{}-{}", partition.0, partition.1);
         let is_legal =
             parse_directory(&name).is_some_and(|it| it == (partition.clone(), Purpose::Current));
-        let is_new = self.folders.iter().all(|it| !it.root.path(&name).exists());
+        let is_new = self.folders.iter().all(|it| !it.root.system().exists(&it.root.path(&name)));
         let folder = self.folders.iter_mut().min_by_key(|it| it.checkpoints.len());
         let Some(folder) = folder.filter(|_| is_legal && is_new) else {
             let name = name.escape_debug();
@@ -174,7 +186,7 @@ impl LogDirs {
                 "{name} exists or is no legal name; take another"
             )));
         };
-        let mut disk = FsDisk::open(folder.root.path(&name))?;
+        let mut disk = FsDisk::open_on(folder.root.system(), folder.root.path(&name))?;
         disk.replace(layout::PARTITION_FILE, format!("version: 0\ntopic_id: {id}").as_bytes())?;
         folder.checkpoints.insert(partition.clone(), Checkpoints::default());
         Ok(Log::open(disk, self.config)?.0)
@@ -252,8 +264,7 @@ impl Started {
 
 impl Folder {
     /// `identity` is what the folders so far have, or the broker.
-    fn open(path: &Path, identity: &mut Option<Identity>) -> Result<Self, DataError> {
-        let root = FsDisk::open(path)?;
+    fn open(root: FsDisk, identity: &mut Option<Identity>) -> Result<Self, DataError> {
         let lock = root.lock(LOCK_FILE).map_err(|error| match error.source.kind() {
             ErrorKind::WouldBlock => DataError::Locked(error),
             _ => error.into(),
@@ -298,7 +309,7 @@ impl Folder {
                 return Err(DataError::Mismatch(format!("{one} is also at {other}; {remedy}")));
             }
             let outer = self.checkpoints.get(&partition).map(|it| (partition.clone(), *it));
-            let directory = Directory::with(path, outer)?;
+            let directory = Directory::on(FsDisk::existing_on(self.root.system(), path), outer)?;
             inner_markers.push(checkpoint::read_clean_shutdown(&directory.disk)?);
             surveyed.insert(partition, Surveyed::of(directory, options, notes)?);
         }

@@ -14,6 +14,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 pub use crate::deprecated::disk::*;
 pub use faulty::{AfterFault, Fault, FaultOn, FaultyDisk};
@@ -117,6 +118,11 @@ pub trait Disk {
 
     /// The path of a name, for messages.
     fn path(&self, name: &str) -> PathBuf;
+
+    /// A handle that stays valid when the file is removed, if this disk has such handles.
+    fn share(&mut self, _name: &str) -> Result<Option<Arc<dyn klog_host::File>>, DiskError> {
+        Ok(None)
+    }
 
     /// The whole file, or `None` if there is no such file.
     fn read_file(&self, name: &str) -> Result<Option<Cow<'_, [u8]>>, DiskError> {

@@ -10,11 +10,13 @@ use crate::support::{metadata, read, root};
 /// What a member may take of its siblings, and of `stateright`, by kind of dependency. The
 /// two worlds are known in one place: the package where they meet.
 const ALLOWED: &[(&str, Kind, &[&str])] = &[
-    ("klog", Kind::Normal, &["klog-quorum"]),
+    ("klog", Kind::Normal, &["klog-host", "klog-quorum"]),
     ("klog", Kind::Dev, &[]),
-    ("klog-quorum", Kind::Normal, &[]),
+    ("klog-host", Kind::Normal, &[]),
+    ("klog-host", Kind::Dev, &[]),
+    ("klog-quorum", Kind::Normal, &["klog-host"]),
     ("klog-quorum", Kind::Dev, &[]),
-    ("klog-mutated", Kind::Normal, &["klog", "klog-quorum"]),
+    ("klog-mutated", Kind::Normal, &["klog", "klog-host", "klog-quorum"]),
     ("klog-mutated", Kind::Dev, &[]),
     ("klog-trace", Kind::Normal, &[]),
     ("klog-trace", Kind::Dev, &[]),
@@ -35,7 +37,15 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
     (
         "klog-conform",
         Kind::Normal,
-        &["klog", "klog-trace", "klog-check", "klog-model", "klog-mutated", "stateright"],
+        &[
+            "klog",
+            "klog-host",
+            "klog-trace",
+            "klog-check",
+            "klog-model",
+            "klog-mutated",
+            "stateright",
+        ],
     ),
     ("klog-conform", Kind::Dev, &["klog-show"]),
 ];

@@ -56,7 +56,7 @@ const SWEPT: [&str; 5] =
 const EXEMPT: &[(&str, Impurity, &str)] = &[
     ("impl/src/storage/disk.rs", Impurity::File, "names the module of the disk of real files"),
     (
-        "impl/src/storage/disk/fs",
+        "impl/src/storage/disk/fs.rs",
         Impurity::File,
         "is the disk of real files, the only one who touches them",
     ),

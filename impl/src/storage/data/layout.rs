@@ -139,7 +139,13 @@ impl Directory {
         path: PathBuf,
         outer: Option<(TopicPartition, Checkpoints)>,
     ) -> Result<Self, LogError> {
-        let disk = FsDisk::existing(path);
+        Self::on(FsDisk::existing(path), outer)
+    }
+
+    pub(super) fn on(
+        disk: FsDisk,
+        outer: Option<(TopicPartition, Checkpoints)>,
+    ) -> Result<Self, LogError> {
         let mut high_watermarks = checkpoint::read_offsets(&disk, checkpoint::HW_FILE)?;
         let mut checkpoints = checkpoint::read_own(&disk)?;
         if let Some((partition, outer)) = outer {

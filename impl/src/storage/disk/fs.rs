@@ -1,19 +1,22 @@
-//! A directory of the file system.
-
-mod lock;
+//! A directory of a file system: the real one, or a simulated broker's.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{FileExt, MetadataExt as _};
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use klog_host::os::OsFiles;
+use klog_host::{Entry, File, Files, Held, Open};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::{Disk, DiskError, DiskOp, MemDisk};
-pub use lock::Lock;
+
+/// See [`FsDisk::lock`].
+#[derive(Debug)]
+pub struct Lock(#[expect(dead_code, reason = "it is held")] Held);
 
 /// Lets this process open as many files as the system allows. Each segment and each connection
 /// takes one, and macOS starts a process with 256.
@@ -28,23 +31,24 @@ pub fn raise_file_limit() {
 }
 
 /// The first of these paths that leads to the same place as an earlier one.
-pub(crate) fn named_twice(paths: &[PathBuf]) -> Option<&PathBuf> {
+pub(crate) fn named_twice<'a>(files: &dyn Files, paths: &'a [PathBuf]) -> Option<&'a PathBuf> {
     let mut seen = std::collections::BTreeSet::new();
-    paths.iter().find(|path| path.canonicalize().is_ok_and(|real| !seen.insert(real)))
+    paths.iter().find(|path| files.canonical(path).is_ok_and(|real| !seen.insert(real)))
 }
 
 /// The files of one directory of the file system. Flushes are real: `fsync` of the file, and of
 /// the directory for names. Unix only, because a directory must be flushed.
 #[derive(Debug)]
 pub struct FsDisk {
+    system: Arc<dyn Files>,
     root: PathBuf,
-    files: BTreeMap<String, Arc<File>>,
+    files: BTreeMap<String, Arc<dyn File>>,
 }
 
 /// The clone shares the directory, but has its own file handles.
 impl Clone for FsDisk {
     fn clone(&self) -> Self {
-        Self { root: self.root.clone(), files: BTreeMap::new() }
+        Self::existing_on(&self.system, &self.root)
     }
 }
 
@@ -53,42 +57,67 @@ impl FsDisk {
     /// a power loss could remove it with all its flushed files. Fails now, rather than at the first
     /// append, if the directory is not writable.
     pub fn open(root: impl Into<PathBuf>) -> Result<Self, DiskError> {
+        Self::open_on(&OsFiles::shared(), root)
+    }
+
+    pub(crate) fn open_on(
+        system: &Arc<dyn Files>,
+        root: impl Into<PathBuf>,
+    ) -> Result<Self, DiskError> {
         let root = root.into();
-        let created = create_dir_durably(&root).and_then(|()| tempfile::tempfile_in(&root));
+        let created = system.create_directory_durably(&root);
         created.map_err(|e| DiskError::new(DiskOp::OpenDirectory, root.clone(), e))?;
-        Ok(Self { root, files: BTreeMap::new() })
+        Ok(Self::existing_on(system, root))
     }
 
     /// For reading `root`, which is neither created nor checked, and may be read-only.
     pub fn existing(root: impl Into<PathBuf>) -> Self {
-        Self { root: root.into(), files: BTreeMap::new() }
+        Self::existing_on(&OsFiles::shared(), root)
+    }
+
+    pub(crate) fn existing_on(system: &Arc<dyn Files>, root: impl Into<PathBuf>) -> Self {
+        Self { system: system.clone(), root: root.into(), files: BTreeMap::new() }
+    }
+
+    /// The file system that it is on.
+    pub(crate) fn system(&self) -> &Arc<dyn Files> {
+        &self.system
     }
 
     /// The sorted names of its directories.
     pub fn directories(&self) -> Result<Vec<String>, DiskError> {
-        names_in(&self.root, |entry| Ok(entry.path().is_dir()))
+        self.names(true)
+    }
+
+    fn names(&self, of_directories: bool) -> Result<Vec<String>, DiskError> {
+        let fail = |e| DiskError::new(DiskOp::List, self.root.clone(), e);
+        let all = self.system.list(&self.root).map_err(fail)?;
+        Ok(all.into_iter().filter(|it| it.1 == of_directories).map(|it| it.0).collect())
     }
 
     /// Removes a directory if it is there. It is first renamed to `aside`, durably, so that a crash
     /// leaves no part of it under its name.
     pub fn remove_directory(&self, name: &str, aside: &str) -> Result<(), DiskError> {
-        let (path, aside) = (self.path(name), self.path(aside));
+        let (path, aside, system) = (self.path(name), self.path(aside), &self.system);
+        if !system.exists(&path) {
+            return Ok(());
+        }
         let remove = || {
-            if aside.exists() {
-                fs::remove_dir_all(&aside)?;
+            if system.exists(&aside) {
+                system.remove_directory(&aside)?;
             }
-            fs::rename(&path, &aside)?;
-            File::open(&self.root)?.sync_all()?;
-            fs::remove_dir_all(&aside)
+            system.rename(&path, &aside)?;
+            system.sync_directory(&self.root)?;
+            system.remove_directory(&aside)
         };
-        if path.exists() { remove().map_err(self.fail(DiskOp::Remove, name)) } else { Ok(()) }
+        remove().map_err(self.fail(DiskOp::Remove, name))
     }
 
     /// Locks the file `name` until the result is dropped: against other processes, Java's among
     /// them, and against a second call in this one. Nothing else in this process may open the file
     /// meanwhile, because closing it would release the lock.
     pub fn lock(&self, name: &str) -> Result<Lock, DiskError> {
-        Lock::take(&self.path(name)).map_err(self.fail(DiskOp::Open, name))
+        self.system.lock(&self.path(name)).map(Lock).map_err(self.fail(DiskOp::Open, name))
     }
 
     /// The owner's user id, if that is not root and new files in it would be root's.
@@ -102,95 +131,78 @@ impl FsDisk {
         &self.root
     }
 
-    /// A handle that stays valid when the file is removed.
-    pub(crate) fn share(&mut self, name: &str) -> Result<Arc<File>, DiskError> {
-        self.file(DiskOp::Read, name).cloned()
-    }
-
     fn fail(&self, op: DiskOp, name: &str) -> impl FnOnce(io::Error) -> DiskError {
-        let path = self.path(name);
-        move |e| DiskError::new(op, path, e)
+        move |e| DiskError::new(op, self.path(name), e)
     }
 
-    /// The cached handle, opened on first use.
-    fn file(&mut self, op: DiskOp, name: &str) -> Result<&mut Arc<File>, DiskError> {
+    /// Calls `work` with the cached handle, which is opened on first use.
+    fn with<T>(
+        &mut self,
+        (op, name): (DiskOp, &str),
+        work: impl FnOnce(&Arc<dyn File>) -> io::Result<T>,
+    ) -> Result<T, DiskError> {
         if !self.files.contains_key(name) {
-            let opened = OpenOptions::new().read(true).append(true).open(self.path(name));
-            let file = opened.map_err(self.fail(op, name))?;
-            self.files.insert(name.to_owned(), Arc::new(file));
+            let opened = self.system.open(&self.path(name), Open::Append);
+            self.files.insert(name.to_owned(), opened.map_err(self.fail(op, name))?);
         }
-        Ok(self.files.get_mut(name).expect("opened above"))
+        work(&self.files[name]).map_err(self.fail(op, name))
     }
 }
 
 impl Disk for FsDisk {
     fn create(&mut self, name: &str) -> Result<(), DiskError> {
-        let created =
-            OpenOptions::new().read(true).append(true).create_new(true).open(self.path(name));
-        let file = created.map_err(self.fail(DiskOp::Create, name))?;
-        self.files.insert(name.to_owned(), Arc::new(file));
+        let created = self.system.open(&self.path(name), Open::Create);
+        self.files.insert(name.to_owned(), created.map_err(self.fail(DiskOp::Create, name))?);
         Ok(())
     }
 
     fn open(&mut self, name: &str) -> Result<u64, DiskError> {
-        let meta = self.file(DiskOp::Open, name)?.metadata();
-        meta.map(|m| m.len()).map_err(self.fail(DiskOp::Open, name))
+        self.with((DiskOp::Open, name), |file| file.len())
     }
 
     fn append(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
-        let written = self.file(DiskOp::Append, name)?.write_all(bytes);
-        written.map_err(self.fail(DiskOp::Append, name))
+        self.with((DiskOp::Append, name), |file| file.append(bytes))
     }
 
     fn read_at(&self, name: &str, pos: u64, len: u64) -> Result<Cow<'_, [u8]>, DiskError> {
-        let fail = |e| DiskError::new(DiskOp::Read, self.path(name), e);
-        let opened;
-        let file = if let Some(file) = self.files.get(name) {
-            file
-        } else {
-            opened = File::open(self.path(name)).map_err(fail)?;
-            &opened
+        let read = || {
+            let open = || self.system.open(&self.path(name), Open::Read);
+            let file = self.files.get(name).cloned().map_or_else(open, Ok)?;
+            // Never allocate more than the file's size, whatever `len` is.
+            let have = file.len()?;
+            if pos.checked_add(len).is_none_or(|end| end > have) {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            let mut bytes = vec![0; len as usize];
+            file.read_at(&mut bytes, pos).map(|()| Cow::Owned(bytes))
         };
-        // Never allocate more than the file's size, whatever `len` is.
-        let have = file.metadata().map_err(fail)?.len();
-        if pos.checked_add(len).is_none_or(|end| end > have) {
-            return Err(fail(io::ErrorKind::UnexpectedEof.into()));
-        }
-        let mut bytes = vec![0; len as usize];
-        file.read_exact_at(&mut bytes, pos).map_err(fail)?;
-        Ok(Cow::Owned(bytes))
+        read().map_err(self.fail(DiskOp::Read, name))
     }
 
     fn len(&self, name: &str) -> Result<Option<u64>, DiskError> {
-        let meta = match self.files.get(name) {
-            Some(file) => file.metadata(),
-            None => fs::metadata(self.path(name)),
+        let length = |entry| if let Entry::File(length) = entry { length } else { 0 };
+        let found = match self.files.get(name) {
+            Some(file) => file.len().map(Some),
+            None => self.system.entry(&self.path(name)).map(|entry| entry.map(length)),
         };
-        match meta {
-            Ok(meta) => Ok(Some(meta.len())),
-            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(e) => Err(self.fail(DiskOp::Read, name)(e)),
-        }
+        found.map_err(self.fail(DiskOp::Read, name))
     }
 
     fn truncate(&mut self, name: &str, len: u64) -> Result<(), DiskError> {
-        let file = self.file(DiskOp::Truncate, name)?;
-        let done = file.metadata().and_then(|meta| {
-            if len > meta.len() {
+        self.with((DiskOp::Truncate, name), |file| {
+            if len > file.len()? {
                 return Err(io::ErrorKind::InvalidInput.into());
             }
-            file.set_len(len)
-        });
-        done.map_err(self.fail(DiskOp::Truncate, name))
+            file.truncate(len)
+        })
     }
 
     fn sync_file(&mut self, name: &str) -> Result<(), DiskError> {
-        let synced = self.file(DiskOp::SyncFile, name)?.sync_all();
-        synced.map_err(self.fail(DiskOp::SyncFile, name))
+        self.with((DiskOp::SyncFile, name), |file| file.sync())
     }
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError> {
-        let renamed = fs::rename(self.path(from), self.path(to));
+        let renamed = self.system.rename(&self.path(from), &self.path(to));
         renamed.map_err(self.fail(DiskOp::Rename, from))?;
         self.files.remove(to);
         if let Some(file) = self.files.remove(from) {
@@ -200,49 +212,32 @@ impl Disk for FsDisk {
     }
 
     fn remove(&mut self, name: &str) -> Result<(), DiskError> {
-        fs::remove_file(self.path(name)).map_err(self.fail(DiskOp::Remove, name))?;
+        self.system.remove(&self.path(name)).map_err(self.fail(DiskOp::Remove, name))?;
         self.files.remove(name);
         Ok(())
     }
 
     fn sync_dir(&mut self) -> Result<(), DiskError> {
-        let synced = File::open(&self.root).and_then(|dir| dir.sync_all());
+        let synced = self.system.sync_directory(&self.root);
         synced.map_err(|e| DiskError::new(DiskOp::SyncDirectory, self.root.clone(), e))
     }
 
     fn list(&self) -> Result<Vec<String>, DiskError> {
-        files_in(&self.root)
+        self.names(false)
     }
 
     fn path(&self, name: &str) -> PathBuf {
         self.root.join(name)
     }
+
+    fn share(&mut self, name: &str) -> Result<Option<Arc<dyn File>>, DiskError> {
+        self.with((DiskOp::Read, name), |file| Ok(Some(file.clone())))
+    }
 }
 
 /// The sorted names of the files in a directory. Read-only.
 pub fn files_in(root: &Path) -> Result<Vec<String>, DiskError> {
-    names_in(root, |entry| {
-        let kind = entry.file_type()?;
-        // Follow symlinks, and list dangling ones so that reading them fails.
-        Ok(kind.is_file() || kind.is_symlink() && !entry.path().is_dir())
-    })
-}
-
-/// Skips names that are not UTF-8.
-fn names_in(
-    root: &Path,
-    is_wanted: impl Fn(&fs::DirEntry) -> io::Result<bool>,
-) -> Result<Vec<String>, DiskError> {
-    let fail = |e| DiskError::new(DiskOp::List, root.to_owned(), e);
-    let mut names = Vec::new();
-    for entry in fs::read_dir(root).map_err(fail)? {
-        let entry = entry.map_err(fail)?;
-        if is_wanted(&entry).map_err(fail)? {
-            names.extend(entry.file_name().into_string());
-        }
-    }
-    names.sort_unstable();
-    Ok(names)
+    FsDisk::existing(root).list()
 }
 
 /// Copies these files into a [`MemDisk`], all durable. Its errors name `root`, which is never
@@ -258,17 +253,4 @@ pub fn copy_in_memory(root: &Path, names: &[String]) -> Result<MemDisk, DiskErro
     }
     copy.sync_dir()?;
     Ok(copy)
-}
-
-/// Like `create_dir_all`, but syncs the parent of each new directory.
-fn create_dir_durably(root: &Path) -> io::Result<()> {
-    // The parent of a bare name is the empty path, which means the current directory.
-    let parent = |dir: &Path| match dir.parent() {
-        Some(parent) if parent.as_os_str().is_empty() => Some(PathBuf::from(".")),
-        parent => parent.map(Path::to_owned),
-    };
-    let missing = root.ancestors().take_while(|dir| !dir.exists());
-    let parents: Vec<PathBuf> = missing.filter_map(parent).collect();
-    fs::create_dir_all(root)?;
-    parents.iter().try_for_each(|dir| File::open(dir)?.sync_all())
 }

@@ -29,7 +29,6 @@ fn id_of(metadata: &Metadata) -> FileId {
     (metadata.dev(), metadata.ino())
 }
 
-/// See [`FsDisk::lock`](super::FsDisk::lock).
 #[derive(Debug)]
 pub struct Lock(FileId);
 

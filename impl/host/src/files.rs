@@ -1,0 +1,116 @@
+//! A file system, as POSIX has it: nothing is durable until it is flushed.
+
+use std::fmt::Debug;
+use std::io;
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// How to open a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Open {
+    /// It exists, and is only read.
+    Read,
+    /// It exists, and is read and appended to.
+    Append,
+    /// The same for a new file. It must not exist.
+    Create,
+}
+
+/// What a path leads to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Entry {
+    /// With its length.
+    File(u64),
+    /// A directory.
+    Directory,
+}
+
+/// A lock, until it is dropped.
+pub type Held = Box<dyn Debug + Send + Sync + UnwindSafe + RefUnwindSafe>;
+
+/// An open file. It stays valid when its name is removed.
+#[expect(clippy::len_without_is_empty, reason = "it is asked of the disk")]
+pub trait File: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
+    /// Its length in bytes.
+    fn len(&self) -> io::Result<u64>;
+
+    /// Fills `bytes` from this position on. It fails if the file ends before.
+    fn read_at(&self, bytes: &mut [u8], position: u64) -> io::Result<()>;
+
+    /// Writes at the end. After an error any prefix of the bytes may be there.
+    fn append(&self, bytes: &[u8]) -> io::Result<()>;
+
+    /// Shortens it.
+    fn truncate(&self, length: u64) -> io::Result<()>;
+
+    /// Makes its bytes and its length durable, but not its name.
+    fn sync(&self) -> io::Result<()>;
+
+    /// The operating system's file, if it is one.
+    fn of_os(&self) -> Option<&std::fs::File> {
+        None
+    }
+}
+
+/// The files of a machine. Every call blocks its thread.
+pub trait Files: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
+    /// Opens or creates a file.
+    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>>;
+
+    /// `None` if there is nothing at this path.
+    fn entry(&self, path: &Path) -> io::Result<Option<Entry>>;
+
+    /// The names in a directory, in order, and whether each is a directory.
+    fn list(&self, directory: &Path) -> io::Result<Vec<(String, bool)>>;
+
+    /// The one name of what this path leads to.
+    fn canonical(&self, path: &Path) -> io::Result<PathBuf>;
+
+    /// Creates a directory with its parents, unless it exists. Fails if it cannot be written to.
+    fn create_directory(&self, path: &Path) -> io::Result<()>;
+
+    /// Renames a file or a directory. A file replaces one of that name.
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+
+    /// Removes a file.
+    fn remove(&self, path: &Path) -> io::Result<()>;
+
+    /// Removes a directory with all that is in it.
+    fn remove_directory(&self, path: &Path) -> io::Result<()>;
+
+    /// Makes the names in a directory durable.
+    fn sync_directory(&self, path: &Path) -> io::Result<()>;
+
+    /// Makes the bytes and the length of the file at this path durable.
+    fn flush(&self, path: &Path) -> io::Result<()>;
+
+    /// Locks a file, which is created if needed. Fails with `WouldBlock` if anybody has it locked.
+    fn lock(&self, path: &Path) -> io::Result<Held>;
+
+    /// The total and the usable bytes of the disk that has this directory.
+    fn space(&self, directory: &Path) -> io::Result<[u64; 2]>;
+}
+
+impl dyn Files + '_ {
+    /// Whether anything is known to be at this path.
+    pub fn exists(&self, path: &Path) -> bool {
+        matches!(self.entry(path), Ok(Some(_)))
+    }
+
+    /// Whether this is known to be a directory.
+    pub fn is_directory(&self, path: &Path) -> bool {
+        matches!(self.entry(path), Ok(Some(Entry::Directory)))
+    }
+
+    /// Like [`Files::create_directory`], but flushes the parent of each new directory. A power loss
+    /// could otherwise remove it with all its flushed files.
+    pub fn create_directory_durably(&self, path: &Path) -> io::Result<()> {
+        let missing = path.ancestors().take_while(|it| !self.exists(it));
+        // The parent of a bare name is the empty path, which means the current directory.
+        let named = |it: &Path| if it.as_os_str().is_empty() { ".".into() } else { it.to_owned() };
+        let parents: Vec<PathBuf> = missing.filter_map(Path::parent).map(named).collect();
+        self.create_directory(path)?;
+        parents.iter().try_for_each(|parent| self.sync_directory(parent))
+    }
+}

@@ -1,0 +1,8 @@
+//! The operating system's part of a [`Host`](crate::Host): its files, and a task on a thread.
+
+mod files;
+mod lock;
+mod thread;
+
+pub use files::{OsFiles, sync_file};
+pub use thread::{block_on, sleep_until};

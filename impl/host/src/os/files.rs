@@ -1,0 +1,132 @@
+//! The real file system. Unix only, because a directory must be flushed.
+
+use std::fs;
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::lock::Lock;
+use crate::{Entry, File, Files, Held, Open};
+
+/// Flushes the bytes and the length of a file.
+pub fn sync_file(path: &Path) -> io::Result<()> {
+    fs::File::open(path)?.sync_data()
+}
+
+/// The files of this machine.
+#[derive(Debug)]
+pub struct OsFiles {
+    flush: fn(&Path) -> io::Result<()>,
+}
+
+impl OsFiles {
+    /// As they are.
+    pub fn shared() -> Arc<dyn Files> {
+        Self::flushed_by(sync_file)
+    }
+
+    /// With this in the place of [`Files::flush`].
+    pub fn flushed_by(flush: fn(&Path) -> io::Result<()>) -> Arc<dyn Files> {
+        Arc::new(Self { flush })
+    }
+}
+
+impl Files for OsFiles {
+    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
+        let mut options = fs::File::options();
+        options.read(true).append(how != Open::Read).create_new(how == Open::Create);
+        Ok(Arc::new(OsFile(options.open(path)?)))
+    }
+
+    fn entry(&self, path: &Path) -> io::Result<Option<Entry>> {
+        match path.metadata() {
+            Ok(it) => Ok(Some(if it.is_dir() { Entry::Directory } else { Entry::File(it.len()) })),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Follows links, and lists a dangling one as a file, so that reading it fails. Skips special
+    /// files, and names that are not UTF-8.
+    fn list(&self, directory: &Path) -> io::Result<Vec<(String, bool)>> {
+        let mut names = Vec::new();
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            let kind = entry.file_type()?;
+            let is_directory = kind.is_dir() || kind.is_symlink() && entry.path().is_dir();
+            if is_directory || kind.is_file() || kind.is_symlink() {
+                names.extend(entry.file_name().into_string().map(|name| (name, is_directory)));
+            }
+        }
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    fn canonical(&self, path: &Path) -> io::Result<PathBuf> {
+        path.canonicalize()
+    }
+
+    fn create_directory(&self, path: &Path) -> io::Result<()> {
+        fs::create_dir_all(path)?;
+        tempfile::tempfile_in(path).map(drop)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        fs::remove_file(path)
+    }
+
+    fn remove_directory(&self, path: &Path) -> io::Result<()> {
+        fs::remove_dir_all(path)
+    }
+
+    fn sync_directory(&self, path: &Path) -> io::Result<()> {
+        fs::File::open(path)?.sync_all()
+    }
+
+    fn flush(&self, path: &Path) -> io::Result<()> {
+        (self.flush)(path)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Held> {
+        Ok(Box::new(Lock::take(path)?))
+    }
+
+    fn space(&self, directory: &Path) -> io::Result<[u64; 2]> {
+        let it = rustix::fs::statvfs(directory)?;
+        Ok([it.f_blocks, it.f_bavail].map(|blocks| blocks * it.f_frsize))
+    }
+}
+
+#[derive(Debug)]
+struct OsFile(fs::File);
+
+impl File for OsFile {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.len())
+    }
+
+    fn read_at(&self, bytes: &mut [u8], position: u64) -> io::Result<()> {
+        self.0.read_exact_at(bytes, position)
+    }
+
+    fn append(&self, bytes: &[u8]) -> io::Result<()> {
+        (&self.0).write_all(bytes)
+    }
+
+    fn truncate(&self, length: u64) -> io::Result<()> {
+        self.0.set_len(length)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.0.sync_all()
+    }
+
+    fn of_os(&self) -> Option<&fs::File> {
+        Some(&self.0)
+    }
+}

@@ -1,0 +1,50 @@
+//! A task with a thread of its own. Its calls may block, and its timers need no other thread.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
+use std::time::Instant;
+
+thread_local! {
+    /// The earliest time that the task of this thread waits for.
+    static ALARM: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
+
+/// Runs a task on this thread, to its end.
+pub fn block_on<T>(task: impl Future<Output = T>) -> T {
+    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    let (mut task, mut context) = (pin!(task), Context::from_waker(&waker));
+    loop {
+        ALARM.set(None);
+        if let Poll::Ready(result) = task.as_mut().poll(&mut context) {
+            return result;
+        }
+        match ALARM.get() {
+            Some(at) => thread::park_timeout(at.saturating_duration_since(Instant::now())),
+            None => thread::park(),
+        }
+    }
+}
+
+/// Ends at this time. It works only under [`block_on`].
+pub async fn sleep_until(at: Instant) {
+    poll_fn(|_| {
+        if Instant::now() >= at {
+            return Poll::Ready(());
+        }
+        ALARM.set(Some(ALARM.get().map_or(at, |other| other.min(at))));
+        Poll::Pending
+    })
+    .await;
+}

@@ -1,4 +1,4 @@
-//! The model judges the process logs of real brokers: format `klog-process`, version 2.
+//! The model judges the process logs of real brokers: format `klog-process`, versions 2 and 3.
 //!
 //! The judge keeps the model's state of every replica and controller in real numbers. For each
 //! event it maps the few numbers that matter to the model's small ones (`window.rs`), runs the
@@ -7,7 +7,8 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `files.rs` | whether the logs are whole, of one run, and all there |
+//! | `files.rs`, `memory.rs` | a log as a file, and without one |
+//! | `survey.rs` | whether the logs are of one run, and all there |
 //! | `merge.rs` | a causal order of all events |
 //! | `partition.rs`, `network.rs` | an event takes only what was sent or published |
 //! | `replica.rs`, `steps.rs`, `state.rs`, `controller.rs` | the model takes the same step |
@@ -43,6 +44,7 @@
 
 mod controller;
 mod files;
+mod memory;
 mod merge;
 mod network;
 mod partition;
@@ -50,6 +52,7 @@ mod records;
 mod replica;
 mod state;
 mod steps;
+mod survey;
 mod window;
 
 use std::fmt;
@@ -58,7 +61,9 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-pub use files::is_version_2;
+pub use files::{is_brokers_log, is_version_2};
+pub use memory::{ProcessLog, write_logs};
+use survey::Survey;
 
 /// A run that the model allows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -134,7 +139,13 @@ pub fn judge(folder: &Path) -> Result<Allowed, JudgeError> {
 
 /// Judges the run with these logs.
 pub fn judge_files(logs: &[PathBuf]) -> Result<Allowed, JudgeError> {
-    merge::judge(files::Survey::of(logs).map_err(JudgeError::Unreadable)?)
+    merge::judge(Survey::of_files(logs).map_err(JudgeError::Unreadable)?)
+}
+
+/// Judges the run with these logs, in any order. A finding names the file and the line that
+/// [`write_logs`] gives its event.
+pub fn judge_in_memory(logs: &[ProcessLog]) -> Result<Allowed, JudgeError> {
+    merge::judge(Survey::of_memory(logs).map_err(JudgeError::Unreadable)?)
 }
 
 /// A line of one of the survey's logs.

@@ -20,7 +20,7 @@ use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset, PartitionEpoch};
 
 /// The `format` of every header.
 pub const FORMAT: &str = "klog-process";
-/// The `version` that a broker writes.
+/// The `version` that has only these lines. A broker writes [`super::event::VERSION`].
 pub const VERSION: u32 = 2;
 
 /// The first line.

@@ -77,7 +77,7 @@ pub fn run(args: &Args) -> u8 {
         Err(what) => return super::complain(&what),
     };
     let (real, runs): (Vec<_>, Vec<_>) =
-        runs.into_iter().partition(|files| files.iter().any(|file| judge::is_version_2(file)));
+        runs.into_iter().partition(|files| files.iter().any(|file| judge::is_brokers_log(file)));
     if let Some(files) = real.first().filter(|_| args.controls) {
         let file = files[0].display();
         return super::complain(&format!(

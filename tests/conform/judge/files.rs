@@ -1,23 +1,21 @@
-//! The files of a run: reading them line by line, and checking that they are whole and all there.
+//! A process log in a file: reading it line by line, and checking that it is whole.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Cursor, Read as _};
 use std::path::{Path, PathBuf};
 
-use klog::controller::ControllerInput;
-use klog::types::{BrokerEpoch, BrokerId};
-use klog::witness::PartitionId;
-use klog::witness::line::{Decision, Ending, FORMAT, Header, Line, VERSION};
+use klog::witness::event::{self, Event};
+use klog::witness::line::{self, Ending, FORMAT, Header, Line};
 use klog_trace::usage::plain_text;
 use serde::de::DeserializeOwned;
 
 use super::Finding;
-use super::window::MAX_BROKERS;
 
 /// Far above the line of a fetch response that has nothing but the smallest batches.
 const MAX_LINE_BYTES: u64 = 256 << 20;
+
+const VERSIONS: [u32; 2] = [line::VERSION, event::VERSION];
 
 const RESTORE: &str = "restore the log, or repeat the run";
 
@@ -27,7 +25,7 @@ pub struct Reader {
     source: Box<dyn BufRead>,
     text: Vec<u8>,
     /// Of the line in `text`.
-    pub number: u64,
+    number: u64,
 }
 
 impl Reader {
@@ -73,7 +71,7 @@ impl Reader {
     }
 
     /// The next event. The last one is the end.
-    pub fn next(&mut self) -> Result<Line, Finding> {
+    pub fn next(&mut self) -> Result<Event, Finding> {
         self.advance()?;
         self.parse()
     }
@@ -96,137 +94,63 @@ impl Reader {
         self.parse().map(|Kind { format, version }| (format, version))
     }
 
-    fn header(&self) -> Result<Header, Finding> {
+    /// The first line, at which it must be.
+    pub fn header(&self) -> Result<Header, Finding> {
         let (format, version) = self.kind()?;
-        if (format.as_str(), version) != (FORMAT, VERSION) {
-            let format = super::short(&format);
-            let what = format!("`{format}` version {version} among `{FORMAT}` version {VERSION}");
+        if format != FORMAT || !VERSIONS.contains(&version) {
+            let (format, newest) = (super::short(&format), event::VERSION);
+            let what = format!("`{format}` version {version} among `{FORMAT}` version {newest}");
             return Err(self.finding(format!("{what}; move it elsewhere")));
         }
         self.parse()
     }
-}
 
-/// Whether this file begins like a broker's process log.
-pub fn is_version_2(path: &Path) -> bool {
-    Reader::open(path).and_then(|it| it.kind()).is_ok_and(|it| it == (FORMAT.to_owned(), VERSION))
-}
-
-/// The log of one process.
-pub struct LogFile {
-    pub path: PathBuf,
-    pub broker: BrokerId,
-    incarnation: u32,
-    /// Known only if it had a replica.
-    pub broker_epoch: Option<BrokerEpoch>,
-    pub ending: Ending,
-}
-
-/// What a first pass over a run finds. It parses no replica's step.
-#[derive(Default)]
-pub struct Survey {
-    /// By broker, then incarnation.
-    pub logs: Vec<LogFile>,
-    /// Where in the metadata log any broker has an event of a partition's controller.
-    pub indexes: BTreeMap<PartitionId, BTreeSet<u64>>,
-    /// The brokers that have registered, with the first line that says so.
-    registered: BTreeMap<BrokerId, Finding>,
-    /// All topic ids of a cluster begin alike.
-    cluster: Option<([u8; 8], PathBuf)>,
-}
-
-impl Survey {
-    pub fn of(paths: &[PathBuf]) -> Result<Self, Finding> {
-        let mut survey = Self::default();
-        for path in paths {
-            let log = survey.read(path)?;
-            survey.logs.push(log);
-        }
-        survey.logs.sort_by_key(|log| (log.broker, log.incarnation));
-        for logs in survey.logs.chunk_by(|one, other| one.broker == other.broker) {
-            survey.registered.remove(&logs[0].broker);
-            if let Some((expected, log)) = (1..).zip(logs).find(|(n, log)| log.incarnation != *n) {
-                let LogFile { path, broker, incarnation, .. } = log;
-                let what = format!(
-                    "incarnation {incarnation} of broker {broker}, expected {expected}; name each \
-                     log of one run once"
-                );
-                return Err(Finding { file: path.clone(), line: 1, what });
-            }
-        }
-        survey.registered.pop_first().map_or(Ok(survey), |(_, missing)| Err(missing))
-    }
-
-    fn read(&mut self, path: &Path) -> Result<LogFile, Finding> {
-        let mut reader = Reader::open(path)?;
-        let Header { broker, incarnation, .. } = reader.header()?;
-        let mut broker_epoch = None;
+    /// Reads from the header to the end. `note` gets the events with their line numbers, except for
+    /// the replicas' steps and reads, which are not parsed.
+    pub fn skim(
+        mut self,
+        mut note: impl FnMut(&Event, u64) -> Result<(), Finding>,
+    ) -> Result<Ending, Finding> {
         let ending = loop {
-            if !reader.advance()? {
-                return Err(reader.finding(
+            if !self.advance()? {
+                return Err(self.finding(
                     "the log has no end; restore it, or stop its broker, after starting it again \
                      if it was killed"
                         .to_owned(),
                 ));
             }
-            if reader.text.starts_with(b"{\"step\"") || reader.text.starts_with(b"{\"read\"") {
+            if self.text.starts_with(b"{\"step\"") || self.text.starts_with(b"{\"read\"") {
                 continue;
             }
-            match reader.parse()? {
-                Line::End { how, events } if events == reader.number - 2 => break how,
-                Line::End { events, .. } => {
-                    let found = reader.number - 2;
-                    return Err(
-                        reader.unreadable(format!("{found} events, but this says {events}"))
-                    );
+            let found = self.number - 2;
+            match self.parse()? {
+                Event::Line(Line::End { how, events }) if events == found => break how,
+                Event::Line(Line::End { events, .. }) => {
+                    return Err(self.unreadable(format!("{found} events, but this says {events}")));
                 }
-                Line::Restored(it) => _ = broker_epoch.get_or_insert(it.broker_epoch),
-                line => self.note(&line, &reader)?,
+                event => note(&event, self.number)?,
             }
         };
-        while reader.advance()? {
-            if !reader.text.trim_ascii().is_empty() {
-                return Err(reader.unreadable("a line follows the end"));
+        while self.advance()? {
+            if !self.text.trim_ascii().is_empty() {
+                return Err(self.unreadable("a line follows the end"));
             }
         }
-        Ok(LogFile { path: path.to_owned(), broker, incarnation, broker_epoch, ending })
+        Ok(ending)
     }
+}
 
-    /// Notes an event of a controller.
-    fn note(&mut self, line: &Line, reader: &Reader) -> Result<(), Finding> {
-        let (of, index, brokers): (_, _, Vec<BrokerId>) = match line {
-            Line::Created { of, index, shows } => {
-                (of, index, shows.image.brokers.keys().copied().collect())
-            }
-            Line::Decided(Decision { of, index, took, .. }) => match took {
-                ControllerInput::Register { broker, .. } => (of, index, vec![*broker]),
-                _ => (of, index, Vec::new()),
-            },
-            Line::Deleted { of, index } => (of, index, Vec::new()),
-            Line::Unmodelled { of: (topic, index), how } => {
-                let how = super::json(how).replace('"', "");
-                return Err(reader.finding(format!(
-                    "partition {index} of topic {topic} was {how}, which the judge cannot follow; \
-                     log a run without that"
-                )));
-            }
-            _ => return Ok(()),
-        };
-        let nonce = *of.0.0.first_chunk().expect("an id has 16 bytes");
-        let (cluster, first) = self.cluster.get_or_insert_with(|| (nonce, reader.path.clone()));
-        if *cluster != nonce {
-            let what = format!("another cluster than in {}; name one run", first.display());
-            return Err(reader.finding(what));
-        }
-        self.indexes.entry(*of).or_default().insert(*index);
-        for broker in brokers {
-            self.registered.entry(broker).or_insert_with(|| {
-                reader.finding(format!("broker {broker} has no log; put all logs in one folder"))
-            });
-        }
-        if self.registered.len() > MAX_BROKERS {
-            return Err(reader.finding(format!("more than {MAX_BROKERS} brokers; run fewer")));
-        }
-        Ok(())
-    }
+fn version_of(path: &Path) -> Option<u32> {
+    let (format, version) = Reader::open(path).and_then(|it| it.kind()).ok()?;
+    (format == FORMAT).then_some(version)
+}
+
+/// Whether this file begins like a broker's process log, in a version that the judge reads.
+pub fn is_brokers_log(path: &Path) -> bool {
+    version_of(path).is_some_and(|it| VERSIONS.contains(&it))
+}
+
+/// Whether this file begins like a broker's process log in version 2. See [`is_brokers_log`].
+pub fn is_version_2(path: &Path) -> bool {
+    version_of(path) == Some(line::VERSION)
 }

@@ -3,48 +3,50 @@
 //! An event waits until what it takes has been sent. No event of one broker disables that of
 //! another, so there is nothing to backtrack: if all brokers wait, no order exists.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use klog::controller::{ControllerEffect, ControllerInput};
 use klog::replica::io::{Effect, Input};
-use klog::witness::PartitionId;
 use klog::witness::line::{Decision, Ending, Line, Step};
+use klog::witness::{Event, PartitionId};
 
-use super::files::{LogFile, Reader, Survey};
 use super::partition::{EARLIER_INDEX, Lives, Partition};
+use super::survey::{Events, Process, Survey};
 use super::{Allowed, Finding, JudgeError, Objection, Place};
 
 /// The most events of one broker in a row, so that few messages are in flight.
 const TURN: usize = 1024;
 
 /// A position in the logs of one broker.
-struct Cursor {
+struct Cursor<'a> {
     /// The open log, and the one after this broker's last.
     log: usize,
     end: usize,
-    reader: Reader,
+    events: Events<'a>,
     /// Its next event; `None` after its last.
-    next: Option<Line>,
+    next: Option<Cow<'a, Event>>,
+    line: u64,
     waits_for: &'static str,
     /// The highest index of the metadata log in the open log.
     index: u64,
 }
 
 struct Merge<'a> {
-    logs: &'a [LogFile],
+    logs: &'a [Process<'a>],
     partitions: BTreeMap<PartitionId, Partition>,
     lives: Lives,
     allowed: Allowed,
 }
 
-pub fn judge(Survey { logs, indexes, .. }: Survey) -> Result<Allowed, JudgeError> {
+pub fn judge(Survey { logs, indexes, .. }: Survey<'_>) -> Result<Allowed, JudgeError> {
     let partitions = indexes.into_iter().map(|(id, all)| (id, Partition::new(all))).collect();
-    let life = |log: &LogFile| Some(((log.broker, log.broker_epoch?), (log.ending, false)));
+    let life = |log: &Process<'_>| Some(((log.broker, log.broker_epoch?), (log.ending, false)));
     let lives = logs.iter().filter_map(life).collect();
     let mut merge = Merge { logs: &logs, partitions, lives, allowed: Allowed::default() };
     let mut cursors = Vec::new();
     for own in logs.chunk_by(|one, other| one.broker == other.broker) {
-        let first = cursors.last().map_or(0, |it: &Cursor| it.end);
+        let first = cursors.last().map_or(0, |it: &Cursor<'_>| it.end);
         cursors.push(Cursor::open(&logs, first, first + own.len())?);
     }
     loop {
@@ -61,33 +63,36 @@ pub fn judge(Survey { logs, indexes, .. }: Survey) -> Result<Allowed, JudgeError
     }
 }
 
-impl Cursor {
-    fn open(logs: &[LogFile], log: usize, end: usize) -> Result<Self, JudgeError> {
-        let mut reader = Reader::open(&logs[log].path).map_err(JudgeError::Unreadable)?;
-        let next = Some(reader.next().map_err(JudgeError::Unreadable)?);
-        Ok(Self { log, end, reader, next, waits_for: "", index: 0 })
+impl<'a> Cursor<'a> {
+    fn open(logs: &[Process<'a>], log: usize, end: usize) -> Result<Self, JudgeError> {
+        let mut events = logs[log].events().map_err(JudgeError::Unreadable)?;
+        let next = Some(events.next().map_err(JudgeError::Unreadable)?);
+        Ok(Self { log, end, events, next, line: 2, waits_for: "", index: 0 })
     }
 
-    fn advance(&mut self, logs: &[LogFile]) -> Result<(), JudgeError> {
-        match self.next.take() {
-            Some(Line::End { .. }) if self.log + 1 == self.end => {}
-            Some(Line::End { .. }) => *self = Self::open(logs, self.log + 1, self.end)?,
-            _ => self.next = Some(self.reader.next().map_err(JudgeError::Unreadable)?),
+    fn advance(&mut self, logs: &[Process<'a>]) -> Result<(), JudgeError> {
+        if !matches!(self.next.as_deref(), Some(Event::Line(Line::End { .. }))) {
+            self.next = Some(self.events.next().map_err(JudgeError::Unreadable)?);
+            self.line += 1;
+        } else if self.log + 1 < self.end {
+            *self = Self::open(logs, self.log + 1, self.end)?;
+        } else {
+            self.next = None;
         }
         Ok(())
     }
 
     fn place(&self) -> Place {
-        Place { log: self.log, line: self.reader.number }
+        Place { log: self.log, line: self.line }
     }
 }
 
-impl Merge<'_> {
+impl<'a> Merge<'a> {
     /// Returns whether it has taken any event.
-    fn turn(&mut self, cursor: &mut Cursor) -> Result<bool, JudgeError> {
+    fn turn(&mut self, cursor: &mut Cursor<'a>) -> Result<bool, JudgeError> {
         for taken in 0..TURN {
-            let Some(line) = &cursor.next else { return Ok(true) };
-            match self.take(line, cursor.place(), &mut cursor.index) {
+            let Some(event) = &cursor.next else { return Ok(true) };
+            match self.take(event, cursor.place(), &mut cursor.index) {
                 Ok(()) => cursor.advance(self.logs)?,
                 Err(Objection::Never(what)) => return Err(self.refusal(cursor.place(), &what)),
                 Err(Objection::NotYet(what)) => {
@@ -99,8 +104,11 @@ impl Merge<'_> {
         Ok(true)
     }
 
-    fn take(&mut self, line: &Line, place: Place, highest: &mut u64) -> Result<(), Objection> {
-        let LogFile { broker, broker_epoch, ending, .. } = self.logs[place.log];
+    fn take(&mut self, event: &Event, place: Place, highest: &mut u64) -> Result<(), Objection> {
+        let Event::Line(line) = event else {
+            return Err("the judge cannot follow this event".to_owned().into());
+        };
+        let Process { broker, broker_epoch, ending, .. } = self.logs[place.log];
         match *line {
             Line::Restored(ref it) if Some(it.broker_epoch) != broker_epoch => {
                 return Err("the process has two broker epochs".to_owned().into());
@@ -143,29 +151,32 @@ impl Merge<'_> {
     }
 
     fn refusal(&self, Place { log, line }: Place, what: &str) -> JudgeError {
-        let LogFile { path, broker, .. } = &self.logs[log];
+        let Process { path, broker, .. } = &self.logs[log];
         let what = format!("broker {broker}: {what}");
         JudgeError::Refused(Finding { file: path.clone(), line, what })
     }
 
     /// Every broker waits. Most only wait for another that does; the one to name waits for
     /// something that is in the rest of no log.
-    fn blame(&self, mut cursors: Vec<Cursor>) -> Result<JudgeError, JudgeError> {
-        let waiting = |it: &Cursor| Some((it.place(), it.waits_for, it.next.clone()?));
+    fn blame(&self, mut cursors: Vec<Cursor<'a>>) -> Result<JudgeError, JudgeError> {
+        let waiting =
+            |it: &Cursor<'_>| Some((it.place(), it.waits_for, it.next.as_deref()?.clone()));
         let mut all: Vec<_> = cursors.iter().filter_map(waiting).collect();
         all.sort_by_key(|it| it.1 == EARLIER_INDEX);
         let mut starved: Vec<_> = all.iter().collect();
         for cursor in &mut cursors {
             while let Some(later) = cursor.next.as_ref().filter(|_| !starved.is_empty()) {
-                starved.retain(|(place, what, line)| {
-                    *what != EARLIER_INDEX && (place.log == cursor.log || !supplies(later, line))
+                starved.retain(|(place, what, event)| {
+                    *what != EARLIER_INDEX && (place.log == cursor.log || !supplies(later, event))
                 });
                 cursor.advance(self.logs)?;
             }
         }
-        let describe = |(_, what, line): &(_, &str, Line)| match line {
-            Line::Step(step) => format!("{what}: {}", super::json(&step.took)),
-            Line::Decided(decision) => format!("{what}: {}", super::json(&decision.took)),
+        let describe = |(_, what, event): &(_, &str, Event)| match event {
+            Event::Line(Line::Step(step)) => format!("{what}: {}", super::json(&step.took)),
+            Event::Line(Line::Decided(decision)) => {
+                format!("{what}: {}", super::json(&decision.took))
+            }
             _ => (*what).to_owned(),
         };
         if let Some(first) = starved.first() {
@@ -179,10 +190,11 @@ impl Merge<'_> {
 }
 
 /// Whether the `later` event may give what the other waits for.
-fn supplies(later: &Line, waiting: &Line) -> bool {
+fn supplies(later: &Event, waiting: &Event) -> bool {
     if later.partition().is_some() && later.partition() != waiting.partition() {
         return false;
     }
+    let (Event::Line(waiting), Event::Line(later)) = (waiting, later) else { return false };
     match (waiting, later) {
         (Line::Step(Step { took, .. }), Line::Step(later)) => match (took, &later.took) {
             (Input::Fetch { fetch: wanted, .. }, _) => later

@@ -79,7 +79,7 @@ const EXEMPT: &[(&str, Impurity, &str)] = &[
     ("impl/src/server/session.rs", Impurity::Chance, "names a cluster and an incarnation"),
     ("impl/src/server/command.rs", Impurity::Process, "starts the brokers of `klog cluster`"),
     ("impl/src/server/command.rs", Impurity::Environment, "finds its own program"),
-    ("impl/src/witness.rs", Impurity::File, "writes the process log"),
+    ("impl/src/witness/file.rs", Impurity::File, "writes the process log"),
     ("impl/src/main.rs", Impurity::File, "reads a password from standard input"),
     ("impl/src/main.rs", Impurity::Process, "ends the process with a code"),
     ("model/src/search.rs", Impurity::Clock, "hands a search its --max-seconds"),

@@ -1,0 +1,154 @@
+//! The events of a process log: format `klog-process`, version 3.
+//!
+//! It has the lines of version 2 ([`super::line`]), written alike, and the kinds that are here.
+
+use std::fmt;
+
+use serde::de::value::{EnumAccessDeserializer, StrDeserializer};
+use serde::de::{DeserializeSeed, EnumAccess, VariantAccess as _, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::PartitionId;
+use super::line::{ControllerState, Decision, Header, Line};
+use crate::controller::{ControllerEffect, Reassignment};
+use crate::types::{BrokerId, Offset};
+
+/// The `version` that a broker writes.
+pub const VERSION: u32 = 3;
+
+/// The first line of a log in this version.
+pub fn header(broker: BrokerId, incarnation: u32) -> Header {
+    Header { version: VERSION, ..Header::new(broker, incarnation) }
+}
+
+/// Every other line.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Event {
+    /// The controller has accepted a reassignment, or its cancellation.
+    Reassigned(Reassigned),
+    /// The partition's topic is compacted from now on.
+    Compactable(Compactable),
+    /// The replica is about to replace the front of its log by what its cleaner has left of it.
+    Compacted(Compacted),
+    /// The broker is about to delete its log of this partition.
+    Removed(PartitionId),
+    /// After the end of this process, the broker got an empty disk. It is the last event.
+    DiskReplaced,
+    /// What version 2 has too.
+    #[serde(untagged)]
+    Line(Line),
+}
+
+/// See [`Event::Reassigned`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Reassigned {
+    pub of: PartitionId,
+    pub index: u64,
+    /// `None` cancels.
+    pub target: Option<Vec<BrokerId>>,
+    pub did: Vec<ControllerEffect>,
+    pub shows: ControllerState,
+    pub in_progress: Reassignment,
+}
+
+/// See [`Event::Compactable`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Compactable {
+    pub of: PartitionId,
+    pub index: u64,
+}
+
+/// See [`Event::Compacted`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Compacted {
+    /// The partition.
+    pub of: PartitionId,
+    /// The batches from this offset on stay as they are.
+    pub upto: Offset,
+}
+
+impl Event {
+    /// `None` if it is about the whole broker.
+    pub fn partition(&self) -> Option<PartitionId> {
+        match self {
+            Self::Reassigned(Reassigned { of, .. })
+            | Self::Compactable(Compactable { of, .. })
+            | Self::Compacted(Compacted { of, .. })
+            | Self::Removed(of) => Some(*of),
+            Self::DiskReplaced => None,
+            Self::Line(line) => line.partition(),
+        }
+    }
+
+    /// The position in the metadata log of the command that caused it, if one did.
+    pub fn index(&self) -> Option<u64> {
+        match self {
+            Self::Reassigned(Reassigned { index, .. })
+            | Self::Compactable(Compactable { index, .. })
+            | Self::Line(
+                Line::Created { index, .. }
+                | Line::Decided(Decision { index, .. })
+                | Line::Deleted { index, .. },
+            ) => Some(*index),
+            _ => None,
+        }
+    }
+}
+
+/// A derived reader would buffer each line, and then fail on the maps whose keys are numbers.
+impl<'de> Deserialize<'de> for Event {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_enum("Event", &[], ByKind)
+    }
+}
+
+struct ByKind;
+
+impl<'de> Visitor<'de> for ByKind {
+    type Value = Event;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an event")
+    }
+
+    fn visit_enum<A: EnumAccess<'de>>(self, event: A) -> Result<Event, A::Error> {
+        let (kind, content) = event.variant::<String>()?;
+        match kind.as_str() {
+            "reassigned" => content.newtype_variant().map(Event::Reassigned),
+            "compactable" => content.newtype_variant().map(Event::Compactable),
+            "compacted" => content.newtype_variant().map(Event::Compacted),
+            "removed" => content.newtype_variant().map(Event::Removed),
+            "disk-replaced" => content.unit_variant().map(|()| Event::DiskReplaced),
+            _ => Line::deserialize(EnumAccessDeserializer::new(Begun::<A> { kind, content }))
+                .map(Event::Line),
+        }
+    }
+}
+
+/// An event whose kind has been read.
+struct Begun<'de, A: EnumAccess<'de>> {
+    kind: String,
+    content: A::Variant,
+}
+
+impl<'de, A: EnumAccess<'de>> EnumAccess<'de> for Begun<'de, A> {
+    type Error = A::Error;
+    type Variant = A::Variant;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(
+        self,
+        seed: S,
+    ) -> Result<(S::Value, A::Variant), A::Error> {
+        Ok((seed.deserialize(StrDeserializer::<A::Error>::new(&self.kind))?, self.content))
+    }
+}

@@ -1,0 +1,170 @@
+//! A process log as a file: its name, its lines, and its end after a kill.
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom, Write as _};
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+
+use super::event::{Event, header};
+use super::line::{Ending, Line};
+use crate::types::BrokerId;
+
+/// How a process ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    /// It died; what it wrote is kept.
+    Crash,
+    /// It died, and its logs may have lost what was not flushed.
+    PowerLoss,
+}
+
+/// The name of the log of a broker's process. Incarnations count from 1.
+pub fn file_name(broker: BrokerId, incarnation: u32) -> String {
+    format!("broker-{broker}.{incarnation}.jsonl")
+}
+
+/// Ends the newest log of a broker whose process has ended, unless the broker has. Whoever runs the
+/// processes calls this. A log that a process still writes is left alone.
+pub fn end_log(folder: &Path, broker: BrokerId, end: End) -> io::Result<()> {
+    let Some(log) = Abandoned::newest(folder, broker)?.filter(|it| it.ending.is_none()) else {
+        return Ok(());
+    };
+    log.end(None, if end == End::Crash { Ending::Crash } else { Ending::PowerLoss })
+}
+
+/// Like [`end_log`], and notes that the broker will start on an empty disk.
+pub fn replace_disk(folder: &Path, broker: BrokerId) -> io::Result<()> {
+    let Some(log) = Abandoned::newest(folder, broker)? else { return Ok(()) };
+    let how = log.ending.unwrap_or(Ending::Crash);
+    log.end(Some(&Event::DiskReplaced), how)
+}
+
+/// A log that no process writes.
+struct Abandoned {
+    file: File,
+    broker: BrokerId,
+    incarnation: u32,
+    /// The whole lines before the end. A torn line's step has had no effect.
+    lines: u64,
+    bytes: u64,
+    ending: Option<Ending>,
+}
+
+impl Abandoned {
+    fn newest(folder: &Path, broker: BrokerId) -> io::Result<Option<Self>> {
+        let incarnation = incarnations(folder, broker)?;
+        if incarnation == 0 {
+            return Ok(None);
+        }
+        let path = folder.join(file_name(broker, incarnation));
+        let file = File::options().read(true).write(true).open(path)?;
+        match file.try_lock() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => return Ok(None),
+            Err(TryLockError::Error(error)) => return Err(error),
+        }
+        let (mut reader, mut text) = (BufReader::new(&file), Vec::new());
+        let (mut lines, mut bytes, mut ending) = (0, 0, None);
+        while reader.read_until(b'\n', &mut text)? > 0 && text.ends_with(b"\n") {
+            if text.starts_with(b"{\"end\"") {
+                // One that is damaged is for the judge to name.
+                let Ok(Line::End { how, .. }) = serde_json::from_slice(&text) else {
+                    return Ok(None);
+                };
+                ending = Some(how);
+                break;
+            }
+            (lines, bytes) = (lines + 1, bytes + text.len() as u64);
+            text.clear();
+        }
+        Ok(Some(Self { file, broker, incarnation, lines, bytes, ending }))
+    }
+
+    fn end(mut self, last: Option<&Event>, how: Ending) -> io::Result<()> {
+        let mut text = Vec::new();
+        if self.lines == 0 {
+            push_line(&mut text, &header(self.broker, self.incarnation));
+        }
+        if let Some(event) = last {
+            push_line(&mut text, event);
+        }
+        let events = self.lines.max(1) - 1 + u64::from(last.is_some());
+        push_line(&mut text, &Line::End { how, events });
+        self.file.set_len(self.bytes)?;
+        self.file.seek(SeekFrom::End(0))?;
+        self.file.write_all(&text)
+    }
+}
+
+/// How many logs of this broker there are.
+fn incarnations(folder: &Path, broker: BrokerId) -> io::Result<u32> {
+    let mut count = 0;
+    while folder.join(file_name(broker, count + 1)).try_exists()? {
+        count += 1;
+    }
+    Ok(count)
+}
+
+fn push_line(text: &mut Vec<u8>, line: &impl Serialize) {
+    serde_json::to_writer(&mut *text, line).expect("a line is plain data");
+    text.push(b'\n');
+}
+
+/// The log of the running process.
+#[derive(Debug)]
+pub(super) struct LogFile {
+    path: PathBuf,
+    /// Locked for as long as the process lives.
+    file: File,
+    text: Vec<u8>,
+    events: u64,
+    /// The length of the last line, once the broker has stopped.
+    end_bytes: Option<usize>,
+    /// Why a write has failed. None is tried after it.
+    pub failure: Option<String>,
+}
+
+impl LogFile {
+    pub fn create(folder: &Path, broker: BrokerId) -> io::Result<Self> {
+        fs::create_dir_all(folder)?;
+        end_log(folder, broker, End::Crash)?;
+        let incarnation = incarnations(folder, broker)? + 1;
+        let path = folder.join(file_name(broker, incarnation));
+        let (mut file, mut text) = (File::create_new(&path)?, Vec::new());
+        file.lock()?;
+        push_line(&mut text, &header(broker, incarnation));
+        file.write_all(&text)?;
+        Ok(Self { path, file, text, events: 0, end_bytes: None, failure: None })
+    }
+
+    pub fn stop(&mut self) {
+        self.end_bytes.get_or_insert(0);
+        self.write(None);
+    }
+
+    pub fn write(&mut self, event: Option<&Event>) {
+        if self.failure.is_none()
+            && let Err(error) = self.write_once(event)
+        {
+            let path = self.path.display();
+            self.failure = Some(format!("{path}: {error}; make room for the process log"));
+        }
+    }
+
+    /// One write. The quorum outlives a clean stop: its events go in before the last line.
+    fn write_once(&mut self, event: Option<&Event>) -> io::Result<()> {
+        self.text.clear();
+        if let Some(event) = event {
+            push_line(&mut self.text, event);
+            self.events += 1;
+        }
+        if let Some(bytes) = &mut self.end_bytes {
+            self.file.seek(SeekFrom::End(-(*bytes as i64)))?;
+            let before = self.text.len();
+            push_line(&mut self.text, &Line::End { how: Ending::Stop, events: self.events });
+            *bytes = self.text.len() - before;
+        }
+        self.file.write_all(&self.text)
+    }
+}

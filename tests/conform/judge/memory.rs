@@ -1,0 +1,53 @@
+//! A process log in memory, and the file that says the same.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::Path;
+
+use klog::types::BrokerId;
+use klog::witness::line::{Ending, Line};
+use klog::witness::{Event, event, file_name};
+use serde::Serialize;
+
+/// What one process has told a [`Witness::to`](klog::witness::Witness::to), and how it ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct ProcessLog {
+    pub broker: BrokerId,
+    /// Counts this broker's processes from 1.
+    pub incarnation: u32,
+    /// The first is line 2 of its file.
+    pub events: Vec<Event>,
+    pub ending: Ending,
+}
+
+impl ProcessLog {
+    /// With these fields.
+    pub fn new(broker: BrokerId, incarnation: u32, events: Vec<Event>, ending: Ending) -> Self {
+        Self { broker, incarnation, events, ending }
+    }
+
+    /// Its last line.
+    pub(super) fn end(&self) -> Event {
+        Event::Line(Line::End { how: self.ending, events: self.events.len() as u64 })
+    }
+}
+
+/// Writes the files that these processes would have written, and makes the folder if need be.
+pub fn write_logs(folder: &Path, logs: &[ProcessLog]) -> io::Result<()> {
+    fs::create_dir_all(folder)?;
+    for log in logs {
+        let path = folder.join(file_name(log.broker, log.incarnation));
+        let mut file = BufWriter::new(File::create(path)?);
+        write_line(&mut file, &event::header(log.broker, log.incarnation))?;
+        log.events.iter().chain([&log.end()]).try_for_each(|it| write_line(&mut file, it))?;
+        file.flush()?;
+    }
+    Ok(())
+}
+
+fn write_line(file: &mut impl Write, line: &impl Serialize) -> io::Result<()> {
+    serde_json::to_writer(&mut *file, line)?;
+    file.write_all(b"\n")
+}

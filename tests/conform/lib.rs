@@ -47,5 +47,6 @@ pub mod own;
 pub mod replay;
 pub mod rng;
 pub mod script;
+pub mod simulator;
 
 pub use crate::deprecated::root::*;

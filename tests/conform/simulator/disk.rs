@@ -1,0 +1,275 @@
+//! A machine's disk as a process uses it: its calls take time, fail, or are the process's last.
+
+mod store;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+
+use klog_host::{Entry, File, Files, Held, Open};
+
+use super::chance::{Chance as _, MS, Nanos};
+use super::executor::{Executor, Fate, Life};
+use super::lock;
+use crate::rng::SplitMix64;
+use store::{Node, Store};
+
+const SIZE: u64 = 1 << 40;
+/// What the error of a failed flush says.
+pub const FAILED_FLUSH: &str = "the disk has failed to flush";
+/// What the error of a write to a full disk says.
+pub const NO_SPACE: &str = "the disk is full";
+
+/// Ends the process in the middle of a later call.
+#[derive(Clone, Debug)]
+pub struct Fuse {
+    /// So many calls that change the disk succeed before.
+    pub calls: u32,
+    /// Only flushes, truncations and changes of directories count, which are rarer than appends.
+    pub skips_appends: bool,
+    pub fate: Fate,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Call {
+    Append,
+    Change,
+    Flush,
+}
+
+#[derive(Debug)]
+pub struct Disk {
+    store: Store,
+    locks: BTreeMap<PathBuf, (Arc<Life>, Weak<()>)>,
+    rng: SplitMix64,
+    /// The longest that a flush usually takes.
+    usual_flush: Nanos,
+    /// If it is not 0, a flush takes between three quarters of this and all of it.
+    pub slow_flush: Nanos,
+    pub fuse: Option<Fuse>,
+    /// So many flushes succeed, and then one fails.
+    pub good_flushes: Option<u32>,
+    /// So many more bytes fit.
+    pub room: Option<u64>,
+    /// Whether a power loss may keep later pages of a file without earlier ones.
+    pub makes_holes: bool,
+}
+
+impl Disk {
+    pub fn new(mut rng: SplitMix64) -> Self {
+        Self {
+            store: Store::default(),
+            locks: BTreeMap::new(),
+            usual_flush: rng.one_of(&[MS / 10, MS / 2, 2 * MS]),
+            rng,
+            slow_flush: 0,
+            fuse: None,
+            good_flushes: None,
+            room: None,
+            makes_holes: false,
+        }
+    }
+
+    /// Returns whether a file has lost bytes.
+    pub fn lose_power(&mut self) -> bool {
+        self.store.lose_power(&mut self.rng, self.makes_holes)
+    }
+
+    /// An empty disk takes its place. No process may be running.
+    pub fn replace(&mut self) {
+        self.store = Store::default();
+    }
+}
+
+/// A disk, and the process that uses it.
+#[derive(Clone)]
+pub struct Mount {
+    pub disk: Arc<Mutex<Disk>>,
+    pub life: Arc<Life>,
+    pub executor: Arc<Executor>,
+}
+
+impl fmt::Debug for Mount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the disk of machine {}", self.life.place)
+    }
+}
+
+impl Mount {
+    fn disk(&self) -> io::Result<MutexGuard<'_, Disk>> {
+        if self.life.is_over() { Err(ended()) } else { Ok(lock(&self.disk)) }
+    }
+
+    /// Makes a call that changes the disk. If it is the process's last, it may not take effect.
+    fn call<T>(&self, call: Call, work: impl FnOnce(&mut Disk) -> io::Result<T>) -> io::Result<T> {
+        let disk = &mut *self.disk()?;
+        let counts = |fuse: &&mut Fuse| call != Call::Append || !fuse.skips_appends;
+        if let Some(fuse) = disk.fuse.as_mut().filter(counts) {
+            if fuse.calls == 0 {
+                self.life.end(fuse.fate.clone());
+                disk.fuse = None;
+                if call == Call::Append || disk.rng.ratio(1, 2) {
+                    drop(work(disk));
+                }
+                return Err(ended());
+            }
+            fuse.calls -= 1;
+        }
+        work(disk)
+    }
+
+    fn flush_by(&self, work: impl FnOnce(&mut Store) -> io::Result<()>) -> io::Result<()> {
+        self.call(Call::Flush, |disk| {
+            self.executor.charge(match disk.slow_flush {
+                0 => disk.rng.between(disk.usual_flush / 4, disk.usual_flush),
+                slow => disk.rng.between(slow / 4 * 3, slow),
+            });
+            let fails = disk.good_flushes == Some(0);
+            disk.good_flushes = disk.good_flushes.and_then(|count| count.checked_sub(1));
+            if fails { Err(io::Error::other(FAILED_FLUSH)) } else { work(&mut disk.store) }
+        })
+    }
+}
+
+fn ended() -> io::Error {
+    io::Error::other("the process has ended")
+}
+
+impl Files for Mount {
+    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
+        let file = match how {
+            Open::Create => self.call(Call::Change, |disk| disk.store.create_file(path))?,
+            Open::Read | Open::Append => self.disk()?.store.file(path)?,
+        };
+        Ok(Arc::new(Handle { mount: self.clone(), file, how }))
+    }
+
+    fn entry(&self, path: &Path) -> io::Result<Option<Entry>> {
+        let store = &self.disk()?.store;
+        Ok(store.find(path).map(|node| match node {
+            Node::File(file) => Entry::File(store.files[file].bytes.len() as u64),
+            Node::Directory(_) => Entry::Directory,
+        }))
+    }
+
+    fn list(&self, directory: &Path) -> io::Result<Vec<(String, bool)>> {
+        let mut disk = self.disk()?;
+        let names = disk.store.directory(directory)?.names.iter();
+        Ok(names.map(|(name, node)| (name.clone(), matches!(node, Node::Directory(_)))).collect())
+    }
+
+    fn canonical(&self, path: &Path) -> io::Result<PathBuf> {
+        self.disk()?.store.find(path).ok_or(ErrorKind::NotFound)?;
+        Ok(Path::new("/").join(path).components().collect())
+    }
+
+    fn create_directory(&self, path: &Path) -> io::Result<()> {
+        self.call(Call::Change, |disk| disk.store.create_directory(path))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.call(Call::Change, |disk| disk.store.rename(from, to))
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.call(Call::Change, |disk| {
+            disk.store.file(path).and_then(|_| disk.store.set(path, None))
+        })
+    }
+
+    /// One name after the other, so that a crash can leave a part.
+    fn remove_directory(&self, path: &Path) -> io::Result<()> {
+        for (name, is_directory) in self.list(path)? {
+            let inner = path.join(name);
+            if is_directory { self.remove_directory(&inner) } else { self.remove(&inner) }?;
+        }
+        self.call(Call::Change, |disk| disk.store.set(path, None))
+    }
+
+    fn sync_directory(&self, path: &Path) -> io::Result<()> {
+        self.flush_by(|store| store.directory(path).map(store::Directory::flush))
+    }
+
+    fn flush(&self, path: &Path) -> io::Result<()> {
+        self.flush_by(|store| store.file(path).map(|file| store.files[file].flush()))
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Held> {
+        let mut disk = self.disk()?;
+        if disk.store.find(path).is_none() {
+            disk.store.create_file(path)?;
+        }
+        if disk.locks.get(path).is_some_and(|it| !it.0.is_over() && it.1.strong_count() > 0) {
+            return Err(ErrorKind::WouldBlock.into());
+        }
+        let held = Arc::new(());
+        disk.locks.insert(path.to_owned(), (self.life.clone(), Arc::downgrade(&held)));
+        Ok(Box::new(held))
+    }
+
+    fn space(&self, _directory: &Path) -> io::Result<[u64; 2]> {
+        Ok([SIZE, self.disk()?.room.unwrap_or(SIZE)])
+    }
+}
+
+#[derive(Debug)]
+struct Handle {
+    mount: Mount,
+    file: usize,
+    how: Open,
+}
+
+impl Handle {
+    fn writable(&self) -> io::Result<&Mount> {
+        if self.how == Open::Read {
+            Err(ErrorKind::PermissionDenied.into())
+        } else {
+            Ok(&self.mount)
+        }
+    }
+}
+
+impl File for Handle {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.mount.disk()?.store.files[self.file].bytes.len() as u64)
+    }
+
+    fn read_at(&self, bytes: &mut [u8], position: u64) -> io::Result<()> {
+        let disk = self.mount.disk()?;
+        let rest = disk.store.files[self.file].bytes.get(position as usize..).unwrap_or_default();
+        bytes.copy_from_slice(rest.get(..bytes.len()).ok_or(ErrorKind::UnexpectedEof)?);
+        Ok(())
+    }
+
+    fn append(&self, bytes: &[u8]) -> io::Result<()> {
+        self.writable()?.call(Call::Append, |disk| {
+            let mut count = disk.room.unwrap_or(SIZE).min(bytes.len() as u64);
+            if self.mount.life.is_over() {
+                let torn = disk.rng.between(0, count);
+                count = disk.rng.one_of(&[0, torn, count]);
+            }
+            disk.room = disk.room.map(|room| room - count);
+            let written = &bytes[..count as usize];
+            self.mount.executor.absorb(written);
+            disk.store.files[self.file].bytes.extend_from_slice(written);
+            let full = || io::Error::new(ErrorKind::StorageFull, NO_SPACE);
+            if written.len() < bytes.len() { Err(full()) } else { Ok(()) }
+        })
+    }
+
+    fn truncate(&self, length: u64) -> io::Result<()> {
+        self.writable()?.call(Call::Change, |disk| {
+            disk.store.files[self.file].truncate(length as usize);
+            Ok(())
+        })
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.mount.flush_by(|store| {
+            store.files[self.file].flush();
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,199 @@
+//! What is on a disk, what of it is durable, and what a power loss leaves.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::path::{Component, Path};
+
+use crate::rng::SplitMix64;
+use crate::simulator::chance::Chance as _;
+
+/// What reaches the disk as a whole, or not at all.
+const SECTOR: usize = 512;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Node {
+    File(usize),
+    Directory(usize),
+}
+
+#[derive(Debug, Default)]
+pub struct Content {
+    pub bytes: Vec<u8>,
+    /// So many of the bytes are durable.
+    clean: usize,
+    /// What follows them on the disk, although it has been truncated.
+    truncated: Vec<u8>,
+}
+
+impl Content {
+    pub fn truncate(&mut self, length: usize) {
+        if length < self.clean {
+            self.truncated.splice(..0, self.bytes[length..self.clean].iter().copied());
+            self.clean = length;
+        }
+        self.bytes.resize(length, 0);
+    }
+
+    pub fn flush(&mut self) {
+        (self.clean, self.truncated) = (self.bytes.len(), Vec::new());
+    }
+
+    /// Returns how many bytes are not as they were.
+    fn lose_power(&mut self, rng: &mut SplitMix64, makes_holes: bool) -> u64 {
+        if self.clean == self.bytes.len() && self.truncated.is_empty() {
+            return 0;
+        }
+        let written = self.bytes.split_off(self.clean);
+        // A short loss is likelier than a long one: the system writes back as time goes by.
+        let lost = (rng.spread(1, written.len().max(1) as u64) as usize).min(written.len());
+        let kept = written.len() - lost;
+        match rng.below(if makes_holes { 10 } else { 6 }) {
+            0 => self.bytes.extend(&written),
+            1 | 2 => self.bytes.append(&mut self.truncated),
+            3 | 4 => self.bytes.extend(&written[..kept]),
+            5 => self.bytes.extend(written[..kept].iter().chain(&vec![0; lost])),
+            _ => {
+                let mut is_written = rng.ratio(1, 2);
+                for (index, new) in written.iter().enumerate() {
+                    if self.bytes.len().is_multiple_of(SECTOR) {
+                        is_written = rng.ratio(2, 3);
+                    }
+                    let old = self.truncated.get(index).unwrap_or(&0);
+                    self.bytes.push(*if is_written { new } else { old });
+                }
+            }
+        }
+        let same = self.bytes[self.clean..].iter().zip(&written).take_while(|it| it.0 == it.1);
+        let changed = written.len() - same.count();
+        self.flush();
+        changed as u64
+    }
+}
+
+/// Names that get a node or lose theirs, all at once.
+type Change = Vec<(String, Option<Node>)>;
+
+#[derive(Debug, Default)]
+pub struct Directory {
+    pub names: BTreeMap<String, Node>,
+    durable: BTreeMap<String, Node>,
+    unflushed: Vec<Change>,
+}
+
+impl Directory {
+    pub fn change(&mut self, change: Change) {
+        apply(&mut self.names, &change);
+        self.unflushed.push(change);
+    }
+
+    pub fn flush(&mut self) {
+        self.unflushed.drain(..).for_each(|change| apply(&mut self.durable, &change));
+    }
+
+    /// A journal keeps the changes of a directory in order.
+    fn lose_power(&mut self, rng: &mut SplitMix64) {
+        self.unflushed.truncate(rng.below(self.unflushed.len() + 1));
+        self.flush();
+        self.names.clone_from(&self.durable);
+    }
+}
+
+fn apply(names: &mut BTreeMap<String, Node>, change: &Change) {
+    for (name, node) in change {
+        match node {
+            Some(node) => names.insert(name.clone(), *node),
+            None => names.remove(name),
+        };
+    }
+}
+
+/// Files and directories by their numbers, also those that have no name any more.
+#[derive(Debug)]
+pub struct Store {
+    pub files: Vec<Content>,
+    /// The first is the root.
+    pub directories: Vec<Directory>,
+}
+
+impl Default for Store {
+    fn default() -> Self {
+        Self { files: Vec::new(), directories: vec![Directory::default()] }
+    }
+}
+
+impl Store {
+    pub fn find(&self, path: &Path) -> Option<Node> {
+        path.components().try_fold(Node::Directory(0), |node, part| match (node, part) {
+            (Node::Directory(at), Component::Normal(name)) => {
+                self.directories[at].names.get(name.to_str()?).copied()
+            }
+            (_, Component::RootDir | Component::CurDir) => Some(node),
+            _ => None,
+        })
+    }
+
+    pub fn file(&self, path: &Path) -> io::Result<usize> {
+        match self.find(path).ok_or(ErrorKind::NotFound)? {
+            Node::File(file) => Ok(file),
+            Node::Directory(_) => Err(ErrorKind::IsADirectory.into()),
+        }
+    }
+
+    pub fn directory(&mut self, path: &Path) -> io::Result<&mut Directory> {
+        match self.find(path).ok_or(ErrorKind::NotFound)? {
+            Node::Directory(directory) => Ok(&mut self.directories[directory]),
+            Node::File(_) => Err(ErrorKind::NotADirectory.into()),
+        }
+    }
+
+    /// Gives this path a node, or takes it away.
+    pub fn set(&mut self, path: &Path, node: Option<Node>) -> io::Result<()> {
+        let (parent, name) = split(path)?;
+        self.directory(parent)?.change(vec![(name, node)]);
+        Ok(())
+    }
+
+    pub fn create_file(&mut self, path: &Path) -> io::Result<usize> {
+        if self.find(path).is_some() {
+            return Err(ErrorKind::AlreadyExists.into());
+        }
+        self.set(path, Some(Node::File(self.files.len())))?;
+        self.files.push(Content::default());
+        Ok(self.files.len() - 1)
+    }
+
+    pub fn create_directory(&mut self, path: &Path) -> io::Result<()> {
+        if self.find(path).is_none() {
+            self.create_directory(split(path)?.0)?;
+            self.set(path, Some(Node::Directory(self.directories.len())))?;
+            self.directories.push(Directory::default());
+        }
+        self.directory(path).map(drop)
+    }
+
+    pub fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
+        let node = self.find(from).ok_or(ErrorKind::NotFound)?;
+        if self.directory(to).is_ok_and(|it| !it.names.is_empty()) {
+            return Err(ErrorKind::DirectoryNotEmpty.into());
+        }
+        let ((source, old), (target, new)) = (split(from)?, split(to)?);
+        if source == target {
+            self.directory(source)?.change(vec![(old, None), (new, Some(node))]);
+            return Ok(());
+        }
+        self.set(to, Some(node))?;
+        self.set(from, None)
+    }
+
+    /// Returns whether a file has lost bytes.
+    pub fn lose_power(&mut self, rng: &mut SplitMix64, makes_holes: bool) -> bool {
+        self.directories.iter_mut().for_each(|it| it.lose_power(rng));
+        self.files.iter_mut().map(|it| it.lose_power(rng, makes_holes)).sum::<u64>() > 0
+    }
+}
+
+fn split(path: &Path) -> io::Result<(&Path, String)> {
+    let name = path.file_name().and_then(|name| name.to_str());
+    let parts = path.parent().zip(name.map(str::to_owned));
+    parts.ok_or_else(|| ErrorKind::InvalidInput.into())
+}

@@ -1,0 +1,305 @@
+//! Tasks on one thread, in an order that a seed draws, and a clock that jumps to the next timer.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::panic::{self, AssertUnwindSafe};
+use std::pin::Pin;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex, Once, OnceLock};
+use std::task::{Context, Poll, Wake, Waker};
+
+use klog_host::Task;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::chance::{Chance as _, MS, Nanos};
+use super::lock;
+use crate::rng::SplitMix64;
+
+/// So many polls at one instant are a loop that never waits.
+const MAX_POLLS_AT_ONCE: u32 = 200_000;
+
+/// A machine: 0 is the clients', and the others have their broker's id.
+pub type Place = u8;
+
+/// How a process ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// It exited or was killed. Its machine runs on.
+    Crash,
+    PowerLoss,
+    /// Like a crash, with the message.
+    Panic(String),
+}
+
+/// A process, as its tasks, sockets and files know it.
+#[derive(Debug, Default)]
+pub struct Life {
+    pub place: Place,
+    /// Once it is set, nothing that the process does has any effect.
+    pub fate: OnceLock<Fate>,
+    pub is_paused: AtomicBool,
+    /// The longest time for which one of its threads waits for a core now and then.
+    pub stall: AtomicU64,
+}
+
+impl Life {
+    pub fn is_over(&self) -> bool {
+        self.fate.get().is_some()
+    }
+
+    /// Returns whether it was alive.
+    pub fn end(&self, fate: Fate) -> bool {
+        self.fate.set(fate).is_ok()
+    }
+}
+
+pub struct Executor {
+    now: AtomicU64,
+    /// When the blocking calls of the task that is being polled will have taken their time.
+    busy_until: AtomicU64,
+    digest: AtomicU64,
+    woken: Arc<Mutex<Vec<u64>>>,
+    timers: Mutex<Timers>,
+    tasks: Mutex<Tasks>,
+}
+
+#[derive(Default)]
+struct Timers {
+    due: BTreeMap<(Nanos, u64), Waker>,
+    count: u64,
+}
+
+struct Tasks {
+    all: BTreeMap<u64, Slot>,
+    /// Sorted, so that the order of wakes decides nothing.
+    ready: Vec<u64>,
+    count: u64,
+    polls_at_once: u32,
+    rng: SplitMix64,
+}
+
+struct Slot {
+    name: &'static str,
+    life: Arc<Life>,
+    /// `None` while it is polled.
+    task: Option<(Task, Waker)>,
+    busy_until: Nanos,
+}
+
+struct Alarm {
+    id: u64,
+    woken: Arc<Mutex<Vec<u64>>>,
+}
+
+impl Wake for Alarm {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        lock(&self.woken).push(self.id);
+    }
+}
+
+impl Executor {
+    pub fn new(rng: SplitMix64) -> Arc<Self> {
+        let tasks =
+            Tasks { all: BTreeMap::new(), ready: Vec::new(), count: 0, polls_at_once: 0, rng };
+        Arc::new(Self {
+            now: AtomicU64::new(0),
+            busy_until: AtomicU64::new(0),
+            digest: AtomicU64::new(0),
+            woken: Arc::default(),
+            timers: Mutex::default(),
+            tasks: Mutex::new(tasks),
+        })
+    }
+
+    pub fn now(&self) -> Nanos {
+        self.now.load(Relaxed)
+    }
+
+    /// Adds bytes that were sent or written, and their time, to the digest.
+    pub fn absorb(&self, bytes: &[u8]) {
+        self.digest.store(xxh3_64_with_seed(bytes, self.digest() ^ self.now()), Relaxed);
+    }
+
+    pub fn digest(&self) -> u64 {
+        self.digest.load(Relaxed)
+    }
+
+    /// The task that is being polled has blocked its thread for this long.
+    pub fn charge(&self, time: Nanos) {
+        self.busy_until.store(self.busy_until.load(Relaxed).max(self.now()) + time, Relaxed);
+    }
+
+    pub fn is_in_debt(&self) -> bool {
+        self.busy_until.load(Relaxed) > self.now()
+    }
+
+    pub fn wake_at(&self, at: Nanos, waker: Waker) -> (Nanos, u64) {
+        let mut timers = lock(&self.timers);
+        timers.count += 1;
+        let key = (at, timers.count);
+        timers.due.insert(key, waker);
+        key
+    }
+
+    pub fn sleep_until(self: &Arc<Self>, at: Nanos) -> Sleep {
+        Sleep { executor: self.clone(), at, timer: None }
+    }
+
+    pub fn spawn(&self, life: &Arc<Life>, name: &'static str, task: Task) {
+        let mut tasks = lock(&self.tasks);
+        tasks.count += 1;
+        let id = tasks.count;
+        let waker = Waker::from(Arc::new(Alarm { id, woken: self.woken.clone() }));
+        let slot = Slot { name, life: life.clone(), task: Some((task, waker)), busy_until: 0 };
+        tasks.all.insert(id, slot);
+        tasks.ready.push(id);
+    }
+
+    /// Stops or continues a process, as SIGSTOP and SIGCONT do.
+    pub fn pause(&self, life: &Arc<Life>, is_paused: bool) {
+        life.is_paused.store(is_paused, Relaxed);
+        let tasks = lock(&self.tasks);
+        let own = tasks.all.iter().filter(|it| Arc::ptr_eq(&it.1.life, life));
+        lock(&self.woken).extend(own.map(|it| *it.0));
+    }
+
+    /// Drops the tasks of the processes that have ended.
+    pub fn sweep(&self) {
+        let mut tasks = lock(&self.tasks);
+        let (ended, others): (BTreeMap<_, _>, _) =
+            std::mem::take(&mut tasks.all).into_iter().partition(|it| it.1.life.is_over());
+        tasks.all = others;
+        // What a task owns may wake or spawn others when it is dropped.
+        drop(tasks);
+        for slot in ended.into_values() {
+            drop(quietly(|| drop(slot)));
+        }
+    }
+
+    /// Polls one task. Returns its process if that has ended meanwhile.
+    pub fn step(&self) -> Result<Option<Arc<Life>>, String> {
+        let (id, life, (mut task, waker)) = self.draw()?;
+        self.busy_until.store(0, Relaxed);
+        let polled = quietly(|| task.as_mut().poll(&mut Context::from_waker(&waker)));
+        if let Err(message) = &polled {
+            life.end(Fate::Panic(message.clone()));
+        }
+        let mut tasks = lock(&self.tasks);
+        if let (Ok(Poll::Pending), Some(slot)) = (polled, tasks.all.get_mut(&id)) {
+            (slot.task, slot.busy_until) = (Some((task, waker)), self.busy_until.load(Relaxed));
+        } else {
+            tasks.all.remove(&id);
+            drop(tasks);
+            drop(quietly(|| drop(task)));
+        }
+        Ok(Some(life).filter(|life| life.is_over()))
+    }
+
+    /// Takes out a task that can run, and lets time pass until there is one.
+    fn draw(&self) -> Result<(u64, Arc<Life>, (Task, Waker)), String> {
+        let Tasks { all, ready, polls_at_once, rng, .. } = &mut *lock(&self.tasks);
+        loop {
+            for id in lock(&self.woken).drain(..) {
+                if let Err(position) = ready.binary_search(&id) {
+                    ready.insert(position, id);
+                }
+            }
+            if ready.is_empty() {
+                *polls_at_once *= u32::from(!self.advance()?);
+                continue;
+            }
+            let id = ready.remove(rng.below(ready.len()));
+            let Some(slot) = all.get_mut(&id).filter(|it| !it.life.is_paused.load(Relaxed)) else {
+                continue;
+            };
+            let (now, stall) = (self.now(), slot.life.stall.load(Relaxed));
+            if stall > 0 && slot.busy_until < now && rng.ratio(1, 8) {
+                slot.busy_until = now + rng.spread(MS / 10, stall);
+            }
+            if slot.busy_until > now {
+                let waker = slot.task.as_ref().expect("none is polled").1.clone();
+                lock(&self.timers).due.insert((slot.busy_until, u64::MAX - id), waker);
+                continue;
+            }
+            *polls_at_once += 1;
+            if *polls_at_once > MAX_POLLS_AT_ONCE {
+                let (name, place) = (slot.name, slot.life.place);
+                return Err(format!("time stands still: `{name}` on machine {place} never waits"));
+            }
+            return Ok((id, slot.life.clone(), slot.task.take().expect("none is polled")));
+        }
+    }
+
+    /// Fires the next timers. Returns whether time has passed.
+    fn advance(&self) -> Result<bool, String> {
+        let (mut timers, before) = (lock(&self.timers), self.now());
+        let next = timers.due.first_key_value().map(|it| it.0.0).filter(|at| *at < Nanos::MAX);
+        let now = next.ok_or("every task waits, and no timer is set")?.max(before);
+        self.now.store(now, Relaxed);
+        while let Some(timer) = timers.due.first_entry().filter(|it| it.key().0 <= now) {
+            timer.remove().wake();
+        }
+        Ok(now > before)
+    }
+}
+
+pub struct Sleep {
+    executor: Arc<Executor>,
+    at: Nanos,
+    timer: Option<(Nanos, u64)>,
+}
+
+impl Future for Sleep {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        if self.executor.now() >= self.at {
+            return Poll::Ready(());
+        }
+        let waker = context.waker().clone();
+        match self.timer {
+            Some(key) => drop(lock(&self.executor.timers).due.insert(key, waker)),
+            None => self.timer = Some(self.executor.wake_at(self.at, waker)),
+        }
+        Poll::Pending
+    }
+}
+
+impl Drop for Sleep {
+    fn drop(&mut self) {
+        if let Some(key) = self.timer.filter(|key| key.0 > self.executor.now()) {
+            lock(&self.executor.timers).due.remove(&key);
+        }
+    }
+}
+
+thread_local! {
+    static IS_QUIET: Cell<bool> = const { Cell::new(false) };
+    static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
+}
+
+/// The result of `work`, or the message of its first panic, which is not printed. A panic counts
+/// even if `work` catches it.
+fn quietly<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let usual = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            if IS_QUIET.get() {
+                let message = info.to_string().replace('\n', " ");
+                PANIC.with_borrow_mut(|first| _ = first.get_or_insert(message));
+            } else {
+                usual(info);
+            }
+        }));
+    });
+    let was_quiet = IS_QUIET.replace(true);
+    let result = panic::catch_unwind(AssertUnwindSafe(work));
+    IS_QUIET.set(was_quiet);
+    PANIC.take().map_or_else(|| result.map_err(|_| "panicked".to_owned()), Err)
+}

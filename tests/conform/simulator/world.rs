@@ -1,0 +1,142 @@
+//! The machines of a run: their clocks, their disks, the network between them, and their processes.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use super::chance::stream;
+use super::disk::Disk;
+use super::executor::{Executor, Fate, Life, Place};
+use super::lock;
+use super::machine::Machine;
+use super::network::{CLIENTS_PORT, Network};
+
+/// The clients' machine, and five for brokers.
+const PLACES: usize = 6;
+
+/// Where clients and other brokers reach a broker.
+pub fn address(broker: Place) -> String {
+    format!("b{broker}:{CLIENTS_PORT}")
+}
+
+/// A line that a process wrote for its operator.
+#[derive(Clone, Debug)]
+pub struct Said {
+    pub at: Duration,
+    pub place: Place,
+    pub line: String,
+}
+
+pub struct World {
+    pub executor: Arc<Executor>,
+    pub disks: [Arc<Mutex<Disk>>; PLACES],
+    /// By how many milliseconds each wall clock is ahead.
+    pub clock_errors: [AtomicI64; PLACES],
+    pub journal: Mutex<Vec<Said>>,
+    /// Told when a process has ended, or written a line.
+    pub news: Notify,
+    network: Mutex<Network>,
+    /// The processes that have not been cleared away.
+    lives: Mutex<Vec<Arc<Life>>>,
+    boots: [AtomicU64; PLACES],
+    seed: u64,
+}
+
+impl World {
+    pub fn new(seed: u64) -> Arc<Self> {
+        let executor = Executor::new(stream(seed, "tasks", 0));
+        let disk = |place| Arc::new(Mutex::new(Disk::new(stream(seed, "disk", place as u64))));
+        Arc::new(Self {
+            disks: std::array::from_fn(disk),
+            clock_errors: Default::default(),
+            journal: Mutex::default(),
+            news: Notify::new(),
+            network: Mutex::new(Network::new(executor.clone(), stream(seed, "network", 0))),
+            lives: Mutex::default(),
+            boots: Default::default(),
+            executor,
+            seed,
+        })
+    }
+
+    /// The time since the run began.
+    pub fn now(&self) -> Duration {
+        Duration::from_nanos(self.executor.now())
+    }
+
+    pub fn network(&self) -> MutexGuard<'_, Network> {
+        lock(&self.network)
+    }
+
+    pub fn disk(&self, place: Place) -> MutexGuard<'_, Disk> {
+        lock(&self.disks[usize::from(place)])
+    }
+
+    /// A new process, without tasks. Its machine is switched on if need be.
+    pub fn boot(self: &Arc<Self>, place: Place) -> Arc<Machine> {
+        let life = Arc::new(Life { place, ..Life::default() });
+        lock(&self.lives).push(life.clone());
+        self.network().power_on(place);
+        let number = self.boots[usize::from(place)].fetch_add(1, Relaxed) << 8 | u64::from(place);
+        Arc::new(Machine::new(self.clone(), life, stream(self.seed, "process", number)))
+    }
+
+    /// Ends a process, unless it has ended.
+    pub fn end(&self, process: &Machine, fate: Fate) {
+        if process.life.end(fate) {
+            self.clear_away(&process.life);
+        }
+    }
+
+    fn clear_away(&self, life: &Arc<Life>) {
+        let mut lives = lock(&self.lives);
+        let Some(position) = lives.iter().position(|it| Arc::ptr_eq(it, life)) else { return };
+        lives.remove(position);
+        drop(lives);
+        self.network().sweep();
+        self.executor.sweep();
+        self.disk(life.place).fuse = None;
+        if life.fate.get() == Some(&Fate::PowerLoss) {
+            self.network().power_off(life.place);
+            self.disk(life.place).lose_power();
+        }
+        self.news.notify_one();
+    }
+
+    /// Runs all tasks until `work`, a task of `process`, has ended. Fails if it never can.
+    pub fn run<T: Send + 'static>(
+        &self,
+        process: &Machine,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, String> {
+        let (sender, mut result) = tokio::sync::oneshot::channel();
+        let task = Box::pin(async move { drop(sender.send(work.await)) });
+        self.executor.spawn(&process.life, "main", task);
+        loop {
+            if let Some(life) = self.executor.step()? {
+                self.clear_away(&life);
+                if let (0, Some(Fate::Panic(message))) = (life.place, life.fate.get()) {
+                    return Err(format!("the simulator {message}"));
+                }
+            }
+            if let Ok(result) = result.try_recv() {
+                return Ok(result);
+            }
+            if let Some(fate) = process.life.fate.get() {
+                return Err(format!("the process has ended: {fate:?}"));
+            }
+        }
+    }
+
+    /// Ends every process. Their tasks would otherwise keep the world from being dropped.
+    pub fn close(&self) {
+        for life in std::mem::take(&mut *lock(&self.lives)) {
+            life.end(Fate::Crash);
+        }
+        self.network().sweep();
+        self.executor.sweep();
+    }
+}

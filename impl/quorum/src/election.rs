@@ -9,11 +9,10 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
-use openraft::type_config::alias::InstantOf;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
 
 use crate::lock;
+use crate::runtime::{Instant, sleep, timeout};
 use crate::types::{Types, Vote};
 use crate::voter::{Voter, unknown};
 use crate::wire::Failed;
@@ -76,7 +75,7 @@ async fn campaign(voter: &Voter, is_due: impl Fn() -> bool) -> Result<(), Fatal<
 }
 
 /// It changes when a leader is heard of, and when this voter stands or votes.
-type Contact = (Vote, Option<InstantOf<Types>>);
+type Contact = (Vote, Option<Instant>);
 
 async fn contact(voter: &Voter) -> Result<Contact, Fatal<Types>> {
     voter.raft.with_raft_state(|state| (*state.vote_ref(), state.vote_last_modified())).await
@@ -144,5 +143,5 @@ pub async fn hand_over(voter: &Voter) {
         }
         Ok::<_, Fatal<Types>>(())
     };
-    let _ = tokio::time::timeout(HAND_OVER, transfer).await;
+    let _ = timeout(HAND_OVER, transfer).await;
 }

@@ -6,11 +6,12 @@
 //! only the last record can be torn, and never the first.
 
 use std::fmt::Display;
-use std::fs::{self, File, TryLockError};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use crc_fast::crc32_iscsi as crc32c;
+use klog_host::{Files, Held, Open};
 
 use crate::types::invalid;
 
@@ -22,22 +23,27 @@ const HEADER: usize = 16;
 
 /// The folder, locked for as long as this lives.
 pub struct Folder {
+    files: Arc<dyn Files>,
     path: PathBuf,
-    lock: File,
+    _lock: Held,
 }
 
 impl Folder {
-    pub fn open(path: &Path) -> io::Result<Self> {
-        let path = std::path::absolute(path).map_err(at(path))?;
-        create(&path).map_err(at(&path))?;
-        let lock = File::create(path.join("lock")).map_err(at(&path))?;
-        match lock.try_lock() {
-            Ok(()) => Ok(Self { path, lock }),
-            Err(TryLockError::Error(error)) => Err(at(&path)(error)),
-            Err(TryLockError::WouldBlock) => Err(at(&path)(io::Error::new(
-                io::ErrorKind::ResourceBusy,
-                "another process uses this folder; stop it, or give each voter its own folder",
-            ))),
+    pub fn open(files: Arc<dyn Files>, path: &Path) -> io::Result<Self> {
+        files.create_directory_durably(path).map_err(at(path))?;
+        let path = if path.is_absolute() {
+            path.into()
+        } else {
+            files.canonical(path).map_err(at(path))?
+        };
+        match files.lock(&path.join("lock")) {
+            Ok(lock) => Ok(Self { files, path, _lock: lock }),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                let why =
+                    "another process uses this folder; stop it, or give each voter its own folder";
+                Err(at(&path)(io::Error::new(io::ErrorKind::ResourceBusy, why)))
+            }
+            Err(error) => Err(at(&path)(error)),
         }
     }
 
@@ -52,10 +58,12 @@ impl Folder {
         mut take: impl FnMut(&[u8]) -> io::Result<()>,
     ) -> io::Result<bool> {
         let path = self.path.join(name);
-        let bytes = match fs::read(&path) {
+        let file = match self.files.open(&path, Open::Append) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-            read => read.map_err(at(&path))?,
+            opened => opened.map_err(at(&path))?,
         };
+        let mut bytes = vec![0; file.len().map_err(at(&path))? as usize];
+        file.read_at(&mut bytes, 0).map_err(at(&path))?;
         let damaged = |position, why: &dyn Display| {
             self.unusable(name, &format!("damaged at byte {position} ({why})"))
         };
@@ -74,10 +82,9 @@ impl Folder {
             return Err(damaged(position, &"wrong checksum"));
         }
         // A killed process may have written what it never flushed, and now it will be relied on.
-        let cut = File::options().write(true).open(&path).and_then(|file| {
-            file.set_len(position as u64)?;
-            file.sync_all()?;
-            sync_folder(&self.path)
+        let cut = file.truncate(position as u64).and_then(|()| {
+            file.sync()?;
+            self.files.sync_directory(&self.path)
         });
         cut.map(|()| true).map_err(at(&path))
     }
@@ -93,12 +100,15 @@ impl Folder {
     /// Replaces a file, atomically and durably, with one of a single record.
     pub fn replace(&self, name: &str, body: &[u8]) -> io::Result<()> {
         let (path, new) = (self.path.join(name), self.path.join(format!("{name}.new")));
-        let replaced = File::create(&new).and_then(|mut file| {
-            file.write_all(&[FORMAT.as_bytes(), &header(FORMAT.len(), body)].concat())?;
-            file.write_all(body)?;
-            file.sync_all()?;
-            fs::rename(&new, &path)?;
-            sync_folder(&self.path)
+        if self.files.exists(&new) {
+            self.files.remove(&new).map_err(at(&new))?;
+        }
+        let replaced = self.files.open(&new, Open::Create).and_then(|file| {
+            file.append(&[FORMAT.as_bytes(), &header(FORMAT.len(), body)].concat())?;
+            file.append(body)?;
+            file.sync()?;
+            self.files.rename(&new, &path)?;
+            self.files.sync_directory(&self.path)
         });
         replaced.map_err(at(&path))
     }
@@ -106,34 +116,16 @@ impl Folder {
     /// Appends a record to the log, durably.
     pub fn append(&self, body: &[u8]) -> io::Result<()> {
         let path = self.path.join(LOG);
-        let appended = File::options().append(true).open(&path).and_then(|mut file| {
-            let position = file.metadata()?.len() as usize;
-            file.write_all(&[&header(position, body), body].concat())?;
-            file.sync_data()
+        let appended = self.files.open(&path, Open::Append).and_then(|file| {
+            file.append(&[&header(file.len()? as usize, body), body].concat())?;
+            self.files.flush(&path)
         });
         appended.map_err(at(&path))
     }
 }
 
-impl Drop for Folder {
-    fn drop(&mut self) {
-        // Closing would not do while a child between fork and exec shares the descriptor.
-        let _ = self.lock.unlock();
-    }
-}
-
 fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
-}
-
-fn create(folder: &Path) -> io::Result<()> {
-    let missing = folder.ancestors().take_while(|path| !path.exists()).count();
-    fs::create_dir_all(folder)?;
-    folder.ancestors().skip(1).take(missing).try_for_each(sync_folder)
-}
-
-fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
 }
 
 /// With the position in it, a record that a command quotes is not taken for one of the file.

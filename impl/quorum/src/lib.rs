@@ -1,15 +1,19 @@
 //! A replicated log of commands, by openraft. It knows nothing of brokers: commands are bytes.
 //!
-//! Every call blocks its thread; the runtime that openraft needs stays inside.
+//! A voter reaches time, tasks, chance, sockets and files only through its [`Host`]. Its work is
+//! done by tasks of that host, so any executor may poll the futures of a [`Quorum`].
 
 mod election;
 mod folder;
 mod log;
 mod machine;
 mod network;
+mod os;
 mod peer;
 mod port;
 mod run;
+mod runtime;
+mod scope;
 mod stream;
 mod types;
 mod voter;
@@ -18,13 +22,16 @@ mod writer;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
-use std::thread::{self, JoinHandle};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use std::{fmt, io};
 
+use klog_host::{Host, race};
 use tokio::sync::oneshot;
 
+pub use crate::os::os_host;
+use crate::scope::Owner;
 pub use crate::stream::Tls;
 use crate::voter::Voter;
 use crate::wire::{Request, Response};
@@ -35,6 +42,7 @@ const COMMAND_BYTES: usize = 32 << 20;
 /// The limits of the election timeout. The upper one is also the longest that a call waits.
 const SHORTEST: Duration = Duration::from_millis(20);
 const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
+const STOPPED: &str = "this voter of the quorum has stopped";
 
 /// One voter's settings.
 #[derive(Clone, Debug)]
@@ -87,51 +95,62 @@ pub struct Heard {
 #[error("{0}")]
 pub struct Unconfirmed(pub String);
 
-/// A running voter. Dropping it stops it without handing the leadership over.
+/// A running voter. Dropping it stops it without handing the leadership over, and without waiting
+/// for its host to drop its tasks.
 pub struct Quorum {
-    voter: Arc<Voter>,
-    runtime: tokio::runtime::Handle,
+    id: u64,
+    /// Its tasks own it, so its connections end with them.
+    voter: Weak<Voter>,
+    scope: Owner,
     failure: Failure,
-    stop: Mutex<Option<oneshot::Sender<()>>>,
-    thread: Mutex<Option<JoinHandle<()>>>,
+    is_stopping: AtomicBool,
 }
 
 impl Quorum {
     /// Recovers its folder and listens. It does not wait for a leader.
-    pub fn start(config: Config, machine: Box<dyn StateMachine>) -> io::Result<Self> {
+    pub async fn start(
+        config: Config,
+        machine: Box<dyn StateMachine>,
+        host: Arc<dyn Host>,
+    ) -> io::Result<Self> {
         check(&config).map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, why))?;
-        let (started, has_started) = mpsc::channel();
-        let (stop, stopped) = oneshot::channel();
-        let failure = Failure::default();
-        let shared = failure.clone();
-        let thread = thread::Builder::new().name("quorum".into()).spawn(move || {
-            if let Err(error) = run::run(&config, machine, &shared, &started, stopped) {
-                let _ = started.send(Err(error));
+        let (id, scope, failure) = (config.id, Owner::new(host), Failure::default());
+        let started = scope.0.spawn(run::run(config, machine, failure.clone())).await;
+        match started.unwrap_or_else(|_| Err(io::Error::other("the quorum panicked at its start")))
+        {
+            Ok(voter) => {
+                let voter = Arc::downgrade(&voter);
+                Ok(Self { id, voter, scope, failure, is_stopping: AtomicBool::new(false) })
             }
-        })?;
-        let panicked = |_| io::Error::other("the quorum panicked at its start");
-        let (voter, runtime) = has_started.recv().map_err(panicked)??;
-        let (stop, thread) = (Mutex::new(Some(stop)), Mutex::new(Some(thread)));
-        Ok(Self { voter, runtime, failure, stop, thread })
+            Err(error) => {
+                scope.0.close();
+                scope.0.ended().await;
+                Err(error)
+            }
+        }
     }
 
     /// Has the leader append a command, at most once. It waits for there to be a leader.
-    pub fn propose(&self, command: Vec<u8>, timeout: Duration) -> Result<Committed, Unconfirmed> {
+    pub async fn propose(
+        &self,
+        command: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<Committed, Unconfirmed> {
         if command.len() > COMMAND_BYTES {
             return Err(Unconfirmed(format!(
                 "a command of {} bytes is above the quorum's limit of {COMMAND_BYTES}",
                 command.len()
             )));
         }
-        match self.ask_leader(Request::Propose, command, timeout)? {
+        match self.ask_leader(Request::Propose, command, timeout).await? {
             (Response::Committed(index), reply) => Ok(Committed { index, reply }),
             _ => Err(Unconfirmed("the quorum's leader answered another request".into())),
         }
     }
 
     /// Tells the leader that this voter lives. Nothing is logged.
-    pub fn heartbeat(&self, timeout: Duration) -> Result<(), Unconfirmed> {
-        self.ask_leader(Request::Heartbeat, Vec::new(), timeout).map(drop)
+    pub async fn heartbeat(&self, timeout: Duration) -> Result<(), Unconfirmed> {
+        self.ask_leader(Request::Heartbeat, Vec::new(), timeout).await.map(drop)
     }
 
     /// The leader, as far as this voter knows.
@@ -142,13 +161,14 @@ impl Quorum {
     /// What it has heard of each voter, itself included. `None` unless it leads, and a majority has
     /// confirmed that within the election timeout.
     pub fn heard(&self) -> Option<BTreeMap<u64, Heard>> {
-        self.running()?.heard()
+        self.scope.0.enter(|| self.running()?.heard())
     }
 
     /// Whether so many voters' ports refuse connections that the rest are no majority.
     pub fn is_outnumbered(&self) -> bool {
-        let ids = &self.voter.ids;
-        ids.iter().filter(|id| !self.voter.is_refused(**id)).count() * 2 <= ids.len()
+        self.voter.upgrade().is_some_and(|voter| {
+            voter.ids.iter().filter(|id| !voter.is_refused(**id)).count() * 2 <= voter.ids.len()
+        })
     }
 
     /// Why it has stopped for good, such as a disk error.
@@ -156,56 +176,54 @@ impl Quorum {
         self.failure.get().cloned()
     }
 
-    /// Hands the leadership to another voter if it can, and stops.
-    pub fn shut_down(&self) {
-        if let Some(stop) = lock(&self.stop).take() {
-            let _ = stop.send(());
+    /// Hands the leadership to another voter if it can, and stops. Then its port and its folder are
+    /// free.
+    pub async fn shut_down(&self) {
+        let scope = &self.scope.0;
+        if !self.is_stopping.swap(true, SeqCst) {
+            let (voter, owner) = (self.voter.clone(), Owner(scope.clone()));
+            scope.spawn(async move {
+                if let Some(voter) = voter.upgrade() {
+                    election::hand_over(&voter).await;
+                }
+                drop(owner);
+            });
         }
-        // The state machine may hold the last reference, and a thread cannot wait for itself.
-        let mut thread = lock(&self.thread);
-        if let Some(thread) = thread.take_if(|it| it.thread().id() != thread::current().id()) {
-            let _ = thread.join();
-        }
+        scope.ended().await;
     }
 
-    fn running(&self) -> Option<&Voter> {
-        (self.failure.get().is_none() && lock(&self.stop).is_some()).then_some(&self.voter)
+    fn running(&self) -> Option<Arc<Voter>> {
+        let runs = self.failure.get().is_none() && !self.is_stopping.load(SeqCst);
+        self.voter.upgrade().filter(|_| runs)
     }
 
-    fn ask_leader(
+    async fn ask_leader(
         &self,
         request: Request,
         bytes: Vec<u8>,
         timeout: Duration,
     ) -> Result<(Response, Vec<u8>), Unconfirmed> {
-        let timeout = timeout.min(LONGEST);
-        let voter = self.voter.clone();
-        let (sender, answer) = mpsc::channel();
-        let task = self.runtime.spawn(async move {
-            let _ = sender.send(voter.ask_leader(&request, &bytes).await);
+        let (voter, timeout) = (self.voter.clone(), timeout.min(LONGEST));
+        // If the caller gives up, so does the task.
+        let (_waiting, given_up) = oneshot::channel::<()>();
+        let task = self.scope.0.spawn(async move {
+            let voter = voter.upgrade()?;
+            let asking = async {
+                Some(match runtime::timeout(timeout, voter.ask_leader(&request, &bytes)).await {
+                    Ok(answer) => answer.map_err(|failed| failed.to_string()),
+                    Err(_) => Err(voter.silence(timeout)),
+                })
+            };
+            race(async { given_up.await.ok().and(None) }, asking).await
         });
-        let answer = answer.recv_timeout(timeout);
-        task.abort();
-        let why = match answer {
-            Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(failed)) => failed.to_string(),
-            Err(_) if self.running().is_some() => self.voter.silence(timeout),
-            Err(_) => "this voter of the quorum has stopped".into(),
-        };
-        Err(Unconfirmed(self.failure().unwrap_or(why)))
-    }
-}
-
-impl Drop for Quorum {
-    fn drop(&mut self) {
-        drop(lock(&self.stop).take());
-        self.shut_down();
+        let answer = task.await.ok().flatten().unwrap_or_else(|| Err(STOPPED.into()));
+        answer.map_err(|why| Unconfirmed(self.failure().unwrap_or(why)))
     }
 }
 
 impl fmt::Debug for Quorum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Quorum").field("id", &self.voter.id).finish_non_exhaustive()
+        f.debug_struct("Quorum").field("id", &self.id).finish_non_exhaustive()
     }
 }
 

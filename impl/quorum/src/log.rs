@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, LogState, RaftLogReader};
+use tokio::sync::Notify;
 
 use crate::folder::{Folder, LOG, SNAPSHOT};
 use crate::lock;
@@ -141,11 +142,13 @@ fn put_vote(out: &mut Vec<u8>, vote: &Vote) {
 pub struct LogStore {
     log: Arc<Mutex<Log>>,
     writer: Writer,
+    /// Told of each append.
+    pub grown: Arc<Notify>,
 }
 
 impl LogStore {
     pub fn new(log: Log, writer: Writer) -> Self {
-        Self { log: Arc::new(Mutex::new(log)), writer }
+        Self { log: Arc::new(Mutex::new(log)), writer, grown: Arc::default() }
     }
 
     /// About the bytes that the kept entries take.
@@ -215,6 +218,7 @@ impl RaftLogStorage<Types> for LogStore {
             put_entry(&mut changes, &entry);
             lock(&self.log).push(entry)?;
         }
+        self.grown.notify_one();
         self.writer.submit(Write::Append(changes), Box::new(|result| flushed.io_completed(result)))
     }
 

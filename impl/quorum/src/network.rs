@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klog_host::race;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::impls::EmptyNode;
 use openraft::network::v2::RaftNetworkV2;
@@ -12,10 +13,10 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use tokio::time::timeout;
 
 use crate::election::Precedence;
 use crate::peer::{Peer, RETRY};
+use crate::runtime::timeout;
 use crate::types::{Snapshot, Types, Vote, put_entry};
 use crate::wire::{Failed, Request, Response};
 
@@ -111,13 +112,13 @@ impl RaftNetworkV2<Types> for Link {
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let call = self.call(Request::Snapshot(vote, snapshot.meta), &snapshot.snapshot);
-        tokio::select! {
-            closed = cancel => Err(closed.into()),
-            response = call => match response? {
+        let sent = async {
+            match call.await? {
                 Response::Snapshot(response) => Ok(response),
                 _ => Err(failed(MISMATCH).into()),
-            },
-        }
+            }
+        };
+        race(async { Err(cancel.await.into()) }, sent).await
     }
 
     async fn transfer_leader(

@@ -3,12 +3,13 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore};
-use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::lock;
+use crate::runtime::{Instant, sleep_until, timeout};
 use crate::stream::{self, Stream, Tls};
 use crate::wire::{self, Answer, Failed, Hello, Request, Response};
 
@@ -109,16 +110,17 @@ impl Peer {
     fn take_idle(&self) -> Option<Stream> {
         let mut idle = lock(&self.idle);
         idle.retain(|(stream, since)| {
-            let is_quiet = |error: io::Error| error.kind() == io::ErrorKind::WouldBlock;
             since.elapsed() < wire::IDLE / 2
-                && stream.socket().try_read(&mut [0]).is_err_and(is_quiet)
+                && stream
+                    .socket()
+                    .poll_readable(&mut Context::from_waker(Waker::noop()))
+                    .is_pending()
         });
         idle.pop().map(|(stream, _)| stream)
     }
 
     async fn connect(&self) -> io::Result<Stream> {
-        let greeted = timeout(self.patience, self.greet()).await;
-        let greeted = greeted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        let greeted = timeout(self.patience, self.greet()).await.flatten();
         let error = greeted.as_ref().err();
         let is_refused = error.is_some_and(|e| e.kind() == io::ErrorKind::ConnectionRefused);
         self.is_refused.store(is_refused, Relaxed);

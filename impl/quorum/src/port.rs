@@ -5,15 +5,15 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klog_host::{Listener, Socket, race};
 use openraft::LogIdOptionExt;
 use openraft::raft::AppendEntriesRequest;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
-use tokio::task::{self, JoinHandle};
-use tokio::time::{sleep, timeout};
 
 use crate::election;
 use crate::peer::RETRY;
+use crate::runtime::{sleep, spawn, timeout, yield_now};
+use crate::scope::Handle;
 use crate::stream::{self, Stream, Tls};
 use crate::types::{Entry, LogId, Reader, Snapshot, invalid};
 use crate::voter::{Voter, unknown};
@@ -25,29 +25,29 @@ const HELLO_TIME: Duration = Duration::from_secs(5);
 /// Connections that have said hello, for each other voter.
 const CONNECTIONS: usize = 128;
 
-pub async fn listen(listener: TcpListener, voter: Arc<Voter>, tls: Option<Tls>) {
+pub async fn listen(listener: Arc<dyn Listener>, voter: Arc<Voter>, tls: Option<Tls>) {
     let places = Arc::new(Semaphore::new(CONNECTIONS * voter.network.peers.len()));
-    let mut strangers = VecDeque::<JoinHandle<_>>::new();
+    let mut strangers = VecDeque::<Handle<_>>::new();
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
+        let Ok(socket) = listener.accept().await else {
             // Out of descriptors, probably, and that may pass.
             sleep(RETRY).await;
             continue;
         };
-        strangers.retain(|stranger| !stranger.is_finished());
+        strangers.retain_mut(Handle::runs);
         if strangers.len() == STRANGERS
             && let Some(oldest) = strangers.pop_front()
         {
             oldest.abort();
         }
-        let greeting = greet(stream, tls.clone(), voter.clone(), places.clone());
-        strangers.push_back(task::spawn(timeout(HELLO_TIME, greeting)));
-        task::yield_now().await;
+        let greeting = greet(socket, tls.clone(), voter.clone(), places.clone());
+        strangers.push_back(spawn(timeout(HELLO_TIME, greeting)));
+        yield_now().await;
     }
 }
 
 async fn greet(
-    socket: TcpStream,
+    socket: Arc<dyn Socket>,
     tls: Option<Tls>,
     voter: Arc<Voter>,
     places: Arc<Semaphore>,
@@ -59,7 +59,7 @@ async fn greet(
     wire::send(&mut stream, &place.as_ref().map(|_| ()), &[]).await?;
     if let Ok(place) = place {
         voter.network.peers[&hello.from].lives();
-        task::spawn(async move {
+        spawn(async move {
             // A voter that has just started need not wait to learn who leads.
             let _ = voter.raft.trigger().heartbeat().await;
             while serve(&mut stream, &voter, hello.from).await.is_ok() {}
@@ -86,12 +86,12 @@ fn check(voter: &Voter, hello: &Hello) -> Result<(), String> {
 /// Serves one request.
 async fn serve(stream: &mut Stream, voter: &Voter, from: u64) -> io::Result<()> {
     let (request, bytes) = timeout(wire::IDLE, wire::receive(stream, wire::FRAME_BYTES)).await??;
-    let answer = tokio::select! {
-        biased;
-        // What was given up while this process stood still is not begun.
-        () = wire::closed(stream) => return Err(io::ErrorKind::UnexpectedEof.into()),
-        answer = timeout(wire::IDLE, answer(voter, from, &request, &bytes)) => answer?,
+    // What was given up while this process stood still is not begun.
+    let given_up = async {
+        wire::closed(stream).await;
+        Err(io::ErrorKind::UnexpectedEof.into())
     };
+    let answer = race(given_up, timeout(wire::IDLE, answer(voter, from, &request, &bytes))).await?;
     let (response, bytes) = answer.unwrap_or_else(|failed| (Response::Failed(failed), Vec::new()));
     timeout(wire::IDLE, wire::send(stream, &response, &bytes)).await?
 }

@@ -1,27 +1,26 @@
-//! The life of a voter's thread: recovery, its tasks, and its end.
+//! The life of a voter: recovery, its tasks, and its end.
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::SnapshotPolicy;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
-use tokio::net::TcpListener;
-use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Notify, oneshot};
-use tokio::task;
 
 use crate::folder::{Folder, SNAPSHOT};
 use crate::log::{Log, LogStore};
 use crate::machine::{Image, Machine};
 use crate::network::Network;
 use crate::peer::Peer;
+use crate::runtime::{sleep, spawn};
+use crate::scope::{self, Lost, Owner};
 use crate::types::{Raft, Types, invalid};
 use crate::voter::Voter;
 use crate::wire::{self, Hello};
-use crate::writer::{Failure, Writer, WriterThread};
+use crate::writer::{self, Failure, Writer};
 use crate::{Config, StateMachine, election, port};
 
 /// A snapshot is taken after this many entries.
@@ -31,53 +30,55 @@ const KEPT_ENTRIES: u64 = 200;
 /// A log of more bytes is replaced by a snapshot, however few its entries.
 const LOG_BYTES: usize = 32 << 20;
 
-pub type Started = mpsc::Sender<io::Result<(Arc<Voter>, Handle)>>;
-
-/// Runs until it fails or is stopped. A message on `stop` has it hand the leadership over first.
-pub fn run(
-    config: &Config,
+/// Recovers the folder and starts the voter's tasks. They run until their scope is closed, which
+/// a failure does too.
+pub async fn run(
+    config: Config,
     machine: Box<dyn StateMachine>,
-    failure: &Failure,
-    started: &Started,
-    stop: oneshot::Receiver<()>,
-) -> io::Result<()> {
-    let (log, machine, _writer) = recover(config, machine, failure)?;
-    let runtime = Builder::new_current_thread().enable_all().build()?;
-    let result = runtime.block_on(async {
-        let voter = start(config, log, machine).await?;
-        let _ = started.send(Ok((voter.clone(), Handle::current())));
-        tokio::select! {
-            why = fatal(&voter) => drop(failure.set(why)),
-            stop = stop => if stop.is_ok() {
-                election::hand_over(&voter).await;
-            },
-        }
-        Ok(())
-    });
-    // This drops every task and socket. It does not wait for a name that is being resolved.
-    runtime.shutdown_background();
-    result
-}
-
-fn recover(
-    config: &Config,
-    machine: Box<dyn StateMachine>,
-    failure: &Failure,
-) -> io::Result<(LogStore, Machine, WriterThread)> {
-    let ids: BTreeSet<u64> = config.voters.keys().copied().collect();
-    let folder = Folder::open(&config.folder)?;
-    let image = Image::recover(&folder)?;
-    let log = Log::recover(&folder, config.id, &ids, image.as_ref().map(|image| image.last))?;
-    let path = folder.path().join(SNAPSHOT);
-    let (writer, thread) = Writer::start(folder, failure.clone())?;
+    failure: Failure,
+) -> io::Result<Arc<Voter>> {
+    let (log, image, writer) = open(config.clone(), failure.clone()).await?;
+    let (ids, path) = (config.voters.keys().copied().collect(), config.folder.join(SNAPSHOT));
     let machine = Machine::new(machine, image, ids, writer.clone(), failure.clone())
         .map_err(|error| invalid(format!("{}: cannot be restored: {error}", path.display())))?;
-    Ok((LogStore::new(log, writer), machine, thread))
+    let voter = start(&config, LogStore::new(log, writer), machine).await?;
+    let (watched, owner) = (voter.clone(), Owner(scope::current(Arc::clone)));
+    spawn(async move {
+        drop(failure.set(fatal(&watched).await));
+        drop(owner);
+    });
+    Ok(voter)
+}
+
+/// Starts the task that recovers the folder, and then writes it.
+async fn open(config: Config, failure: Failure) -> io::Result<(Log, Option<Image>, Writer)> {
+    let (sender, opened) = oneshot::channel();
+    scope::current(Arc::clone).spawn_blocking(async move {
+        let recovered = recover(&config);
+        writer::settle().await;
+        match recovered {
+            Ok((folder, log, image)) => {
+                let (writer, queue) = Writer::new();
+                drop(sender.send(Ok((log, image, writer))));
+                queue.write_to(folder, failure).await;
+            }
+            Err(error) => drop(sender.send(Err(error))),
+        }
+    })?;
+    opened.await.map_err(|_| io::Error::other(Lost))?
+}
+
+fn recover(config: &Config) -> io::Result<(Folder, Log, Option<Image>)> {
+    let ids: BTreeSet<u64> = config.voters.keys().copied().collect();
+    let folder = Folder::open(scope::current(|scope| scope.host.files()), &config.folder)?;
+    let image = Image::recover(&folder)?;
+    let log = Log::recover(&folder, config.id, &ids, image.as_ref().map(|image| image.last))?;
+    Ok((folder, log, image))
 }
 
 async fn start(config: &Config, log: LogStore, machine: Machine) -> io::Result<Arc<Voter>> {
     let &Config { id, ref listen, election_timeout, .. } = config;
-    let listener = TcpListener::bind(listen).await.map_err(|error| {
+    let listener = scope::current(|scope| scope.host.listen(listen)).map_err(|error| {
         let why = format!("the quorum cannot listen on {listen}: {error}; choose another address");
         io::Error::new(error.kind(), why)
     })?;
@@ -94,11 +95,11 @@ async fn start(config: &Config, log: LogStore, machine: Machine) -> io::Result<A
     let voter = Arc::new(Voter { id, ids, raft, metrics, network, heartbeats });
     let refusal = Arc::new(Notify::new());
     for peer in voter.network.peers.values() {
-        task::spawn(peer.clone().watch(refusal.clone()));
+        spawn(peer.clone().watch(refusal.clone()));
     }
-    task::spawn(port::listen(listener, voter.clone(), config.tls.clone()));
-    task::spawn(election::stand_early(voter.clone(), refusal));
-    task::spawn(bound_log(voter.clone(), log));
+    spawn(port::listen(listener, voter.clone(), config.tls.clone()));
+    spawn(election::stand_early(voter.clone(), refusal));
+    spawn(bound_log(voter.clone(), log));
     Ok(voter)
 }
 
@@ -124,7 +125,7 @@ fn settings(election_timeout: Duration) -> openraft::Config {
 /// openraft's own policy counts entries only.
 async fn bound_log(voter: Arc<Voter>, log: LogStore) -> Result<(), Fatal<Types>> {
     loop {
-        tokio::time::sleep(Duration::from_millis(250)).await;
+        sleep(Duration::from_millis(250)).await;
         if log.size() > LOG_BYTES {
             let metrics = voter.metrics.borrow_watched().clone();
             if let Some(snapshot) = metrics.snapshot.filter(|&last| Some(last) > metrics.purged) {
@@ -132,6 +133,8 @@ async fn bound_log(voter: Arc<Voter>, log: LogStore) -> Result<(), Fatal<Types>>
             } else if metrics.last_applied > metrics.snapshot {
                 voter.raft.trigger().snapshot().await?;
             }
+        } else {
+            log.grown.notified().await;
         }
     }
 }

@@ -19,6 +19,7 @@ openraft::declare_raft_types!(
         NodeId = u64,
         Node = EmptyNode,
         LeaderId = leader_id_std::LeaderId<u64, u64>,
+        AsyncRuntime = crate::runtime::Hosted,
 );
 
 pub type Raft = openraft::Raft<Types, crate::machine::Machine>;

@@ -5,16 +5,17 @@ use std::fmt::Display;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use klog_host::race;
+use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::type_config::alias::WatchReceiverOf;
-use openraft::{Instant as _, RaftMetrics};
-use tokio::time::{Instant, sleep};
 
 use crate::network::Network;
+use crate::runtime::{Instant, sleep};
 use crate::types::{Command, Raft, Types};
 use crate::wire::{Answer, Failed, Request, Response};
-use crate::{Heard, lock, port};
+use crate::{Heard, STOPPED, lock, port};
 
 /// The pause before the leader is asked again.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -45,22 +46,29 @@ impl Voter {
     /// Asks until a leader answers. A proposal is sent again only if it surely had no effect.
     pub async fn ask_leader(&self, request: &Request, bytes: &[u8]) -> Answer {
         loop {
-            if let Some(leader) = self.leader() {
-                let answer = tokio::select! {
-                    answer = self.ask(leader, request, bytes) => answer,
-                    () = self.replaced(leader) => {
-                        Err(unknown(format!("voter {leader} lost the lead before it answered")))
-                    }
-                };
-                match answer {
-                    Err(Failed::Unknown(_)) if matches!(request, Request::Propose) => {
-                        return answer;
-                    }
-                    Err(_) => {}
-                    Ok(_) => return answer,
+            let leader = self.elected().await?;
+            let replaced = async {
+                self.replaced(leader).await;
+                Err(unknown(format!("voter {leader} lost the lead before it answered")))
+            };
+            match race(self.ask(leader, request, bytes), replaced).await {
+                Err(why @ Failed::Unknown(_)) if matches!(request, Request::Propose) => {
+                    return Err(why);
                 }
+                Err(_) => sleep(PAUSE).await,
+                answer => return answer,
             }
-            sleep(PAUSE).await;
+        }
+    }
+
+    /// The leader, once there is one.
+    async fn elected(&self) -> Result<u64, Failed> {
+        let mut metrics = self.raft.server_metrics();
+        loop {
+            if let Some(leader) = metrics.borrow_watched().current_leader {
+                return Ok(leader);
+            }
+            metrics.changed().await.map_err(|_| Failed::Undone(STOPPED.into()))?;
         }
     }
 

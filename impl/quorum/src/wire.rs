@@ -4,6 +4,7 @@
 //! that go with the message, as they are.
 
 use std::collections::BTreeSet;
+use std::future::poll_fn;
 use std::io;
 use std::time::Duration;
 
@@ -107,7 +108,7 @@ pub async fn receive<T: DeserializeOwned>(
 
 /// Ends when the other side closes the connection, or speaks out of turn.
 pub async fn closed(stream: &Stream) {
-    let _ = stream.socket().peek(&mut [0]).await;
+    poll_fn(|context| stream.socket().poll_readable(context)).await;
 }
 
 fn within(limit: usize, length: usize) -> io::Result<usize> {

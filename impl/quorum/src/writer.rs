@@ -1,14 +1,13 @@
-//! The thread that writes the folder, in order and with group commit, while Raft goes on.
+//! The task that writes the folder, in order and with group commit, while Raft goes on.
 
 use std::io;
-use std::iter;
 use std::mem;
-use std::sync::{Arc, OnceLock, mpsc};
-use std::thread::{self, JoinHandle};
+use std::sync::{Arc, OnceLock};
 
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::folder::Folder;
+use crate::scope;
 
 /// The first reason for which the voter has stopped.
 pub type Failure = Arc<OnceLock<String>>;
@@ -21,25 +20,22 @@ pub enum Write {
     Replace(&'static str, Vec<u8>),
 }
 
-/// The thread's queue. `None` ends the thread.
+/// The way to the task.
 #[derive(Clone)]
-pub struct Writer(mpsc::Sender<Option<(Write, Done)>>);
+pub struct Writer(mpsc::UnboundedSender<(Write, Done)>);
 
-/// Dropping it finishes the writes and releases the folder.
-pub struct WriterThread(Writer, Option<JoinHandle<()>>);
+/// The writes that the task has not begun.
+pub struct Queue(mpsc::UnboundedReceiver<(Write, Done)>);
 
 impl Writer {
-    pub fn start(folder: Folder, failure: Failure) -> io::Result<(Self, WriterThread)> {
-        let (sender, queue) = mpsc::channel();
-        let batch = Batch { folder, failure, body: Vec::new(), waiting: Vec::new() };
-        let builder = thread::Builder::new().name("quorum-disk".into());
-        let thread = builder.spawn(move || batch.run(&queue))?;
-        Ok((Self(sender.clone()), WriterThread(Self(sender), Some(thread))))
+    pub fn new() -> (Self, Queue) {
+        let (sender, queue) = mpsc::unbounded_channel();
+        (Self(sender), Queue(queue))
     }
 
     /// Calls `done` when this and every earlier write is durable.
     pub fn submit(&self, write: Write, done: Done) -> io::Result<()> {
-        self.0.send(Some((write, done))).map_err(|_| closed())
+        self.0.send((write, done)).map_err(|_| closed())
     }
 
     /// Ends when this and every earlier write is durable.
@@ -50,11 +46,32 @@ impl Writer {
     }
 }
 
-impl Drop for WriterThread {
-    fn drop(&mut self) {
-        let _ = self.0.0.send(None);
-        let _ = self.1.take().map(JoinHandle::join);
+impl Queue {
+    /// The task. Its calls block, and it holds the folder until it is dropped.
+    pub async fn write_to(mut self, folder: Folder, failure: Failure) {
+        let mut batch = Batch { folder, failure, body: Vec::new(), waiting: Vec::new() };
+        let mut jobs = Vec::new();
+        while self.0.recv_many(&mut jobs, usize::MAX).await > 0 {
+            for (write, done) in jobs.drain(..) {
+                match write {
+                    Write::Append(bytes) => {
+                        batch.body.extend_from_slice(&bytes);
+                        batch.waiting.push(done);
+                    }
+                    Write::Replace(name, body) => {
+                        batch.flush().await;
+                        batch.complete(vec![done], |folder| folder.replace(name, &body)).await;
+                    }
+                }
+            }
+            batch.flush().await;
+        }
     }
+}
+
+/// Waits until this task's calls of files have taken their time.
+pub async fn settle() {
+    scope::current(|scope| scope.host.settle()).await;
 }
 
 fn closed() -> io::Error {
@@ -70,38 +87,25 @@ struct Batch {
 }
 
 impl Batch {
-    fn run(mut self, queue: &mpsc::Receiver<Option<(Write, Done)>>) {
-        while let Ok(first) = queue.recv() {
-            for job in iter::once(first).chain(queue.try_iter()) {
-                match job {
-                    Some((Write::Append(bytes), done)) => {
-                        self.body.extend_from_slice(&bytes);
-                        self.waiting.push(done);
-                    }
-                    Some((Write::Replace(name, body), done)) => {
-                        self.flush();
-                        self.complete(vec![done], |folder| folder.replace(name, &body));
-                    }
-                    None => return self.flush(),
-                }
-            }
-            self.flush();
-        }
-    }
-
-    fn flush(&mut self) {
+    async fn flush(&mut self) {
         let (body, waiting) = (mem::take(&mut self.body), mem::take(&mut self.waiting));
         if !waiting.is_empty() {
-            self.complete(waiting, |folder| folder.append(&body));
+            self.complete(waiting, |folder| folder.append(&body)).await;
         }
     }
 
     /// Nothing is written after a failure: a second flush may succeed without the lost pages.
-    fn complete(&self, waiting: Vec<Done>, write: impl FnOnce(&Folder) -> io::Result<()>) {
-        if self.failure.get().is_none()
-            && let Err(error) = write(&self.folder)
-        {
-            self.failure.get_or_init(|| error.to_string());
+    async fn complete(
+        &mut self,
+        waiting: Vec<Done>,
+        write: impl FnOnce(&Folder) -> io::Result<()>,
+    ) {
+        if self.failure.get().is_none() {
+            let written = write(&self.folder);
+            settle().await;
+            if let Err(error) = written {
+                self.failure.get_or_init(|| error.to_string());
+            }
         }
         for done in waiting {
             done(self.failure.get().map_or(Ok(()), |why| Err(io::Error::other(why.clone()))));

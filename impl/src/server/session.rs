@@ -110,7 +110,7 @@ pub fn keep(shared: &Shared, epoch: BrokerEpoch) -> Result<(), ServerError> {
         let leader = shared.quorum.leader();
         let is_due =
             is_fenced || last.is_none_or(|it| it.0.elapsed() >= interval || it.1 != leader);
-        if is_due && shared.quorum.heartbeat(interval).is_ok() {
+        if is_due && klog_host::os::block_on(shared.quorum.heartbeat(interval)).is_ok() {
             if leader == Some(broker.0 as u64) && last.is_none_or(|it| it.1 != leader) {
                 shared.info("active-controller", json!({}), "is the active controller");
             }

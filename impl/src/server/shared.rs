@@ -9,6 +9,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime};
 
+use klog_host::os::block_on;
 use klog_quorum::{Quorum, StateMachine};
 
 use super::ServerError;
@@ -112,7 +113,9 @@ impl Shared {
             election_timeout: settings.election_timeout,
             tls,
         };
-        let quorum = Quorum::start(config, Box::new(Applier(published.clone(), witness.clone())))
+        let machine = Box::new(Applier(published.clone(), witness.clone()));
+        let quorum = klog_quorum::os_host()
+            .and_then(|host| block_on(Quorum::start(config, machine, host)))
             .map_err(|error| ServerError::Refused(error.to_string()))?;
         let shared = Self {
             settings,
@@ -174,7 +177,8 @@ impl Shared {
             message: format!("the quorum has not confirmed it, but may yet: {why}"),
         };
         let command = serde_json::to_vec(&command).expect("plain data");
-        let committed = self.quorum.propose(command, timeout).map_err(|why| unknown(&why))?;
+        let committed =
+            block_on(self.quorum.propose(command, timeout)).map_err(|why| unknown(&why))?;
         if !self.await_metadata(timeout, |metadata| metadata.index >= committed.index) {
             return Err(unknown(&"this broker is behind"));
         }
@@ -232,7 +236,7 @@ impl Shared {
     /// Stops the voter and the timers.
     pub fn end(&self) {
         self.has_ended.store(true, Ordering::SeqCst);
-        self.quorum.shut_down();
+        block_on(self.quorum.shut_down());
     }
 
     /// Waits this long, and returns whether the broker still runs.

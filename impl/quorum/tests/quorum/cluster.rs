@@ -5,11 +5,13 @@ use std::io;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use klog_quorum::{Config, Quorum, StateMachine};
+use klog_host::Host;
+use klog_host::os::block_on;
+use klog_quorum::{Committed, Config, Heard, Quorum, StateMachine, Unconfirmed, os_host};
 use tempfile::TempDir;
 
 /// For what must happen.
@@ -47,8 +49,59 @@ impl StateMachine for List {
     }
 }
 
+/// A voter on a host of its own, with calls that block.
+#[derive(Debug)]
+pub struct Voter {
+    quorum: Quorum,
+    /// It is dropped after the quorum.
+    _host: Released,
+}
+
+/// Waits, when it is dropped, until no task is left on the host.
+#[derive(Debug)]
+struct Released(Weak<dyn Host>);
+
+impl Drop for Released {
+    fn drop(&mut self) {
+        until("the end of its tasks", || (self.0.strong_count() == 0).then_some(()));
+    }
+}
+
+impl Voter {
+    pub fn start(config: &Config, list: &List) -> io::Result<Self> {
+        let host = os_host()?;
+        let weak = Arc::downgrade(&host);
+        let quorum = block_on(Quorum::start(config.clone(), Box::new(list.clone()), host))?;
+        Ok(Self { quorum, _host: Released(weak) })
+    }
+
+    pub fn propose(&self, command: Vec<u8>, timeout: Duration) -> Result<Committed, Unconfirmed> {
+        block_on(self.quorum.propose(command, timeout))
+    }
+
+    pub fn heartbeat(&self, timeout: Duration) -> Result<(), Unconfirmed> {
+        block_on(self.quorum.heartbeat(timeout))
+    }
+
+    pub fn shut_down(&self) {
+        block_on(self.quorum.shut_down());
+    }
+
+    pub fn leader(&self) -> Option<u64> {
+        self.quorum.leader()
+    }
+
+    pub fn heard(&self) -> Option<BTreeMap<u64, Heard>> {
+        self.quorum.heard()
+    }
+
+    pub fn failure(&self) -> Option<String> {
+        self.quorum.failure()
+    }
+}
+
 pub struct Cluster {
-    pub running: BTreeMap<u64, (Quorum, List)>,
+    pub running: BTreeMap<u64, (Voter, List)>,
     pub configs: BTreeMap<u64, Config>,
     _folder: TempDir,
 }
@@ -78,8 +131,8 @@ impl Cluster {
 
     pub fn start(&mut self, id: u64) {
         let list = List::default();
-        let quorum = Quorum::start(self.configs[&id].clone(), Box::new(list.clone())).unwrap();
-        self.running.insert(id, (quorum, list));
+        let voter = Voter::start(&self.configs[&id], &list).unwrap();
+        self.running.insert(id, (voter, list));
     }
 
     /// Its sockets close without a word, as those of a killed process.
@@ -87,7 +140,7 @@ impl Cluster {
         self.running.remove(&id).unwrap();
     }
 
-    pub fn voter(&self, id: u64) -> &Quorum {
+    pub fn voter(&self, id: u64) -> &Voter {
         &self.running[&id].0
     }
 

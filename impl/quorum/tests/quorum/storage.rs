@@ -3,12 +3,12 @@
 use std::fs;
 use std::time::Duration;
 
-use klog_quorum::{Config, Quorum};
+use klog_quorum::Config;
 
-use crate::cluster::{Cluster, LONG, List, NEVER, free_address, until};
+use crate::cluster::{Cluster, LONG, List, NEVER, Voter, free_address, until};
 
 fn refusal(config: &Config) -> String {
-    let why = Quorum::start(config.clone(), Box::new(List::default())).unwrap_err().to_string();
+    let why = Voter::start(config, &List::default()).unwrap_err().to_string();
     assert_eq!(why.lines().count(), 1, "{why}");
     why
 }

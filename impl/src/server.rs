@@ -50,6 +50,7 @@ mod session;
 pub mod settings;
 mod shard;
 mod shared;
+pub(crate) mod steps;
 mod times;
 mod waiting;
 

@@ -1,0 +1,10 @@
+//! What a broker does with records, as step functions: bytes, time and disk results go in, and
+//! bytes come out. Nothing here waits. A [`Node`](crate::node::Node) runs these same files.
+//!
+//! | file | job |
+//! |---|---|
+//! | `fetcher.rs` | a follower's fetches as a request, and the response as inputs |
+//! | `parts.rs` | what these pass to each other |
+
+pub mod fetcher;
+pub mod parts;

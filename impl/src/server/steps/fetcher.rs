@@ -1,0 +1,115 @@
+//! A follower's side of a fetch: the fetches of many partitions travel as one request, and its
+//! response becomes an input for each.
+
+use std::ops::Range;
+
+use crate::partition::records::{BatchSpan, Corruption, validate_fetched};
+use crate::replica::io::{FetchRequest, FetchResponse};
+use crate::types::{ErrorCode, Offset};
+use crate::wire::{self, CorrelationId};
+use crate::witness::PartitionId;
+
+/// Kafka's `replica.fetch.response.max.bytes`.
+pub const MAX_RESPONSE_BYTES: i32 = 10 << 20;
+
+pub type Wanted = (PartitionId, FetchRequest);
+
+/// What became of one partition's fetch.
+pub struct Answer {
+    pub id: PartitionId,
+    pub request: FetchRequest,
+    /// `None` if it is lost.
+    pub response: Option<FetchResponse>,
+    /// Its batches in the frame, with their checksums verified.
+    pub records: Range<usize>,
+    pub spans: Vec<BatchSpan>,
+    /// B111: corrupt batches count as an error, and are fetched again.
+    pub corruption: Option<Corruption>,
+}
+
+pub fn request(
+    fetches: &[Wanted],
+    id: CorrelationId,
+    client: Option<&str>,
+    max_wait_ms: i32,
+) -> Vec<u8> {
+    let partition = |&((_, partition), fetch): &Wanted| wire::FetchPartition {
+        partition,
+        current_leader_epoch: fetch.current_epoch,
+        fetch_offset: fetch.offset,
+        last_fetched_epoch: fetch.last_fetched_epoch,
+        log_start_offset: Some(fetch.log_start),
+        partition_max_bytes: i32::try_from(fetch.max_bytes).unwrap_or(i32::MAX),
+    };
+    let topics =
+        fetches.chunk_by(|one, other| one.0.0 == other.0.0).map(|of_topic| wire::FetchTopic {
+            topic_id: of_topic[0].0.0,
+            partitions: of_topic.iter().map(partition).collect(),
+        });
+    let replica = |(_, fetch): &Wanted| wire::ReplicaState {
+        replica_id: fetch.replica_id,
+        replica_epoch: fetch.broker_epoch,
+    };
+    let request = wire::FetchRequest {
+        max_wait_ms,
+        min_bytes: 1,
+        max_bytes: MAX_RESPONSE_BYTES,
+        isolation_level: wire::IsolationLevel::ReadUncommitted,
+        session_id: 0,
+        session_epoch: -1,
+        topics: topics.collect(),
+        forgotten_topics: Vec::new(),
+        rack_id: "",
+        replica_state: fetches.first().map(replica).unwrap_or_default(),
+    };
+    let mut bytes = Vec::with_capacity(128 + 40 * fetches.len());
+    wire::encode_request(&mut bytes, id, client, &request);
+    bytes
+}
+
+/// `response` was decoded from `frame`. `None` unless it has these partitions, in this order.
+pub fn answers(
+    fetches: &[Wanted],
+    response: &wire::FetchResponse<'_>,
+    frame: &[u8],
+) -> Option<Vec<Answer>> {
+    if response.error != ErrorCode::None {
+        return Some(fetches.iter().map(|it| Answer::refused(*it, response.error, None)).collect());
+    }
+    let parts = response.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|part| ((topic.topic_id, part.partition), part))
+    });
+    let is_ours = parts.clone().map(|it| it.0).eq(fetches.iter().map(|it| it.0));
+    let answers = fetches.iter().zip(parts).map(|(it, (_, part))| Answer::of(*it, part, frame));
+    is_ours.then(|| answers.collect())
+}
+
+impl Answer {
+    pub fn lost((id, request): Wanted) -> Self {
+        Self { id, request, response: None, records: 0..0, spans: Vec::new(), corruption: None }
+    }
+
+    pub fn refused(wanted: Wanted, error: ErrorCode, log_start: Option<Offset>) -> Self {
+        let (hw, diverging, batches) = Default::default();
+        let response = FetchResponse { error, hw, log_start, diverging, batches };
+        Self { response: Some(response), ..Self::lost(wanted) }
+    }
+
+    fn of((id, request): Wanted, part: &wire::FetchedPartition<'_>, frame: &[u8]) -> Self {
+        let bytes = part.records.unwrap_or(&frame[..0]);
+        let from = bytes.as_ptr().addr() - frame.as_ptr().addr();
+        let (error, spans, records, corruption) =
+            match validate_fetched(bytes, request.last_fetched_epoch.unwrap_or_default()) {
+                Ok(spans) => (part.error, spans, from..from + bytes.len(), None),
+                Err(found) => (ErrorCode::CorruptMessage, Vec::new(), 0..0, Some(found)),
+            };
+        let response = FetchResponse {
+            error,
+            hw: part.high_watermark,
+            log_start: part.log_start_offset,
+            diverging: part.diverging_epoch.map(|end| (end.epoch, end.end_offset)),
+            batches: spans.iter().map(|batch| batch.shape).collect(),
+        };
+        Self { id, request, response: Some(response), records, spans, corruption }
+    }
+}

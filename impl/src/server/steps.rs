@@ -3,8 +3,12 @@
 //!
 //! | file | job |
 //! |---|---|
+//! | `requests.rs` | splits a request into each shard's work |
+//! | `exchange.rs` | gathers the results, and encodes the response |
 //! | `fetcher.rs` | a follower's fetches as a request, and the response as inputs |
 //! | `parts.rs` | what these pass to each other |
 
+pub mod exchange;
 pub mod fetcher;
 pub mod parts;
+pub mod requests;

@@ -1,0 +1,293 @@
+//! A request between its arrival and its response: it gathers what the shards have for it.
+
+use super::parts::{Fetched, Outcome, Piece, Share, Wait};
+use crate::types::ErrorCode;
+use crate::wire::{self, Api, CorrelationId, EpochEnd, TopicId};
+
+/// The most records in a response, which must still be a frame.
+const MAX_RECORD_BYTES: usize = 64 << 20;
+
+/// Up to so many bytes of records are copied into the frame of their response.
+pub const SMALL_BYTES: usize = 64 << 10;
+
+/// What a response repeats of its request's header.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Asked {
+    pub version: i16,
+    pub id: CorrelationId,
+}
+
+impl Asked {
+    pub fn response<'a>(self, message: &impl wire::ResponseMessage<'a>) -> Vec<u8> {
+        let mut frame = Vec::with_capacity(128);
+        wire::encode_versioned_response(&mut frame, self.version, self.id, message);
+        frame
+    }
+}
+
+/// The topics and partitions of a request, which its response repeats.
+pub type Shape = Vec<(String, TopicId, Vec<i32>)>;
+
+/// A request that has one [`Outcome`] for each partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Kind {
+    Produce { acks: i16 },
+    ListOffsets,
+    EpochEnds,
+    DeleteRecords,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Exchange {
+    pub asked: Asked,
+    shape: Shape,
+    /// The outcomes that are to come, or the shards that have not had their first look at a fetch.
+    missing: usize,
+    results: Results,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Results {
+    Outcomes(Kind, Vec<Option<Outcome>>),
+    Records(Records),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Records {
+    wait: Wait,
+    error: ErrorCode,
+    parts: Vec<Fetched>,
+    bytes: usize,
+    is_urgent: bool,
+}
+
+/// What an exchange ends in.
+#[derive(Default)]
+pub struct Response {
+    /// One frame, or nothing for acks=0.
+    pub pieces: Vec<Piece>,
+    /// A produce with acks=0 has failed, and has no other way to say so.
+    pub closes: bool,
+    pub failed_produces: u64,
+    /// Of records, for a consumer.
+    pub consumed_bytes: u64,
+}
+
+impl From<Vec<u8>> for Response {
+    fn from(frame: Vec<u8>) -> Self {
+        Self { pieces: vec![Piece::Bytes(frame)], ..Self::default() }
+    }
+}
+
+impl Exchange {
+    /// `known` has the outcomes that need no shard.
+    pub fn of_outcomes(
+        asked: Asked,
+        kind: Kind,
+        shape: Shape,
+        known: Vec<Option<Outcome>>,
+    ) -> Self {
+        let missing = known.iter().filter(|it| it.is_none()).count();
+        Self { asked, shape, missing, results: Results::Outcomes(kind, known) }
+    }
+
+    /// A fetch, with its own error and those of the partitions that need no shard.
+    pub fn of_records(
+        asked: Asked,
+        (wait, shards): (Wait, usize),
+        shape: Shape,
+        (error, known): (ErrorCode, &[Option<ErrorCode>]),
+    ) -> Self {
+        let parts = known.iter().map(|it| it.unwrap_or(ErrorCode::NotLeaderOrFollower).into());
+        let (parts, is_urgent) = (parts.collect(), shards == 0);
+        let records = Records { wait, error, parts, bytes: 0, is_urgent };
+        Self { asked, shape, missing: shards, results: Results::Records(records) }
+    }
+
+    pub fn fill(&mut self, place: usize, outcome: Outcome) {
+        let Results::Outcomes(_, all) = &mut self.results else {
+            unreachable!("a fetch gets shares")
+        };
+        assert!(all[place].replace(outcome).is_none(), "a partition has one outcome");
+        self.missing -= 1;
+    }
+
+    pub fn add(&mut self, share: Share) {
+        let Results::Records(it) = &mut self.results else {
+            unreachable!("only a fetch gets shares")
+        };
+        for (place, mut part) in share.parts {
+            let others = it.bytes - it.parts[place].records.len();
+            // Shards fill it side by side, and each may have taken a large batch for the first.
+            if others > 0 && others + part.records.len() > MAX_RECORD_BYTES {
+                part.records = Piece::default();
+            }
+            it.bytes = others + part.records.len();
+            it.parts[place] = part;
+        }
+        it.is_urgent |= share.is_last;
+        self.missing -= usize::from(share.is_first);
+    }
+
+    /// `None` unless it is a fetch.
+    pub fn is_followers(&self) -> Option<bool> {
+        if let Results::Records(it) = &self.results { Some(it.wait.is_followers) } else { None }
+    }
+
+    /// Ends a fetch's wait for records.
+    pub fn release(&mut self) {
+        if let Results::Records(it) = &mut self.results {
+            it.is_urgent = true;
+        }
+    }
+
+    pub fn is_complete(&self) -> bool {
+        let waits = matches!(&self.results, Results::Records(it)
+            if !it.is_urgent && it.bytes < it.wait.min_bytes);
+        self.missing == 0 && !waits
+    }
+
+    /// Once it is complete.
+    pub fn respond(self) -> Response {
+        let Self { asked, shape, results, .. } = self;
+        let (kind, outcomes) = match results {
+            Results::Outcomes(kind, outcomes) => (kind, outcomes),
+            Results::Records(records) => return records.respond(asked, &shape),
+        };
+        let (outcomes, throttle_time_ms) = (outcomes.iter().flatten(), 0);
+        match kind {
+            Kind::Produce { acks } => {
+                let failed = outcomes.clone().filter(|it| it.error != ErrorCode::None).count();
+                let response = if acks == 0 {
+                    Response { closes: failed > 0, ..Response::default() }
+                } else {
+                    let topics = deal(&shape, outcomes, produced)
+                        .map(|(name, _, partitions)| wire::ProducedTopic { name, partitions });
+                    let topics = topics.collect();
+                    asked.response(&wire::ProduceResponse { topics, throttle_time_ms }).into()
+                };
+                Response { failed_produces: failed as u64, ..response }
+            }
+            Kind::ListOffsets => {
+                let topics = deal(&shape, outcomes, |index, it| listed(asked.version, index, it))
+                    .map(|(name, _, partitions)| wire::ListedTopic { name, partitions });
+                let topics = topics.collect();
+                asked.response(&wire::ListOffsetsResponse { throttle_time_ms, topics }).into()
+            }
+            Kind::EpochEnds => {
+                let topics = deal(&shape, outcomes, ended)
+                    .map(|(topic, _, partitions)| wire::EpochEndTopic { topic, partitions });
+                let topics = topics.collect();
+                let response = wire::OffsetForLeaderEpochResponse { throttle_time_ms, topics };
+                asked.response(&response).into()
+            }
+            Kind::DeleteRecords => {
+                let topics = deal(&shape, outcomes, trimmed)
+                    .map(|(name, _, partitions)| wire::TrimmedTopic { name, partitions });
+                let topics = topics.collect();
+                asked.response(&wire::DeleteRecordsResponse { throttle_time_ms, topics }).into()
+            }
+        }
+    }
+}
+
+impl Records {
+    /// Many records are not copied into the frame: they go between its pieces.
+    fn respond(self, asked: Asked, shape: &Shape) -> Response {
+        let consumed_bytes = if self.wait.is_followers { 0 } else { self.bytes as u64 };
+        let is_small =
+            self.bytes <= SMALL_BYTES && self.parts.iter().all(|it| it.records.bytes().is_some());
+        let frame = self.encode(asked, shape, is_small);
+        if is_small {
+            return Response { consumed_bytes, ..frame.into() };
+        }
+        let lengths: Vec<_> = self.parts.iter().map(|it| it.records.len()).collect();
+        let records = self.parts.into_iter().map(|it| it.records).filter(|it| it.len() > 0);
+        let between = wire::frame_around_records(&frame, asked.version, &lengths).into_iter();
+        let pairs = between.zip(records.map(Some).chain([None]));
+        let pieces = pairs.flat_map(|it| [Some(Piece::Bytes(it.0)), it.1]).flatten().collect();
+        Response { pieces, consumed_bytes, ..Response::default() }
+    }
+
+    fn encode(&self, asked: Asked, shape: &Shape, has_records: bool) -> Vec<u8> {
+        let topics = deal(shape, self.parts.iter(), |index, it| fetched(index, it, has_records));
+        let (throttle_time_ms, error, session_id) = (0, self.error, 0);
+        if Api::Fetch.versions().contains(&asked.version) {
+            let topics =
+                topics.map(|(_, topic_id, partitions)| wire::FetchedTopic { topic_id, partitions });
+            let topics = topics.collect();
+            return asked.response(&wire::FetchResponse {
+                throttle_time_ms,
+                error,
+                session_id,
+                topics,
+            });
+        }
+        let named =
+            |(name, topic_id, partitions)| wire::NamedFetchedTopic { name, topic_id, partitions };
+        let topics = topics.map(named).collect();
+        asked.response(&wire::FetchByNameResponse { throttle_time_ms, error, session_id, topics })
+    }
+}
+
+/// Deals the results out to the partitions of a request.
+fn deal<R, P>(
+    shape: &Shape,
+    mut results: impl Iterator<Item = R>,
+    part: impl Fn(i32, R) -> P,
+) -> impl Iterator<Item = (&str, TopicId, Vec<P>)> {
+    shape.iter().map(move |(name, id, partitions)| {
+        let parts = partitions.iter().zip(&mut results).map(|(index, it)| part(*index, it));
+        (name.as_str(), *id, parts.collect())
+    })
+}
+
+fn produced(partition: i32, outcome: &Outcome) -> wire::ProducedPartition<'static> {
+    wire::ProducedPartition {
+        partition,
+        error: outcome.error,
+        base_offset: outcome.offset,
+        log_append_time_ms: None,
+        log_start_offset: outcome.log_start,
+        record_errors: Vec::new(),
+        error_message: outcome.message,
+    }
+}
+
+fn listed(version: i16, partition: i32, outcome: &Outcome) -> wire::ListedPartition {
+    wire::ListedPartition {
+        partition,
+        error: match outcome.error {
+            ErrorCode::OffsetNotAvailable if version < 5 => ErrorCode::LeaderNotAvailable,
+            error => error,
+        },
+        timestamp_ms: outcome.timestamp_ms,
+        offset: outcome.offset,
+        leader_epoch: outcome.epoch,
+    }
+}
+
+fn ended(partition: i32, outcome: &Outcome) -> wire::EpochEndOffset {
+    let end = outcome.epoch.zip(outcome.offset).map(EpochEnd::from);
+    wire::EpochEndOffset { error: outcome.error, partition, end }
+}
+
+fn trimmed(partition: i32, outcome: &Outcome) -> wire::TrimmedPartition {
+    wire::TrimmedPartition { partition, low_watermark: outcome.offset, error: outcome.error }
+}
+
+fn fetched(partition: i32, part: &Fetched, has_records: bool) -> wire::FetchedPartition<'_> {
+    wire::FetchedPartition {
+        partition,
+        error: part.error,
+        high_watermark: part.hw,
+        // Without transactions, every record below the high watermark is stable.
+        last_stable_offset: part.hw,
+        log_start_offset: part.log_start,
+        aborted_transactions: Some(Vec::new()),
+        preferred_read_replica: None,
+        records: Some(part.records.bytes().filter(|_| has_records).unwrap_or_default()),
+        diverging_epoch: part.diverging.map(EpochEnd::from),
+        current_leader: wire::CurrentLeader::default(),
+    }
+}

@@ -1,0 +1,269 @@
+//! Requests about records. Each is split by partition into the work of the shards. Batches are
+//! checked here, so that no shard spends its time on that.
+
+use std::collections::BTreeMap;
+
+use super::exchange::{Asked, Exchange, Kind, Shape};
+use super::parts::{Batch, Lookup, OFFSETS_TOPIC, Outcome, Parts, Terms, Wait, Work};
+use crate::log::batch;
+use crate::partition::records::{Rejection, require_keys, validate_produced};
+use crate::replica::io::{FetchRequest, OffsetSpec};
+use crate::server::settings::{Cleanup, TopicConfig};
+use crate::types::{BrokerId, Epoch, ErrorCode};
+use crate::wire::{self, ReplicaState, Request, TopicId};
+use crate::witness::PartitionId;
+
+/// The ListOffsets timestamp that asks for the log start without tiered storage (KIP-405).
+const EARLIEST_LOCAL_TIMESTAMP: i64 = -4;
+
+/// How a request names a topic.
+#[derive(Clone, Copy)]
+pub enum Named<'a> {
+    Name(&'a str),
+    Id(TopicId),
+}
+
+/// A partition that there is.
+pub struct Route<'a> {
+    pub shard: usize,
+    pub id: PartitionId,
+    pub config: &'a TopicConfig,
+}
+
+/// Which partitions there are.
+pub trait Catalog {
+    /// The error is for the client.
+    fn find(&self, topic: Named<'_>, index: i32) -> Result<Route<'_>, ErrorCode>;
+}
+
+/// What a request meets.
+pub struct Door<'a> {
+    pub catalog: &'a dyn Catalog,
+    /// `None` where the time says nothing of a record's timestamp.
+    pub wall_ms: Option<i64>,
+    /// No produce or deletion waits longer.
+    pub max_timeout_ms: i32,
+    /// No fetch waits longer.
+    pub max_wait_ms: i32,
+    /// The most records in a fetch response, unless its first batch is larger.
+    pub max_bytes: usize,
+}
+
+/// A request that awaits its results, and the work for each shard that gives them.
+pub type Split = (Exchange, Vec<(usize, Work)>);
+
+/// The parts of a request, by shard.
+type ByShard<T> = BTreeMap<usize, Parts<T>>;
+
+/// What the two forms of a fetch have in common.
+struct Wanted<'a> {
+    replica: ReplicaState,
+    max_wait_ms: i32,
+    min_bytes: i32,
+    max_bytes: i32,
+    session_id: i32,
+    topics: Vec<(Option<&'a str>, TopicId, &'a [wire::FetchPartition])>,
+}
+
+impl Door<'_> {
+    /// `None` for a request that is not about records. It was decoded from `frame`.
+    pub fn split(&self, asked: Asked, request: &Request<'_>, frame: &[u8]) -> Option<Split> {
+        Some(match request {
+            Request::Produce(request) => self.produce(asked, request, frame),
+            Request::Fetch(request) => self.fetch(asked, Wanted::by_id(request)),
+            Request::FetchByName(request) => self.fetch(asked, Wanted::by_name(asked, request)),
+            Request::ListOffsets(request) => self.list_offsets(asked, request),
+            Request::OffsetForLeaderEpoch(request) => self.end_offsets(asked, request),
+            Request::DeleteRecords(request) => self.delete_records(asked, request),
+            _ => return None,
+        })
+    }
+
+    // ---- Produce ----
+
+    fn produce(&self, asked: Asked, request: &wire::ProduceRequest<'_>, frame: &[u8]) -> Split {
+        let (mut parts, mut outcomes, mut shape) = (ByShard::new(), Vec::new(), Shape::new());
+        for topic in &request.topics {
+            for partition in &topic.partitions {
+                match self.check(request, topic.name, partition, frame) {
+                    Err(rejection) => outcomes.push(Some(rejection.into())),
+                    Ok((Route { shard, id, .. }, batch)) => {
+                        parts.entry(shard).or_default().push((id, outcomes.len(), batch));
+                        outcomes.push(None);
+                    }
+                }
+            }
+            let partitions = topic.partitions.iter().map(|it| it.partition).collect();
+            shape.push((topic.name.to_owned(), TopicId([0; 16]), partitions));
+        }
+        let (acks, timeout_ms) = (request.acks, request.timeout_ms.clamp(0, self.max_timeout_ms));
+        let work = work(parts, |parts| Work::Produce(Terms { acks, timeout_ms }, parts));
+        (Exchange::of_outcomes(asked, Kind::Produce { acks }, shape, outcomes), work)
+    }
+
+    fn check(
+        &self,
+        request: &wire::ProduceRequest<'_>,
+        topic: &str,
+        partition: &wire::ProducePartition<'_>,
+        frame: &[u8],
+    ) -> Result<(Route<'_>, Batch), Rejection> {
+        let found = self.catalog.find(Named::Name(topic), partition.partition);
+        let route = found.map_err(|error| (error, "there is no such partition"))?;
+        if topic == OFFSETS_TOPIC {
+            return Err((ErrorCode::InvalidTopicException, "only a coordinator writes to it"));
+        }
+        if request.transactional_id.is_some() {
+            return Err((ErrorCode::InvalidRequest, "klog has no transactions"));
+        }
+        let bytes = partition.records.unwrap_or_default();
+        let limits = (route.config.max_batch_bytes, route.config.segment_bytes);
+        let (header, latest) = validate_produced(bytes, limits, self.wall_ms)?;
+        if route.config.cleanup != Cleanup::Delete {
+            require_keys(bytes, header)?;
+        }
+        // Some clients leave it out, and the time index relies on it.
+        if header.max_timestamp != latest {
+            return Ok((route, Batch::Own(batch::with_max_timestamp(bytes, latest))));
+        }
+        let from = bytes.as_ptr().addr() - frame.as_ptr().addr();
+        Ok((route, Batch::InFrame(from..from + bytes.len())))
+    }
+
+    // ---- Fetch ----
+
+    fn fetch(&self, asked: Asked, mut wanted: Wanted<'_>) -> Split {
+        let mut error = ErrorCode::None;
+        if wanted.session_id != 0 {
+            // This broker never creates a fetch session.
+            (error, wanted.topics) = (ErrorCode::FetchSessionIdNotFound, Vec::new());
+        }
+        let (mut parts, mut errors, mut shape) = (ByShard::new(), Vec::new(), Shape::new());
+        for (name, id, partitions) in wanted.topics {
+            for partition in partitions {
+                let topic = name.map_or(Named::Id(id), Named::Name);
+                let found = self.catalog.find(topic, partition.partition).map(|route| {
+                    let fetch = core_fetch(wanted.replica, partition);
+                    parts.entry(route.shard).or_default().push((route.id, errors.len(), fetch));
+                });
+                errors.push(found.err());
+            }
+            let partitions = partitions.iter().map(|it| it.partition).collect();
+            shape.push((name.unwrap_or_default().to_owned(), id, partitions));
+        }
+        let bytes = |count: i32| (count.max(0) as usize).min(self.max_bytes);
+        let has_errors = errors.iter().any(Option::is_some);
+        let wait = Wait {
+            is_followers: wanted.replica.replica_id.is_some(),
+            min_bytes: bytes(wanted.min_bytes),
+            max_bytes: bytes(wanted.max_bytes),
+            max_ms: if has_errors { 0 } else { wanted.max_wait_ms.clamp(0, self.max_wait_ms) },
+        };
+        let exchange = Exchange::of_records(asked, (wait, parts.len()), shape, (error, &errors));
+        (exchange, work(parts, |parts| Work::Fetch(wait, parts)))
+    }
+
+    // ---- Lookups ----
+
+    fn list_offsets(&self, asked: Asked, request: &wire::ListOffsetsRequest<'_>) -> Split {
+        let lookup = |it: &wire::ListPartition| {
+            let epoch = it.current_leader_epoch;
+            let lookup = match (it.timestamp, request.replica_id) {
+                (wire::LATEST_TIMESTAMP, Some(BrokerId::DEBUGGER)) => Some(Lookup::LogEnd),
+                (wire::LATEST_TIMESTAMP, Some(_)) => Some(Lookup::LeaderEnd(epoch)),
+                (wire::LATEST_TIMESTAMP, None) => Some(Lookup::Offset(epoch, OffsetSpec::Latest)),
+                (wire::EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP, _) => {
+                    Some(Lookup::Offset(epoch, OffsetSpec::Earliest))
+                }
+                (ms @ (wire::MAX_TIMESTAMP | 0..), _) => Some(Lookup::Time(epoch, ms)),
+                _ => None,
+            };
+            (it.partition, lookup)
+        };
+        let topics = request.topics.iter().map(|it| (it.name, it.partitions.iter().map(lookup)));
+        self.look_up(asked, Kind::ListOffsets, topics)
+    }
+
+    fn end_offsets(&self, asked: Asked, request: &wire::OffsetForLeaderEpochRequest<'_>) -> Split {
+        let lookup = |it: &wire::OffsetForLeaderPartition| {
+            // The end of "no epoch" is undefined; the core knows no entry below epoch 0.
+            let epoch = it.leader_epoch.unwrap_or(Epoch(-1));
+            (it.partition, Some(Lookup::EpochEnd(it.current_leader_epoch, epoch)))
+        };
+        let topics = request.topics.iter().map(|it| (it.topic, it.partitions.iter().map(lookup)));
+        self.look_up(asked, Kind::EpochEnds, topics)
+    }
+
+    fn delete_records(&self, asked: Asked, request: &wire::DeleteRecordsRequest<'_>) -> Split {
+        let timeout_ms = request.timeout_ms.clamp(0, self.max_timeout_ms);
+        let topics = request.topics.iter().map(|topic| {
+            let lookup = move |it: &wire::DeleteRecordsPartition| {
+                let lookup = Lookup::Delete { to: it.offset, timeout_ms };
+                (it.partition, (topic.name != OFFSETS_TOPIC).then_some(lookup))
+            };
+            (topic.name, topic.partitions.iter().map(lookup))
+        });
+        self.look_up(asked, Kind::DeleteRecords, topics)
+    }
+
+    fn look_up<'a>(
+        &self,
+        asked: Asked,
+        kind: Kind,
+        topics: impl Iterator<Item = (&'a str, impl Iterator<Item = (i32, Option<Lookup>)>)>,
+    ) -> Split {
+        let (mut parts, mut outcomes, mut shape) = (ByShard::new(), Vec::new(), Shape::new());
+        for (name, lookups) in topics {
+            let mut partitions = Vec::new();
+            for (index, lookup) in lookups {
+                let refusal = match (self.catalog.find(Named::Name(name), index), lookup) {
+                    (Err(error), _) => Some(error),
+                    (_, None) => Some(ErrorCode::InvalidRequest),
+                    (Ok(Route { shard, id, .. }), Some(lookup)) => {
+                        parts.entry(shard).or_default().push((id, outcomes.len(), lookup));
+                        None
+                    }
+                };
+                outcomes.push(refusal.map(Outcome::from));
+                partitions.push(index);
+            }
+            shape.push((name.to_owned(), TopicId([0; 16]), partitions));
+        }
+        (Exchange::of_outcomes(asked, kind, shape, outcomes), work(parts, Work::LookUp))
+    }
+}
+
+impl<'a> Wanted<'a> {
+    fn by_id(request: &'a wire::FetchRequest<'_>) -> Self {
+        let wire::FetchRequest { max_wait_ms, min_bytes, max_bytes, session_id, .. } = *request;
+        let topics = request.topics.iter().map(|it| (None, it.topic_id, &it.partitions[..]));
+        let (replica, topics) = (request.replica_state, topics.collect());
+        Self { replica, max_wait_ms, min_bytes, max_bytes, session_id, topics }
+    }
+
+    fn by_name(asked: Asked, request: &'a wire::FetchByNameRequest<'_>) -> Self {
+        let wire::FetchByNameRequest { max_wait_ms, min_bytes, max_bytes, session_id, .. } =
+            *request;
+        let name = |name| Some(name).filter(|_| asked.version < 13);
+        let topics =
+            request.topics.iter().map(|it| (name(it.name), it.topic_id, &it.partitions[..]));
+        let replica = ReplicaState { replica_id: request.replica_id, replica_epoch: None };
+        Self { replica, max_wait_ms, min_bytes, max_bytes, session_id, topics: topics.collect() }
+    }
+}
+
+fn work<T>(parts: ByShard<T>, of: impl Fn(Parts<T>) -> Work) -> Vec<(usize, Work)> {
+    parts.into_iter().map(|(shard, parts)| (shard, of(parts))).collect()
+}
+
+fn core_fetch(replica: ReplicaState, partition: &wire::FetchPartition) -> FetchRequest {
+    FetchRequest {
+        replica_id: replica.replica_id,
+        broker_epoch: replica.replica_epoch,
+        current_epoch: partition.current_leader_epoch,
+        offset: partition.fetch_offset,
+        last_fetched_epoch: partition.last_fetched_epoch,
+        log_start: partition.log_start_offset.unwrap_or_default(),
+        max_bytes: partition.partition_max_bytes.max(0).unsigned_abs(),
+    }
+}

@@ -5,10 +5,16 @@
 //! |---|---|
 //! | `requests.rs` | splits a request into each shard's work |
 //! | `exchange.rs` | gathers the results, and encodes the response |
+//! | `hosted.rs` | one partition, with the requests that wait for it |
 //! | `fetcher.rs` | a follower's fetches as a request, and the response as inputs |
+//! | `retention.rs` | what goes from a log |
+//! | `times.rs` | a log's time index |
 //! | `parts.rs` | what these pass to each other |
 
 pub mod exchange;
 pub mod fetcher;
+pub mod hosted;
 pub mod parts;
 pub mod requests;
+pub mod retention;
+mod times;

@@ -7,7 +7,7 @@ use crate::controller::UncleanElection;
 use crate::partition::records::MAX_BATCH_BYTES;
 
 /// The settings of a topic. Those that it is not given are the creating broker's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicConfig {
     /// `min.insync.replicas`.
@@ -41,7 +41,7 @@ pub struct TopicConfig {
 }
 
 /// `cleanup.policy`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Cleanup {
     /// Segments go by age and size.
     Delete,

@@ -1,0 +1,389 @@
+//! A partition in its shard, with the produces and deletions that wait for it.
+//!
+//! What the core wants to send is held back until [`Hosted::release`], which comes after the
+//! round's flush. `hosted/reads.rs` has fetches and lookups, and `hosted/upkeep.rs` the flushes,
+//! retention and compaction.
+
+mod reads;
+mod upkeep;
+
+use std::collections::BTreeMap;
+
+use super::fetcher::Answer;
+use super::parts::{Event, Outcome, Output, Proposal, Report, Round, Slot, Terms};
+use super::retention::Retention;
+use crate::data::layout::TopicPartition;
+use crate::disk::Disk;
+use crate::log::batch::BatchHeader;
+use crate::log::{Log, LogError};
+use crate::partition::{Partition, Payload};
+use crate::replica::Replica;
+use crate::replica::io::{Effect, FetchRequest, Input, RequestId};
+use crate::replica::isr::{Membership, Outcome as Proposed};
+use crate::server::settings::TopicConfig;
+use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
+use crate::witness::PartitionId;
+
+/// Who waits for a produce.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Producer {
+    Client(Slot),
+    /// This partition's own, which finds the outcome in [`Hosted::written`].
+    Coordinator,
+}
+
+/// A DeleteRecords that waits until the log of each member of the ISR begins at `to`, or later.
+/// Like a delayed produce it ends with its leader epoch (V1).
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Deletion {
+    to: Offset,
+    epoch: Option<Epoch>,
+    deadline_ms: i64,
+    slot: Slot,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Hosted<D> {
+    pub partition: Partition<D>,
+    pub name: TopicPartition,
+    /// At either end, since the last checkpoint.
+    pub was_truncated: bool,
+    /// The outcomes of the coordinator's produces, until it takes them.
+    pub written: Vec<(RequestId, ErrorCode)>,
+    id: PartitionId,
+    config: TopicConfig,
+    retention: Retention,
+    held: Vec<Effect>,
+    requests: u64,
+    produces: BTreeMap<RequestId, Producer>,
+    deletions: Vec<Deletion>,
+    /// The log start in each follower's last fetch, and that fetch's leader epoch.
+    follower_starts: BTreeMap<BrokerId, (Option<Epoch>, Offset)>,
+    /// It doubles with each fetch in a row that brings the follower no further.
+    backoff_ms: i64,
+    /// The fetch that follows them, and when.
+    backed_off: Option<(i64, BrokerId, FetchRequest)>,
+    unflushed_since_ms: Option<i64>,
+    /// Whether segments may lie below the log start.
+    has_deleted: bool,
+}
+
+impl<D: Disk> Hosted<D> {
+    pub fn new(
+        (id, name): (PartitionId, TopicPartition),
+        mut partition: Partition<D>,
+        round: &Round<'_>,
+    ) -> Self {
+        round.witness.iter().for_each(|witness| witness.of(id).restored(&partition.replica));
+        let retention = Retention::read(&partition.log, round.wall_ms).unwrap_or_else(|error| {
+            partition.failure.get_or_insert(error.to_string());
+            Retention::default()
+        });
+        Self {
+            partition,
+            name,
+            was_truncated: false,
+            written: Vec::new(),
+            id,
+            config: TopicConfig::default(),
+            retention,
+            held: Vec::new(),
+            requests: 0,
+            produces: BTreeMap::new(),
+            deletions: Vec::new(),
+            follower_starts: BTreeMap::new(),
+            backoff_ms: 0,
+            backed_off: None,
+            unflushed_since_ms: None,
+            has_deleted: false,
+        }
+    }
+
+    /// A copy on another disk, which must hold the same bytes.
+    pub fn over<E: Disk>(&self, disk: E) -> Hosted<E> {
+        let Partition { replica, log, producers, failure } = &self.partition;
+        let (replica, producers, failure) = (replica.clone(), producers.clone(), failure.clone());
+        Hosted {
+            partition: Partition { replica, log: log.over(disk), producers, failure },
+            name: self.name.clone(),
+            was_truncated: self.was_truncated,
+            written: self.written.clone(),
+            id: self.id,
+            config: self.config,
+            retention: self.retention.clone(),
+            held: self.held.clone(),
+            requests: self.requests,
+            produces: self.produces.clone(),
+            deletions: self.deletions.clone(),
+            follower_starts: self.follower_starts.clone(),
+            backoff_ms: self.backoff_ms,
+            backed_off: self.backed_off,
+            unflushed_since_ms: self.unflushed_since_ms,
+            has_deleted: self.has_deleted,
+        }
+    }
+
+    pub fn configure(&mut self, config: TopicConfig) {
+        self.config = config;
+        self.partition.log.set_segment_bytes(config.segment_bytes);
+    }
+
+    /// A step of the core that comes without records.
+    pub fn step(&mut self, input: Input, round: &Round<'_>) {
+        self.step_with(input, Payload::None, round);
+    }
+
+    /// Returns whether the step has sent a fetch, which then does not wait.
+    fn step_with(&mut self, input: Input, payload: Payload<'_>, round: &Round<'_>) -> bool {
+        let (watch, before) = (round.witness.map(|it| it.of(self.id)), self.held.len());
+        let (start, leo) = (self.log().start(), self.log().leo());
+        self.partition.step(input, payload, watch, &mut self.held);
+        let log = &self.partition.log;
+        self.was_truncated |= log.start() != start || log.leo() < leo;
+        self.has_deleted |= log.start() > start;
+        if self.partition.failure.is_none() {
+            self.retention.follow(log, (start, leo), payload, round.wall_ms);
+        }
+        let fetches = self.held[before..].iter().any(|it| matches!(it, Effect::SendFetch { .. }));
+        if fetches {
+            self.backoff_ms = 0;
+        }
+        fetches
+    }
+
+    /// An error of the disk ends the broker at the end of the round.
+    pub fn check<T>(&mut self, result: Result<T, LogError>) -> Option<T> {
+        result.map_err(|error| self.partition.failure.get_or_insert(error.to_string())).ok()
+    }
+
+    fn next_request(&mut self) -> RequestId {
+        self.requests += 1;
+        RequestId(self.requests - 1)
+    }
+
+    pub fn log(&self) -> &Log<D> {
+        &self.partition.log
+    }
+
+    pub fn replica(&self) -> &Replica {
+        &self.partition.replica
+    }
+
+    /// The log and its high watermark.
+    pub fn for_checkpoint(&mut self) -> (&mut Log<D>, Offset) {
+        (&mut self.partition.log, self.partition.replica.hw())
+    }
+
+    pub fn report(&self) -> Report {
+        let (log, leader) = (self.log(), self.replica().leader());
+        let followers = leader.into_iter().flat_map(|it| &it.isr.followers);
+        let lag = |leo: Option<Offset>| log.leo().0 - leo.unwrap_or_default().max(log.start()).0;
+        Report {
+            name: self.name.clone(),
+            folder: log.disk().path("").parent().map(Into::into).unwrap_or_default(),
+            start: log.start(),
+            hw: self.replica().hw(),
+            leo: log.leo(),
+            bytes: log.bytes(),
+            lags: followers.map(|(id, it)| (*id, lag(it.leo))).collect(),
+            is_uncleanable: self.retention.is_uncleanable,
+        }
+    }
+
+    // ---- As the leader ----
+
+    fn leader_epoch(&self) -> Option<Epoch> {
+        self.replica().leader().and(self.replica().registration()).map(|it| it.leader_epoch)
+    }
+
+    /// The leader epoch, if a produce with acks=all would be appended now.
+    pub fn writable_epoch(&self) -> Result<Epoch, ErrorCode> {
+        self.replica().refusal(-1).map_or(Ok(()), Err)?;
+        self.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// Takes a checked batch. Its producer gets one outcome, now or later.
+    pub fn produce(
+        &mut self,
+        (producer, Terms { acks, timeout_ms }): (Producer, Terms),
+        bytes: &[u8],
+        round: &mut Round<'_>,
+    ) -> RequestId {
+        let header = BatchHeader::decode(bytes).expect("it is checked");
+        let (request, before, records) = (self.next_request(), self.log().leo(), header.records);
+        self.produces.insert(request, producer);
+        match self.partition.input_for(&header, (request, acks, timeout_ms), round.now_ms) {
+            Ok(input) => _ = self.step_with(input, Payload::Produced { bytes, records }, round),
+            Err(rejection) => self.acknowledge(request, rejection.into(), round),
+        }
+        if self.log().leo() > before {
+            round.out.push(Output::Event(Event::Appended { records, bytes: header.bytes }));
+            if acks == 0 {
+                self.acknowledge(request, ErrorCode::None.into(), round);
+            }
+        }
+        request
+    }
+
+    fn acknowledge(&mut self, request: RequestId, outcome: Outcome, round: &mut Round<'_>) {
+        match self.produces.remove(&request) {
+            Some(Producer::Client(slot)) => round.out.push(Output::Outcome(slot, outcome)),
+            Some(Producer::Coordinator) => self.written.push((request, outcome.error)),
+            None => {}
+        }
+    }
+
+    /// Who waits for the produce that the core knows by this id.
+    pub fn producer(&self, request: RequestId) -> Option<Producer> {
+        self.produces.get(&request).copied()
+    }
+
+    /// G5. The followers learn of it with their next fetch.
+    fn delete_records(&mut self, (to, timeout_ms): (i64, i32), slot: Slot, round: &mut Round<'_>) {
+        let (hw, epoch) = (self.replica().hw(), self.leader_epoch());
+        if epoch.is_some() && (to < -1 || to > hw.0 as i64) {
+            return round.out.push(Output::Outcome(slot, ErrorCode::OffsetOutOfRange.into()));
+        }
+        if epoch.is_some() {
+            self.step(Input::AdvanceLogStart { to: u64::try_from(to).map_or(hw, Offset) }, round);
+        }
+        let deadline_ms = round.now_ms.saturating_add(timeout_ms.into());
+        self.deletions.push(Deletion { to: self.log().start(), epoch, deadline_ms, slot });
+    }
+
+    /// `None` while it waits.
+    fn verdict(&self, deletion: &Deletion, now_ms: i64) -> Option<Outcome> {
+        let (epoch, leader) = (self.leader_epoch(), self.replica().leader());
+        let Some(leader) = leader.filter(|_| epoch == deletion.epoch) else {
+            return Some(ErrorCode::NotLeaderOrFollower.into());
+        };
+        let has = |id| {
+            self.follower_starts.get(id).is_some_and(|it| it.0 == epoch && it.1 >= deletion.to)
+        };
+        let isr = leader.isr.membership.maximal();
+        if isr.iter().all(|id| *id == leader.isr.leader || has(id)) {
+            return Some(Outcome { offset: Some(deletion.to), ..ErrorCode::None.into() });
+        }
+        (now_ms >= deletion.deadline_ms).then(|| ErrorCode::RequestTimedOut.into())
+    }
+
+    // ---- As a follower ----
+
+    /// Takes the response to a fetch, which is in `frame`. Without progress the next one waits, for
+    /// up to `max_backoff_ms`.
+    pub fn fetched(
+        &mut self,
+        (from, answer, frame): (BrokerId, Answer, &[u8]),
+        max_backoff_ms: i64,
+        round: &mut Round<'_>,
+    ) {
+        let Answer { request, response, records, spans, .. } = answer;
+        let is_empty = response.as_ref().is_some_and(|it| {
+            it.error == ErrorCode::None && it.diverging.is_none() && it.batches.is_empty()
+        });
+        let input = match response {
+            Some(answer) => Input::FetchAnswer { now_ms: round.now_ms, from, request, answer },
+            None => Input::FetchLost { from, request },
+        };
+        let (backoff_ms, committed) = (self.backoff_ms, self.replica().hw());
+        let payload = Payload::Fetched { bytes: &frame[records], spans: &spans };
+        let (fetches, leo) = (self.step_with(input, payload, round), self.replica().leo());
+        if leo < committed {
+            let (name, offsets) = (self.name.clone(), leo..committed);
+            round.out.push(Output::Event(Event::Lost { name, offsets, leader: from }));
+        }
+        if fetches && !is_empty && leo == request.offset {
+            self.backoff_ms = max_backoff_ms.min(2 * backoff_ms + 1);
+        }
+    }
+
+    /// When the back-off ends.
+    pub fn fetches_at(&self) -> Option<i64> {
+        self.backed_off.map(|it| it.0)
+    }
+
+    // ---- Timers ----
+
+    /// Steps only for what is due, and returns whether anything was. The order matters: a resent
+    /// proposal is in flight, which keeps the lag check from proposing an ISR shrink.
+    pub fn tick(&mut self, checks_lag: bool, round: &Round<'_>) -> bool {
+        let (replica, now_ms) = (self.replica(), round.now_ms);
+        let (mut resends, mut expires) = (false, false);
+        if let Some(leader) = replica.leader() {
+            let is_open = matches!(
+                leader.isr.membership,
+                Membership::Pending { outcome: Proposed::Open, .. }
+            );
+            resends = is_open && replica.in_flight().is_none();
+            expires = leader.waiting.values().any(|it| it.deadline_ms <= now_ms);
+        }
+        let due = [
+            (resends, Input::ResendProposal { now_ms }),
+            (checks_lag && replica.leader().is_some(), Input::CheckLag { now_ms }),
+            (expires, Input::ExpireProduces { now_ms }),
+        ];
+        let mut was_due = self.fetches_at().is_some_and(|at| at <= now_ms)
+            || self.must_flush(now_ms)
+            || !self.deletions.is_empty();
+        for (_, input) in due.into_iter().filter(|it| it.0) {
+            self.step(input, round);
+            was_due = true;
+        }
+        was_due
+    }
+
+    // ---- The end of a round ----
+
+    /// V1 to V3, if the high watermark has reached a delayed produce.
+    pub fn complete_produces(&mut self, round: &Round<'_>) {
+        let (leader, hw) = (self.replica().leader(), self.replica().hw());
+        if leader.is_some_and(|leader| leader.waiting.values().any(|it| it.required <= hw)) {
+            self.step(Input::CompleteProduces { now_ms: round.now_ms }, round);
+        }
+    }
+
+    /// Sends what was held back.
+    pub fn release(&mut self, round: &mut Round<'_>) {
+        for deletion in std::mem::take(&mut self.deletions) {
+            match self.verdict(&deletion, round.now_ms) {
+                Some(outcome) => round.out.push(Output::Outcome(deletion.slot, outcome)),
+                None => self.deletions.push(deletion),
+            }
+        }
+        let isr = self.replica().leader().map_or(0, |it| it.isr.membership.committed().len());
+        let mut held = std::mem::take(&mut self.held);
+        for message in held.drain(..) {
+            match message {
+                Effect::AnswerProduce { request, error, base_offset: offset } => {
+                    let log_start = offset.and(Some(self.log().start()));
+                    self.acknowledge(request, Outcome { offset, log_start, ..error.into() }, round);
+                }
+                Effect::SendAlterPartition(request) => {
+                    let (partition, expands) = (self.id, request.isr.len() > isr);
+                    round.out.push(Output::Proposal(Proposal { partition, request, expands }));
+                }
+                Effect::SendFetch { to, fetch } => {
+                    let at = round.now_ms.saturating_add(self.backoff_ms);
+                    self.backed_off = Some((at, to, fetch));
+                }
+                other => unreachable!("{other:?} is not held back"),
+            }
+        }
+        self.held = held;
+        if let Some((_, to, fetch)) = self.backed_off.take_if(|it| it.0 <= round.now_ms) {
+            round.out.push(Output::Fetch(to, self.id, fetch));
+        }
+        if self.partition.failure.is_some() {
+            // A failed write has dropped the core's response.
+            self.refuse_all(ErrorCode::KafkaStorageError, round);
+        }
+    }
+
+    /// Ends every request that still waits.
+    pub fn refuse_all(&mut self, error: ErrorCode, round: &mut Round<'_>) {
+        while let Some(&request) = self.produces.keys().next() {
+            self.acknowledge(request, error.into(), round);
+        }
+        round.out.extend(self.deletions.drain(..).map(|it| Output::Outcome(it.slot, error.into())));
+    }
+}

@@ -1,0 +1,148 @@
+//! A leader's reads: fetches, and lookups of offsets.
+
+use super::Hosted;
+use crate::disk::{Disk, DiskError};
+use crate::log::Extent;
+use crate::replica::io::{Effect, FetchRequest, Input, OffsetSpec, ReadRange, RequestId};
+use crate::server::steps::parts::{Fetched, Handle, Lookup, Outcome, Output, Piece, Round, Slot};
+use crate::types::{Epoch, ErrorCode, Offset};
+use crate::wire;
+
+/// Fewer are cheaper to copy than to send by themselves.
+const COPIED_BYTES: u64 = 32 << 10;
+
+/// How many bytes of records a response has left, and whether one batch may exceed that because it
+/// would be the response's first (KIP-74).
+type Room = (usize, bool);
+
+impl<D: Disk> Hosted<D> {
+    // ---- Fetch ----
+
+    /// A fetch arrives. Also returns the id that the core knows it by.
+    pub fn fetch(
+        &mut self,
+        fetch: FetchRequest,
+        room: Room,
+        round: &Round<'_>,
+    ) -> (RequestId, Fetched) {
+        let request = self.next_request();
+        let replicas = self.replica().registration().map_or(&[][..], |it| &it.replicas);
+        if let Some(follower) = fetch.replica_id.filter(|it| replicas.contains(it)) {
+            self.follower_starts.insert(follower, (fetch.current_epoch, fetch.log_start));
+        }
+        self.step(Input::Fetch { now_ms: round.now_ms, request, fetch }, round);
+        (request, self.respond(&fetch, room, round))
+    }
+
+    /// F8: a parked fetch is evaluated again.
+    pub fn reread(
+        &mut self,
+        (request, fetch): (RequestId, FetchRequest),
+        room: Room,
+        round: &Round<'_>,
+    ) -> Fetched {
+        self.step(Input::Reread { request, fetch }, round);
+        self.respond(&fetch, room, round)
+    }
+
+    /// While neither changes, a parked fetch would get the same response.
+    pub fn epoch_and_read_limit(&self, fetch: &FetchRequest) -> (Option<Epoch>, Offset) {
+        let replica = self.replica();
+        let upto = if fetch.replica_id.is_some() { replica.leo() } else { replica.hw() };
+        (replica.registration().map(|it| it.leader_epoch), upto)
+    }
+
+    /// Reads what the core has just decided on.
+    fn respond(&mut self, fetch: &FetchRequest, room: Room, round: &Round<'_>) -> Fetched {
+        let Some(Effect::AnswerFetch { request, error, hw, log_start, diverging, read }) =
+            self.held.pop()
+        else {
+            unreachable!("a fetch ends in its response")
+        };
+        let part = Fetched { hw, log_start, diverging, ..error.into() };
+        let Some(ReadRange { from, upto }) = read else { return part };
+        let (bytes, is_first) = (room.0.min(fetch.max_bytes as usize) as u64, room.1);
+        let read = self.log().extent(from, upto, bytes, is_first).and_then(|extent| {
+            let is_full = extent.next < upto;
+            let records = self.read(request, extent, fetch.replica_id.is_some(), round)?;
+            Ok(Fetched { records, is_full, ..part })
+        });
+        self.check(read).unwrap_or_else(|| ErrorCode::KafkaStorageError.into())
+    }
+
+    /// A follower's records may be truncated before they are sent, so they are copied now.
+    fn read(
+        &mut self,
+        request: RequestId,
+        Extent { file, bytes, .. }: Extent,
+        is_followers: bool,
+        round: &Round<'_>,
+    ) -> Result<Piece, DiskError> {
+        let (length, disk) = (bytes.end - bytes.start, self.partition.log.disk_mut());
+        let shared = if is_followers || length < COPIED_BYTES { None } else { disk.share(&file)? };
+        let mut records = Vec::new();
+        if length > 0 && (shared.is_none() || round.witness.is_some()) {
+            records = disk.read_at(&file, bytes.start, length)?.into_owned();
+        }
+        round.witness.iter().for_each(|witness| witness.of(self.id).read(request, &records));
+        Ok(shared.map_or(Piece::Bytes(records), |file| Piece::File(Handle(file), bytes)))
+    }
+
+    // ---- Lookups ----
+
+    pub fn look_up(&mut self, lookup: Lookup, slot: Slot, round: &mut Round<'_>) {
+        let request = self.next_request();
+        let list = |current_epoch, wanted| Input::ListOffset { request, current_epoch, wanted };
+        let log_end = Outcome { offset: Some(self.log().leo()), ..ErrorCode::None.into() };
+        let outcome = match lookup {
+            Lookup::Offset(epoch, wanted) => self.ask_core(list(epoch, wanted), round),
+            Lookup::Time(epoch, ms) => {
+                match self.ask_core(list(epoch, OffsetSpec::Latest), round) {
+                    Outcome { offset: Some(hw), .. } => self.look_up_time(hw, ms),
+                    refused => refused,
+                }
+            }
+            Lookup::EpochEnd(current_epoch, epoch) => {
+                self.ask_core(Input::EndOffset { request, current_epoch, epoch }, round)
+            }
+            // The core checks the role and the epoch; the high watermark does not matter.
+            Lookup::LeaderEnd(epoch) => {
+                match self.ask_core(list(epoch, OffsetSpec::Earliest), round) {
+                    refused @ Outcome { offset: None, .. } => refused,
+                    _ => Outcome { epoch: self.replica().log().epochs.latest(), ..log_end },
+                }
+            }
+            Lookup::LogEnd => log_end,
+            Lookup::Delete { to, timeout_ms } => {
+                return self.delete_records((to, timeout_ms), slot, round);
+            }
+        };
+        round.out.push(Output::Outcome(slot, outcome));
+    }
+
+    fn ask_core(&mut self, input: Input, round: &Round<'_>) -> Outcome {
+        self.step(input, round);
+        let (error, epoch, offset) = match self.held.pop() {
+            Some(Effect::AnswerListOffset { error, offset, epoch, .. }) => (error, epoch, offset),
+            Some(Effect::AnswerEndOffset { error, end, .. }) => {
+                (error, end.unzip().0, end.unzip().1)
+            }
+            _ => unreachable!("a lookup ends in its response"),
+        };
+        Outcome { offset, epoch, ..error.into() }
+    }
+
+    fn look_up_time(&mut self, hw: Offset, ms: i64) -> Outcome {
+        let (times, log) = (&self.retention.times, self.log());
+        let is_latest = ms == wire::MAX_TIMESTAMP;
+        let found = if is_latest { times.latest(log, hw) } else { times.first_at(log, hw, ms) };
+        match self.check(found) {
+            Some(Some((ms, offset, epoch))) => {
+                let (timestamp_ms, offset, epoch) = (Some(ms), Some(offset), Some(epoch));
+                Outcome { offset, epoch, timestamp_ms, ..ErrorCode::None.into() }
+            }
+            Some(None) => ErrorCode::None.into(),
+            None => ErrorCode::KafkaStorageError.into(),
+        }
+    }
+}

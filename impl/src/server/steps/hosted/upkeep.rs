@@ -1,0 +1,121 @@
+//! What a replica does to its log unasked: flushes, retention and compaction.
+
+use super::Hosted;
+use crate::disk::Disk;
+use crate::log::Flush;
+use crate::log::cleaner::Policy;
+use crate::partition::Partition;
+use crate::replica::io::Input;
+use crate::server::steps::parts::{Event, Output, Round};
+use crate::server::steps::retention::{Order, Successors};
+use crate::types::Offset;
+
+impl<D: Disk> Hosted<D> {
+    // ---- Flush ----
+
+    pub(super) fn must_flush(&mut self, now_ms: i64) -> bool {
+        let unflushed = self.log().leo().0 - self.log().flushed().0;
+        let since = self.unflushed_since_ms.unwrap_or(now_ms);
+        self.unflushed_since_ms = (unflushed > 0).then_some(since);
+        let is_old = unflushed > 0 && (now_ms - since) as u64 >= self.config.flush_ms;
+        is_old || unflushed >= self.config.flush_messages
+    }
+
+    /// One flush for all that the round has written, if the topic asks for it: group commit.
+    pub fn begin_flush(&mut self, now_ms: i64) -> Option<Flush> {
+        if self.partition.failure.is_some() || !self.must_flush(now_ms) {
+            return None;
+        }
+        self.unflushed_since_ms = None;
+        let begun = self.partition.log.start_flush();
+        self.check(begun)
+    }
+
+    /// Tells the core how far the log is durable. A failed flush counts as a failed write (D6).
+    pub fn flushed(&mut self, result: Result<Offset, String>, round: &Round<'_>) {
+        let input = match result {
+            Ok(upto) => Input::Flushed { upto },
+            Err(why) => {
+                self.partition.failure.get_or_insert(why);
+                Input::AppendFailed
+            }
+        };
+        self.step(input, round);
+    }
+
+    // ---- Retention ----
+
+    /// Each replica rolls by time. Only the leader deletes, and the followers do as it does.
+    pub fn apply_retention(&mut self, round: &Round<'_>) {
+        self.roll_if_due(round.wall_ms);
+        let (log, hw) = (self.log(), self.replica().hw());
+        let to = self.retention.retained(log, hw, self.config, round.wall_ms);
+        if to > log.start() && self.leader_epoch().is_some() {
+            self.step(Input::AdvanceLogStart { to }, round);
+        }
+    }
+
+    fn roll_if_due(&mut self, wall_ms: i64) {
+        if self.retention.must_roll(self.log(), self.config, wall_ms) {
+            let rolled = self.partition.log.roll_now();
+            self.check(rolled);
+        }
+    }
+
+    /// Removes the segments that the log start has passed.
+    pub fn delete_segments(&mut self) {
+        if std::mem::take(&mut self.has_deleted) && self.partition.failure.is_none() {
+            let deleted = self.partition.log.delete_segments();
+            self.check(deleted);
+        }
+    }
+
+    // ---- Compaction ----
+
+    /// A tombstone goes only while every replica is in sync, so none can miss it.
+    pub fn plan_cleaning(
+        &mut self,
+        wall_ms: i64,
+        is_whole: bool,
+        map_bytes: usize,
+    ) -> Option<Order<D>>
+    where
+        D: Clone,
+    {
+        self.roll_if_due(wall_ms);
+        let (Partition { log, producers, replica, .. }, config) = (&self.partition, self.config);
+        let expires_ms = is_whole.then_some(wall_ms);
+        let cleaning = self.retention.plan((log, replica.hw()), config, (wall_ms, expires_ms))?;
+        let policy = Policy {
+            horizon_ms: wall_ms.saturating_add_unsigned(config.tombstone_ms),
+            expires_ms,
+            pinned: producers.bases().collect(),
+            map_bytes,
+            ..Policy::default()
+        };
+        let (disk, base) = (log.disk().clone(), log.segment_base(log.start()));
+        Some(Order { cleaning, policy, disk, base, wall_ms })
+    }
+
+    /// A cleaning that fails has changed nothing, so the broker goes on.
+    pub fn cleaned(&mut self, outcome: Successors, round: &mut Round<'_>) {
+        let (name, bytes_before) = (self.name.clone(), self.log().bytes());
+        let log = &mut self.partition.log;
+        let swapped = match outcome {
+            Ok(cleaned) => {
+                self.retention.finish(log, cleaned, round.witness.map(|it| it.of(self.id)))
+            }
+            Err((error, base)) => {
+                if self.retention.fail(log, base) {
+                    let (name, error) = (name.clone(), error.to_string());
+                    round.out.push(Output::Event(Event::Uncleanable { name, error }));
+                }
+                log.discard_cleaned().map(|()| false)
+            }
+        };
+        if self.check(swapped) == Some(true) {
+            let bytes = self.log().bytes();
+            round.out.push(Output::Event(Event::Compacted { name, bytes_before, bytes }));
+        }
+    }
+}

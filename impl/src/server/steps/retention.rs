@@ -1,0 +1,168 @@
+//! What goes from a log, and when: segments by age and size, and records by compaction.
+//!
+//! This file only decides. The leader deletes by a step of the core, which its followers repeat,
+//! and each replica cleans its own log ([`crate::log::cleaner`]).
+
+use super::times::Times;
+use crate::disk::Disk;
+use crate::log::batch::BatchHeader;
+use crate::log::cleaner::{Cleaned, Cleaning, Policy};
+use crate::log::{Log, LogError};
+use crate::partition::{Payload, records};
+use crate::server::settings::{Cleanup, PER_MILLION, TopicConfig};
+use crate::types::Offset;
+use crate::witness::Watch;
+
+/// A cleaning with all that it needs, so that it can run beside its shard.
+pub struct Order<D> {
+    pub cleaning: Cleaning,
+    pub policy: Policy,
+    pub disk: D,
+    /// Of the first segment.
+    pub base: Offset,
+    pub wall_ms: i64,
+}
+
+/// The new segments with their time index, or the error and [`Order::base`].
+pub type Successors = Result<(Cleaned, Times), (LogError, Offset)>;
+
+impl<D: Disk + Clone> Order<D> {
+    /// Writes the new segments beside the old ones.
+    pub fn run(self) -> Successors {
+        let (Self { cleaning, policy, disk, base, wall_ms }, mut times) = (self, Times::default());
+        let note = |header: &_, segment| times.append(header, segment, wall_ms);
+        let cleaned = cleaning.run((&disk, &mut disk.clone()), &policy, note);
+        cleaned.map(|it| (it, times)).map_err(|error| (error, base))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Retention {
+    pub times: Times,
+    /// Below this offset no key is there twice. A start forgets it, and cleans all again.
+    clean: Offset,
+    /// When the next tombstone may go.
+    next_horizon_ms: Option<i64>,
+    /// Where the cleaning ends that is under way, unless a truncation has spoilt it.
+    cleaning: Option<Offset>,
+    /// A cleaning has failed. The next start tries again.
+    pub is_uncleanable: bool,
+}
+
+impl Retention {
+    pub fn read(log: &Log<impl Disk>, wall_ms: i64) -> Result<Self, LogError> {
+        let mut times = Times::default();
+        log.for_each_header(log.start(), |it| {
+            times.append(it, log.segment_base(it.base_offset), wall_ms);
+        })?;
+        times.keep(log.start()..log.leo());
+        Ok(Self { times, ..Self::default() })
+    }
+
+    /// After a step that has found the log with this start and end, with the batches that came
+    /// with it.
+    pub fn follow(
+        &mut self,
+        log: &Log<impl Disk>,
+        (start, leo): (Offset, Offset),
+        payload: Payload<'_>,
+        wall_ms: i64,
+    ) {
+        if log.leo() < leo {
+            self.clean = self.clean.min(log.leo());
+            self.cleaning = self.cleaning.filter(|end| *end <= log.leo());
+        }
+        let is_produced = matches!(payload, Payload::Produced { .. });
+        for header in records::headers(payload.bytes()).take_while(|_| log.leo() > leo) {
+            let base_offset = if is_produced { leo } else { header.base_offset };
+            let header = BatchHeader { base_offset, ..header };
+            if header.next_offset() <= log.leo() {
+                self.times.append(&header, log.segment_base(base_offset), wall_ms);
+            }
+        }
+        // An empty log may have copied a batch that begins before its start.
+        if log.leo() < leo || log.start() != start || leo == start {
+            self.times.keep(log.start()..log.leo());
+        }
+    }
+
+    /// Whether the active segment has taken records for so long that none would ever go.
+    pub fn must_roll(&self, log: &Log<impl Disk>, config: TopicConfig, wall_ms: i64) -> bool {
+        let lag = (config.cleanup != Cleanup::Delete).then_some(config.max_compaction_lag_ms);
+        let age = config.segment_ms.min(lag.unwrap_or(u64::MAX));
+        let first = self.times.first_from(log.segment_base(log.leo()));
+        first.is_some_and(|ms| ms < wall_ms.saturating_sub_unsigned(age))
+    }
+
+    /// Where the log may begin: at a segment, or at its end, and never past `hw`.
+    pub fn retained(
+        &self,
+        log: &Log<impl Disk>,
+        hw: Offset,
+        config: TopicConfig,
+        wall_ms: i64,
+    ) -> Offset {
+        if config.cleanup == Cleanup::Compact {
+            return log.start();
+        }
+        let by_time = config.retention_ms.map(|ms| self.older_than(log, ms, wall_ms));
+        let by_size = config.retention_bytes.map(|bytes| log.last_segments(bytes));
+        let to = by_time.max(by_size).unwrap_or_default().min(hw);
+        if to == log.leo() { to } else { log.segment_base(to) }
+    }
+
+    fn older_than(&self, log: &Log<impl Disk>, age_ms: u64, wall_ms: i64) -> Offset {
+        self.times.older_than(wall_ms.saturating_sub_unsigned(age_ms)).unwrap_or(log.leo())
+    }
+
+    /// The cleaning that is due, if any. Tombstones are due if their horizon is not after
+    /// `expires_ms`.
+    pub fn plan(
+        &mut self,
+        (log, hw): (&Log<impl Disk>, Offset),
+        config: TopicConfig,
+        (wall_ms, expires_ms): (i64, Option<i64>),
+    ) -> Option<Cleaning> {
+        if config.cleanup == Cleanup::Delete || self.is_uncleanable {
+            return None;
+        }
+        let lag = Some(config.min_compaction_lag_ms).filter(|ms| *ms > 0);
+        let upto = lag.map_or(hw, |ms| self.older_than(log, ms, wall_ms).min(hw));
+        let cleaning = log.plan_cleaning(self.clean, upto)?;
+        let (dirty, all) = (u128::from(cleaning.bytes.0), u128::from(cleaning.bytes.1));
+        let is_dirty = dirty * u128::from(PER_MILLION) >= all * u128::from(config.dirty_ratio);
+        let oldest = self.times.first_from(cleaning.dirty.start).unwrap_or(wall_ms);
+        let is_late = oldest < wall_ms.saturating_sub_unsigned(config.max_compaction_lag_ms);
+        let has_expired = self.next_horizon_ms.is_some_and(|it| Some(it) <= expires_ms);
+        let is_due = has_expired || !cleaning.dirty.is_empty() && (is_dirty || is_late);
+        self.cleaning = is_due.then_some(cleaning.dirty.end);
+        is_due.then_some(cleaning)
+    }
+
+    /// Ends the cleaning that was planned, with the time index of its segments. Returns false if
+    /// the log has moved on, so that it does not count.
+    pub fn finish(
+        &mut self,
+        log: &mut Log<impl Disk>,
+        (cleaned, times): (Cleaned, Times),
+        watch: Option<Watch<'_>>,
+    ) -> Result<bool, LogError> {
+        let Cleaned { clean, end, next_horizon_ms, .. } = cleaned;
+        watch.filter(|_| self.cleaning.is_some()).iter().for_each(|it| it.compacted(clean));
+        if self.cleaning.take().is_none() || !log.swap_in(cleaned)? {
+            return log.discard_cleaned().map(|()| false);
+        }
+        (self.clean, self.next_horizon_ms) = (clean, next_horizon_ms);
+        self.times.replace_front(times, end);
+        self.times.keep(log.start()..log.leo());
+        Ok(true)
+    }
+
+    /// Ends a cleaning that has failed. Returns whether that was its own fault: else the segments,
+    /// which began at `base`, were deleted or truncated under it.
+    pub fn fail(&mut self, log: &Log<impl Disk>, base: Offset) -> bool {
+        self.is_uncleanable =
+            self.cleaning.take().is_some() && log.segment_base(log.start()) == base;
+        self.is_uncleanable
+    }
+}

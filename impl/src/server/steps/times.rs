@@ -1,0 +1,116 @@
+//! The time index of a log, in memory: for lookups by timestamp, and for retention.
+//!
+//! The log is cut into stretches, none across segments. Timestamps need not rise, so each stretch
+//! has the latest of its own.
+
+use std::cmp::Reverse;
+use std::ops::Range;
+
+use crate::disk::Disk;
+use crate::log::batch::BatchHeader;
+use crate::log::{Log, LogError};
+use crate::types::{Epoch, Offset};
+
+/// A stretch ends with the batch that takes it past this. A lookup reads one.
+const STRETCH_BYTES: u64 = 256 << 10;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Times(Vec<Stretch>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Stretch {
+    offsets: Range<Offset>,
+    bytes: u64,
+    /// Of its first batch.
+    first_ms: i64,
+    /// No record is later. After a truncation none need be as late.
+    latest_ms: i64,
+}
+
+/// A record's timestamp, offset and leader epoch.
+pub type Found = (i64, Offset, Epoch);
+
+impl Times {
+    /// `segment` is the base of the batch's segment. Without a timestamp it ages from now on.
+    pub fn append(&mut self, header: &BatchHeader, segment: Offset, wall_ms: i64) {
+        let ms = Some(header.max_timestamp).filter(|it| *it >= 0).unwrap_or(wall_ms);
+        let (offsets, bytes) = (header.base_offset..header.next_offset(), header.bytes);
+        match self.0.last_mut() {
+            Some(last) if last.bytes < STRETCH_BYTES && last.offsets.start >= segment => {
+                (last.offsets.end, last.bytes) = (offsets.end, last.bytes + bytes);
+                last.latest_ms = last.latest_ms.max(ms);
+            }
+            _ => self.0.push(Stretch { offsets, bytes, first_ms: ms, latest_ms: ms }),
+        }
+    }
+
+    /// The log has shrunk to this.
+    pub fn keep(&mut self, log: Range<Offset>) {
+        self.0.retain_mut(|it| {
+            it.offsets = it.offsets.start.max(log.start)..it.offsets.end.min(log.end);
+            !it.offsets.is_empty()
+        });
+    }
+
+    /// The log below `end` has been compacted, and has this index now.
+    pub fn replace_front(&mut self, front: Self, end: Offset) {
+        self.0.splice(..self.0.partition_point(|it| it.offsets.start < end), front.0);
+    }
+
+    /// Every record below the result is older than `ms`. `None` if all are.
+    pub fn older_than(&self, ms: i64) -> Option<Offset> {
+        self.0.iter().find(|it| it.latest_ms >= ms).map(|it| it.offsets.start)
+    }
+
+    /// The time of the first batch of the stretch that has this offset, or follows it.
+    pub fn first_from(&self, offset: Offset) -> Option<i64> {
+        self.0.get(self.0.partition_point(|it| it.offsets.end <= offset)).map(|it| it.first_ms)
+    }
+
+    /// The first record below `hw` that is not older than `ms`.
+    pub fn first_at<D: Disk>(
+        &self,
+        log: &Log<D>,
+        hw: Offset,
+        ms: i64,
+    ) -> Result<Option<Found>, LogError> {
+        let mut found = None;
+        for stretch in self.0.iter().filter(|it| it.latest_ms >= ms) {
+            stretch.read(log, hw, |it| found = found.or((it.0 >= ms).then_some(it)))?;
+            if found.is_some() {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    /// The first of the latest records below `hw` (KIP-734).
+    pub fn latest<D: Disk>(&self, log: &Log<D>, hw: Offset) -> Result<Option<Found>, LogError> {
+        let mut stretches: Vec<_> = self.0.iter().collect();
+        stretches.sort_by_key(|it| Reverse(it.latest_ms));
+        let (mut best, rank) = (None, |it: Found| (it.0, Reverse(it.1)));
+        for it in stretches {
+            if best.map(rank) > Some((it.latest_ms, Reverse(it.offsets.start))) {
+                break;
+            }
+            it.read(log, hw, |it| best = best.into_iter().chain([it]).max_by_key(|it| rank(*it)))?;
+        }
+        Ok(best.filter(|it| it.0 >= 0))
+    }
+}
+
+impl Stretch {
+    fn read<D: Disk>(
+        &self,
+        log: &Log<D>,
+        hw: Offset,
+        mut each: impl FnMut(Found),
+    ) -> Result<(), LogError> {
+        log.for_each_record(self.offsets.start, self.offsets.end.min(hw), |epoch, record| {
+            // The log may begin within a batch.
+            if record.offset >= self.offsets.start {
+                each((record.timestamp, record.offset, epoch));
+            }
+        })
+    }
+}

@@ -22,7 +22,7 @@ const MAX_GROUPS: usize = 10_000;
 /// Kafka's `offsets.retention.check.interval.ms`.
 const SWEEP_MS: i64 = 600_000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[expect(clippy::struct_field_names, reason = "the unit, as in Kafka")]
 pub struct Config {
     /// `group.initial.rebalance.delay.ms`.
@@ -38,7 +38,7 @@ pub struct Config {
 /// A topic's name and a partition's index.
 pub type Place = (String, i32);
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Committed {
     pub offset: i64,
     pub leader_epoch: i32,
@@ -64,7 +64,7 @@ pub enum Call {
     List,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
     Done,
     /// It is to join again, with this id (KIP-394).
@@ -92,7 +92,7 @@ pub struct Step {
     pub replies: Vec<(RequestId, Outcome)>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Groups {
     config: Config,
     /// Each with its offsets.

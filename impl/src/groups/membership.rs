@@ -21,7 +21,7 @@ const MAX_MEMBERS: usize = 1000;
 /// The most bytes that a group's members have sent together, since one record holds them.
 const MAX_BYTES: usize = 8 << 20;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum State {
     #[default]
     Empty,
@@ -30,7 +30,7 @@ pub enum State {
     Stable,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Group {
     pub state: State,
     pub generation: i32,
@@ -49,7 +49,7 @@ pub struct Group {
     must_store: bool,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Member {
     /// `group.instance.id`, which makes it static (KIP-345).
     pub instance: Option<String>,
@@ -84,7 +84,7 @@ pub struct Join {
     pub can_skip: bool,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Joined {
     pub member_id: String,
     pub generation: i32,
@@ -104,7 +104,7 @@ pub struct Sync {
     pub assignments: BTreeMap<String, Vec<u8>>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Assigned {
     pub protocol_type: String,
     pub protocol: String,

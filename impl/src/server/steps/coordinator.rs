@@ -1,0 +1,138 @@
+//! The [`Groups`] of a partition of `__consumer_offsets`, in the shard that leads it.
+//!
+//! They are a function of the log. They are read from it when all of it is committed, each change
+//! is produced with acks=all, and no reply leaves before every earlier change is acknowledged. When
+//! one is not, or the leader epoch ends, they are dropped, and those who wait get NOT_COORDINATOR.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::hosted::{Hosted, Producer};
+use super::parts::{Output, Round, Terms};
+use crate::disk::Disk;
+use crate::groups::{Call, Config, Groups, Outcome, Step};
+use crate::log::batch::{self, NewRecord};
+use crate::replica::io::RequestId;
+use crate::server::metadata::Metadata;
+use crate::types::{Epoch, ErrorCode};
+use crate::wire::offsets_log::Entry;
+
+/// Kafka's `offsets.commit.timeout.ms`.
+const TIMEOUT_MS: i32 = 5000;
+
+/// A batch ends with the record that takes it past this.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// A call on its way to the shard.
+pub struct Question {
+    pub group: String,
+    pub call: Call,
+}
+
+/// The batches of a step that are not acknowledged yet, and its replies.
+type Unacknowledged = (Vec<RequestId>, Vec<(RequestId, Outcome)>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Coordinator {
+    /// The leader epoch in which it was read.
+    pub epoch: Epoch,
+    groups: Groups,
+    /// The calls that have no reply yet.
+    calls: BTreeSet<u64>,
+    steps: VecDeque<Unacknowledged>,
+}
+
+impl Coordinator {
+    /// `None` while a part of the log is not committed, or if it cannot be read.
+    pub fn load<D: Disk>(
+        hosted: &mut Hosted<D>,
+        epoch: Epoch,
+        config: Config,
+        now_ms: i64,
+    ) -> Option<Self> {
+        let (log, mut live) = (hosted.log(), BTreeMap::new());
+        let read = log.for_each_record(log.start(), hosted.replica().loadable()?, |_, record| {
+            let key = record.key.unwrap_or_default();
+            match record.value {
+                Some(value) => live.insert(key.to_vec(), value.to_vec()),
+                None => live.remove(key),
+            };
+        });
+        hosted.check(read)?;
+        let entries = live.iter().filter_map(|(key, value)| Entry::decode(key, value));
+        let groups = Groups::restore(config, format!("{epoch}.{now_ms:x}"), now_ms, entries);
+        Some(Self { epoch, groups, calls: BTreeSet::new(), steps: VecDeque::new() })
+    }
+
+    /// The reply has this number.
+    pub fn ask<D: Disk>(
+        &mut self,
+        hosted: &mut Hosted<D>,
+        (number, question): (u64, Question),
+        round: &mut Round<'_>,
+    ) {
+        let mut step = begin(round);
+        self.calls.insert(number);
+        self.groups.call(RequestId(number), &question.group, question.call, &mut step);
+        self.write(hosted, step, round);
+    }
+
+    pub fn tick<D: Disk>(
+        &mut self,
+        hosted: &mut Hosted<D>,
+        metadata: &Metadata,
+        round: &mut Round<'_>,
+    ) {
+        let mut step = begin(round);
+        self.groups.tick(|topic| metadata.has_deleted(topic), &mut step);
+        self.write(hosted, step, round);
+    }
+
+    fn write<D: Disk>(&mut self, hosted: &mut Hosted<D>, step: Step, round: &mut Round<'_>) {
+        let (mut produces, mut batch, mut size) = (Vec::new(), Vec::new(), 0);
+        let how = (Producer::Coordinator, Terms { acks: -1, timeout_ms: TIMEOUT_MS });
+        for (count, (key, value)) in (1..).zip(&step.records) {
+            let (value, timestamp) = (value.as_deref(), step.wall_ms);
+            batch.push(NewRecord { key: Some(key), value, timestamp, headers: &[] });
+            size += key.len() + value.map_or(0, <[u8]>::len);
+            if size >= BATCH_BYTES || count == step.records.len() {
+                let bytes = batch::build(&batch).expect("a group is smaller than 2 GiB");
+                produces.push(hosted.produce(how, &bytes, round));
+                (batch, size) = (Vec::new(), 0);
+            }
+        }
+        if !(produces.is_empty() && step.replies.is_empty()) {
+            self.steps.push_back((produces, step.replies));
+        }
+    }
+
+    /// Takes the outcomes of produces, and sends the replies whose time has come. Returns whether
+    /// the groups still match the log.
+    pub fn release(&mut self, written: &[(RequestId, ErrorCode)], round: &mut Round<'_>) -> bool {
+        for (request, error) in written {
+            // It may be one of an earlier coordinator's.
+            let Some(step) = self.steps.iter_mut().find(|it| it.0.contains(request)) else {
+                continue;
+            };
+            if *error != ErrorCode::None {
+                return false;
+            }
+            step.0.retain(|it| it != request);
+        }
+        let count = self.steps.iter().take_while(|it| it.0.is_empty()).count();
+        for (RequestId(number), reply) in self.steps.drain(..count).flat_map(|it| it.1) {
+            if self.calls.remove(&number) {
+                round.out.push(Output::Reply(number, Box::new(reply)));
+            }
+        }
+        true
+    }
+
+    pub fn resign(self, round: &mut Round<'_>) {
+        let refusal = |number| Output::Reply(number, Box::new(Err(ErrorCode::NotCoordinator)));
+        round.out.extend(self.calls.into_iter().map(refusal));
+    }
+}
+
+fn begin(round: &Round<'_>) -> Step {
+    Step { now_ms: round.now_ms, wall_ms: round.wall_ms, ..Step::default() }
+}

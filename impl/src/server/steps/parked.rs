@@ -1,0 +1,164 @@
+//! The fetches of a shard, from their first look until there are records enough or the wait is
+//! over (F9). A connection has one at a time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::hosted::Hosted;
+use super::parts::{Fetched, Round, Share, Ticket, Wait};
+use crate::disk::Disk;
+use crate::replica::io::{FetchRequest, RequestId};
+use crate::types::{Epoch, ErrorCode, Offset};
+use crate::witness::PartitionId;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Fetches {
+    by_connection: BTreeMap<u64, Fetch>,
+    /// Those of a fetch that has ended are dropped when they are next met.
+    parked: BTreeMap<PartitionId, Vec<Parked>>,
+    /// The connections whose fetch has news.
+    changed: BTreeSet<u64>,
+    /// No wait ends earlier.
+    due_ms: Option<i64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Fetch {
+    ticket: Ticket,
+    wait: Wait,
+    deadline_ms: i64,
+    /// Of the records in all parts.
+    bytes: usize,
+    news: Vec<(usize, Fetched)>,
+    is_new: bool,
+    is_urgent: bool,
+}
+
+/// One partition of a fetch.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Parked {
+    ticket: Ticket,
+    place: usize,
+    asked: (RequestId, FetchRequest),
+    /// Of the records in its part.
+    bytes: usize,
+    /// See [`Hosted::epoch_and_read_limit`].
+    seen: (Option<Epoch>, Offset),
+}
+
+impl Fetch {
+    /// For a part that has so many bytes by now.
+    fn room(&self, own: usize) -> (usize, bool) {
+        let others = self.bytes - own;
+        (self.wait.max_bytes.saturating_sub(others), others == 0)
+    }
+
+    /// Replaces a part that had so many bytes.
+    fn put(&mut self, place: usize, part: Fetched, own: usize) {
+        self.bytes = self.bytes - own + part.records.len();
+        self.is_urgent |= part.error != ErrorCode::None || part.diverging.is_some() || part.is_full;
+        self.news.push((place, part));
+    }
+
+    fn is_over(&self, now_ms: i64) -> bool {
+        self.is_urgent || self.bytes >= self.wait.min_bytes || now_ms >= self.deadline_ms
+    }
+}
+
+impl Fetches {
+    /// A fetch arrives. Each of its partitions is then given to [`Self::look`].
+    pub fn begin(&mut self, ticket: Ticket, wait: Wait, now_ms: i64) {
+        let deadline_ms = now_ms.saturating_add(wait.max_ms.into());
+        let (bytes, news, is_urgent) = Default::default();
+        let fetch = Fetch { ticket, wait, deadline_ms, bytes, news, is_new: true, is_urgent };
+        self.by_connection.insert(ticket.connection, fetch);
+        self.changed.insert(ticket.connection);
+    }
+
+    /// The first look at one partition, if it is here.
+    pub fn look<D: Disk>(
+        &mut self,
+        (ticket, id, place): (Ticket, PartitionId, usize),
+        wanted: FetchRequest,
+        hosted: Option<&mut Hosted<D>>,
+        round: &Round<'_>,
+    ) {
+        let fetch = self.by_connection.get_mut(&ticket.connection).expect("it has begun");
+        let Some(hosted) = hosted else {
+            return fetch.put(place, ErrorCode::NotLeaderOrFollower.into(), 0);
+        };
+        let (request, part) = hosted.fetch(wanted, fetch.room(0), round);
+        let bytes = part.records.len();
+        fetch.put(place, part, 0);
+        if !fetch.is_over(round.now_ms) {
+            let all = self.parked.entry(id).or_default();
+            if all.len() == all.capacity() {
+                all.retain(|it| open(&mut self.by_connection, it.ticket).is_some());
+            }
+            let (asked, seen) = ((request, wanted), hosted.epoch_and_read_limit(&wanted));
+            all.push(Parked { ticket, place, asked, bytes, seen });
+        }
+    }
+
+    /// F8: looks again at those fetches of a partition for which something has changed.
+    pub fn reread<D: Disk>(&mut self, id: PartitionId, hosted: &mut Hosted<D>, round: &Round<'_>) {
+        let Some(all) = self.parked.get_mut(&id) else { return };
+        all.retain_mut(|parked| {
+            let seen = hosted.epoch_and_read_limit(&parked.asked.1);
+            if std::mem::replace(&mut parked.seen, seen) == seen {
+                return true;
+            }
+            let Some(fetch) = open(&mut self.by_connection, parked.ticket) else { return false };
+            let part = hosted.reread(parked.asked, fetch.room(parked.bytes), round);
+            let before = std::mem::replace(&mut parked.bytes, part.records.len());
+            fetch.put(parked.place, part, before);
+            self.changed.insert(parked.ticket.connection);
+            !fetch.is_over(round.now_ms)
+        });
+    }
+
+    /// Ends the waits for a partition that is here no more.
+    pub fn release(&mut self, id: PartitionId) {
+        for parked in self.parked.remove(&id).unwrap_or_default() {
+            if let Some(fetch) = open(&mut self.by_connection, parked.ticket) {
+                fetch.is_urgent = true;
+                self.changed.insert(parked.ticket.connection);
+            }
+        }
+    }
+
+    /// When [`Self::shares`] may next end a wait.
+    pub fn due_ms(&self) -> Option<i64> {
+        self.due_ms
+    }
+
+    /// The news for each fetch that has any, or whose time is up.
+    pub fn shares(&mut self, now_ms: i64) -> Vec<Share> {
+        if self.due_ms.is_some_and(|it| it <= now_ms) {
+            let deadlines = self.by_connection.iter().map(|(id, it)| (*id, it.deadline_ms));
+            self.changed.extend(deadlines.clone().filter(|it| it.1 <= now_ms).map(|it| it.0));
+            self.due_ms = deadlines.map(|it| it.1).filter(|it| *it > now_ms).min();
+        }
+        let share = |connection| {
+            let fetch = self.by_connection.get_mut(&connection).expect("it has changed");
+            let share = Share {
+                ticket: fetch.ticket,
+                is_followers: fetch.wait.is_followers,
+                parts: std::mem::take(&mut fetch.news),
+                is_first: std::mem::take(&mut fetch.is_new),
+                is_last: fetch.is_over(now_ms),
+            };
+            if share.is_last {
+                self.by_connection.remove(&connection);
+            } else {
+                self.due_ms = Some(self.due_ms.unwrap_or(i64::MAX).min(fetch.deadline_ms));
+            }
+            share
+        };
+        std::mem::take(&mut self.changed).into_iter().map(share).collect()
+    }
+}
+
+/// The fetch with this ticket, unless it has ended.
+fn open(all: &mut BTreeMap<u64, Fetch>, ticket: Ticket) -> Option<&mut Fetch> {
+    all.get_mut(&ticket.connection).filter(|it| it.ticket == ticket)
+}

@@ -1,9 +1,9 @@
-//! A broker's shell around one partition: it connects the protocol core to frames and a log.
+//! The broker with one partition, and without threads or sockets.
 //!
-//! [`Node`] owns the [`Replica`], its [`Log`], the high watermark checkpoint and the tables of open
-//! requests. `node/handlers.rs` turns a frame into an input of the core, `partition.rs` runs the
-//! core and writes the log, and the frames to send are appended to `out`. A node opens no
-//! connection and reads no clock: the caller delivers frames and passes the time.
+//! A [`Node`] is a shard of `klog serve` behind the same translation of requests and responses
+//! (`server/steps/`), so what is replayed on it is what serves clients. It opens no connection and
+//! reads no clock: the caller delivers frames and passes the time, and the frames to send are
+//! appended to `out`.
 //!
 //! Every fetch gets an immediate response. Delayed produces complete only in
 //! [`Node::complete_produces`], which the caller calls after each step.
@@ -15,27 +15,37 @@
 
 mod controller;
 mod error;
-mod handlers;
+mod sent;
+mod shell;
 #[cfg(test)]
 mod tests;
 
 pub use crate::deprecated::node::*;
 pub use controller::{ControllerNode, ControllerOutput, Leadership};
 pub use error::NodeError;
-pub use handlers::InFlightRequest;
+pub use sent::InFlightRequest;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::disk::{Disk, DiskError};
 use crate::log::{Flush, Log, LogConfig, LogError, Recovery, StoredBatch, Survey, checkpoint};
-use crate::partition::{Partition, Payload};
-use crate::replica::io::{Effect, Input, MetadataImage};
+use crate::partition::Partition;
+use crate::replica::io::{Input, MetadataImage};
 use crate::replica::{self, Replica};
+use crate::server::steps::exchange::Exchange;
+use crate::server::steps::hosted::Hosted;
+use crate::server::steps::shard::{self, Shard};
 use crate::types::{BrokerEpoch, BrokerId, Offset};
 use crate::wire::TopicId;
-use handlers::{FetchResult, OpenRequests};
+use crate::witness::PartitionId;
+use sent::InFlight;
+use shell::round_at;
+
+/// The time of a call that is given none. No deadline has passed at it.
+const NO_TIME: i64 = i64::MIN;
 
 /// Identifies a client's connection to this node; assigned by the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -129,10 +139,11 @@ fn forget_shutdown<D: Disk>(disk: &mut D) -> Result<(), LogError> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node<D> {
     config: NodeConfig,
-    partition: Partition<D>,
-    requests: OpenRequests,
-    /// Reused buffer for the messages of a step; empty between steps.
-    messages: Vec<Effect>,
+    shard: Shard<D>,
+    /// How many requests the shard has been given, and those that await their response.
+    requests: u64,
+    received: BTreeMap<u64, (Peer, Box<Exchange>)>,
+    in_flight: InFlight,
 }
 
 impl<D: Disk> Node<D> {
@@ -151,65 +162,83 @@ impl<D: Disk> Node<D> {
     /// arrives.
     pub fn with_log(log: Log<D>, config: NodeConfig, hw: Option<Offset>) -> Self {
         let partition = Partition::new(config.id, config.replica, log, hw);
-        Self { config, partition, requests: OpenRequests::default(), messages: Vec::new() }
+        let (id, name) =
+            ((config.topic_id, config.partition), (config.topic.clone(), config.partition));
+        let mut shard = Shard::new(shard::Config::default());
+        shard.host(id, Hosted::new((id, name), partition, &round_at(0)));
+        let (requests, received, in_flight) = Default::default();
+        Self { config, shard, requests, received, in_flight }
+    }
+
+    /// Handles one whole frame, length prefix included, and appends what to send to `out`.
+    pub fn receive(
+        &mut self,
+        from: Peer,
+        direction: Direction,
+        frame: &[u8],
+        now_ms: i64,
+        out: &mut Vec<Outgoing>,
+    ) -> Result<(), NodeError> {
+        match direction {
+            Direction::Request => self.take_request(from, frame, now_ms, out),
+            Direction::Response => self.take_response(from, frame, now_ms, out),
+        }
     }
 
     /// Applies a metadata update (M6).
     pub fn metadata(&mut self, image: MetadataImage, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(Input::Metadata { now_ms, image }, Payload::None, out);
+        self.step(Input::Metadata { now_ms, image }, now_ms, out);
     }
 
     /// Completes the delayed produces whose outcome is known (V1 to V3).
     pub fn complete_produces(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(Input::CompleteProduces { now_ms }, Payload::None, out);
+        let id = self.id();
+        self.round(now_ms, out, |shard, round| {
+            shard.touch(id);
+            shard.complete(round);
+        });
     }
 
     /// Runs the timers. The order matters: a resent proposal is in flight, which keeps the lag
     /// check from proposing an ISR shrink.
     pub fn tick(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.resend_proposal(now_ms, out);
-        self.check_lag(now_ms, out);
-        self.expire_produces(now_ms, out);
+        let id = self.id();
+        self.round(now_ms, out, |shard, round| {
+            shard.touch(id).expect("it is hosted").tick(true, round);
+        });
     }
 
     /// Resends a lost ISR proposal, byte for byte (R4).
     pub fn resend_proposal(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(Input::ResendProposal { now_ms }, Payload::None, out);
+        self.step(Input::ResendProposal { now_ms }, now_ms, out);
     }
 
     /// Checks for lagging followers, and tries to advance the high watermark (S1, X4, X5).
     pub fn check_lag(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(Input::CheckLag { now_ms }, Payload::None, out);
+        self.step(Input::CheckLag { now_ms }, now_ms, out);
     }
 
     /// Fails the delayed produces that have timed out (V4).
     pub fn expire_produces(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(Input::ExpireProduces { now_ms }, Payload::None, out);
+        self.step(Input::ExpireProduces { now_ms }, now_ms, out);
     }
 
     /// Deletes the records below `to`, if that offset is in the log and they are committed (G5).
     pub fn delete_records(&mut self, to: Offset, out: &mut Vec<Outgoing>) {
-        self.step(Input::AdvanceLogStart { to }, Payload::None, out);
+        self.step(Input::AdvanceLogStart { to }, NO_TIME, out);
     }
 
     /// Flushes the log and notifies the core. A failed flush counts as a failed write (D6).
     pub fn flush(&mut self, out: &mut Vec<Outgoing>) -> Result<Offset, NodeError> {
-        match self.partition.log.flush() {
-            Ok(upto) => {
-                self.step(Input::Flushed { upto }, Payload::None, out);
-                Ok(upto)
-            }
-            Err(error) => {
-                self.append_failed(error.to_string(), out);
-                Err(error.into())
-            }
-        }
+        let flushed = self.log_mut().flush();
+        self.on_flushed(flushed.as_ref().copied().map_err(ToString::to_string), out);
+        Ok(flushed?)
     }
 
     /// Begins a background flush (D2): the caller syncs its file while the node keeps running, and
     /// passes the result to [`Node::finish_flush`].
     pub fn start_flush(&mut self) -> Result<Flush, NodeError> {
-        Ok(self.partition.log.start_flush()?)
+        Ok(self.log_mut().start_flush()?)
     }
 
     /// Completes this background flush. A failed one counts as a failed write (D6).
@@ -219,93 +248,75 @@ impl<D: Disk> Node<D> {
         result: Result<(), DiskError>,
         out: &mut Vec<Outgoing>,
     ) {
-        let flushed = result.map(|()| self.partition.log.finish_flush(flush));
-        self.on_flushed(flushed, out);
+        let flushed = result.map(|()| self.log_mut().finish_flush(flush));
+        self.on_flushed(flushed.map_err(|error| error.to_string()), out);
     }
 
     /// [`Node::start_flush`] for a caller that keeps only the file's name.
     pub fn begin_flush(&mut self) -> Result<Arc<str>, NodeError> {
-        Ok(self.partition.log.begin_flush()?)
+        Ok(self.log_mut().begin_flush()?)
     }
 
     /// [`Node::finish_flush`] for the oldest flush in progress.
     pub fn end_flush(&mut self, result: Result<(), DiskError>, out: &mut Vec<Outgoing>) {
-        let flushed = result.map(|()| self.partition.log.end_flush());
-        self.on_flushed(flushed, out);
+        let flushed = result.map(|()| self.log_mut().end_flush());
+        self.on_flushed(flushed.map_err(|error| error.to_string()), out);
     }
 
-    fn on_flushed(&mut self, flushed: Result<Offset, DiskError>, out: &mut Vec<Outgoing>) {
-        match flushed {
-            Ok(upto) => self.step(Input::Flushed { upto }, Payload::None, out),
-            Err(error) => self.append_failed(error.to_string(), out),
-        }
+    fn on_flushed(&mut self, flushed: Result<Offset, String>, out: &mut Vec<Outgoing>) {
+        let id = self.id();
+        self.round(NO_TIME, out, |shard, round| {
+            shard.touch(id).expect("it is hosted").flushed(flushed, round);
+        });
     }
 
     /// The log and its high watermark, as [`crate::data::LogDirs`] checkpoints them. Changing the
     /// log's records breaks the node.
     pub fn for_checkpoint(&mut self) -> (&mut Log<D>, Offset) {
-        (&mut self.partition.log, self.partition.replica.hw())
+        self.hosted_mut().for_checkpoint()
     }
 
     /// Writes the high watermark to Kafka's `replication-offset-checkpoint`, durably (D1). An
     /// error does no harm: the checkpoint is a hint.
     pub fn checkpoint_hw(&mut self) -> Result<(), NodeError> {
-        self.checkpoint(checkpoint::HW_FILE, self.partition.replica.hw())
+        self.checkpoint(checkpoint::HW_FILE, self.replica().hw())
     }
 
     fn checkpoint(&mut self, name: &str, offset: Offset) -> Result<(), NodeError> {
         let partition = (self.config.topic.clone(), self.config.partition);
         let offsets = checkpoint::Offsets::from([(partition, offset)]);
-        Ok(checkpoint::write_offsets(self.partition.log.disk_mut(), name, &offsets)?)
+        Ok(checkpoint::write_offsets(self.log_mut().disk_mut(), name, &offsets)?)
     }
 
     /// Shuts down cleanly (D3): flushes the log, checkpoints it, then writes the
     /// clean-shutdown marker with this broker epoch. After an error the process must exit too, and
     /// the shutdown is unclean; even then the marker exists only if all before it is durable.
     pub fn shut_down(mut self) -> Result<D, NodeError> {
-        if self.partition.failure.is_some() {
+        if self.hosted().partition.failure.is_some() {
             return Err(LogError::Fenced.into());
         }
-        let flushed = self.partition.log.flush()?;
+        let flushed = self.log_mut().flush()?;
         self.checkpoint_hw()?;
         self.checkpoint(checkpoint::RECOVERY_POINT_FILE, flushed)?;
         let epoch = self.config.replica.broker_epoch;
-        checkpoint::write_clean_shutdown(self.partition.log.disk_mut(), epoch)?;
+        checkpoint::write_clean_shutdown(self.log_mut().disk_mut(), epoch)?;
         Ok(self.into_disk())
     }
 
-    /// Runs one step of the partition, and sends its messages.
-    fn step(&mut self, input: Input, payload: Payload<'_>, out: &mut Vec<Outgoing>) {
-        let mut messages = std::mem::take(&mut self.messages);
-        self.partition.step(input, payload, None, &mut messages);
-        messages.drain(..).for_each(|message| self.send(message, out));
-        self.messages = messages;
+    fn id(&self) -> PartitionId {
+        (self.config.topic_id, self.config.partition)
     }
 
-    fn append_failed(&mut self, failure: String, out: &mut Vec<Outgoing>) {
-        self.partition.failure.get_or_insert(failure);
-        self.step(Input::AppendFailed, Payload::None, out);
+    fn hosted(&self) -> &Hosted<D> {
+        self.shard.get(self.id()).expect("it is hosted")
     }
 
-    fn send(&mut self, message: Effect, out: &mut Vec<Outgoing>) {
-        match message {
-            Effect::SendFetch { to, fetch } => self.send_fetch(to, fetch, out),
-            Effect::SendAlterPartition(proposal) => self.send_alter_partition(proposal, out),
-            Effect::AnswerFetch { request, error, hw, log_start, diverging, read } => {
-                let result = FetchResult { error, hw, log_start, diverging, read };
-                self.respond_to_fetch(request, &result, out);
-            }
-            Effect::AnswerProduce { request, error, base_offset } => {
-                self.respond_to_produce(request, error, base_offset, out);
-            }
-            Effect::AnswerEndOffset { request, error, end } => {
-                self.respond_to_offset_for_leader_epoch(request, error, end, out);
-            }
-            Effect::AnswerListOffset { request, error, offset, epoch } => {
-                self.respond_to_list_offsets(request, error, offset, epoch, out);
-            }
-            write => unreachable!("the partition has carried out {write:?}"),
-        }
+    fn hosted_mut(&mut self) -> &mut Hosted<D> {
+        self.shard.all().next().expect("it is hosted")
+    }
+
+    fn log_mut(&mut self) -> &mut Log<D> {
+        &mut self.hosted_mut().partition.log
     }
 
     /// The settings it was opened with.
@@ -315,39 +326,38 @@ impl<D: Disk> Node<D> {
 
     /// The protocol core, for inspection.
     pub fn replica(&self) -> &Replica {
-        &self.partition.replica
+        self.hosted().replica()
     }
 
     /// The stored log, for inspection.
     pub fn log(&self) -> &Log<D> {
-        &self.partition.log
+        self.hosted().log()
     }
 
     /// The disk, for tests that arm a fault.
     pub fn disk_mut(&mut self) -> &mut D {
-        self.partition.log.disk_mut()
+        self.log_mut().disk_mut()
     }
 
     /// A copy of this node on another disk, which must hold the same bytes.
     pub fn with_disk<E: Disk>(&self, disk: E) -> Node<E> {
-        let Self {
-            config,
-            partition: Partition { replica, log, producers, failure },
-            requests,
-            ..
-        } = self;
-        let (replica, producers, failure) = (replica.clone(), producers.clone(), failure.clone());
-        let partition = Partition { replica, log: log.over(disk), producers, failure };
-        Node { config: config.clone(), partition, requests: requests.clone(), messages: Vec::new() }
+        Node {
+            config: self.config.clone(),
+            shard: self.shard.over(self.id(), disk),
+            requests: self.requests,
+            received: self.received.clone(),
+            in_flight: self.in_flight.clone(),
+        }
     }
 
     /// Closes the node without a flush, as a crash of the process does.
-    pub fn into_disk(self) -> D {
-        self.partition.log.into_disk()
+    pub fn into_disk(mut self) -> D {
+        let hosted = self.shard.unhost(self.id(), &mut round_at(NO_TIME));
+        hosted.expect("it is hosted").partition.log.into_disk()
     }
 
     /// The first disk error; `None` while the disk is healthy (D6).
     pub fn failure(&self) -> Option<&str> {
-        self.partition.failure.as_deref()
+        self.hosted().partition.failure.as_deref()
     }
 }

@@ -1,7 +1,6 @@
 //! One replica with its log: it runs the core and carries out its writes, in order.
 //!
-//! What is left of a step are messages, which a [`Node`](crate::node::Node) or the
-//! [`server`](crate::server) sends.
+//! What is left of a step are messages, which the [`server`](crate::server) sends.
 
 mod producers;
 pub mod records;

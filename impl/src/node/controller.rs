@@ -1,6 +1,6 @@
 //! The controller's shell: AlterPartition frames in, responses and metadata updates out.
 
-use super::handlers::{alter_partition_error, read_request};
+use super::shell::{self, alter_partition_error, read_request};
 use super::{NodeError, Outgoing, Peer};
 use crate::controller::{
     Controller, ControllerEffect, ControllerInput, MoveOutcome, ReassignmentError,
@@ -101,13 +101,13 @@ impl ControllerNode {
         out: &mut Vec<ControllerOutput>,
     ) -> Result<(), NodeError> {
         let peer = Peer::Broker(from);
-        let (requester, api, request) = read_request(peer, frame)?;
+        let (asked, api, request) = read_request(peer, frame)?;
         let wire::Request::AlterPartition(request) = request else {
             return Err(NodeError::Misplaced { peer, api });
         };
         let response =
             self.handle_alter_partition(from, request, out).unwrap_or_else(alter_partition_error);
-        out.push(ControllerOutput::Send(requester.response(&response)));
+        out.push(ControllerOutput::Send(shell::response(peer, asked.response(&response))));
         Ok(())
     }
 

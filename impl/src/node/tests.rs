@@ -324,12 +324,12 @@ fn acks_0_gets_no_response_and_an_error_closes_the_connection() {
     let (mut pair, _) = pair();
     assert_eq!(produce(&mut pair[0], 0, "x"), []);
     assert_eq!(pair[0].log().leo(), Offset(1));
-    assert_eq!(pair[0].requests.received.len(), 0);
+    assert_eq!(pair[0].received.len(), 0);
     assert_eq!(produce(&mut pair[1], 0, "x"), [Outgoing::Close { to: CLIENT }]);
     let frame = produce_frame(0, &[("orders", 0, &[])]);
     let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
     assert_eq!(out, [Outgoing::Close { to: CLIENT }]);
-    assert_eq!(pair[0].requests.received.len() + pair[1].requests.received.len(), 0);
+    assert_eq!(pair[0].received.len() + pair[1].received.len(), 0);
 }
 
 #[test]
@@ -348,7 +348,7 @@ fn a_failed_write_is_a_storage_error_for_this_and_all_later_requests() {
         }
         assert_eq!(pair[0].replica().role(), &Role::Failed);
         assert!(pair[0].failure().unwrap().contains("append"), "{:?}", pair[0].failure());
-        assert_eq!(pair[0].requests.received.len(), 0);
+        assert_eq!(pair[0].received.len(), 0);
         let out = produce(&mut pair[0], acks, "later");
         assert_eq!(produced_one(out), (ErrorCode::KafkaStorageError, None));
         let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &fetch);
@@ -591,7 +591,7 @@ fn list_offsets_returns_the_ends_of_the_log_per_partition() {
     let mut listed = |replica_id, partitions: &[(&str, i32, i64)]| {
         let out =
             receive(&mut pair[0], CLIENT, Direction::Request, &list_frame(replica_id, partitions));
-        assert_eq!(pair[0].requests.received.len(), 0);
+        assert_eq!(pair[0].received.len(), 0);
         let response = single_frame(out, CLIENT, Direction::Response);
         let response = wire::decode_response(&response).unwrap();
         assert_eq!(response.correlation_id, CorrelationId(6));

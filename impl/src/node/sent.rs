@@ -1,0 +1,236 @@
+//! The requests that a node has sent, and their responses.
+//!
+//! A broker matches a response by its connection, and proposes through its quorum. A node has
+//! neither: it matches by correlation id, and sends AlterPartition frames to a
+//! [`ControllerNode`](super::ControllerNode). It can also follow a leader of Kafka's.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Direction, Node, NodeError, Outgoing, Peer};
+use crate::disk::Disk;
+use crate::replica::io::{AlterPartitionRequest, AlterPartitionResponse, FetchRequest, Input};
+use crate::server::steps::fetcher::{self, Answer, Wanted};
+use crate::types::{BrokerId, ErrorCode};
+use crate::wire::{self, CorrelationId, IsolationLevel};
+
+/// How long a leader may delay a follower's fetch: Kafka's `replica.fetch.wait.max.ms`.
+const FETCH_WAIT_MS: i32 = 500;
+
+const MISSING_PARTITION: &str = "lacks the requested partition";
+
+/// A request that this node has sent, and whose response has not arrived.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum InFlightRequest {
+    Fetch { to: BrokerId, request: FetchRequest },
+    AlterPartition(AlterPartitionRequest),
+}
+
+impl InFlightRequest {
+    /// The peer that must respond.
+    pub fn to(&self) -> Peer {
+        match self {
+            Self::Fetch { to, .. } => Peer::Broker(*to),
+            Self::AlterPartition(_) => Peer::Controller,
+        }
+    }
+}
+
+/// Ids count up per node, and none is reused while its request is in flight.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct InFlight {
+    next_correlation: i32,
+    sent: BTreeMap<CorrelationId, InFlightRequest>,
+    /// The fetches among them that were out of range, and now ask for the leader's log start.
+    asking_start: BTreeSet<CorrelationId>,
+}
+
+impl InFlight {
+    fn add(&mut self, sent: InFlightRequest) -> CorrelationId {
+        loop {
+            let id = CorrelationId(self.next_correlation);
+            self.next_correlation = self.next_correlation.checked_add(1).unwrap_or(0);
+            if let Entry::Vacant(free) = self.sent.entry(id) {
+                free.insert(sent);
+                return id;
+            }
+        }
+    }
+
+    fn remove(&mut self, id: CorrelationId) -> Option<InFlightRequest> {
+        self.asking_start.remove(&id);
+        self.sent.remove(&id)
+    }
+}
+
+impl<D: Disk> Node<D> {
+    /// The requests in flight, by correlation id.
+    pub fn sent(&self) -> impl Iterator<Item = (CorrelationId, &InFlightRequest)> {
+        self.in_flight.sent.iter().map(|(id, sent)| (*id, sent))
+    }
+
+    /// Reports that a request will get no response because its connection broke. Does nothing if no
+    /// such request is in flight.
+    pub fn request_lost(&mut self, id: CorrelationId, now_ms: i64, out: &mut Vec<Outgoing>) {
+        match self.in_flight.remove(id) {
+            None => {}
+            Some(InFlightRequest::Fetch { to, request }) => {
+                let lost = vec![Answer::lost((self.id(), request))];
+                self.round(now_ms, out, |shard, round| shard.fetched(to, lost, &[], round));
+            }
+            Some(InFlightRequest::AlterPartition(proposal)) => {
+                let answer = AlterPartitionResponse::Lost;
+                self.step(Input::AlterPartitionAnswer { now_ms, proposal, answer }, now_ms, out);
+            }
+        }
+    }
+
+    /// Drops an in-flight request without notifying the core, which stopped waiting for it when the
+    /// leader epoch changed. A response that still arrives is an error.
+    pub fn forget(&mut self, id: CorrelationId) {
+        self.in_flight.remove(id);
+    }
+
+    /// A request stays in flight unless its response is valid.
+    pub(super) fn take_response(
+        &mut self,
+        peer: Peer,
+        frame: &[u8],
+        now_ms: i64,
+        out: &mut Vec<Outgoing>,
+    ) -> Result<(), NodeError> {
+        let undecodable = |error| NodeError::Undecodable { peer, error };
+        let response = wire::decode_response(frame).map_err(undecodable)?;
+        let correlation_id = response.correlation_id;
+        let incomplete = |reason| NodeError::Unanswered { peer, correlation_id, reason };
+        match self.in_flight.sent.get(&correlation_id).filter(|sent| sent.to() == peer).cloned() {
+            None => Err(NodeError::Unasked { peer, correlation_id }),
+            Some(InFlightRequest::Fetch { to, request }) => {
+                let has_asked = self.in_flight.asking_start.contains(&correlation_id);
+                let wanted = (self.id(), request);
+                let answers = if has_asked {
+                    self.listed_start(wanted, response.body().map_err(undecodable)?)
+                } else {
+                    fetcher::answers(&[wanted], &response.body().map_err(undecodable)?, frame)
+                };
+                let answers = answers.ok_or_else(|| incomplete(MISSING_PARTITION))?;
+                self.in_flight.remove(correlation_id);
+                let lacks_start = answers[0].response.as_ref().is_some_and(|it| {
+                    it.error == ErrorCode::OffsetOutOfRange && it.log_start.is_none()
+                });
+                if lacks_start && !has_asked {
+                    out.push(self.ask_for_start(to, request));
+                    return Ok(());
+                }
+                let corruption = answers[0].corruption.clone();
+                self.round(now_ms, out, |shard, round| shard.fetched(to, answers, frame, round));
+                corruption.map_or(Ok(()), |(position, error)| {
+                    Err(NodeError::CorruptBatch { peer, position, error })
+                })
+            }
+            Some(InFlightRequest::AlterPartition(proposal)) => {
+                let response = response.body().map_err(undecodable)?;
+                let answer = self.alter_partition_result(response).map_err(incomplete)?;
+                self.in_flight.remove(correlation_id);
+                self.step(Input::AlterPartitionAnswer { now_ms, proposal, answer }, now_ms, out);
+                Ok(())
+            }
+        }
+    }
+
+    // ---- To the leader ----
+
+    pub(super) fn send_fetch(&mut self, to: BrokerId, request: FetchRequest) -> Outgoing {
+        let id = self.in_flight.add(InFlightRequest::Fetch { to, request });
+        let bytes = fetcher::request(&[(self.id(), request)], id, None, FETCH_WAIT_MS);
+        Outgoing::Frame { to: Peer::Broker(to), way: Direction::Request, bytes }
+    }
+
+    /// OOR: Kafka rejects a fetch below its log start without saying where that is. The fetch stays
+    /// in flight until the leader has said so.
+    fn ask_for_start(&mut self, to: BrokerId, fetch: FetchRequest) -> Outgoing {
+        let id = self.in_flight.add(InFlightRequest::Fetch { to, request: fetch });
+        self.in_flight.asking_start.insert(id);
+        let partitions = vec![wire::ListPartition {
+            partition: self.config.partition,
+            current_leader_epoch: fetch.current_epoch,
+            timestamp: wire::EARLIEST_TIMESTAMP,
+        }];
+        let request = wire::ListOffsetsRequest {
+            replica_id: fetch.replica_id,
+            isolation_level: IsolationLevel::ReadUncommitted,
+            topics: vec![wire::ListTopic { name: &self.config.topic, partitions }],
+        };
+        frame(Peer::Broker(to), id, &request)
+    }
+
+    /// The response to the fetch that was out of range, now with the leader's log start.
+    fn listed_start(
+        &self,
+        wanted: Wanted,
+        response: wire::ListOffsetsResponse<'_>,
+    ) -> Option<Vec<Answer>> {
+        let topics = response.topics.into_iter().filter(|topic| topic.name == self.config.topic);
+        let mut partitions = topics.flat_map(|topic| topic.partitions);
+        let listed = partitions.find(|it| it.partition == self.config.partition)?;
+        let log_start = listed.offset.filter(|_| listed.error == ErrorCode::None);
+        Some(vec![Answer::refused(wanted, ErrorCode::OffsetOutOfRange, log_start)])
+    }
+
+    // ---- To the controller ----
+
+    pub(super) fn send_alter_partition(&mut self, proposal: AlterPartitionRequest) -> Outgoing {
+        let members = proposal.isr.iter();
+        let new_isr =
+            members.map(|&(broker_id, broker_epoch)| wire::IsrMember { broker_id, broker_epoch });
+        let partition = wire::AlterPartition {
+            partition: self.config.partition,
+            leader_epoch: proposal.leader_epoch,
+            new_isr: new_isr.collect(),
+            leader_recovery_state: wire::LeaderRecoveryState::Recovered,
+            partition_epoch: proposal.partition_epoch,
+        };
+        let topic =
+            wire::AlterTopic { topic_id: self.config.topic_id, partitions: vec![partition] };
+        let request = wire::AlterPartitionRequest {
+            broker_id: proposal.broker,
+            broker_epoch: proposal.broker_epoch,
+            topics: vec![topic],
+        };
+        let id = self.in_flight.add(InFlightRequest::AlterPartition(proposal));
+        frame(Peer::Controller, id, &request)
+    }
+
+    /// The controller's decision on the local partition, or what the response lacks.
+    fn alter_partition_result(
+        &self,
+        response: wire::AlterPartitionResponse,
+    ) -> Result<AlterPartitionResponse, &'static str> {
+        if response.error != ErrorCode::None {
+            return Ok(AlterPartitionResponse::Refused(response.error));
+        }
+        let partition = response
+            .topics
+            .into_iter()
+            .filter(|topic| topic.topic_id == self.config.topic_id)
+            .flat_map(|topic| topic.partitions)
+            .find(|partition| partition.partition == self.config.partition)
+            .ok_or(MISSING_PARTITION)?;
+        if partition.error != ErrorCode::None {
+            return Ok(AlterPartitionResponse::Refused(partition.error));
+        }
+        Ok(AlterPartitionResponse::Accepted {
+            leader: partition.leader_id,
+            leader_epoch: partition.leader_epoch.ok_or("lacks the leader epoch")?,
+            partition_epoch: partition.partition_epoch,
+            isr: partition.isr.into_iter().collect(),
+        })
+    }
+}
+
+fn frame<'a>(to: Peer, id: CorrelationId, request: &impl wire::RequestMessage<'a>) -> Outgoing {
+    let mut bytes = Vec::with_capacity(128);
+    wire::encode_request(&mut bytes, id, None, request);
+    Outgoing::Frame { to, way: Direction::Request, bytes }
+}

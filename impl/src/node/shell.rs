@@ -1,0 +1,183 @@
+//! How a node runs the broker's steps: one shard, one partition, and a round for each call.
+
+use super::error::MAX_PARTITIONS;
+use super::{Direction, Node, NodeConfig, NodeError, Outgoing, Peer};
+use crate::disk::Disk;
+use crate::replica::io::{Input, RequestId};
+use crate::server::settings::TopicConfig;
+use crate::server::steps::exchange::{Asked, Exchange};
+use crate::server::steps::fetcher::MAX_RESPONSE_BYTES;
+use crate::server::steps::hosted::Producer;
+use crate::server::steps::parts::{Output, Piece, Round, Ticket};
+use crate::server::steps::requests::{Catalog, Door, Named, Route};
+use crate::server::steps::shard::Shard;
+use crate::types::ErrorCode;
+use crate::wire::{self, Api, CorrelationId, Request};
+
+/// A node has one clock. Below this, in 2001, it does not count from 1970, and says nothing of a
+/// record's timestamp.
+const WALL_CLOCK_MS: i64 = 1_000_000_000_000;
+
+/// The one partition that a node knows of.
+struct Only<'a>(&'a NodeConfig, TopicConfig);
+
+impl Catalog for Only<'_> {
+    fn find(&self, topic: Named<'_>, index: i32) -> Result<Route<'_>, ErrorCode> {
+        let Self(own, config) = self;
+        match topic {
+            Named::Id(id) if id != own.topic_id => Err(ErrorCode::UnknownTopicId),
+            Named::Name(name) if name != own.topic => Err(ErrorCode::UnknownTopicOrPartition),
+            _ if index != own.partition => Err(ErrorCode::UnknownTopicOrPartition),
+            _ => Ok(Route { shard: 0, id: (own.topic_id, index), config }),
+        }
+    }
+}
+
+pub(super) fn round_at(now_ms: i64) -> Round<'static> {
+    Round { now_ms, wall_ms: now_ms, witness: None, out: Vec::new() }
+}
+
+/// Decodes a request, and rejects it if its response might not fit in a frame.
+pub(super) fn read_request(
+    peer: Peer,
+    frame: &[u8],
+) -> Result<(Asked, Api, Request<'_>), NodeError> {
+    let (header, version, request) = wire::decode_versioned_request(frame)
+        .map_err(|error| NodeError::Undecodable { peer, error })?;
+    match request.partitions() {
+        0..=MAX_PARTITIONS => {
+            Ok((Asked { version, id: header.correlation_id }, header.api, request))
+        }
+        count => Err(NodeError::TooMany { peer, count }),
+    }
+}
+
+pub(super) fn response(to: Peer, bytes: Vec<u8>) -> Outgoing {
+    Outgoing::Frame { to, way: Direction::Response, bytes }
+}
+
+/// Rejects a whole AlterPartition request.
+pub(super) fn alter_partition_error(error: ErrorCode) -> wire::AlterPartitionResponse {
+    wire::AlterPartitionResponse { throttle_time_ms: 0, error, topics: Vec::new() }
+}
+
+impl<D: Disk> Node<D> {
+    pub(super) fn take_request(
+        &mut self,
+        peer: Peer,
+        frame: &[u8],
+        now_ms: i64,
+        out: &mut Vec<Outgoing>,
+    ) -> Result<(), NodeError> {
+        let (asked, api, request) = read_request(peer, frame)?;
+        if api == Api::AlterPartition {
+            let refusal = alter_partition_error(ErrorCode::NotController);
+            out.push(response(peer, asked.response(&refusal)));
+            return Ok(());
+        }
+        let segment_bytes = self.config.log.segment_bytes;
+        let door = Door {
+            catalog: &Only(&self.config, TopicConfig { segment_bytes, ..TopicConfig::default() }),
+            wall_ms: Some(now_ms).filter(|now_ms| *now_ms >= WALL_CLOCK_MS),
+            max_timeout_ms: i32::MAX,
+            max_wait_ms: 0,
+            // A follower of Kafka's appends the response as one, and fails if that exceeds a segment.
+            max_bytes: segment_bytes.min(MAX_RESPONSE_BYTES as u32) as usize,
+        };
+        let split = door.split(asked, &request, frame);
+        let (exchange, mut work) = split.ok_or(NodeError::Misplaced { peer, api })?;
+        let Some((_, work)) = work.pop() else {
+            self.respond(peer, exchange, out);
+            return Ok(());
+        };
+        let ticket = Ticket { connection: 0, request: self.requests };
+        self.requests += 1;
+        self.received.insert(ticket.request, (peer, Box::new(exchange)));
+        self.round(now_ms, out, |shard, round| shard.take(ticket, work, frame, round));
+        Ok(())
+    }
+
+    /// A round in which the core takes this input.
+    pub(super) fn step(&mut self, input: Input, now_ms: i64, out: &mut Vec<Outgoing>) {
+        let id = self.id();
+        self.round(now_ms, out, |shard, round| {
+            shard.touch(id).expect("it is hosted").step(input, round);
+        });
+    }
+
+    /// A round without flushes, timers or the completion of produces: those are calls of their own.
+    pub(super) fn round(
+        &mut self,
+        now_ms: i64,
+        out: &mut Vec<Outgoing>,
+        work: impl FnOnce(&mut Shard<D>, &mut Round<'_>),
+    ) {
+        let mut round = round_at(now_ms);
+        work(&mut self.shard, &mut round);
+        let shares = self.shard.shares(&round);
+        self.shard.release(&mut round);
+        for output in round.out {
+            match output {
+                Output::Outcome((ticket, place), outcome) => {
+                    self.deliver(ticket, out, |exchange| exchange.fill(place, outcome));
+                }
+                Output::Fetch(to, _, fetch) => out.push(self.send_fetch(to, fetch)),
+                Output::Proposal(proposal) => out.push(self.send_alter_partition(proposal.request)),
+                Output::Reply(..) | Output::Event(_) => {}
+            }
+        }
+        for share in shares {
+            self.deliver(share.ticket, out, |exchange| exchange.add(share));
+        }
+    }
+
+    /// The request of a peer that has gone gets no response.
+    fn deliver(&mut self, to: Ticket, out: &mut Vec<Outgoing>, add: impl FnOnce(&mut Exchange)) {
+        let Some((peer, mut exchange)) = self.received.remove(&to.request) else { return };
+        add(&mut exchange);
+        if exchange.is_complete() {
+            self.respond(peer, *exchange, out);
+        } else {
+            self.received.insert(to.request, (peer, exchange));
+        }
+    }
+
+    fn respond(&mut self, to: Peer, exchange: Exchange, out: &mut Vec<Outgoing>) {
+        let (answer, mut frame) = (exchange.respond(), Vec::new());
+        for piece in answer.pieces {
+            match piece {
+                Piece::Bytes(bytes) if frame.is_empty() => frame = bytes,
+                Piece::Bytes(bytes) => frame.extend(bytes),
+                Piece::File(file, range) => {
+                    let from = frame.len();
+                    frame.resize(from + (range.end - range.start) as usize, 0);
+                    if let Err(error) = file.0.read_at(&mut frame[from..], range.start) {
+                        self.hosted_mut().partition.failure.get_or_insert(error.to_string());
+                        return out.push(Outgoing::Close { to });
+                    }
+                }
+            }
+        }
+        if answer.closes {
+            out.push(Outgoing::Close { to });
+        } else if !frame.is_empty() {
+            out.push(response(to, frame));
+        }
+    }
+
+    /// Reports that the connections to and from `peer` broke: requests sent to it are lost, and its
+    /// own requests get no response.
+    pub fn disconnected(&mut self, peer: Peer, now_ms: i64, out: &mut Vec<Outgoing>) {
+        self.received.retain(|_, (from, _)| *from != peer);
+        let gone = self.sent().filter(|(_, sent)| sent.to() == peer);
+        for id in gone.map(|(id, _)| id).collect::<Vec<_>>() {
+            self.request_lost(id, now_ms, out);
+        }
+    }
+
+    /// The sender of the request that the core knows by this id, until it gets its response.
+    pub fn requester(&self, request: RequestId) -> Option<(Peer, CorrelationId)> {
+        let Producer::Client((ticket, _)) = self.hosted().producer(request)? else { return None };
+        self.received.get(&ticket.request).map(|(peer, exchange)| (*peer, exchange.asked.id))
+    }
+}

@@ -36,6 +36,7 @@ pub mod command;
 mod connection;
 mod coordinator;
 mod fetcher;
+mod frames;
 mod groups;
 mod hosted;
 mod journal;
@@ -51,6 +52,7 @@ pub mod settings;
 mod shard;
 mod shared;
 pub(crate) mod steps;
+mod threads;
 mod times;
 mod waiting;
 

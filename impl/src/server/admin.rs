@@ -11,11 +11,12 @@ mod topics;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Shared;
-use super::coordinator::OFFSETS_TOPIC;
 use super::groups::partition_of;
 use super::metadata::{Command, MAX_PARTITIONS, Metadata, Refusal, Reply, Topic, refuse};
-use super::requests::{Requester, encode};
+use super::requester::Requester;
+use super::shared::Shared;
+use super::steps::exchange::Asked;
+use super::steps::parts::OFFSETS_TOPIC;
 use crate::controller::MoveOutcome;
 use crate::data::layout::is_topic;
 use crate::types::{BrokerId, ErrorCode};
@@ -33,32 +34,32 @@ const NO_ID: TopicId = TopicId([0; 16]);
 type Outcome<T> = Result<T, Refusal>;
 
 /// The response frame; `None` for a request that is not served, or names more than a cluster has.
-pub(super) fn respond(to: Requester<'_>, request: &Request<'_>) -> Option<Vec<u8>> {
+pub(super) async fn respond(to: Requester<'_>, request: &Request<'_>) -> Option<Vec<u8>> {
     let shared = to.shared;
     (results(request) <= MAX_PARTITIONS).then_some(())?;
     Some(match request {
         Request::ApiVersions(_) => to.response(&api_versions(ErrorCode::None)),
-        Request::Metadata(it) => metadata(shared, it, to),
+        Request::Metadata(it) => metadata(shared, it, to).await,
         Request::DescribeTopicPartitions(it) => describe_partitions(&shared.metadata(), it, to),
         Request::DescribeCluster(it) => describe_cluster(&shared.metadata(), *it, to),
-        Request::CreateTopics(it) => create_topics(shared, it, to),
-        Request::DeleteTopics(it) => delete_topics(shared, it, to),
-        Request::CreatePartitions(it) => create_partitions(shared, it, to),
+        Request::CreateTopics(it) => create_topics(shared, it, to).await,
+        Request::DeleteTopics(it) => delete_topics(shared, it, to).await,
+        Request::CreatePartitions(it) => create_partitions(shared, it, to).await,
         Request::DescribeConfigs(it) => describe_configs(shared, it, to),
-        Request::AlterConfigs(it) => replace_configs(shared, it, to),
-        Request::IncrementalAlterConfigs(it) => alter_configs(shared, it, to),
-        Request::ElectLeaders(it) => elect_leaders(shared, it, to),
-        Request::AlterPartitionReassignments(it) => alter_reassignments(shared, it, to),
+        Request::AlterConfigs(it) => replace_configs(shared, it, to).await,
+        Request::IncrementalAlterConfigs(it) => alter_configs(shared, it, to).await,
+        Request::ElectLeaders(it) => elect_leaders(shared, it, to).await,
+        Request::AlterPartitionReassignments(it) => alter_reassignments(shared, it, to).await,
         Request::ListPartitionReassignments(it) => list_reassignments(&shared.metadata(), it, to),
         Request::ListConfigResources(it) => list_resources(&shared.metadata(), it, to),
-        Request::DescribeLogDirs(it) => describe_log_dirs(shared, it, to),
+        Request::DescribeLogDirs(it) => describe_log_dirs(shared, it, to).await,
         // A login has come before, or this listener asks for none.
         Request::SaslHandshake(_) => {
             let error = ErrorCode::IllegalSaslState;
             to.response(&wire::SaslHandshakeResponse { error, mechanisms: Vec::new() })
         }
-        Request::FindCoordinator(it) => find_coordinator(shared, it, to),
-        Request::InitProducerId(it) => init_producer_id(shared, it, to),
+        Request::FindCoordinator(it) => find_coordinator(shared, it, to).await,
+        Request::InitProducerId(it) => init_producer_id(shared, it, to).await,
         _ => return None,
     })
 }
@@ -70,7 +71,7 @@ pub(super) fn unsupported(frame: &[u8]) -> Option<Vec<u8>> {
     let Reason::UnsupportedApi { key, version: 0.. } = reason else { return None };
     let id = CorrelationId(i32::from_be_bytes(*frame.get(8..)?.first_chunk()?));
     (key == Api::ApiVersions.key())
-        .then(|| encode(0, id, &api_versions(ErrorCode::UnsupportedVersion)))
+        .then(|| Asked { version: 0, id }.response(&api_versions(ErrorCode::UnsupportedVersion)))
 }
 
 /// How many results the response to a request has. With the limit on its bytes, in
@@ -111,7 +112,7 @@ fn named<'a>(metadata: &'a Metadata, name: &str) -> Outcome<&'a Arc<Topic>> {
 
 // ---- What is served ----
 
-fn api_versions(error: ErrorCode) -> wire::ApiVersionsResponse {
+pub(super) fn api_versions(error: ErrorCode) -> wire::ApiVersionsResponse {
     let mut apis = BTreeMap::new();
     // AlterPartition goes through the quorum here.
     for &api in Api::ALL.iter().filter(|api| **api != Api::AlterPartition) {
@@ -126,13 +127,13 @@ fn api_versions(error: ErrorCode) -> wire::ApiVersionsResponse {
 }
 
 /// The first request for a group's coordinator creates `__consumer_offsets`.
-fn find_coordinator(
+async fn find_coordinator(
     shared: &Shared,
     request: &wire::FindCoordinatorRequest<'_>,
     to: Requester<'_>,
 ) -> Vec<u8> {
     if request.key_type == 0 {
-        create_on_first_use(shared, &[OFFSETS_TOPIC]);
+        create_on_first_use(shared, &[OFFSETS_TOPIC]).await;
     }
     let metadata = shared.metadata();
     let find = |key| {
@@ -168,13 +169,13 @@ fn find_coordinator(
 const NO_TRANSACTIONS: ErrorCode = ErrorCode::TransactionalIdAuthorizationFailed;
 
 /// An idempotent producer gets a new id each time, also when it asks for a new epoch.
-fn init_producer_id(
+async fn init_producer_id(
     shared: &Shared,
     request: &wire::InitProducerIdRequest<'_>,
     to: Requester<'_>,
 ) -> Vec<u8> {
     let (error, producer_id, producer_epoch) = match request.transactional_id {
-        None => match shared.propose(Command::NewProducer) {
+        None => match shared.propose(&Command::NewProducer).await {
             Ok(Reply::Producer(id)) => (ErrorCode::None, id, 0),
             _ => (ErrorCode::CoordinatorLoadInProgress, -1, -1),
         },
@@ -207,8 +208,8 @@ impl<'a> Changes<'a> {
     }
 
     /// Commits an empty command first, so that the draft has all that any broker has confirmed.
-    fn up_to_date(shared: &'a Shared, validate_only: bool) -> Self {
-        let has_quorum = shared.propose(Command::AlterPartitions(Vec::new())).is_ok();
+    async fn up_to_date(shared: &'a Shared, validate_only: bool) -> Self {
+        let has_quorum = shared.propose(&Command::AlterPartitions(Vec::new())).await.is_ok();
         let changes = Self::new(shared, validate_only);
         if has_quorum { changes } else { Self { deadline_ms: i64::MIN, ..changes } }
     }
@@ -221,14 +222,14 @@ impl<'a> Changes<'a> {
         Ok(&self.draft)
     }
 
-    fn make(&mut self, command: Command) -> Outcome<Reply> {
+    async fn make(&mut self, command: Command) -> Outcome<Reply> {
         let index = self.draft()?.index + 1;
         let reply = self.draft.apply(index, command.clone(), None)?;
         let is_void = matches!(reply, Reply::Moved(outcome) if outcome != MoveOutcome::Moved);
         if self.validate_only || is_void {
             return Ok(reply);
         }
-        let outcome = self.shared.propose(command);
+        let outcome = self.shared.propose(&command).await;
         if status(&outcome).0 == ErrorCode::RequestTimedOut {
             self.deadline_ms = i64::MIN;
         }

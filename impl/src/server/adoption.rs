@@ -6,9 +6,14 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::ServerError;
-use super::metadata::{Legacy, MAX_PARTITIONS};
+use klog_host::Files;
+use serde_json::json;
+
+use super::error::ServerError;
+use super::metadata::{Command, Legacy, MAX_PARTITIONS};
+use super::session;
 use super::settings::{Settings, TopicConfig};
+use super::shared::Shared;
 use crate::data::Opened;
 use crate::data::layout::TopicPartition;
 use crate::disk::{Disk as _, FsDisk};
@@ -24,10 +29,31 @@ type Configs = BTreeMap<String, String>;
 type Partitions = BTreeMap<i32, (Vec<i32>, i32)>;
 
 /// Kafka's metadata log, if these are Kafka's folders.
-pub fn metadata_log(settings: &Settings) -> Option<PathBuf> {
+pub fn metadata_log(settings: &Settings, files: &dyn Files) -> Option<PathBuf> {
     let folders =
         settings.log_dirs.iter().map(PathBuf::as_path).chain(settings.quorum_dir.parent());
-    folders.map(|it| it.join("__cluster_metadata-0")).find(|it| it.is_dir())
+    folders.map(|it| it.join("__cluster_metadata-0")).find(|it| files.is_directory(it))
+}
+
+/// Makes the topics of this metadata log those of the cluster.
+pub async fn adopt(
+    shared: &Shared,
+    (path, cluster_id): (&Path, &str),
+    logs: &BTreeMap<TopicPartition, Opened>,
+) -> Result<(), ServerError> {
+    let (legacy, left_out) = read(&shared.settings, (path, cluster_id), logs)?;
+    for what in left_out {
+        shared.warn("not-adopted", json!({}), &format!("leaves out {what}"));
+    }
+    let count = legacy.topics.len();
+    session::insist(shared, &Command::Adopt(legacy)).await?.map_err(|why| {
+        let quorum = shared.settings.quorum_dir.display();
+        let remedy = format!("remove {quorum}, and give the rest to a new cluster");
+        ServerError::Refused(format!("{}: {why}; {remedy}", path.display()))
+    })?;
+    let message = format!("has taken over {count} topics of Kafka's");
+    shared.info("adopted", json!({"topics": count}), &message);
+    Ok(())
 }
 
 /// What Kafka's controller knew.

@@ -12,11 +12,13 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
+use klog_host::os::sync_file;
 use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 
+use super::broker::Broker;
+use super::error::ServerError;
 use super::settings::{Settings, SettingsError};
-use super::shared::pause;
-use super::{Broker, ServerError, sync_file};
+use super::threads::pause;
 use crate::disk::{Disk as _, FsDisk, raise_file_limit};
 use crate::witness::{self, End};
 

@@ -2,15 +2,14 @@
 //! `__consumer_offsets`, and the response is put together from the replies.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::sync::mpsc::{self, Receiver};
 
-use super::connection::Pending;
-use super::coordinator::{OFFSETS_TOPIC, Question};
+use tokio::sync::oneshot;
+
 use super::metadata::{MAX_PARTITIONS, Metadata, Topic};
-use super::requests::{Requester, encode};
-use super::shard::Job;
-use super::shared::Shared;
+use super::requester::Requester;
+use super::shared::{Mail, Shared};
+use super::steps::coordinator::Question;
+use super::steps::parts::OFFSETS_TOPIC;
 use crate::groups::membership::{Assigned, Caller, Group, Join, Joined, Member, State, Sync};
 use crate::groups::{Call, Committed, Outcome, Place, Reply};
 use crate::types::ErrorCode;
@@ -26,17 +25,21 @@ const MAX_PROTOCOLS: usize = 32;
 const GROUP_OPERATIONS: i32 = 0b1_0100_1000;
 
 /// `None` for a request that is not about groups. `client` is the sender's id and host.
-pub fn respond(from: Requester<'_>, request: &Request<'_>, client: [&str; 2]) -> Option<Pending> {
+pub async fn respond(
+    from: Requester<'_>,
+    request: &Request<'_>,
+    client: [&str; 2],
+) -> Option<Vec<u8>> {
     Some(match request {
-        Request::JoinGroup(it) => join(from, it, client),
-        Request::SyncGroup(it) => sync(from, it),
-        Request::Heartbeat(it) => heartbeat(from, it),
-        Request::LeaveGroup(it) => leave(from, it),
-        Request::OffsetCommit(it) => commit(from, it),
-        Request::OffsetFetch(it) => fetch(from, it),
-        Request::ListGroups(it) => list(from, it),
-        Request::DescribeGroups(it) => describe(from, it),
-        Request::DeleteGroups(it) => delete(from, it),
+        Request::JoinGroup(it) => join(from, it, client).await,
+        Request::SyncGroup(it) => sync(from, it).await,
+        Request::Heartbeat(it) => heartbeat(from, it).await,
+        Request::LeaveGroup(it) => leave(from, it).await,
+        Request::OffsetCommit(it) => commit(from, it).await,
+        Request::OffsetFetch(it) => fetch(from, it).await,
+        Request::ListGroups(it) => list(from, it).await,
+        Request::DescribeGroups(it) => describe(from, it).await,
+        Request::DeleteGroups(it) => delete(from, it).await,
         _ => return None,
     })
 }
@@ -48,7 +51,7 @@ pub fn partition_of(offsets: &Topic, group: &str) -> i32 {
 }
 
 /// A reply to come. If the question is dropped, this broker is not the coordinator.
-struct Asked(Receiver<Outcome>);
+struct Asked(oneshot::Receiver<Outcome>);
 
 impl Asked {
     fn of(shared: &Shared, group: &str, call: Call) -> Self {
@@ -56,18 +59,18 @@ impl Asked {
     }
 
     fn at(shared: &Shared, index: impl Fn(&Topic) -> i32, group: &str, call: Call) -> Self {
-        let (reply, replied) = mpsc::channel();
+        let (reply, replied) = oneshot::channel();
         if let Some(offsets) = shared.metadata().topic_named(OFFSETS_TOPIC) {
             let (index, group) = (index(offsets), group.to_owned());
-            let job = Job::Group((offsets.id, index), Box::new(Question { group, call, reply }));
-            shared.send(shared.shard_of(offsets, index), job);
+            let mail = Mail::Group((offsets.id, index), Box::new(Question { group, call }), reply);
+            shared.send(shared.shard_of(offsets, index), mail);
         }
         Self(replied)
     }
 
     /// With its error, which may be none.
-    fn wait(&self) -> (ErrorCode, Reply) {
-        match self.0.recv().unwrap_or(Err(ErrorCode::NotCoordinator)) {
+    async fn wait(self) -> (ErrorCode, Reply) {
+        match self.0.await.unwrap_or(Err(ErrorCode::NotCoordinator)) {
             Ok(reply) => (ErrorCode::None, reply),
             Err(error) => (error, Reply::Done),
         }
@@ -86,8 +89,12 @@ fn distinct<T>(all: &[T], name: impl Fn(&T) -> &str) -> impl Iterator<Item = &T>
 
 // ---- Members ----
 
-fn join(from: Requester<'_>, request: &wire::JoinGroupRequest<'_>, client: [&str; 2]) -> Pending {
-    let Requester { shared, version, id, .. } = from;
+async fn join(
+    from: Requester<'_>,
+    request: &wire::JoinGroupRequest<'_>,
+    client: [&str; 2],
+) -> Vec<u8> {
+    let Requester { shared, version, .. } = from;
     let protocols = distinct(&request.protocols, |it| it.name).take(MAX_PROTOCOLS);
     let (session_ms, rebalance_ms) = (request.session_timeout_ms, request.rebalance_timeout_ms);
     let member = Member {
@@ -104,34 +111,34 @@ fn join(from: Requester<'_>, request: &wire::JoinGroupRequest<'_>, client: [&str
     let (takes_invitation, can_skip) = (version >= 4, version >= 9);
     let join = Join { member_id, protocol_type, member, takes_invitation, can_skip };
     let asked = Asked::of(shared, request.group_id, Call::Join(join));
-    Box::new(move || {
-        let (error, joined) = match asked.wait() {
-            (error, Reply::Joined(joined)) => (error, joined),
-            (_, Reply::Invited(member_id)) => {
-                (ErrorCode::MemberIdRequired, Joined { member_id, ..refused })
-            }
-            (error, _) => (error, refused),
-        };
-        let members = joined.members.iter().map(|(member_id, instance, metadata)| {
-            wire::JoinedMember { member_id, group_instance_id: instance.as_deref(), metadata }
-        });
-        let response = wire::JoinGroupResponse {
-            throttle_time_ms: 0,
-            error,
-            generation_id: joined.generation,
-            protocol_type: Some(&joined.protocol_type),
-            protocol_name: Some(&joined.protocol),
-            leader: &joined.leader,
-            skip_assignment: joined.skips_assignment,
-            member_id: &joined.member_id,
-            members: members.collect(),
-        };
-        Some(encode(version, id, &response).into())
-    })
+    let (error, joined) = match asked.wait().await {
+        (error, Reply::Joined(joined)) => (error, joined),
+        (_, Reply::Invited(member_id)) => {
+            (ErrorCode::MemberIdRequired, Joined { member_id, ..refused })
+        }
+        (error, _) => (error, refused),
+    };
+    let members = joined.members.iter().map(|(member_id, instance, metadata)| wire::JoinedMember {
+        member_id,
+        group_instance_id: instance.as_deref(),
+        metadata,
+    });
+    let response = wire::JoinGroupResponse {
+        throttle_time_ms: 0,
+        error,
+        generation_id: joined.generation,
+        protocol_type: Some(&joined.protocol_type),
+        protocol_name: Some(&joined.protocol),
+        leader: &joined.leader,
+        skip_assignment: joined.skips_assignment,
+        member_id: &joined.member_id,
+        members: members.collect(),
+    };
+    from.response(&response)
 }
 
-fn sync(from: Requester<'_>, request: &wire::SyncGroupRequest<'_>) -> Pending {
-    let Requester { shared, version, id, .. } = from;
+async fn sync(from: Requester<'_>, request: &wire::SyncGroupRequest<'_>) -> Vec<u8> {
+    let shared = from.shared;
     let assignments = request.assignments.iter();
     let sync = Sync {
         caller: caller(request.member_id, request.group_instance_id, request.generation_id),
@@ -140,61 +147,52 @@ fn sync(from: Requester<'_>, request: &wire::SyncGroupRequest<'_>) -> Pending {
         assignments: assignments.map(|it| (it.member_id.into(), it.assignment.into())).collect(),
     };
     let asked = Asked::of(shared, request.group_id, Call::Sync(sync));
-    Box::new(move || {
-        let (error, assigned) = match asked.wait() {
-            (error, Reply::Assigned(assigned)) => (error, assigned),
-            (error, _) => (error, Assigned::default()),
-        };
-        let response = wire::SyncGroupResponse {
-            throttle_time_ms: 0,
-            error,
-            protocol_type: (error == ErrorCode::None).then_some(&assigned.protocol_type),
-            protocol_name: (error == ErrorCode::None).then_some(&assigned.protocol),
-            assignment: &assigned.assignment,
-        };
-        Some(encode(version, id, &response).into())
-    })
+    let (error, assigned) = match asked.wait().await {
+        (error, Reply::Assigned(assigned)) => (error, assigned),
+        (error, _) => (error, Assigned::default()),
+    };
+    let response = wire::SyncGroupResponse {
+        throttle_time_ms: 0,
+        error,
+        protocol_type: (error == ErrorCode::None).then_some(&assigned.protocol_type),
+        protocol_name: (error == ErrorCode::None).then_some(&assigned.protocol),
+        assignment: &assigned.assignment,
+    };
+    from.response(&response)
 }
 
-fn heartbeat(from: Requester<'_>, request: &wire::HeartbeatRequest<'_>) -> Pending {
-    let Requester { shared, version, id, .. } = from;
+async fn heartbeat(from: Requester<'_>, request: &wire::HeartbeatRequest<'_>) -> Vec<u8> {
+    let shared = from.shared;
     let caller = caller(request.member_id, request.group_instance_id, request.generation_id);
     let asked = Asked::of(shared, request.group_id, Call::Heartbeat(caller));
-    Box::new(move || {
-        let response = wire::HeartbeatResponse { throttle_time_ms: 0, error: asked.wait().0 };
-        Some(encode(version, id, &response).into())
-    })
+    let response = wire::HeartbeatResponse { throttle_time_ms: 0, error: asked.wait().await.0 };
+    from.response(&response)
 }
 
-fn leave(from: Requester<'_>, request: &wire::LeaveGroupRequest<'_>) -> Pending {
-    let Requester { shared, version, id, .. } = from;
+async fn leave(from: Requester<'_>, request: &wire::LeaveGroupRequest<'_>) -> Vec<u8> {
+    let Requester { shared, version, .. } = from;
     let named = request.members.iter().map(|it| caller(it.member_id, it.group_instance_id, -1));
     let alone = (version < 3).then(|| caller(request.member_id, None, -1));
     let callers: Vec<_> = named.chain(alone).take(MAX_PARTITIONS).collect();
     let asked = Asked::of(shared, request.group_id, Call::Leave(callers.clone()));
-    Box::new(move || {
-        let (error, errors) = match asked.wait() {
-            (_, Reply::Left(errors)) if version < 3 => (errors[0], Vec::new()),
-            (error, Reply::Left(errors)) => (error, errors),
-            (error, _) => (error, Vec::new()),
-        };
-        let members = callers.iter().zip(errors).map(|(it, error)| wire::LeftMember {
-            member_id: &it.member_id,
-            group_instance_id: it.instance.as_deref(),
-            error,
-        });
-        let members = members.collect();
-        Some(
-            encode(version, id, &wire::LeaveGroupResponse { throttle_time_ms: 0, error, members })
-                .into(),
-        )
-    })
+    let (error, errors) = match asked.wait().await {
+        (_, Reply::Left(errors)) if version < 3 => (errors[0], Vec::new()),
+        (error, Reply::Left(errors)) => (error, errors),
+        (error, _) => (error, Vec::new()),
+    };
+    let members = callers.iter().zip(errors).map(|(it, error)| wire::LeftMember {
+        member_id: &it.member_id,
+        group_instance_id: it.instance.as_deref(),
+        error,
+    });
+    let members = members.collect();
+    from.response(&wire::LeaveGroupResponse { throttle_time_ms: 0, error, members })
 }
 
 // ---- Offsets ----
 
-fn commit(from: Requester<'_>, request: &wire::OffsetCommitRequest<'_>) -> Pending {
-    let Requester { shared, version, id, .. } = from;
+async fn commit(from: Requester<'_>, request: &wire::OffsetCommitRequest<'_>) -> Vec<u8> {
+    let shared = from.shared;
     let (metadata, at_wall_ms) = (shared.metadata(), shared.wall_ms());
     let (mut offsets, mut shape) = (Vec::new(), Vec::new());
     for topic in &request.topics {
@@ -217,23 +215,21 @@ fn commit(from: Requester<'_>, request: &wire::OffsetCommitRequest<'_>) -> Pendi
     }
     let caller = caller(request.member_id, request.group_instance_id, request.generation_id);
     let asked = Asked::of(shared, request.group_id, Call::Commit(caller, offsets));
-    Box::new(move || {
-        let error = asked.wait().0;
-        let part = |&(partition, own): &(i32, Option<ErrorCode>)| wire::CommittedPartition {
-            partition,
-            error: own.unwrap_or(error),
-        };
-        let topics = shape.iter().map(|(name, errors)| wire::CommittedTopic {
-            name,
-            partitions: errors.iter().map(part).collect(),
-        });
-        let response = wire::OffsetCommitResponse { throttle_time_ms: 0, topics: topics.collect() };
-        Some(encode(version, id, &response).into())
-    })
+    let error = asked.wait().await.0;
+    let part = |&(partition, own): &(i32, Option<ErrorCode>)| wire::CommittedPartition {
+        partition,
+        error: own.unwrap_or(error),
+    };
+    let topics = shape.iter().map(|(name, errors)| wire::CommittedTopic {
+        name,
+        partitions: errors.iter().map(part).collect(),
+    });
+    let response = wire::OffsetCommitResponse { throttle_time_ms: 0, topics: topics.collect() };
+    from.response(&response)
 }
 
-fn fetch(from: Requester<'_>, request: &wire::OffsetFetchRequest<'_>) -> Pending {
-    let Requester { shared, version, id, .. } = from;
+async fn fetch(from: Requester<'_>, request: &wire::OffsetFetchRequest<'_>) -> Vec<u8> {
+    let Requester { shared, version, .. } = from;
     let several = distinct(&request.groups, |it| it.group_id).map(|it| (it.group_id, &it.topics));
     let ask = |(group, topics): (&str, &Option<Vec<wire::OffsetFetchTopic<'_>>>)| {
         let places = topics.as_deref().map(places);
@@ -242,20 +238,20 @@ fn fetch(from: Requester<'_>, request: &wire::OffsetFetchRequest<'_>) -> Pending
     let alone = (version < 8).then_some((request.group_id, &request.topics));
     let (asked, metadata): (Vec<_>, _) =
         (several.chain(alone).map(ask).collect(), shared.metadata());
-    Box::new(move || {
-        let found: Vec<_> =
-            asked.iter().map(|it| offsets(&metadata, &it.1, it.2.as_ref())).collect();
-        let groups = asked.iter().zip(&found).map(|((group_id, ..), (error, offsets))| {
-            // Version 1 has no other place for the error.
-            let told = if version < 2 || *error == ErrorCode::None { &offsets[..] } else { &[] };
-            wire::GroupOffsets { group_id, topics: by_topic(told, *error), error: *error }
-        });
-        let mut groups: Vec<_> = groups.collect();
-        let alone = groups.pop_if(|_| version < 8).map(|it| (it.error, it.topics));
-        let (error, topics) = alone.unwrap_or((ErrorCode::None, Vec::new()));
-        let response = wire::OffsetFetchResponse { throttle_time_ms: 0, topics, error, groups };
-        Some(encode(version, id, &response).into())
-    })
+    let mut found = Vec::new();
+    for (group_id, asked, places) in asked {
+        found.push((group_id, offsets(&metadata, asked.wait().await, places)));
+    }
+    let groups = found.iter().map(|(group_id, (error, offsets))| {
+        // Version 1 has no other place for the error.
+        let told = if version < 2 || *error == ErrorCode::None { &offsets[..] } else { &[] };
+        wire::GroupOffsets { group_id, topics: by_topic(told, *error), error: *error }
+    });
+    let mut groups: Vec<_> = groups.collect();
+    let alone = groups.pop_if(|_| version < 8).map(|it| (it.error, it.topics));
+    let (error, topics) = alone.unwrap_or((ErrorCode::None, Vec::new()));
+    let response = wire::OffsetFetchResponse { throttle_time_ms: 0, topics, error, groups };
+    from.response(&response)
 }
 
 /// No topic has a longer name, and each place has a copy of it.
@@ -267,16 +263,16 @@ fn places(topics: &[wire::OffsetFetchTopic<'_>]) -> Vec<Place> {
 
 /// The offset at each of these places, or all that there are. A deleted topic's do not count.
 fn offsets(
-    metadata: &Arc<Metadata>,
-    asked: &Asked,
-    places: Option<&Vec<Place>>,
+    metadata: &Metadata,
+    reply: (ErrorCode, Reply),
+    places: Option<Vec<Place>>,
 ) -> (ErrorCode, Vec<(Place, Option<Committed>)>) {
-    let (error, mut found) = match asked.wait() {
+    let (error, mut found) = match reply {
         (error, Reply::Offsets(found)) => (error, found),
         (error, _) => (error, BTreeMap::new()),
     };
     found.retain(|_, it| !metadata.has_deleted(it.topic_id));
-    let places = places.cloned().unwrap_or_else(|| found.keys().cloned().collect());
+    let places = places.unwrap_or_else(|| found.keys().cloned().collect());
     (error, places.into_iter().map(|place| (place.clone(), found.remove(&place))).collect())
 }
 
@@ -308,9 +304,9 @@ fn name(state: State) -> &'static str {
     }
 }
 
-fn list(from: Requester<'_>, request: &wire::ListGroupsRequest<'_>) -> Pending {
+async fn list(from: Requester<'_>, request: &wire::ListGroupsRequest<'_>) -> Vec<u8> {
     use State::{CompletingRebalance, Empty, PreparingRebalance, Stable};
-    let Requester { shared, version, id, .. } = from;
+    let shared = from.shared;
     let passes = |filter: &[&str], name: &str| {
         filter.is_empty() || filter.iter().any(|it| it.trim().eq_ignore_ascii_case(name))
     };
@@ -321,63 +317,60 @@ fn list(from: Requester<'_>, request: &wire::ListGroupsRequest<'_>) -> Pending {
     let count = shared.metadata().topic_named(OFFSETS_TOPIC).map_or(0, |it| it.partitions.len());
     let ask = |index| Asked::at(shared, |_| index, "", Call::List);
     let asked: Vec<_> = (0..count as i32).map(ask).collect();
-    Box::new(move || {
-        let (mut error, mut all) = (ErrorCode::None, Vec::new());
-        for outcome in asked.iter().map(Asked::wait) {
-            match outcome {
-                (_, Reply::Listed(some)) => all.extend(some),
-                (ErrorCode::NotCoordinator, _) => {}
-                (other, _) => error = other,
-            }
+    let (mut error, mut all) = (ErrorCode::None, Vec::new());
+    for asked in asked {
+        match asked.wait().await {
+            (_, Reply::Listed(some)) => all.extend(some),
+            (ErrorCode::NotCoordinator, _) => {}
+            (other, _) => error = other,
         }
-        let groups = all.iter().filter(|it| states.contains(&it.2));
-        let groups = groups.map(|(group_id, protocol_type, state)| wire::ListedGroup {
-            group_id,
-            protocol_type,
-            group_state: name(*state),
-            group_type: "classic",
-        });
-        let groups = groups.collect();
-        Some(
-            encode(version, id, &wire::ListGroupsResponse { throttle_time_ms: 0, error, groups })
-                .into(),
-        )
-    })
+    }
+    let groups = all.iter().filter(|it| states.contains(&it.2));
+    let groups = groups.map(|(group_id, protocol_type, state)| wire::ListedGroup {
+        group_id,
+        protocol_type,
+        group_state: name(*state),
+        group_type: "classic",
+    });
+    let groups = groups.collect();
+    from.response(&wire::ListGroupsResponse { throttle_time_ms: 0, error, groups })
 }
 
-fn ask_each(shared: &Shared, groups: &[&str], call: &Call) -> Vec<(String, Asked)> {
+async fn ask_each(
+    shared: &Shared,
+    groups: &[&str],
+    call: &Call,
+) -> Vec<(String, (ErrorCode, Reply))> {
     let ask = |&group: &&str| (group.to_owned(), Asked::of(shared, group, call.clone()));
-    distinct(groups, |it| it).map(ask).collect()
+    let (asked, mut replies) = (distinct(groups, |it| it).map(ask).collect::<Vec<_>>(), Vec::new());
+    for (group, asked) in asked {
+        replies.push((group, asked.wait().await));
+    }
+    replies
 }
 
-fn describe(from: Requester<'_>, request: &wire::DescribeGroupsRequest<'_>) -> Pending {
-    let Requester { shared, version, id, .. } = from;
-    let asked = ask_each(shared, &request.groups, &Call::Describe);
+async fn describe(from: Requester<'_>, request: &wire::DescribeGroupsRequest<'_>) -> Vec<u8> {
+    let Requester { shared, version, .. } = from;
+    let replies = ask_each(shared, &request.groups, &Call::Describe).await;
     let is_wanted = request.include_authorized_operations;
     let authorized_operations = if is_wanted { GROUP_OPERATIONS } else { wire::OPERATIONS_OMITTED };
-    Box::new(move || {
-        let replies: Vec<_> = asked.iter().map(|it| it.1.wait()).collect();
-        let groups = asked.iter().zip(&replies).map(|((group_id, _), (error, reply))| {
-            let group = if let Reply::Described(group) = reply { Some(group) } else { None };
-            let stable = group.filter(|it| it.state == State::Stable);
-            let is_dead = *error == ErrorCode::GroupIdNotFound;
-            wire::DescribedGroup {
-                error: if is_dead && version < 6 { ErrorCode::None } else { *error },
-                error_message: is_dead.then_some("there is no such group"),
-                group_id,
-                group_state: group.map_or(if is_dead { "Dead" } else { "" }, |it| name(it.state)),
-                protocol_type: group.map_or("", |it| &it.protocol_type),
-                protocol: stable.and_then(|it| it.protocol.as_deref()).unwrap_or_default(),
-                members: group.map(members).unwrap_or_default(),
-                authorized_operations,
-            }
-        });
-        let groups = groups.collect();
-        Some(
-            encode(version, id, &wire::DescribeGroupsResponse { throttle_time_ms: 0, groups })
-                .into(),
-        )
-    })
+    let groups = replies.iter().map(|(group_id, (error, reply))| {
+        let group = if let Reply::Described(group) = reply { Some(group) } else { None };
+        let stable = group.filter(|it| it.state == State::Stable);
+        let is_dead = *error == ErrorCode::GroupIdNotFound;
+        wire::DescribedGroup {
+            error: if is_dead && version < 6 { ErrorCode::None } else { *error },
+            error_message: is_dead.then_some("there is no such group"),
+            group_id,
+            group_state: group.map_or(if is_dead { "Dead" } else { "" }, |it| name(it.state)),
+            protocol_type: group.map_or("", |it| &it.protocol_type),
+            protocol: stable.and_then(|it| it.protocol.as_deref()).unwrap_or_default(),
+            members: group.map(members).unwrap_or_default(),
+            authorized_operations,
+        }
+    });
+    let groups = groups.collect();
+    from.response(&wire::DescribeGroupsResponse { throttle_time_ms: 0, groups })
 }
 
 /// Subscriptions and assignments are told only of a stable group.
@@ -394,15 +387,10 @@ fn members(group: &Group) -> Vec<wire::DescribedMember<'_>> {
     members.collect()
 }
 
-fn delete(from: Requester<'_>, request: &wire::DeleteGroupsRequest<'_>) -> Pending {
-    let Requester { shared, version, id, .. } = from;
-    let asked = ask_each(shared, &request.groups, &Call::Delete);
-    Box::new(move || {
-        let deleted =
-            asked.iter().map(|it| wire::DeletedGroup { group_id: &it.0, error: it.1.wait().0 });
-        let groups = deleted.collect();
-        Some(
-            encode(version, id, &wire::DeleteGroupsResponse { throttle_time_ms: 0, groups }).into(),
-        )
-    })
+async fn delete(from: Requester<'_>, request: &wire::DeleteGroupsRequest<'_>) -> Vec<u8> {
+    let shared = from.shared;
+    let replies = ask_each(shared, &request.groups, &Call::Delete).await;
+    let deleted = replies.iter().map(|it| wire::DeletedGroup { group_id: &it.0, error: it.1.0 });
+    let groups = deleted.collect();
+    from.response(&wire::DeleteGroupsResponse { throttle_time_ms: 0, groups })
 }

@@ -1,13 +1,14 @@
 //! What a broker tells its operator, on standard error: a sentence, or a line of JSON with the same
 //! sentence, the name of the event and its facts.
 
-use std::io::{self, Write as _};
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
 
 use super::metadata::Topic;
 use super::shared::Shared;
+use super::steps::parts::Event;
 use crate::controller::Controller;
 use crate::data::layout::TopicPartition;
 use crate::types::BrokerId;
@@ -61,23 +62,52 @@ impl Shared {
         self.of_partition(&(topic.name.to_string(), index), event, facts, &message);
     }
 
-    /// In one write, so that the lines of several brokers do not mix.
+    /// Counts and tells what has happened in a shard.
+    pub fn note(&self, event: &Event) {
+        match event {
+            Event::Appended { records, bytes } => {
+                self.metrics.records_in.inc_by((*records).into());
+                self.metrics.bytes_in.inc_by(*bytes);
+            }
+            Event::Lost { name, offsets: Range { start, end }, leader } => {
+                let message = format!(
+                    "{}-{}: the committed records from offset {start} up to {end} are lost, since \
+                     broker {leader} was elected without them",
+                    name.0, name.1
+                );
+                let facts = json!({"from": start, "upto": end, "leader": leader});
+                self.warn("records-lost", about(name, facts), &message);
+                self.metrics.lost_records.inc_by(end.0 - start.0);
+            }
+            Event::Compacted { name, bytes_before, bytes } => {
+                let facts = json!({"bytes_before": bytes_before, "bytes": bytes});
+                let message = format!("compacted from {bytes_before} bytes to {bytes}");
+                self.of_partition(name, "compacted", facts, &message);
+                self.metrics.cleanings.inc();
+            }
+            Event::Uncleanable { name, error } => {
+                let message = format!("{}-{} is no longer compacted: {error}", name.0, name.1);
+                self.warn("uncleanable", about(name, json!({})), &message);
+            }
+        }
+    }
+
     fn say(&self, level: &str, event: &str, mut facts: Value, message: &str) {
         let broker = self.settings.node_id;
         let line = if self.settings.log.is_json {
             (facts["time_ms"], facts["level"]) = (json!(self.wall_ms()), json!(level));
             (facts["broker"], facts["event"]) = (json!(broker), json!(event));
             facts["message"] = json!(message);
-            format!("{facts}\n")
+            facts.to_string()
         } else {
-            format!("klog: broker {broker}: {}\n", message.replace(char::is_control, " "))
+            format!("klog: broker {broker}: {}", message.replace(char::is_control, " "))
         };
-        drop(io::stderr().write_all(line.as_bytes()));
+        self.host.say(&line);
     }
 }
 
 /// These facts with the partition that they are about.
-pub fn about((topic, partition): &TopicPartition, mut facts: Value) -> Value {
+fn about((topic, partition): &TopicPartition, mut facts: Value) -> Value {
     (facts["topic"], facts["partition"]) = (json!(topic), json!(partition));
     facts
 }

@@ -1,15 +1,14 @@
 //! The SASL exchange with which a connection begins, if its listener asks for one.
 
-use std::io::{self, BufReader, Write as _};
-use std::time::Instant;
+use std::io::{self, ErrorKind};
+use std::time::Duration;
 
 use serde_json::json;
 
 use super::admin;
-use super::connection::{frame_bytes, invalid, read_until};
-use super::requests::Requester;
+use super::frames::{Reader, frame_bytes, invalid};
+use super::requester::Requester;
 use super::shared::Shared;
-use crate::security::Stream;
 use crate::security::scram::{Challenge, Mechanism, Users};
 use crate::types::ErrorCode;
 use crate::wire::{self, Request};
@@ -19,20 +18,17 @@ const MAX_BYTES: u32 = 16 << 10;
 const MAX_FRAMES: usize = 8;
 
 /// Returns once the client is in. The users are read each time, so a change needs no restart.
-pub fn demand(
-    shared: &Shared,
-    reader: &mut BufReader<&Stream>,
-    deadline: Instant,
-) -> io::Result<()> {
+pub async fn demand(shared: &Shared, reader: &mut Reader, deadline: Duration) -> io::Result<()> {
     let mut login = Login { shared, challenge: None, is_bare: false };
     for _ in 0..MAX_FRAMES {
         let mut frame = Vec::new();
-        read_until(reader, &mut frame, 4, deadline)?;
+        reader.read_until(&mut frame, 4, deadline).await?;
         wire::next_frame(&frame, MAX_BYTES).map_err(|_| invalid(NOT_YET))?;
         let end = frame_bytes(&frame);
-        read_until(reader, &mut frame, end, deadline)?;
+        reader.read_until(&mut frame, end, deadline).await?;
         let (response, outcome) = login.take(&frame);
-        reader.get_mut().write_all(&response)?;
+        let written = shared.host.until(deadline, reader.socket.write_all(&response)).await;
+        written.ok_or(ErrorKind::TimedOut)??;
         if outcome.inspect_err(|_| _ = shared.metrics.failed_logins.inc()).map_err(invalid)? {
             return Ok(());
         }
@@ -68,7 +64,7 @@ impl Login<'_> {
             Requester { shared: self.shared, version, id: header.correlation_id, listener: "" };
         match request {
             Request::ApiVersions(_) => {
-                (admin::respond(from, &request).unwrap_or_default(), Ok(false))
+                (from.response(&admin::api_versions(ErrorCode::None)), Ok(false))
             }
             Request::SaslHandshake(it) if self.challenge.is_none() => {
                 self.begin(from, it.mechanism)

@@ -1,144 +1,127 @@
 //! The ports that a broker listens on, but for the quorum's, and who is let in.
 
-use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
-use std::thread;
 use std::time::Duration;
 
+use klog_host::{Host, Listener as Port, Socket};
 use serde_json::json;
 
-use super::connection::{Connection, FRAME_TIME};
+use super::connection::Connection;
+use super::error::ServerError;
+use super::exporter;
+use super::frames::lock;
+use super::responses::Responses;
 use super::settings::{Endpoint, Listener, Settings};
-use super::shared::{Shared, lock, pause};
-use super::{ServerError, metrics};
+use super::shared::Shared;
 use crate::security::scram::Users;
-use crate::security::{ClientAuth, Stream};
 
-/// Ports that are bound, and not served yet.
-pub struct Bound {
-    listeners: Vec<(Listener, TcpListener, Option<Tls>)>,
-    metrics: Option<TcpListener>,
-}
+/// Each port with its listener; that of the metrics has none.
+pub struct Ports(Vec<(Option<Listener>, Arc<dyn Port>)>);
 
-type Tls = Arc<rustls::ServerConfig>;
-
-/// The open connections of a broker.
-pub struct Ports {
+/// What the connections of a broker have in common.
+struct Gate {
     shared: Arc<Shared>,
-    addresses: Vec<SocketAddr>,
-    open: Mutex<BTreeMap<u64, Arc<Stream>>>,
     opened: AtomicU64,
     queued_bytes: Arc<AtomicUsize>,
 }
 
-/// Takes a connection off the list, however its thread ends.
-struct Listed(Arc<Ports>, u64);
+/// Closes a connection and takes it off the list, however its task ends.
+struct Listed {
+    gate: Arc<Gate>,
+    number: u64,
+    responses: Arc<Responses>,
+}
 
 impl Drop for Listed {
     fn drop(&mut self) {
-        lock(&self.0.open).remove(&self.1);
-        self.0.shared.metrics.connections.dec();
+        lock(&self.gate.shared.connections).remove(&self.number);
+        self.gate.shared.metrics.connections.dec();
+        self.responses.close();
     }
 }
 
-impl Bound {
-    /// Also reads the files that the listeners need, so that a wrong one stops the start.
-    pub fn bind(settings: &Settings) -> Result<Self, String> {
+impl Ports {
+    /// Also reads the file of users, so that a wrong one stops the start.
+    pub fn bind(settings: &Settings, host: &dyn Host) -> Result<Self, String> {
         let bind = |at: &Endpoint, setting: &str| {
-            TcpListener::bind(at.to_string())
+            host.listen(&at.to_string())
                 .map_err(|error| format!("cannot listen on {at}: {error}; change {setting}"))
         };
         let users = settings.users_file.as_deref().map(Users::read).transpose()?;
         users.and_then(|it| it.complaint).map_or(Ok(()), Err)?;
-        let listener = |it: &Listener| {
-            // As in Kafka, a client that logs in needs no certificate.
-            let auth = if it.protocol.has_sasl { ClientAuth::None } else { settings.client_auth };
-            let tls = it.protocol.has_tls.then(|| settings.credentials.server(auth)).transpose()?;
-            Ok((it.clone(), bind(&it.bound, "listeners")?, tls))
-        };
-        let listeners = settings.listeners.iter().map(listener).collect::<Result<_, String>>()?;
-        let metrics =
-            settings.metrics_listener.as_ref().map(|at| bind(at, "klog.metrics.listener"));
-        Ok(Self { listeners, metrics: metrics.transpose()? })
+        let mut all = Vec::new();
+        for listener in &settings.listeners {
+            all.push((Some(listener.clone()), bind(&listener.bound, "listeners")?));
+        }
+        if let Some(at) = &settings.metrics_listener {
+            all.push((None, bind(at, "klog.metrics.listener")?));
+        }
+        Ok(Self(all))
     }
 
-    pub fn serve(self, shared: &Arc<Shared>) -> Result<Arc<Ports>, ServerError> {
-        let all = self.listeners.iter().map(|it| &it.1).chain(&self.metrics);
-        let ports = Arc::new(Ports {
-            shared: shared.clone(),
-            addresses: all.filter_map(|it| it.local_addr().ok()).collect(),
-            open: Mutex::default(),
-            opened: AtomicU64::new(0),
-            queued_bytes: Arc::default(),
-        });
-        for (listener, port, tls) in self.listeners {
-            let (ports, listener) = (ports.clone(), Arc::new(listener));
-            accept(shared, port, move |_, socket| ports.admit(&listener, socket, tls.as_ref()))?;
+    pub fn serve(&self, shared: &Arc<Shared>) -> Result<(), ServerError> {
+        let (opened, queued_bytes) = Default::default();
+        let gate = Arc::new(Gate { shared: shared.clone(), opened, queued_bytes });
+        for (listener, port) in &self.0 {
+            let listener = listener.clone().map(Arc::new);
+            shared.spawn("accept", gate.clone().accept(listener, port.clone()))?;
         }
-        if let Some(port) = self.metrics {
-            accept(shared, port, |shared, socket| metrics::serve(shared, &socket).or(Ok(())))?;
-        }
-        Ok(ports)
+        Ok(())
+    }
+
+    /// Once the broker has ended.
+    pub fn close(&self) {
+        self.0.iter().for_each(|it| it.1.close());
     }
 }
 
-fn accept(
-    shared: &Arc<Shared>,
-    port: TcpListener,
-    take: impl Fn(&Shared, TcpStream) -> io::Result<()> + Send + 'static,
-) -> Result<(), ServerError> {
-    let run = move |shared: &Arc<Shared>| {
-        for socket in port.incoming().take_while(|_| !shared.has_ended.load(Ordering::SeqCst)) {
-            if let Err(error) = socket.and_then(|socket| take(shared, socket)) {
+impl Gate {
+    async fn accept(
+        self: Arc<Self>,
+        listener: Option<Arc<Listener>>,
+        port: Arc<dyn Port>,
+    ) -> Result<(), ServerError> {
+        let shared = &self.shared;
+        loop {
+            let accepted = port.accept().await;
+            let admitted = match (accepted, &listener) {
+                _ if shared.has_ended.load(Ordering::SeqCst) => return Ok(()),
+                (Ok(socket), Some(listener)) => self.admit(listener.clone(), socket),
+                (Ok(socket), None) => exporter::serve(shared, &*socket).await.or(Ok(())),
+                (Err(error), _) => Err(error),
+            };
+            if let Err(error) = admitted {
                 let message = format!("has refused a connection: {error}");
                 shared.warn_seldom("connection-refused", json!({}), &message);
                 // Out of files, it would spin.
-                pause(Duration::from_millis(1));
+                shared.host.sleep(Duration::from_millis(1)).await;
             }
         }
-        Ok(())
-    };
-    shared.spawn("accept", run).map(drop)
-}
-
-impl Ports {
-    /// Closes the listeners, each of which a last connection wakes, and every connection.
-    pub fn close(&self) {
-        self.addresses.iter().for_each(|it| drop(TcpStream::connect_timeout(it, FRAME_TIME)));
-        lock(&self.open).values().for_each(|it| drop(it.socket.shutdown(Shutdown::Both)));
     }
 
-    fn admit(
-        self: &Arc<Self>,
-        listener: &Arc<Listener>,
-        socket: TcpStream,
-        tls: Option<&Tls>,
-    ) -> io::Result<()> {
-        let settings = &self.shared.settings;
-        if lock(&self.open).len() >= settings.max_connections {
+    fn admit(self: &Arc<Self>, listener: Arc<Listener>, socket: Arc<dyn Socket>) -> io::Result<()> {
+        let Shared { settings, host, metrics, connections, .. } = &*self.shared;
+        if lock(connections).len() >= settings.max_connections {
             return Err(io::Error::other("max.connections are open; raise it"));
         }
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(FRAME_TIME.min(settings.max_idle)))?;
-        socket.set_write_timeout(Some(FRAME_TIME))?;
-        let peer = socket.peer_addr()?;
-        let (stream, listener) = (Arc::new(Stream::accept(socket, tls)?), listener.clone());
-        let listed = Listed(self.clone(), self.opened.fetch_add(1, Ordering::Relaxed));
-        lock(&self.open).insert(listed.1, stream.clone());
-        self.shared.metrics.connections.inc();
-        let serve = move || {
-            let listed = listed;
-            let (Self { shared, queued_bytes, .. }, host) = (&*listed.0, peer.ip().to_string());
-            let served =
-                Connection { shared, queued_bytes, listener: &listener, host }.serve(&stream);
+        let (peer, number) = (socket.peer(), self.opened.fetch_add(1, Ordering::Relaxed));
+        let responses = Arc::new(Responses::new(socket, host, metrics));
+        lock(connections).insert(number, responses.clone());
+        metrics.connections.inc();
+        let listed = Listed { gate: self.clone(), number, responses };
+        let serve = async move {
+            let Listed { gate, responses, .. } = &listed;
+            let (Self { shared, queued_bytes, .. }, listener) = (&**gate, &*listener);
+            let host = peer.rsplit_once(':').map_or(&*peer, |it| it.0).trim_matches(['[', ']']);
+            let connection = Connection { shared, number, responses, queued_bytes, listener, host };
+            let served = connection.serve().await;
             if let Some(error) = served.err().filter(|it| it.kind() == ErrorKind::InvalidData) {
                 let message = format!("has closed the connection of {peer}: {error}");
                 shared.warn_seldom("connection-closed", json!({"peer": peer}), &message);
             }
         };
-        thread::Builder::new().name("requests".to_owned()).spawn(serve).map(drop)
+        host.spawn("requests", Box::pin(serve))
     }
 }

@@ -2,51 +2,37 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::Receiver;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::json;
+use tokio::sync::mpsc::UnboundedReceiver;
 
-use super::ServerError;
+use super::error::ServerError;
 use super::metadata::{Command, Refusal, Reply};
-use super::shard::{Job, Proposal};
-use super::shared::{Shared, pause};
+use super::shared::{Mail, Shared};
+use super::worker::Proposals;
 use crate::data::layout::Identity;
 use crate::replica::io::{AlterPartitionResponse, BrokerState};
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode};
 use crate::wire::TopicId;
 
 /// How often sessions are looked at.
-const TICK: Duration = Duration::from_millis(20);
+pub const TICK: Duration = Duration::from_millis(20);
 
 /// Founds the cluster unless it exists, and catches up with its metadata. From now on this broker
 /// counts sessions and moves leaders whenever it leads the quorum. Kafka's folders keep its id.
-pub fn join_cluster(
+pub async fn join_cluster(
     shared: &Arc<Shared>,
     own: Option<Identity>,
     is_kafkas: bool,
 ) -> Result<Identity, ServerError> {
-    shared.spawn("sessions", |shared| {
-        while shared.runs_after(TICK) {
-            fence_silent(shared);
-        }
-        Ok(())
-    })?;
+    shared.spawn("sessions", count_sessions(shared.clone()))?;
     if shared.settings.rebalances {
-        shared.spawn("leaders", |shared| {
-            let (interval, mut last) = (shared.settings.rebalance_interval, Instant::now());
-            while shared.runs_after(TICK * 5) {
-                if last.elapsed() >= interval {
-                    restore_preferred_leaders(shared);
-                    last = Instant::now();
-                }
-            }
-            Ok(())
-        })?;
+        shared.spawn("leaders", rebalance(shared.clone()))?;
     }
     let own = own.map(|own| own.cluster_id).filter(|id| !id.is_empty());
-    let cluster_id = own.clone().unwrap_or(TopicId(random()?).to_string());
-    insist(shared, &Command::Found { cluster_id, nonce: random()? })?.ok();
+    let cluster_id = own.clone().unwrap_or(TopicId(random(shared)?).to_string());
+    insist(shared, &Command::Found { cluster_id, nonce: random(shared)? }).await?.ok();
     let cluster_id = shared.metadata().cluster_id.clone();
     if let Some(own) = own.clone().filter(|own| *own != cluster_id && !is_kafkas) {
         return Err(ServerError::Refused(format!(
@@ -58,31 +44,34 @@ pub fn join_cluster(
 
 /// B1, B2. This process has the lock on the broker's folders, so the previous incarnation is dead,
 /// and its session need not run out.
-pub fn register(
+pub async fn register(
     shared: &Shared,
     clean_shutdown: Option<BrokerEpoch>,
 ) -> Result<BrokerEpoch, ServerError> {
     let listeners =
         shared.settings.listeners.iter().map(|it| (it.name.clone(), it.advertised.clone()));
     let (broker, listeners) = (shared.settings.node_id, listeners.collect());
-    let incarnation = u64::from_be_bytes(random()?);
+    let incarnation = u64::from_be_bytes(random(shared)?);
     let register = Command::Register { broker, incarnation, listeners, clean_shutdown };
     loop {
         let old = shared.metadata().brokers().get(&broker).copied();
         if let Some(old) = old.filter(|old| old.state != BrokerState::Fenced) {
-            insist(shared, &Command::Fence { broker, epoch: old.epoch })?.ok();
+            insist(shared, &Command::Fence { broker, epoch: old.epoch }).await?.ok();
         }
-        if let Ok(Reply::Registered(epoch)) = insist(shared, &register)? {
+        if let Ok(Reply::Registered(epoch)) = insist(shared, &register).await? {
             return Ok(epoch);
         }
     }
 }
 
 /// Proposes a command until its outcome is known.
-pub fn insist(shared: &Shared, command: &Command) -> Result<Result<Reply, Refusal>, ServerError> {
+pub async fn insist(
+    shared: &Shared,
+    command: &Command,
+) -> Result<Result<Reply, Refusal>, ServerError> {
     let mut has_said = false;
     loop {
-        let why = match shared.propose(command.clone()) {
+        let why = match shared.propose(command).await {
             Err(Refusal { error: ErrorCode::RequestTimedOut, message }) => message,
             outcome => return Ok(outcome),
         };
@@ -92,14 +81,15 @@ pub fn insist(shared: &Shared, command: &Command) -> Result<Result<Reply, Refusa
             let message = "waiting for a majority of controller.quorum.voters to run";
             shared.warn("no-quorum", json!({}), &format!("{message}: {why}"));
         }
-        pause(TICK);
+        shared.host.sleep(TICK).await;
     }
 }
 
 /// Sends heartbeats, and asks to become active whenever it is fenced (B4).
-pub fn keep(shared: &Shared, epoch: BrokerEpoch) -> Result<(), ServerError> {
+pub async fn keep(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<(), ServerError> {
     let (broker, interval) = (shared.settings.node_id, shared.settings.heartbeat_interval);
-    let (mut last, mut has_said) = (None::<(Instant, Option<u64>)>, false);
+    let since = |at: Duration| shared.host.now().saturating_sub(at);
+    let (mut last, mut has_said) = (None::<(Duration, Option<u64>)>, false);
     loop {
         let metadata = shared.metadata();
         if !metadata.is(broker, epoch, |_| true) {
@@ -108,40 +98,46 @@ pub fn keep(shared: &Shared, epoch: BrokerEpoch) -> Result<(), ServerError> {
         }
         let is_fenced = metadata.is(broker, epoch, |state| state == BrokerState::Fenced);
         let leader = shared.quorum.leader();
-        let is_due =
-            is_fenced || last.is_none_or(|it| it.0.elapsed() >= interval || it.1 != leader);
-        if is_due && klog_host::os::block_on(shared.quorum.heartbeat(interval)).is_ok() {
+        let is_due = is_fenced || last.is_none_or(|it| since(it.0) >= interval || it.1 != leader);
+        if is_due && shared.quorum.heartbeat(interval).await.is_ok() {
             if leader == Some(broker.0 as u64) && last.is_none_or(|it| it.1 != leader) {
                 shared.info("active-controller", json!({}), "is the active controller");
             }
-            last = Some((Instant::now(), leader));
+            last = Some((shared.host.now(), leader));
             if is_fenced && !shared.is_leaving.load(Ordering::SeqCst) {
-                shared.propose(Command::Unfence { broker, epoch }).ok();
+                shared.propose(&Command::Unfence { broker, epoch }).await.ok();
             }
         }
-        let is_alone = last.is_some_and(|it| it.0.elapsed() > shared.settings.session_timeout);
+        let is_alone = last.is_some_and(|it| since(it.0) > shared.settings.session_timeout);
         if is_alone && !has_said {
             let message = "reaches no majority of the voters, so its metadata stands still";
             shared.warn("no-quorum", json!({}), message);
         }
         has_said = is_alone;
-        if !shared.runs_after(TICK.min(interval)) {
+        if !shared.runs_after(TICK.min(interval)).await {
             return Ok(());
         }
     }
 }
 
-pub fn await_active(shared: &Shared, epoch: BrokerEpoch) -> Result<(), ServerError> {
+pub async fn await_active(shared: &Shared, epoch: BrokerEpoch) -> Result<(), ServerError> {
     let (broker, active) = (shared.settings.node_id, |state| state == BrokerState::Active);
-    while !shared.await_metadata(TICK, |metadata| metadata.is(broker, epoch, active)) {
+    while !shared.await_metadata(TICK, |metadata| metadata.is(broker, epoch, active)).await {
         shared.failure().map_or(Ok(()), Err)?;
+    }
+    Ok(())
+}
+
+async fn count_sessions(shared: Arc<Shared>) -> Result<(), ServerError> {
+    while shared.runs_after(TICK).await {
+        fence_silent(&shared).await;
     }
     Ok(())
 }
 
 /// B3, at the quorum's leader only. A port that refuses connections has no process behind it, so
 /// that session need not run out. Fencing a broker that does run costs no record.
-fn fence_silent(shared: &Shared) {
+async fn fence_silent(shared: &Shared) {
     for (voter, heard) in shared.quorum.heard().unwrap_or_default() {
         let why = match heard.silence > shared.settings.session_timeout {
             true => "its session has expired",
@@ -151,7 +147,7 @@ fn fence_silent(shared: &Shared) {
         let broker = BrokerId(voter as i32);
         let image = shared.metadata().brokers().get(&broker).copied();
         if let Some(image) = image.filter(|image| image.state != BrokerState::Fenced) {
-            if shared.propose(Command::Fence { broker, epoch: image.epoch }).is_ok() {
+            if shared.propose(&Command::Fence { broker, epoch: image.epoch }).await.is_ok() {
                 let message = format!("has fenced broker {broker}: {why}");
                 shared.warn("broker-fenced", json!({"fenced": broker}), &message);
             }
@@ -161,17 +157,27 @@ fn fence_silent(shared: &Shared) {
     }
 }
 
+async fn rebalance(shared: Arc<Shared>) -> Result<(), ServerError> {
+    let mut due = shared.host.now() + shared.settings.rebalance_interval;
+    while shared.runs_after(TICK * 5).await {
+        if shared.host.now() >= due {
+            restore_preferred_leaders(&shared).await;
+            due = shared.host.now() + shared.settings.rebalance_interval;
+        }
+    }
+    Ok(())
+}
+
 /// At the quorum's leader only. The controller checks each move again.
-fn restore_preferred_leaders(shared: &Shared) {
+async fn restore_preferred_leaders(shared: &Shared) {
     let metadata = shared.metadata();
-    for (partition, controller) in
-        metadata.topics().flat_map(|it| it.partition_ids().zip(&it.partitions))
-    {
+    let all = metadata.topics().flat_map(|it| it.partition_ids().zip(&it.partitions));
+    for (partition, controller) in all.collect::<Vec<_>>() {
         let (image, to) = (controller.partition(), controller.partition().replicas[0]);
         let is_due = image.leader != Some(to) && image.isr.contains(&to);
         if is_due
             && (shared.quorum.heard().is_none()
-                || shared.propose(Command::MoveLeader { partition, to }).is_err())
+                || shared.propose(&Command::MoveLeader { partition, to }).await.is_err())
         {
             return;
         }
@@ -179,47 +185,55 @@ fn restore_preferred_leaders(shared: &Shared) {
 }
 
 /// Sends the shards' ISR proposals, as one command for all that are waiting (P1, R4).
-#[expect(clippy::unnecessary_wraps, reason = "the signature of a thread")]
-pub fn propose(shared: &Shared, proposed: &Receiver<Vec<Proposal>>) -> Result<(), ServerError> {
-    while let Ok(first) = proposed.recv() {
-        let all: Vec<Proposal> = first.into_iter().chain(proposed.try_iter().flatten()).collect();
-        let requests = all.iter().map(|it| (it.partition, it.request.clone())).collect();
-        let answers = match shared.propose(Command::AlterPartitions(requests)) {
+pub async fn propose(
+    shared: Arc<Shared>,
+    mut proposed: UnboundedReceiver<Proposals>,
+) -> Result<(), ServerError> {
+    let mut rounds = Vec::new();
+    while proposed.recv_many(&mut rounds, usize::MAX).await > 0 {
+        let mut all = Vec::new();
+        for (shard, some) in rounds.drain(..) {
+            all.extend(some.into_iter().map(|proposal| (shard, proposal)));
+        }
+        let requests = all.iter().map(|(_, it)| (it.partition, it.request.clone())).collect();
+        let answers = match shared.propose(&Command::AlterPartitions(requests)).await {
             Ok(Reply::Altered(answers)) => answers,
             _ => vec![AlterPartitionResponse::Lost; all.len()],
         };
-        for (proposal, answer) in all.into_iter().zip(answers) {
-            shared.send(proposal.shard, Job::Altered(proposal, answer));
+        for ((shard, proposal), answer) in all.into_iter().zip(answers) {
+            shared.send(shard, Mail::Altered(proposal, answer));
         }
     }
     Ok(())
 }
 
 /// B5. Returns whether the quorum has taken its leaderships away.
-pub fn resign(shared: &Shared, epoch: BrokerEpoch) -> bool {
+pub async fn resign(shared: &Shared, epoch: BrokerEpoch) -> bool {
     let (broker, moment) = (shared.settings.node_id, shared.settings.election_timeout);
-    let deadline = Instant::now() + (moment * 20).max(Duration::from_secs(4));
-    while shared.propose_within(Command::ShutDown { broker, epoch }, moment * 2).is_err() {
-        if shared.quorum.is_outnumbered() || Instant::now() > deadline {
+    let deadline = shared.host.now() + (moment * 20).max(Duration::from_secs(4));
+    while shared.propose_within(&Command::ShutDown { broker, epoch }, moment * 2).await.is_err() {
+        if shared.quorum.is_outnumbered() || shared.host.now() > deadline {
             return false;
         }
-        pause(TICK);
+        shared.host.sleep(TICK).await;
     }
     shared.metadata().is(broker, epoch, |state| state != BrokerState::Active)
 }
 
 /// Ends the session. Then it keeps voting for a moment, for brokers that stop at the same time.
-pub fn leave(shared: &Shared, epoch: BrokerEpoch) {
+pub async fn leave(shared: &Shared, epoch: BrokerEpoch) {
     let (broker, moment) = (shared.settings.node_id, shared.settings.election_timeout);
-    shared.propose_within(Command::Fence { broker, epoch }, moment).ok();
-    shared.await_metadata(moment, |metadata| {
-        metadata.brokers().values().all(|it| it.state == BrokerState::Fenced)
-    });
+    shared.propose_within(&Command::Fence { broker, epoch }, moment).await.ok();
+    shared
+        .await_metadata(moment, |metadata| {
+            metadata.brokers().values().all(|it| it.state == BrokerState::Fenced)
+        })
+        .await;
 }
 
-fn random<const N: usize>() -> Result<[u8; N], ServerError> {
+fn random<const N: usize>(shared: &Shared) -> Result<[u8; N], ServerError> {
     let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(|error| {
+    shared.host.random(&mut bytes).map_err(|error| {
         ServerError::Refused(format!("the system gives no random bytes: {error}"))
     })?;
     Ok(bytes)

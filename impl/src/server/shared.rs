@@ -1,50 +1,75 @@
-//! What all threads of a broker share: the clock, the quorum, its metadata, the shards' inboxes.
+//! What all tasks of a broker share: its host, the quorum, the metadata, and each other's inboxes.
 
+use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::mpsc::{self, Receiver, Sender};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant, SystemTime};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::task::Poll;
+use std::time::Duration;
 
-use klog_host::os::block_on;
+use klog_host::Host;
 use klog_quorum::{Quorum, StateMachine};
+use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
+use tokio::sync::{oneshot, watch};
 
-use super::ServerError;
-use super::hosted::Report;
+use super::error::ServerError;
+use super::frames::{Frame, lock};
 use super::metadata::{Command, Metadata, Refusal, Reply, Topic};
 use super::metrics::Metrics;
+use super::responses::Responses;
 use super::settings::Settings;
-use super::shard::Job;
-use crate::security::{ClientAuth, Dialer};
-use crate::types::ErrorCode;
-use crate::witness::Witness;
+use super::steps::coordinator::Question;
+use super::steps::fetcher::Answer;
+use super::steps::parts::{Proposal, Report, Ticket, Work};
+use crate::groups;
+use crate::replica::io::AlterPartitionResponse;
+use crate::security::ClientAuth;
+use crate::types::{BrokerId, ErrorCode};
+use crate::witness::{PartitionId, Witness};
+
+/// What a shard's task is sent.
+pub enum Mail {
+    /// The metadata has changed.
+    Metadata,
+    Work(Ticket, Work, Arc<Frame>),
+    Group(PartitionId, Box<Question>, oneshot::Sender<groups::Outcome>),
+    /// A leader's response. The shard drops the sender when it has sent the fetches that follow.
+    Fetched(BrokerId, Vec<Answer>, Vec<u8>, oneshot::Sender<()>),
+    Altered(Proposal, AlterPartitionResponse),
+    /// The shard's cleaner has ended.
+    Cleaned(PartitionId),
+    Report(oneshot::Sender<Vec<Report>>),
+    /// It gives up its partitions, and refuses what comes later.
+    Stop,
+    End,
+}
+
+pub type Inbox = UnboundedReceiver<Mail>;
 
 pub struct Shared {
     pub settings: Settings,
+    pub host: Arc<dyn Host>,
     pub quorum: Quorum,
-    pub metrics: Metrics,
-    /// For the connections to leaders.
-    pub dialer: Dialer,
+    pub metrics: Arc<Metrics>,
     pub witness: Option<Arc<Witness>>,
-    pub sync: fn(&Path) -> io::Result<()>,
+    /// The open connections of clients and followers, by number.
+    pub connections: Mutex<BTreeMap<u64, Arc<Responses>>>,
     /// A controlled shutdown has begun.
     pub is_leaving: AtomicBool,
-    /// Every thread is to end.
+    /// Every task is to end.
     pub has_ended: AtomicBool,
     pub next_warning_ms: AtomicI64,
     published: Arc<Published>,
     failure: OnceLock<ServerError>,
-    born: Instant,
 }
 
 /// The committed metadata, and who hears of a change.
 struct Published {
-    metadata: Mutex<Arc<Metadata>>,
-    changed: Condvar,
-    shards: Vec<Sender<Job>>,
+    metadata: watch::Sender<Arc<Metadata>>,
+    shards: Vec<UnboundedSender<Mail>>,
 }
 
 /// The quorum's state machine.
@@ -52,13 +77,13 @@ struct Applier(Arc<Published>, Option<Arc<Witness>>);
 
 impl StateMachine for Applier {
     fn apply(&mut self, index: u64, command: &[u8]) -> io::Result<Vec<u8>> {
-        let command = serde_json::from_slice(command)?;
-        let reply = self.0.change(|metadata| metadata.apply(index, command, self.1.as_deref()));
+        let (command, mut reply) = (serde_json::from_slice(command)?, None);
+        self.0.change(|metadata| reply = Some(metadata.apply(index, command, self.1.as_deref())));
         Ok(serde_json::to_vec(&reply)?)
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        let metadata = lock(&self.0.metadata).clone();
+        let metadata = self.0.metadata.borrow().clone();
         serde_json::to_vec(&metadata).expect("plain data")
     }
 
@@ -71,40 +96,30 @@ impl StateMachine for Applier {
 
 impl Published {
     /// Shards hear of it under the lock, and so before any request that relies on it.
-    fn change<T>(&self, change: impl FnOnce(&mut Metadata) -> T) -> T {
-        let mut metadata = lock(&self.metadata);
-        let result = change(Arc::make_mut(&mut metadata));
-        self.shards.iter().for_each(|shard| drop(shard.send(Job::Metadata)));
-        self.changed.notify_all();
-        result
+    fn change(&self, change: impl FnOnce(&mut Metadata)) {
+        self.metadata.send_modify(|metadata| {
+            change(Arc::make_mut(metadata));
+            self.shards.iter().for_each(|shard| drop(shard.send(Mail::Metadata)));
+        });
     }
 }
 
 impl Shared {
-    /// Starts this broker's voter. Also returns each shard's inbox.
-    pub fn start(
+    /// Starts this broker's voter on the second host. Also returns each shard's inbox.
+    pub async fn start(
         settings: Settings,
-        sync: fn(&Path) -> io::Result<()>,
-    ) -> Result<(Arc<Self>, Vec<Receiver<Job>>), ServerError> {
+        [host, voter_host]: [Arc<dyn Host>; 2],
+        witness: Option<Arc<Witness>>,
+    ) -> Result<(Arc<Self>, Vec<Inbox>), ServerError> {
         let credentials = &settings.credentials;
-        let dialer =
-            credentials.dialer(settings.listeners[0].protocol).map_err(ServerError::Refused)?;
         let tls = settings.controller_listener.protocol.has_tls.then(|| {
             let server = credentials.server(ClientAuth::Required)?;
             credentials.check_own(&settings.voters[&settings.node_id].host)?;
             Ok(klog_quorum::Tls { server, client: credentials.client()? })
         });
         let tls = tls.transpose().map_err(ServerError::Refused)?;
-        let witness = settings.process_logs.as_ref().map(|folder| {
-            Witness::create(folder, settings.node_id).map(Arc::new).map_err(|error| {
-                let folder = folder.display();
-                ServerError::Refused(format!("{folder}: {error}; change klog.process.log.dir"))
-            })
-        });
-        let witness = witness.transpose()?;
-        let (shards, inboxes) = (0..settings.shards).map(|_| mpsc::channel()).unzip();
-        let (metadata, changed) = (Mutex::default(), Condvar::new());
-        let published = Arc::new(Published { metadata, changed, shards });
+        let (shards, inboxes) = (0..settings.shards).map(|_| mpsc::unbounded_channel()).unzip();
+        let published = Arc::new(Published { metadata: watch::Sender::default(), shards });
         let config = klog_quorum::Config {
             id: settings.node_id.0 as u64,
             voters: settings.voters.iter().map(|(id, at)| (id.0 as u64, at.to_string())).collect(),
@@ -114,22 +129,19 @@ impl Shared {
             tls,
         };
         let machine = Box::new(Applier(published.clone(), witness.clone()));
-        let quorum = klog_quorum::os_host()
-            .and_then(|host| block_on(Quorum::start(config, machine, host)))
-            .map_err(|error| ServerError::Refused(error.to_string()))?;
+        let quorum = Quorum::start(config, machine, voter_host).await;
         let shared = Self {
             settings,
-            quorum,
-            metrics: Metrics::new(),
-            dialer,
+            host,
+            quorum: quorum.map_err(|error| ServerError::Refused(error.to_string()))?,
+            metrics: Arc::new(Metrics::new()),
             witness,
-            sync,
+            connections: Mutex::default(),
             is_leaving: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
             next_warning_ms: AtomicI64::new(0),
             published,
             failure: OnceLock::new(),
-            born: Instant::now(),
         };
         Ok((Arc::new(shared), inboxes))
     }
@@ -138,54 +150,58 @@ impl Shared {
 
     /// Monotonic; the cores get no other.
     pub fn now_ms(&self) -> i64 {
-        self.born.elapsed().as_millis() as i64
+        self.host.now().as_millis() as i64
     }
 
     /// Since 1970, to compare with what records say.
-    #[expect(clippy::disallowed_methods, reason = "the one reading of the wall clock")]
     pub fn wall_ms(&self) -> i64 {
-        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-        let real = since.unwrap_or_default().as_millis() as i64;
+        let real = self.host.wall_ms();
         self.settings.fast_clock.map_or(real, |(factor, from)| from + (real - from) * factor)
+    }
+
+    /// Waits this long, and returns whether the broker still runs.
+    pub async fn runs_after(&self, time: Duration) -> bool {
+        self.host.sleep(time).await;
+        !self.has_ended.load(Ordering::SeqCst)
     }
 
     // ---- Metadata ----
 
     pub fn metadata(&self) -> Arc<Metadata> {
-        lock(&self.published.metadata).clone()
+        self.published.metadata.borrow().clone()
     }
 
     /// Whether the metadata came to be so in time.
-    pub fn await_metadata(&self, timeout: Duration, is_so: impl Fn(&Metadata) -> bool) -> bool {
-        let Published { metadata, changed, .. } = &*self.published;
-        let waited = changed.wait_timeout_while(lock(metadata), timeout, |it| !is_so(it));
-        is_so(&waited.unwrap_or_else(PoisonError::into_inner).0)
+    pub async fn await_metadata(&self, time: Duration, is_so: impl Fn(&Metadata) -> bool) -> bool {
+        let mut metadata = self.published.metadata.subscribe();
+        let waited = async { metadata.wait_for(|it| is_so(it)).await.is_ok() };
+        self.host.within(time, waited).await == Some(true)
     }
 
-    /// Blocks until the command is committed, and applied on this broker.
-    pub fn propose(&self, command: Command) -> Result<Reply, Refusal> {
-        self.propose_within(
-            command,
-            (self.settings.election_timeout * 10).max(Duration::from_secs(2)),
-        )
+    /// Waits until the command is committed, and applied on this broker.
+    pub async fn propose(&self, command: &Command) -> Result<Reply, Refusal> {
+        let time = (self.settings.election_timeout * 10).max(Duration::from_secs(2));
+        self.propose_within(command, time).await
     }
 
-    #[expect(clippy::needless_pass_by_value, reason = "it is sent")]
-    pub fn propose_within(&self, command: Command, timeout: Duration) -> Result<Reply, Refusal> {
+    pub async fn propose_within(
+        &self,
+        command: &Command,
+        time: Duration,
+    ) -> Result<Reply, Refusal> {
         let unknown = |why: &dyn std::fmt::Display| Refusal {
             error: ErrorCode::RequestTimedOut,
             message: format!("the quorum has not confirmed it, but may yet: {why}"),
         };
-        let command = serde_json::to_vec(&command).expect("plain data");
-        let committed =
-            block_on(self.quorum.propose(command, timeout)).map_err(|why| unknown(&why))?;
-        if !self.await_metadata(timeout, |metadata| metadata.index >= committed.index) {
+        let command = serde_json::to_vec(command).expect("plain data");
+        let committed = self.quorum.propose(command, time).await.map_err(|why| unknown(&why))?;
+        if !self.await_metadata(time, |metadata| metadata.index >= committed.index).await {
             return Err(unknown(&"this broker is behind"));
         }
         serde_json::from_slice(&committed.reply).map_err(|why| unknown(&why))?
     }
 
-    // ---- Threads ----
+    // ---- Tasks ----
 
     /// By name, not by id: a topic that is created anew meets its predecessor in the same shard.
     pub fn shard_of(&self, topic: &Topic, partition: i32) -> usize {
@@ -193,65 +209,63 @@ impl Shared {
         (first + partition as usize) % self.settings.shards
     }
 
-    /// A shard that has ended drops the job, which fails its requests.
-    pub fn send(&self, shard: usize, job: Job) {
-        drop(self.published.shards[shard].send(job));
+    /// Returns false if the shard has ended.
+    pub fn send(&self, shard: usize, mail: Mail) -> bool {
+        self.published.shards[shard].send(mail).is_ok()
     }
 
     /// Of every replica on this broker, by name.
-    pub fn reports(&self) -> Vec<Report> {
-        let (reply, replies) = mpsc::channel();
-        (0..self.settings.shards).for_each(|shard| self.send(shard, Job::Report(reply.clone())));
-        drop(reply);
-        let mut all: Vec<Report> = replies.into_iter().flatten().collect();
+    pub async fn reports(&self) -> Vec<Report> {
+        let mut all = Vec::new();
+        for shard in 0..self.settings.shards {
+            let (reply, replied) = oneshot::channel();
+            self.send(shard, Mail::Report(reply));
+            all.extend(replied.await.unwrap_or_default());
+        }
         all.sort_by(|one, other| one.name.cmp(&other.name));
         all
     }
 
-    /// Starts a thread that the broker cannot do without: its error or panic is the broker's.
-    pub fn spawn<T: Send + 'static>(
+    /// Starts a task that the broker cannot do without: its error or panic is the broker's.
+    pub fn spawn(
         self: &Arc<Self>,
         name: &'static str,
-        run: impl FnOnce(&Arc<Self>) -> Result<T, ServerError> + Send + 'static,
-    ) -> Result<JoinHandle<Option<T>>, ServerError> {
+        task: impl Future<Output = Result<(), ServerError>> + Send + 'static,
+    ) -> Result<(), ServerError> {
         let shared = self.clone();
-        let guarded = move || {
-            let bug =
-                |_| Err(ServerError::Bug(format!("its {name} thread has panicked; report it")));
-            let result = catch_unwind(AssertUnwindSafe(|| run(&shared))).unwrap_or_else(bug);
-            result.map_err(|failure| shared.failure.set(failure)).ok()
+        let guarded = async move {
+            let bug = || ServerError::Bug(format!("its {name} thread has panicked; report it"));
+            let mut task = pin!(task);
+            let ended = poll_fn(|context| {
+                let polled = catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context)));
+                polled.unwrap_or_else(|_| Poll::Ready(Err(bug())))
+            });
+            if let Err(failure) = ended.await {
+                shared.failure.get_or_init(|| failure);
+                shared.close_connections();
+            }
         };
-        thread::Builder::new().name(name.to_owned()).spawn(guarded).map_err(|error| {
+        self.host.spawn_blocking(name, Box::pin(guarded)).map_err(|error| {
             ServerError::Refused(format!("cannot start a thread: {error}; lower max.connections"))
         })
     }
 
     pub fn failure(&self) -> Option<ServerError> {
-        // The witness ends the thread whose step it cannot log, which looks like a panic.
+        // The witness ends the task whose step it cannot log, which looks like a panic.
         let unlogged = self.witness.as_ref().and_then(|it| it.failure()).map(ServerError::Disk);
         let own = unlogged.or_else(|| self.failure.get().cloned());
         own.or_else(|| self.quorum.failure().map(ServerError::Disk))
     }
 
-    /// Stops the voter and the timers.
-    pub fn end(&self) {
+    /// Stops the voter, the timers and the shards.
+    pub async fn end(&self) {
         self.has_ended.store(true, Ordering::SeqCst);
-        block_on(self.quorum.shut_down());
+        self.quorum.shut_down().await;
+        (0..self.settings.shards).for_each(|shard| _ = self.send(shard, Mail::End));
     }
 
-    /// Waits this long, and returns whether the broker still runs.
-    pub fn runs_after(&self, time: Duration) -> bool {
-        pause(time);
-        !self.has_ended.load(Ordering::SeqCst)
+    pub fn close_connections(&self) {
+        let all: Vec<_> = lock(&self.connections).values().cloned().collect();
+        all.iter().for_each(|it| it.close());
     }
-}
-
-#[expect(clippy::disallowed_methods, reason = "a real process has real timers")]
-pub fn pause(time: Duration) {
-    thread::sleep(time);
-}
-
-/// A panic ends the broker or the connection anyway, so a poisoned lock needs no second one.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

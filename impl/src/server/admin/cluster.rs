@@ -6,11 +6,11 @@ use std::sync::Arc;
 use super::topics::create_on_first_use;
 use super::{NO_ID, named, status};
 use crate::replica::io::BrokerState;
-use crate::server::coordinator::OFFSETS_TOPIC;
 use crate::server::metadata::{Metadata, Topic, refuse};
-use crate::server::requests::Requester;
+use crate::server::requester::Requester;
 use crate::server::settings::Endpoint;
 use crate::server::shared::Shared;
+use crate::server::steps::parts::OFFSETS_TOPIC;
 use crate::types::{BrokerId, ErrorCode};
 use crate::wire::{self, TopicId};
 
@@ -71,7 +71,7 @@ pub fn describe_cluster(
     })
 }
 
-pub fn metadata(
+pub async fn metadata(
     shared: &Shared,
     request: &wire::MetadataRequest<'_>,
     to: Requester<'_>,
@@ -85,7 +85,8 @@ pub fn metadata(
     let names: Vec<_> =
         by_name.map(|it| it.name.unwrap_or("")).filter(|name| seen.insert(*name)).collect();
     let may_create = request.allow_auto_topic_creation && shared.settings.auto_create_topics;
-    let failures = if may_create { create_on_first_use(shared, &names) } else { BTreeMap::new() };
+    let failures =
+        if may_create { create_on_first_use(shared, &names).await } else { BTreeMap::new() };
 
     let metadata = &*shared.metadata();
     let allowed = operations(request.include_topic_authorized_operations, TOPIC_OPERATIONS);
@@ -212,7 +213,7 @@ pub fn describe_partitions(
     to.response(&wire::DescribeTopicPartitionsResponse { throttle_time_ms: 0, topics, next_cursor })
 }
 
-pub fn describe_log_dirs(
+pub async fn describe_log_dirs(
     shared: &Shared,
     request: &wire::DescribeLogDirsRequest<'_>,
     to: Requester<'_>,
@@ -220,7 +221,7 @@ pub fn describe_log_dirs(
     let asked = request.topics.iter().flatten();
     let asked: BTreeSet<_> =
         asked.flat_map(|it| it.partitions.iter().map(|at| (it.name, *at))).collect();
-    let mut reports = shared.reports();
+    let mut reports = shared.reports().await;
     reports.retain(|it| request.topics.is_none() || asked.contains(&(&it.name.0, it.name.1)));
     let folders = shared.settings.log_dirs.iter().map(|folder| {
         let here: Vec<_> = reports.iter().filter(|it| it.folder == *folder).collect();
@@ -233,8 +234,7 @@ pub fn describe_log_dirs(
             });
             wire::LogDirTopic { name: &of_topic[0].name.0, partitions: partitions.collect() }
         });
-        let sizes = rustix::fs::statvfs(folder)
-            .map(|it| [it.f_blocks, it.f_bavail].map(|blocks| (blocks * it.f_frsize) as i64));
+        let sizes = shared.host.files().space(folder).map(|it| it.map(u64::cast_signed));
         let ([total_bytes, usable_bytes], path) =
             (sizes.unwrap_or([-1; 2]), folder.to_str().unwrap_or_default());
         wire::LogDir {

@@ -3,7 +3,7 @@
 use super::topics::spare_offsets;
 use super::{Changes, Outcome, named, status};
 use crate::server::metadata::{Command, Metadata, Reply, refuse};
-use crate::server::requests::Requester;
+use crate::server::requester::Requester;
 use crate::server::settings::{Cleanup, Settings, TopicConfig};
 use crate::server::shared::Shared;
 use crate::types::ErrorCode;
@@ -140,13 +140,16 @@ pub fn describe_configs(
     to.response(&wire::DescribeConfigsResponse { throttle_time_ms: 0, resources })
 }
 
-pub fn alter_configs(
+pub async fn alter_configs(
     shared: &Shared,
     request: &wire::IncrementalAlterConfigsRequest<'_>,
     to: Requester<'_>,
 ) -> Vec<u8> {
-    let mut changes = Changes::up_to_date(shared, request.validate_only);
-    let outcomes: Vec<_> = request.resources.iter().map(|it| configure(&mut changes, it)).collect();
+    let mut changes = Changes::up_to_date(shared, request.validate_only).await;
+    let mut outcomes = Vec::new();
+    for it in &request.resources {
+        outcomes.push(configure(&mut changes, it).await);
+    }
     let resources = request.resources.iter().zip(&outcomes).map(|(asked, outcome)| {
         let (error, error_message) = status(outcome);
         let (resource_type, name) = (asked.resource_type, asked.name);
@@ -157,22 +160,23 @@ pub fn alter_configs(
 }
 
 /// As if each setting were deleted, and then the named ones set.
-pub fn replace_configs(
+pub async fn replace_configs(
     shared: &Shared,
     request: &wire::AlterConfigsRequest<'_>,
     to: Requester<'_>,
 ) -> Vec<u8> {
-    let mut changes = Changes::up_to_date(shared, request.validate_only);
+    let mut changes = Changes::up_to_date(shared, request.validate_only).await;
     let all = shared.settings.topic.entries();
-    let replace = |asked: &wire::ReplacedResource<'_>| {
+    let mut outcomes = Vec::new();
+    for asked in &request.resources {
         let deleted = all.iter().map(|it| (it.0, 1, None));
         let configs = deleted.chain(asked.configs.iter().map(|it| (it.name, 0, it.value)));
         let configs =
             configs.map(|(name, operation, value)| wire::AlterConfig { name, operation, value });
         let (resource_type, name, configs) = (asked.resource_type, asked.name, configs.collect());
-        configure(&mut changes, &wire::AlterResource { resource_type, name, configs })
-    };
-    let outcomes: Vec<_> = request.resources.iter().map(replace).collect();
+        let replaced = wire::AlterResource { resource_type, name, configs };
+        outcomes.push(configure(&mut changes, &replaced).await);
+    }
     let resources = request.resources.iter().zip(&outcomes).map(|(asked, outcome)| {
         let (error, error_message) = status(outcome);
         let (resource_type, name) = (asked.resource_type, asked.name);
@@ -181,7 +185,7 @@ pub fn replace_configs(
     to.response(&wire::AlterConfigsResponse { throttle_time_ms: 0, resources: resources.collect() })
 }
 
-fn configure(changes: &mut Changes<'_>, asked: &wire::AlterResource<'_>) -> Outcome<Reply> {
+async fn configure(changes: &mut Changes<'_>, asked: &wire::AlterResource<'_>) -> Outcome<Reply> {
     if asked.resource_type != wire::TOPIC_RESOURCE {
         // Kafka's tool deletes the brokers' throttles after each reassignment.
         if asked.configs.iter().all(|it| {
@@ -216,7 +220,7 @@ fn configure(changes: &mut Changes<'_>, asked: &wire::AlterResource<'_>) -> Outc
     let is_named = |entry: &(&str, String)| asked.configs.iter().any(|it| it.name == entry.0);
     let values = config.entries().into_iter().filter(is_named);
     let values = values.map(|(name, value)| (name.to_owned(), value)).collect();
-    changes.make(Command::Configure { topic: topic.id, values })
+    changes.make(Command::Configure { topic: topic.id, values }).await
 }
 
 pub fn set(config: &mut TopicConfig, name: &str, value: Option<&str>) -> Outcome<()> {

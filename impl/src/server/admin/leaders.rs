@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use super::{Changes, Outcome, broker_ids, named, status};
 use crate::controller::{MoveOutcome, Reassignment};
 use crate::server::metadata::{Command, Metadata, Reply, refuse};
-use crate::server::requests::Requester;
+use crate::server::requester::Requester;
 use crate::server::shared::Shared;
 use crate::types::ErrorCode;
 use crate::wire::{self};
 
-pub fn elect_leaders(
+pub async fn elect_leaders(
     shared: &Shared,
     request: &wire::ElectLeadersRequest<'_>,
     to: Requester<'_>,
 ) -> Vec<u8> {
-    let mut changes = Changes::up_to_date(shared, false);
+    let mut changes = Changes::up_to_date(shared, false).await;
     let known = changes.draft.clone();
     let all = known.topics().map(|topic| wire::TopicPartitions {
         name: &topic.name,
@@ -24,13 +24,15 @@ pub fn elect_leaders(
     let asked = request.topics.clone().unwrap_or_else(|| all.collect());
     let mut outcomes = Vec::new();
     for wire::TopicPartitions { name, partitions } in asked {
-        let elect = |index| (index, elect(&mut changes, request.election_type, name, index));
-        // As in Kafka, a request for all partitions is told only of those that needed an election.
-        let is_told = |(_, outcome): &(i32, Outcome<()>)| {
-            request.topics.is_some() || status(outcome).0 != ErrorCode::ElectionNotNeeded
-        };
-        outcomes
-            .push((name, partitions.into_iter().map(elect).filter(is_told).collect::<Vec<_>>()));
+        let mut told = Vec::new();
+        for index in partitions {
+            let outcome = elect(&mut changes, request.election_type, name, index).await;
+            // As in Kafka, a request for all partitions is told only of those that needed one.
+            if request.topics.is_some() || status(&outcome).0 != ErrorCode::ElectionNotNeeded {
+                told.push((index, outcome));
+            }
+        }
+        outcomes.push((name, told));
     }
     let topics = outcomes.iter().map(|(name, outcomes)| {
         let partitions = outcomes.iter().map(|(partition, outcome)| {
@@ -43,14 +45,19 @@ pub fn elect_leaders(
     to.response(&wire::ElectLeadersResponse { throttle_time_ms: 0, error, topics })
 }
 
-fn elect(changes: &mut Changes<'_>, election_type: i8, name: &str, index: i32) -> Outcome<()> {
+async fn elect(
+    changes: &mut Changes<'_>,
+    election_type: i8,
+    name: &str,
+    index: i32,
+) -> Outcome<()> {
     let topic = named(changes.draft()?, name)?;
     let Some(controller) = topic.partition(index) else {
         return refuse(ErrorCode::UnknownTopicOrPartition, "there is no such partition");
     };
     let (partition, to) = ((topic.id, index), controller.partition().replicas[0]);
     match (election_type, controller.partition().leader) {
-        (0, _) => match changes.make(Command::MoveLeader { partition, to })? {
+        (0, _) => match changes.make(Command::MoveLeader { partition, to }).await? {
             Reply::Moved(MoveOutcome::Moved) => Ok(()),
             Reply::Moved(MoveOutcome::NotNeeded) => {
                 refuse(ErrorCode::ElectionNotNeeded, "the preferred replica leads already")
@@ -70,18 +77,21 @@ fn elect(changes: &mut Changes<'_>, election_type: i8, name: &str, index: i32) -
     }
 }
 
-pub fn alter_reassignments(
+pub async fn alter_reassignments(
     shared: &Shared,
     request: &wire::AlterPartitionReassignmentsRequest<'_>,
     to: Requester<'_>,
 ) -> Vec<u8> {
     let (mut changes, may_resize) =
-        (Changes::up_to_date(shared, false), request.allow_replication_factor_change);
-    let mut of_topic = |topic: &wire::ReassignableTopic<'_>| -> Vec<_> {
-        let each = |it| reassign(&mut changes, topic.name, it, may_resize);
-        topic.partitions.iter().map(each).collect()
-    };
-    let outcomes: Vec<_> = request.topics.iter().map(&mut of_topic).collect();
+        (Changes::up_to_date(shared, false).await, request.allow_replication_factor_change);
+    let mut outcomes = Vec::new();
+    for topic in &request.topics {
+        let mut of_topic = Vec::new();
+        for it in &topic.partitions {
+            of_topic.push(reassign(&mut changes, topic.name, it, may_resize).await);
+        }
+        outcomes.push(of_topic);
+    }
     let topics = request.topics.iter().zip(&outcomes).map(|(topic, outcomes)| {
         let partitions = topic.partitions.iter().zip(outcomes).map(|(it, outcome)| {
             let (error, error_message) = status(outcome);
@@ -98,7 +108,7 @@ pub fn alter_reassignments(
     })
 }
 
-fn reassign(
+async fn reassign(
     changes: &mut Changes<'_>,
     name: &str,
     asked: &wire::ReassignablePartition,
@@ -115,7 +125,7 @@ fn reassign(
             "name as many brokers as it has replicas",
         );
     }
-    changes.make(Command::Reassign { partition: (topic.id, asked.partition), target })
+    changes.make(Command::Reassign { partition: (topic.id, asked.partition), target }).await
 }
 
 pub fn list_reassignments(

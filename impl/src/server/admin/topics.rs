@@ -6,21 +6,24 @@ use std::sync::Arc;
 use super::configs::{Setting, set, topic_settings};
 use super::{Changes, NO_ID, Outcome, broker_ids, named, status};
 use crate::data::layout::is_topic;
-use crate::server::coordinator::OFFSETS_TOPIC;
 use crate::server::metadata::{Command, Placement, Refusal, Reply, Topic, refuse};
-use crate::server::requests::Requester;
+use crate::server::requester::Requester;
 use crate::server::settings::{Cleanup, Settings, TopicConfig};
 use crate::server::shared::Shared;
+use crate::server::steps::parts::OFFSETS_TOPIC;
 use crate::types::ErrorCode;
 use crate::wire::{self, TopicId};
 
-pub fn create_topics(
+pub async fn create_topics(
     shared: &Shared,
     request: &wire::CreateTopicsRequest<'_>,
     to: Requester<'_>,
 ) -> Vec<u8> {
-    let mut changes = Changes::up_to_date(shared, request.validate_only);
-    let outcomes: Vec<_> = request.topics.iter().map(|it| create_topic(&mut changes, it)).collect();
+    let mut changes = Changes::up_to_date(shared, request.validate_only).await;
+    let mut outcomes = Vec::new();
+    for it in &request.topics {
+        outcomes.push(create_topic(&mut changes, it).await);
+    }
     let topics = request.topics.iter().zip(&outcomes).map(|(topic, outcome)| {
         let ((error, error_message), created) = (status(outcome), outcome.as_ref().ok());
         wire::CreatedTopic {
@@ -43,13 +46,16 @@ struct Created {
     settings: Vec<Setting>,
 }
 
-fn create_topic(changes: &mut Changes<'_>, topic: &wire::CreatableTopic<'_>) -> Outcome<Created> {
+async fn create_topic(
+    changes: &mut Changes<'_>,
+    topic: &wire::CreatableTopic<'_>,
+) -> Outcome<Created> {
     spare_offsets(topic.name)?;
     let settings = &changes.shared.settings;
     let mut config = settings.topic;
     topic.configs.iter().try_for_each(|it| set(&mut config, it.name, it.value))?;
     let (name, placement) = (topic.name.to_owned(), placement(settings, topic)?);
-    let id = match changes.make(Command::CreateTopic { name, placement, config })? {
+    let id = match changes.make(Command::CreateTopic { name, placement, config }).await? {
         Reply::Created(id) if !changes.validate_only => id,
         _ => NO_ID,
     };
@@ -91,13 +97,16 @@ pub fn deletable<'a>(
     request.topic_names.iter().map(by_name).chain(request.topics.iter().copied())
 }
 
-pub fn delete_topics(
+pub async fn delete_topics(
     shared: &Shared,
     request: &wire::DeleteTopicsRequest<'_>,
     to: Requester<'_>,
 ) -> Vec<u8> {
-    let mut changes = Changes::up_to_date(shared, false);
-    let outcomes: Vec<_> = deletable(request).map(|it| delete_topic(&mut changes, it)).collect();
+    let mut changes = Changes::up_to_date(shared, false).await;
+    let mut outcomes = Vec::new();
+    for it in deletable(request).collect::<Vec<_>>() {
+        outcomes.push(delete_topic(&mut changes, it).await);
+    }
     let topics = deletable(request).zip(&outcomes).map(|(asked, outcome)| {
         let (error, error_message) = status(outcome);
         let (name, topic_id) =
@@ -107,7 +116,10 @@ pub fn delete_topics(
     to.response(&wire::DeleteTopicsResponse { throttle_time_ms: 0, topics: topics.collect() })
 }
 
-fn delete_topic(changes: &mut Changes<'_>, asked: wire::DeletableTopic<'_>) -> Outcome<Arc<Topic>> {
+async fn delete_topic(
+    changes: &mut Changes<'_>,
+    asked: wire::DeletableTopic<'_>,
+) -> Outcome<Arc<Topic>> {
     let draft = changes.draft()?;
     let topic = match (asked.name, asked.topic_id) {
         (Some(name), NO_ID) => named(draft, name)?.clone(),
@@ -118,16 +130,19 @@ fn delete_topic(changes: &mut Changes<'_>, asked: wire::DeletableTopic<'_>) -> O
         _ => return refuse(ErrorCode::InvalidRequest, "give a topic's name or its id, not both"),
     };
     spare_offsets(&topic.name)?;
-    changes.make(Command::DeleteTopic { topic: topic.id }).map(|_| topic)
+    changes.make(Command::DeleteTopic { topic: topic.id }).await.map(|_| topic)
 }
 
-pub fn create_partitions(
+pub async fn create_partitions(
     shared: &Shared,
     request: &wire::CreatePartitionsRequest<'_>,
     to: Requester<'_>,
 ) -> Vec<u8> {
-    let mut changes = Changes::up_to_date(shared, request.validate_only);
-    let outcomes: Vec<_> = request.topics.iter().map(|it| grow_topic(&mut changes, it)).collect();
+    let mut changes = Changes::up_to_date(shared, request.validate_only).await;
+    let mut outcomes = Vec::new();
+    for it in &request.topics {
+        outcomes.push(grow_topic(&mut changes, it).await);
+    }
     let topics = request.topics.iter().zip(&outcomes).map(|(topic, outcome)| {
         let (error, error_message) = status(outcome);
         wire::CreatePartitionsResult { name: topic.name, error, error_message }
@@ -135,7 +150,7 @@ pub fn create_partitions(
     to.response(&wire::CreatePartitionsResponse { throttle_time_ms: 0, topics: topics.collect() })
 }
 
-fn grow_topic(
+async fn grow_topic(
     changes: &mut Changes<'_>,
     asked: &wire::CreatePartitionsTopic<'_>,
 ) -> Outcome<Reply> {
@@ -159,26 +174,33 @@ fn grow_topic(
             return refuse(ErrorCode::InvalidReplicaAssignment, message);
         }
     };
-    changes.make(Command::AddPartitions { topic: topic.id, from, placement })
+    changes.make(Command::AddPartitions { topic: topic.id, from, placement }).await
 }
 
 /// Returns the errors of those that may still be missing. One that another client has created
 /// first is not missing, so its error is never told.
-pub fn create_on_first_use<'a>(shared: &Shared, names: &[&'a str]) -> BTreeMap<&'a str, ErrorCode> {
-    let (known, mut changes) = (shared.metadata(), None);
-    let create = |&name: &&'a str| {
+pub async fn create_on_first_use<'a>(
+    shared: &Shared,
+    names: &[&'a str],
+) -> BTreeMap<&'a str, ErrorCode> {
+    let (known, mut changes, mut errors) = (shared.metadata(), None, BTreeMap::new());
+    for &name in names {
+        if !is_topic(name) || known.topic_named(name).is_some() {
+            continue;
+        }
         let (placement, config) = defaults(&shared.settings, name);
         let changes = changes.get_or_insert_with(|| Changes::new(shared, false));
-        match changes.make(Command::CreateTopic { name: name.into(), placement, config }).err()? {
+        let made =
+            changes.make(Command::CreateTopic { name: name.into(), placement, config }).await;
+        errors.extend(made.err().map(|Refusal { error, .. }| match error {
             // Clients ask again after this error.
-            Refusal {
-                error: ErrorCode::RequestTimedOut | ErrorCode::TopicAlreadyExists, ..
-            } => Some((name, ErrorCode::LeaderNotAvailable)),
-            refusal => Some((name, refusal.error)),
-        }
-    };
-    let is_new = |name: &&&str| is_topic(name) && known.topic_named(name).is_none();
-    names.iter().filter(is_new).filter_map(create).collect()
+            ErrorCode::RequestTimedOut | ErrorCode::TopicAlreadyExists => {
+                (name, ErrorCode::LeaderNotAvailable)
+            }
+            _ => (name, error),
+        }));
+    }
+    errors
 }
 
 fn defaults(it: &Settings, name: &str) -> (Placement, TopicConfig) {

@@ -1,0 +1,51 @@
+//! A broker in this process, on threads, for a caller that blocks.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use klog_host::os::block_on;
+
+use super::error::ServerError;
+use super::metadata::{Command, Metadata, Refusal, Reply};
+use super::process::Process;
+use super::settings::Settings;
+use super::threads::Threads;
+
+/// A running broker. Its threads end with [`Broker::shut_down`], or with the process.
+pub struct Broker(Process);
+
+impl Broker {
+    /// Recovers the logs, registers and serves. It returns once the broker is active, so it waits
+    /// for a majority of the voters. `sync` is [`sync_file`](super::sync_file), unless a test makes
+    /// flushes fail.
+    pub fn start(
+        settings: Settings,
+        sync: fn(&Path) -> io::Result<()>,
+    ) -> Result<Self, ServerError> {
+        let host = Arc::new(Threads::new(&settings, sync).map_err(ServerError::Refused)?);
+        let voter_host = klog_quorum::os_host()
+            .map_err(|error| ServerError::Refused(format!("cannot start the quorum: {error}")))?;
+        block_on(Process::start(settings, host, voter_host, None)).map(Self)
+    }
+
+    /// The committed metadata, as far as this broker has applied it.
+    pub fn metadata(&self) -> Arc<Metadata> {
+        self.0.metadata()
+    }
+
+    /// Has the quorum commit a command. After REQUEST_TIMED_OUT it may still do so.
+    pub fn propose(&self, command: Command) -> Result<Reply, Refusal> {
+        block_on(self.0.propose(command))
+    }
+
+    /// Why the broker cannot go on. The process must then end, as in a crash.
+    pub fn failure(&self) -> Option<ServerError> {
+        self.0.failure()
+    }
+
+    /// See [`Process::shut_down`].
+    pub fn shut_down(self) -> Result<(), ServerError> {
+        block_on(self.0.shut_down())
+    }
+}

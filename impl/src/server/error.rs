@@ -1,0 +1,47 @@
+//! Why a broker ends.
+
+use crate::data::DataError;
+use crate::disk::DiskOp;
+use crate::log::LogError;
+
+/// Why a broker cannot start or go on, in one line.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ServerError {
+    /// Its settings do not fit its machine, its folders or its cluster.
+    #[error("{0}")]
+    Refused(String),
+    /// A disk failed (D6).
+    #[error("{0}")]
+    Disk(String),
+    /// A thread has panicked.
+    #[error("{0}")]
+    Bug(String),
+}
+
+impl From<DataError> for ServerError {
+    fn from(error: DataError) -> Self {
+        match error {
+            DataError::Log(error) => error.into(),
+            other => Self::Refused(other.to_string()),
+        }
+    }
+}
+
+impl From<LogError> for ServerError {
+    fn from(error: LogError) -> Self {
+        match error {
+            LogError::Disk(error) if error.op == DiskOp::OpenDirectory => {
+                Self::Refused(format!("{error}; check log.dirs"))
+            }
+            LogError::Disk(error) => Self::disk(&error),
+            other => Self::Refused(other.to_string()),
+        }
+    }
+}
+
+impl ServerError {
+    pub(super) fn disk(error: &dyn std::fmt::Display) -> Self {
+        Self::Disk(format!("{error}; mend the disk, and start the broker again"))
+    }
+}

@@ -1,0 +1,210 @@
+//! The life of a broker on any host: its start, and its controlled shutdown.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+
+use klog_host::Host;
+use serde_json::json;
+use tokio::sync::mpsc;
+
+use super::error::ServerError;
+use super::frames::lock;
+use super::metadata::{Command, Metadata, Refusal, Reply};
+use super::ports::Ports;
+use super::settings::Settings;
+use super::shared::{Inbox, Mail, Shared};
+use super::steps::hosted::Hosted;
+use super::worker::{Common, Stopped, Storage, Worker};
+use super::{adoption, session};
+use crate::data::layout::{Identity, TopicPartition};
+use crate::data::{LogDirs, Opened, Options, Started};
+use crate::disk::FsDisk;
+use crate::log::LogConfig;
+use crate::types::BrokerEpoch;
+use crate::witness::Witness;
+
+/// A running broker. Its tasks end with [`Process::shut_down`], or with their host.
+pub struct Process {
+    shared: Arc<Shared>,
+    epoch: BrokerEpoch,
+    storage: Arc<Mutex<Storage>>,
+    shards: Vec<Stopped>,
+    ports: Arc<Ports>,
+}
+
+/// The data folders, what is in them, and whose they are unless they are new.
+type Folders = (LogDirs, Started, Option<Identity>);
+
+impl Process {
+    /// Recovers the logs, registers and serves. It returns once the broker is active, so it waits
+    /// for a majority of the voters. Its own voter runs on `voter_host`. Without a `witness`, it
+    /// writes a process log if its settings ask for one.
+    pub async fn start(
+        settings: Settings,
+        host: Arc<dyn Host>,
+        voter_host: Arc<dyn Host>,
+        witness: Option<Witness>,
+    ) -> Result<Self, ServerError> {
+        let ports = Arc::new(Ports::bind(&settings, &*host).map_err(ServerError::Refused)?);
+        let (folders, files) = (open_logs(&settings, &*host)?, host.files());
+        host.settle().await;
+        // Kafka does not start beside the quorum's folder, so a refusal comes before that is made.
+        let is_new = !files.exists(&settings.quorum_dir);
+        if let Some(path) = adoption::metadata_log(&settings, &*files).filter(|_| is_new) {
+            adoption::read(&settings, (&path, ""), &folders.1.logs)?;
+        }
+        let witness = witness.map(Ok).or_else(|| begin_process_log(&settings)).transpose()?;
+        let (shared, inboxes) =
+            Shared::start(settings, [host, voter_host], witness.map(Arc::new)).await?;
+        let joined = Self::join(&shared, folders, inboxes, &ports).await;
+        if joined.is_err() {
+            end(&shared, &ports).await;
+        }
+        joined
+    }
+
+    async fn join(
+        shared: &Arc<Shared>,
+        (mut dirs, started, identity): Folders,
+        inboxes: Vec<Inbox>,
+        ports: &Arc<Ports>,
+    ) -> Result<Self, ServerError> {
+        started.notes.iter().for_each(|note| shared.warn("recovery", json!({}), note));
+        let mut logs = started.logs;
+        let kafkas = adoption::metadata_log(&shared.settings, &*shared.host.files());
+        let identity = session::join_cluster(shared, identity, kafkas.is_some()).await?;
+        if let Some(path) =
+            kafkas.filter(|_| shared.metadata().legacy().cluster_id != identity.cluster_id)
+        {
+            adoption::adopt(shared, (&path, &identity.cluster_id), &logs).await?;
+        }
+        dirs.identify(&identity)?;
+        drop_deleted(&mut dirs, &mut logs, &shared.metadata())?;
+        shared.host.settle().await;
+        let epoch = session::register(shared, started.clean_shutdown).await?;
+
+        let storage = Arc::new(Mutex::new(Storage { dirs: Some(dirs), recovered: logs }));
+        let (proposals, proposed) = mpsc::unbounded_channel();
+        let common = Common { shared: shared.clone(), epoch, storage: storage.clone(), proposals };
+        let mut shards = Vec::new();
+        for (number, inbox) in inboxes.into_iter().enumerate() {
+            shards.push(Worker::start(number, common.clone(), inbox).await?);
+        }
+        shared.spawn("proposer", session::propose(shared.clone(), proposed))?;
+        shared.spawn("heartbeat", session::keep(shared.clone(), epoch))?;
+        ports.serve(shared)?;
+        session::await_active(shared, epoch).await?;
+        Ok(Self { shared: shared.clone(), epoch, storage, shards, ports: ports.clone() })
+    }
+
+    /// The committed metadata, as far as this broker has applied it.
+    pub fn metadata(&self) -> Arc<Metadata> {
+        self.shared.metadata()
+    }
+
+    /// Has the quorum commit a command. After REQUEST_TIMED_OUT it may still do so.
+    pub async fn propose(&self, command: Command) -> Result<Reply, Refusal> {
+        self.shared.propose(&command).await
+    }
+
+    /// Why the broker cannot go on. The process must then end, as in a crash.
+    pub fn failure(&self) -> Option<ServerError> {
+        self.shared.failure()
+    }
+
+    /// A controlled shutdown (B5, D3): gives up its leaderships, flushes, and writes the marker of
+    /// a clean shutdown. Without the quorum's consent it flushes, but writes no marker.
+    pub async fn shut_down(self) -> Result<(), ServerError> {
+        let Self { shared, epoch, storage, shards, ports } = self;
+        shared.is_leaving.store(true, Ordering::SeqCst);
+        let has_resigned = session::resign(&shared, epoch).await;
+        (0..shards.len()).for_each(|shard| _ = shared.send(shard, Mail::Stop));
+        let (mut hosted, mut is_whole) = (Vec::new(), true);
+        for stopped in shards {
+            is_whole &= stopped.await.map(|some| hosted.extend(some)).is_ok();
+        }
+        // The task of a shard that has failed says why a moment later.
+        while !is_whole && shared.failure().is_none() {
+            shared.host.sleep(session::TICK).await;
+        }
+        let mut logs: Vec<_> = hosted.iter_mut().map(Hosted::for_checkpoint).collect();
+        let dirs = lock(&storage).dirs.take();
+        let closed = match (shared.failure(), dirs) {
+            (Some(failure), _) => Err(failure),
+            (None, Some(dirs)) if has_resigned => {
+                let closed = dirs.shut_down(&mut logs, epoch);
+                closed
+                    .map(|()| shared.witness.iter().for_each(|it| it.stopped()))
+                    .map_err(Into::into)
+            }
+            (None, _) => {
+                let message = "no quorum has confirmed the shutdown, so the next start is unclean";
+                shared.warn("unclean-shutdown", json!({}), message);
+                logs.iter_mut().try_for_each(|it| it.0.flush().map(drop)).map_err(Into::into)
+            }
+        };
+        drop(hosted);
+        shared.host.settle().await;
+        if has_resigned {
+            session::leave(&shared, epoch).await;
+        }
+        end(&shared, &ports).await;
+        closed
+    }
+}
+
+async fn end(shared: &Shared, ports: &Ports) {
+    shared.end().await;
+    ports.close();
+    shared.close_connections();
+}
+
+fn begin_process_log(settings: &Settings) -> Option<Result<Witness, ServerError>> {
+    let folder = settings.process_logs.as_ref()?;
+    Some(Witness::create(folder, settings.node_id).map_err(|error| {
+        let folder = folder.display();
+        ServerError::Refused(format!("{folder}: {error}; change klog.process.log.dir"))
+    }))
+}
+
+fn open_logs(settings: &Settings, host: &dyn Host) -> Result<Folders, ServerError> {
+    let (mut identity, files) = (None, host.files());
+    for path in &settings.log_dirs {
+        if identity.is_none() && files.is_directory(path) {
+            let own = Identity::read(&FsDisk::existing_on(&files, path))?;
+            identity = own.map(|own| Identity { node_id: settings.node_id.0, ..own });
+        }
+    }
+    let log = LogConfig::default();
+    let options =
+        Options { identity: identity.clone(), log, accept_loss: false, accept_power_loss: true };
+    let (dirs, started) = LogDirs::open_on(&files, &settings.log_dirs, &options)?;
+    Ok((dirs, started, identity))
+}
+
+/// Removes the logs of topics that were deleted meanwhile. A log that this cluster never had is
+/// somebody's data, and stops the start.
+fn drop_deleted(
+    dirs: &mut LogDirs,
+    logs: &mut BTreeMap<TopicPartition, Opened>,
+    metadata: &Metadata,
+) -> Result<(), ServerError> {
+    let mut deleted = Vec::new();
+    for (partition, Opened { log, topic_id, .. }) in &*logs {
+        match *topic_id {
+            Some(id) if metadata.topic(id).is_some_and(|topic| *topic.name == partition.0) => {}
+            Some(id) if metadata.has_deleted(id) => deleted.push(partition.clone()),
+            // A crash came while it was being created.
+            None if log.leo().0 == 0 => deleted.push(partition.clone()),
+            _ => {
+                let path = log.disk().root().display();
+                let remedy = "check metadata.log.dir and the voters, or move it elsewhere";
+                let why = format!("{path} is of no topic of this cluster; {remedy}");
+                return Err(ServerError::Refused(why));
+            }
+        }
+    }
+    logs.retain(|partition, _| !deleted.contains(partition));
+    if deleted.is_empty() { Ok(()) } else { Ok(dirs.remove(&deleted)?) }
+}

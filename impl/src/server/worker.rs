@@ -1,0 +1,276 @@
+//! A shard's task: it feeds the shard its mail and the time, flushes, and carries out what the
+//! shard puts out. `worker/replicas.rs` opens and deletes logs as the metadata says, and
+//! `worker/chores.rs` runs the cleaner and the checkpoints beside the shard.
+
+mod chores;
+mod replicas;
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::oneshot;
+
+use super::error::ServerError;
+use super::frames::lock;
+use super::link::Link;
+use super::metadata::Metadata;
+use super::responses::Responses;
+use super::shared::{Inbox, Mail, Shared};
+use super::steps::exchange::Exchange;
+use super::steps::hosted::Hosted;
+use super::steps::parts::{Output, Proposal, Round, Share, Ticket};
+use super::steps::shard::{Config, Shard};
+use crate::data::layout::TopicPartition;
+use crate::data::{LogDirs, Opened};
+use crate::disk::FsDisk;
+use crate::groups;
+use crate::replica::io::{AlterPartitionResponse, Input};
+use crate::types::{BrokerEpoch, BrokerId, Offset};
+use chores::Cleaner;
+
+/// The most mail in a round, so that a flood delays no response for long.
+const ROUND: usize = 256;
+
+/// The ISR changes of one round, with the number of their shard.
+pub type Proposals = (usize, Vec<Proposal>);
+
+/// A shard's partitions, once it has stopped.
+pub type Stopped = oneshot::Receiver<Vec<Hosted<FsDisk>>>;
+
+/// The broker's data folders, which all shards share.
+pub struct Storage {
+    /// `None` once all shards have stopped.
+    pub dirs: Option<LogDirs>,
+    /// The logs that the start has found, until their shards take them.
+    pub recovered: BTreeMap<TopicPartition, Opened>,
+}
+
+impl Storage {
+    fn dirs(&mut self) -> &mut LogDirs {
+        self.dirs.as_mut().expect("a shard runs")
+    }
+}
+
+/// What the workers of a broker have in common.
+#[derive(Clone)]
+pub struct Common {
+    pub shared: Arc<Shared>,
+    pub epoch: BrokerEpoch,
+    pub storage: Arc<Mutex<Storage>>,
+    pub proposals: UnboundedSender<Proposals>,
+}
+
+pub struct Worker {
+    number: usize,
+    common: Common,
+    shard: Shard<FsDisk>,
+    /// What the partitions have been told.
+    metadata: Arc<Metadata>,
+    links: BTreeMap<BrokerId, Link>,
+    /// Dropped at the end of the round, which lets their links go on.
+    taken: Vec<oneshot::Sender<()>>,
+    /// How many calls of groups there were, and who waits for each reply.
+    calls: u64,
+    callers: BTreeMap<u64, oneshot::Sender<groups::Outcome>>,
+    cleaner: Option<Cleaner>,
+    checkpoint_at: i64,
+    /// Each log's start, recovery point and high watermark at the last checkpoint.
+    checkpointed: Vec<[Offset; 3]>,
+    /// `None` once it has stopped.
+    stopped: Option<oneshot::Sender<Vec<Hosted<FsDisk>>>>,
+}
+
+fn begin_round(shared: &Shared) -> Round<'_> {
+    let (now_ms, wall_ms, witness) = (shared.now_ms(), shared.wall_ms(), shared.witness.as_deref());
+    Round { now_ms, wall_ms, witness, out: Vec::new() }
+}
+
+impl Worker {
+    /// Opens its partitions, gives them their first metadata, as B4 wants it, and starts its task.
+    pub async fn start(
+        number: usize,
+        common: Common,
+        inbox: Inbox,
+    ) -> Result<Stopped, ServerError> {
+        let (shared, (stopped, has_stopped)) = (common.shared.clone(), oneshot::channel());
+        let settings = &shared.settings;
+        let config = Config {
+            lag_max_ms: settings.lag_max.as_millis() as i64,
+            fetch_backoff_ms: settings.fetch_backoff.as_millis() as i64,
+            retention_interval_ms: settings.retention_interval.as_millis() as i64,
+            cleaner_backoff_ms: settings.cleaner_backoff.as_millis() as i64,
+            cleaner_map_bytes: settings.cleaner_map_bytes / settings.shards,
+            groups: settings.groups,
+        };
+        let mut worker = Self {
+            number,
+            common,
+            shard: Shard::new(config),
+            metadata: Arc::default(),
+            links: BTreeMap::new(),
+            taken: Vec::new(),
+            calls: 0,
+            callers: BTreeMap::new(),
+            cleaner: None,
+            checkpoint_at: 0,
+            checkpointed: Vec::new(),
+            stopped: Some(stopped),
+        };
+        let mut round = begin_round(&shared);
+        worker.apply_metadata(&mut round).await?;
+        worker.end_round(&mut round).await?;
+        shared.spawn("shard", worker.run(inbox))?;
+        Ok(has_stopped)
+    }
+
+    async fn run(mut self, mut inbox: Inbox) -> Result<(), ServerError> {
+        let shared = self.common.shared.clone();
+        loop {
+            let due = Duration::from_millis(self.shard.due_ms() as u64);
+            let mut next = shared.host.until(due, inbox.recv()).await.flatten();
+            let mut round = begin_round(&shared);
+            for taken in 1.. {
+                match next {
+                    Some(Mail::End) => return Ok(()),
+                    Some(mail) => self.take(mail, &mut round).await?,
+                    None => break,
+                }
+                round.now_ms = shared.now_ms();
+                next = if taken < ROUND { inbox.try_recv().ok() } else { None };
+            }
+            self.shard.run_timers(&self.metadata, &mut round);
+            self.clean_if_due(round.wall_ms)?;
+            self.end_round(&mut round).await?;
+            self.checkpoint_if_due()?;
+            shared.host.settle().await;
+        }
+    }
+
+    async fn take(&mut self, mail: Mail, round: &mut Round<'_>) -> Result<(), ServerError> {
+        match mail {
+            Mail::Metadata if self.stopped.is_some() => self.apply_metadata(round).await?,
+            Mail::Work(ticket, work, frame) => self.shard.take(ticket, work, &frame.bytes, round),
+            Mail::Group(id, question, caller) => {
+                self.calls += 1;
+                self.callers.insert(self.calls, caller);
+                self.shard.ask(id, (self.calls, *question), round);
+            }
+            Mail::Fetched(from, answers, frame, taken) => {
+                self.shard.fetched(from, answers, &frame, round);
+                self.taken.push(taken);
+            }
+            Mail::Altered(Proposal { partition, request: proposal, expands }, answer) => {
+                let metrics = &self.common.shared.metrics;
+                let is_accepted = matches!(answer, AlterPartitionResponse::Accepted { .. });
+                if expands { &metrics.isr_expands } else { &metrics.isr_shrinks }
+                    .inc_by(is_accepted.into());
+                let input = Input::AlterPartitionAnswer { now_ms: round.now_ms, proposal, answer };
+                if let Some(hosted) = self.shard.touch(partition) {
+                    hosted.step(input, round);
+                }
+            }
+            Mail::Cleaned(id) => self.end_cleaning(id, round).await,
+            Mail::Report(reply) => {
+                drop(reply.send(self.shard.all().map(|it| it.report()).collect()))
+            }
+            Mail::Stop => {
+                self.cancel_cleaning(|_| true).await;
+                self.end_round(round).await?;
+                self.links.clear();
+                let all =
+                    self.shard.ids().into_iter().filter_map(|id| self.shard.unhost(id, round));
+                let all = all.collect();
+                drop(self.stopped.take().map(|it| it.send(all)));
+            }
+            Mail::Metadata | Mail::End => {}
+        }
+        Ok(())
+    }
+
+    // ---- The end of a round ----
+
+    /// After a failed write nothing is sent (D6).
+    async fn end_round(&mut self, round: &mut Round<'_>) -> Result<(), ServerError> {
+        let shared = self.common.shared.clone();
+        let shares = self.shard.shares(round);
+        let (followers, consumers): (Vec<_>, _) =
+            shares.into_iter().partition(|it| it.is_followers);
+        let mut post = Post { shared: &shared, to: BTreeMap::new() };
+        post.share(followers);
+        post.send();
+        for (id, flush, path) in self.shard.begin_flushes(round.now_ms) {
+            let flushed = shared.host.files().flush(&path);
+            let why = |error| format!("cannot flush {}: {error}", path.display());
+            shared.host.settle().await;
+            self.shard.end_flush((id, flush), flushed.map_err(why), round);
+        }
+        shared.host.settle().await;
+        self.shard.failure().map_or(Ok(()), |why| Err(ServerError::disk(&why)))?;
+        round.now_ms = shared.now_ms();
+        self.shard.complete(round);
+        self.shard.release(round);
+        post.share(consumers);
+        self.carry_out(std::mem::take(&mut round.out), &mut post)?;
+        self.taken.clear();
+        post.send();
+        Ok(())
+    }
+
+    fn carry_out(&mut self, outputs: Vec<Output>, post: &mut Post<'_>) -> Result<(), ServerError> {
+        let (mut fetches, mut proposals) = (BTreeMap::<BrokerId, Vec<_>>::new(), Vec::new());
+        let shared = &self.common.shared;
+        for output in outputs {
+            match output {
+                Output::Outcome((ticket, place), outcome) => {
+                    post.add(ticket, |exchange| exchange.fill(place, outcome));
+                }
+                Output::Reply(call, reply) => {
+                    drop(self.callers.remove(&call).map(|caller| caller.send(*reply)));
+                }
+                Output::Fetch(to, id, fetch) => fetches.entry(to).or_default().push((id, fetch)),
+                Output::Proposal(proposal) => proposals.push(proposal),
+                Output::Event(event) => shared.note(&event),
+            }
+        }
+        if !proposals.is_empty() {
+            drop(self.common.proposals.send((self.number, proposals)));
+        }
+        for (leader, fetches) in fetches {
+            let link = match self.links.entry(leader) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(Link::start(shared, self.number, leader)?),
+            };
+            link.send(fetches);
+        }
+        Ok(())
+    }
+}
+
+/// Results on their way to connections. Each connection writes what it has got at once.
+struct Post<'a> {
+    shared: &'a Shared,
+    /// `None` for one that has gone.
+    to: BTreeMap<u64, Option<Arc<Responses>>>,
+}
+
+impl Post<'_> {
+    fn add(&mut self, Ticket { connection, request }: Ticket, add: impl FnOnce(&mut Exchange)) {
+        let find = || lock(&self.shared.connections).get(&connection).cloned();
+        if let Some(responses) = self.to.entry(connection).or_insert_with(find) {
+            responses.update(request, add);
+        }
+    }
+
+    fn share(&mut self, shares: Vec<Share>) {
+        for share in shares {
+            self.add(share.ticket, |exchange| exchange.add(share));
+        }
+    }
+
+    fn send(&mut self) {
+        std::mem::take(&mut self.to).into_values().flatten().for_each(|it| it.send());
+    }
+}

@@ -1,0 +1,86 @@
+//! What takes too long for a round, and so has a task of its own: a cleaning, and a checkpoint.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::sync::oneshot;
+
+use super::Worker;
+use crate::server::error::ServerError;
+use crate::server::frames::lock;
+use crate::server::shared::Mail;
+use crate::server::steps::hosted::Hosted;
+use crate::server::steps::parts::Round;
+use crate::server::steps::retention::Successors;
+use crate::witness::PartitionId;
+
+/// A cleaning that is under way. A shard has one at a time.
+pub struct Cleaner {
+    partition: PartitionId,
+    is_cancelled: Arc<AtomicBool>,
+    done: oneshot::Receiver<Successors>,
+}
+
+impl Worker {
+    /// The shard gets [`Mail::Cleaned`] at its end.
+    pub(super) fn clean_if_due(&mut self, wall_ms: i64) -> Result<(), ServerError> {
+        let next =
+            self.cleaner.is_none().then(|| self.shard.next_cleaning(&self.metadata, wall_ms));
+        let Some((partition, order)) = next.flatten() else { return Ok(()) };
+        let (shared, number) = (self.common.shared.clone(), self.number);
+        let (is_cancelled, (finish, done)) =
+            (order.policy.is_cancelled.clone(), oneshot::channel());
+        self.cleaner = Some(Cleaner { partition, is_cancelled: is_cancelled.clone(), done });
+        self.common.shared.spawn("cleaner", async move {
+            let successors = order.run();
+            shared.host.settle().await;
+            if !is_cancelled.load(Ordering::SeqCst) {
+                shared.send(number, Mail::Cleaned(partition));
+            }
+            drop(finish.send(successors));
+            Ok(())
+        })
+    }
+
+    pub(super) async fn end_cleaning(&mut self, id: PartitionId, round: &mut Round<'_>) {
+        let Some(cleaner) = self.cleaner.take_if(|it| it.partition == id) else { return };
+        // A cleaner that has panicked ends the broker.
+        if let (Ok(successors), Some(hosted)) = (cleaner.done.await, self.shard.touch(id)) {
+            hosted.cleaned(successors, round);
+        }
+    }
+
+    /// Cancels the cleaning of such a partition, and waits until its files are left alone.
+    pub(super) async fn cancel_cleaning(&mut self, is_such: impl Fn(PartitionId) -> bool) {
+        if let Some(cleaner) = self.cleaner.take_if(|it| is_such(it.partition)) {
+            cleaner.is_cancelled.store(true, Ordering::SeqCst);
+            drop(cleaner.done.await);
+        }
+    }
+
+    /// D1. The flushes take long beside a busy log, so another task writes it. Only a log that was
+    /// truncated must stand still meanwhile, to drop its notes.
+    pub(super) fn checkpoint_if_due(&mut self) -> Result<(), ServerError> {
+        let (shared, now_ms) = (&self.common.shared, self.common.shared.now_ms());
+        if now_ms < self.checkpoint_at || self.stopped.is_none() {
+            return Ok(());
+        }
+        let Ok(mut storage) = self.common.storage.try_lock() else { return Ok(()) };
+        self.checkpoint_at = now_ms + shared.settings.checkpoint_interval.as_millis() as i64;
+        let truncated = self.shard.all().map(|it| std::mem::take(&mut it.was_truncated));
+        let has_notes = truncated.filter(|was| *was).count() > 0;
+        let mut logs: Vec<_> = self.shard.all().map(Hosted::for_checkpoint).collect();
+        let offsets = logs.iter().map(|(log, hw)| [log.start(), log.flushed(), *hw]).collect();
+        let is_news = std::mem::replace(&mut self.checkpointed, offsets) != self.checkpointed;
+        if has_notes {
+            storage.dirs().checkpoint(&mut logs)?;
+        } else if is_news {
+            storage.dirs().stage(&mut logs);
+            let storage = self.common.storage.clone();
+            shared.spawn("checkpoint", async move {
+                Ok(lock(&storage).dirs.iter_mut().try_for_each(|it| it.checkpoint(&mut []))?)
+            })?;
+        }
+        Ok(())
+    }
+}

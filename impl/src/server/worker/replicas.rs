@@ -1,0 +1,148 @@
+//! The replicas that a shard has: it opens, tells and deletes them as the metadata says.
+
+use std::sync::Arc;
+
+use serde_json::json;
+
+use super::Worker;
+use crate::controller::Controller;
+use crate::partition::Partition;
+use crate::replica;
+use crate::replica::io::Input;
+use crate::server::error::ServerError;
+use crate::server::frames::lock;
+use crate::server::metadata::Topic;
+use crate::server::settings::Cleanup;
+use crate::server::steps::hosted::Hosted;
+use crate::server::steps::parts::Round;
+use crate::types::BrokerId;
+use crate::witness::PartitionId;
+
+impl Worker {
+    /// M6: takes the newest metadata, whatever came between.
+    pub(super) async fn apply_metadata(
+        &mut self,
+        round: &mut Round<'_>,
+    ) -> Result<(), ServerError> {
+        let new = self.common.shared.metadata();
+        let old = std::mem::replace(&mut self.metadata, new.clone());
+        if Arc::ptr_eq(&old, &new) {
+            return Ok(());
+        }
+        if old.topics().any(|topic| new.topic(topic.id).is_none()) {
+            let is_gone = |id: PartitionId| new.topic(id.0).is_none();
+            self.cancel_cleaning(is_gone).await;
+            let gone = self.shard.ids().into_iter().filter(|id| is_gone(*id));
+            let names = gone.filter_map(|id| self.shard.unhost(id, round)).map(|it| it.name);
+            let names: Vec<_> = names.collect();
+            lock(&self.common.storage).dirs().remove(&names)?;
+        }
+        for topic in new.topics() {
+            let before = old.topic(topic.id);
+            if before.is_none_or(|before| !Arc::ptr_eq(before, topic)) {
+                self.apply_topic(before, topic, round).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn apply_topic(
+        &mut self,
+        before: Option<&Arc<Topic>>,
+        topic: &Topic,
+        round: &mut Round<'_>,
+    ) -> Result<(), ServerError> {
+        let shared = self.common.shared.clone();
+        let me = shared.settings.node_id;
+        for (id, controller) in topic.partition_ids().zip(&topic.partitions) {
+            if shared.shard_of(topic, id.1) != self.number {
+                continue;
+            }
+            let has_replica = |it: &Controller| it.partition().replicas.contains(&me);
+            let known = before.and_then(|before| before.partition(id.1));
+            if topic.config.cleanup != Cleanup::Delete && may_have_been_away(me, known, controller)
+            {
+                self.unhost((id, topic), "is being added, and copies the log anew", round).await?;
+            }
+            if has_replica(controller) && self.shard.get(id).is_none() {
+                self.host(id, topic, round)?;
+                round.now_ms = shared.now_ms();
+            }
+            if let Some(hosted) = self.shard.touch(id) {
+                let (now_ms, image) = (round.now_ms, controller.image());
+                hosted.configure(topic.config);
+                if known.is_none_or(|known| known.image() != image) {
+                    hosted.step(Input::Metadata { now_ms, image }, round);
+                }
+                known.iter().for_each(|known| shared.of_change(topic, id.1, known, controller));
+            }
+            if !has_replica(controller) && known.is_none_or(has_replica) {
+                let why = "has no replica any more, and has deleted its log";
+                self.unhost((id, topic), why, round).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// J9: the log of a replica that was moved away goes, also if this broker was down then.
+    async fn unhost(
+        &mut self,
+        (id, topic): (PartitionId, &Topic),
+        why: &str,
+        round: &mut Round<'_>,
+    ) -> Result<(), ServerError> {
+        let name = &(topic.name.to_string(), id.1);
+        self.cancel_cleaning(|it| it == id).await;
+        let was_hosted = self.shard.unhost(id, round).is_some();
+        let mut storage = lock(&self.common.storage);
+        if was_hosted || storage.recovered.remove(name).is_some() {
+            round.witness.iter().for_each(|witness| witness.of(id).removed());
+            storage.dirs().remove(std::slice::from_ref(name))?;
+            let message = format!("this broker {why}");
+            self.common.shared.of_partition(name, "replica-removed", json!({}), &message);
+        }
+        Ok(())
+    }
+
+    fn host(
+        &mut self,
+        id: PartitionId,
+        topic: &Topic,
+        round: &Round<'_>,
+    ) -> Result<(), ServerError> {
+        let name = (topic.name.to_string(), id.1);
+        let (settings, mut storage) = (&self.common.shared.settings, lock(&self.common.storage));
+        let (log, hw) = match storage.recovered.remove(&name) {
+            Some(found) if found.topic_id == Some(id.0) => (found.log, Some(found.high_watermark)),
+            found => {
+                if found.is_some() {
+                    // Its topic was deleted and created anew while this broker registered.
+                    storage.dirs().remove(std::slice::from_ref(&name))?;
+                }
+                (storage.dirs().create(&name, id.0)?, None)
+            }
+        };
+        drop(storage);
+        let config = replica::Config {
+            broker_epoch: self.common.epoch,
+            lag_max_ms: settings.lag_max.as_millis() as i64,
+            fetch_max_bytes: settings.fetch_max_bytes,
+        };
+        let mut partition = Partition::new(settings.node_id, config, log, hw);
+        partition.producers.may_have_forgotten(topic.highest_earlier_producer);
+        self.shard.host(id, Hosted::new((id, name), partition, round));
+        Ok(())
+    }
+}
+
+/// Whether this broker may have been removed and put back since it last looked, which begins a
+/// leader epoch. No tombstone has waited for it meanwhile, so a compacted log must not be kept.
+///
+/// Nothing counts on that log: the leader has not heard from this broker in its epoch, or at a
+/// start not under its broker epoch, so no proposal to add it can succeed.
+fn may_have_been_away(me: BrokerId, known: Option<&Controller>, now: &Controller) -> bool {
+    let it = now.partition();
+    now.reassignment().adding.contains(&me)
+        && !(it.isr.contains(&me) || it.elr.contains(&me) || it.leader.is_none())
+        && known.is_none_or(|known| known.partition().leader_epoch != it.leader_epoch)
+}

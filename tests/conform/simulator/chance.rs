@@ -1,5 +1,8 @@
 //! Draws from a seed, in whole numbers only, so that every build draws the same.
 
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::rng::SplitMix64;
@@ -30,6 +33,28 @@ pub trait Chance {
 
     fn one_of<T: Copy>(&mut self, items: &[T]) -> T {
         items[self.between(0, items.len() as u64 - 1) as usize]
+    }
+
+    /// A version of a request.
+    fn version(&mut self, range: RangeInclusive<i16>) -> i16 {
+        self.between(*range.start() as u64, *range.end() as u64) as i16
+    }
+
+    /// Below 2 to the power of `bits`, often far below, and also 0.
+    fn size(&mut self, bits: u8) -> usize {
+        let bits = self.between(0, bits.into());
+        self.between(0, (1 << bits) - 1) as usize
+    }
+
+    /// More than none, and `mean_ms` on average.
+    fn pause(&mut self, mean_ms: u32) -> Duration {
+        Duration::from_nanos(MS / 10 + self.between(0, 2 * u64::from(mean_ms) * MS))
+    }
+
+    fn shuffle<T>(&mut self, items: &mut [T]) {
+        for last in (1..items.len()).rev() {
+            items.swap(last, self.between(0, last as u64) as usize);
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "the run that uses the machine comes next")]
 
 mod chance;
+mod clients;
 mod disk;
 mod executor;
 mod machine;

@@ -1,0 +1,169 @@
+//! The clients of a simulated run. They speak Kafka's protocol to the brokers, and nothing else.
+//!
+//! | file | job |
+//! |---|---|
+//! | `work.rs` | what a seed has them do |
+//! | `scene.rs`, `client.rs` | what all share, and each one's connections |
+//! | `producer.rs`, `records.rs` | producers, and their batches |
+//! | `consumer.rs`, `reads.rs` | consumers, and their requests |
+//! | `member.rs` | the members of groups |
+//! | `operator.rs`, `admin.rs` | the operator, and its requests |
+//! | `probe.rs` | whether the cluster serves in time |
+//! | `judge.rs` | the anomalies in what they were told |
+
+mod admin;
+mod client;
+mod consumer;
+mod judge;
+mod member;
+mod operator;
+mod probe;
+mod producer;
+mod reads;
+mod records;
+mod scene;
+mod work;
+
+pub use work::Work;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use klog_host::Host;
+use tokio::sync::oneshot;
+
+use super::lock;
+use crate::chaos::{Counts, Finding, Kind};
+use crate::rng::SplitMix64;
+use client::Client;
+use consumer::Consumer;
+use member::Member;
+use operator::Operator;
+use probe::Probe;
+use producer::Producer;
+use scene::{Place, Scene};
+use work::Habits;
+
+/// How long a healthy cluster may take to create the topics.
+const CREATION: Duration = Duration::from_secs(60);
+
+/// All clients of a run.
+#[derive(Clone)]
+pub struct Clients {
+    scene: Arc<Scene>,
+    /// Of the probes.
+    seeds: Arc<Mutex<SplitMix64>>,
+}
+
+impl Clients {
+    /// Creates the topics, and starts the clients, which go on through all failures. The address
+    /// of broker 1 comes first.
+    pub async fn start(host: Arc<dyn Host>, brokers: Vec<String>, work: &Work, seed: u64) -> Self {
+        let scene = Arc::new(Scene::new(host, brokers, work));
+        // Each kind has seeds of its own, so a client is the same in a simpler work.
+        let mut kinds = SplitMix64::new(seed);
+        let [mut probes, mut producers, mut consumers, mut groups, chores] =
+            [(); 5].map(|()| SplitMix64::new(kinds.next_u64()));
+        let founder = Client::new(&scene, probes.next_u64(), Habits::PATIENT);
+        let clients = Self { scene: scene.clone(), seeds: Arc::new(Mutex::new(probes)) };
+        if scene.host.within(CREATION, found(founder)).await.is_none() {
+            let text = "the topics could not be created";
+            scene.judge(|it| it.verdict.report(Kind::Stalled, "no-topics", text));
+        }
+        for (number, plan) in work.producers.iter().enumerate() {
+            let client = Client::new(&scene, producers.next_u64(), plan.habits);
+            clients.spawn("producer", Producer::run(client, number, *plan));
+        }
+        for plan in &work.consumers {
+            let client = Client::new(&scene, consumers.next_u64(), plan.habits);
+            clients.spawn("consumer", Consumer::run(client, *plan));
+        }
+        for (number, plan) in work.groups.iter().enumerate() {
+            for _ in 0..plan.members {
+                let client = Client::new(&scene, groups.next_u64(), plan.habits);
+                clients.spawn("member", Member::run(client, number, *plan));
+            }
+        }
+        for &(chore, pause_ms) in &work.chores {
+            let seed = chores.clone().next_u64() ^ chore as u64;
+            let client = Client::new(&scene, seed, Habits { pause_ms, ..Habits::PATIENT });
+            clients.spawn("operator", Operator::run(client, chore));
+        }
+        clients
+    }
+
+    fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.scene.host.spawn(name, Box::pin(task)).expect("the clients' machine has room");
+    }
+
+    /// Runs a probe of each partition, all at once. Returns the first partition's finding.
+    async fn probe<F>(&self, patience: Duration, run: impl Fn(Probe) -> F) -> Result<(), Finding>
+    where
+        F: Future<Output = Result<(), Finding>> + Send + 'static,
+    {
+        let mut results = Vec::new();
+        for place in self.scene.all_places() {
+            let client = Client::new(&self.scene, lock(&self.seeds).next_u64(), Habits::PATIENT);
+            let (probe, (sender, result)) =
+                (run(Probe::new(client, place, patience)), oneshot::channel());
+            self.spawn("probe", async { _ = sender.send(probe.await) });
+            results.push(result);
+        }
+        let mut first = Ok(());
+        for result in results {
+            first = first.and(result.await.expect("a probe ends with its result"));
+        }
+        first
+    }
+
+    /// While only the brokers of `core` are healthy, each partition and group for which they are
+    /// enough must take a write with acks=all, and serve it. A finding is also kept for the end.
+    pub async fn serves(&self, core: &[u8], patience: Duration) -> Result<(), Finding> {
+        self.scene.is_probed.store(true, Ordering::SeqCst);
+        let result = self.probe(patience, |it| it.served_by(core.to_vec())).await;
+        self.scene.is_probed.store(false, Ordering::SeqCst);
+        result
+    }
+
+    /// On the healed cluster: stops the clients, reads every replica back, and judges the run.
+    pub async fn finish(&self, patience: Duration) -> (Counts, Vec<Finding>) {
+        self.scene.is_over.store(true, Ordering::SeqCst);
+        // The judge has its findings.
+        self.probe(patience, Probe::recovered).await.ok();
+        self.scene.judge(|judge| {
+            judge.close();
+            (judge.verdict.counts, judge.verdict.findings())
+        })
+    }
+
+    /// What has been found so far, the most telling first. Each text begins with its class.
+    pub fn findings(&self) -> Vec<Finding> {
+        self.scene.judge(|it| it.verdict.findings())
+    }
+
+    /// How often the things have happened that [`Counts`] has no field for.
+    pub fn tally(&self) -> BTreeMap<&'static str, u64> {
+        self.scene.judge(|it| it.verdict.tally.clone())
+    }
+
+    /// A broker's wall clock is about to be so far ahead, so its retention may delete early.
+    pub fn clock_is_ahead(&self, by: Duration) {
+        self.scene.judge(|it| it.verdict.clock_lead = it.verdict.clock_lead.max(by));
+    }
+}
+
+/// Creates the topics, and the brokers' own while all are there to hold its replicas.
+async fn found(mut client: Client) {
+    let scene = client.scene.clone();
+    for topic in 0..scene.work.topics.len() {
+        client.provide(topic).await;
+    }
+    while !scene.work.groups.is_empty() {
+        let broker = client.any_broker();
+        if client.find_coordinator(broker, 0).await.is_some() || !client.pause().await {
+            break;
+        }
+    }
+}

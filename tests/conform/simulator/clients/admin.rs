@@ -1,0 +1,149 @@
+//! The requests of an operator. Each returns the error of its response, which may be none.
+
+use klog::types::ErrorCode;
+use klog::wire::{self, Api, TopicId};
+
+use super::Place;
+use super::client::{Client, Request};
+use crate::simulator::chance::Chance as _;
+
+/// Brokers do not look at it.
+const TIMEOUT_MS: i32 = 30_000;
+
+impl Client {
+    /// With replicas at random.
+    pub async fn create_topic(&mut self, broker: u8, topic: usize) -> Option<ErrorCode> {
+        let (plan, name) = (self.scene.work.topics[topic], Place::name(topic));
+        let assign = |partition| {
+            let replicas = self.any_brokers(plan.replicas).into_iter().map(i32::from);
+            wire::CreatableAssignment { partition, broker_ids: replicas.collect() }
+        };
+        let assignments = (0..plan.partitions.into()).map(assign).collect();
+        let settings = plan.settings();
+        let configs =
+            settings.iter().map(|it| wire::CreatableConfig { name: it.0, value: Some(&it.1) });
+        let (num_partitions, replication_factor, configs) = (-1, -1, configs.collect());
+        let topic = wire::CreatableTopic {
+            name: &name,
+            num_partitions,
+            replication_factor,
+            assignments,
+            configs,
+        };
+        let message = wire::CreateTopicsRequest {
+            topics: vec![topic],
+            timeout_ms: TIMEOUT_MS,
+            validate_only: false,
+        };
+        let request = Request::new(self.rng.version(Api::CreateTopics.versions()), &message);
+        let reply = self.call(broker, request).await?;
+        Some(self.decode::<wire::CreateTopicsResponse<'_>>(&reply)?.topics.first()?.error)
+    }
+
+    pub fn any_brokers(&mut self, count: u8) -> Vec<u8> {
+        let mut brokers = self.scene.broker_ids();
+        self.rng.shuffle(&mut brokers);
+        brokers.truncate(count.into());
+        brokers
+    }
+
+    /// By its id, so that a request that arrives late deletes no later incarnation.
+    pub async fn delete_topic(&mut self, broker: u8, topic_id: TopicId) -> Option<ErrorCode> {
+        let topics = vec![wire::DeletableTopic { name: None, topic_id }];
+        let message =
+            wire::DeleteTopicsRequest { topics, topic_names: Vec::new(), timeout_ms: TIMEOUT_MS };
+        let reply = self.call(broker, Request::new(6, &message)).await?;
+        Some(self.decode::<wire::DeleteTopicsResponse<'_>>(&reply)?.topics.first()?.error)
+    }
+
+    pub async fn set_min_isr(&mut self, broker: u8, topic: usize, to: u8) -> Option<ErrorCode> {
+        let (name, value) = (&Place::name(topic), to.to_string());
+        let configs = vec![wire::AlterConfig {
+            name: "min.insync.replicas",
+            operation: 0,
+            value: Some(&value),
+        }];
+        let resource = wire::AlterResource { resource_type: wire::TOPIC_RESOURCE, name, configs };
+        let message = wire::IncrementalAlterConfigsRequest {
+            resources: vec![resource],
+            validate_only: false,
+        };
+        let reply = self.call(broker, Request::new(1, &message)).await?;
+        let response: wire::IncrementalAlterConfigsResponse<'_> = self.decode(&reply)?;
+        Some(response.resources.first()?.error)
+    }
+
+    /// `None` cancels.
+    pub async fn reassign(
+        &mut self,
+        broker: u8,
+        place: Place,
+        to: Option<&[u8]>,
+    ) -> Option<ErrorCode> {
+        let replicas = to.map(|to| to.iter().copied().map(i32::from).collect());
+        let partitions = vec![wire::ReassignablePartition { partition: place.partition, replicas }];
+        let name = &Place::name(place.topic);
+        let message = wire::AlterPartitionReassignmentsRequest {
+            timeout_ms: TIMEOUT_MS,
+            allow_replication_factor_change: true,
+            topics: vec![wire::ReassignableTopic { name, partitions }],
+        };
+        let reply = self.call(broker, Request::new(1, &message)).await?;
+        let response: wire::AlterPartitionReassignmentsResponse<'_> = self.decode(&reply)?;
+        Some(response.topics.first()?.partitions.first()?.error)
+    }
+
+    /// Makes this one of these replicas the preferred leader, and asks for its election.
+    pub async fn move_leader(
+        &mut self,
+        broker: u8,
+        (place, replicas): (Place, &[u8]),
+        to: u8,
+    ) -> Option<ErrorCode> {
+        if replicas.first() != Some(&to) {
+            let mut order = replicas.to_vec();
+            order.sort_by_key(|it| *it != to);
+            let error = self.reassign(broker, place, Some(&order)).await?;
+            if error != ErrorCode::None {
+                return Some(error);
+            }
+        }
+        let name = &Place::name(place.topic);
+        let topics = Some(vec![wire::TopicPartitions { name, partitions: vec![place.partition] }]);
+        let message =
+            wire::ElectLeadersRequest { election_type: 0, topics, timeout_ms: TIMEOUT_MS };
+        let request = Request::new(self.rng.version(Api::ElectLeaders.versions()), &message);
+        let reply = self.call(broker, request).await?;
+        let response: wire::ElectLeadersResponse<'_> = self.decode(&reply)?;
+        Some(response.topics.first()?.partitions.first()?.error)
+    }
+
+    /// `None` is the high watermark. Also returns the low watermark, if the incarnation is known.
+    pub async fn delete_records(
+        &mut self,
+        broker: u8,
+        place: Place,
+        to: Option<u64>,
+    ) -> Option<(ErrorCode, Option<u64>)> {
+        let (partition, offset) = (place.partition, to.map_or(-1, u64::cast_signed));
+        let (name, wait_ms) = (&Place::name(place.topic), self.rng.one_of(&[0, 200, 2000]));
+        let partitions = vec![wire::DeleteRecordsPartition { partition, offset }];
+        let topics = vec![wire::DeleteRecordsTopic { name, partitions }];
+        let message = wire::DeleteRecordsRequest { topics, timeout_ms: wait_ms as i32 };
+        let request = Request::new(self.rng.version(Api::DeleteRecords.versions()), &message);
+        let number = self.scene.judge(|judge| {
+            let (asked, verdict) = judge.asked(place);
+            asked.deletes(to, verdict)
+        });
+        let reply = self.call(broker, request.waiting(wait_ms)).await?;
+        let response: wire::DeleteRecordsResponse<'_> = self.decode(&reply)?;
+        let told = response.topics.into_iter().flat_map(|it| it.partitions);
+        let told = self.parts(&reply, [place].into_iter(), told, |it| it.partition)?[0];
+        let (error, low) = (told.error, told.low_watermark.map(|it| it.0));
+        self.scene.judge(|judge| {
+            let (asked, verdict) = judge.asked(place);
+            asked.deleted(number, (error, low), verdict);
+        });
+        Some((error, low.filter(|_| self.incarnation(&reply, place.topic).is_some())))
+    }
+}

@@ -1,0 +1,175 @@
+//! The judge of what clients are told. It does no I/O: clients report each request and response.
+//!
+//! | file | job |
+//! |---|---|
+//! | `asked.rs` | what was asked of a partition: batches and deletions |
+//! | `ledger.rs` | which batch is at which offset |
+//! | `bounds.rs` | a log's start and its latest offset |
+//! | `producers.rs` | the order of an idempotent producer's batches |
+//! | `compaction.rs` | what the cleaner may remove |
+//! | `fetches.rs` | the size of a fetch response |
+//! | `groups.rs` | assignments and committed offsets |
+//!
+//! A topic that is deleted and created again has several *incarnations*, numbered from 0.
+
+mod asked;
+mod bounds;
+mod compaction;
+mod fetches;
+mod groups;
+mod ledger;
+mod producers;
+#[cfg(test)]
+mod tests;
+
+pub use asked::Stamp;
+pub use fetches::Share;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use klog::wire::TopicId;
+
+use super::Place;
+use super::work::Topic;
+use crate::chaos::{Counts, Finding, Kind};
+use asked::Asked;
+use ledger::{Ledger, Log};
+
+pub struct Judge {
+    pub verdict: Verdict,
+    /// With a log for each incarnation.
+    partitions: BTreeMap<Place, (Asked, Vec<Log>)>,
+    /// Of each topic: the number of the latest incarnation that may exist, and the ids so far.
+    incarnations: BTreeMap<usize, (usize, Vec<TopicId>)>,
+    groups: groups::Groups,
+    producer_ids: BTreeSet<i64>,
+}
+
+/// The time, and what has been found until then.
+#[derive(Default)]
+pub struct Verdict {
+    pub now: Duration,
+    /// The clients' wall clock.
+    pub wall_ms: i64,
+    /// No broker's wall clock has been further ahead of it.
+    pub clock_lead: Duration,
+    pub counts: Counts,
+    /// How often other things have happened.
+    pub tally: BTreeMap<&'static str, u64>,
+    /// The first of each class.
+    findings: Vec<(&'static str, Finding)>,
+}
+
+/// A time as findings have it.
+struct At(Duration);
+
+impl fmt::Display for At {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{:03} s", self.0.as_secs(), self.0.subsec_millis())
+    }
+}
+
+impl Verdict {
+    pub fn report(&mut self, kind: Kind, class: &'static str, text: &str) -> Finding {
+        let finding = Finding { kind, text: format!("{class}: at {}, {text}", At(self.now)) };
+        if !self.findings.iter().any(|it| (it.0, it.1.kind) == (class, kind)) {
+            self.findings.push((class, finding.clone()));
+        }
+        finding
+    }
+
+    pub fn anomaly(&mut self, class: &'static str, text: &str) {
+        self.report(Kind::Anomaly, class, text);
+    }
+
+    pub fn note(&mut self, what: &'static str) {
+        *self.tally.entry(what).or_default() += 1;
+    }
+
+    /// The most telling first, and then the earliest.
+    pub fn findings(&self) -> Vec<Finding> {
+        let mut all: Vec<_> = self.findings.iter().map(|it| it.1.clone()).collect();
+        all.sort_by_key(|it| it.kind);
+        all
+    }
+}
+
+impl Judge {
+    pub fn new(topics: &[Topic]) -> Self {
+        let mut partitions = BTreeMap::new();
+        for (topic, settings) in topics.iter().enumerate() {
+            for partition in 0..settings.partitions.into() {
+                let place = Place { topic, partition };
+                partitions.insert(place, (Asked::new(place, *settings), vec![Log::default()]));
+            }
+        }
+        let (incarnations, groups) = (BTreeMap::new(), groups::Groups::default());
+        Self {
+            verdict: Verdict::default(),
+            partitions,
+            incarnations,
+            groups,
+            producer_ids: BTreeSet::new(),
+        }
+    }
+
+    /// What was asked of a partition by its name, and the verdict.
+    pub fn asked(&mut self, place: Place) -> (&mut Asked, &mut Verdict) {
+        (&mut self.partitions.get_mut(&place).expect("it is in the work").0, &mut self.verdict)
+    }
+
+    pub fn ledger(&mut self, place: Place, incarnation: usize) -> Ledger<'_> {
+        let (asked, logs) = self.partitions.get_mut(&place).expect("it is in the work");
+        Ledger { asked, log: &mut logs[incarnation], verdict: &mut self.verdict }
+    }
+
+    /// The latest incarnation that may exist.
+    pub fn latest(&self, topic: usize) -> usize {
+        self.incarnations.get(&topic).map_or(0, |it| it.0)
+    }
+
+    /// The incarnation with this id. The operator knows each id before it deletes that topic, so a
+    /// new one is of the latest.
+    pub fn identify(&mut self, topic: usize, id: TopicId) -> Option<usize> {
+        let (latest, ids) = self.incarnations.entry(topic).or_default();
+        if !ids.contains(&id) && ids.len() == *latest {
+            ids.push(id);
+        }
+        let found = ids.iter().position(|it| *it == id);
+        if found.is_none() {
+            let text = format!("{} has the new id {id}, but was not deleted", Place::name(topic));
+            self.verdict.anomaly("topic-replaced", &text);
+        }
+        found
+    }
+
+    /// The operator is about to ask for the deletion of the latest incarnation.
+    pub fn deletes_topic(&mut self, topic: usize) {
+        let latest = &mut self.incarnations.entry(topic).or_default().0;
+        *latest += 1;
+        for (_, (_, logs)) in self.partitions.iter_mut().filter(|it| it.0.topic == topic) {
+            logs.push(Log::new(*latest, self.verdict.now));
+        }
+    }
+
+    /// InitProducerId has given this one.
+    pub fn producer_id(&mut self, id: i64) {
+        if !self.producer_ids.insert(id) {
+            self.verdict.anomaly("producer-id-reused", &format!("a second producer gets id {id}"));
+        }
+    }
+
+    /// The checks that need the whole history.
+    pub fn close(&mut self) {
+        for (asked, logs) in self.partitions.values_mut() {
+            for log in logs {
+                let mut ledger = Ledger { asked, log, verdict: &mut self.verdict };
+                ledger.check_rejected();
+                ledger.check_producers();
+                ledger.check_gaps();
+            }
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! A log's start and its latest offset: how far the one may move, and that neither moves back.
+//!
+//! A leader that was deposed and does not know it tells old offsets. So an offset is compared only
+//! with those of the same leader epoch or an earlier one.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::super::work::Retention;
+use super::asked::Deletion;
+use super::ledger::Committed;
+use super::{At, Ledger};
+
+/// For each leader epoch, the rising offsets that were told in it, and when.
+#[derive(Default)]
+pub struct Marks(BTreeMap<i32, Vec<(u64, Duration)>>);
+
+impl Marks {
+    fn raise(&mut self, epoch: i32, offset: u64, now: Duration) {
+        let marks = self.0.entry(epoch).or_default();
+        if marks.last().is_none_or(|it| it.0 < offset) {
+            marks.push((offset, now));
+        }
+    }
+
+    /// The highest that binds the response to a request that was sent at this time.
+    fn floor(&self, epoch: i32, sent: Duration) -> Option<(u64, Duration)> {
+        let epochs = self.0.range(..=epoch).map(|it| it.1);
+        epochs.filter_map(|marks| marks.iter().rfind(|it| it.1 < sent).copied()).max()
+    }
+}
+
+impl Ledger<'_> {
+    pub fn high_watermark(&mut self, epoch: i32, offset: u64) {
+        self.log.high_watermarks.raise(epoch, offset, self.verdict.now);
+    }
+
+    /// The response to ListOffsets, which was sent at this time (KIP-207).
+    pub fn latest(&mut self, epoch: i32, offset: u64, sent: Duration) {
+        if let Some((high, when)) = self.log.high_watermarks.floor(epoch, sent)
+            && offset < high
+        {
+            let text = format!("the latest offset is {offset}, and was {high} at {}", At(when));
+            self.anomaly("latest-fell", &text);
+        }
+        self.high_watermark(epoch, offset);
+    }
+
+    /// DeleteRecords was acknowledged in this epoch, and no broker outside the ISR could lead.
+    pub fn deleted(&mut self, epoch: i32, start: u64) {
+        self.log.deleted.raise(epoch, start, self.verdict.now);
+    }
+
+    /// A log start in the response to a request that was sent at this time.
+    pub fn starts_at(&mut self, epoch: Option<i32>, start: u64, sent: Duration) {
+        if let Some((deleted, when)) = epoch.and_then(|it| self.log.deleted.floor(it, sent))
+            && start < deleted
+        {
+            let text = format!(
+                "the log starts at {start}, though DeleteRecords acknowledged {deleted} at {}",
+                At(when)
+            );
+            self.anomaly("start-fell", &text);
+        }
+        if start > self.log.start {
+            self.verdict.note("log starts moved");
+            self.check_start(start);
+            self.log.start = start;
+        }
+    }
+
+    fn check_start(&mut self, start: u64) {
+        let asked = self.deletions().filter_map(|it| it.to).max().unwrap_or(0);
+        let offsets = asked.max(self.log.start)..start;
+        // A request for the high watermark deletes at most what was sent before its response.
+        let emptied = self.deletions().filter(|it| it.to.is_none()).map(|it| it.until).max();
+        let retention = self.asked.topic.retention;
+        let is_over_size =
+            matches!(retention, Retention::Bytes(it) if self.bytes_from(start) >= it);
+        if offsets.is_empty() || is_over_size {
+            return;
+        }
+        let what = format!("the log starts at {start}, which nothing has asked for: no record is");
+        if emptied.is_none() && retention == Retention::Forever {
+            return self.miss("start-too-high", offsets, &what);
+        }
+        let latest_ms = self.verdict.wall_ms + self.verdict.clock_lead.as_millis() as i64;
+        let must_stay = |it: &Committed| {
+            let batch = &self.asked.batches[it.batch];
+            let is_old =
+                |ms: u32| batch.records.iter().all(|it| it.timestamp <= latest_ms - i64::from(ms));
+            Some(batch.since) > emptied && !matches!(retention, Retention::Ms(ms) if is_old(ms))
+        };
+        // What compaction has removed keeps no segment from being old.
+        let is_unsure = self.asked.topic.keys.is_some() && matches!(retention, Retention::Ms(_));
+        let known = self.log.within(offsets.clone()).take(if is_unsure { 1 } else { usize::MAX });
+        let known = known.filter(|it| !is_unsure || it.end == start);
+        for it in known.filter(must_stay).collect::<Vec<_>>() {
+            self.miss("start-too-high", it.base.max(offsets.start)..it.end.min(start), &what);
+        }
+    }
+
+    /// No replica has more bytes in its segments from this offset on.
+    fn bytes_from(&self, start: u64) -> u32 {
+        // The cleaner's horizon makes timestamps longer, and it compresses in its own way.
+        let growth = if self.asked.topic.keys.is_some() { 2 } else { 1 };
+        let batches = self.asked.batches.iter().enumerate().map(|(number, it)| {
+            let is_below = self.log.bases.get(&number).is_some_and(|base| *base < start);
+            // A second copy of a forgotten producer's batch may not have been seen yet.
+            it.bytes as u32 * growth * it.chances.saturating_sub(is_below.into())
+        });
+        batches.fold(0, u32::saturating_add)
+    }
+
+    /// Those that this incarnation may have got.
+    fn deletions(&self) -> impl Iterator<Item = &Deletion> {
+        self.asked.deletions.iter().filter(|it| it.until >= self.log.since)
+    }
+
+    /// Whether a replica's log may have started at this offset, or later, by that time.
+    pub(super) fn may_start_at(&self, offset: u64, by: Duration) -> bool {
+        self.deletions().any(|it| it.since <= by && it.to.is_none_or(|to| to >= offset))
+            || self.asked.topic.retention != Retention::Forever && self.log.start >= offset
+    }
+
+    /// ListOffsets has found this record as the first that is not older than `wanted_ms`.
+    pub fn found(&mut self, wanted_ms: i64, (offset, timestamp): (u64, i64)) {
+        let is_other = self.record_at(offset).is_some_and(|it| it.timestamp != timestamp);
+        let topic = self.asked.topic;
+        let keeps_all = topic.keys.is_none() && topic.retention == Retention::Forever;
+        let mut earlier = self.log.within(0..offset).flat_map(|it| {
+            let records = self.asked.batches[it.batch].records.iter();
+            (it.base..offset).zip(records).filter(|it| it.1.timestamp >= wanted_ms).map(|it| it.0)
+        });
+        let is_late = keeps_all
+            && earlier.next().is_some_and(|it| !self.may_start_at(it + 1, self.verdict.now));
+        drop(earlier);
+        if timestamp < wanted_ms || is_other || is_late {
+            let text = format!("the first record from {wanted_ms} on is not the one at {offset}");
+            self.anomaly("wrong-time", &format!("{text}, with the timestamp {timestamp}"));
+        }
+    }
+}

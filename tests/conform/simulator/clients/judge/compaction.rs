@@ -1,0 +1,80 @@
+//! What the cleaner may remove: a record whose key has a later one, and a tombstone that is old.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::super::records::{Seen, Written};
+use super::{At, Ledger};
+
+/// A record that is in the log, or may have been.
+struct Candidate {
+    /// `None` if nobody was told.
+    offset: Option<u64>,
+    since: Duration,
+    is_tombstone: bool,
+}
+
+impl Candidate {
+    fn may_follow(&self, offset: u64) -> bool {
+        self.offset.is_none_or(|it| it > offset)
+    }
+}
+
+impl Ledger<'_> {
+    fn by_key(&self) -> BTreeMap<Option<u8>, Vec<Candidate>> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for (number, batch) in self.asked.batches.iter().enumerate().filter(|it| it.1.chances > 0) {
+            let base = self.log.bases.get(&number);
+            // A batch that was sent again after its deletion may be in the log again.
+            let is_gone = |base: &&u64| self.may_start_at(**base + 1, self.verdict.now);
+            let base = base.filter(|base| batch.chances == 1 || !is_gone(base));
+            for (index, &Written { key, is_tombstone, .. }) in (0..).zip(&batch.records) {
+                let (offset, since) = (base.map(|base| base + index), batch.since);
+                all.entry(key).or_default().push(Candidate { offset, since, is_tombstone });
+            }
+        }
+        all
+    }
+
+    /// Each record that a consumer did not get had a reason to be gone by then.
+    pub(super) fn check_gaps(&mut self) {
+        let (by_key, expires) = (self.by_key(), self.asked.topic.tombstone_ms.is_some());
+        for (offset, when) in std::mem::take(&mut self.log.gaps) {
+            let Some(record) = self.record_at(offset) else { continue };
+            let mut others = by_key.get(&record.key).into_iter().flatten();
+            if others.any(|it| it.since <= when && it.may_follow(offset)) {
+                self.verdict.note("records compacted");
+            } else if record.is_tombstone && expires {
+                self.verdict.note("tombstones expired");
+            } else if !self.may_start_at(offset + 1, when) {
+                let what =
+                    format!("a consumer found at {} that a key's last record is not", At(when));
+                self.miss("compacted-too-much", offset..offset + 1, &what);
+            }
+        }
+    }
+
+    /// All that this broker has between two offsets gives each key its last value.
+    pub fn whole(&mut self, broker: u8, (start, end): (u64, u64), records: &[Seen]) {
+        let (by_key, expires) = (self.by_key(), self.asked.topic.tombstone_ms.is_some());
+        let keyed = |offset| self.record_at(offset).map(|it| (it.key, (offset, it.is_tombstone)));
+        let read = records.iter().map(|it| it.offset).filter(|it| *it >= start);
+        let read: BTreeMap<_, _> = read.filter_map(keyed).collect();
+        let lasts: BTreeMap<_, _> = (start..end).filter_map(keyed).collect();
+        for (key, (offset, is_tombstone)) in lasts {
+            let mut others = by_key.get(&key).into_iter().flatten();
+            let may_be_deleted =
+                is_tombstone || others.any(|it| it.is_tombstone && it.may_follow(offset));
+            let (class, what) = match read.get(&key) {
+                Some(&(at, _)) if at == offset => continue,
+                None | Some((_, true)) if may_be_deleted && expires => continue,
+                Some((at, false)) if is_tombstone => (
+                    "deleted-key-back",
+                    format!("has a key's value at {at}, but not its tombstone"),
+                ),
+                _ => ("last-value-missing", "does not have a key's last record".to_owned()),
+            };
+            self.miss(class, offset..offset + 1, &format!("broker {broker} {what}"));
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! The size of a fetch response (KIP-74): it keeps to its limits, but for its first batch, and the
+//! first partition that has records gets some.
+
+use super::super::Place;
+use super::Verdict;
+
+/// One partition's part of a response.
+#[derive(Clone, Copy, Debug)]
+pub struct Share {
+    pub place: Place,
+    pub offset: u64,
+    pub max_bytes: usize,
+    /// `None` after an error.
+    pub high_watermark: Option<u64>,
+    pub bytes: usize,
+    pub batches: usize,
+}
+
+impl Verdict {
+    /// The shares are in the order of the request.
+    pub fn fetched(&mut self, broker: u8, max_bytes: usize, shares: &[Share]) {
+        let (mut bytes, mut batches) = (0, 0);
+        for it in shares {
+            let Share { place, offset, .. } = it;
+            if let Some(end) = it.high_watermark.filter(|end| bytes + it.bytes == 0 && end > offset)
+            {
+                let text = format!(
+                    "broker {broker} sends nothing of {place} from offset {offset}, the first \
+                     partition of a fetch that has records (up to {end})"
+                );
+                self.anomaly("fetch-starved", &text);
+            }
+            (bytes, batches) = (bytes + it.bytes, batches + it.batches);
+            if it.bytes > it.max_bytes && batches > 1 {
+                let text = format!(
+                    "broker {broker} sends {} bytes of {place} from offset {offset}, where the \
+                     limit is {}, and not as the response's first batch",
+                    it.bytes, it.max_bytes
+                );
+                self.anomaly("fetch-too-large", &text);
+            }
+        }
+        if bytes > max_bytes && batches > 1 {
+            let each = shares.iter().filter(|it| it.bytes > 0);
+            let each: Vec<_> = each.map(|it| format!("{} from {}", it.place, it.offset)).collect();
+            let text = format!(
+                "broker {broker} sends {bytes} bytes in {batches} batches to a fetch of at most \
+                 {max_bytes} ({})",
+                each.join(", ")
+            );
+            self.anomaly("fetch-too-large", &text);
+        }
+        if bytes > max_bytes || shares.iter().any(|it| it.bytes > it.max_bytes) {
+            self.note("first batches above a limit");
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! What the members of groups are told: assignments, and committed offsets.
+//!
+//! Each commit has an offset of its own, its number, so a fetched offset names its commit.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use klog::types::ErrorCode;
+
+use super::super::Place;
+use super::{At, Judge};
+use crate::chaos::Kind;
+
+#[derive(Default)]
+pub struct Groups {
+    commits: Vec<Commit>,
+    /// By group and generation: what its leader has signed the assignment with, and when the first
+    /// member got that.
+    generations: BTreeMap<(String, i32), (String, Duration)>,
+}
+
+struct Commit {
+    group: String,
+    partition: i32,
+    generation: i32,
+    sent: Duration,
+    acknowledged: Option<Duration>,
+    is_rejected: bool,
+}
+
+impl Judge {
+    /// A member has got this assignment. A leader writes `MEMBER SIGNATURE`, and never uses a
+    /// signature again.
+    pub fn assigned(&mut self, (group, generation): (&str, i32), member: &str, assignment: &str) {
+        let (owner, signature) = assignment.rsplit_once(' ').unwrap_or_default();
+        let first = self.groups.generations.entry((group.to_owned(), generation));
+        let (known, _) = first.or_insert_with(|| {
+            self.verdict.note("rebalances");
+            (signature.to_owned(), self.verdict.now)
+        });
+        if owner != member || known != signature {
+            let text = format!(
+                "member {member} of {group} gets `{assignment}` in generation {generation}, whose \
+                 assignment is number {known}"
+            );
+            self.verdict.anomaly("two-assignments", &text);
+        }
+    }
+
+    /// Returns the offset to commit for this partition of the first topic.
+    pub fn commits(&mut self, (group, generation): (&str, i32), partition: i32) -> usize {
+        let (group, sent, acknowledged) = (group.to_owned(), self.verdict.now, None);
+        let commit =
+            Commit { group, partition, generation, sent, acknowledged, is_rejected: false };
+        self.groups.commits.push(commit);
+        self.groups.commits.len() - 1
+    }
+
+    /// The response to that commit.
+    pub fn committed(&mut self, offset: usize, error: ErrorCode) {
+        use ErrorCode::{IllegalGeneration, RebalanceInProgress, UnknownMemberId};
+        let commit = &mut self.groups.commits[offset];
+        commit.is_rejected =
+            matches!(error, IllegalGeneration | RebalanceInProgress | UnknownMemberId);
+        if error != ErrorCode::None {
+            return;
+        }
+        commit.acknowledged = Some(self.verdict.now);
+        self.verdict.counts.offset_commits += 1;
+        let Commit { group, generation, sent, .. } = &*commit;
+        let later = (group.clone(), generation + 1)..(group.clone(), i32::MAX);
+        let mut later = self.groups.generations.range(later);
+        if let Some(((_, newer), (_, since))) = later.find(|it| it.1.1 < *sent) {
+            let text = format!(
+                "{group} takes a commit of generation {generation}, though {newer} was stable at {}",
+                At(*since)
+            );
+            self.verdict.anomaly("fenced-commit", &text);
+        }
+    }
+
+    /// An offset, or −1, from a broker that was the coordinator at some time after `as_of`.
+    pub fn offset_fetched(&mut self, group: &str, partition: i32, offset: i64, as_of: Duration) {
+        let (commits, place) = (&self.groups.commits, Place { topic: 0, partition });
+        let is_here = |it: &&Commit| it.group == group && it.partition == partition;
+        let told = usize::try_from(offset).ok().and_then(|it| commits.get(it)).filter(is_here);
+        if offset != -1 && told.is_none_or(|it| it.is_rejected) {
+            let text =
+                format!("{group} has offset {offset} in {place}, which nobody has committed");
+            return self.verdict.anomaly("commit-invented", &text);
+        }
+        // A commit without an acknowledgement may have arrived at any later time.
+        let replaces =
+            |it: &Commit| told.is_none_or(|told| told.acknowledged.is_some_and(|at| at < it.sent));
+        let newer = commits.iter().enumerate().rev().filter(|it| is_here(&it.1) && replaces(it.1));
+        let mut newer = newer.filter_map(|(offset, it)| Some((offset, it.acknowledged?)));
+        if let Some((newer, when)) = newer.find(|it| it.1 < as_of) {
+            let text = format!(
+                "{group} has offset {offset} in {place}, though {newer} was acknowledged at {}",
+                At(when)
+            );
+            self.verdict.report(Kind::Lost, "commit-lost", &text);
+        }
+        self.verdict.note("group offsets checked");
+    }
+}

@@ -1,0 +1,50 @@
+//! The batches of an idempotent producer are in the log once each, in order and without a gap.
+//!
+//! There is one exception, in Kafka too. A replica that began its log after all of a producer's
+//! batches does not know that producer, and takes any sequence from it.
+
+use std::collections::BTreeMap;
+
+use super::ledger::Committed;
+use super::{Ledger, Stamp};
+
+impl Ledger<'_> {
+    pub(super) fn check_producers(&mut self) {
+        // Of each producer: its last batch, and the epoch and sequence that follow that.
+        let mut lasts = BTreeMap::<i64, (Committed, (i16, i32))>::new();
+        // No offset from here on holds a batch that was never seen.
+        let (mut known_from, mut end) = (0, 0);
+        for it in self.log.committed.values().copied().collect::<Vec<_>>() {
+            if std::mem::replace(&mut end, it.end) < it.base {
+                known_from = it.base;
+            }
+            let Some(Stamp { producer, epoch, sequence }) = self.asked.batches[it.batch].stamp
+            else {
+                continue;
+            };
+            let last = lasts.insert(producer, (it, (epoch, sequence + (it.end - it.base) as i32)));
+            let (after, expected) = last.map_or((0, (-1, 0)), |(last, next)| (last.end, next));
+            let is_back = (epoch, sequence) < expected;
+            let is_next = (epoch, sequence) == expected || epoch > expected.0 && sequence == 0;
+            if is_next || !is_back && after < known_from {
+                continue;
+            }
+            let is_heir = last.is_none() && self.log.incarnation > 0;
+            if is_heir || self.may_start_at(after.max(1), it.since) {
+                self.verdict.note("producers forgotten");
+                continue;
+            }
+            let is_copy = self.log.within(0..it.base).any(|other| other.batch == it.batch);
+            let class = match (is_copy, is_back) {
+                (true, _) => "duplicate",
+                (_, true) => "reordered",
+                _ => "sequence-gap",
+            };
+            let before = last.map_or("is its first".to_owned(), |(last, (epoch, next))| {
+                format!("follows its {}, with epoch {epoch} up to {}", last.describe(), next - 1)
+            });
+            let text = format!("of producer {producer} with epoch {epoch} and sequence {sequence}");
+            self.anomaly(class, &format!("{}, {text}, {before}", it.describe()));
+        }
+    }
+}

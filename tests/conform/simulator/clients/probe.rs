@@ -1,0 +1,221 @@
+//! Liveness: whether a partition is served in time. At the end each of its replicas leads in turn,
+//! so that all that it has is read back.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use klog::types::ErrorCode;
+use klog::wire::Api;
+
+use super::Place;
+use super::client::{Client, Layout};
+use super::member::partition_of;
+use super::reads::{Fetch, Fetched, Wanted};
+use super::records::{Draft, Seen};
+use super::work::Chore;
+use crate::chaos::{Finding, Kind};
+use crate::simulator::chance::Chance as _;
+
+/// The key of a probe's record, which no producer has.
+const KEY: u8 = u8::MAX;
+
+/// Why it must try again.
+type Attempt<T = ()> = Result<T, String>;
+
+/// A log's start, its high watermark, and its records.
+type Whole = ((u64, u64), Vec<Seen>);
+
+pub struct Probe {
+    client: Client,
+    place: Place,
+    patience: Duration,
+    /// Of the last progress.
+    since: Duration,
+    /// The last that it was told.
+    layout: Option<Layout>,
+}
+
+fn silent(broker: u8) -> impl Fn() -> String {
+    move || format!("broker {broker} does not respond")
+}
+
+impl Probe {
+    pub fn new(client: Client, place: Place, patience: Duration) -> Self {
+        let since = client.scene.host.now();
+        Self { client, place, patience, since, layout: None }
+    }
+
+    /// Waits for the next attempt, unless its patience is at an end.
+    async fn bear(&mut self, class: &'static str, why: &str) -> Result<(), Finding> {
+        let (scene, place) = (&self.client.scene, self.place);
+        let waited = scene.host.now().saturating_sub(self.since);
+        if waited < self.patience {
+            let pause = (waited / 4).clamp(Duration::from_millis(10), Duration::from_millis(500));
+            scene.host.sleep(pause).await;
+            return Ok(());
+        }
+        let state = self.layout.as_ref().map_or(String::new(), |it| {
+            let Layout { replicas, isr, elr, epoch, .. } = it;
+            format!(" (leader epoch {epoch}, replicas {replicas:?}, ISR {isr:?}, ELR {elr:?})")
+        });
+        let text = format!("{place} has not recovered in {} s: {why}{state}", waited.as_secs());
+        Err(scene.judge(|it| it.verdict.report(Kind::Stalled, class, &text)))
+    }
+
+    async fn look(&mut self, broker: u8) -> Attempt<Layout> {
+        let mut layouts = self.client.look(broker).await.ok_or_else(silent(broker))?;
+        let latest = self.client.scene.judge(|it| it.latest(self.place.topic));
+        self.layout = layouts.remove(&self.place).filter(|it| it.incarnation == latest);
+        self.layout.clone().ok_or_else(|| format!("broker {broker} does not know it"))
+    }
+
+    // ---- While a part of the cluster is cut off ----
+
+    /// It takes a write and serves that, if these brokers are enough.
+    pub async fn served_by(mut self, core: Vec<u8>) -> Result<(), Finding> {
+        while let Err(why) = self.try_core(&core).await {
+            self.bear("not-served", &format!("with {core:?} healthy, {why}")).await?;
+        }
+        Ok(())
+    }
+
+    async fn try_core(&mut self, core: &[u8]) -> Attempt {
+        let (broker, work) = (self.client.rng.one_of(core), &self.client.scene.work);
+        let min_isr = match work.topics.get(self.place.topic) {
+            Some(_) if work.does(Chore::ChangeMinIsr) => 3,
+            Some(topic) => topic.min_isr,
+            None => work.offsets_min_isr(),
+        };
+        let layout = self.look(broker).await?;
+        let healthy = |all: &[u8]| all.iter().filter(|it| core.contains(it)).count();
+        // Only a member of the ISR or the ELR is known to have all records.
+        if healthy(&layout.replicas) < layout.replicas.len().min(min_isr.into())
+            || healthy(&layout.isr) + healthy(&layout.elr) == 0
+        {
+            self.client.scene.note("probes excused");
+            return Ok(());
+        }
+        let leader = layout.leader.ok_or("it has no leader")?;
+        if let Some(offset) = self.write(leader).await? {
+            let fetched = self.read(leader, &layout, offset).await?;
+            let is_read = fetched.polled.next.is_some() || fetched.start > Some(offset);
+            is_read
+                .then_some(())
+                .ok_or(format!("broker {leader} does not serve offset {offset}"))?;
+        }
+        self.client.scene.note("probes served");
+        Ok(())
+    }
+
+    /// Writes a record with acks=all, and returns its offset. A coordinator gets commits.
+    async fn write(&mut self, leader: u8) -> Attempt<Option<u64>> {
+        let (scene, place) = (self.client.scene.clone(), self.place);
+        let refusal =
+            |error: ErrorCode| format!("broker {leader} responds to a write with {error:?}");
+        if place.topic == Place::OFFSETS {
+            for group in 0..scene.work.groups.len() {
+                if partition_of(group, scene.work.offsets_partitions) == place.partition {
+                    let error =
+                        self.client.audit(leader, group).await.ok_or_else(silent(leader))?;
+                    (error == ErrorCode::None).then_some(()).ok_or_else(|| refusal(error))?;
+                }
+            }
+            return Ok(None);
+        }
+        let draft = Draft { key: Some(KEY), bytes: Some(1), timestamp: scene.host.wall_ms() };
+        let batch = self.client.batch(place, &[draft], 0, None);
+        let outcome = self.client.produce(leader, &[(-1, vec![batch])]).await.pop();
+        outcome.ok_or_else(silent(leader))?.1.map(Some).map_err(refusal)
+    }
+
+    /// It has no error, or the log starts after this offset.
+    async fn read(&mut self, leader: u8, layout: &Layout, offset: u64) -> Attempt<Fetched> {
+        let (place, layout, max_bytes) = (self.place, layout.clone(), 1 << 20);
+        let parts = vec![Wanted { place, layout, offset, max_bytes }];
+        let fetch =
+            Fetch { version: Api::Fetch.version(), max_wait_ms: 0, min_bytes: 0, max_bytes, parts };
+        let fetched = self.client.fetch(leader, &fetch).await.and_then(|mut it| it.pop());
+        match fetched.ok_or_else(silent(leader))? {
+            it if it.error == ErrorCode::None || it.start > Some(offset) => Ok(it),
+            it => Err(format!(
+                "broker {leader} responds to a fetch from {offset} with {:?}",
+                it.error
+            )),
+        }
+    }
+
+    // ---- On the healed cluster ----
+
+    /// All replicas are in sync, and each of them can lead.
+    pub async fn recovered(mut self) -> Result<(), Finding> {
+        let mut read = BTreeSet::new();
+        loop {
+            match self.try_next(&read).await {
+                Ok(None) => return Ok(()),
+                Ok(Some(leader)) => {
+                    read.insert(leader);
+                    self.since = self.client.scene.host.now();
+                }
+                Err(why) => self.bear("not-recovered", &why).await?,
+            }
+        }
+    }
+
+    /// Reads one more replica, and returns it. `None` if all have been read.
+    async fn try_next(&mut self, read: &BTreeSet<u8>) -> Attempt<Option<u8>> {
+        let any = self.client.any_broker();
+        let mut leader = self.look(any).await?.leader.ok_or("it has no leader")?;
+        let mut layout = self.look(leader).await?;
+        if read.contains(&leader) {
+            if layout.isr.len() < layout.replicas.len() {
+                return Err("its ISR is not full".to_owned());
+            }
+            let Some(&next) = layout.replicas.iter().find(|it| !read.contains(it)) else {
+                return Ok(None);
+            };
+            let moved = self.client.move_leader(next, (self.place, &layout.replicas), next).await;
+            (leader, layout) = (next, self.look(next).await?);
+            if layout.leader != Some(next) {
+                return Err(format!("the election of broker {next} ends with {moved:?}"));
+            }
+        }
+        if self.write(leader).await?.is_some() {
+            self.read_back(leader, &layout).await?;
+        }
+        self.client.scene.note("replicas read back");
+        Ok(Some(leader))
+    }
+
+    async fn read_back(&mut self, leader: u8, layout: &Layout) -> Attempt {
+        let (scene, place) = (self.client.scene.clone(), self.place);
+        let mut whole = self.read_whole(leader, layout).await?;
+        if scene.work.topics[place.topic].keys.is_some() {
+            // It may have been cleaned between two fetches.
+            let again = self.read_whole(leader, layout).await?;
+            if std::mem::replace(&mut whole, again) != whole {
+                return Err(format!("the log of broker {leader} keeps changing"));
+            }
+            scene.judge(|it| it.ledger(place, layout.incarnation).whole(leader, whole.0, &whole.1));
+        }
+        // This replica must know the producers too.
+        let retries = scene.last_batches(place).into_iter().map(|it| (-1, vec![it]));
+        self.client.produce(leader, &retries.collect::<Vec<_>>()).await;
+        Ok(())
+    }
+
+    async fn read_whole(&mut self, leader: u8, layout: &Layout) -> Attempt<Whole> {
+        let (mut start, mut offset, mut records) = (0, 0, Vec::new());
+        loop {
+            let fetched = self.read(leader, layout, offset).await?;
+            start = fetched.start.unwrap_or(start);
+            records.extend(fetched.polled.records);
+            match fetched.polled.next.unwrap_or(start) {
+                next if next > offset => offset = next,
+                _ if fetched.high_watermark <= Some(offset) => {
+                    return Ok(((start, offset), records));
+                }
+                _ => return Err(format!("broker {leader} does not serve offset {offset}")),
+            }
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! The batches that clients write, and what a consumer makes of them.
+//!
+//! Every record names its batch and its place in it, in a header, since a tombstone has no value.
+
+use std::io::Write as _;
+
+use klog::log::batch::{self, BatchError, HEADER_BYTES, NewHeader, NewRecord};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::Place;
+
+/// A record to write.
+#[derive(Clone, Copy, Debug)]
+pub struct Draft {
+    pub key: Option<u8>,
+    /// Of its value. `None` makes it a tombstone.
+    pub bytes: Option<usize>,
+    pub timestamp: i64,
+}
+
+/// What the judge keeps of a record that was written.
+#[derive(Clone, Copy, Debug)]
+pub struct Written {
+    pub key: Option<u8>,
+    pub is_tombstone: bool,
+    pub timestamp: i64,
+    pub digest: u64,
+}
+
+/// A record that was read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Seen {
+    pub offset: u64,
+    /// The number of its batch among those of its partition.
+    pub batch: usize,
+    pub index: usize,
+    pub digest: u64,
+}
+
+/// The records of one partition in a fetch response.
+#[derive(Clone, Debug, Default)]
+pub struct Polled {
+    pub records: Vec<Seen>,
+    /// How many whole batches there are.
+    pub batches: usize,
+    /// With any part of a batch at the end.
+    pub bytes: usize,
+    /// The offset after the last batch.
+    pub next: Option<u64>,
+}
+
+/// Batch number `number` of a partition, without a producer, in the codec with this number.
+pub fn build(place: Place, number: usize, drafts: &[Draft], codec: u8) -> (Vec<u8>, Vec<Written>) {
+    let name = |index: usize| {
+        let [.., a, b, c, d] = number.to_be_bytes();
+        [place.topic as u8, place.partition as u8, a, b, c, d, index as u8]
+    };
+    let names: Vec<_> = (0..drafts.len()).map(name).collect();
+    let headers: Vec<_> =
+        names.iter().map(|it| [NewHeader { key: b"", value: Some(it) }]).collect();
+    let longest = drafts.iter().filter_map(|it| it.bytes).max().unwrap_or(0);
+    let filler: Vec<u8> = (0..longest).map(|at| (at / 3 + number) as u8).collect();
+    let records = drafts.iter().zip(&headers).map(|(it, headers)| NewRecord {
+        key: it.key.as_ref().map(std::slice::from_ref),
+        value: it.bytes.map(|bytes| &filler[..bytes]),
+        timestamp: it.timestamp,
+        headers,
+    });
+    let records: Vec<_> = records.collect();
+    let written = drafts.iter().zip(&records).map(|(draft, it)| Written {
+        key: draft.key,
+        is_tombstone: it.value.is_none(),
+        timestamp: it.timestamp,
+        digest: digest(it.timestamp, [it.headers[0].value, it.key, it.value]),
+    });
+    let plain = batch::build(&records).expect("it is small, and not empty");
+    (compressed(plain, codec), written.collect())
+}
+
+fn digest(timestamp: i64, fields: [Option<&[u8]>; 3]) -> u64 {
+    let add = |sum: u64, field: Option<&[u8]>| field.map_or(!sum, |it| xxh3_64_with_seed(it, sum));
+    fields.into_iter().fold(timestamp as u64, add)
+}
+
+fn compressed(mut batch: Vec<u8>, codec: u8) -> Vec<u8> {
+    const IN_MEMORY: &str = "memory takes all bytes";
+    let records = &batch[HEADER_BYTES..];
+    let packed = match codec {
+        0 => return batch,
+        1 => {
+            let mut out = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+            out.write_all(records).and_then(|()| out.finish()).expect(IN_MEMORY)
+        }
+        2 => snap::raw::Encoder::new().compress_vec(records).expect(IN_MEMORY),
+        3 => {
+            let mut out = lz4_flex::frame::FrameEncoder::new(Vec::new());
+            out.write_all(records).expect(IN_MEMORY);
+            out.finish().expect(IN_MEMORY)
+        }
+        _ => {
+            ruzstd::encoding::compress_to_vec(records, ruzstd::encoding::CompressionLevel::Fastest)
+        }
+    };
+    batch.splice(HEADER_BYTES.., packed);
+    // The length of what follows it, and the low byte of the attributes.
+    let length = batch.len() as i32 - 12;
+    batch[8..12].copy_from_slice(&length.to_be_bytes());
+    batch[22] = codec;
+    // This computes the checksum again.
+    batch::sign(&mut batch, (-1, -1), -1);
+    batch
+}
+
+/// Fails unless all batches are intact. Any but the first may be cut off.
+pub fn read(mut bytes: &[u8]) -> Result<Polled, BatchError> {
+    let mut polled = Polled { bytes: bytes.len(), ..Polled::default() };
+    while !bytes.is_empty() {
+        let header = match batch::verify(bytes) {
+            Err(BatchError::Short { .. }) if polled.batches > 0 => break,
+            header => header?,
+        };
+        let (whole, rest) = bytes.split_at(header.bytes as usize);
+        for (index, record) in (0..).zip(batch::unpack(whole, header)?.records()) {
+            let mut record = record?;
+            let name = record.headers.next().and_then(|it| it.value);
+            let Some(&[_, _, a, b, c, d, index]) = name else {
+                return Err(BatchError::Record { index, field: "header" });
+            };
+            polled.records.push(Seen {
+                offset: record.offset.0,
+                batch: u32::from_be_bytes([a, b, c, d]) as usize,
+                index: index.into(),
+                digest: digest(record.timestamp, [name, record.key, record.value]),
+            });
+        }
+        (polled.batches, polled.next) = (polled.batches + 1, Some(header.next_offset().0));
+        bytes = rest;
+    }
+    Ok(polled)
+}

@@ -74,7 +74,9 @@ impl Network {
             }
             Input::FetchAnswer { from, request, answer, .. } => {
                 let all = self.served.entry((*from, to)).or_default();
-                let is_it = |it: &(FetchResponse, Vec<u32>)| it.0 == *answer && it.1 == step.crcs;
+                let is_it = |it: &(FetchResponse, Vec<u32>)| {
+                    is_front_of(answer, &it.0) && it.1.starts_with(&step.crcs)
+                };
                 let at = all
                     .iter()
                     .position(|it| it.fetch == *request && it.responses.iter().any(is_it));
@@ -134,6 +136,13 @@ impl Network {
             self.responses.put((proposal.clone(), answer.clone()));
         }
     }
+}
+
+/// A leader may leave out the last batches that it has read, or all, if the response is full.
+fn is_front_of(sent: &FetchResponse, read: &FetchResponse) -> bool {
+    let FetchResponse { error, hw, log_start, diverging, ref batches } = *sent;
+    (error, hw, log_start, diverging) == (read.error, read.hw, read.log_start, read.diverging)
+        && read.batches.starts_with(batches)
 }
 
 /// To the model such a fetch is lost: it fetches again, and changes nothing.

@@ -10,14 +10,16 @@
 //! | `files.rs`, `memory.rs` | a log as a file, and without one |
 //! | `survey.rs` | whether the logs are of one run, and all there |
 //! | `merge.rs` | a causal order of all events |
-//! | `partition.rs`, `network.rs` | an event takes only what was sent or published |
+//! | `partition.rs`, `network.rs`, `images.rs` | an event takes only what was sent or published |
 //! | `replica.rs`, `steps.rs`, `state.rs`, `controller.rs` | the model takes the same step |
+//! | `recovery.rs` | a restored replica has what the model keeps |
 //! | `records.rs` | what is read was produced; what was acknowledged stays |
 //!
 //! # Where it allows more than the model
 //!
 //! - No step is ever demanded, so a missing event that had no effect passes.
-//! - A response may hold any prefix of the model's records, even none.
+//! - A response may hold any prefix of the model's records, even none, and a follower may get
+//!   any prefix of what the leader has read for it.
 //! - An empty log that begins within a fetched batch begins anew at that batch.
 //! - A parked fetch is evaluated again, without progress and without the check of its broker epoch
 //!   (U1). A follower takes at most one of the responses.
@@ -39,16 +41,32 @@
 //!   registry that is believed, and may be deleted. Unclean elections may be switched on and off.
 //! - A registration or a move that the model has no step for is rejected without a change.
 //! - A broker may skip steps of a controller that another broker has logged.
+//! - A reassignment's target has an order, which the judge gives to the model by numbering the
+//!   brokers in it. One that changes nothing publishes nothing; one that is rejected is in no log.
+//! - A broker may delete its log for any image without it that is not older than its last one,
+//!   without a step and also for an image from while it was down. A crash may undo the deletion.
+//!   The broker may then host the partition again with an empty log, and the new replica ignores
+//!   the responses to the old one's requests.
+//! - In a topic that is compacted, or has been, a replica may clean its log up to its high
+//!   watermark. Below that offset a batch that it reads may have another checksum, and may be
+//!   missing unless it is the first of a leader epoch that begins after the log start. The same
+//!   goes for a follower, up to the last such batch or gap that it has copied. To the model a gap
+//!   is records of the epoch before it. Which records a cleaner keeps is in no log.
+//! - In such a topic a replica that is being added may delete its log, if it is in neither ISR nor
+//!   ELR and the partition has a leader, in whose epoch this replica has not acted.
+//! - A broker may come back with an empty disk, if its last log says so. That is a loss of records.
 //!
 //! What the shell does after the core, such as the bytes that a client gets, is in no log.
 
 mod controller;
 mod files;
+mod images;
 mod memory;
 mod merge;
 mod network;
 mod partition;
 mod records;
+mod recovery;
 mod replica;
 mod state;
 mod steps;
@@ -82,7 +100,7 @@ pub struct Allowed {
     /// Records that a leader acknowledged with acks=all.
     pub acknowledged: u64,
     /// Those of them that a later leader lacks. That is allowed only after an election from outside
-    /// ISR and ELR, or if min ISR brokers have lost records in power losses.
+    /// ISR and ELR, or if min ISR brokers have lost records with their power or disks.
     pub lost: u64,
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::settings::{Endpoint, TopicConfig};
+use super::settings::{Cleanup, Endpoint, TopicConfig};
 use crate::controller::{
     Controller, ControllerEffect, ControllerInput, MoveOutcome, ReassignmentError,
 };
@@ -349,17 +349,19 @@ impl Metadata {
         target: Option<&[BrokerId]>,
         witness: Option<&Witness>,
     ) -> Result<(), Refusal> {
+        let index = self.index;
         let Some(controller) = self.existing(id.0)?.partitions.get_mut(id.1 as usize) else {
             return refuse(ErrorCode::UnknownTopicOrPartition, "there is no such partition");
         };
-        controller.reassign(target, &mut Vec::new()).or_else(|why| match why {
+        let mut effects = Vec::new();
+        controller.reassign(target, &mut effects).or_else(|why| match why {
             ReassignmentError::NotInProgress => {
                 refuse(ErrorCode::NoReassignmentInProgress, why.to_string())
             }
             _ => refuse(ErrorCode::InvalidReplicaAssignment, why.to_string()),
         })?;
         if let Some(witness) = witness {
-            witness.of(id).unmodelled(Unmodelled::Reassigned);
+            witness.of(id).reassigned(index, target, &effects, controller);
         }
         Ok(())
     }
@@ -493,6 +495,9 @@ impl Metadata {
         if let Some(witness) = witness {
             for (index, controller) in (first..).zip(&partitions) {
                 witness.of((topic, index)).created(self.index, controller);
+                if config.cleanup != Cleanup::Delete {
+                    witness.of((topic, index)).compactable(self.index);
+                }
             }
         }
         Ok(partitions)
@@ -556,7 +561,7 @@ impl Metadata {
         values: &[(String, String)],
         witness: Option<&Witness>,
     ) -> Result<(), Refusal> {
-        let topic = self.existing(id)?;
+        let (index, topic) = (self.index, self.existing(id)?);
         let mut config = topic.config;
         for (name, value) in values {
             config.set(name, value).or_else(|why| refuse(ErrorCode::InvalidConfig, why))?;
@@ -564,6 +569,11 @@ impl Metadata {
         let before = std::mem::replace(&mut topic.config, config);
         for controller in &mut topic.partitions {
             *controller = controller.clone().with_unclean_election(config.unclean);
+        }
+        let becomes_compacted =
+            before.cleanup == Cleanup::Delete && config.cleanup != before.cleanup;
+        if let Some(witness) = witness.filter(|_| becomes_compacted) {
+            topic.partition_ids().for_each(|id| witness.of(id).compactable(index));
         }
         if config.min_isr != before.min_isr {
             for id in topic.partition_ids() {

@@ -3,16 +3,29 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use klog::controller::{ControllerEffect, ControllerInput, Elr, MoveOutcome, UncleanElection};
+use klog::controller::{
+    ControllerEffect, ControllerInput, Elr, MoveOutcome, Reassignment, UncleanElection,
+};
 use klog::replica::io::{AlterPartitionResponse, BrokerState, MetadataImage, PartitionImage};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, PartitionEpoch};
 use klog::witness::line::ControllerState;
 use klog_model::node::{Event, Outbox};
 use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::assignment::BrokerSet;
 use klog_trace::view::{Policy, Session};
 use klog_trace::{ControllerView, Message, trace};
 
 use super::window::{Window, error_code, sent};
+
+/// The most replicas that the model can reassign a partition to.
+pub const MAX_TARGET: usize = 8;
+
+/// The model's controller.
+#[derive(Clone)]
+pub struct State {
+    pub shows: ControllerState,
+    pub in_progress: Reassignment,
+}
 
 /// The model begins with every replica active. A partition may also begin with only some: these are
 /// its ISR, and the first of them leads.
@@ -40,22 +53,20 @@ pub fn created(like: &ControllerState) -> Result<ControllerState, String> {
 }
 
 /// Takes the step, or says why the model has none.
-pub fn step(
-    state: &mut ControllerState,
-    input: &ControllerInput,
-) -> Result<Vec<ControllerEffect>, String> {
+pub fn step(state: &mut State, input: &ControllerInput) -> Result<Vec<ControllerEffect>, String> {
     let (window, (mut view, event)) =
         Window::around(|window| (view_of(state, window), event_of(input, window)));
     let (from, event) = event.ok_or("the model's controller has no clock")?;
     let mut actor = window.actor();
-    actor.policy = policy(state, input);
-    if !is_enabled(state, input, &view, from) {
-        return rejection(state, input).map(|response| vec![response]);
+    let is_new = matches!(input, ControllerInput::Register { broker, .. }
+        if !state.shows.image.brokers.contains_key(broker));
+    actor.policy = policy(&state.shows, is_new);
+    if !is_enabled(&state.shows, input, &view, from) {
+        return rejection(&state.shows, input).map(|response| vec![response]);
     }
     let mut outbox = Outbox::new();
     klog_model::controller::on_event(&actor, &mut view, from, event, &mut outbox);
-    state.image = window.real_image(&view.image);
-    state.last_broker_epoch = window.broker_epochs.real(view.last_broker_epoch);
+    adopt(state, &view, &window);
     let effect = |(to, event)| effect_of(input, to, &event, &window);
     let mut effects: Vec<_> = sent(outbox).map(effect).collect();
     if let ControllerInput::MoveLeader { to } = *input {
@@ -64,14 +75,51 @@ pub fn step(
     Ok(effects)
 }
 
-fn view_of(state: &ControllerState, window: &mut Window) -> ControllerView {
+/// J1 to J4. Without a target it cancels. A request that changes nothing publishes nothing.
+pub fn reassign(
+    state: &mut State,
+    target: Option<&[BrokerId]>,
+) -> Result<Vec<ControllerEffect>, String> {
+    let (before, Reassignment { adding, removing }) = (&state.shows.image, &state.in_progress);
+    let is_enabled = target.map_or_else(
+        || !(adding.is_empty() && removing.is_empty() || before.partition.isr.is_subset(adding)),
+        |target| {
+            let registered = before.brokers.keys().filter(|id| target.contains(id)).count();
+            registered > 0 && registered == target.len()
+        },
+    );
+    if !is_enabled {
+        return Err(format!("the model has no such step in {}", super::json(before)));
+    }
+    let target = target.unwrap_or_default();
+    let (window, mut view) = Window::around(|window| {
+        window.first = target.to_vec();
+        view_of(state, window)
+    });
+    let to = BrokerSet::try_from((1..=target.len() as Node).collect::<Vec<_>>())?;
+    let (mut actor, version) = (window.actor(), view.image.partition_epoch);
+    actor.policy = policy(&state.shows, false);
+    let event = Event::Reassign { to };
+    klog_model::controller::on_event(&actor, &mut view, CONTROLLER, event, &mut Outbox::new());
+    adopt(state, &view, &window);
+    let published = || ControllerEffect::Metadata(state.shows.image.clone());
+    Ok((view.image.partition_epoch != version).then(published).into_iter().collect())
+}
+
+fn adopt(state: &mut State, view: &ControllerView, window: &Window) {
+    state.shows.image = window.real_image(&view.image);
+    state.shows.last_broker_epoch = window.broker_epochs.real(view.last_broker_epoch);
+    state.in_progress = window.real_reassignment(&view.image);
+}
+
+fn view_of(State { shows: state, in_progress }: &State, window: &mut Window) -> ControllerView {
     // What the model gets when it adds one.
     let partition = &state.image.partition;
     window.epochs.small(Epoch(partition.leader_epoch.0 + 1));
     window.partition_epochs.small(PartitionEpoch(partition.partition_epoch.0 + 1));
     window.broker_epochs.small(BrokerEpoch(state.last_broker_epoch.0.saturating_add(1)));
     let last_broker_epoch = window.broker_epochs.small(state.last_broker_epoch);
-    ControllerView { image: window.image(&state.image), last_broker_epoch, old: None }
+    ControllerView { image: window.image(&state.image, in_progress), last_broker_epoch, old: None }
 }
 
 fn event_of(input: &ControllerInput, window: &mut Window) -> Option<(Node, Event)> {
@@ -102,9 +150,7 @@ fn event_of(input: &ControllerInput, window: &mut Window) -> Option<(Node, Event
 
 /// The model's brokers are there from the start. One that is new has no part in the partition, so
 /// its registration is no occasion for an unclean election that has been allowed meanwhile.
-fn policy(state: &ControllerState, input: &ControllerInput) -> Policy {
-    let is_new = matches!(input, ControllerInput::Register { broker, .. }
-        if !state.image.brokers.contains_key(broker));
+fn policy(state: &ControllerState, is_new: bool) -> Policy {
     let elr = if state.elr == Elr::On { trace::Elr::On } else { trace::Elr::Off };
     let allows = state.unclean == UncleanElection::Allowed && !is_new;
     Policy {

@@ -105,32 +105,23 @@ impl<'a> Merge<'a> {
     }
 
     fn take(&mut self, event: &Event, place: Place, highest: &mut u64) -> Result<(), Objection> {
-        let Event::Line(line) = event else {
-            return Err("the judge cannot follow this event".to_owned().into());
-        };
         let Process { broker, broker_epoch, ending, .. } = self.logs[place.log];
-        match *line {
-            Line::Restored(ref it) if Some(it.broker_epoch) != broker_epoch => {
-                return Err("the process has two broker epochs".to_owned().into());
-            }
-            Line::Created { index, .. }
-            | Line::Decided(Decision { index, .. })
-            | Line::Deleted { index, .. } => {
-                if index < *highest {
-                    return Err("it applies the metadata log out of order".to_owned().into());
-                }
-                *highest = index;
-            }
-            _ => {}
+        if matches!(event, Event::Line(Line::Restored(it)) if Some(it.broker_epoch) != broker_epoch)
+        {
+            return Err("the process has two broker epochs".to_owned().into());
         }
-        if let Some(id) = line.partition() {
+        if let Some(index) = event.index() {
+            if index < *highest {
+                return Err("it applies the metadata log out of order".to_owned().into());
+            }
+            *highest = index;
+        }
+        if let Some(id) = event.partition() {
             let unknown = || "no log has the creation of this partition".to_owned();
-            self.partitions.get_mut(&id).ok_or_else(unknown)?.judge(
-                broker,
-                line,
-                place,
-                &self.lives,
-            )?;
+            let partition = self.partitions.get_mut(&id).ok_or_else(unknown)?;
+            partition.judge(broker, event, place, &self.lives)?;
+        } else if matches!(event, Event::DiskReplaced) {
+            self.partitions.values_mut().for_each(|it| it.replace_disk(broker));
         } else {
             self.partitions.values().try_for_each(|it| it.may_end(broker, ending))?;
             self.partitions.values_mut().for_each(|it| it.end(broker, ending));
@@ -194,7 +185,14 @@ fn supplies(later: &Event, waiting: &Event) -> bool {
     if later.partition().is_some() && later.partition() != waiting.partition() {
         return false;
     }
-    let (Event::Line(waiting), Event::Line(later)) = (waiting, later) else { return false };
+    let (waiting, later) = match (waiting, later) {
+        (Event::Line(waiting), Event::Line(later)) => (waiting, later),
+        (Event::Line(Line::Step(Step { took, .. })), Event::Reassigned(later)) => {
+            return matches!(took, Input::Metadata { image, .. } if *image == later.shows.image);
+        }
+        (Event::Compacted(_), later) => return matches!(later, Event::Compactable(_)),
+        _ => return false,
+    };
     match (waiting, later) {
         (Line::Step(Step { took, .. }), Line::Step(later)) => match (took, &later.took) {
             (Input::Fetch { fetch: wanted, .. }, _) => later

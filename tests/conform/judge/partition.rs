@@ -1,14 +1,14 @@
 //! One partition across all logs: whether an event can be next, and what it passes on to others.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{Hash, Hasher as _};
 
-use klog::controller::{ControllerEffect, ControllerInput};
+use klog::controller::{ControllerEffect, ControllerInput, Reassignment};
 use klog::replica::io::{AlterPartitionResponse, Effect, FetchRequest, Input, RequestId};
-use klog::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
+use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
+use klog::witness::Event;
 use klog::witness::line::{Batch, ControllerState, Decision, Ending, Line, Restored, Role, Step};
-use xxhash_rust::xxh3::Xxh3Default;
 
+use super::images::{Images, digest};
 use super::network::Network;
 use super::records::Records;
 use super::replica::Replica;
@@ -22,10 +22,11 @@ pub struct Partition {
     /// The controller's events in the union of all logs, by index, and the digest of those judged.
     indexes: Vec<u64>,
     judged: Vec<u64>,
-    controller: Option<ControllerState>,
-    /// The digest of each image that was published.
-    images: Vec<u64>,
+    controller: Option<controller::State>,
+    images: Images,
     is_deleted: bool,
+    /// Whether its topic is compacted, or has been.
+    is_compactable: bool,
     replicas: BTreeMap<BrokerId, Replica>,
     /// The response that a replica's last step has left to be read.
     to_read: BTreeMap<BrokerId, (FetchRequest, Effect)>,
@@ -38,12 +39,6 @@ pub struct Partition {
     lowest_min_isr: Option<usize>,
 }
 
-fn digest(value: &impl Hash) -> u64 {
-    let mut hasher = Xxh3Default::new();
-    value.hash(&mut hasher);
-    hasher.finish()
-}
-
 impl Partition {
     pub fn new(indexes: BTreeSet<u64>) -> Self {
         Self { indexes: indexes.into_iter().collect(), ..Self::default() }
@@ -53,52 +48,87 @@ impl Partition {
     pub fn judge(
         &mut self,
         broker: BrokerId,
-        line: &Line,
+        event: &Event,
         place: Place,
         lives: &Lives,
     ) -> Result<(), Objection> {
-        match line {
-            Line::Restored(restored) => self.restore(broker, restored),
-            Line::Step(step) => self.step(broker, step, place),
-            Line::Read { request, batches, .. } => Ok(self.read(broker, *request, batches)?),
-            Line::Created { index, .. }
-            | Line::Decided(Decision { index, .. })
-            | Line::Deleted { index, .. } => self.apply(*index, line, lives),
-            Line::End { .. } | Line::Unmodelled { .. } => unreachable!("it is of no step"),
+        match (event, event.index()) {
+            (Event::Line(Line::Step(step)), _) => self.step(broker, step, place),
+            (Event::Line(Line::Read { request, batches, .. }), _) => {
+                Ok(self.read(broker, *request, batches)?)
+            }
+            (Event::Line(Line::Restored(restored)), _) => self.restore(broker, restored),
+            (Event::Compacted(compacted), _) => self.compact(broker, compacted.upto),
+            (Event::Removed(_), _) => self.remove(broker),
+            (Event::Compactable(_), _) => {
+                self.is_compactable = true;
+                Ok(())
+            }
+            (_, Some(index)) => self.apply(index, event, lives),
+            (_, None) => Err("the judge cannot follow this event".to_owned().into()),
         }
     }
 
     // ---- Replicas ----
 
     fn restore(&mut self, broker: BrokerId, restored: &Restored) -> Result<(), Objection> {
-        let image = self.controller.as_ref().map(|it| &it.image);
-        let registered = image.and_then(|it| it.brokers.get(&broker)).map(|it| it.epoch);
-        if registered < Some(restored.broker_epoch) {
+        let brokers = self.controller.as_ref().map(|it| &it.shows.image.brokers);
+        if brokers.and_then(|it| it.get(&broker)).map(|it| it.epoch) < Some(restored.broker_epoch) {
             return Err(Objection::NotYet("the controller has not assigned this broker epoch"));
         }
-        if image.is_some_and(|it| !it.partition.replicas.contains(&broker)) {
-            return Err("the broker is not in the assignment".to_owned().into());
-        }
+        let from = self.replicas.get(&broker).map_or(0, |it| it.newest_image);
+        let assigned = self.images.assigning(from, broker);
+        let at = assigned.ok_or(Objection::NotYet("the broker is not in the assignment"))?;
         let replica = self.replicas.entry(broker).or_insert_with(|| Replica::new(broker));
-        if restored.broker_epoch <= replica.state.broker_epoch {
-            return Err("it has been restored in this broker epoch before".to_owned().into());
-        }
+        replica.newest_image = at;
         if replica.restore(restored)? {
             self.have_lost_records.insert(broker);
         }
         Ok(())
     }
 
+    fn compact(&mut self, broker: BrokerId, upto: Offset) -> Result<(), Objection> {
+        if !self.is_compactable {
+            return Err(Objection::NotYet("it compacts a topic that is not to be compacted"));
+        }
+        let replica = self.replicas.get_mut(&broker).filter(|it| it.runs());
+        Ok(replica.ok_or_else(|| NOT_RESTORED.to_owned())?.compact(upto)?)
+    }
+
+    /// J9. A compacted log may also go while it is being added: it may have missed a tombstone.
+    fn remove(&mut self, broker: BrokerId) -> Result<(), Objection> {
+        let known = self.replicas.get(&broker);
+        let from = known.map_or(0, |it| it.newest_image);
+        let acts_in = known.filter(|it| it.runs()).and_then(|it| it.state.standing.role.epoch());
+        let spared = self.images.sparing(from, broker, acts_in).filter(|_| self.is_compactable);
+        let at = spared.into_iter().chain(self.images.dropping(from, broker)).min();
+        let at = at.or(self.is_deleted.then_some(from));
+        let at = at.ok_or(Objection::NotYet("it deletes a log that the partition counts on"))?;
+        let replica = self.replicas.entry(broker).or_insert_with(|| Replica::new(broker));
+        (replica.newest_image, replica.images_read) = (at, replica.images_read.max(at));
+        replica.remove();
+        self.to_read.remove(&broker);
+        Ok(())
+    }
+
+    pub fn replace_disk(&mut self, broker: BrokerId) {
+        if self.replicas.get_mut(&broker).is_some_and(Replica::replace_disk) {
+            self.have_lost_records.insert(broker);
+        }
+    }
+
     fn step(&mut self, broker: BrokerId, step: &Step, place: Place) -> Result<(), Objection> {
-        let replica = self.replicas.get_mut(&broker).filter(|it| it.ending.is_none());
-        let replica = replica.ok_or_else(|| "it takes a step before it is restored".to_owned())?;
+        let replica = self.replicas.get_mut(&broker).filter(|it| it.runs());
+        let replica = replica.ok_or_else(|| NOT_RESTORED.to_owned())?;
+        let mut in_progress = &Reassignment::default();
         match &step.took {
             Input::Metadata { image, .. } => {
-                let wanted = digest(image);
-                let skipped =
-                    self.images[replica.images_read..].iter().position(|it| *it == wanted);
                 let unknown = "the controller has not published this image since the one before";
-                replica.images_read += skipped.ok_or(Objection::NotYet(unknown))? + 1;
+                let at = self.images.find(replica.images_read, image);
+                let at = at.ok_or(Objection::NotYet(unknown))?;
+                (replica.images_read, replica.newest_image) =
+                    (at + 1, replica.newest_image.max(at));
+                in_progress = self.images.in_progress(at);
             }
             Input::AlterPartitionAnswer {
                 answer: AlterPartitionResponse::Refused(ErrorCode::UnknownTopicId),
@@ -108,7 +138,7 @@ impl Partition {
             _ => return Err(Objection::NotYet("this message was not sent, or was taken before")),
         }
         let epoch = replica.state.standing.role.epoch();
-        replica.step(step)?;
+        replica.step(step, in_progress)?;
         if let Role::Leader(leader) = &replica.state.standing.role
             && Some(leader.epoch) != epoch
         {
@@ -122,7 +152,30 @@ impl Partition {
             _ => 0,
         };
         same("has a number of checksums of", &step.crcs.len(), &batches)?;
-        let log = &replica.state.log;
+        if let Input::FetchAnswer { request, .. } = &step.took
+            && self.is_compactable
+        {
+            for effect in &step.did {
+                if let Effect::AppendReplicated { batches } = effect {
+                    replica.copy_cleaned(self.records.cleaned_in(
+                        request.offset,
+                        batches,
+                        &step.crcs,
+                    ));
+                }
+            }
+        }
+        Ok(self.note_records(broker, step, epoch)?)
+    }
+
+    /// What a step that began in this leader epoch has appended, acknowledged or left to be read.
+    fn note_records(
+        &mut self,
+        broker: BrokerId,
+        step: &Step,
+        epoch: Option<Epoch>,
+    ) -> Result<(), String> {
+        let log = &self.replicas[&broker].state.log;
         if let Input::Retry { base, records, .. } = step.took {
             self.records.check_retry(log, base, (records, step.crcs[0]))?;
         }
@@ -180,72 +233,90 @@ impl Partition {
     // ---- The controller ----
 
     /// The first log that has the event at an index is judged; the others must agree with it.
-    fn apply(&mut self, index: u64, line: &Line, lives: &Lives) -> Result<(), Objection> {
+    fn apply(&mut self, index: u64, event: &Event, lives: &Lives) -> Result<(), Objection> {
         let at = self.indexes.partition_point(|other| *other < index);
         match self.judged.get(at) {
-            Some(first) if *first == digest(line) => return Ok(()),
+            Some(first) if *first == digest(event) => return Ok(()),
             Some(_) => return Err(format!("another log differs at index {index}").into()),
             None if at > self.judged.len() => return Err(Objection::NotYet(EARLIER_INDEX)),
             None => {}
         }
-        match (line, &self.controller) {
-            (Line::Created { shows, .. }, None) => {
+        match (event, self.controller.clone()) {
+            (Event::Line(Line::Created { shows, .. }), None) => {
                 same("begins as", shows, &controller::created(shows)?)?;
-                self.images.push(digest(&shows.image));
-                self.controller = Some(shows.clone());
+                let in_progress = Reassignment::default();
+                self.images.publish(&shows.image, &in_progress);
+                self.controller = Some(controller::State { shows: shows.clone(), in_progress });
             }
-            (Line::Decided(decision), Some(before)) if !self.is_deleted => {
-                self.decide(decision, before.clone(), lives)?;
+            (Event::Line(Line::Decided(Decision { took, did, shows, .. })), Some(mut state))
+                if !self.is_deleted =>
+            {
+                self.admit(took, &state.shows, lives)?;
+                state.shows.unclean = shows.unclean;
+                let effects = controller::step(&mut state, took)?;
+                self.settle((shows, did), (state, &effects))?;
             }
-            (Line::Deleted { .. }, Some(_)) if !self.is_deleted => self.is_deleted = true,
+            (Event::Reassigned(it), Some(mut state)) if !self.is_deleted => {
+                state.shows.unclean = it.shows.unclean;
+                let effects = controller::reassign(&mut state, it.target.as_deref())?;
+                same("has the reassignment", &it.in_progress, &state.in_progress)?;
+                self.settle((&it.shows, &it.did), (state, &effects))?;
+            }
+            (Event::Line(Line::Deleted { .. }), Some(_)) if !self.is_deleted => {
+                self.is_deleted = true;
+            }
             _ => return Err("the partition does not exist, or is created twice".to_owned().into()),
         }
-        if let Some(ControllerState { image, .. }) = &self.controller {
-            let min_isr = image.partition.replicas.len().min(image.partition.min_isr as usize);
+        if let Some(partition) = self.controller.as_ref().map(|it| &it.shows.image.partition) {
+            let min_isr = partition.replicas.len().min(partition.min_isr as usize);
             self.lowest_min_isr = Some(self.lowest_min_isr.unwrap_or(min_isr).min(min_isr));
         }
-        self.judged.push(digest(line));
+        self.judged.push(digest(event));
         Ok(())
     }
 
-    fn decide(
+    /// What an input of the controller needs of the brokers.
+    fn admit(
         &mut self,
-        Decision { took, did, shows, .. }: &Decision,
-        mut state: ControllerState,
+        input: &ControllerInput,
+        before: &ControllerState,
         lives: &Lives,
     ) -> Result<(), Objection> {
-        let before = state.image.clone();
-        match took {
+        match input {
             ControllerInput::AlterPartition { request, .. }
                 if !self.network.deliver_proposal(request) =>
             {
-                return Err(Objection::NotYet("this proposal was not sent, or was taken before"));
+                Err(Objection::NotYet("this proposal was not sent, or was taken before"))
             }
             &ControllerInput::Register { broker, clean_shutdown } => {
-                let old = before.brokers.get(&broker).map(|it| it.epoch);
-                if let Some(life) = old.and_then(|old| lives.get(&(broker, old))) {
-                    self.succeed(broker, *life, clean_shutdown == old)?;
-                }
+                let old = before.image.brokers.get(&broker).map(|it| it.epoch);
+                let life = old.and_then(|old| lives.get(&(broker, old)));
+                life.map_or(Ok(()), |life| self.succeed(broker, *life, clean_shutdown == old))
             }
-            _ => {}
+            _ => Ok(()),
         }
-        state.unclean = shows.unclean;
-        let effects = controller::step(&mut state, took)?;
-        same("has the controller", shows, &state)?;
-        same("has the controller do", did, &effects)?;
+    }
+
+    /// Compares a logged step of the controller with the model's, and passes on its effects.
+    fn settle(
+        &mut self,
+        (shows, did): (&ControllerState, &[ControllerEffect]),
+        (state, effects): (controller::State, &[ControllerEffect]),
+    ) -> Result<(), String> {
+        same("has the controller", shows, &state.shows)?;
+        same("has the controller do", &did, &effects)?;
         for effect in did {
             self.network.send_response(effect);
             if let ControllerEffect::Metadata(image) = effect {
-                self.images.push(digest(image));
+                self.images.publish(image, &state.in_progress);
             }
         }
-        let (before, after) = (before.partition, &state.image.partition);
-        if let Some(leader) = after.leader.filter(|_| after.leader_epoch != before.leader_epoch) {
+        let before = self.controller.replace(state).expect("it exists").shows.image.partition;
+        if let Some(leader) = shows.image.partition.leader.filter(|it| before.leader != Some(*it)) {
             self.elections += 1;
             let is_clean = before.isr.contains(&leader) || before.elr.contains(&leader);
             self.has_elected_uncleanly |= !is_clean;
         }
-        self.controller = Some(state);
         Ok(())
     }
 
@@ -262,7 +333,7 @@ impl Partition {
         }
         let replica =
             self.replicas.get_mut(&broker).filter(|_| has_marker && ending != Ending::Stop);
-        match replica {
+        match replica.filter(|it| !it.is_removed()) {
             Some(replica) if replica.has_resigned => replica.ending = Some(Ending::Stop),
             Some(_) => return Err("the broker has a marker, but did not stop".to_owned().into()),
             None => {}
@@ -289,6 +360,8 @@ impl Partition {
         }
     }
 }
+
+const NOT_RESTORED: &str = "it takes a step before it is restored";
 
 /// Not a fault of the log that waits for it.
 pub const EARLIER_INDEX: &str = "another log has an earlier step of this controller";

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use klog::replica::io::ReadRange;
+use klog::replica::io::{BatchShape, ReadRange};
 use klog::types::{Epoch, Offset};
 use klog::witness::line::Batch;
 
@@ -88,22 +88,50 @@ impl Records {
 
     /// The batch that has the record at this offset of this log.
     fn at(&self, log: &Log, offset: Offset) -> Option<Batch> {
-        let epoch = log.epoch_at(offset)?;
+        self.produced(log.epoch_at(offset)?, offset)
+    }
+
+    fn produced(&self, epoch: Epoch, offset: Offset) -> Option<Batch> {
         let batches = &self.epochs.get(&epoch)?.batches;
         let &Produced { base, next, crc, .. } =
             batches.get(batches.partition_point(|it| it.next <= offset))?;
         Some(Batch { base, next, epoch, crc })
     }
 
-    /// What is read is the range or a prefix of it, as it was produced.
+    /// What is read is the range or a prefix of it, as it was produced. Where the log is cleaned, a
+    /// batch may have other bytes, and may be missing unless it begins a leader epoch.
     pub fn check_read(&self, log: &Log, range: ReadRange, read: &[Batch]) -> Result<(), String> {
         let mut offset = range.from;
         for batch in read {
-            let expected = self.at(log, offset).filter(|it| it.next <= range.upto);
+            if offset < batch.base && batch.base <= log.cleaned {
+                let gap = offset.max(Offset(log.offsets.start.0 + 1))..batch.base;
+                if let Some((epoch, _)) = log.epochs.iter().find(|it| gap.contains(&it.1)) {
+                    return Err(format!("it reads past the first batch of leader epoch {epoch}"));
+                }
+                offset = batch.base;
+            }
+            let mut expected = self.at(log, offset).filter(|it| it.next <= range.upto);
+            if let Some(expected) = expected.as_mut().filter(|it| it.base < log.cleaned) {
+                expected.crc = batch.crc;
+            }
             same("reads the batch", &Some(*batch), &expected)?;
             offset = batch.next;
         }
         Ok(())
+    }
+
+    /// How far these batches, fetched at `from`, differ from what was produced.
+    pub fn cleaned_in(&self, from: Offset, batches: &[BatchShape], crcs: &[u32]) -> Offset {
+        let (mut offset, mut cleaned) = (from, Offset(0));
+        for (&BatchShape { base, next, epoch }, &crc) in batches.iter().zip(crcs) {
+            if self.produced(epoch, base) != Some(Batch { base, next, epoch, crc }) {
+                cleaned = next;
+            } else if offset < base {
+                cleaned = base;
+            }
+            offset = next;
+        }
+        cleaned
     }
 
     /// Whether this leader took office without the batch of `epoch` that ends at `next`.

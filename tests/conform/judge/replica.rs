@@ -1,11 +1,13 @@
 //! One replica through all its incarnations: each logged step and each recovery against the model.
 
-use klog::replica::io::{AlterPartitionRequest, BrokerState, Effect, FetchRequest, Input};
+use klog::controller::Reassignment;
+use klog::replica::io::{
+    AlterPartitionRequest, BrokerState, Effect, FetchRequest, FetchResponse, Input,
+};
 use klog::types::{BrokerId, Offset};
-use klog::witness::line::{Ending, EpochsDigest, Offsets, Restored, Role, Standing, Step};
-use klog_model::node::Event;
-use klog_trace::action::CONTROLLER;
+use klog::witness::line::{Ending, Restored, Role, Step};
 
+use super::recovery::{Disk, Removal};
 use super::same;
 use super::state::{Log, State};
 use super::steps::Stepper;
@@ -16,17 +18,17 @@ pub struct Replica {
     fetch_max_bytes: u32,
     /// The worst end since it last ran; `None` while it runs.
     pub ending: Option<Ending>,
-    /// The log before the last step, if that step's writes may not be complete.
-    before_writes: Option<Log>,
-    /// No checkpoint is above it.
-    highest_hw: Offset,
+    disk: Disk,
     /// Whether its last image says that its broker is not active, and so leads nothing.
     pub has_resigned: bool,
-    /// How many of the controller's images are behind it.
+    /// How many of the controller's images are behind its process.
     pub images_read: usize,
-    /// Its fetches and its proposal that have neither got a response nor been lost.
+    /// The place of the newest image that any of its processes has acted on.
+    pub newest_image: usize,
+    /// The requests of its process that have neither got a response nor been lost. A replica has
+    /// one proposal at a time, but that of a removed one outlasts it.
     fetches: Vec<(BrokerId, FetchRequest)>,
-    proposal: Option<AlterPartitionRequest>,
+    proposals: Vec<AlterPartitionRequest>,
 }
 
 impl Replica {
@@ -36,11 +38,20 @@ impl Replica {
         Self { state, ending: Some(Ending::Crash), ..Self::default() }
     }
 
-    pub fn step(&mut self, step: &Step) -> Result<(), String> {
+    pub fn runs(&self) -> bool {
+        self.ending.is_none() && !self.is_removed()
+    }
+
+    pub fn is_removed(&self) -> bool {
+        self.disk.removal.is_some()
+    }
+
+    /// `in_progress` belongs to the image, if the step takes one.
+    pub fn step(&mut self, step: &Step, in_progress: &Reassignment) -> Result<(), String> {
         self.take(&step.took)?;
         let (log, standing) = (self.state.log.clone(), self.state.standing.clone());
         let (state, fetch_max_bytes) = (&mut self.state, self.fetch_max_bytes);
-        let effects = Stepper { state, fetch_max_bytes }.step(&step.took);
+        let effects = Stepper { state, fetch_max_bytes, in_progress }.step(&step.took);
         for at in 0..effects.len().max(step.did.len()) {
             same("does", &step.did.get(at), &effects.get(at))?;
         }
@@ -56,17 +67,54 @@ impl Replica {
             same("is", shown, &state.standing)?;
         }
         if state.standing.role != Role::Failed {
-            let bounds = |log: &Log| (log.offsets.start, log.offsets.leo);
-            self.before_writes = (bounds(&log) != bounds(&state.log)).then_some(log);
+            self.note_writes(step, log);
         }
-        self.highest_hw = self.highest_hw.max(state.log.offsets.hw);
+        self.disk.highest_hw = self.disk.highest_hw.max(self.state.log.offsets.hw);
         for effect in effects {
             match effect {
                 Effect::SendFetch { to, fetch } => self.fetches.push((to, fetch)),
-                Effect::SendAlterPartition(proposal) => self.proposal = Some(proposal),
+                Effect::SendAlterPartition(proposal) => self.proposals.push(proposal),
                 _ => {}
             }
         }
+        Ok(())
+    }
+
+    /// Keeps the logs that a crash in this step may leave. A follower appends before it deletes.
+    fn note_writes(&mut self, step: &Step, before: Log) {
+        self.disk.before_writes.clear();
+        if let Input::FetchAnswer { now_ms, from, request, ref answer } = step.took
+            && step.did.iter().any(|it| matches!(it, Effect::AdvanceLogStart { .. }))
+        {
+            let answer = FetchResponse { log_start: None, ..answer.clone() };
+            let (standing, in_progress) = (self.state.standing.clone(), &Reassignment::default());
+            let state = &mut State { log: before.clone(), standing, ..State::default() };
+            (state.id, state.broker_epoch) = (self.state.id, self.state.broker_epoch);
+            let appends = Input::FetchAnswer { now_ms, from, request, answer };
+            Stepper { state, fetch_max_bytes: 0, in_progress }.step(&appends);
+            self.disk.before_writes.push(state.log.clone());
+        }
+        let bounds = |log: &Log| (log.offsets.start, log.offsets.leo);
+        if bounds(&before) != bounds(&self.state.log) {
+            self.disk.before_writes.push(before);
+        }
+    }
+
+    /// It has copied batches that a cleaner had changed, or the gaps that one had left.
+    pub fn copy_cleaned(&mut self, upto: Offset) {
+        let all = self.disk.before_writes.iter_mut().chain([&mut self.state.log]);
+        all.for_each(|log| log.cleaned = log.cleaned.max(upto.min(log.offsets.leo)));
+    }
+
+    /// Only what is committed is compacted.
+    pub fn compact(&mut self, upto: Offset) -> Result<(), String> {
+        let log = &mut self.state.log;
+        if upto > log.offsets.hw {
+            let hw = log.offsets.hw;
+            return Err(format!("it compacts up to {upto}, above its high watermark {hw}"));
+        }
+        log.cleaned = log.cleaned.max(upto);
+        self.disk.before_writes.clear();
         Ok(())
     }
 
@@ -85,7 +133,8 @@ impl Replica {
                 self.fetches.swap_remove(at.ok_or(NOT_AWAITED)?);
             }
             Input::AlterPartitionAnswer { proposal, .. } => {
-                self.proposal.take_if(|it| it == proposal).ok_or(NOT_AWAITED)?;
+                let at = self.proposals.iter().position(|it| it == proposal);
+                self.proposals.swap_remove(at.ok_or(NOT_AWAITED)?);
             }
             Input::Metadata { image, .. } => {
                 let own = image.brokers.get(&self.state.id);
@@ -104,6 +153,20 @@ impl Replica {
         Ok(())
     }
 
+    /// Its broker begins to delete its log, and the checkpoint of it.
+    pub fn remove(&mut self) {
+        if self.disk.removal.replace(Removal::Begun) == Some(Removal::Done) {
+            (self.state.log, self.disk.before_writes) = (Log::default(), Vec::new());
+        }
+        self.ending = self.ending.max(Some(Ending::Crash));
+    }
+
+    /// Returns whether it had any records.
+    pub fn replace_disk(&mut self) -> bool {
+        let was_there = self.disk.removal.replace(Removal::Done).is_none();
+        was_there && self.state.log.offsets.leo > Offset(0)
+    }
+
     /// Its process has ended, which need not be the one that it last ran in.
     pub fn end(&mut self, how: Ending) {
         match self.ending {
@@ -111,59 +174,32 @@ impl Replica {
             Some(Ending::Stop) => {}
             Some(earlier) => self.ending = Some(earlier.max(how)),
         }
+        if let Some(removal @ Removal::Begun) = &mut self.disk.removal {
+            *removal = if how == Ending::Stop { Removal::Done } else { Removal::Interrupted };
+        }
     }
 
     /// Returns whether records are gone that it had written.
     pub fn restore(&mut self, restored: &Restored) -> Result<bool, String> {
-        let ending = self.ending.ok_or("it is restored while it runs")?;
-        let mut log = self.state.log.clone();
-        let mut written = log.offsets.leo;
-        if let Some(before) = self.before_writes.take().filter(|_| ending != Ending::Stop) {
-            // The log is the longer of the two, or a part of it.
-            let is_before = if before.offsets.start == log.offsets.start {
-                before.offsets.leo > written
-            } else {
-                before.offsets.start == restored.log.start
-            };
-            written = written.min(before.offsets.leo);
-            if is_before {
-                log = Log {
-                    offsets: Offsets { flushed: log.offsets.flushed, ..before.offsets },
-                    ..before
-                };
-            }
-        }
-        let least = if ending == Ending::PowerLoss { log.offsets.flushed } else { written };
-        let keep = restored.log.leo.min(log.offsets.leo).max(least.min(log.offsets.leo));
-        let checkpoint = restored.log.hw.min(self.highest_hw);
-        let state = recovered(self.state.id, log, ending, keep, checkpoint);
-        let what = format!("recovers from the end {} with", super::json(&ending));
-        let logged = (restored.log, restored.epochs);
-        same(&what, &logged, &(state.log.offsets, state.standing.epochs))?;
         let Restored { broker_epoch, lag_max_ms, fetch_max_bytes, .. } = *restored;
-        let state = State { broker_epoch, lag_max_ms, ..state };
-        *self = Self { state, fetch_max_bytes, highest_hw: self.highest_hw, ..Self::default() };
-        Ok(keep < written)
+        let is_hosted_again =
+            broker_epoch == self.state.broker_epoch && self.disk.removal == Some(Removal::Begun);
+        if broker_epoch <= self.state.broker_epoch && !is_hosted_again {
+            return Err("it has been restored in this broker epoch before".to_owned());
+        }
+        let ending = self.ending.ok_or("it is restored while it runs")?;
+        let (state, has_lost) =
+            self.disk.recover((self.state.id, &self.state.log), ending, restored)?;
+        let (before, state) = (std::mem::take(self), State { broker_epoch, lag_max_ms, ..state });
+        let disk = Disk { highest_hw: before.disk.highest_hw, ..Disk::default() };
+        let newest_image = before.newest_image;
+        *self = Self { state, fetch_max_bytes, disk, newest_image, ..Self::default() };
+        if is_hosted_again {
+            (self.state.now_ms, self.images_read) = (before.state.now_ms, before.images_read);
+            (self.fetches, self.proposals) = (before.fetches, before.proposals);
+        }
+        Ok(has_lost)
     }
-}
-
-/// The model's broker after this end and a restart.
-fn recovered(id: BrokerId, log: Log, ending: Ending, keep: Offset, checkpoint: Offset) -> State {
-    let standing = Standing { epochs: EpochsDigest::of(&log.epochs), ..Standing::default() };
-    let mut state = State { id, log, standing, ..State::default() };
-    let mut reaction = state.before(|window| {
-        window.offsets.small(checkpoint);
-        let keep = window.offsets.small(keep);
-        // A write that a crash has cut short is to the model a power loss that takes no more.
-        (CONTROLLER, if ending == Ending::Stop { Event::Stop } else { Event::PowerLoss { keep } })
-    });
-    reaction.view.hw_checkpoint = reaction.window.offsets.small(checkpoint);
-    reaction.run().for_each(drop);
-    reaction.event = Event::Restart;
-    reaction.run().for_each(drop);
-    state.adopt(&reaction);
-    state.log.offsets.flushed = state.log.offsets.start;
-    state
 }
 
 fn time_of(input: &Input) -> Option<i64> {

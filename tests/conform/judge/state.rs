@@ -20,6 +20,9 @@ use super::window::{Window, sent};
 pub struct Log {
     pub offsets: Offsets,
     pub epochs: Rc<[(Epoch, Offset)]>,
+    /// Below it a batch may be missing or rewritten: a cleaner has passed, here or at the replica
+    /// that this one has copied.
+    pub cleaned: Offset,
 }
 
 /// A delayed produce.
@@ -232,6 +235,7 @@ impl State {
             [view.log_start, view.log.len() as u8, view.hw].map(|it| window.offsets.real(it));
         let flushed = self.log.offsets.flushed.min(leo);
         self.log.offsets = Offsets { start, leo, hw, flushed };
+        self.log.cleaned = self.log.cleaned.min(leo);
         let (cache, after) =
             (&self.log.epochs, view.epochs.iter().map(|it| window.real_entry(*it)));
         if !after.clone().eq(shown.iter().map(|at| cache[*at])) {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use klog::controller::Reassignment;
 use klog::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BatchShape, Effect, FetchRequest, FetchResponse,
     Input, MetadataImage, OffsetSpec, ReadRange, RequestId,
@@ -24,6 +25,8 @@ const EPOCHS_AT_ONCE: usize = 32;
 pub struct Stepper<'a> {
     pub state: &'a mut State,
     pub fetch_max_bytes: u32,
+    /// Belongs to the image, if the input is one.
+    pub in_progress: &'a Reassignment,
 }
 
 impl Stepper<'_> {
@@ -70,6 +73,13 @@ impl Stepper<'_> {
             }
             Input::ListOffset { request, current_epoch, wanted } => {
                 vec![self.list_offset(request, current_epoch, wanted)]
+            }
+            // That of a replica which this broker has removed since.
+            Input::AlterPartitionAnswer { ref proposal, .. }
+                if self.state.standing.proposed_at
+                    != Some((proposal.leader_epoch, proposal.partition_epoch)) =>
+            {
+                Vec::new()
             }
             Input::AlterPartitionAnswer { ref proposal, ref answer, .. } => {
                 self.take(|window| (CONTROLLER, response_event(proposal, answer, window)))
@@ -180,7 +190,18 @@ impl Stepper<'_> {
         if image.brokers.get(&self.state.id).is_none_or(|it| it.epoch != self.state.broker_epoch) {
             return Vec::new();
         }
-        self.take(|window| (CONTROLLER, Event::Metadata(Arc::new(window.image(image)))))
+        let (in_progress, log) = (self.in_progress, &self.state.log);
+        let event =
+            |it: &mut Window| (CONTROLLER, Event::Metadata(Arc::new(it.image(image, in_progress))));
+        if image.partition.replicas.contains(&self.state.id) {
+            return self.take(event);
+        }
+        // J9: it resigns before it deletes its log.
+        let had_log = log.offsets.leo > Offset(0) || !log.epochs.is_empty();
+        let mut effects = self.react(self.state.before(event));
+        let start_at = self.state.log.offsets.leo;
+        effects.extend(had_log.then_some(Effect::TruncateFully { start_at }));
+        effects
     }
 
     /// D6: to the model the broker has crashed. It only rejects what waits.
@@ -373,11 +394,11 @@ impl Stepper<'_> {
         fetch: &FetchRequest,
         answer: &FetchResponse,
     ) -> Vec<Effect> {
-        let runs = answer.batches.chunk_by(|one, other| one.epoch == other.epoch);
-        let runs: Vec<_> = runs.map(|run| (run[0].epoch, run[run.len() - 1].next)).collect();
         let restart = self.restart_for(fetch, answer);
-        let (before, mut rest) = (self.state.log.offsets, &runs[..]);
+        let before = self.state.log.offsets;
         let mut at = (fetch.current_epoch.unwrap_or_default(), restart.unwrap_or(fetch.offset));
+        let runs = self.runs_without_gaps(at, &answer.batches);
+        let mut rest = &runs[..];
         loop {
             let (runs, later) = rest.split_at(rest.len().min(EPOCHS_AT_ONCE));
             let messages = self.react(self.state.before(|window| {
@@ -392,6 +413,27 @@ impl Stepper<'_> {
         }
     }
 
+    /// Each epoch of the response to the fetch `at` an epoch and an offset, with its end. The
+    /// model's logs have no gaps, so one that compaction has left counts to the epoch before it, if
+    /// there is one.
+    fn runs_without_gaps(
+        &self,
+        at: (Epoch, Offset),
+        batches: &[BatchShape],
+    ) -> Vec<(Epoch, Offset)> {
+        let mut runs = Vec::<(Epoch, Offset)>::new();
+        for run in batches.chunk_by(|one, other| one.epoch == other.epoch) {
+            let BatchShape { base, epoch, .. } = run[0];
+            if epoch <= at.0 && at.1 < base {
+                let newest = self.state.log.epochs.last().filter(|it| it.0 < epoch);
+                let before = runs.pop().or(newest.copied());
+                runs.extend(before.map(|it| (it.0, base)));
+            }
+            runs.push((epoch, run[run.len() - 1].next));
+        }
+        runs
+    }
+
     /// G1: the model has no batches. An empty log that begins within the first of a current
     /// response begins anew at that batch, and then takes the model's step.
     fn restart_for(&mut self, fetch: &FetchRequest, answer: &FetchResponse) -> Option<Offset> {
@@ -401,7 +443,7 @@ impl Stepper<'_> {
         let base = Some(first.base)
             .filter(|it| *it < fetch.offset && log.offsets.start == fetch.offset)?;
         log.offsets = Offsets { start: base, leo: base, hw: base, flushed: base };
-        log.epochs = [].into();
+        (log.epochs, log.cleaned) = ([].into(), Offset(0));
         Some(base)
     }
 }

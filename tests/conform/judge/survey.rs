@@ -10,6 +10,7 @@ use klog::witness::line::{Decision, Ending, Header, Line};
 use klog::witness::{Event, PartitionId, file_name};
 
 use super::Finding;
+use super::controller::MAX_TARGET;
 use super::files::Reader;
 use super::memory::ProcessLog;
 use super::window::MAX_BROKERS;
@@ -139,6 +140,10 @@ impl<'a> Survey<'a> {
                 took: ControllerInput::Register { broker, .. },
                 ..
             })) => vec![*broker],
+            Event::Reassigned(it) if it.target.as_ref().is_some_and(|it| it.len() > MAX_TARGET) => {
+                let what = format!("the judge cannot follow more than {MAX_TARGET} replicas here");
+                return Err(finding(format!("{what}; reassign to fewer")));
+            }
             Event::Line(Line::Decided(_) | Line::Deleted { .. }) | Event::Reassigned(_) => {
                 Vec::new()
             }

@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klog::controller::Reassignment;
 use klog::replica::io::{
     AlterPartitionRequest, BrokerImage, BrokerState, MetadataImage, PartitionImage,
 };
@@ -60,7 +61,10 @@ pub struct Window {
     pub epochs: Scale<Epoch>,
     pub partition_epochs: Scale<PartitionEpoch>,
     pub broker_epochs: Scale<BrokerEpoch>,
-    brokers: Scale<BrokerId>,
+    /// Each with its place in `first`.
+    brokers: Scale<(u8, BrokerId)>,
+    /// These brokers come before all others, in this order. The model's targets are ascending.
+    pub first: Vec<BrokerId>,
     /// Min ISR is compared with counts, so it is ranked only where it exceeds them all.
     large_min_isrs: Scale<u32>,
 }
@@ -75,6 +79,7 @@ impl Window {
             partition_epochs: Scale::of([PartitionEpoch(0)]),
             broker_epochs: Scale::of([UNREGISTERED.epoch]),
             brokers: Scale::of([]),
+            first: Vec::new(),
             large_min_isrs: Scale(Vec::new()),
         };
         convert(&mut window);
@@ -91,11 +96,15 @@ impl Window {
     // ---- To the model ----
 
     pub fn node(&mut self, broker: BrokerId) -> Node {
-        self.brokers.small(broker) + 1
+        let place = self.first.iter().position(|id| *id == broker);
+        self.brokers.small((place.map_or(u8::MAX, |it| it as u8), broker)) + 1
     }
 
-    pub fn nodes<'a>(&mut self, brokers: impl IntoIterator<Item = &'a BrokerId>) -> Vec<Node> {
-        brokers.into_iter().map(|id| self.node(*id)).collect()
+    /// Ascending.
+    pub fn nodes(&mut self, brokers: &BTreeSet<BrokerId>) -> Vec<Node> {
+        let mut nodes: Vec<_> = brokers.iter().map(|id| self.node(*id)).collect();
+        nodes.sort_unstable();
+        nodes
     }
 
     pub fn min_isr(&mut self, real: u32) -> u8 {
@@ -117,9 +126,9 @@ impl Window {
     /// One for each broker of the window.
     pub fn registry(&mut self, real: &BTreeMap<BrokerId, BrokerImage>) -> Vec<view::BrokerState> {
         for id in real.keys() {
-            self.brokers.small(*id);
+            self.node(*id);
         }
-        let state = |id| {
+        let state = |(_, id): &(u8, BrokerId)| {
             let image = real.get(id).unwrap_or(&UNREGISTERED);
             let state = match image.state {
                 BrokerState::Active => Session::Active,
@@ -131,8 +140,14 @@ impl Window {
         self.brokers.0.iter().map(state).collect()
     }
 
-    pub fn image(&mut self, MetadataImage { partition, brokers }: &MetadataImage) -> Image {
-        let (replicas, brokers) = (self.nodes(&partition.replicas), self.registry(brokers));
+    pub fn image(&mut self, image: &MetadataImage, in_progress: &Reassignment) -> Image {
+        let partition = &image.partition;
+        let assignment = Assignment {
+            replicas: partition.replicas.iter().map(|id| self.node(*id)).collect(),
+            adding: self.nodes(&in_progress.adding),
+            removing: self.nodes(&in_progress.removing),
+        };
+        let brokers = self.registry(&image.brokers);
         Image {
             leader: partition.leader.map(|id| self.node(id)),
             leader_epoch: self.epochs.small(partition.leader_epoch),
@@ -141,7 +156,7 @@ impl Window {
             elr: self.nodes(&partition.elr),
             last_leader: partition.last_leader.map(|id| self.node(id)),
             min_isr: self.min_isr(partition.min_isr),
-            assignment: Assignment::of(replicas).unless_all(brokers.len() as Node),
+            assignment: assignment.unless_all(brokers.len() as Node),
             brokers,
         }
     }
@@ -158,7 +173,7 @@ impl Window {
     // ---- From the model ----
 
     pub fn broker(&self, node: Node) -> BrokerId {
-        self.brokers.real(node - 1)
+        self.brokers.real(node - 1).1
     }
 
     pub fn real_brokers(&self, nodes: &[Node]) -> BTreeSet<BrokerId> {
@@ -190,8 +205,13 @@ impl Window {
             };
             BrokerImage { epoch: self.broker_epochs.real(it.epoch), state }
         };
-        let all = self.brokers.0.iter().copied().zip(known.iter().map(image));
+        let all = self.brokers.0.iter().map(|it| it.1).zip(known.iter().map(image));
         all.filter(|it| it.1 != UNREGISTERED).collect()
+    }
+
+    pub fn real_reassignment(&self, image: &Image) -> Reassignment {
+        let Assignment { adding, removing, .. } = image.assigned();
+        Reassignment { adding: self.real_brokers(&adding), removing: self.real_brokers(&removing) }
     }
 
     pub fn real_image(&self, image: &Image) -> MetadataImage {

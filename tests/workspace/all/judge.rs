@@ -2,6 +2,8 @@
 
 mod abuse;
 mod changes;
+mod compaction;
+mod reassignment;
 mod shell;
 mod walks;
 
@@ -15,7 +17,7 @@ use klog::client::Connection;
 use klog::log::batch::{self, NewRecord};
 use klog::types::{BrokerId, ErrorCode};
 use klog::wire;
-use klog::witness::{End, Witness, end_log};
+use klog::witness::{End, Witness, end_log, replace_disk};
 use klog_conform::judge::judge;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -144,6 +146,10 @@ fn the_end_of_a_killed_process_cuts_a_torn_line_and_spares_a_running_one() {
     stopping.of((wire::TopicId::default(), 0)).deleted(1);
     assert_eq!(last(3), r#"{"end":{"how":"stop","events":1}}"#);
     assert_eq!(fs::read_to_string(path(3)).unwrap().lines().count(), 3);
+    drop(stopping);
+    replace_disk(folder.path(), id).unwrap();
+    let end = "\n\"disk-replaced\"\n{\"end\":{\"how\":\"stop\",\"events\":2}}\n";
+    assert!(fs::read_to_string(path(3)).unwrap().ends_with(end));
 }
 
 /// Whether this broker acknowledges a record.

@@ -8,9 +8,9 @@ use klog_conform::judge::JudgeError;
 
 use super::shell::{BROKERS, LAG_MS, Response, Shell};
 
-const LEADER: BrokerId = BROKERS[0];
-const FOLLOWER: BrokerId = BROKERS[1];
-const THIRD: BrokerId = BROKERS[2];
+pub const LEADER: BrokerId = BROKERS[0];
+pub const FOLLOWER: BrokerId = BROKERS[1];
+pub const THIRD: BrokerId = BROKERS[2];
 const NOT_SENT: &str = "was not sent, or was taken before";
 
 /// Two committed batches, and two that only the leader has.
@@ -23,7 +23,7 @@ fn busy() -> Shell {
 
 /// `run` is allowed if it is told to be honest, and otherwise refused with these words.
 #[track_caller]
-fn only_honestly(words: &str, run: impl Fn(&mut Shell, bool)) {
+pub fn only_honestly(words: &str, run: impl Fn(&mut Shell, bool)) {
     let verdict = |is_honest| {
         let mut shell = busy();
         run(&mut shell, is_honest);
@@ -67,6 +67,19 @@ fn a_response_is_a_prefix_of_what_was_produced() {
         response.batches[0].1[17] ^= u8::from(!is_honest);
         shell.receive(response);
     });
+}
+
+#[test]
+fn a_follower_gets_a_prefix_of_what_was_read() {
+    for kept in [0, 1] {
+        only_honestly(NOT_SENT, |shell, is_honest| {
+            let mut response = serve(shell, 2);
+            let kept = if is_honest { 0..kept } else { 1..2 };
+            response.batches = response.batches[kept.clone()].to_vec();
+            response.answer.batches = response.answer.batches[kept].to_vec();
+            shell.receive(response);
+        });
+    }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The real cores and witnesses under a shell that a test controls, and can make misbehave.
 
 use std::collections::BTreeMap;
+use std::sync::mpsc::{self, Receiver};
 
 use klog::controller::{Controller, ControllerEffect, ControllerInput, Elr};
 use klog::log::batch::{self, NewRecord};
@@ -11,9 +12,9 @@ use klog::replica::io::{
 use klog::replica::{Config, Replica};
 use klog::types::{BrokerEpoch, BrokerId, Offset};
 use klog::wire::TopicId;
-use klog::witness::{End, PartitionId, Watch, Witness, end_log};
-use klog_conform::judge::{Allowed, JudgeError, judge};
-use tempfile::TempDir;
+use klog::witness::line::Ending;
+use klog::witness::{End, Event, PartitionId, Watch, Witness};
+use klog_conform::judge::{Allowed, JudgeError, ProcessLog, judge, judge_in_memory, write_logs};
 
 /// Not the model's numbers, and not ascending.
 pub const BROKERS: [BrokerId; 3] = [BrokerId(700), BrokerId(0), BrokerId(31)];
@@ -21,7 +22,8 @@ pub const LAG_MS: i64 = 100;
 const PARTITION: PartitionId = (TopicId([1; 16]), 0);
 
 pub struct Shell {
-    folder: TempDir,
+    /// Of the processes that have ended.
+    logs: Vec<ProcessLog>,
     pub controller: Controller,
     pub brokers: BTreeMap<BrokerId, Broker>,
     pub now_ms: i64,
@@ -31,7 +33,9 @@ pub struct Shell {
 
 pub struct Broker {
     /// `None` while it is down.
-    pub witness: Option<Witness>,
+    process: Option<(Witness, Receiver<Event>)>,
+    /// Else `replica` is what is left of an earlier one.
+    pub is_hosted: bool,
     pub replica: Replica,
     pub batches: Vec<(BatchShape, Vec<u8>)>,
     image: Option<MetadataImage>,
@@ -52,8 +56,13 @@ pub struct Response {
 
 impl Broker {
     pub fn watch(&self) -> Watch<'_> {
-        self.witness.as_ref().expect("it runs").of(PARTITION)
+        self.process.as_ref().expect("it runs").0.of(PARTITION)
     }
+}
+
+fn process() -> (Witness, Receiver<Event>) {
+    let (sender, events) = mpsc::channel();
+    (Witness::to(move |event| drop(sender.send(event))), events)
 }
 
 fn bytes(batches: &[(BatchShape, Vec<u8>)]) -> Vec<u8> {
@@ -64,22 +73,39 @@ impl Shell {
     /// Three brokers with min ISR 2. The first leads.
     pub fn new() -> Self {
         let controller = Controller::new(BROKERS.to_vec(), 2, Elr::On);
-        let (folder, brokers) = (tempfile::tempdir().unwrap(), BTreeMap::new());
-        let mut shell = Self { folder, controller, brokers, now_ms: 1 << 40, count: 0 };
+        let (logs, brokers) = (Vec::new(), BTreeMap::new());
+        let mut shell = Self { logs, controller, brokers, now_ms: 1 << 40, count: 0 };
         for id in BROKERS {
-            let witness = Witness::create(shell.folder.path(), id).unwrap();
-            witness.of(PARTITION).created(0, &shell.controller);
-            shell.restore(id, witness, Vec::new(), Offset(0));
+            let shape = LogShape { start: Offset(0), leo: Offset(0), epochs: Vec::new() };
+            let broker = Broker {
+                process: Some(process()),
+                is_hosted: false,
+                replica: Replica::restore(id, Config::new(shell.epoch(id)), shape, None),
+                batches: Vec::new(),
+                image: None,
+                fetch: None,
+                proposal: None,
+            };
+            broker.watch().created(0, &shell.controller);
+            shell.brokers.insert(id, broker);
+            shell.apply_metadata(id);
         }
         shell
     }
 
-    /// Kills those that still run.
+    /// Kills those that still run. The verdict on the files is that on the logs in memory.
     pub fn verdict(mut self) -> Result<Allowed, JudgeError> {
         for id in BROKERS {
             self.kill(id, End::Crash);
         }
-        judge(self.folder.path())
+        let (verdict, folder) = (judge_in_memory(&self.logs), tempfile::tempdir().unwrap());
+        write_logs(folder.path(), &self.logs).unwrap();
+        let without_folder = |error: JudgeError| {
+            error.to_string().replace(&format!("{}/", folder.path().display()), "")
+        };
+        let on_files = judge(folder.path()).map_err(without_folder);
+        assert_eq!(on_files, verdict.clone().map_err(|error| error.to_string()));
+        verdict
     }
 
     pub fn broker(&mut self, id: BrokerId) -> &mut Broker {
@@ -87,7 +113,7 @@ impl Shell {
     }
 
     pub fn runs(&self, id: BrokerId) -> bool {
-        self.brokers[&id].witness.is_some()
+        self.brokers[&id].process.is_some()
     }
 
     pub fn request(&mut self) -> RequestId {
@@ -98,46 +124,65 @@ impl Shell {
     // ---- Processes ----
 
     pub fn kill(&mut self, id: BrokerId, end: End) {
-        self.broker(id).witness = None;
-        end_log(self.folder.path(), id, end).unwrap();
+        self.end(id, if end == End::Crash { Ending::Crash } else { Ending::PowerLoss });
     }
 
     pub fn stop(&mut self, id: BrokerId) {
-        self.broker(id).witness.take().unwrap().stopped();
+        self.end(id, Ending::Stop);
+    }
+
+    fn end(&mut self, id: BrokerId, ending: Ending) {
+        let Some((_, events)) = self.broker(id).process.take() else { return };
+        let incarnation = self.logs.iter().filter(|it| it.broker == id).count() as u32 + 1;
+        self.logs.push(ProcessLog::new(id, incarnation, events.try_iter().collect(), ending));
+    }
+
+    /// That of its last process that has ended.
+    pub fn log_of(&mut self, id: BrokerId) -> &mut ProcessLog {
+        self.logs.iter_mut().rfind(|it| it.broker == id).unwrap()
     }
 
     /// Starts a broker without its last `lost` batches. It is still fenced.
     pub fn restart(&mut self, id: BrokerId, lost: usize, hw: Offset, has_marker: bool) {
-        let witness = Witness::create(self.folder.path(), id).unwrap();
-        self.broker(id).witness = Some(witness);
+        self.broker(id).process = Some(process());
         let old = self.controller.brokers()[&id];
         if old.state != BrokerState::Fenced {
             self.decide(ControllerInput::SessionExpired { broker: id });
         }
         let clean_shutdown = has_marker.then_some(old.epoch);
         self.decide(ControllerInput::Register { broker: id, clean_shutdown });
-        let Broker { witness, mut batches, .. } = self.brokers.remove(&id).unwrap();
-        batches.truncate(batches.len().saturating_sub(lost));
-        self.restore(id, witness.unwrap(), batches, hw);
+        let broker = self.broker(id);
+        broker.batches.truncate(broker.batches.len().saturating_sub(lost));
+        (broker.fetch, broker.proposal) = (None, None);
+        if self.is_assigned(id) {
+            self.host(id, hw);
+            self.apply_metadata(id);
+        } else if self.broker(id).is_hosted {
+            self.remove(id);
+        }
     }
 
-    fn restore(
-        &mut self,
-        id: BrokerId,
-        witness: Witness,
-        batches: Vec<(BatchShape, Vec<u8>)>,
-        hw: Offset,
-    ) {
-        let mut epochs: Vec<_> = batches.iter().map(|it| (it.0.epoch, it.0.base)).collect();
-        epochs.dedup_by_key(|entry| entry.0);
-        let leo = batches.last().map_or(Offset(0), |it| it.0.next);
+    fn is_assigned(&self, id: BrokerId) -> bool {
+        self.controller.partition().replicas.contains(&id)
+    }
+
+    /// Restores a replica from the broker's batches.
+    pub fn host(&mut self, id: BrokerId, hw: Offset) {
         let config = Config { lag_max_ms: LAG_MS, ..Config::new(self.epoch(id)) };
+        let broker = self.broker(id);
+        let mut epochs: Vec<_> = broker.batches.iter().map(|it| (it.0.epoch, it.0.base)).collect();
+        epochs.dedup_by_key(|entry| entry.0);
+        let leo = broker.batches.last().map_or(Offset(0), |it| it.0.next);
         let shape = LogShape { start: Offset(0), leo, epochs };
-        let replica = Replica::restore(id, config, shape, Some(hw));
-        witness.of(PARTITION).restored(&replica);
-        let (witness, image, fetch, proposal) = (Some(witness), None, None, None);
-        self.brokers.insert(id, Broker { witness, replica, batches, image, fetch, proposal });
-        self.apply_metadata(id);
+        broker.replica = Replica::restore(id, config, shape, Some(hw));
+        (broker.is_hosted, broker.image) = (true, None);
+        broker.watch().restored(&broker.replica);
+    }
+
+    pub fn remove(&mut self, id: BrokerId) {
+        let broker = self.broker(id);
+        broker.watch().removed();
+        (broker.is_hosted, broker.batches) = (false, Vec::new());
     }
 
     // ---- The controller ----
@@ -149,15 +194,35 @@ impl Shell {
     pub fn decide(&mut self, input: ControllerInput) -> Vec<ControllerEffect> {
         let (index, mut effects, logged) = (self.request().0, Vec::new(), input.clone());
         self.controller.step(input, &mut effects);
-        for broker in self.brokers.values().filter(|it| it.witness.is_some()) {
-            broker.watch().decided(index, &logged, &effects, &self.controller);
-        }
+        self.watches().for_each(|it| it.decided(index, &logged, &effects, &self.controller));
         effects
+    }
+
+    fn watches(&self) -> impl Iterator<Item = Watch<'_>> {
+        self.brokers.values().filter(|it| it.process.is_some()).map(Broker::watch)
+    }
+
+    /// A request that is rejected is in no log.
+    pub fn reassign(&mut self, target: Option<&[BrokerId]>) {
+        let (index, mut effects) = (self.request().0, Vec::new());
+        if self.controller.reassign(target, &mut effects).is_ok() {
+            self.watches().for_each(|it| it.reassigned(index, target, &effects, &self.controller));
+        }
+    }
+
+    /// The topic becomes a compacted one.
+    pub fn compactable(&mut self) {
+        let index = self.request().0;
+        self.watches().for_each(|it| it.compactable(index));
     }
 
     /// Every broker that runs hears of it at once.
     pub fn announce(&mut self, input: ControllerInput) {
         self.decide(input);
+        self.spread_metadata();
+    }
+
+    pub fn spread_metadata(&mut self) {
         for id in BROKERS {
             if self.runs(id) {
                 self.apply_metadata(id);
@@ -169,10 +234,19 @@ impl Shell {
         self.announce(ControllerInput::Unfence { broker, epoch: self.epoch(broker) });
     }
 
+    /// The broker hosts a replica for as long as it is in the assignment.
     pub fn apply_metadata(&mut self, id: BrokerId) {
         let (now_ms, image) = (self.now_ms, self.controller.image());
+        match (self.broker(id).is_hosted, self.is_assigned(id)) {
+            (false, false) => return,
+            (false, true) => self.host(id, Offset(0)),
+            (true, _) => {}
+        }
         if self.broker(id).image.replace(image.clone()).as_ref() != Some(&image) {
             self.step(id, Input::Metadata { now_ms, image }, &[]);
+        }
+        if !self.is_assigned(id) {
+            self.remove(id);
         }
     }
 
@@ -212,6 +286,7 @@ impl Shell {
                     broker.batches.extend_from_slice(&with[..batches.len()]);
                 }
                 Effect::Truncate { to } => broker.batches.retain(|it| it.0.next <= to),
+                Effect::TruncateFully { .. } => broker.batches.clear(),
                 Effect::SendFetch { to, fetch } => broker.fetch = Some((to, fetch)),
                 Effect::SendAlterPartition(ref it) => broker.proposal = Some(it.clone()),
                 _ => {}
@@ -274,6 +349,30 @@ impl Shell {
         let sent = self.broker(id).fetch.take().unwrap();
         let response = self.serve(sent, None, usize::MAX);
         self.receive(response);
+    }
+
+    /// This follower fetches until it is in the ISR, and every broker hears of that.
+    pub fn catch_up(&mut self, id: BrokerId) {
+        let leader = self.controller.partition().leader.unwrap();
+        (0..2).for_each(|_| self.replicate(id));
+        let proposal = self.broker(leader).proposal.take().unwrap();
+        let answer = self.propose(&proposal);
+        self.settle(proposal, answer);
+        self.spread_metadata();
+    }
+
+    /// Returns how many batches a consumer gets from this offset on.
+    pub fn consume(&mut self, leader: BrokerId, offset: Offset) -> usize {
+        let fetch = FetchRequest {
+            replica_id: None,
+            broker_epoch: None,
+            current_epoch: None,
+            offset,
+            last_fetched_epoch: None,
+            log_start: Offset(0),
+            max_bytes: u32::MAX,
+        };
+        self.serve((leader, fetch), None, usize::MAX).batches.len()
     }
 
     /// Produces a record, replicates it to these followers, and acknowledges it if it can.

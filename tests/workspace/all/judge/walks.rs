@@ -14,6 +14,8 @@ struct Walk {
     rng: SplitMix64,
     /// Fetches that have arrived, with their latest response.
     parked: Vec<Response>,
+    /// Whether the partition is reassigned and compacted.
+    is_restless: bool,
 }
 
 impl Walk {
@@ -26,6 +28,11 @@ impl Walk {
         let (id, choice) = (BROKERS[self.below(3) as usize], self.below(100));
         let (now_ms, leo) = (self.shell.now_ms, self.shell.broker(id).replica.leo());
         let input = match choice {
+            _ if !self.shell.broker(id).is_hosted && !(73..78).contains(&choice) => {
+                return self.shell.apply_metadata(id);
+            }
+            0 if self.is_restless => return self.reassign(),
+            1..3 if self.is_restless => return self.compact(id),
             0..35 => return self.replicate(id),
             35..50 => {
                 let (acks, records) = ([-1, -1, 0, 1][self.below(4) as usize], 1 + self.below(9));
@@ -50,7 +57,7 @@ impl Walk {
         if let Some(at) = self.parked.iter().position(|it| it.fetch.replica_id == Some(id)) {
             let Response { from, request, fetch, .. } = self.parked[at];
             match choice {
-                0 => {
+                0 if self.shell.broker(from).is_hosted => {
                     self.parked[at] = self.shell.serve((from, fetch), Some(request), most);
                 }
                 1 => {
@@ -59,9 +66,37 @@ impl Walk {
                 }
                 _ => self.shell.receive(self.parked.remove(at)),
             }
-        } else if let Some(sent) = self.shell.broker(id).fetch.take() {
-            self.parked.push(self.shell.serve(sent, None, most));
+        } else if let Some((from, request)) = self.shell.broker(id).fetch.take() {
+            if self.shell.broker(from).is_hosted {
+                self.parked.push(self.shell.serve((from, request), None, most));
+            } else {
+                self.shell.step(id, Input::FetchLost { from, request }, &[]);
+            }
         }
+    }
+
+    /// To any brokers in any order, or back.
+    fn reassign(&mut self) {
+        let mut target = BROKERS.to_vec();
+        target.swap(0, self.below(3) as usize);
+        target.swap(1, 1 + self.below(2) as usize);
+        target.truncate(self.below(6) as usize);
+        self.shell.reassign(Some(&target[..]).filter(|it| !it.is_empty()));
+    }
+
+    /// Drops or rewrites committed batches, but keeps the first and the last of each leader epoch.
+    fn compact(&mut self, id: BrokerId) {
+        let broker = self.shell.broker(id);
+        let (hw, batches) = (broker.replica.hw(), &mut broker.batches);
+        for at in (1..batches.partition_point(|it| it.0.next < hw)).rev() {
+            let is_inside = batches[at - 1].0.epoch == batches[at + 1].0.epoch;
+            match self.rng.below(20) {
+                0 if is_inside => drop(batches.remove(at)),
+                1 => batches[at].1[17] ^= 1,
+                _ => {}
+            }
+        }
+        broker.watch().compacted(hw);
     }
 
     fn propose(&mut self, id: BrokerId) {
@@ -125,7 +160,7 @@ impl Walk {
             self.shell.stop(id);
             return self.shell.restart(id, 0, hw, true);
         }
-        if choice == 0 {
+        if choice == 0 && self.shell.broker(id).is_hosted {
             self.shell.step(id, Input::AppendFailed, &[]);
             assert_eq!(*self.shell.broker(id).replica.role(), Role::Failed);
             self.consume(id);
@@ -138,8 +173,12 @@ impl Walk {
 
 #[test]
 fn random_walks_are_allowed() {
-    for seed in 1..=3 {
-        let mut walk = Walk { shell: Shell::new(), rng: SplitMix64::new(seed), parked: Vec::new() };
+    for seed in 1..=6 {
+        let (mut shell, rng, is_restless) = (Shell::new(), SplitMix64::new(seed), seed > 3);
+        if is_restless {
+            shell.compactable();
+        }
+        let mut walk = Walk { shell, rng, parked: Vec::new(), is_restless };
         (0..8_000).for_each(|_| walk.step());
         let allowed = walk.shell.verdict().unwrap_or_else(|error| panic!("{seed}: {error}"));
         assert!(allowed.elections > 10 && allowed.acknowledged > 100, "{seed}: {allowed:?}");

@@ -1,0 +1,109 @@
+//! Compacted partitions: what a cleaner may leave of a log, and where.
+
+use klog::controller::ControllerInput;
+use klog::replica::io::Input;
+use klog::types::{BrokerId, Epoch, Offset};
+use klog::witness::End;
+
+use super::abuse::{FOLLOWER, LEADER, THIRD, only_honestly};
+use super::shell::Shell;
+
+/// Six committed batches, of which the fifth begins leader epoch 1. `THIRD` has the first two.
+fn two_epochs(shell: &mut Shell) {
+    shell.compactable();
+    shell.announce(ControllerInput::SessionExpired { broker: THIRD });
+    (0..2).for_each(|_| shell.replicate(FOLLOWER));
+    shell.announce(ControllerInput::MoveLeader { to: FOLLOWER });
+    (0..2).for_each(|_| shell.commit(FOLLOWER, &[LEADER]));
+}
+
+fn bases(shell: &mut Shell, id: BrokerId) -> Vec<u64> {
+    shell.broker(id).batches.iter().map(|it| it.0.base.0).collect()
+}
+
+#[test]
+fn a_batch_is_missing_or_rewritten_only_where_the_cleaner_has_passed() {
+    only_honestly("reads the batch", |shell, is_honest| {
+        two_epochs(shell);
+        shell.broker(FOLLOWER).watch().compacted(Offset(if is_honest { 4 } else { 3 }));
+        shell.broker(FOLLOWER).batches.drain(2..4);
+        shell.replicate(THIRD);
+        assert_eq!(bases(shell, THIRD), [0, 1, 4, 5]);
+    });
+    only_honestly("reads the batch", |shell, is_honest| {
+        two_epochs(shell);
+        shell.broker(FOLLOWER).watch().compacted(Offset(if is_honest { 4 } else { 3 }));
+        shell.broker(FOLLOWER).batches[3].1[17] ^= 1;
+        shell.replicate(THIRD);
+    });
+}
+
+#[test]
+fn the_cleaner_of_one_replica_excuses_no_other() {
+    only_honestly("reads the batch", |shell, is_honest| {
+        two_epochs(shell);
+        shell.replicate(LEADER);
+        shell.broker(if is_honest { FOLLOWER } else { LEADER }).watch().compacted(Offset(4));
+        shell.broker(FOLLOWER).batches.remove(2);
+        shell.replicate(THIRD);
+    });
+}
+
+#[test]
+fn a_follower_passes_on_only_the_gaps_that_it_has_copied() {
+    only_honestly("reads the batch", |shell, is_honest| {
+        two_epochs(shell);
+        shell.broker(FOLLOWER).watch().compacted(Offset(6));
+        shell.broker(FOLLOWER).batches.remove(2);
+        shell.unfence(THIRD);
+        shell.catch_up(THIRD);
+        shell.kill(THIRD, End::Crash);
+        shell.restart(THIRD, 0, Offset(0), false);
+        shell.unfence(THIRD);
+        shell.catch_up(THIRD);
+        shell.announce(ControllerInput::MoveLeader { to: THIRD });
+        if !is_honest {
+            shell.broker(THIRD).batches.remove(2);
+        }
+        assert_eq!(shell.consume(THIRD, Offset(0)), if is_honest { 5 } else { 4 });
+    });
+}
+
+#[test]
+fn the_first_batch_of_a_leader_epoch_stays() {
+    only_honestly("past the first batch of leader epoch 1", |shell, is_honest| {
+        two_epochs(shell);
+        shell.broker(FOLLOWER).watch().compacted(Offset(6));
+        shell.broker(FOLLOWER).batches.remove(if is_honest { 3 } else { 4 });
+        shell.consume(FOLLOWER, Offset(0));
+    });
+}
+
+#[test]
+fn a_log_may_begin_in_a_gap() {
+    let mut shell = Shell::new();
+    shell.compactable();
+    shell.announce(ControllerInput::SessionExpired { broker: THIRD });
+    (0..4).for_each(|_| shell.commit(LEADER, &[FOLLOWER]));
+    shell.broker(LEADER).watch().compacted(Offset(4));
+    shell.broker(LEADER).batches.drain(1..3);
+    shell.step(LEADER, Input::AdvanceLogStart { to: Offset(1) }, &[]);
+    (0..2).for_each(|_| shell.replicate(THIRD));
+    let log = shell.broker(THIRD).replica.log();
+    assert_eq!((log.start, log.epochs.entries()), (Offset(1), &[(Epoch(0), Offset(1))][..]));
+    shell.verdict().unwrap();
+}
+
+#[test]
+fn only_what_is_committed_in_a_compacted_topic_is_compacted() {
+    only_honestly("above its high watermark 2", |shell, is_honest| {
+        shell.compactable();
+        shell.broker(LEADER).watch().compacted(Offset(if is_honest { 2 } else { 3 }));
+    });
+    only_honestly("not to be compacted", |shell, is_honest| {
+        if is_honest {
+            shell.compactable();
+        }
+        shell.broker(LEADER).watch().compacted(Offset(2));
+    });
+}

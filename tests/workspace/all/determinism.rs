@@ -48,6 +48,16 @@ const WORDS: &[(&str, Impurity)] = &[
     ("process", Impurity::Process),
 ];
 
+/// These go through a broker's host, which the simulator replaces, or name a module of ours.
+const HARMLESS: [&str; 6] = [
+    "host.sleep",
+    "klog_host::File",
+    "klog_host::{File",
+    "dyn File",
+    "process::Process",
+    "mod process",
+];
+
 /// What is swept.
 const SWEPT: [&str; 5] =
     ["impl/src/", "model/check/src/", "model/show/src/", "model/src/", "traces/src/"];
@@ -71,12 +81,22 @@ const EXEMPT: &[(&str, Impurity, &str)] = &[
     ("impl/src/properties.rs", Impurity::File, "reads settings, users and certificates"),
     ("impl/src/security/scram.rs", Impurity::Chance, "salts a password"),
     ("impl/src/security/stream.rs", Impurity::Socket, "is a socket with or without TLS"),
-    ("impl/src/server", Impurity::Clock, "has the real timers; the cores get time as data"),
-    ("impl/src/server", Impurity::Wait, "waits for those timers"),
-    ("impl/src/server", Impurity::Thread, "has a thread for each shard and connection"),
-    ("impl/src/server", Impurity::Socket, "serves clients"),
-    ("impl/src/server", Impurity::File, "reads its settings, and flushes"),
-    ("impl/src/server/session.rs", Impurity::Chance, "names a cluster and an incarnation"),
+    ("impl/src/server/threads.rs", Impurity::Clock, "is the host of a real broker"),
+    ("impl/src/server/threads.rs", Impurity::Wait, "is that host"),
+    ("impl/src/server/threads.rs", Impurity::Thread, "is that host"),
+    ("impl/src/server/threads.rs", Impurity::Socket, "is that host"),
+    ("impl/src/server/threads.rs", Impurity::File, "is that host"),
+    ("impl/src/server/threads.rs", Impurity::Chance, "is that host"),
+    (
+        "impl/src/server/exporter.rs",
+        Impurity::File,
+        "reads the memory and the files of its process",
+    ),
+    ("impl/src/server/settings.rs", Impurity::Thread, "counts the cores, for a default"),
+    ("impl/src/server/command.rs", Impurity::Wait, "waits for signals and for its brokers"),
+    ("impl/src/server/command.rs", Impurity::Thread, "watches them meanwhile"),
+    ("impl/src/server/command.rs", Impurity::Socket, "finds free ports"),
+    ("impl/src/server/command.rs", Impurity::File, "ends with its standard input"),
     ("impl/src/server/command.rs", Impurity::Process, "starts the brokers of `klog cluster`"),
     ("impl/src/server/command.rs", Impurity::Environment, "finds its own program"),
     ("impl/src/witness/file.rs", Impurity::File, "writes the process log"),
@@ -125,7 +145,7 @@ const EXEMPT: &[(&str, Impurity, &str)] = &[
 /// Every impurity in the code of a file, with its line and word.
 fn impurities(text: &str) -> Vec<(usize, &'static str, Impurity)> {
     let (numbers, lines): (Vec<usize>, Vec<&str>) = without_tests(text).into_iter().unzip();
-    let code = code_only(&lines.join("\n"));
+    let code = HARMLESS.iter().fold(code_only(&lines.join("\n")), |code, it| code.replace(it, ""));
     let known = |(line, word): (usize, &str)| {
         let row = WORDS.iter().find(|row| row.0 == word)?;
         Some((numbers[line - 1], row.0, row.1))
@@ -167,6 +187,7 @@ fn the_protocol_has_no_exemption() {
         "impl/src/storage/log",
         "impl/src/wire",
         "impl/src/node",
+        "impl/src/server/steps",
         "model/src/rules",
         "model/src/broker",
         "model/src/controller",

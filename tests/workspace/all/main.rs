@@ -24,6 +24,7 @@ mod help_pages;
 mod judge;
 mod kafka;
 mod klog_cli;
+mod layout;
 mod log_validation;
 mod losses;
 mod mutated;

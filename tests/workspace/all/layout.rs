@@ -1,0 +1,53 @@
+//! The broker reads from top to bottom: a file uses only those below it in its table.
+
+use crate::support::{files, read};
+
+/// The modules in the table at the head of this file, in order.
+fn table(text: &str) -> Vec<&str> {
+    let rows = text.lines().filter_map(|line| line.strip_prefix("//! | `"));
+    rows.filter_map(|row| Some(row.split_once(".rs`")?.0)).collect()
+}
+
+/// The names that follow `prefix` in the code, also within braces.
+fn names_after<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
+    let name = |it: &'a str| it.trim().split(|c: char| !c.is_alphanumeric() && c != '_').next();
+    let paths = code.split(prefix).skip(1).flat_map(|rest| match rest.strip_prefix('{') {
+        Some(list) => list.split('}').next().unwrap().split(',').collect(),
+        None => vec![rest],
+    });
+    paths.filter_map(name).collect()
+}
+
+/// Each use of a module that is further up in the table of `folder`, or of what the top re-exports.
+fn upward(folder: &str, order: &[&str], file: &str, text: &str) -> Vec<String> {
+    let below = file.strip_prefix(&format!("impl/src/{folder}/")).unwrap();
+    let own = below.split(['/', '.']).next().unwrap();
+    let at = order.iter().position(|it| *it == own).unwrap_or_else(|| panic!("{file} has no row"));
+    let code: String = text.lines().filter(|it| !it.trim().starts_with("//")).collect();
+    let mut used = names_after(&code, &format!("crate::{}::", folder.replace('/', "::")));
+    used.extend(names_after(&code, &"super::".repeat(below.split('/').count())));
+    used.retain(|name| !order[at..].contains(name));
+    used.iter().map(|name| format!("{file} uses {name}")).collect()
+}
+
+#[test]
+fn a_file_of_the_broker_uses_only_those_below_it() {
+    for folder in ["server", "server/steps"] {
+        let head = read(&format!("impl/src/{folder}.rs"));
+        let mut all = files(".rs");
+        all.retain(|it| it.starts_with(&format!("impl/src/{folder}/")));
+        assert!(all.len() > 10, "{all:?}");
+        let found = all.iter().flat_map(|it| upward(folder, &table(&head), it, &read(it)));
+        assert_eq!(found.collect::<Vec<_>>(), Vec::<String>::new());
+    }
+}
+
+#[test]
+fn a_planted_circle_is_found() {
+    let order = table("//! | `top.rs` | a |\n//! | `middle.rs` | b |\n//! | `bottom.rs` | c |");
+    let found = |file, text| upward("server", &order, file, text).len();
+    assert_eq!(found("impl/src/server/middle.rs", "use super::bottom::A;"), 0);
+    assert_eq!(found("impl/src/server/middle.rs", "use super::{bottom, top};"), 1);
+    assert_eq!(found("impl/src/server/middle.rs", "use super::Exported;"), 1);
+    assert_eq!(found("impl/src/server/middle/part.rs", "use crate::server::top::A;"), 1);
+}

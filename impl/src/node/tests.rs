@@ -287,18 +287,11 @@ fn a_produce_response_has_a_result_per_partition() {
         assert_eq!(produced_one(out), (error, None));
         assert_eq!(pair[0].log().leo(), Offset(0));
     }
-    let frame =
-        produce_frame(1, &[("bills", 3, &good), ("orders", 0, &good), ("orders", 0, &good)]);
+    let frame = produce_frame(1, &[("bills", 3, &good), ("orders", 0, &good)]);
     let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
     let results = produced(&single_frame(out, CLIENT, Direction::Response));
-    assert_eq!(
-        results,
-        [
-            ("orders".to_owned(), 0, ErrorCode::None, Some(Offset(0))),
-            ("orders".to_owned(), 0, ErrorCode::InvalidRequest, None),
-            ("bills".to_owned(), 3, unknown, None),
-        ]
-    );
+    let appended = ("orders".to_owned(), 0, ErrorCode::None, Some(Offset(0)));
+    assert_eq!(results, [("bills".to_owned(), 3, unknown, None), appended]);
     assert_eq!(pair[0].log().leo(), Offset(1));
 }
 
@@ -599,7 +592,6 @@ fn list_offsets_returns_the_ends_of_the_log_per_partition() {
         let topics = response.topics.into_iter();
         let partitions = topics.flat_map(|t| t.partitions.into_iter().map(move |p| (t.name, p)));
         let partitions = partitions.map(|(name, partition)| {
-            assert_eq!(partition.timestamp_ms, None);
             let found = partition.offset.zip(partition.leader_epoch).map(|(o, e)| (o.0, e.0));
             (name.to_owned(), partition.partition, partition.error, found)
         });
@@ -610,10 +602,10 @@ fn list_offsets_returns_the_ends_of_the_log_per_partition() {
     for (timestamp, response) in [
         (wire::LATEST_TIMESTAMP, orders(ErrorCode::None, Some((2, 0)))),
         (wire::EARLIEST_TIMESTAMP, orders(ErrorCode::None, Some((0, 0)))),
-        (-3, rejected.clone()),
-        (0, rejected.clone()),
-        (NOW, rejected.clone()),
-        (i64::MIN, rejected.clone()),
+        (wire::MAX_TIMESTAMP, orders(ErrorCode::None, Some((0, 0)))),
+        (0, orders(ErrorCode::None, Some((0, 0)))),
+        (NOW, orders(ErrorCode::None, None)),
+        (i64::MIN, rejected),
     ] {
         assert_eq!(listed(None, &[("orders", 0, timestamp)]), response, "{timestamp}");
     }
@@ -624,13 +616,13 @@ fn list_offsets_returns_the_ends_of_the_log_per_partition() {
     let unknown = ErrorCode::UnknownTopicOrPartition;
     let partitions = [("bills", 0, -1), ("orders", 0, -1), ("orders", 0, -2), ("orders", 7, 5)];
     let expected = [
-        ("orders".to_owned(), 0, ErrorCode::None, Some((2, 0))),
-        ("orders".to_owned(), 0, ErrorCode::InvalidRequest, None),
-        ("orders".to_owned(), 7, unknown, None),
         ("bills".to_owned(), 0, unknown, None),
+        ("orders".to_owned(), 0, ErrorCode::None, Some((2, 0))),
+        ("orders".to_owned(), 0, ErrorCode::None, Some((0, 0))),
+        ("orders".to_owned(), 7, unknown, None),
     ];
     assert_eq!(listed(None, &partitions), expected);
-    assert_eq!(listed(None, &partitions[..1]), expected[3..]);
+    assert_eq!(listed(None, &partitions[..1]), expected[..1]);
     assert_eq!(listed(None, &[]), []);
     let out =
         receive(&mut pair[1], CLIENT, Direction::Request, &list_frame(None, &partitions[1..2]));

@@ -18,6 +18,9 @@ struct Options {
     /// The binary to measure [default: the one that cargo has just built].
     #[arg(long, value_name = "FILE")]
     klog: Option<PathBuf>,
+    /// An earlier binary of klog, to measure in the same run.
+    #[arg(long, value_name = "FILE")]
+    before: Option<PathBuf>,
     /// What to measure besides the start.
     #[arg(long, value_delimiter = ',', value_parser = PARTS, default_values = PARTS)]
     parts: Vec<String>,
@@ -45,11 +48,11 @@ const PARTS: [&str; 3] = ["throughput", "latency", "failover"];
 const SYSTEMS: [&str; 2] = ["klog", "kafka"];
 
 fn main() -> ExitCode {
-    let Options { klog, parts, systems, scale, warm, rounds, quick, .. } = Options::parse();
+    let Options { klog, before, parts, systems, scale, warm, rounds, quick, .. } = Options::parse();
     let (scale, warm, rounds) = if quick { (0.01, 0, 1) } else { (scale, warm, rounds) };
     let klog = klog.unwrap_or_else(|| env!("CARGO_BIN_EXE_klog").into());
-    if !klog.is_file() {
-        eprintln!("--klog {}: no such file; give the whole path of a binary", klog.display());
+    if let Some(missing) = before.iter().chain([&klog]).find(|it| !it.is_file()) {
+        eprintln!("{}: no such file; give the whole path of a binary", missing.display());
         return ExitCode::FAILURE;
     }
     if let Some(why) = maven::missing() {
@@ -62,7 +65,8 @@ fn main() -> ExitCode {
     java.arg(format!("-Djava.io.tmpdir={}", env!("CARGO_TARGET_TMPDIR")));
     java.arg("-cp").arg(maven::class_path(maven::LATEST)).arg("klog.bench.Bench").arg(klog);
     java.args([scale.to_string(), warm.to_string(), rounds.to_string()]);
-    if !java.args([systems.join(","), parts.join(",")]).status().is_ok_and(|it| it.success()) {
+    java.args([systems.join(","), parts.join(",")]).args(before);
+    if !java.status().is_ok_and(|it| it.success()) {
         return ExitCode::FAILURE;
     }
     println!("\nKafka {} on {}.", maven::LATEST, machine());

@@ -37,8 +37,8 @@ public final class Bench {
 
       Three brokers each, with the same settings: acks=all, min ISR 2, no flush,
       sessions of 9 s. Kafka has the JVM flags of its start script, and a heap of 1 GiB.
-      Cells with a range are medians of %d rounds, after %d that warm all JVMs; the two systems take
-      turns to be first, and each waits until the other is idle. The others are single figures.
+      Cells with a range are medians of %d rounds, after %d that warm all JVMs; the systems take
+      turns to be first, and each waits until the rest are idle. The others are single figures.
       All clients run in one JVM, on the brokers' cores. Memory and CPU are sums of three brokers.
       Produce and latency are ProducerPerformance, whose latencies are whole milliseconds, rounded
       by a clock that ticks once in each. A round trip is one record at a time, timed finely.
@@ -58,7 +58,10 @@ public final class Bench {
     this.scale = scale;
   }
 
-  /** Takes klog's binary, the scale, the rounds to warm and to measure, the systems, the parts. */
+  /**
+   * Takes klog's binary, the scale, the rounds to warm and to measure, the systems, the parts, and
+   * perhaps an earlier binary of klog.
+   */
   public static void main(String[] arguments) {
     // ProducerPerformance prints its numbers in the default locale.
     Locale.setDefault(Locale.ROOT);
@@ -67,6 +70,9 @@ public final class Bench {
       int warm = Integer.parseInt(arguments[2]);
       int rounds = Integer.parseInt(arguments[3]);
       bench.start(arguments[0], arguments[4]);
+      if (arguments.length > 6) {
+        bench.start(Brokers.klog(Table.BEFORE, bench.janitor, arguments[6]));
+      }
       try {
         bench.measure(warm, rounds, arguments[5]);
       } finally {
@@ -82,19 +88,21 @@ public final class Bench {
 
   private void start(String binary, String names) throws Exception {
     // A cluster that is thrown away loads the client's classes, for which neither system is to pay.
-    Brokers spare = Brokers.klog(janitor, binary);
+    Brokers spare = Brokers.klog("klog", janitor, binary);
     secondsToFirstRecord(spare);
     for (int id : Brokers.IDS) {
       spare.signal(id, "KILL");
     }
     for (String name : names.split(",")) {
-      Brokers brokers =
-          name.equals("klog") ? Brokers.klog(janitor, binary) : Brokers.kafka(janitor);
-      awaitIdle();
-      table.add("start, s", brokers, secondsToFirstRecord(brokers));
-      table.add("memory after start, MiB", brokers, brokers.memoryMiB());
-      systems.add(brokers);
+      start(name.equals("klog") ? Brokers.klog(name, janitor, binary) : Brokers.kafka(janitor));
     }
+  }
+
+  private void start(Brokers brokers) throws Exception {
+    awaitIdle();
+    table.add("start, s", brokers, secondsToFirstRecord(brokers));
+    table.add("memory after start, MiB", brokers, brokers.memoryMiB());
+    systems.add(brokers);
   }
 
   private static double secondsToFirstRecord(Brokers brokers) throws Exception {

@@ -73,8 +73,8 @@ final class Brokers {
     }
   }
 
-  static Brokers klog(Janitor janitor, String binary) throws IOException {
-    return new Brokers("klog", janitor, List.of(binary, "serve", "--config"), "");
+  static Brokers klog(String name, Janitor janitor, String binary) throws IOException {
+    return new Brokers(name, janitor, List.of(binary, "serve", "--config"), "");
   }
 
   static Brokers kafka(Janitor janitor) throws IOException {

@@ -74,7 +74,7 @@ record Clients(Brokers brokers) {
   }
 
   int activeController() throws Exception {
-    if (brokers.name.equals("klog")) {
+    if (!brokers.name.equals("Kafka")) {
       return brokers.lastToLog("is the active controller");
     }
     try (Admin admin = admin()) {

@@ -9,8 +9,11 @@ import java.util.Map;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** The figures of both systems, and their table in Markdown. */
+/** The figures of the systems, and their table in Markdown. */
 final class Table {
+  /** The name of an earlier klog, if one is measured too. */
+  static final String BEFORE = "before";
+
   /** More is better of what is counted in a second, and less of all else. */
   private static final String RATE = "/s";
 
@@ -32,16 +35,29 @@ final class Table {
   }
 
   void print() {
-    System.out.println("| measure | Kafka | klog | klog is better by |\n|---|--:|--:|--:|");
+    boolean hasBefore = rows.values().stream().anyMatch(figures -> figures.containsKey(BEFORE));
+    System.out.print("| measure | Kafka | klog | klog is better by |");
+    System.out.println(hasBefore ? " before | klog is better by |" : "");
+    System.out.println("|---|--:|--:|--:|" + (hasBefore ? "--:|--:|" : ""));
     rows.forEach(
         (row, figures) -> {
-          List<Double> kafka = figures.getOrDefault("Kafka", List.of()).stream().sorted().toList();
-          List<Double> klog = figures.getOrDefault("klog", List.of()).stream().sorted().toList();
-          double ratio = median(row.endsWith(RATE) ? klog : kafka);
-          ratio /= median(row.endsWith(RATE) ? kafka : klog);
-          String by = Double.isFinite(ratio) && ratio > 0 ? "%.2f×".formatted(ratio) : "";
-          System.out.printf("| %s | %s | %s | %s |%n", row, cell(kafka), cell(klog), by);
+          List<Double> kafka = sorted(figures, "Kafka");
+          List<Double> klog = sorted(figures, "klog");
+          List<Double> before = sorted(figures, BEFORE);
+          System.out.printf(
+              "| %s | %s | %s | %s |", row, cell(kafka), cell(klog), betterBy(row, klog, kafka));
+          String more = " %s | %s |".formatted(cell(before), betterBy(row, klog, before));
+          System.out.println(hasBefore ? more : "");
         });
+  }
+
+  private static List<Double> sorted(Map<String, List<Double>> figures, String system) {
+    return figures.getOrDefault(system, List.of()).stream().sorted().toList();
+  }
+
+  private static String betterBy(String row, List<Double> klog, List<Double> other) {
+    double ratio = row.endsWith(RATE) ? median(klog) / median(other) : median(other) / median(klog);
+    return Double.isFinite(ratio) && ratio > 0 ? "%.2f×".formatted(ratio) : "";
   }
 
   private static double median(List<Double> sorted) {

@@ -1,5 +1,13 @@
 //! Whole brokers in one thread, on a simulated clock, network and disk. A seed determines every byte.
-#![allow(dead_code, reason = "the run that uses the machine comes next")]
+//!
+//! | file | job |
+//! |---|---|
+//! | `plan.rs`, `swarm.rs` | what happens in a run, and how a seed chooses it |
+//! | `run.rs` | starts the brokers, brings the failures about, heals, and asks the judges |
+//! | `clients.rs` | the work, and the anomalies in what clients were told |
+//! | `shrink.rs`, `story.rs` | a failed run, made small and put into words |
+//! | `world.rs`, `machine.rs` | the machines, and one of them as a broker's `Host` |
+//! | `executor.rs`, `network.rs`, `disk.rs` | tasks and time, connections, and files |
 
 mod chance;
 mod clients;
@@ -7,7 +15,16 @@ mod disk;
 mod executor;
 mod machine;
 mod network;
+mod plan;
+mod run;
+mod shrink;
+mod story;
+mod swarm;
 mod world;
+
+pub use plan::Plan;
+pub use run::{Outcome, run};
+pub use shrink::shrink;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "mutants")]
 mod mutants;
+mod simulated;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,10 @@ use super::{DIFFERS, Format, INTERNAL, complain, exit_after_output, print_text, 
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
+    /// Run the brokers in one thread, on a simulated clock, network and disk. A seed then
+    /// determines every byte, an episode is a kind of failure, and seconds are simulated.
+    #[arg(long, conflicts_with = "slowdown", help_heading = "What happens in a run")]
+    simulated: bool,
     /// The seed of the first run; each further run has the next.
     #[arg(long, default_value = "0", help_heading = "What happens in a run")]
     seed: u64,
@@ -31,7 +36,8 @@ pub struct Args {
     #[arg(long, value_name = "NAME", conflicts_with = "schedule")]
     #[arg(help_heading = "What happens in a run")]
     episode: Vec<String>,
-    /// The number of runs [default: 7, which have every episode; for a mutant at most 28].
+    /// The number of runs [default: 7, which have every episode; for a mutant at most 28, or 200
+    /// simulated ones].
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
     #[arg(help_heading = "What happens in a run")]
     runs: Option<u64>,
@@ -104,6 +110,9 @@ struct Ran {
 }
 
 pub fn run(args: &Args) -> u8 {
+    if args.simulated {
+        return simulated::run(args);
+    }
     let plan = match Plan::new(args) {
         Ok(plan) => plan,
         Err(what) => return complain(&what),
@@ -133,7 +142,7 @@ pub fn run(args: &Args) -> u8 {
     let exit = if ran.iter().all(|it| it.report.findings.is_empty()) { 0 } else { DIFFERS };
     let seconds = started.elapsed().as_secs_f64();
     let written = match args.format {
-        Format::Human => print_text(&summary(&ran, &total, seconds)),
+        Format::Human => print_text(&summary(&ran.iter().collect::<Vec<_>>(), &total, seconds)),
         Format::Json => super::print_document(&json!({
             "schema": "klog-conform-chaos/1",
             "total": total,
@@ -163,31 +172,13 @@ impl<'a> Plan<'a> {
         Ok(Self { args, schedule, out, program })
     }
 
-    /// The results of so many jobs, in order. No job begins after one has failed.
     fn side_by_side<T: Send>(
         &self,
         what: &str,
         count: u64,
         job: impl Fn(u64) -> io::Result<T> + Sync,
     ) -> Result<Vec<T>, String> {
-        let (next, done) = (AtomicU64::new(0), Mutex::new(Vec::new()));
-        let work = || {
-            while let Some(nth) = Some(next.fetch_add(1, Ordering::SeqCst)).filter(|it| *it < count)
-            {
-                let result = job(nth).inspect_err(|_| next.store(count, Ordering::SeqCst));
-                let mut done = done.lock().expect("no job panics");
-                done.push((nth, result));
-                progress::status(format!("{} of {count} {what} are done", done.len()));
-            }
-        };
-        thread::scope(|scope| {
-            for _ in 0..self.args.jobs.map_or_else(super::cores, usize::from) {
-                scope.spawn(work);
-            }
-        });
-        let mut done = done.into_inner().expect("no job panics");
-        done.sort_by_key(|it| it.0);
-        done.into_iter().map(|it| it.1).collect::<io::Result<_>>().map_err(|error| {
+        side_by_side(self.args, (what, count), job, |_| false).map_err(|error| {
             format!("a run in {}: {error}; free some space, or lower --jobs", self.out.display())
         })
     }
@@ -239,6 +230,38 @@ impl<'a> Plan<'a> {
     }
 }
 
+/// The results of so many jobs, in order, up to the first that `is_last`. No job begins after that
+/// one, or after one has failed.
+fn side_by_side<T: Send, E: Send>(
+    args: &Args,
+    (what, count): (&str, u64),
+    job: impl Fn(u64) -> Result<T, E> + Sync,
+    is_last: impl Fn(&T) -> bool + Sync,
+) -> Result<Vec<T>, E> {
+    let (next, done) = (AtomicU64::new(0), Mutex::new(Vec::new()));
+    let ends = |result: &Result<T, E>| result.as_ref().map_or(true, &is_last);
+    let work = || {
+        while let Some(nth) = Some(next.fetch_add(1, Ordering::SeqCst)).filter(|it| *it < count) {
+            let result = job(nth);
+            if ends(&result) {
+                next.store(count, Ordering::SeqCst);
+            }
+            let mut done = done.lock().expect("no job panics");
+            done.push((nth, result));
+            progress::status(format!("{} of {count} {what} are done", done.len()));
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..args.jobs.map_or_else(super::cores, usize::from) {
+            scope.spawn(work);
+        }
+    });
+    let mut done = done.into_inner().expect("no job panics");
+    done.sort_by_key(|it| it.0);
+    done.truncate(done.iter().position(|it| ends(&it.1)).map_or(done.len(), |last| last + 1));
+    done.into_iter().map(|it| it.1).collect()
+}
+
 /// As a shell takes it.
 fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
@@ -256,7 +279,7 @@ fn name(kind: Kind) -> &'static str {
     }
 }
 
-fn summary(ran: &[Ran], it: &Counts, seconds: f64) -> String {
+fn summary(ran: &[&Ran], it: &Counts, seconds: f64) -> String {
     let runs = |is_so: &dyn Fn(&Ran) -> bool| ran.iter().filter(|ran| is_so(ran)).count();
     let with = |kind| runs(&|ran| ran.report.findings.iter().any(|it| it.kind == kind));
     let [three, four, five] = [3, 4, 5].map(|count| runs(&|ran| ran.brokers == count));

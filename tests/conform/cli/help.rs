@@ -84,6 +84,7 @@ pub const CHAOS: &str = "\
 Examples:
   conform chaos --runs 20        run real brokers under faults, 20 times
   conform chaos --episode storm  run only one kind of episode
+  conform chaos --simulated      run them on a simulated clock, network and disk
 ";
 
 pub const ANOMALIES: &str = "\

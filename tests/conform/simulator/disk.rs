@@ -46,14 +46,14 @@ pub struct Disk {
     rng: SplitMix64,
     /// The longest that a flush usually takes.
     usual_flush: Nanos,
-    /// If it is not 0, a flush takes between three quarters of this and all of it.
-    pub slow_flush: Nanos,
+    /// A flush takes between three quarters of the longest of these and all of it.
+    pub slow_flushes: Vec<Nanos>,
     pub fuse: Option<Fuse>,
     /// So many flushes succeed, and then one fails.
     pub good_flushes: Option<u32>,
     /// So many more bytes fit.
     pub room: Option<u64>,
-    /// Whether a power loss may keep later pages of a file without earlier ones.
+    /// Whether the next power loss may keep later pages of a file without earlier ones.
     pub makes_holes: bool,
 }
 
@@ -64,7 +64,7 @@ impl Disk {
             locks: BTreeMap::new(),
             usual_flush: rng.one_of(&[MS / 10, MS / 2, 2 * MS]),
             rng,
-            slow_flush: 0,
+            slow_flushes: Vec::new(),
             fuse: None,
             good_flushes: None,
             room: None,
@@ -72,14 +72,21 @@ impl Disk {
         }
     }
 
-    /// Returns whether a file has lost bytes.
-    pub fn lose_power(&mut self) -> bool {
-        self.store.lose_power(&mut self.rng, self.makes_holes)
+    pub fn lose_power(&mut self) {
+        self.store.lose_power(&mut self.rng, std::mem::take(&mut self.makes_holes));
     }
 
-    /// An empty disk takes its place. No process may be running.
-    pub fn replace(&mut self) {
-        self.store = Store::default();
+    /// An empty disk takes the place of the one with this folder of the root. No process may run.
+    pub fn replace(&mut self, folder: &Path) {
+        self.store.set(folder, None).expect("the root is there");
+        self.store.directories[0].flush();
+    }
+
+    /// Takes back one of the [`slow_flushes`](Self::slow_flushes).
+    pub fn speed_up(&mut self, slow: Nanos) {
+        if let Some(position) = self.slow_flushes.iter().position(|it| *it == slow) {
+            self.slow_flushes.remove(position);
+        }
     }
 }
 
@@ -122,9 +129,9 @@ impl Mount {
 
     fn flush_by(&self, work: impl FnOnce(&mut Store) -> io::Result<()>) -> io::Result<()> {
         self.call(Call::Flush, |disk| {
-            self.executor.charge(match disk.slow_flush {
-                0 => disk.rng.between(disk.usual_flush / 4, disk.usual_flush),
-                slow => disk.rng.between(slow / 4 * 3, slow),
+            self.executor.charge(match disk.slow_flushes.iter().max().copied() {
+                None => disk.rng.between(disk.usual_flush / 4, disk.usual_flush),
+                Some(slow) => disk.rng.between(slow / 4 * 3, slow),
             });
             let fails = disk.good_flushes == Some(0);
             disk.good_flushes = disk.good_flushes.and_then(|count| count.checked_sub(1));

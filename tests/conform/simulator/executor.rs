@@ -285,7 +285,7 @@ thread_local! {
 
 /// The result of `work`, or the message of its first panic, which is not printed. A panic counts
 /// even if `work` catches it.
-fn quietly<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+pub fn quietly<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let usual = panic::take_hook();

@@ -107,7 +107,6 @@ impl Host for Machine {
         if !self.life.is_over() {
             let said = Said { at: self.world.now(), place: self.life.place, line: line.to_owned() };
             lock(&self.world.journal).push(said);
-            self.world.news.notify_one();
         }
     }
 }

@@ -36,8 +36,8 @@ pub struct World {
     /// By how many milliseconds each wall clock is ahead.
     pub clock_errors: [AtomicI64; PLACES],
     pub journal: Mutex<Vec<Said>>,
-    /// Told when a process has ended, or written a line.
-    pub news: Notify,
+    /// Told when a process has ended.
+    pub ended: Notify,
     network: Mutex<Network>,
     /// The processes that have not been cleared away.
     lives: Mutex<Vec<Arc<Life>>>,
@@ -53,7 +53,7 @@ impl World {
             disks: std::array::from_fn(disk),
             clock_errors: Default::default(),
             journal: Mutex::default(),
-            news: Notify::new(),
+            ended: Notify::new(),
             network: Mutex::new(Network::new(executor.clone(), stream(seed, "network", 0))),
             lives: Mutex::default(),
             boots: Default::default(),
@@ -98,12 +98,16 @@ impl World {
         drop(lives);
         self.network().sweep();
         self.executor.sweep();
-        self.disk(life.place).fuse = None;
         if life.fate.get() == Some(&Fate::PowerLoss) {
-            self.network().power_off(life.place);
-            self.disk(life.place).lose_power();
+            self.power_off(life.place);
         }
-        self.news.notify_one();
+        self.ended.notify_waiters();
+    }
+
+    /// Switches off a machine on which no process runs.
+    pub fn power_off(&self, place: Place) {
+        self.network().power_off(place);
+        self.disk(place).lose_power();
     }
 
     /// Runs all tasks until `work`, a task of `process`, has ended. Fails if it never can.

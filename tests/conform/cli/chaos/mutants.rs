@@ -5,12 +5,17 @@ use std::io;
 
 use klog_conform::chaos::{Finding, Kind, Report};
 use klog_conform::mutants::{self, mutants, switches};
+use klog_model::fault::Fault;
 use serde::Serialize;
 use serde_json::json;
 
-use super::{Plan, fail};
+use super::simulated::Simulation;
+use super::{Plan, fail, side_by_side};
 use crate::cli::{Format, NO_REPLAY, complain, exit_after_output, faults};
 use crate::cli::{print_document, print_text};
+
+/// The most simulated runs of a mutant, unless `--runs` says otherwise.
+const SIMULATED_RUNS: u64 = 200;
 
 #[derive(Debug, clap::Args)]
 #[group(id = "mutant-args")]
@@ -78,6 +83,15 @@ impl Verdict {
         Ok(verdict)
     }
 
+    /// Prints its line, if that is for a human.
+    fn told(self, format: Format) -> Self {
+        if format == Format::Human {
+            // A write error recurs, and is reported, when the summary is printed.
+            drop(print_text(&self.line()));
+        }
+        self
+    }
+
     fn line(&self) -> String {
         let label = KINDS.iter().find(|it| it.0 == self.kind()).map_or("", |it| it.1);
         let mut line = format!("{:<42} {label:<7} {:>3} runs", self.name, self.runs);
@@ -89,21 +103,37 @@ impl Verdict {
 }
 
 pub fn run(plan: &Plan<'_>) -> u8 {
-    let (args, format) = (&plan.args.mutants, plan.args.format);
+    report(plan.args, |chosen| {
+        plan.side_by_side("mutants", chosen.len() as u64, |nth| {
+            let verdict = Verdict::of(plan, chosen[nth as usize].info().name)?;
+            Ok(verdict.told(plan.args.format))
+        })
+    })
+}
+
+/// A switch holds for the whole process, so the mutants take turns. Each runs until a finding.
+pub fn simulate(simulation: &Simulation<'_>) -> u8 {
+    let args = simulation.args;
+    let verdict = |fault: &Fault| {
+        mutants::activate(&[*fault])?;
+        let (name, runs) = (fault.info().name, ("runs", simulation.count(SIMULATED_RUNS)));
+        let job = |nth| simulation.run(nth, |_| args.keep).map(|it| it.0.ran);
+        let ran = side_by_side(args, runs, job, |it| !it.report.findings.is_empty())?;
+        let found = ran.last().and_then(|it| Some((it.report.findings.first()?.clone(), it.seed)));
+        let (finding, seed) = found.unzip();
+        Ok(Verdict { name, runs: ran.len() as u64, finding, seed }.told(args.format))
+    };
+    report(args, |chosen| chosen.iter().map(verdict).collect())
+}
+
+fn report(all: &super::Args, judge: impl Fn(&[Fault]) -> Result<Vec<Verdict>, String>) -> u8 {
+    let (args, format) = (&all.mutants, all.format);
     let chosen = match faults(&args.mutant).and_then(|named| switches(&named).map(|_| named)) {
         Ok(_) if args.mutants => mutants().collect(),
         Ok(named) => named,
         Err(what) => return complain(&what),
     };
-    let verdicts = plan.side_by_side("mutants", chosen.len() as u64, |nth| {
-        let verdict = Verdict::of(plan, chosen[nth as usize].info().name)?;
-        if format == Format::Human {
-            // A write error recurs, and is reported, when the summary is printed.
-            drop(print_text(&verdict.line()));
-        }
-        Ok(verdict)
-    });
-    let verdicts = match verdicts {
+    let verdicts = match judge(&chosen) {
         Ok(verdicts) => verdicts,
         Err(what) => return fail(&what),
     };

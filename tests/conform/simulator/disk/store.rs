@@ -38,10 +38,9 @@ impl Content {
         (self.clean, self.truncated) = (self.bytes.len(), Vec::new());
     }
 
-    /// Returns how many bytes are not as they were.
-    fn lose_power(&mut self, rng: &mut SplitMix64, makes_holes: bool) -> u64 {
+    fn lose_power(&mut self, rng: &mut SplitMix64, makes_holes: bool) {
         if self.clean == self.bytes.len() && self.truncated.is_empty() {
-            return 0;
+            return;
         }
         let written = self.bytes.split_off(self.clean);
         // A short loss is likelier than a long one: the system writes back as time goes by.
@@ -63,10 +62,7 @@ impl Content {
                 }
             }
         }
-        let same = self.bytes[self.clean..].iter().zip(&written).take_while(|it| it.0 == it.1);
-        let changed = written.len() - same.count();
         self.flush();
-        changed as u64
     }
 }
 
@@ -185,10 +181,9 @@ impl Store {
         self.set(from, None)
     }
 
-    /// Returns whether a file has lost bytes.
-    pub fn lose_power(&mut self, rng: &mut SplitMix64, makes_holes: bool) -> bool {
+    pub fn lose_power(&mut self, rng: &mut SplitMix64, makes_holes: bool) {
         self.directories.iter_mut().for_each(|it| it.lose_power(rng));
-        self.files.iter_mut().map(|it| it.lose_power(rng, makes_holes)).sum::<u64>() > 0
+        self.files.iter_mut().for_each(|it| it.lose_power(rng, makes_holes));
     }
 }
 

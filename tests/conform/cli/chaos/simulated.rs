@@ -1,0 +1,216 @@
+//! `conform chaos --simulated`: runs seeds in the simulator, and tells the first that fails.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use klog_conform::chaos::{Counts, Finding, Report, SCHEDULE_FILE};
+use klog_conform::simulator::{self, Outcome, Plan};
+use serde::Serialize;
+use serde_json::json;
+
+use super::{Args, Ran, fail, name, quoted, side_by_side, summary};
+use crate::cli::{
+    DIFFERS, Format, complain, exit_after_output, print_document, print_text, progress,
+};
+
+/// So many failed runs keep a folder and get a line. Their seeds repeat the others.
+const TOLD: usize = 8;
+
+/// What all runs of a command share.
+pub struct Simulation<'a> {
+    pub args: &'a Args,
+    plan: Option<Plan>,
+    out: PathBuf,
+}
+
+#[derive(Serialize)]
+pub struct Simulated {
+    #[serde(flatten)]
+    pub ran: Ran,
+    simulated_seconds: f64,
+    digest: String,
+    #[serde(skip)]
+    tally: BTreeMap<&'static str, u64>,
+    /// Of its thread.
+    #[serde(skip)]
+    seconds: f64,
+}
+
+pub fn run(args: &Args) -> u8 {
+    let simulation = match Simulation::new(args) {
+        Ok(simulation) => simulation,
+        Err(what) => return complain(&what),
+    };
+    #[cfg(feature = "mutants")]
+    if args.mutants.are_asked() {
+        return super::mutants::simulate(&simulation);
+    }
+    let started = Instant::now();
+    let failed = AtomicUsize::new(0);
+    let is_kept = |report: &Report| {
+        args.keep || !report.findings.is_empty() && failed.fetch_add(1, Ordering::SeqCst) < TOLD
+    };
+    let job = |nth| simulation.run(nth, is_kept).map(|it| it.0);
+    let all = side_by_side(args, ("runs", simulation.count(7)), job, |_| false);
+    let seconds = started.elapsed().as_secs_f64();
+    let mut all = match all {
+        Ok(all) => all,
+        Err(what) => return fail(&what),
+    };
+    let (mut total, mut tally) = (Counts::default(), BTreeMap::<_, u64>::new());
+    for it in &all {
+        total += it.ran.report.counts;
+        it.tally.iter().for_each(|(name, count)| *tally.entry(*name).or_default() += count);
+    }
+    let exit = if all.iter().all(|it| it.ran.report.findings.is_empty()) { 0 } else { DIFFERS };
+    let simulated: f64 = all.iter().map(|it| it.simulated_seconds).sum();
+    let speed = simulated / all.iter().map(|it| it.seconds).sum::<f64>();
+    let written = match args.format {
+        Format::Human => {
+            let failures = match simulation.tell(&mut all) {
+                Ok(text) => text,
+                Err(what) => return fail(&what),
+            };
+            let ran: Vec<_> = all.iter().map(|it| &it.ran).collect();
+            let pace = format!("{speed:.0} times as fast as real time on each core");
+            let time = format!("time     {simulated:.0} s simulated, {pace}\n");
+            print_text(&[time, summary(&ran, &total, seconds), failures].concat())
+        }
+        Format::Json => print_document(&json!({
+            "schema": "klog-conform-chaos/1",
+            "total": total,
+            "work": tally,
+            "runs": all,
+            "seconds": seconds,
+            "simulated_seconds": simulated,
+            "times_real_time": speed,
+            "exit": exit,
+        })),
+    };
+    exit_after_output(written, exit)
+}
+
+impl<'a> Simulation<'a> {
+    fn new(args: &'a Args) -> Result<Self, String> {
+        let plan = args.schedule.as_deref().map(Plan::read).transpose()?;
+        Plan::of_seed(0, &args.episode)?;
+        if let Some(out) = &args.out {
+            let usable = fs::create_dir_all(out).and_then(|()| tempfile::tempdir_in(out));
+            usable.map_err(|error| unwritable(out, &error))?;
+        }
+        Ok(Self { args, plan, out: args.out.clone().unwrap_or_else(std::env::temp_dir) })
+    }
+
+    /// The number of runs.
+    pub fn count(&self, default: u64) -> u64 {
+        self.args.runs.unwrap_or(if self.plan.is_some() { 1 } else { default })
+    }
+
+    fn patience(&self) -> Duration {
+        Duration::from_secs(self.args.patience.into())
+    }
+
+    pub fn run(
+        &self,
+        nth: u64,
+        is_kept: impl Fn(&Report) -> bool,
+    ) -> Result<(Simulated, Outcome), String> {
+        let of_seed = || Plan::of_seed(self.args.seed.wrapping_add(nth), &self.args.episode);
+        let (plan, started) = (self.plan.clone().map_or_else(of_seed, Ok)?, Instant::now());
+        let (seed, brokers) = (plan.seed(), plan.brokers());
+        let outcome =
+            simulator::run(&plan, self.patience()).map_err(|why| format!("seed {seed}: {why}"))?;
+        let seconds = started.elapsed().as_secs_f64();
+        let keep = || {
+            let prefix = format!("simulated-{seed}-");
+            let folder = tempfile::Builder::new().prefix(&prefix).tempdir_in(&self.out)?;
+            outcome.keep(folder.path()).map(|()| folder.keep().display().to_string())
+        };
+        let folder = is_kept(&outcome.report)
+            .then(keep)
+            .transpose()
+            .map_err(|it| unwritable(&self.out, &it))?;
+        let simulated = Simulated {
+            ran: Ran { seed, brokers, report: outcome.report.clone(), folder },
+            simulated_seconds: outcome.simulated.as_secs_f64(),
+            digest: format!("{:016x}", outcome.digest),
+            tally: outcome.tally.clone(),
+            seconds,
+        };
+        Ok((simulated, outcome))
+    }
+
+    /// What is to be said of single runs. The first that has failed is repeated for its story.
+    fn tell(&self, all: &mut [Simulated]) -> Result<String, String> {
+        let (mut lines, mut first, mut failed) = (String::new(), String::new(), 0);
+        for (nth, Simulated { ran, .. }) in (0..).zip(all) {
+            let Some(finding) = ran.report.findings.first().cloned() else {
+                if let Some(folder) = &ran.folder {
+                    let _ = writeln!(lines, "seed {}: passed; kept in {folder}", ran.seed);
+                }
+                continue;
+            };
+            failed += 1;
+            if failed > TOLD {
+                continue;
+            }
+            if failed == 1 {
+                let (again, outcome) = self.run(nth, |_| ran.folder.is_none())?;
+                ran.folder = ran.folder.take().or(again.ran.folder);
+                first = self.describe(ran, outcome)?;
+            } else {
+                let line = format!("seed {}: FAILED; {}", ran.seed, sentence(&finding));
+                let _ = writeln!(lines, "{}", line.chars().take(100).collect::<String>());
+            }
+        }
+        if failed > TOLD {
+            let _ = writeln!(lines, "{} more have failed; --format json has all", failed - TOLD);
+        }
+        Ok(lines + &first)
+    }
+
+    /// The story of a failed run. That of a seed is shrunk first, and kept beside it.
+    fn describe(&self, ran: &Ran, outcome: Outcome) -> Result<String, String> {
+        let (seed, folder) = (ran.seed, ran.folder.as_deref().unwrap_or_default());
+        let mut text = format!("\nseed {seed}: FAILED; kept in {folder}\n");
+        let program = std::env::args_os().next().map_or("conform".into(), PathBuf::from);
+        let mut command = format!("{} chaos --simulated", quoted(&program));
+        if self.args.patience != 60 {
+            let _ = write!(command, " --patience {}", self.args.patience);
+        }
+        let of_file = |file: &Path| format!("{command} --schedule {}", quoted(file));
+        let of_seed = || {
+            let kinds = self.args.episode.iter().flat_map(|name| [" --episode ", name]);
+            format!("{command}{} --seed {seed} --runs 1", kinds.collect::<String>())
+        };
+        let mut commands =
+            format!("again: {}\n", self.args.schedule.as_deref().map_or_else(of_seed, of_file));
+        progress::status(format!("shrinking seed {seed}"));
+        let shrunk = self.plan.is_none().then(|| simulator::shrink(&outcome, self.patience()));
+        let shrunk = shrunk.flatten();
+        if let Some(shrunk) = &shrunk {
+            let inner = Path::new(folder).join("shrunk");
+            shrunk.keep(&inner).map_err(|error| unwritable(&inner, &error))?;
+            let _ = writeln!(commands, "shrunk: {}", of_file(&inner.join(SCHEDULE_FILE)));
+            text += "shrunk to ";
+        }
+        let outcome = shrunk.unwrap_or(outcome);
+        text += &outcome.story();
+        for finding in outcome.report.findings.iter().take(3) {
+            let _ = writeln!(text, "{}", sentence(finding));
+        }
+        Ok(text + &commands)
+    }
+}
+
+fn sentence(Finding { kind, text }: &Finding) -> String {
+    format!("{}: {text}", name(*kind))
+}
+
+fn unwritable(folder: &Path, error: &io::Error) -> String {
+    format!("{}: {error}; name a folder that you can write to with --out", folder.display())
+}

@@ -1,0 +1,222 @@
+//! One run: the failures of a plan while the clients work, then the healing and the three judges.
+
+mod claim;
+mod cluster;
+mod failures;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use klog::witness::line::{Ending, Line};
+use klog::witness::{Event, file_name};
+
+use super::chance::MS;
+use super::clients::Clients;
+use super::executor::{Fate, quietly};
+use super::lock;
+use super::plan::{Failure, LastingCut, Plan, SlowDisks, millis};
+use super::story::Story;
+use super::world::{World, address};
+use crate::chaos::{Counts, Finding, Kind, Report};
+use crate::judge::{JudgeError, ProcessLog, judge_in_memory};
+use cluster::{Cluster, TICK};
+use failures::{Scene, inflict};
+
+/// The result of a run.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Outcome {
+    /// As of a run of real processes.
+    pub report: Report,
+    /// The simulated time, from the start of the brokers to the last read.
+    pub simulated: Duration,
+    /// Of every byte that was sent or written to a disk, with its time.
+    pub digest: u64,
+    /// How often the clients did and saw what, by name.
+    pub tally: BTreeMap<&'static str, u64>,
+    pub(super) plan: Plan,
+    pub(super) story: Story,
+    pub(super) logs: Vec<ProcessLog>,
+}
+
+/// Runs a plan. A healed cluster has `patience` to recover, besides the brokers' own timeouts. An
+/// error is never a broker's fault.
+pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
+    let (world, stage) = (World::new(plan.stage.seed), &plan.stage);
+    let (machine, settings) = (world.boot(0), stage.settings_of(1)?);
+    let cluster = Cluster::new(world.clone(), machine.clone(), stage.clone());
+    let patience = patience + settings.lag_max + settings.fetch_timeout;
+    let clients = Arc::new(OnceLock::new());
+    let run = Run { cluster: cluster.clone(), clients: clients.clone(), patience };
+    cluster.start()?;
+    let failures = plan.failures.clone();
+    let ran =
+        world.run(&machine, async move { run.cluster.unless_one_fails(run.go(failures)).await });
+    let has_panicked = matches!(machine.life.fate.get(), Some(Fate::Panic(_)));
+    let (simulated, digest) = (world.now(), world.executor.digest());
+    world.close();
+    let (logs, times) = cluster.take_logs();
+    let mut state = cluster.state();
+    let mut report = Report { counts: state.counts, findings: std::mem::take(&mut state.findings) };
+    match ran {
+        Ok(Some(Some((counts, findings)))) => {
+            report.counts += counts;
+            report.findings.extend(findings);
+        }
+        Ok(_) => report.findings.extend(clients.get().into_iter().flat_map(Clients::findings)),
+        Err(why) if has_panicked => return Err(why),
+        Err(text) => report.findings.push(Finding { kind: Kind::Stalled, text }),
+    }
+    let mut story = Story {
+        notes: std::mem::take(&mut state.notes),
+        journal: std::mem::take(&mut lock(&world.journal)),
+        began: state.began,
+        refusal: None,
+    };
+    let judged = quietly(|| judge(&logs, &mut report)).map_err(|why| format!("the judge {why}"))?;
+    if let Some((log, event)) = judged {
+        let name = |(topic, index)| Some(format!("{}-{index}", state.names.get(&topic)?));
+        story.refusal =
+            Some((times[log][event], logs[log].events[event].partition().and_then(name)));
+    }
+    report.findings.sort_by_key(|it| it.kind);
+    let tally = clients.get().map(Clients::tally).unwrap_or_default();
+    Ok(Outcome { report, simulated, digest, tally, plan: plan.clone(), story, logs })
+}
+
+/// Adds the model's verdict. Returns the log and the event that it refuses.
+fn judge(logs: &[ProcessLog], report: &mut Report) -> Option<(usize, usize)> {
+    report.counts.records_cut = records_cut(logs);
+    let mut add = |text| report.findings.push(Finding { kind: Kind::Unexplained, text });
+    match judge_in_memory(logs) {
+        Ok(allowed) => {
+            // It allows that outside the claim, where no run should be.
+            if allowed.lost > 0 {
+                add(format!("{} acknowledged records are lost outside the claim", allowed.lost));
+            }
+            (report.counts.events, report.counts.elections) = (allowed.events, allowed.elections);
+            None
+        }
+        Err(JudgeError::Refused(at) | JudgeError::Unreadable(at)) => {
+            add(at.to_string());
+            let log = logs
+                .iter()
+                .position(|it| at.file.ends_with(file_name(it.broker, it.incarnation)))?;
+            let event = (at.line as usize).checked_sub(2)?;
+            (event < logs[log].events.len()).then_some((log, event))
+        }
+    }
+}
+
+/// By how many records logs were shorter after a power loss.
+fn records_cut(logs: &[ProcessLog]) -> u64 {
+    let (mut ends, mut cut) = (BTreeMap::new(), 0);
+    for log in logs {
+        for event in &log.events {
+            let (of, end) = match event {
+                Event::Line(Line::Restored(it)) => (it.of, it.log.leo.0),
+                Event::Line(Line::Step(it)) => (it.of, it.log.leo.0),
+                _ => continue,
+            };
+            if let Some((before, true)) = ends.insert((log.broker, of), (end, false)) {
+                cut += u64::try_from(before - end).unwrap_or(0);
+            }
+        }
+        let own = ends.iter_mut().filter(|it| it.0.0 == log.broker);
+        own.for_each(|it| it.1.1 |= log.ending == Ending::PowerLoss);
+    }
+    cut
+}
+
+struct Run {
+    cluster: Arc<Cluster>,
+    clients: Arc<OnceLock<Clients>>,
+    patience: Duration,
+}
+
+impl Run {
+    /// Returns the clients' verdict, unless the cluster never started.
+    async fn go(&self, failures: Vec<Failure>) -> Option<(Counts, Vec<Finding>)> {
+        let (cluster, stage) = (&self.cluster, &self.cluster.stage);
+        self.slow_down(stage.slow_disks.filter(|it| it.from_the_start));
+        if !self.recovers("the cluster did not start").await {
+            return None;
+        }
+        let addresses = cluster.brokers().map(address).collect();
+        let clients =
+            Clients::start(cluster.host.clone(), addresses, &stage.work, stage.seed).await;
+        let clients = self.clients.get_or_init(|| clients);
+        cluster.state().began = cluster.host.now();
+        self.slow_down(stage.slow_disks.filter(|it| !it.from_the_start));
+        self.suffer(clients, failures, millis(stage.ms)).await;
+        cluster.note("the failures end".to_owned());
+        let mut is_live = self.recovers("the cluster did not recover").await;
+        if let Some(SlowDisks { flush_ms, .. }) = stage.slow_disks {
+            let all: Vec<_> = cluster.brokers().collect();
+            is_live = is_live && clients.serves(&all, self.patience).await.is_ok();
+            cluster.note("the disks are fast again".to_owned());
+            cluster
+                .brokers()
+                .for_each(|it| cluster.world.disk(it).speed_up(MS * u64::from(flush_ms)));
+            is_live = is_live && self.recovers("the cluster did not recover").await;
+        }
+        if let Some(cut) = stage.lasting_cut.as_ref().filter(|_| is_live) {
+            self.endure(clients, cut).await;
+        }
+        Some(clients.finish(self.patience).await)
+    }
+
+    fn slow_down(&self, disks: Option<SlowDisks>) {
+        let Some(SlowDisks { flush_ms, .. }) = disks else { return };
+        self.cluster.note(format!("from now on every flush takes up to {flush_ms} ms"));
+        for broker in self.cluster.brokers() {
+            self.cluster.world.disk(broker).slow_flushes.push(MS * u64::from(flush_ms));
+        }
+    }
+
+    /// Ends when this time is over, and all these failures with it.
+    async fn suffer(&self, clients: &Clients, failures: Vec<Failure>, time: Duration) {
+        let (cluster, host) = (&self.cluster, &self.cluster.host);
+        let origin = host.now();
+        cluster.state().heals_at = origin + time;
+        for failure in failures {
+            let task = inflict(cluster.clone(), clients.clone(), origin, failure);
+            drop(host.spawn("failure", Box::pin(task)));
+        }
+        while host.now() <= origin + time {
+            cluster.renew_claim();
+            host.sleep(TICK * 4).await;
+        }
+    }
+
+    /// The brokers on the good side of the cut must serve while it stays.
+    async fn endure(&self, clients: &Clients, LastingCut { who, links, meanwhile }: &LastingCut) {
+        let cluster = &self.cluster;
+        let minority = cluster.resolve(*who, Scene::default());
+        let core: Vec<_> = cluster.brokers().filter(|it| !minority.contains(it)).collect();
+        cluster.renew_claim();
+        let cut = cluster.cut(&minority, links, Scene::default(), "from now on");
+        let time = meanwhile.iter().map(|it| millis(it.at_ms) + TICK).max().unwrap_or_default();
+        self.suffer(clients, meanwhile.clone(), time).await;
+        // The clients keep the finding.
+        drop(clients.serves(&core, self.patience).await);
+        cluster.world.network().heal(cut);
+        cluster.note("the cut is healed".to_owned());
+    }
+
+    /// Waits until every broker is active and in all its ISRs. If not in time, the run has stalled.
+    async fn recovers(&self, complaint: &str) -> bool {
+        let (cluster, deadline) = (&self.cluster, self.cluster.host.now() + self.patience);
+        loop {
+            let ailment = cluster.brokers().find_map(|it| cluster.state().ailment(it));
+            let Some(ailment) = ailment else { return true };
+            if cluster.host.now() >= deadline {
+                let text = format!("{complaint}: after {} s {ailment}", self.patience.as_secs());
+                cluster.state().findings.push(Finding { kind: Kind::Stalled, text });
+                return false;
+            }
+            cluster.host.sleep(TICK).await;
+        }
+    }
+}

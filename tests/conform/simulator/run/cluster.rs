@@ -1,0 +1,359 @@
+//! The supervisor: it starts each broker whenever it is down, and keeps what its processes report.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Duration;
+
+use klog::replica::io::{BrokerState, Effect, PartitionImage};
+use klog::server::metadata::{Command, Metadata};
+use klog::server::settings::Settings;
+use klog::server::{Process, ServerError};
+use klog::types::BrokerId;
+use klog::wire::TopicId;
+use klog::witness::line::{Ending, Line};
+use klog::witness::{Event, PartitionId, Witness};
+use klog_host::{Host, race};
+use tokio::sync::Notify;
+
+use super::claim::Claim;
+use crate::chaos::{Counts, Finding, Kind};
+use crate::judge::ProcessLog;
+use crate::simulator::disk::{FAILED_FLUSH, NO_SPACE};
+use crate::simulator::executor::{Fate, Place};
+use crate::simulator::lock;
+use crate::simulator::machine::Machine;
+use crate::simulator::plan::{Cue, DATA, Stage};
+use crate::simulator::world::World;
+
+/// How often a broker's process, and whoever waits for the cluster, looks.
+pub const TICK: Duration = Duration::from_millis(50);
+
+pub fn id(broker: Place) -> BrokerId {
+    BrokerId(broker.into())
+}
+
+pub struct Cluster {
+    pub world: Arc<World>,
+    /// Of the clients and the supervisor. Its time is that of the world.
+    pub host: Arc<dyn Host>,
+    pub stage: Stage,
+    pub cues: Arc<Cues>,
+    state: Mutex<State>,
+}
+
+pub struct State {
+    /// That of broker 1 is the first.
+    pub seats: Vec<Seat>,
+    pub claim: Claim,
+    pub counts: Counts,
+    pub findings: Vec<Finding>,
+    /// The failures, as they came about.
+    pub notes: Vec<(Duration, String)>,
+    /// The last broker that a failure has hit.
+    pub last_hit: Place,
+    /// When the clients had started.
+    pub began: Duration,
+    /// When every passing failure ends.
+    pub heals_at: Duration,
+    /// Of every topic that has been seen.
+    pub names: BTreeMap<TopicId, Arc<str>>,
+    newest: Arc<Metadata>,
+}
+
+/// A broker through all its processes.
+#[derive(Default)]
+pub struct Seat {
+    pub incarnations: Vec<Arc<Incarnation>>,
+    /// How long it stays down after its next end.
+    pub rest: Duration,
+    pub gets_new_disk: bool,
+}
+
+pub struct Incarnation {
+    pub machine: Arc<Machine>,
+    /// Its machine has lost power after its end.
+    pub has_lost_power: AtomicBool,
+    is_leaving: AtomicBool,
+    orders: Notify,
+    /// From the time at which it is active until it shuts down.
+    process: Mutex<Option<Arc<Process>>>,
+    exit: OnceLock<Result<(), ServerError>>,
+    events: Arc<Mutex<Vec<(Duration, Event)>>>,
+}
+
+/// For each [`Cue`], the last broker that gave it, and those who wait for the next.
+pub type Cues = [(Mutex<Option<(Place, PartitionId)>>, Notify); Cue::ALL.len()];
+
+impl Incarnation {
+    /// Its process, if that has started and is not about to end.
+    pub fn process(&self) -> Option<Arc<Process>> {
+        let is_there = !self.machine.life.is_over() && !self.is_leaving.load(Relaxed);
+        lock(&self.process).clone().filter(|_| is_there)
+    }
+
+    /// As SIGTERM does. A broker that is still starting shuts down afterwards.
+    pub fn shut_down(&self) {
+        self.is_leaving.store(true, Relaxed);
+        self.orders.notify_one();
+    }
+
+    /// What `klog serve` does.
+    async fn serve(&self, settings: Settings, witness: Witness) -> Result<(), ServerError> {
+        let host: Arc<dyn Host> = self.machine.clone();
+        let process = Process::start(settings, host.clone(), host.clone(), Some(witness)).await?;
+        let mut process = Arc::new(process);
+        *lock(&self.process) = Some(process.clone());
+        loop {
+            process.failure().map_or(Ok(()), Err)?;
+            if self.is_leaving.load(Relaxed) {
+                lock(&self.process).take();
+                // A proposal of the operator's may still be using it.
+                match Arc::try_unwrap(process) {
+                    Ok(process) => return process.shut_down().await,
+                    Err(shared) => process = shared,
+                }
+            }
+            host.within(TICK, self.orders.notified()).await;
+        }
+    }
+}
+
+impl State {
+    pub fn seat(&mut self, broker: Place) -> &mut Seat {
+        &mut self.seats[usize::from(broker) - 1]
+    }
+
+    /// Its latest process, which may have ended.
+    pub fn incarnation(&self, broker: Place) -> Arc<Incarnation> {
+        let last = self.seats[usize::from(broker) - 1].incarnations.last();
+        last.expect("every broker is started first").clone()
+    }
+
+    /// The newest that any broker has had.
+    pub fn metadata(&mut self) -> Arc<Metadata> {
+        let running = self.seats.iter().filter_map(|it| it.incarnations.last()?.process());
+        let newest = running.map(|it| it.metadata()).max_by_key(|it| it.index);
+        if let Some(newest) = newest.filter(|it| it.index > self.newest.index) {
+            self.names.extend(newest.topics().map(|it| (it.id, it.name.clone())));
+            self.newest = newest;
+        }
+        self.newest.clone()
+    }
+
+    /// What keeps this broker from being active and in sync, if anything.
+    pub fn ailment(&mut self, broker: Place) -> Option<String> {
+        let metadata = self.metadata();
+        let state = metadata.brokers().get(&id(broker)).map(|it| it.state);
+        if self.incarnation(broker).process().is_none() || state != Some(BrokerState::Active) {
+            return Some(format!("b{broker} is not active"));
+        }
+        metadata.topics().find_map(|topic| {
+            let index = topic.partitions.iter().position(|it| {
+                let PartitionImage { replicas, isr, .. } = it.partition();
+                let is_added = it.reassignment().adding.contains(&id(broker));
+                replicas.contains(&id(broker)) && !isr.contains(&id(broker)) && !is_added
+            })?;
+            Some(format!("b{broker} is not in the ISR of {}-{index}", topic.name))
+        })
+    }
+}
+
+impl Cluster {
+    pub fn new(world: Arc<World>, host: Arc<dyn Host>, stage: Stage) -> Arc<Self> {
+        let state = State {
+            seats: (0..stage.brokers).map(|_| Seat::default()).collect(),
+            claim: Claim::new(stage.work.lowest_min_isr()),
+            counts: Counts::default(),
+            findings: Vec::new(),
+            notes: Vec::new(),
+            last_hit: 1,
+            began: Duration::ZERO,
+            heals_at: Duration::ZERO,
+            names: BTreeMap::new(),
+            newest: Arc::default(),
+        };
+        Arc::new(Self { world, host, stage, cues: Arc::default(), state: Mutex::new(state) })
+    }
+
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
+    }
+
+    pub fn brokers(&self) -> impl Iterator<Item = Place> + use<> {
+        1..=self.stage.brokers
+    }
+
+    /// Adds a line to the story.
+    pub fn note(&self, line: String) {
+        self.state().notes.push((self.world.now(), line));
+    }
+
+    /// The last broker that has said that it leads the quorum.
+    pub fn controller(&self) -> Option<Place> {
+        let journal = lock(&self.world.journal);
+        journal.iter().rev().find(|it| it.line.contains("\"active-controller\"")).map(|it| it.place)
+    }
+
+    /// Has the broker with the newest metadata propose these, without waiting for the outcome.
+    pub fn propose(&self, commands: Vec<Command>) {
+        let running = self.brokers().filter_map(|broker| {
+            let incarnation = self.state().incarnation(broker);
+            let is_paused = incarnation.machine.life.is_paused.load(Relaxed);
+            Some((incarnation.process().filter(|_| !is_paused)?, incarnation))
+        });
+        let Some((process, incarnation)) = running.max_by_key(|it| it.0.metadata().index) else {
+            return;
+        };
+        for command in commands {
+            let process = process.clone();
+            let task = Box::pin(async move { drop(process.propose(command).await) });
+            drop(incarnation.machine.spawn("operator", task));
+        }
+    }
+
+    // ---- Processes ----
+
+    pub fn start(self: &Arc<Self>) -> Result<(), String> {
+        for broker in self.brokers() {
+            let (cluster, settings) = (self.clone(), self.stage.settings_of(broker)?);
+            self.boot(broker, settings.clone());
+            drop(self.host.spawn("supervisor", Box::pin(cluster.supervise(broker, settings))));
+        }
+        Ok(())
+    }
+
+    fn boot(&self, broker: Place, settings: Settings) {
+        let incarnation = Arc::new(Incarnation {
+            machine: self.world.boot(broker),
+            has_lost_power: AtomicBool::new(false),
+            is_leaving: AtomicBool::new(false),
+            orders: Notify::new(),
+            process: Mutex::default(),
+            exit: OnceLock::new(),
+            events: Arc::default(),
+        });
+        self.state().seat(broker).incarnations.push(incarnation.clone());
+        let (life, events) = (incarnation.machine.life.clone(), incarnation.events.clone());
+        let (world, cues) = (self.world.clone(), self.cues.clone());
+        let witness = Witness::to(move |event| {
+            if !life.is_over() {
+                if let Some((cue, partition)) = cue_in(&event).zip(event.partition()) {
+                    *lock(&cues[cue as usize].0) = Some((broker, partition));
+                    cues[cue as usize].1.notify_waiters();
+                }
+                lock(&events).push((world.now(), event));
+            }
+        });
+        let machine = incarnation.machine.clone();
+        let main = async move {
+            let exit = incarnation.serve(settings, witness).await;
+            if incarnation.machine.life.end(Fate::Crash) {
+                incarnation.exit.get_or_init(|| exit);
+            }
+        };
+        drop(machine.spawn("main", Box::pin(main)));
+    }
+
+    async fn supervise(self: Arc<Self>, broker: Place, settings: Settings) {
+        loop {
+            let incarnation = self.state().incarnation(broker);
+            while !incarnation.machine.life.is_over() {
+                self.world.ended.notified().await;
+            }
+            lock(&incarnation.process).take();
+            self.account_for(broker, &incarnation);
+            let rest = std::mem::take(&mut self.state().seat(broker).rest);
+            let rest = if rest.is_zero() { TICK * 4 } else { rest };
+            let until = (self.world.now() + rest).min(self.state().heals_at);
+            self.host.sleep_until(until.max(self.world.now() + TICK / 50)).await;
+            if std::mem::take(&mut self.state().seat(broker).gets_new_disk) {
+                self.world.disk(broker).replace(DATA.as_ref());
+                lock(&incarnation.events).push((self.world.now(), Event::DiskReplaced));
+                self.note(format!("b{broker} starts with an empty disk"));
+            } else {
+                self.note(format!("b{broker} starts"));
+            }
+            self.boot(broker, settings.clone());
+        }
+    }
+
+    /// An end is a failure unless it has the cause that the plan gave it.
+    fn account_for(&self, broker: Place, incarnation: &Incarnation) {
+        let mut state = self.state();
+        let State { counts, findings, notes, .. } = &mut *state;
+        let fate = incarnation.machine.life.fate.get();
+        let exit = incarnation.exit.get().map(|it| it.as_ref().map_err(ToString::to_string));
+        let (count, how) = match (fate, exit) {
+            (Some(Fate::PowerLoss), _) => (&mut counts.power_losses, "loses power"),
+            (Some(Fate::Crash), None) => (&mut counts.kills, "is killed"),
+            (_, Some(Ok(()))) => (&mut counts.shutdowns, "has shut down"),
+            (_, Some(Err(why))) if why.contains(NO_SPACE) => {
+                (&mut counts.full_disks, "exits, because its disk is full")
+            }
+            (_, Some(Err(why))) if why.contains(FAILED_FLUSH) => {
+                (&mut counts.failed_flushes, "exits, because a flush has failed")
+            }
+            (fate, exit) => {
+                let text = match (fate, exit) {
+                    (Some(Fate::Panic(message)), _) => format!("b{broker} {message}"),
+                    (_, exit) => format!(
+                        "b{broker} exits: {}",
+                        exit.and_then(Result::err).unwrap_or_default()
+                    ),
+                };
+                return findings.push(Finding { kind: Kind::BrokerFailed, text });
+            }
+        };
+        *count += 1;
+        notes.push((self.world.now(), format!("b{broker} {how}")));
+    }
+
+    /// The result of `work`, unless a broker fails first.
+    pub async fn unless_one_fails<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let failure = async {
+            while self.state().findings.iter().all(|it| it.kind != Kind::BrokerFailed) {
+                self.world.ended.notified().await;
+                self.host.sleep(TICK / 100).await;
+            }
+            None
+        };
+        race(async { Some(work.await) }, failure).await
+    }
+
+    /// Takes the log of every process, with the times of its events. The run is over.
+    pub fn take_logs(&self) -> (Vec<ProcessLog>, Vec<Vec<Duration>>) {
+        let seats = std::mem::take(&mut self.state().seats);
+        let all = self.brokers().zip(seats).flat_map(|(broker, seat)| {
+            (1..).zip(seat.incarnations).map(move |(number, it)| (broker, number, it))
+        });
+        all.map(|(broker, number, it)| {
+            lock(&it.process).take();
+            let (times, events) = std::mem::take(&mut *lock(&it.events)).into_iter().unzip();
+            let has_lost_power = it.has_lost_power.load(Relaxed)
+                || it.machine.life.fate.get() == Some(&Fate::PowerLoss);
+            let ending = match it.exit.get() {
+                Some(Ok(())) => Ending::Stop,
+                _ if has_lost_power => Ending::PowerLoss,
+                _ => Ending::Crash,
+            };
+            (ProcessLog::new(id(broker), number, events, ending), times)
+        })
+        .unzip()
+    }
+}
+
+fn cue_in(event: &Event) -> Option<Cue> {
+    match event {
+        Event::Line(Line::Restored(_)) => Some(Cue::Start),
+        Event::Line(Line::Decided(_)) => Some(Cue::Change),
+        Event::Line(Line::Step(step)) => step.did.iter().find_map(|effect| match effect {
+            Effect::SendAlterPartition(_) => Some(Cue::Proposal),
+            Effect::Truncate { .. } | Effect::TruncateFully { .. } => Some(Cue::Truncation),
+            Effect::AdvanceLogStart { .. } => Some(Cue::Deletion),
+            _ => None,
+        }),
+        _ => None,
+    }
+}

@@ -1,0 +1,316 @@
+//! Brings a failure about: finds whom it hits, asks the claim, and undoes it in time.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use klog::replica::io::BrokerState;
+use klog::server::metadata::Command;
+use klog::witness::PartitionId;
+
+use super::claim::Hurt;
+use super::cluster::{Cluster, id};
+use crate::simulator::chance::MS;
+use crate::simulator::clients::Clients;
+use crate::simulator::disk::Fuse;
+use crate::simulator::executor::{Fate, Place};
+use crate::simulator::lock;
+use crate::simulator::network::{CALLED, CALLER, Cut, Harm, Lane, Route, Side};
+use crate::simulator::plan::{Call, Death, Failure, Links, Way, What, Who, millis};
+
+/// A failure whose cue has not come after this time comes without it.
+const CUE_PATIENCE: Duration = Duration::from_secs(4);
+
+/// What the roles of a [`Who`] refer to.
+#[derive(Clone, Copy, Default)]
+pub struct Scene {
+    /// Picks a partition.
+    partition: u8,
+    cued: Option<(Place, PartitionId)>,
+}
+
+/// Brings it about at its time after `origin`. Ends when it is undone.
+pub async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, failure: Failure) {
+    let (host, heals_at) = (&cluster.host, cluster.state().heals_at);
+    host.sleep_until(heals_at.min(origin + millis(failure.at_ms))).await;
+    let mut scene = Scene { partition: failure.partition, cued: None };
+    if let Some((last, next)) = failure.cue.map(|cue| &cluster.cues[cue as usize]) {
+        let came = host.until(heals_at.min(host.now() + CUE_PATIENCE), next.notified()).await;
+        scene.cued = came.and(*lock(last));
+    }
+    if host.now() >= heals_at {
+        return;
+    }
+    let brokers = cluster.resolve(failure.who, scene);
+    let time = millis(failure.for_ms).min(heals_at.saturating_sub(host.now()));
+    let Some((what, hurt)) = cluster.afford(&failure.what, &brokers) else { return };
+    if let What::StepClock { ms: ahead @ 1.. } = what {
+        clients.clock_is_ahead(millis(ahead.unsigned_abs()));
+    }
+    cluster.state().last_hit = brokers[0];
+    cluster.state().claim.in_place += 1;
+    for (broker, hurt) in brokers.iter().flat_map(|broker| Some(*broker).zip(hurt)) {
+        cluster.state().claim.hold(broker, hurt);
+    }
+    let blow = Blow { cluster: &cluster, what, time };
+    if let What::Cut(links) = &blow.what {
+        let cut = cluster.cut(&brokers, links, scene, &format!("for {}", seconds(time)));
+        host.sleep(time).await;
+        cluster.world.network().heal(cut);
+    } else {
+        if let Some(words) = blow.words() {
+            cluster.note(format!("{}: {words}", names(&brokers)));
+        }
+        brokers.iter().for_each(|broker| blow.strike(*broker));
+        host.sleep(time).await;
+        brokers.iter().for_each(|broker| blow.undo(*broker));
+    }
+    let claim = &mut cluster.state().claim;
+    claim.in_place -= 1;
+    brokers.iter().filter(|_| hurt.is_some()).for_each(|broker| claim.release(*broker));
+}
+
+impl Cluster {
+    /// At least one broker.
+    pub fn resolve(&self, who: Who, scene: Scene) -> Vec<Place> {
+        let (metadata, count) = (self.state().metadata(), self.stage.brokers);
+        let all: Vec<_> =
+            metadata.topics().flat_map(|it| it.partition_ids().zip(&it.partitions)).collect();
+        let cued = all.iter().find(|it| Some(it.0) == scene.cued.map(|it| it.1));
+        let image = cued.or(all.get(usize::from(scene.partition) % all.len().max(1)));
+        let image = image.map(|it| it.1.partition());
+        let leader = image.and_then(|it| it.leader.or(it.last_leader));
+        let replicas = image.iter().flat_map(|it| &it.replicas);
+        let followers = replicas.filter(|it| Some(**it) != leader).map(|it| it.0 as Place);
+        let mut followers: Vec<_> = followers.collect();
+        let found = match who {
+            Who::Broker(broker) => vec![broker],
+            Who::Minority(first) => {
+                (0..(count - 1) / 2).map(|n| (first - 1 + n) % count + 1).collect()
+            }
+            Who::All => self.brokers().collect(),
+            Who::Leader => leader.iter().map(|it| it.0 as Place).collect(),
+            Who::Follower(_) if followers.is_empty() => followers,
+            Who::Follower(nth) => vec![followers.swap_remove(usize::from(nth) % followers.len())],
+            Who::Followers => followers,
+            Who::Controller => self.controller().into_iter().collect(),
+            Who::Same => scene.cued.iter().map(|it| it.0).collect(),
+        };
+        if found.is_empty() { vec![self.state().last_hit] } else { found }
+    }
+
+    /// Forgives the brokers that have recovered.
+    pub fn renew_claim(&self) {
+        let mut state = self.state();
+        for broker in state.claim.recovering() {
+            if state.ailment(broker).is_none() {
+                state.claim.has_recovered(broker);
+            }
+        }
+    }
+
+    /// This failure or a milder one, with its hurt. `None` if the claim covers neither.
+    fn afford(&self, what: &What, brokers: &[Place]) -> Option<(What, Option<Hurt>)> {
+        self.renew_claim();
+        let claim = &mut self.state().claim;
+        let power = if self.stage.work.flushes() { Hurt::Crash } else { Hurt::Loss };
+        let kill = |at_call| What::Die { how: Death::Kill, at_call };
+        let (what, hurt) = match *what {
+            What::Die { how: Death::Blackout, .. } => return Some((what.clone(), Some(power))),
+            What::ReplaceDisk { is_reckless: true } if claim.leaves_a_copy(brokers) => {
+                return Some((what.clone(), Some(Hurt::Loss)));
+            }
+            _ if claim.forgetful_voter.is_some() => return None,
+            What::ReplaceDisk { .. } if !claim.covers(brokers, Hurt::Loss) => {
+                (kill(None), Hurt::Crash)
+            }
+            What::ReplaceDisk { .. } if self.stage.has_quorum_disk => (what.clone(), Hurt::Loss),
+            What::ReplaceDisk { .. } if claim.is_calm() && brokers.len() == 1 => {
+                claim.forgetful_voter = Some(brokers[0]);
+                (what.clone(), Hurt::Loss)
+            }
+            What::ReplaceDisk { .. } => (kill(None), Hurt::Crash),
+            What::Die { how, .. } if how != Death::Kill && claim.covers(brokers, power) => {
+                (what.clone(), power)
+            }
+            What::Die { at_call, .. } => (kill(at_call), Hurt::Crash),
+            What::ShutDown | What::FillDisk { .. } | What::FailFlush { .. } => {
+                (what.clone(), Hurt::Crash)
+            }
+            _ => return Some((what.clone(), None)),
+        };
+        claim.covers(brokers, hurt).then_some((what, Some(hurt)))
+    }
+
+    /// Returns the number by which it is healed.
+    pub fn cut(&self, brokers: &[Place], links: &Links, scene: Scene, how_long: &str) -> u64 {
+        let (mut peers, own) = (self.resolve(links.peers, scene), brokers.to_vec());
+        peers.retain(|it| !own.contains(it));
+        if peers.is_empty() {
+            peers.extend(self.brokers().filter(|it| !own.contains(it)));
+        }
+        self.note(format!("{}: {} {how_long}", names(brokers), describe(links, &peers)));
+        self.state().counts.link_faults += 1;
+        let Links { lanes, way, harm, .. } = links.clone();
+        let applies = move |route: Route, side: Side| {
+            let is_peer = |place| place == 0 || peers.contains(&place);
+            let calls = own.contains(&route.from) && is_peer(route.to);
+            let is_called = own.contains(&route.to) && is_peer(route.from);
+            lanes.contains(&route.lane())
+                && match way {
+                    Way::Both => calls || is_called,
+                    Way::Sent => [calls, is_called][side],
+                    Way::Received => [is_called, calls][side],
+                    Way::Outgoing => calls,
+                    Way::Incoming => is_called,
+                    Way::ResponsesSent => is_called && side == CALLED,
+                    Way::ResponsesReceived => calls && side != CALLER,
+                }
+        };
+        self.world.network().cut(Cut { applies: Box::new(applies), harm })
+    }
+}
+
+/// A failure of single brokers.
+struct Blow<'a> {
+    cluster: &'a Cluster,
+    what: What,
+    time: Duration,
+}
+
+impl Blow<'_> {
+    fn strike(&self, broker: Place) {
+        let (cluster, world) = (self.cluster, &self.cluster.world);
+        let incarnation = cluster.state().incarnation(broker);
+        let life = &incarnation.machine.life;
+        let rests = || cluster.state().seat(broker).rest = self.time;
+        match self.what {
+            What::Die { how, at_call } => self.die(broker, how, at_call),
+            What::ShutDown if life.is_over() => {}
+            What::ShutDown => {
+                rests();
+                incarnation.shut_down();
+            }
+            What::ReplaceDisk { .. } => {
+                cluster.state().seat(broker).gets_new_disk = true;
+                self.die(broker, Death::Kill, None);
+            }
+            What::FillDisk { room } => world.disk(broker).room = Some(room.into()),
+            What::FailFlush { after } => world.disk(broker).good_flushes = Some(after),
+            What::SlowFlushes { ms } => world.disk(broker).slow_flushes.push(MS * u64::from(ms)),
+            What::Pause => {
+                cluster.state().counts.pauses += u64::from(!life.is_over());
+                world.executor.pause(life, true);
+            }
+            What::StallThreads { ms } => life.stall.store(MS * u64::from(ms), Relaxed),
+            What::StepClock { ms } => {
+                world.clock_errors[usize::from(broker)].store(ms.into(), Relaxed)
+            }
+            What::EndSession => {
+                let image = cluster.state().metadata().brokers().get(&id(broker)).copied();
+                let image = image.filter(|it| it.state != BrokerState::Fenced);
+                let fence = image.map(|it| Command::Fence { broker: id(broker), epoch: it.epoch });
+                cluster.propose(fence.into_iter().collect());
+            }
+            What::Lead => {
+                let (metadata, to) = (cluster.state().metadata(), id(broker));
+                let all = metadata.topics().flat_map(|it| it.partition_ids().zip(&it.partitions));
+                let moved = all.filter(|(_, it)| {
+                    it.partition().replicas.contains(&to) && it.partition().leader != Some(to)
+                });
+                cluster
+                    .propose(moved.map(|it| Command::MoveLeader { partition: it.0, to }).collect());
+            }
+            What::Cut(_) => unreachable!("it is not of single brokers"),
+        }
+    }
+
+    fn die(&self, broker: Place, how: Death, at_call: Option<Call>) {
+        let (cluster, world) = (self.cluster, &self.cluster.world);
+        let incarnation = cluster.state().incarnation(broker);
+        let fate = if how == Death::Kill { Fate::Crash } else { Fate::PowerLoss };
+        world.disk(broker).makes_holes |= how == Death::PowerLossWithHoles;
+        if let Some(Call { after, skips_appends }) = at_call {
+            world.disk(broker).fuse = Some(Fuse { calls: after, skips_appends, fate });
+        } else if !incarnation.machine.life.is_over() {
+            cluster.state().seat(broker).rest = self.time;
+            world.end(&incarnation.machine, fate);
+        } else if fate == Fate::PowerLoss {
+            cluster.note(format!("b{broker} loses power while it is down"));
+            incarnation.has_lost_power.store(true, Relaxed);
+            world.power_off(broker);
+        }
+    }
+
+    fn undo(&self, broker: Place) {
+        let (world, incarnation) = (&self.cluster.world, self.cluster.state().incarnation(broker));
+        let mut disk = world.disk(broker);
+        match self.what {
+            What::Die { at_call: Some(_), .. } => disk.fuse = None,
+            What::FillDisk { .. } => disk.room = None,
+            What::FailFlush { .. } => disk.good_flushes = None,
+            What::SlowFlushes { ms } => disk.speed_up(MS * u64::from(ms)),
+            What::Pause => world.executor.pause(&incarnation.machine.life, false),
+            What::StallThreads { .. } => incarnation.machine.life.stall.store(0, Relaxed),
+            What::StepClock { .. } => world.clock_errors[usize::from(broker)].store(0, Relaxed),
+            _ => {}
+        }
+    }
+
+    /// `None` if the supervisor will tell it.
+    fn words(&self) -> Option<String> {
+        let time = seconds(self.time);
+        Some(match self.what {
+            What::Die { at_call: Some(Call { after, skips_appends }), .. } => {
+                let calls = if skips_appends { "flushes and the like" } else { "writes" };
+                format!("is to die after {after} {calls}, if they come within {time}")
+            }
+            What::Die { .. } | What::ReplaceDisk { .. } | What::Cut(_) => return None,
+            What::ShutDown => "is told to shut down".to_owned(),
+            What::FillDisk { room } => format!("its disk has room for {room} bytes, for {time}"),
+            What::FailFlush { after } => format!("a flush is to fail after {after} good ones"),
+            What::SlowFlushes { ms } => format!("a flush takes up to {ms} ms, for {time}"),
+            What::Pause => format!("is paused for {time}"),
+            What::StallThreads { ms } => format!("its threads stall for up to {ms} ms, for {time}"),
+            What::StepClock { ms } => format!("its wall clock is off by {ms:+} ms for {time}"),
+            What::EndSession => "its session is ended".to_owned(),
+            What::Lead => "the operator asks for it as the leader".to_owned(),
+        })
+    }
+}
+
+fn describe(links: &Links, peers: &[Place]) -> String {
+    let lanes = links.lanes.iter().map(|lane| match lane {
+        Lane::Quorum => "quorum",
+        Lane::Brokers => "replication",
+        Lane::Clients => "client",
+    });
+    let lanes = lanes.collect::<Vec<_>>().join("+");
+    let what = match links.way {
+        Way::Both => format!("{lanes} connections"),
+        Way::Sent => format!("{lanes} bytes that it sends"),
+        Way::Received => format!("{lanes} bytes sent to it"),
+        Way::Outgoing => format!("outgoing {lanes} connections"),
+        Way::Incoming => format!("incoming {lanes} connections"),
+        Way::ResponsesSent => format!("{lanes} responses that it sends"),
+        Way::ResponsesReceived => format!("{lanes} responses sent to it"),
+    };
+    let harm = match links.harm {
+        Harm::Hold => "held".to_owned(),
+        Harm::Drop => "dropped".to_owned(),
+        Harm::Refuse => "refused".to_owned(),
+        Harm::Delay(ms) => format!("up to {ms} ms late"),
+    };
+    match (links.peers, &links.lanes[..]) {
+        (Who::All, _) | (_, [Lane::Clients]) => format!("{what} are {harm}"),
+        _ => format!("{what} ({}) are {harm}", names(peers)),
+    }
+}
+
+fn names(brokers: &[Place]) -> String {
+    brokers.iter().map(|it| format!("b{it}")).collect::<Vec<_>>().join(", ")
+}
+
+fn seconds(time: Duration) -> String {
+    format!("{:.2} s", time.as_secs_f64())
+}

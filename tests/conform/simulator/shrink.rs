@@ -1,0 +1,84 @@
+//! Makes a failed run smaller: fewer failures and simpler work, as long as the finding stays.
+
+use std::time::Duration;
+
+use super::plan::{Plan, Stage};
+use super::run::{Outcome, run};
+use crate::chaos::Kind;
+
+/// The most runs that one shrinking takes.
+const RUNS: u32 = 60;
+
+/// The smallest run that was found with the same kind of finding as this one. `None` if no smaller
+/// one was.
+pub fn shrink(failed: &Outcome, patience: Duration) -> Option<Outcome> {
+    let mut search = Search { failed, best: None, runs: RUNS, patience };
+    search.stage(|it| it.lasting_cut = None);
+    search.stage(|it| it.slow_disks = None);
+    search.drop_failures(RUNS / 3);
+    search.stage(|it| it.lasting_cut.iter_mut().for_each(|cut| cut.meanwhile.clear()));
+    let ms = search.plan().failures.iter().map(|it| it.at_ms.saturating_add(it.for_ms)).max();
+    search.stage(|it| it.ms = it.ms.min(ms.unwrap_or(0).saturating_add(2000)));
+    while search
+        .plan()
+        .stage
+        .work
+        .simpler()
+        .into_iter()
+        .any(|work| search.stage(|it| it.work = work))
+    {}
+    search.drop_failures(0);
+    search.best
+}
+
+/// The kind of the first finding, and the words before its colon if they name a class.
+fn class(outcome: &Outcome) -> Option<(Kind, &str)> {
+    let first = outcome.report.findings.first()?;
+    let words = first.text.split_once(':').map(|it| it.0);
+    Some((first.kind, words.filter(|it| !it.contains(char::is_numeric)).unwrap_or_default()))
+}
+
+struct Search<'a> {
+    failed: &'a Outcome,
+    best: Option<Outcome>,
+    /// That are left.
+    runs: u32,
+    patience: Duration,
+}
+
+impl Search<'_> {
+    fn plan(&self) -> &Plan {
+        &self.best.as_ref().unwrap_or(self.failed).plan
+    }
+
+    /// Keeps this change if the finding stays.
+    fn attempt(&mut self, change: impl FnOnce(&mut Plan)) -> bool {
+        let mut plan = self.plan().clone();
+        change(&mut plan);
+        if self.runs == 0 || plan == *self.plan() {
+            return false;
+        }
+        self.runs -= 1;
+        let outcome = run(&plan, self.patience).ok().filter(|it| class(it) == class(self.failed));
+        outcome.map(|it| self.best = Some(it)).is_some()
+    }
+
+    fn stage(&mut self, change: impl FnOnce(&mut Stage)) -> bool {
+        self.attempt(|plan| change(&mut plan.stage))
+    }
+
+    /// Drops ever shorter stretches, the latest first, until only so many runs are left.
+    fn drop_failures(&mut self, spared: u32) {
+        let mut length = self.plan().failures.len();
+        while length > 0 {
+            let mut end = self.plan().failures.len();
+            while end > 0 && self.runs > spared {
+                let start = end.saturating_sub(length);
+                self.attempt(|plan| drop(plan.failures.drain(start..end)));
+                end = start;
+            }
+            length =
+                if length > 1 { length.div_ceil(2).min(self.plan().failures.len()) } else { 0 };
+        }
+    }
+}

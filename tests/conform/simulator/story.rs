@@ -1,0 +1,129 @@
+//! A run in words: its failures and what the brokers said, in the order of time. And its folder.
+
+use std::fmt::Write as _;
+use std::path::Path;
+use std::time::Duration;
+use std::{fs, io};
+
+use serde_json::Value;
+
+use super::run::Outcome;
+use super::world::Said;
+use crate::chaos::{Kind, PROCESS_LOGS, SCHEDULE_FILE};
+use crate::judge::write_logs;
+
+/// In a run's folder: every line of its story.
+const STORY_FILE: &str = "story.txt";
+
+/// The most lines of a story on the screen, and the most of them that tell failures.
+const LINES: usize = 28;
+const FAILURE_LINES: usize = 16;
+const COLUMNS: usize = 100;
+
+#[derive(Debug)]
+pub struct Story {
+    /// The failures.
+    pub notes: Vec<(Duration, String)>,
+    pub journal: Vec<Said>,
+    /// When the clients had started.
+    pub began: Duration,
+    /// The time and the partition of the event that the model refuses.
+    pub refusal: Option<(Duration, Option<String>)>,
+}
+
+struct Line {
+    at: Duration,
+    is_failure: bool,
+    /// Of a broker's line that is about one.
+    partition: Option<String>,
+    text: String,
+}
+
+impl Line {
+    fn of(Said { at, place, line }: &Said) -> Self {
+        let facts: Value = serde_json::from_str(line).unwrap_or_default();
+        let partition = facts["topic"].as_str().map(|it| format!("{it}-{}", facts["partition"]));
+        let text = match (place, facts["message"].as_str()) {
+            (0, _) => format!("operator: {line}"),
+            (_, message) => format!("b{place}: {}", message.unwrap_or(line)),
+        };
+        Self { at: *at, is_failure: false, partition, text }
+    }
+
+    fn show(&self) -> String {
+        let mark = if self.is_failure { '*' } else { ' ' };
+        format!("{:8.3} {mark} {}", self.at.as_secs_f64(), self.text)
+    }
+}
+
+impl Story {
+    fn lines(&self) -> Vec<Line> {
+        let note = |(at, text): &(_, String)| Line {
+            at: *at,
+            is_failure: true,
+            partition: None,
+            text: text.clone(),
+        };
+        let mut lines: Vec<_> = self.notes.iter().map(note).collect();
+        lines.extend(self.journal.iter().map(Line::of));
+        lines.sort_by_key(|it| it.at);
+        lines
+    }
+}
+
+impl Outcome {
+    fn heading(&self) -> String {
+        let stage = &self.plan.stage;
+        format!("{} brokers; {}\n", stage.brokers, stage.work)
+    }
+
+    /// What led to its first finding, in lines that fit a screen. A star marks the failures.
+    pub fn story(&self) -> String {
+        let first = self.report.findings.first();
+        let refusal = self.story.refusal.as_ref();
+        let refusal = refusal.filter(|_| first.is_some_and(|it| it.kind == Kind::Unexplained));
+        let mut lines = self.story.lines();
+        lines.retain(|it| refusal.is_none_or(|refusal| it.at <= refusal.0));
+        let mut partitions = lines.iter().filter_map(|it| it.partition.clone());
+        let named = partitions.find(|name| first.is_some_and(|it| it.text.contains(name)));
+        let partition = refusal.and_then(|it| it.1.clone()).or(named);
+        let (mut failures, mut others): (Vec<_>, Vec<_>) =
+            lines.iter().partition(|it| it.is_failure);
+        failures.drain(..failures.len().saturating_sub(FAILURE_LINES));
+        let from = failures.first().map_or(self.story.began, |it| it.at);
+        others.retain(|it| it.at >= from && (it.partition.is_none() || it.partition == partition));
+        let mut told = std::collections::BTreeSet::new();
+        others.retain(|it| told.insert(&it.text));
+        // What follows a failure most closely is likeliest to be its effect.
+        others.sort_by_key(|line| {
+            let cause = failures.iter().rev().find(|it| it.at <= line.at).map_or(from, |it| it.at);
+            (line.partition.is_none(), line.at.saturating_sub(cause))
+        });
+        others.truncate(LINES - failures.len());
+        failures.append(&mut others);
+        failures.sort_by_key(|it| it.at);
+        let lines = [self.heading()].into_iter().chain(failures.into_iter().map(Line::show));
+        lines.map(|line| clipped(line.trim_end()) + "\n").collect()
+    }
+
+    /// Writes its plan, its whole story and the process logs for `conform accept` into a folder.
+    pub fn keep(&self, folder: &Path) -> io::Result<()> {
+        write_logs(&folder.join(PROCESS_LOGS), &self.logs)?;
+        fs::write(folder.join(SCHEDULE_FILE), self.plan.to_text())?;
+        let mut text = self.heading();
+        for line in self.story.lines() {
+            let _ = writeln!(text, "{}", line.show());
+        }
+        for finding in &self.report.findings {
+            let _ = writeln!(text, "found: {}", finding.text);
+        }
+        fs::write(folder.join(STORY_FILE), text)
+    }
+}
+
+fn clipped(line: &str) -> String {
+    if line.chars().count() <= COLUMNS {
+        return line.to_owned();
+    }
+    line.chars().take(COLUMNS - 1).chain(['…']).collect()
+}

@@ -4,9 +4,6 @@ use super::parts::{Fetched, Outcome, Piece, Share, Wait};
 use crate::types::ErrorCode;
 use crate::wire::{self, Api, CorrelationId, EpochEnd, TopicId};
 
-/// The most records in a response, which must still be a frame.
-const MAX_RECORD_BYTES: usize = 64 << 20;
-
 /// Up to so many bytes of records are copied into the frame of their response.
 pub const SMALL_BYTES: usize = 64 << 10;
 
@@ -116,13 +113,8 @@ impl Exchange {
         let Results::Records(it) = &mut self.results else {
             unreachable!("only a fetch gets shares")
         };
-        for (place, mut part) in share.parts {
-            let others = it.bytes - it.parts[place].records.len();
-            // Shards fill it side by side, and each may have taken a large batch for the first.
-            if others > 0 && others + part.records.len() > MAX_RECORD_BYTES {
-                part.records = Piece::default();
-            }
-            it.bytes = others + part.records.len();
+        for (place, part) in share.parts {
+            it.bytes = it.bytes - it.parts[place].records.len() + part.records.len();
             it.parts[place] = part;
         }
         it.is_urgent |= share.is_last;
@@ -192,8 +184,22 @@ impl Exchange {
 }
 
 impl Records {
+    /// KIP-74. Each shard has read up to the limit by itself, so here the parts are admitted in the
+    /// order of the request. Only the first that has records may exceed a limit.
+    fn fit(&mut self) {
+        self.bytes = 0;
+        for part in &mut self.parts {
+            let sum = self.bytes + part.records.len();
+            if self.bytes > 0 && (part.is_oversized || sum > self.wait.max_bytes) {
+                part.records = Piece::default();
+            }
+            self.bytes += part.records.len();
+        }
+    }
+
     /// Many records are not copied into the frame: they go between its pieces.
-    fn respond(self, asked: Asked, shape: &Shape) -> Response {
+    fn respond(mut self, asked: Asked, shape: &Shape) -> Response {
+        self.fit();
         let consumed_bytes = if self.wait.is_followers { 0 } else { self.bytes as u64 };
         let is_small =
             self.bytes <= SMALL_BYTES && self.parts.iter().all(|it| it.records.bytes().is_some());

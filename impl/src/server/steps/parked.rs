@@ -28,6 +28,8 @@ struct Fetch {
     deadline_ms: i64,
     /// Of the records in all parts.
     bytes: usize,
+    /// The place of the first part that has any.
+    first: Option<usize>,
     news: Vec<(usize, Fetched)>,
     is_new: bool,
     is_urgent: bool,
@@ -47,14 +49,17 @@ struct Parked {
 
 impl Fetch {
     /// For a part that has so many bytes by now.
-    fn room(&self, own: usize) -> (usize, bool) {
-        let others = self.bytes - own;
-        (self.wait.max_bytes.saturating_sub(others), others == 0)
+    fn room(&self, place: usize, own: usize) -> (usize, bool) {
+        let is_first = self.first.is_none_or(|first| place <= first);
+        (self.wait.max_bytes.saturating_sub(self.bytes - own), is_first)
     }
 
     /// Replaces a part that had so many bytes.
     fn put(&mut self, place: usize, part: Fetched, own: usize) {
         self.bytes = self.bytes - own + part.records.len();
+        if part.records.len() > 0 {
+            self.first = Some(self.first.unwrap_or(place).min(place));
+        }
         self.is_urgent |= part.error != ErrorCode::None || part.diverging.is_some() || part.is_full;
         self.news.push((place, part));
     }
@@ -68,8 +73,9 @@ impl Fetches {
     /// A fetch arrives. Each of its partitions is then given to [`Self::look`].
     pub fn begin(&mut self, ticket: Ticket, wait: Wait, now_ms: i64) {
         let deadline_ms = now_ms.saturating_add(wait.max_ms.into());
-        let (bytes, news, is_urgent) = Default::default();
-        let fetch = Fetch { ticket, wait, deadline_ms, bytes, news, is_new: true, is_urgent };
+        let (bytes, first, news, is_urgent) = Default::default();
+        let fetch =
+            Fetch { ticket, wait, deadline_ms, bytes, first, news, is_new: true, is_urgent };
         self.by_connection.insert(ticket.connection, fetch);
         self.changed.insert(ticket.connection);
     }
@@ -86,7 +92,7 @@ impl Fetches {
         let Some(hosted) = hosted else {
             return fetch.put(place, ErrorCode::NotLeaderOrFollower.into(), 0);
         };
-        let (request, part) = hosted.fetch(wanted, fetch.room(0), round);
+        let (request, part) = hosted.fetch(wanted, fetch.room(place, 0), round);
         let bytes = part.records.len();
         fetch.put(place, part, 0);
         if !fetch.is_over(round.now_ms) {
@@ -108,7 +114,7 @@ impl Fetches {
                 return true;
             }
             let Some(fetch) = open(&mut self.by_connection, parked.ticket) else { return false };
-            let part = hosted.reread(parked.asked, fetch.room(parked.bytes), round);
+            let part = hosted.reread(parked.asked, fetch.room(parked.place, parked.bytes), round);
             let before = std::mem::replace(&mut parked.bytes, part.records.len());
             fetch.put(parked.place, part, before);
             self.changed.insert(parked.ticket.connection);

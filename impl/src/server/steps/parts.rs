@@ -178,12 +178,14 @@ pub struct Fetched {
     pub records: Piece,
     /// There is more to read than fits, so waiting would not add to it.
     pub is_full: bool,
+    /// It is one batch above its limit, which only the first records of a response may be.
+    pub is_oversized: bool,
 }
 
 impl From<ErrorCode> for Fetched {
     fn from(error: ErrorCode) -> Self {
-        let (hw, log_start, diverging, records, is_full) = Default::default();
-        Self { error, hw, log_start, diverging, records, is_full }
+        let (hw, log_start, diverging, records, is_full, is_oversized) = Default::default();
+        Self { error, hw, log_start, diverging, records, is_full, is_oversized }
     }
 }
 

@@ -12,7 +12,7 @@ use crate::wire;
 const COPIED_BYTES: u64 = 32 << 10;
 
 /// How many bytes of records a response has left, and whether one batch may exceed that because it
-/// would be the response's first (KIP-74).
+/// may be the response's first (KIP-74).
 type Room = (usize, bool);
 
 impl<D: Disk> Hosted<D> {
@@ -65,7 +65,8 @@ impl<D: Disk> Hosted<D> {
         let read = self.log().extent(from, upto, bytes, is_first).and_then(|extent| {
             let is_full = extent.next < upto;
             let records = self.read(request, extent, fetch.replica_id.is_some(), round)?;
-            Ok(Fetched { records, is_full, ..part })
+            let is_oversized = records.len() as u64 > bytes;
+            Ok(Fetched { records, is_full, is_oversized, ..part })
         });
         self.check(read).unwrap_or_else(|| ErrorCode::KafkaStorageError.into())
     }

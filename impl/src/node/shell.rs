@@ -148,7 +148,7 @@ impl<D: Disk> Node<D> {
             match piece {
                 Piece::Bytes(bytes) if frame.is_empty() => frame = bytes,
                 Piece::Bytes(bytes) => frame.extend(bytes),
-                Piece::File(file, range) => {
+                Piece::InFile(file, range) => {
                     let from = frame.len();
                     frame.resize(from + (range.end - range.start) as usize, 0);
                     if let Err(error) = file.0.read_at(&mut frame[from..], range.start) {

@@ -243,7 +243,7 @@ impl Responses {
         for piece in pieces {
             match piece {
                 Piece::Bytes(bytes) => slices.push(IoSlice::new(bytes)),
-                Piece::File(file, range) => {
+                Piece::InFile(file, range) => {
                     self.write_slices(&mut std::mem::take(&mut slices)).await?;
                     self.write_file(&*file.0, range.clone()).await?;
                 }

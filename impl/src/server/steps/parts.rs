@@ -194,7 +194,7 @@ impl From<ErrorCode> for Fetched {
 pub enum Piece {
     Bytes(Vec<u8>),
     /// It is read when it is sent, so it must be committed: a truncation would change it (Q4b).
-    File(Handle, Range<u64>),
+    InFile(Handle, Range<u64>),
 }
 
 impl Default for Piece {
@@ -207,7 +207,7 @@ impl Piece {
     pub fn len(&self) -> usize {
         match self {
             Self::Bytes(bytes) => bytes.len(),
-            Self::File(_, range) => (range.end - range.start) as usize,
+            Self::InFile(_, range) => (range.end - range.start) as usize,
         }
     }
 

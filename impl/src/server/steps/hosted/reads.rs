@@ -86,7 +86,7 @@ impl<D: Disk> Hosted<D> {
             records = disk.read_at(&file, bytes.start, length)?.into_owned();
         }
         round.witness.iter().for_each(|witness| witness.of(self.id).read(request, &records));
-        Ok(shared.map_or(Piece::Bytes(records), |file| Piece::File(Handle(file), bytes)))
+        Ok(shared.map_or(Piece::Bytes(records), |file| Piece::InFile(Handle(file), bytes)))
     }
 
     // ---- Lookups ----

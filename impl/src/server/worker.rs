@@ -7,6 +7,7 @@ mod replicas;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ use crate::data::{LogDirs, Opened};
 use crate::disk::FsDisk;
 use crate::groups;
 use crate::replica::io::{AlterPartitionResponse, Input};
-use crate::types::{BrokerEpoch, BrokerId, Offset};
+use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
 use chores::Cleaner;
 
 /// The most mail in a round, so that a flood delays no response for long.
@@ -130,23 +131,54 @@ impl Worker {
         let shared = self.common.shared.clone();
         loop {
             let due = Duration::from_millis(self.shard.due_ms() as u64);
-            let mut next = shared.host.until(due, inbox.recv()).await.flatten();
+            let first = shared.host.until(due, inbox.recv()).await.flatten();
             let mut round = begin_round(&shared);
-            for taken in 1.. {
-                match next {
-                    Some(Mail::End) => return Ok(()),
-                    Some(mail) => self.take(mail, &mut round).await?,
-                    None => break,
+            match self.round(first, &mut inbox, &mut round).await {
+                Ok(ControlFlow::Continue(())) => {}
+                Ok(ControlFlow::Break(())) => return Ok(()),
+                Err(failure) => {
+                    self.abandon(round);
+                    return Err(failure);
                 }
-                round.now_ms = shared.now_ms();
-                next = if taken < ROUND { inbox.try_recv().ok() } else { None };
             }
-            self.shard.run_timers(&self.metadata, &mut round);
-            self.clean_if_due(round.wall_ms)?;
-            self.end_round(&mut round).await?;
-            self.checkpoint_if_due()?;
-            shared.host.settle().await;
         }
+    }
+
+    async fn round(
+        &mut self,
+        mut next: Option<Mail>,
+        inbox: &mut Inbox,
+        round: &mut Round<'_>,
+    ) -> Result<ControlFlow<()>, ServerError> {
+        for taken in 1.. {
+            match next {
+                Some(Mail::End) => return Ok(ControlFlow::Break(())),
+                Some(mail) => self.take(mail, round).await?,
+                None => break,
+            }
+            round.now_ms = self.common.shared.now_ms();
+            next = if taken < ROUND { inbox.try_recv().ok() } else { None };
+        }
+        self.shard.run_timers(&self.metadata, round);
+        self.clean_if_due(round.wall_ms)?;
+        self.end_round(round).await?;
+        self.checkpoint_if_due()?;
+        self.common.shared.host.settle().await;
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// D6: after a failure nothing is acknowledged. Whoever waits is told so.
+    fn abandon(mut self, mut round: Round<'_>) {
+        for id in self.shard.ids() {
+            self.shard.unhost(id, &mut round);
+        }
+        let mut post = Post { shared: &self.common.shared, to: BTreeMap::new() };
+        for output in round.out {
+            if let Output::Outcome((ticket, place), _) = output {
+                post.add(ticket, |it| it.fill(place, ErrorCode::KafkaStorageError.into()));
+            }
+        }
+        post.send();
     }
 
     async fn take(&mut self, mail: Mail, round: &mut Round<'_>) -> Result<(), ServerError> {
@@ -192,7 +224,6 @@ impl Worker {
 
     // ---- The end of a round ----
 
-    /// After a failed write nothing is sent (D6).
     async fn end_round(&mut self, round: &mut Round<'_>) -> Result<(), ServerError> {
         let shared = self.common.shared.clone();
         let shares = self.shard.shares(round);

@@ -42,14 +42,14 @@ struct Writer {
 }
 
 enum Output {
-    File(LogFile),
+    Stored(LogFile),
     Sink(Box<dyn FnMut(Event) + Send>),
 }
 
 impl fmt::Debug for Output {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::File(file) => file.fmt(f),
+            Self::Stored(file) => file.fmt(f),
             Self::Sink(_) => f.write_str("Sink"),
         }
     }
@@ -66,7 +66,7 @@ impl Witness {
     /// Begins the next log of this broker in `folder`. If nobody has ended the last one, it ends in
     /// a crash.
     pub fn create(folder: &Path, broker: BrokerId) -> io::Result<Self> {
-        Ok(Self::with(Output::File(LogFile::create(folder, broker)?)))
+        Ok(Self::with(Output::Stored(LogFile::create(folder, broker)?)))
     }
 
     /// Hands each event to `sink`, and writes no file. There is no header and no end: whoever runs
@@ -86,7 +86,7 @@ impl Witness {
 
     /// The broker has shut down cleanly, and written its marker (D3). No replica steps after this.
     pub fn stopped(&self) {
-        if let Output::File(file) = &mut self.writer().output {
+        if let Output::Stored(file) = &mut self.writer().output {
             file.stop();
         }
     }
@@ -94,7 +94,7 @@ impl Witness {
     /// Why the log could not be written, if so. The broker then ends.
     pub fn failure(&self) -> Option<String> {
         match &self.writer().output {
-            Output::File(file) => file.failure.clone(),
+            Output::Stored(file) => file.failure.clone(),
             Output::Sink(_) => None,
         }
     }
@@ -109,7 +109,7 @@ impl Writer {
     fn record(&mut self, event: Event) {
         match &mut self.output {
             Output::Sink(sink) => sink(event),
-            Output::File(file) => {
+            Output::Stored(file) => {
                 file.write(Some(&event));
                 if let Some(failure) = file.failure.clone() {
                     std::panic::resume_unwind(Box::new(failure));

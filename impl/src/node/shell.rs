@@ -81,7 +81,7 @@ impl<D: Disk> Node<D> {
             wall_ms: Some(now_ms).filter(|now_ms| *now_ms >= WALL_CLOCK_MS),
             max_timeout_ms: i32::MAX,
             max_wait_ms: 0,
-            // A follower of Kafka's appends the response as one, and fails if that exceeds a segment.
+            // A follower of Kafka's appends the response as one, so that must fit a segment.
             max_bytes: segment_bytes.min(MAX_RESPONSE_BYTES as u32) as usize,
         };
         let split = door.split(asked, &request, frame);

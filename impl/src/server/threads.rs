@@ -1,6 +1,6 @@
 //! The host of a real broker: a thread for each task, blocking sockets, and the system's clocks.
 //!
-//! TLS, and the login at another broker, are here too: above this file a socket carries plain bytes.
+//! TLS, and the login at another broker, are here too: to all other files they are unseen.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, IoSlice, Read as _, Write as _};

@@ -14,6 +14,7 @@ mod port;
 mod run;
 mod runtime;
 mod scope;
+mod sessions;
 mod stream;
 mod types;
 mod voter;
@@ -83,7 +84,7 @@ pub struct Committed {
 /// What the leader knows of a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heard {
-    /// The time since its last heartbeat, or since this leader was elected.
+    /// The time since its last heartbeat that counted, or since this leader was elected.
     pub silence: Duration,
     /// Whether nothing listens at its address: the leader's last connection was refused, and no
     /// heartbeat has come since.
@@ -148,7 +149,8 @@ impl Quorum {
         }
     }
 
-    /// Tells the leader that this voter lives. Nothing is logged.
+    /// Tells the leader that this voter lives. Nothing is logged. It counts, and succeeds, only if
+    /// this voter answers the leader and has what was committed two election timeouts ago.
     pub async fn heartbeat(&self, timeout: Duration) -> Result<(), Unconfirmed> {
         self.ask_leader(Request::Heartbeat, Vec::new(), timeout).await.map(drop)
     }
@@ -208,12 +210,7 @@ impl Quorum {
         let (_waiting, given_up) = oneshot::channel::<()>();
         let task = self.scope.0.spawn(async move {
             let voter = voter.upgrade()?;
-            let asking = async {
-                Some(match runtime::timeout(timeout, voter.ask_leader(&request, &bytes)).await {
-                    Ok(answer) => answer.map_err(|failed| failed.to_string()),
-                    Err(_) => Err(voter.silence(timeout)),
-                })
-            };
+            let asking = async { Some(voter.ask_leader(&request, &bytes, timeout).await) };
             race(async { given_up.await.ok().and(None) }, asking).await
         });
         let answer = task.await.ok().flatten().unwrap_or_else(|| Err(STOPPED.into()));

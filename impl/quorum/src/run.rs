@@ -91,8 +91,8 @@ async fn start(config: &Config, log: LogStore, machine: Machine) -> io::Result<A
     let settings = Arc::new(settings(election_timeout).validate().map_err(io::Error::other)?);
     let raft = Raft::new(id, settings, network.clone(), log.clone(), machine).await;
     let raft = raft.map_err(|error| invalid(format!("{}: {error}", config.folder.display())))?;
-    let (metrics, heartbeats) = (raft.metrics(), Mutex::default());
-    let voter = Arc::new(Voter { id, ids, raft, metrics, network, heartbeats });
+    let (metrics, sessions) = (raft.metrics(), Mutex::default());
+    let voter = Arc::new(Voter { id, ids, raft, metrics, network, sessions });
     let refusal = Arc::new(Notify::new());
     for peer in voter.network.peers.values() {
         spawn(peer.clone().watch(refusal.clone()));

@@ -6,19 +6,24 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use klog_host::race;
-use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::type_config::alias::WatchReceiverOf;
+use openraft::{LogIdOptionExt, RaftMetrics};
 
 use crate::network::Network;
-use crate::runtime::{Instant, sleep};
+use crate::runtime::{Instant, sleep, timeout};
+use crate::sessions::{Progress, Session, Sessions};
 use crate::types::{Command, Raft, Types};
 use crate::wire::{Answer, Failed, Request, Response};
 use crate::{Heard, STOPPED, lock, port};
 
 /// The pause before the leader is asked again.
 const PAUSE: Duration = Duration::from_millis(5);
+/// A heartbeat may be refused for long, so its pause grows to this.
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
+/// How many election timeouts a voter may be behind, for its heartbeats to count.
+const LAG: u32 = 2;
 
 pub struct Voter {
     pub id: u64,
@@ -26,8 +31,7 @@ pub struct Voter {
     pub raft: Raft,
     pub metrics: WatchReceiverOf<Types, RaftMetrics<Types>>,
     pub network: Network,
-    /// The last term in which it led, and the time of each voter's last heartbeat in that term.
-    pub heartbeats: Mutex<(u64, BTreeMap<u64, Instant>)>,
+    pub sessions: Mutex<Sessions>,
 }
 
 pub fn unknown(error: impl Display) -> Failed {
@@ -43,8 +47,34 @@ impl Voter {
         self.network.peers.get(&id).is_some_and(|peer| peer.is_refused())
     }
 
+    /// The leader's answer, or why there is none within this time.
+    pub async fn ask_leader(
+        &self,
+        request: &Request,
+        bytes: &[u8],
+        time: Duration,
+    ) -> Result<(Response, Vec<u8>), String> {
+        let mut refusal = None;
+        if let Ok(answer) = timeout(time, Box::pin(self.insist(request, bytes, &mut refusal))).await
+        {
+            return answer.map_err(|failed| failed.to_string());
+        }
+        let silence = self.silence(time);
+        Err(match refusal.map(|why| why.to_string()) {
+            Some(why) if !silence.contains(&why) => format!("{silence}; {why}"),
+            _ => silence,
+        })
+    }
+
     /// Asks until a leader answers. A proposal is sent again only if it surely had no effect.
-    pub async fn ask_leader(&self, request: &Request, bytes: &[u8]) -> Answer {
+    /// `refusal` is why the last heartbeat has failed.
+    async fn insist(
+        &self,
+        request: &Request,
+        bytes: &[u8],
+        refusal: &mut Option<Failed>,
+    ) -> Answer {
+        let began = Instant::now();
         loop {
             let leader = self.elected().await?;
             let replaced = async {
@@ -54,6 +84,10 @@ impl Voter {
             match race(self.ask(leader, request, bytes), replaced).await {
                 Err(why @ Failed::Unknown(_)) if matches!(request, Request::Propose) => {
                     return Err(why);
+                }
+                Err(why) if matches!(request, Request::Heartbeat) => {
+                    *refusal = Some(why);
+                    sleep((began.elapsed() / 8).clamp(PAUSE, LONGEST_PAUSE)).await;
                 }
                 Err(_) => sleep(PAUSE).await,
                 answer => return answer,
@@ -95,7 +129,7 @@ impl Voter {
     }
 
     /// Why no leader has answered, as far as this voter can tell.
-    pub fn silence(&self, waited: Duration) -> String {
+    fn silence(&self, waited: Duration) -> String {
         let state = match self.leader() {
             Some(leader) => format!("the quorum's leader, voter {leader}, has confirmed nothing"),
             None => "the quorum has elected no leader".into(),
@@ -118,28 +152,38 @@ impl Voter {
         }
     }
 
-    /// As the leader, notes a heartbeat.
+    /// As the leader, notes a heartbeat if it counts.
     pub fn hear(&self, from: u64) -> Result<(), Failed> {
+        let mut sessions = lock(&self.sessions);
+        let term = self.confirmed_term().ok_or_else(|| self.follows())?;
+        let session = sessions.of_term(term, &self.ids).get_mut(&from);
+        let session = session.ok_or_else(|| unknown(format!("{from} is no voter")))?;
         if let Some(peer) = self.network.peers.get(&from) {
+            let lag = self.network.election_timeout * LAG;
+            session.check(&self.progress(from), lag).map_err(|why| {
+                Failed::Undone(format!("the heartbeats of voter {from} do not count: {why}"))
+            })?;
             peer.lives();
         }
-        let noted = self.with_heartbeats(|last| last.insert(from, Instant::now()));
-        noted.map(drop).ok_or_else(|| self.follows())
+        session.heard = Instant::now();
+        Ok(())
     }
 
     pub fn heard(&self) -> Option<BTreeMap<u64, Heard>> {
-        let heard =
-            |id, last: Instant| Heard { silence: last.elapsed(), is_refused: self.is_refused(id) };
-        self.with_heartbeats(|last| last.iter().map(|(&id, &at)| (id, heard(id, at))).collect())
+        let heard = |(&id, session): (&u64, &Session)| {
+            (id, Heard { silence: session.heard.elapsed(), is_refused: self.is_refused(id) })
+        };
+        let mut sessions = lock(&self.sessions);
+        Some(sessions.of_term(self.confirmed_term()?, &self.ids).iter().map(heard).collect())
     }
 
-    fn with_heartbeats<T>(&self, f: impl FnOnce(&mut BTreeMap<u64, Instant>) -> T) -> Option<T> {
-        let mut heartbeats = lock(&self.heartbeats);
-        let term = self.confirmed_term()?;
-        if heartbeats.0 != term {
-            *heartbeats = (term, self.ids.iter().map(|&id| (id, Instant::now())).collect());
-        }
-        Some(f(&mut heartbeats.1))
+    /// How far a follower is, if this voter leads.
+    pub fn progress(&self, id: u64) -> Progress {
+        let metrics = self.metrics.borrow_watched();
+        let answered = metrics.heartbeat.as_ref().and_then(|all| Some(**all.get(&id)?.as_ref()?));
+        let matched = metrics.replication.as_ref().and_then(|all| *all.get(&id)?);
+        let committed = metrics.local_committed.next_index();
+        Progress { answered, matched: matched.next_index(), committed }
     }
 
     /// Its term, if it leads, has applied all of the earlier terms, and a majority has answered.

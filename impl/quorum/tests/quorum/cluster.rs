@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU16, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -103,6 +103,9 @@ impl Voter {
 pub struct Cluster {
     pub running: BTreeMap<u64, (Voter, List)>,
     pub configs: BTreeMap<u64, Config>,
+    /// Behind relays: the most bytes that reach each voter's port at once. More stall their
+    /// connection for good.
+    pub widths: BTreeMap<u64, Arc<AtomicUsize>>,
     _folder: TempDir,
 }
 
@@ -120,13 +123,25 @@ impl Cluster {
             tls: None,
         };
         let configs = (1..=count).map(|id| (id, config(id))).collect();
-        Self { running: BTreeMap::new(), configs, _folder: folder }
+        let widths = (1..=count).map(|id| (id, Arc::new(usize::MAX.into()))).collect();
+        Self { running: BTreeMap::new(), configs, widths, _folder: folder }
     }
 
     pub fn started(count: u64, election_timeout: Duration) -> Self {
         let mut cluster = Self::new(count, election_timeout);
         (1..=count).for_each(|id| cluster.start(id));
         cluster
+    }
+
+    /// Three voters behind relays, and their [roles](Self::roles).
+    pub fn relayed(election_timeout: Duration) -> (Self, [u64; 3]) {
+        let mut cluster = Self::new(3, election_timeout);
+        cluster.add_relays();
+        (1..=3).for_each(|id| cluster.start(id));
+        cluster.propose(1, "a");
+        cluster.assert_all_have(&["a"]);
+        let roles = cluster.roles();
+        (cluster, roles)
     }
 
     pub fn start(&mut self, id: u64) {
@@ -185,21 +200,30 @@ impl Cluster {
 
     /// Leads each connection through a relay. A voter whose switch is on hears and says nothing.
     pub fn add_relays(&mut self) -> BTreeMap<u64, Arc<AtomicBool>> {
-        let cuts: BTreeMap<_, _> = self.configs.keys().map(|&id| (id, Arc::default())).collect();
+        let cuts: BTreeMap<_, Arc<AtomicBool>> =
+            self.configs.keys().map(|&id| (id, Arc::default())).collect();
         for (from, config) in &mut self.configs {
             for (to, address) in &mut config.voters {
-                *address = relay(address.clone(), [from, to].map(|id| Arc::clone(&cuts[id])));
+                let cuts = [from, to].map(|id| Arc::clone(&cuts[id]));
+                let width = self.widths[to].clone();
+                let loses = move |bytes| {
+                    bytes > width.load(SeqCst) || cuts.iter().any(|cut| cut.load(SeqCst))
+                };
+                *address = relay(address.clone(), Arc::new(loses));
             }
         }
         cuts
     }
 }
 
-fn relay(target: String, cuts: [Arc<AtomicBool>; 2]) -> String {
-    struct Lossy(TcpStream, [Arc<AtomicBool>; 2], bool);
+/// Whether so many bytes are lost.
+type Loses = Arc<dyn Fn(usize) -> bool + Send + Sync>;
+
+fn relay(target: String, loses: Loses) -> String {
+    struct Lossy(TcpStream, Loses, bool);
     impl io::Write for Lossy {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.2 |= self.1.iter().any(|cut| cut.load(SeqCst));
+            self.2 |= self.1(bytes.len());
             if self.2 { Ok(bytes.len()) } else { self.0.write(bytes) }
         }
 
@@ -214,7 +238,7 @@ fn relay(target: String, cuts: [Arc<AtomicBool>; 2]) -> String {
             let Ok(far) = TcpStream::connect(&target) else { continue };
             let back = (far.try_clone().unwrap(), near.try_clone().unwrap());
             for (mut source, sink) in [(near, far), back] {
-                let mut sink = Lossy(sink, cuts.clone(), false);
+                let mut sink = Lossy(sink, loses.clone(), false);
                 thread::spawn(move || {
                     let _ = sink.0.set_nodelay(true);
                     let _ = io::copy(&mut source, &mut sink);

@@ -1,9 +1,13 @@
 //! What the leader has heard.
 
-use std::time::Instant;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::{Duration, Instant};
 
 use crate::agreement::TIMEOUT;
-use crate::cluster::{Cluster, LONG, until};
+use crate::cluster::{Cluster, LONG, SHORT, until};
+
+/// The default election timeout of a broker.
+pub const DEFAULT: Duration = Duration::from_millis(500);
 
 #[test]
 fn only_the_leader_hears_and_a_heartbeat_ends_the_silence_of_its_sender() {
@@ -37,4 +41,35 @@ fn a_closed_port_is_refused_until_its_voter_is_back() {
     assert_eq!(refused(&cluster), [leader]);
     let heard = cluster.voter(cluster.leader()).heard().unwrap();
     assert!(heard.values().all(|it| it.silence < killed.elapsed()), "{heard:?}");
+}
+
+/// Narrows the way to a follower's port, and commits a command of 2,000 bytes.
+fn heartbeats_do_not_count_behind(width: usize, expected: &str) {
+    let (cluster, [leader, other, behind]) = Cluster::relayed(DEFAULT);
+    cluster.voter(behind).heartbeat(LONG).unwrap();
+    cluster.widths[&behind].store(width, SeqCst);
+    cluster.propose(leader, &format!("b\n{}", "x".repeat(2000)));
+    let why = format!("the heartbeats of voter {behind} do not count: {expected}");
+    until(&why, || cluster.voter(behind).heartbeat(SHORT).err().filter(|it| it.0.contains(&why)));
+
+    let refused = Instant::now();
+    assert!(cluster.voter(behind).heartbeat(3 * DEFAULT).is_err());
+    cluster.voter(other).heartbeat(LONG).unwrap();
+    let waited = refused.elapsed();
+    let heard = until("the sessions", || cluster.voter(leader).heard());
+    assert!(heard[&behind].silence >= waited && heard[&other].silence < waited, "{heard:?}");
+
+    cluster.widths[&behind].store(usize::MAX, SeqCst);
+    cluster.voter(behind).heartbeat(LONG).unwrap();
+    cluster.assert_all_have(&["a", "b"]);
+}
+
+#[test]
+fn the_heartbeats_of_a_voter_that_the_leader_cannot_reach_do_not_count() {
+    heartbeats_do_not_count_behind(0, "it does not answer the leader");
+}
+
+#[test]
+fn the_heartbeats_of_a_voter_that_answers_but_gets_no_entries_do_not_count() {
+    heartbeats_do_not_count_behind(1000, "it lags");
 }

@@ -1,8 +1,10 @@
-//! Elections that need not wait for the timeout: at a start, at the leader's death, at a shutdown.
+//! Elections that the timeout does not bring about: at a start, at the leader's death, at a
+//! shutdown, and when the leader cannot be reached.
 //!
 //! All of this decides only when a voter stands. Who wins is left to Raft, and if this fails,
 //! openraft's timer is still there.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -21,6 +23,8 @@ use crate::wire::Failed;
 const TURN: Duration = Duration::from_millis(15);
 /// How long a voter that shuts down waits for its successor.
 const HAND_OVER: Duration = Duration::from_millis(500);
+/// For how many election timeouts no majority must have called, for a leader to resign.
+const UNREACHED: u32 = 3;
 
 /// Two voters whose pre-votes cross would both stand and split the vote, so the higher id gives
 /// way. It does so once in a term, lest a voter that cannot win hold the others back.
@@ -124,6 +128,26 @@ pub async fn pre_vote(
         voter.network.precedence.give(term);
     }
     Ok(response)
+}
+
+/// A leader whose port is cut keeps its followers, because it calls them. But it gets none of their
+/// heartbeats and proposals, so it hands over if they can do without it. Each voter pings every
+/// other once in an election timeout.
+pub async fn resign_if_unreachable(voter: Arc<Voter>) {
+    let (peers, period) = (&voter.network.peers, voter.network.election_timeout);
+    let is_majority = |count: usize| count * 2 > voter.ids.len();
+    let mut unreached = 0;
+    loop {
+        sleep(period).await;
+        let callers = peers.values().filter(|peer| peer.has_called.swap(false, Relaxed)).count();
+        let answers = |id: u64| voter.progress(id).answered.is_some_and(|at| at.elapsed() < period);
+        let followers = peers.keys().filter(|&&id| answers(id)).count();
+        unreached =
+            if is_majority(followers) && !is_majority(callers + 1) { unreached + 1 } else { 0 };
+        if unreached >= UNREACHED {
+            hand_over(&voter).await;
+        }
+    }
 }
 
 /// If this voter leads, has the best follower stand, and stays to vote for it.

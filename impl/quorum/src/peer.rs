@@ -27,6 +27,8 @@ pub struct Peer {
     /// Connections that are free, and since when.
     idle: Mutex<Vec<(Stream, Instant)>>,
     is_refused: AtomicBool,
+    /// Whether a request of its own has arrived since this was last cleared.
+    pub has_called: AtomicBool,
     /// Why the last connection failed, if it did.
     problem: Mutex<Option<String>>,
     pub forwarding: Semaphore,
@@ -41,6 +43,7 @@ impl Peer {
             patience,
             idle: Mutex::default(),
             is_refused: AtomicBool::new(false),
+            has_called: AtomicBool::new(false),
             problem: Mutex::default(),
             forwarding: Semaphore::new(FORWARDED),
         }

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use klog_host::{Listener, Socket, race};
@@ -86,6 +87,7 @@ fn check(voter: &Voter, hello: &Hello) -> Result<(), String> {
 /// Serves one request.
 async fn serve(stream: &mut Stream, voter: &Voter, from: u64) -> io::Result<()> {
     let (request, bytes) = timeout(wire::IDLE, wire::receive(stream, wire::FRAME_BYTES)).await??;
+    voter.network.peers[&from].has_called.store(true, Relaxed);
     // What was given up while this process stood still is not begun.
     let given_up = async {
         wire::closed(stream).await;

@@ -99,6 +99,7 @@ async fn start(config: &Config, log: LogStore, machine: Machine) -> io::Result<A
     }
     spawn(port::listen(listener, voter.clone(), config.tls.clone()));
     spawn(election::stand_early(voter.clone(), refusal));
+    spawn(election::resign_if_unreachable(voter.clone()));
     spawn(bound_log(voter.clone(), log));
     Ok(voter)
 }

@@ -73,3 +73,17 @@ fn the_heartbeats_of_a_voter_that_the_leader_cannot_reach_do_not_count() {
 fn the_heartbeats_of_a_voter_that_answers_but_gets_no_entries_do_not_count() {
     heartbeats_do_not_count_behind(1000, "it lags");
 }
+
+#[test]
+fn a_leader_that_its_followers_cannot_reach_hands_over() {
+    let (cluster, [deaf, one, other]) = Cluster::relayed(DEFAULT);
+    cluster.widths[&deaf].store(0, SeqCst);
+    for id in [one, other] {
+        cluster.voter(id).heartbeat(LONG).unwrap();
+    }
+    cluster.propose(one, "b");
+    until("its last heartbeat", || cluster.voter(deaf).heartbeat(SHORT).err());
+    cluster.widths[&deaf].store(usize::MAX, SeqCst);
+    cluster.voter(deaf).heartbeat(LONG).unwrap();
+    cluster.assert_all_have(&["a", "b"]);
+}

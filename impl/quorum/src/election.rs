@@ -123,7 +123,8 @@ pub async fn pre_vote(
     if vote.committed && vote.leader_id.voted_for == from && vote.leader_id.term < term {
         end_lease(voter, vote).await.map_err(unknown)?;
     }
-    let response = voter.raft.pre_vote(request).await.map_err(unknown)?;
+    let mut response = voter.raft.pre_vote(request).await.map_err(unknown)?;
+    response.vote_granted &= voter.network.truce.may_grant();
     if response.vote_granted && from < voter.id {
         voter.network.precedence.give(term);
     }

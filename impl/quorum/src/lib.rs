@@ -16,6 +16,7 @@ mod runtime;
 mod scope;
 mod sessions;
 mod stream;
+mod truce;
 mod types;
 mod voter;
 mod wire;

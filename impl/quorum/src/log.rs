@@ -12,6 +12,8 @@ use tokio::sync::Notify;
 
 use crate::folder::{Folder, LOG, SNAPSHOT};
 use crate::lock;
+use crate::runtime::Instant;
+use crate::truce::Truce;
 use crate::types::{self, Entry, LogId, Reader, Types, Vote, invalid, put, put_entry};
 use crate::writer::{Write, Writer};
 
@@ -142,13 +144,19 @@ fn put_vote(out: &mut Vec<u8>, vote: &Vote) {
 pub struct LogStore {
     log: Arc<Mutex<Log>>,
     writer: Writer,
+    pub truce: Arc<Truce>,
     /// Told of each append.
     pub grown: Arc<Notify>,
 }
 
 impl LogStore {
-    pub fn new(log: Log, writer: Writer) -> Self {
-        Self { log: Arc::new(Mutex::new(log)), writer, grown: Arc::default() }
+    pub fn new(log: Log, writer: Writer, truce: Truce) -> Self {
+        Self {
+            log: Arc::new(Mutex::new(log)),
+            writer,
+            truce: Arc::new(truce),
+            grown: Arc::default(),
+        }
     }
 
     /// About the bytes that the kept entries take.
@@ -204,7 +212,14 @@ impl RaftLogStorage<Types> for LogStore {
         let mut change = Vec::new();
         put_vote(&mut change, vote);
         lock(&self.log).vote = Some(*vote);
-        self.writer.write(Write::Append(change)).await
+        let began = Instant::now();
+        self.writer.write(Write::Append(change)).await?;
+        if vote.committed {
+            self.truce.end();
+        } else {
+            self.truce.begin(began.elapsed());
+        }
+        Ok(())
     }
 
     async fn append<I>(&mut self, entries: I, flushed: IOFlushed<Types>) -> io::Result<()>
@@ -229,9 +244,11 @@ impl RaftLogStorage<Types> for LogStore {
         self.writer.write(Write::Append(change)).await
     }
 
+    /// A leader sends no heartbeat until this returns, so it does not wait for the disk. The writes
+    /// stay in order, and a purge that is lost is made again.
     async fn purge(&mut self, last: LogId) -> io::Result<()> {
         lock(&self.log).purge(last);
         let whole = lock(&self.log).whole();
-        self.writer.write(Write::Replace(LOG, whole)).await
+        self.writer.submit(Write::Replace(LOG, whole), Box::new(drop))
     }
 }

@@ -16,9 +16,13 @@ use openraft::raft::{
 
 use crate::election::Precedence;
 use crate::peer::{Peer, RETRY};
-use crate::runtime::timeout;
+use crate::runtime::{Instant, timeout, unhurried};
+use crate::truce::{self, Truce};
 use crate::types::{Snapshot, Types, Vote, put_entry};
 use crate::wire::{Failed, Request, Response};
+
+/// The most election timeouts that a voter with a slow disk is given to answer.
+const SLOWEST: u32 = 16;
 
 #[derive(Clone)]
 pub struct Network {
@@ -26,34 +30,55 @@ pub struct Network {
     pub peers: BTreeMap<u64, Arc<Peer>>,
     pub election_timeout: Duration,
     pub precedence: Arc<Precedence>,
+    pub truce: Arc<Truce>,
 }
 
 pub struct Link {
     network: Network,
     target: u64,
+    /// How long the next answer may take.
+    patience: Duration,
 }
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = Link;
 
     async fn new_client(&mut self, target: u64, _: &EmptyNode) -> Link {
-        Link { network: self.clone(), target }
+        Link { network: self.clone(), target, patience: self.election_timeout }
     }
 }
 
 impl Link {
-    /// A voter has the election timeout to answer, and a second more for each megabyte.
-    async fn call(&self, request: Request, bytes: &[u8]) -> Result<Response, Unreachable<Types>> {
+    /// A voter has the election timeout to answer, and a second more for each megabyte. It answers
+    /// after its flush, so it gets more if it has been slow or late.
+    async fn call(
+        &mut self,
+        request: Request,
+        bytes: &[u8],
+    ) -> Result<Response, Unreachable<Types>> {
         let peer = self.network.peers.get(&self.target).ok_or_else(|| failed("no such voter"))?;
-        let patience = self.network.election_timeout + Duration::from_micros(bytes.len() as u64);
-        match timeout(patience, peer.call(&request, bytes)).await {
+        let (began, least) = (Instant::now(), self.network.election_timeout);
+        let patience = self.patience + Duration::from_micros(bytes.len() as u64);
+        let answer = timeout(patience, peer.call(&request, bytes)).await;
+        let needed = (began.elapsed() * 2).clamp(least, least * SLOWEST);
+        self.patience = match answer {
+            // It was not reached, which says nothing about its disk.
+            Ok(Err(_)) => least,
+            // Nor does a quick answer for which there was nothing to flush.
+            _ if bytes.is_empty() => self.patience.max(needed),
+            _ => needed,
+        };
+        match answer {
             Ok(Ok((response, _))) => Ok(response),
             Ok(Err(error)) => Err(Unreachable::new(&error)),
             Err(_) => Err(failed("no answer in time")),
         }
     }
 
-    async fn ask_for_vote(&self, request: Request) -> Result<VoteResponse<Types>, RPCError<Types>> {
+    async fn ask_for_vote(
+        &mut self,
+        request: Request,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         match self.call(request, &[]).await? {
             Response::Vote(response) => Ok(response),
             _ => Err(failed(MISMATCH).into()),
@@ -92,7 +117,8 @@ impl RaftNetworkV2<Types> for Link {
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let mut response = self.ask_for_vote(Request::PreVote(request)).await?;
-        response.vote_granted &= !self.network.precedence.is_given();
+        response.vote_granted &=
+            !self.network.precedence.is_given() && self.network.truce.may_stand();
         Ok(response)
     }
 
@@ -101,7 +127,10 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask_for_vote(Request::Vote(request)).await
+        // openraft would wait for its shortest election timeout, which one flush can outlast. A
+        // vote is good for as long as its term lasts.
+        self.patience = self.patience.max(truce::LONGEST);
+        unhurried(self.ask_for_vote(Request::Vote(request))).await
     }
 
     async fn full_snapshot(

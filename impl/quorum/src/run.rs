@@ -17,6 +17,7 @@ use crate::network::Network;
 use crate::peer::Peer;
 use crate::runtime::{sleep, spawn};
 use crate::scope::{self, Lost, Owner};
+use crate::truce::Truce;
 use crate::types::{Raft, Types, invalid};
 use crate::voter::Voter;
 use crate::wire::{self, Hello};
@@ -41,7 +42,8 @@ pub async fn run(
     let (ids, path) = (config.voters.keys().copied().collect(), config.folder.join(SNAPSHOT));
     let machine = Machine::new(machine, image, ids, writer.clone(), failure.clone())
         .map_err(|error| invalid(format!("{}: cannot be restored: {error}", path.display())))?;
-    let voter = start(&config, LogStore::new(log, writer), machine).await?;
+    let log = LogStore::new(log, writer, Truce::new(config.election_timeout));
+    let voter = start(&config, log, machine).await?;
     let (watched, owner) = (voter.clone(), Owner(scope::current(Arc::clone)));
     spawn(async move {
         drop(failure.set(fatal(&watched).await));
@@ -87,7 +89,8 @@ async fn start(config: &Config, log: LogStore, machine: Machine) -> io::Result<A
         let hello = Hello { version: wire::VERSION, from: id, to, voters: ids.clone() };
         (to, Arc::new(Peer::new(address.clone(), hello, config.tls.clone(), election_timeout)))
     });
-    let network = Network { peers: peers.collect(), election_timeout, precedence: Arc::default() };
+    let (precedence, truce) = (Arc::default(), log.truce.clone());
+    let network = Network { peers: peers.collect(), election_timeout, precedence, truce };
     let settings = Arc::new(settings(election_timeout).validate().map_err(io::Error::other)?);
     let raft = Raft::new(id, settings, network.clone(), log.clone(), machine).await;
     let raft = raft.map_err(|error| invalid(format!("{}: {error}", config.folder.display())))?;

@@ -1,5 +1,6 @@
 //! Time, tasks and chance from the host of the running task, for openraft and for this crate.
 
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
@@ -18,6 +19,11 @@ use crate::scope::{Handle, Lost, current};
 
 /// Where a host's clock begins. openraft computes times before the start of its process.
 const ORIGIN: Duration = Duration::from_secs(1 << 32);
+
+thread_local! {
+    /// How [`unhurried`] tells the [`Timeout`] that polls it.
+    static IS_UNHURRIED: Cell<bool> = const { Cell::new(false) };
+}
 
 /// A time on the host's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,6 +99,18 @@ pub async fn timeout<T>(time: Duration, work: impl Future<Output = T>) -> io::Re
     Timeout { work: pin!(work), deadline: Instant::now() + time, timer: None }.await
 }
 
+/// Exempts `work` from the timeout that encloses it, for where openraft has no setting. It must
+/// bound its own time.
+pub async fn unhurried<T>(work: impl Future<Output = T>) -> T {
+    let mut work = pin!(work);
+    poll_fn(|context| {
+        let poll = work.as_mut().poll(context);
+        IS_UNHURRIED.set(poll.is_pending());
+        poll
+    })
+    .await
+}
+
 /// Lets the other tasks run.
 pub async fn yield_now() {
     let mut has_yielded = false;
@@ -118,8 +136,11 @@ impl<F: Future + Unpin> Future for Timeout<F> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let Self { work, deadline, timer } = &mut *self;
+        IS_UNHURRIED.set(false);
         if let Poll::Ready(result) = Pin::new(work).poll(context) {
             return Poll::Ready(Ok(result));
+        } else if IS_UNHURRIED.take() {
+            return Poll::Pending;
         }
         let timer = timer.get_or_insert_with(|| sleep_until(*deadline));
         timer.as_mut().poll(context).map(|()| Err(io::ErrorKind::TimedOut.into()))

@@ -14,6 +14,8 @@ use klog_host::os::block_on;
 use klog_quorum::{Committed, Config, Heard, Quorum, StateMachine, Unconfirmed, os_host};
 use tempfile::TempDir;
 
+use crate::slow::SlowDisk;
+
 /// For what must happen.
 pub const LONG: Duration = Duration::from_secs(30);
 /// For what must not.
@@ -68,8 +70,8 @@ impl Drop for Released {
 }
 
 impl Voter {
-    pub fn start(config: &Config, list: &List) -> io::Result<Self> {
-        let host = os_host()?;
+    pub fn start(config: &Config, list: &List, flush: Duration) -> io::Result<Self> {
+        let host: Arc<dyn Host> = Arc::new(SlowDisk { host: os_host()?, flush });
         let weak = Arc::downgrade(&host);
         let quorum = block_on(Quorum::start(config.clone(), Box::new(list.clone()), host))?;
         Ok(Self { quorum, _host: Released(weak) })
@@ -106,6 +108,8 @@ pub struct Cluster {
     /// Behind relays: the most bytes that reach each voter's port at once. More stall their
     /// connection for good.
     pub widths: BTreeMap<u64, Arc<AtomicUsize>>,
+    /// How much longer a write takes, for the voters that are named here when they start.
+    pub flushes: BTreeMap<u64, Duration>,
     _folder: TempDir,
 }
 
@@ -124,7 +128,13 @@ impl Cluster {
         };
         let configs = (1..=count).map(|id| (id, config(id))).collect();
         let widths = (1..=count).map(|id| (id, Arc::new(usize::MAX.into()))).collect();
-        Self { running: BTreeMap::new(), configs, widths, _folder: folder }
+        Self {
+            running: BTreeMap::new(),
+            configs,
+            widths,
+            flushes: BTreeMap::new(),
+            _folder: folder,
+        }
     }
 
     pub fn started(count: u64, election_timeout: Duration) -> Self {
@@ -146,7 +156,8 @@ impl Cluster {
 
     pub fn start(&mut self, id: u64) {
         let list = List::default();
-        let voter = Voter::start(&self.configs[&id], &list).unwrap();
+        let flush = self.flushes.get(&id).copied().unwrap_or_default();
+        let voter = Voter::start(&self.configs[&id], &list, flush).unwrap();
         self.running.insert(id, (voter, list));
     }
 

@@ -4,4 +4,5 @@ mod agreement;
 mod cluster;
 mod port;
 mod sessions;
+mod slow;
 mod storage;

@@ -8,7 +8,7 @@ use klog_quorum::Config;
 use crate::cluster::{Cluster, LONG, List, NEVER, Voter, free_address, until};
 
 fn refusal(config: &Config) -> String {
-    let why = Voter::start(config, &List::default()).unwrap_err().to_string();
+    let why = Voter::start(config, &List::default(), Duration::ZERO).unwrap_err().to_string();
     assert_eq!(why.lines().count(), 1, "{why}");
     why
 }

@@ -1,0 +1,118 @@
+//! Voters whose flushes are slow.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use klog_host::{Files, Host, Listener, Socket, Task};
+
+use crate::cluster::{Cluster, LONG, until};
+use crate::sessions::DEFAULT;
+
+/// A host on which each write takes this much longer.
+pub struct SlowDisk {
+    pub host: Arc<dyn Host>,
+    pub flush: Duration,
+}
+
+impl Host for SlowDisk {
+    fn settle(&self) -> Task {
+        Box::pin(klog_host::os::sleep_until(Instant::now() + self.flush))
+    }
+
+    fn now(&self) -> Duration {
+        self.host.now()
+    }
+
+    fn wall_ms(&self) -> i64 {
+        self.host.wall_ms()
+    }
+
+    fn sleep_until(&self, at: Duration) -> Task {
+        self.host.sleep_until(at)
+    }
+
+    fn spawn(&self, name: &'static str, task: Task) -> io::Result<()> {
+        self.host.spawn(name, task)
+    }
+
+    fn spawn_blocking(&self, name: &'static str, task: Task) -> io::Result<()> {
+        self.host.spawn_blocking(name, task)
+    }
+
+    fn random(&self, bytes: &mut [u8]) -> io::Result<()> {
+        self.host.random(bytes)
+    }
+
+    fn listen(&self, address: &str) -> io::Result<Arc<dyn Listener>> {
+        self.host.listen(address)
+    }
+
+    fn connect(&self, address: &str) -> Task<io::Result<Arc<dyn Socket>>> {
+        self.host.connect(address)
+    }
+
+    fn files(&self) -> Arc<dyn Files> {
+        self.host.files()
+    }
+
+    fn say(&self, line: &str) {
+        self.host.say(line);
+    }
+}
+
+/// Voters whose flushes take these many milliseconds.
+fn started(flushes: &[u64], election_timeout: Duration) -> Cluster {
+    let mut cluster = Cluster::new(flushes.len() as u64, election_timeout);
+    for (id, &flush) in (1..).zip(flushes) {
+        cluster.flushes.insert(id, Duration::from_millis(flush));
+        cluster.start(id);
+    }
+    cluster
+}
+
+fn elects_and_fails_over(flushes: &[u64], election_timeout: Duration) {
+    let mut cluster = started(flushes, election_timeout);
+    let leader = cluster.leader();
+    cluster.kill(leader);
+    cluster.leader();
+    for (voter, _) in cluster.running.values() {
+        voter.heartbeat(LONG).unwrap();
+    }
+}
+
+#[test]
+fn flushes_of_most_of_the_timeout_do_not_prevent_elections() {
+    elects_and_fails_over(&[400; 3], DEFAULT);
+    elects_and_fails_over(&[200; 5], DEFAULT);
+}
+
+#[test]
+fn elections_back_off_until_flushes_of_several_timeouts_fit() {
+    // The first truce lasts 600 ms.
+    started(&[800; 3], Duration::from_millis(150)).leader();
+}
+
+#[test]
+fn a_slow_follower_of_a_busy_leader_keeps_its_session() {
+    let mut cluster = started(&[0; 3], DEFAULT);
+    let [leader, _, slow] = cluster.roles();
+    cluster.kill(slow);
+    cluster.flushes.insert(slow, Duration::from_millis(550));
+    cluster.start(slow);
+    let is_done = AtomicBool::new(false);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(SeqCst) {
+                cluster.propose(leader, "a");
+                thread::park_timeout(Duration::from_millis(100));
+            }
+        });
+        until("some load", || (cluster.commands(leader).len() > 30).then_some(()));
+        let heartbeat = cluster.voter(slow).heartbeat(10 * DEFAULT);
+        is_done.store(true, SeqCst);
+        heartbeat.unwrap();
+    });
+}

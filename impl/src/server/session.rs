@@ -99,7 +99,8 @@ pub async fn keep(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<(), ServerE
         let is_fenced = metadata.is(broker, epoch, |state| state == BrokerState::Fenced);
         let leader = shared.quorum.leader();
         let is_due = is_fenced || last.is_none_or(|it| since(it.0) >= interval || it.1 != leader);
-        if is_due && shared.quorum.heartbeat(interval).await.is_ok() {
+        let beat = if is_due { Some(shared.quorum.heartbeat(interval).await) } else { None };
+        if beat == Some(Ok(())) {
             if leader == Some(broker.0 as u64) && last.is_none_or(|it| it.1 != leader) {
                 shared.info("active-controller", json!({}), "is the active controller");
             }
@@ -109,11 +110,15 @@ pub async fn keep(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<(), ServerE
             }
         }
         let is_alone = last.is_some_and(|it| since(it.0) > shared.settings.session_timeout);
-        if is_alone && !has_said {
-            let message = "reaches no majority of the voters, so its metadata stands still";
-            shared.warn("no-quorum", json!({}), message);
+        if is_alone
+            && !has_said
+            && let Some(Err(why)) = beat
+        {
+            let message = "has lost touch with the quorum, so its metadata stands still";
+            shared.warn("no-quorum", json!({}), &format!("{message}: {why}"));
+            has_said = true;
         }
-        has_said = is_alone;
+        has_said &= is_alone;
         if !shared.runs_after(TICK.min(interval)).await {
             return Ok(());
         }

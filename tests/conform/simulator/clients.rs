@@ -121,9 +121,9 @@ impl Clients {
     /// While only the brokers of `core` are healthy, each partition and group for which they are
     /// enough must take a write with acks=all, and serve it. A finding is also kept for the end.
     pub async fn serves(&self, core: &[u8], patience: Duration) -> Result<(), Finding> {
-        self.scene.is_probed.store(true, Ordering::SeqCst);
+        *lock(&self.scene.probed_since) = Some(self.scene.host.now());
         let result = self.probe(patience, |it| it.served_by(core.to_vec())).await;
-        self.scene.is_probed.store(false, Ordering::SeqCst);
+        *lock(&self.scene.probed_since) = None;
         result
     }
 

@@ -16,6 +16,10 @@ use crate::simulator::chance::Chance as _;
 /// A client asks who leads at least so often.
 const METADATA_AGE: Duration = Duration::from_secs(5);
 
+/// Once a probe has lasted so long, clients wait for its end. A broker that gets more work than
+/// its disk can do has not stalled.
+const RELIEF: Duration = Duration::from_secs(10);
+
 /// An encoded request.
 pub struct Request {
     frame: Vec<u8>,
@@ -104,6 +108,9 @@ impl Client {
             mean_ms *= self.burst;
         }
         self.scene.host.sleep(self.rng.pause(mean_ms)).await;
+        while self.scene.probed_for() > Some(RELIEF) {
+            self.scene.host.sleep(self.rng.pause(500)).await;
+        }
         self.scene.goes_on()
     }
 

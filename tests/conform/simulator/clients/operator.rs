@@ -1,7 +1,6 @@
 //! The operator, who does each chore in a task of its own, and says so for the story of the run.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
 use klog::types::ErrorCode;
 use klog::wire::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
@@ -21,7 +20,7 @@ impl Operator {
     pub async fn run(client: Client, chore: Chore) {
         let mut operator = Self { client, targets: BTreeMap::new() };
         while operator.client.pause().await {
-            if !operator.client.scene.is_probed.load(Ordering::SeqCst) {
+            if operator.client.scene.probed_for().is_none() {
                 operator.round(chore).await;
             }
         }

@@ -12,7 +12,7 @@ use super::client::{Client, Layout};
 use super::member::partition_of;
 use super::reads::{Fetch, Fetched, Wanted};
 use super::records::{Draft, Seen};
-use super::work::Chore;
+use super::work::{Chore, Habits};
 use crate::chaos::{Finding, Kind};
 use crate::simulator::chance::Chance as _;
 
@@ -52,6 +52,9 @@ impl Probe {
         if waited < self.patience {
             let pause = (waited / 4).clamp(Duration::from_millis(10), Duration::from_millis(500));
             scene.host.sleep(pause).await;
+            // A slow response is a response.
+            self.client.habits.timeout_ms =
+                Habits::PATIENT.timeout_ms + waited.as_millis() as u32 / 2;
             return Ok(());
         }
         let state = self.layout.as_ref().map_or(String::new(), |it| {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use klog_host::Host;
 
@@ -59,8 +60,8 @@ pub struct Scene {
     judge: Mutex<Judge>,
     /// The last acknowledged batch of each idempotent producer, by its number.
     last_batches: Mutex<BTreeMap<(Place, usize), Batch>>,
-    /// The operator begins nothing while it is set.
-    pub is_probed: AtomicBool,
+    /// When the probe of a core began, while it lasts.
+    pub probed_since: Mutex<Option<Duration>>,
     pub is_over: AtomicBool,
 }
 
@@ -76,7 +77,7 @@ impl Scene {
             places: places.collect(),
             judge: Mutex::new(Judge::new(&work.topics)),
             last_batches: Mutex::default(),
-            is_probed: AtomicBool::new(false),
+            probed_since: Mutex::default(),
             is_over: AtomicBool::new(false),
         }
     }
@@ -90,6 +91,11 @@ impl Scene {
 
     pub fn note(&self, what: &'static str) {
         self.judge(|it| it.verdict.note(what));
+    }
+
+    /// How long the probe of a core has lasted, if there is one.
+    pub fn probed_for(&self) -> Option<Duration> {
+        lock(&self.probed_since).map(|since| self.host.now().saturating_sub(since))
     }
 
     pub fn goes_on(&self) -> bool {

@@ -5,7 +5,7 @@ use klog::replica::io::{
     AlterPartitionRequest, BrokerState, Effect, FetchRequest, FetchResponse, Input,
 };
 use klog::types::{BrokerId, Offset};
-use klog::witness::line::{Ending, Restored, Role, Step};
+use klog::witness::line::{Ending, Restored, Role, Standing, Step};
 
 use super::recovery::{Disk, Removal};
 use super::same;
@@ -15,6 +15,8 @@ use super::steps::Stepper;
 #[derive(Default)]
 pub struct Replica {
     pub state: State,
+    /// A step logs its standing only if it has changed.
+    logged: Standing,
     fetch_max_bytes: u32,
     /// The worst end since it last ran; `None` while it runs.
     pub ending: Option<Ending>,
@@ -49,7 +51,7 @@ impl Replica {
     /// `in_progress` belongs to the image, if the step takes one.
     pub fn step(&mut self, step: &Step, in_progress: &Reassignment) -> Result<(), String> {
         self.take(&step.took)?;
-        let (log, standing) = (self.state.log.clone(), self.state.standing.clone());
+        let (log, had_failed) = (self.state.log.clone(), self.state.standing.role == Role::Failed);
         let (state, fetch_max_bytes) = (&mut self.state, self.fetch_max_bytes);
         let effects = Stepper { state, fetch_max_bytes, in_progress }.step(&step.took);
         for at in 0..effects.len().max(step.did.len()) {
@@ -59,12 +61,13 @@ impl Replica {
         same("has the log start, LEO, HW and flushed offset", &step.log, &state.log.offsets)?;
         same("has the followers", &step.followers, &state.followers)?;
         same("has a number of delayed produces of", &step.waiting, &state.waiting.len())?;
-        let shown = step.standing.as_deref().unwrap_or(&standing);
-        if standing.role == Role::Failed {
+        step.standing.iter().for_each(|it| self.logged = (**it).clone());
+        let (shown, standing) = (&self.logged, &state.standing);
+        if had_failed {
             // It still hears of metadata and responses, to no effect.
             same("is", &(&shown.role, shown.epochs), &(&standing.role, standing.epochs))?;
         } else {
-            same("is", shown, &state.standing)?;
+            same("is", shown, standing)?;
         }
         if state.standing.role != Role::Failed {
             self.note_writes(step, log);
@@ -192,8 +195,8 @@ impl Replica {
             self.disk.recover((self.state.id, &self.state.log), ending, restored)?;
         let (before, state) = (std::mem::take(self), State { broker_epoch, lag_max_ms, ..state });
         let disk = Disk { highest_hw: before.disk.highest_hw, ..Disk::default() };
-        let newest_image = before.newest_image;
-        *self = Self { state, fetch_max_bytes, disk, newest_image, ..Self::default() };
+        let (newest_image, logged) = (before.newest_image, state.standing.clone());
+        *self = Self { state, logged, fetch_max_bytes, disk, newest_image, ..Self::default() };
         if is_hosted_again {
             (self.state.now_ms, self.images_read) = (before.state.now_ms, before.images_read);
             (self.fetches, self.proposals) = (before.fetches, before.proposals);

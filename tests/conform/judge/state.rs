@@ -95,15 +95,36 @@ impl Log {
 impl State {
     /// This state in the window of an event, which `event_of` gives with its sender.
     pub fn before(&self, event_of: impl Fn(&mut Window) -> (Node, Event)) -> Reaction {
-        let shown = std::cell::OnceCell::new();
-        let (window, (me, (from, event), view)) = Window::around(|window| {
-            let (me, event) = (window.node(self.id), event_of(window));
-            let near = || self.log.entries_near(window.epochs.all(), window.offsets.all());
-            let shown: &Vec<usize> = shown.get_or_init(near);
-            (me, event, self.view(window, shown))
-        });
-        let shown = shown.into_inner().unwrap_or_default();
+        let mut window = Window::new();
+        event_of(&mut window);
+        let shown = self.log.entries_near(window.epochs.all(), window.offsets.all());
+        self.mention(&mut window, &shown);
+        let (me, (from, event), view) =
+            window.settle(|it| (it.node(self.id), event_of(it), self.view(it, &shown)));
         Reaction { actor: window.actor(), window, view, me, from, event, shown }
+    }
+
+    /// Adds the numbers that a view usually has. That only saves building it twice.
+    fn mention(&self, window: &mut Window, shown: &[usize]) {
+        let (Offsets { start, leo, hw, .. }, standing) = (self.log.offsets, &self.standing);
+        window.node(self.id);
+        window.broker_epochs.small(self.broker_epoch);
+        window.partition_epochs.small(standing.partition_epoch);
+        standing.role.epoch().map(|it| window.epochs.small(it));
+        shown.iter().for_each(|at| _ = window.entry(self.log.epochs[*at]));
+        let followers = self.followers.iter().flat_map(|it| [it.leo, it.leader_leo_at_fetch]);
+        followers.flatten().chain([start, leo, hw]).for_each(|it| _ = window.offsets.small(it));
+        match &standing.role {
+            Role::Follower { leader: Some(leader), .. } => _ = window.node(*leader),
+            Role::Leader(leader) => {
+                window.offsets.small(leader.epoch_start);
+                for (id, image) in &leader.brokers {
+                    window.node(*id);
+                    window.broker_epochs.small(image.epoch);
+                }
+            }
+            _ => {}
+        }
     }
 
     fn view(&self, window: &mut Window, shown: &[usize]) -> BrokerView {
@@ -115,8 +136,9 @@ impl State {
         // One stands for all that end in the same stretch of records.
         let epoch = role.epoch().unwrap_or(0);
         let waits = |offset: &u8| !self.waiting_in(window, *offset).is_empty();
+        let ends = if self.waiting.is_empty() { 0 } else { leo };
         let waiting =
-            (0..leo).filter(waits).map(|offset| DelayedProduce { offset, value: 1, epoch });
+            (0..ends).filter(waits).map(|offset| DelayedProduce { offset, value: 1, epoch });
         BrokerView {
             waiting: waiting.collect(),
             life: ProcessState::Up,
@@ -196,6 +218,11 @@ impl State {
         if view.role.epoch().map(|it| window.epochs.real(it)) != self.standing.role.epoch() {
             self.followers.clear();
         }
+        // These seldom change, and are costly to build.
+        let (mut members, mut brokers) = match std::mem::take(&mut self.standing.role) {
+            Role::Leader(Leader { isr, brokers, .. }) => (isr, brokers),
+            _ => Default::default(),
+        };
         self.standing.role = match &view.role {
             view::Role::None => Role::None,
             view::Role::Follower { epoch, leader, .. } => Role::Follower {
@@ -204,15 +231,22 @@ impl State {
             },
             view::Role::Leader { epoch, epoch_start, isr, pending, followers, min_isr, known } => {
                 self.followers = followers.iter().map(|it| self.stamped(*it, window)).collect();
+                if !members.iter().copied().eq(isr.iter().map(|it| window.broker(*it))) {
+                    members = window.real_brokers(isr);
+                }
+                let known = window.real_registry(known);
+                if !known.clone().eq(brokers.iter().map(|(id, image)| (*id, *image))) {
+                    brokers = known.collect();
+                }
                 let is_unknown = |it: &view::Proposal| it.outcome == view::Outcome::Unknown;
                 Role::Leader(Leader {
                     epoch: window.epochs.real(*epoch),
                     epoch_start: window.offsets.real(*epoch_start),
-                    isr: window.real_brokers(isr),
+                    isr: members,
                     pending: pending.as_ref().map(|it| window.real_members(&it.isr)),
                     outcome_unknown: pending.as_ref().is_some_and(is_unknown),
                     min_isr: window.real_min_isr(*min_isr),
-                    brokers: window.real_registry(known),
+                    brokers,
                 })
             }
         };

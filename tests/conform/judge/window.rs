@@ -4,7 +4,7 @@
 //! those of its kind, and the records between two neighbouring offsets become one record.
 //!
 //! A conversion to the model adds the numbers that it meets, which changes the rank of others.
-//! [`Window::around`] therefore converts twice: the second time, every number is there.
+//! [`Window::settle`] therefore converts again until it meets no new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +40,7 @@ impl<T: Copy + Ord> Scale<T> {
     }
 
     pub fn small(&mut self, real: T) -> u8 {
-        let rank = self.0.partition_point(|other| *other < real);
+        let rank = self.0.iter().position(|other| *other >= real).unwrap_or(self.0.len());
         if self.0.get(rank) != Some(&real) {
             self.0.insert(rank, real);
         }
@@ -70,10 +70,9 @@ pub struct Window {
 }
 
 impl Window {
-    /// The window of all that `convert` mentions, and what it makes of that.
-    pub fn around<T>(convert: impl Fn(&mut Self) -> T) -> (Self, T) {
+    pub fn new() -> Self {
         // The model gives these zeros a meaning.
-        let mut window = Self {
+        Self {
             offsets: Scale::of([Offset(0)]),
             epochs: Scale::of([]),
             partition_epochs: Scale::of([PartitionEpoch(0)]),
@@ -81,10 +80,30 @@ impl Window {
             brokers: Scale::of([]),
             first: Vec::new(),
             large_min_isrs: Scale(Vec::new()),
-        };
-        convert(&mut window);
-        let converted = convert(&mut window);
+        }
+    }
+
+    /// The window of all that `convert` mentions, and what it makes of that.
+    pub fn around<T>(convert: impl Fn(&mut Self) -> T) -> (Self, T) {
+        let mut window = Self::new();
+        let converted = window.settle(convert);
         (window, converted)
+    }
+
+    /// What `convert` makes once all its numbers are there.
+    pub fn settle<T>(&mut self, convert: impl Fn(&mut Self) -> T) -> T {
+        loop {
+            let (before, converted) = (self.size(), convert(self));
+            if self.size() == before {
+                return converted;
+            }
+        }
+    }
+
+    fn size(&self) -> usize {
+        let epochs = self.epochs.0.len() + self.partition_epochs.0.len();
+        let brokers = self.brokers.0.len() + self.broker_epochs.0.len();
+        self.offsets.0.len() + epochs + brokers + self.large_min_isrs.0.len()
     }
 
     /// The model's actor under the correct rules, with the exact clock.
@@ -196,7 +215,10 @@ impl Window {
         isr.iter().map(member).collect()
     }
 
-    pub fn real_registry(&self, known: &[view::BrokerState]) -> BTreeMap<BrokerId, BrokerImage> {
+    pub fn real_registry(
+        &self,
+        known: &[view::BrokerState],
+    ) -> impl Iterator<Item = (BrokerId, BrokerImage)> + Clone {
         let image = |it: &view::BrokerState| {
             let state = match it.state {
                 Session::Active => BrokerState::Active,
@@ -206,7 +228,7 @@ impl Window {
             BrokerImage { epoch: self.broker_epochs.real(it.epoch), state }
         };
         let all = self.brokers.0.iter().map(|it| it.1).zip(known.iter().map(image));
-        all.filter(|it| it.1 != UNREGISTERED).collect()
+        all.filter(|it| it.1 != UNREGISTERED)
     }
 
     pub fn real_reassignment(&self, image: &Image) -> Reassignment {
@@ -225,7 +247,7 @@ impl Window {
             last_leader: image.last_leader.map(|node| self.broker(node)),
             min_isr: self.real_min_isr(image.min_isr),
         };
-        MetadataImage { partition, brokers: self.real_registry(&image.brokers) }
+        MetadataImage { partition, brokers: self.real_registry(&image.brokers).collect() }
     }
 }
 

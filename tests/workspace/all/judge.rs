@@ -3,26 +3,22 @@
 mod abuse;
 mod changes;
 mod compaction;
+mod processes;
 mod reassignment;
 mod shell;
 mod walks;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{BufRead as _, BufReader};
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
-use klog::client::Connection;
-use klog::log::batch::{self, NewRecord};
-use klog::types::{BrokerId, ErrorCode};
+use klog::types::BrokerId;
 use klog::wire;
 use klog::witness::{End, Witness, end_log, replace_disk};
 use klog_conform::judge::judge;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{CommandResult, binary, root, run};
+use crate::support::{CommandResult, root, run};
 
 /// Written by three processes under kcat: a follower is paused, the leader is killed with a record
 /// that it later truncates, its successor is stopped and started, and a topic is deleted.
@@ -150,69 +146,4 @@ fn the_end_of_a_killed_process_cuts_a_torn_line_and_spares_a_running_one() {
     replace_disk(folder.path(), id).unwrap();
     let end = "\n\"disk-replaced\"\n{\"end\":{\"how\":\"stop\",\"events\":2}}\n";
     assert!(fs::read_to_string(path(3)).unwrap().ends_with(end));
-}
-
-/// Whether this broker acknowledges a record.
-fn produce(address: &str) -> bool {
-    let batch = batch::build(&[NewRecord::default(); 2]).unwrap();
-    let partitions = vec![wire::ProducePartition { partition: 0, records: Some(&batch[..]) }];
-    let topics = vec![wire::ProduceTopic { name: "orders", partitions }];
-    let request =
-        wire::ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 9_000, topics };
-    Connection::open(address, Duration::from_secs(10)).is_ok_and(|mut connection| {
-        let response: Result<wire::ProduceResponse<'_>, _> = connection.call(9, &request);
-        response.is_ok_and(|it| it.topics[0].partitions[0].error == ErrorCode::None)
-    })
-}
-
-fn delete_below(address: &str, offset: i64) -> bool {
-    let partitions = vec![wire::DeleteRecordsPartition { partition: 0, offset }];
-    let topics = vec![wire::DeleteRecordsTopic { name: "orders", partitions }];
-    let mut connection = Connection::open(address, Duration::from_secs(30)).unwrap();
-    let response = connection.call(2, &wire::DeleteRecordsRequest { topics, timeout_ms: 20_000 });
-    response.is_ok_and(|it: wire::DeleteRecordsResponse<'_>| {
-        it.topics[0].partitions[0].error == ErrorCode::None
-    })
-}
-
-#[test]
-fn a_run_of_real_processes_with_a_killed_leader_and_a_deletion_is_accepted() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut command = Command::new(binary("klog"));
-    command.args(["cluster", "--port", "0", "--set", "klog.process.log.dir=logs"]);
-    let mut cluster = command.current_dir(&folder).stdout(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(cluster.stdout.take().unwrap()).lines().map(Result::unwrap);
-    // `broker 1 on ADDRESS, pid PID, FILE`
-    let words = |line: String| line.split([' ', ',']).map(str::to_owned).collect::<Vec<_>>();
-    let brokers: Vec<_> = lines.by_ref().take(3).map(words).collect();
-    let signal =
-        |name, pid: &str| Command::new("sh").args(["-c", &format!("kill -{name} {pid}")]).status();
-    run("klog", &["topic", "--bootstrap-server", &brokers[0][3], "create", "orders"]);
-    let began = Instant::now();
-    let leader = || {
-        let mut tries = brokers.iter().cycle().take_while(|_| began.elapsed().as_secs() < 60);
-        tries.find(|broker| produce(&broker[3]))
-    };
-    let killed = leader().inspect(|first| drop(signal("KILL", &first[6])));
-    let goes_on = (0..10).all(|_| leader().is_some());
-    // The killed broker comes back to a log that begins within a batch.
-    let is_deleted = leader().is_some_and(|it| delete_below(&it[3], 11));
-    let id = killed.map_or("", |it| &it[1]);
-    let mut again = Command::new(binary("klog"));
-    again.args(["serve", "--config", &format!("klog-data/broker-{id}.properties")]);
-    let mut again = again.current_dir(&folder).stdout(Stdio::piped()).spawn().unwrap();
-    // Before it says that it serves, a signal would not end its log.
-    BufReader::new(again.stdout.take().unwrap()).lines().next();
-    let segment = folder.path().join(format!("klog-data/broker-{id}/orders-0/{:020}.log", 10));
-    while !segment.metadata().is_ok_and(|it| it.len() > 0) && began.elapsed().as_secs() < 90 {
-        std::thread::park_timeout(Duration::from_millis(20));
-    }
-    signal("TERM", &again.id().to_string()).unwrap();
-    again.wait().unwrap();
-    signal("TERM", &cluster.id().to_string()).unwrap();
-    cluster.wait().unwrap();
-    assert!(killed.is_some() && goes_on && is_deleted && segment.exists());
-    let allowed = judge(&folder.path().join("logs")).unwrap_or_else(|error| panic!("{error}"));
-    assert!(allowed.killed >= 1 && allowed.elections >= 1, "{allowed:?}");
-    assert!(allowed.acknowledged >= 11 && allowed.lost == 0, "{allowed:?}");
 }

@@ -1,0 +1,153 @@
+//! Runs of real processes, judged when they have ended.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use klog::client::Connection;
+use klog::log::batch::{self, NewRecord};
+use klog::types::{BrokerId, ErrorCode};
+use klog::wire;
+use klog::witness::line::Line;
+use klog::witness::{Event, file_name};
+use klog_conform::judge::{JudgeError, ProcessLog, judge, judge_in_memory};
+
+use crate::support::{binary, run};
+
+/// Three brokers with the topic `orders`, and the words of `broker 1 on ADDRESS, pid PID, FILE`.
+fn start(folder: &Path, settings: &[&str]) -> (Child, Vec<Vec<String>>) {
+    let mut command = Command::new(binary("klog"));
+    command.args(["cluster", "--port", "0", "--set", "klog.process.log.dir=logs"]);
+    command.args(settings.iter().flat_map(|it| ["--set", it]));
+    let mut cluster = command.current_dir(folder).stdout(Stdio::piped()).spawn().unwrap();
+    let lines = BufReader::new(cluster.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
+    let words = |line: String| line.split([' ', ',']).map(str::to_owned).collect::<Vec<_>>();
+    let brokers: Vec<_> = lines.take(3).map(words).collect();
+    run("klog", &["topic", "--bootstrap-server", &brokers[0][3], "create", "orders"]);
+    (cluster, brokers)
+}
+
+fn signal(name: &str, pid: &str) {
+    Command::new("sh").args(["-c", &format!("kill -{name} {pid}")]).status().unwrap();
+}
+
+fn stop(mut process: Child) {
+    signal("TERM", &process.id().to_string());
+    process.wait().unwrap();
+}
+
+/// Whether this broker acknowledges a record.
+fn produce(address: &str) -> bool {
+    let batch =
+        batch::build(&[NewRecord { key: Some(b"key"), ..NewRecord::default() }; 2]).unwrap();
+    let partitions = vec![wire::ProducePartition { partition: 0, records: Some(&batch[..]) }];
+    let topics = vec![wire::ProduceTopic { name: "orders", partitions }];
+    let request =
+        wire::ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 9_000, topics };
+    Connection::open(address, Duration::from_secs(10)).is_ok_and(|mut connection| {
+        let response: Result<wire::ProduceResponse<'_>, _> = connection.call(9, &request);
+        response.is_ok_and(|it| it.topics[0].partitions[0].error == ErrorCode::None)
+    })
+}
+
+fn delete_below(address: &str, offset: i64) -> bool {
+    let partitions = vec![wire::DeleteRecordsPartition { partition: 0, offset }];
+    let topics = vec![wire::DeleteRecordsTopic { name: "orders", partitions }];
+    let mut connection = Connection::open(address, Duration::from_secs(30)).unwrap();
+    let response = connection.call(2, &wire::DeleteRecordsRequest { topics, timeout_ms: 20_000 });
+    response.is_ok_and(|it: wire::DeleteRecordsResponse<'_>| {
+        it.topics[0].partitions[0].error == ErrorCode::None
+    })
+}
+
+#[test]
+fn a_run_of_real_processes_with_a_killed_leader_and_a_deletion_is_accepted() {
+    let folder = tempfile::tempdir().unwrap();
+    let (cluster, brokers) = start(folder.path(), &[]);
+    let began = Instant::now();
+    let leader = || {
+        let mut tries = brokers.iter().cycle().take_while(|_| began.elapsed().as_secs() < 60);
+        tries.find(|broker| produce(&broker[3]))
+    };
+    let killed = leader().inspect(|first| signal("KILL", &first[6]));
+    let goes_on = (0..10).all(|_| leader().is_some());
+    // The killed broker comes back to a log that begins within a batch.
+    let is_deleted = leader().is_some_and(|it| delete_below(&it[3], 11));
+    let id = killed.map_or("", |it| &it[1]);
+    let mut again = Command::new(binary("klog"));
+    again.args(["serve", "--config", &format!("klog-data/broker-{id}.properties")]);
+    let mut again = again.current_dir(&folder).stdout(Stdio::piped()).spawn().unwrap();
+    // Before it says that it serves, a signal would not end its log.
+    BufReader::new(again.stdout.take().unwrap()).lines().next();
+    let segment = folder.path().join(format!("klog-data/broker-{id}/orders-0/{:020}.log", 10));
+    while !segment.metadata().is_ok_and(|it| it.len() > 0) && began.elapsed().as_secs() < 90 {
+        std::thread::park_timeout(Duration::from_millis(20));
+    }
+    stop(again);
+    stop(cluster);
+    assert!(killed.is_some() && goes_on && is_deleted && segment.exists());
+    let allowed = judge(&folder.path().join("logs")).unwrap_or_else(|error| panic!("{error}"));
+    assert!(allowed.killed >= 1 && allowed.elections >= 1, "{allowed:?}");
+    assert!(allowed.acknowledged >= 11 && allowed.lost == 0, "{allowed:?}");
+}
+
+/// Of brokers that have each run once.
+fn read_logs(folder: &Path) -> Vec<ProcessLog> {
+    let read = |broker| {
+        let text = fs::read_to_string(folder.join(file_name(broker, 1))).unwrap();
+        let mut events: Vec<Event> =
+            text.lines().skip(1).map(|it| serde_json::from_str(it).unwrap()).collect();
+        let Some(Event::Line(Line::End { how, .. })) = events.pop() else { panic!("no end") };
+        ProcessLog::new(broker, 1, events, how)
+    };
+    (1..=3).map(BrokerId).map(read).collect()
+}
+
+#[test]
+fn a_run_of_real_processes_that_compact_and_reassign_is_accepted_only_if_their_logs_say_so() {
+    let (folder, began) = (tempfile::tempdir().unwrap(), Instant::now());
+    let settings =
+        ["log.cleanup.policy=compact", "log.segment.bytes=1024", "log.cleaner.backoff.ms=20"];
+    let ((cluster, brokers), logs) = (start(folder.path(), &settings), folder.path().join("logs"));
+    let produce_until = |ids: &[i32], kind: &str| {
+        let has = |id: &i32| {
+            let text = fs::read_to_string(logs.join(file_name(BrokerId(*id), 1))).unwrap();
+            text.contains(&format!("{{\"{kind}\":"))
+        };
+        while !ids.iter().all(has) && began.elapsed().as_secs() < 90 {
+            brokers.iter().any(|broker| produce(&broker[3]));
+        }
+    };
+    let reassign = |to| {
+        let command = ["topic", "--bootstrap-server", &brokers[0][3], "reassign", "orders"];
+        run("klog", &[&command[..], &["--partition", "0", "--replicas", to]].concat());
+    };
+    produce_until(&[1, 2, 3], "compacted");
+    reassign("2,1");
+    produce_until(&[3], "removed");
+    // It copies the gaps.
+    reassign("3,2");
+    produce_until(&[1], "removed");
+    stop(cluster);
+
+    let allowed = judge(&logs).unwrap_or_else(|error| panic!("{error}"));
+    assert!(allowed.acknowledged > 0 && allowed.lost == 0, "{allowed:?}");
+    let without = |is_it: fn(&Event) -> bool| {
+        let mut logs = read_logs(&logs);
+        logs.iter_mut().for_each(|log| log.events.retain(|it| !is_it(it)));
+        match judge_in_memory(&logs) {
+            Err(JudgeError::Refused(finding)) => finding.what,
+            other => panic!("{other:?}"),
+        }
+    };
+    for (what, words) in [
+        (without(|it| matches!(it, Event::Compacted(_))), "reads the batch"),
+        (without(|it| matches!(it, Event::Compactable(_))), "not to be compacted"),
+        (without(|it| matches!(it, Event::Removed(_))), "restored in this broker epoch before"),
+        (without(|it| matches!(it, Event::Reassigned(_))), "controller"),
+    ] {
+        assert!(what.contains(words), "{what}");
+    }
+}

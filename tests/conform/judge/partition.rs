@@ -157,7 +157,7 @@ impl Partition {
         {
             for effect in &step.did {
                 if let Effect::AppendReplicated { batches } = effect {
-                    replica.copy_cleaned(self.records.cleaned_in(
+                    replica.note_cleaned(self.records.cleaned_in(
                         request.offset,
                         batches,
                         &step.crcs,

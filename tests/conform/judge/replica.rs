@@ -5,7 +5,7 @@ use klog::replica::io::{
     AlterPartitionRequest, BrokerState, Effect, FetchRequest, FetchResponse, Input,
 };
 use klog::types::{BrokerId, Offset};
-use klog::witness::line::{Ending, Restored, Role, Standing, Step};
+use klog::witness::line::{Ending, Offsets, Restored, Role, Standing, Step};
 
 use super::recovery::{Disk, Removal};
 use super::same;
@@ -83,13 +83,22 @@ impl Replica {
         Ok(())
     }
 
-    /// Keeps the logs that a crash in this step may leave. A follower appends before it deletes.
+    /// Keeps the logs that a crash in this step may leave. A follower begins anew if it must, then
+    /// appends, and then deletes.
     fn note_writes(&mut self, step: &Step, before: Log) {
         self.disk.before_writes.clear();
+        let restart = step.did.iter().find_map(|effect| match *effect {
+            Effect::TruncateFully { start_at: at } => {
+                Some(Offsets { start: at, leo: at, hw: at, flushed: at })
+            }
+            _ => None,
+        });
         if let Input::FetchAnswer { now_ms, from, request, ref answer } = step.took
             && step.did.iter().any(|it| matches!(it, Effect::AdvanceLogStart { .. }))
         {
-            let answer = FetchResponse { log_start: None, ..answer.clone() };
+            // A log that begins anew deletes nothing until its high watermark rises.
+            let log_start = restart.and(answer.log_start);
+            let answer = FetchResponse { hw: None, log_start, ..answer.clone() };
             let (standing, in_progress) = (self.state.standing.clone(), &Reassignment::default());
             let state = &mut State { log: before.clone(), standing, ..State::default() };
             (state.id, state.broker_epoch) = (self.state.id, self.state.broker_epoch);
@@ -97,27 +106,29 @@ impl Replica {
             Stepper { state, fetch_max_bytes: 0, in_progress }.step(&appends);
             self.disk.before_writes.push(state.log.clone());
         }
+        self.disk.before_writes.extend(restart.map(|offsets| Log { offsets, ..Log::default() }));
         let bounds = |log: &Log| (log.offsets.start, log.offsets.leo);
         if bounds(&before) != bounds(&self.state.log) {
             self.disk.before_writes.push(before);
         }
     }
 
-    /// It has copied batches that a cleaner had changed, or the gaps that one had left.
-    pub fn copy_cleaned(&mut self, upto: Offset) {
+    /// A cleaner has passed: its own, or that of the replica whose batches and gaps it has copied.
+    pub fn note_cleaned(&mut self, upto: Offset) {
         let all = self.disk.before_writes.iter_mut().chain([&mut self.state.log]);
         all.for_each(|log| log.cleaned = log.cleaned.max(upto.min(log.offsets.leo)));
     }
 
     /// Only what is committed is compacted.
     pub fn compact(&mut self, upto: Offset) -> Result<(), String> {
-        let log = &mut self.state.log;
-        if upto > log.offsets.hw {
-            let hw = log.offsets.hw;
+        let hw = self.state.log.offsets.hw;
+        if upto > hw {
             return Err(format!("it compacts up to {upto}, above its high watermark {hw}"));
         }
-        log.cleaned = log.cleaned.max(upto);
-        self.disk.before_writes.clear();
+        if self.state.standing.role != Role::Failed {
+            self.disk.before_writes.clear();
+        }
+        self.note_cleaned(upto);
         Ok(())
     }
 

@@ -231,6 +231,36 @@ fn a_truncation_is_undone_only_by_a_crash_in_its_step() {
 }
 
 #[test]
+fn a_crash_may_come_between_the_writes_of_one_step() {
+    // It appends, and does not delete.
+    only_honestly("recovers", |shell, is_honest| {
+        shell.step(LEADER, Input::AdvanceLogStart { to: Offset(1) }, &[]);
+        shell.replicate(FOLLOWER);
+        if !is_honest {
+            shell.step(FOLLOWER, Input::CheckLag { now_ms: shell.now_ms }, &[]);
+        }
+        shell.kill(FOLLOWER, End::Crash);
+        shell.restart(FOLLOWER, 0, Offset(0), false);
+    });
+    // It begins anew at the batch from 4 to 7, within which the leader's log starts.
+    for lost in [0, 1] {
+        only_honestly("recovers", |shell, is_honest| {
+            shell.announce(ControllerInput::SessionExpired { broker: THIRD });
+            shell.produce(LEADER, 1, 3);
+            (0..2).for_each(|_| shell.replicate(FOLLOWER));
+            shell.step(LEADER, Input::AdvanceLogStart { to: Offset(5) }, &[]);
+            (0..2).for_each(|_| shell.replicate(THIRD));
+            if !is_honest {
+                shell.step(THIRD, Input::CheckLag { now_ms: shell.now_ms }, &[]);
+            }
+            shell.kill(THIRD, End::Crash);
+            shell.broker(THIRD).start = Offset(4);
+            shell.restart(THIRD, lost, Offset(0), false);
+        });
+    }
+}
+
+#[test]
 fn only_a_broker_that_has_resigned_stops_or_has_a_marker() {
     let resign = |shell: &mut Shell, does: bool| {
         if does {

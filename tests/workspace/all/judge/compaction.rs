@@ -107,3 +107,16 @@ fn only_what_is_committed_in_a_compacted_topic_is_compacted() {
         shell.broker(LEADER).watch().compacted(Offset(2));
     });
 }
+
+#[test]
+fn a_cleaning_shows_that_the_last_write_is_complete_unless_it_has_failed() {
+    only_honestly("recovers", |shell, is_honest| {
+        shell.compactable();
+        if is_honest {
+            shell.step(LEADER, Input::AppendFailed, &[]);
+        }
+        shell.broker(LEADER).watch().compacted(Offset(2));
+        shell.kill(LEADER, End::Crash);
+        shell.restart(LEADER, 1, Offset(0), false);
+    });
+}

@@ -38,6 +38,8 @@ pub struct Broker {
     pub is_hosted: bool,
     pub replica: Replica,
     pub batches: Vec<(BatchShape, Vec<u8>)>,
+    /// Where its log starts when it is next restored.
+    pub start: Offset,
     image: Option<MetadataImage>,
     /// The last of each that it has sent.
     pub fetch: Option<(BrokerId, FetchRequest)>,
@@ -82,6 +84,7 @@ impl Shell {
                 is_hosted: false,
                 replica: Replica::restore(id, Config::new(shell.epoch(id)), shape, None),
                 batches: Vec::new(),
+                start: Offset(0),
                 image: None,
                 fetch: None,
                 proposal: None,
@@ -172,8 +175,8 @@ impl Shell {
         let broker = self.broker(id);
         let mut epochs: Vec<_> = broker.batches.iter().map(|it| (it.0.epoch, it.0.base)).collect();
         epochs.dedup_by_key(|entry| entry.0);
-        let leo = broker.batches.last().map_or(Offset(0), |it| it.0.next);
-        let shape = LogShape { start: Offset(0), leo, epochs };
+        let leo = broker.batches.last().map_or(broker.start, |it| it.0.next);
+        let shape = LogShape { start: broker.start, leo, epochs };
         broker.replica = Replica::restore(id, config, shape, Some(hw));
         (broker.is_hosted, broker.image) = (true, None);
         broker.watch().restored(&broker.replica);

@@ -53,6 +53,11 @@ impl Consumer {
 
     async fn look_up(&mut self, broker: u8, place: Place) -> Option<()> {
         let (layout, rng) = (self.client.view.get(&place)?.clone(), &mut self.client.rng);
+        if rng.ratio(1, 5) {
+            let epoch = (layout.epoch - rng.size(3) as i32).max(0);
+            self.client.epoch_end(broker, (place, &layout), epoch).await;
+            return Some(());
+        }
         let earlier = self.client.scene.host.wall_ms() - rng.size(14) as i64;
         let timestamp =
             rng.one_of(&[LATEST_TIMESTAMP, LATEST_TIMESTAMP, EARLIEST_TIMESTAMP, earlier]);

@@ -1,4 +1,4 @@
-//! Fetch and ListOffsets, in any version. The judge sees every response.
+//! Fetch, ListOffsets and OffsetForLeaderEpoch, in any version. The judge sees every response.
 
 use klog::types::{Epoch, ErrorCode, Offset};
 use klog::wire::{self, Api, IsolationLevel, TopicId};
@@ -178,5 +178,32 @@ impl Client {
             }
         });
         Some(offset)
+    }
+
+    /// Where the log of the leader in this layout has the end of an epoch.
+    pub async fn epoch_end(
+        &mut self,
+        broker: u8,
+        (place, layout): (Place, &Layout),
+        epoch: i32,
+    ) -> Option<u64> {
+        let partitions = vec![wire::OffsetForLeaderPartition {
+            partition: place.partition,
+            current_leader_epoch: Some(Epoch(layout.epoch)),
+            leader_epoch: Some(Epoch(epoch)),
+        }];
+        let topic = &Place::name(place.topic);
+        let topics = vec![wire::OffsetForLeaderTopic { topic, partitions }];
+        let message = wire::OffsetForLeaderEpochRequest { replica_id: None, topics };
+        let version = self.rng.version(Api::OffsetForLeaderEpoch.versions());
+        let reply = self.call(broker, Request::new(version, &message)).await?;
+        let response: wire::OffsetForLeaderEpochResponse<'_> = self.decode(&reply)?;
+        let told = response.topics.into_iter().flat_map(|it| it.partitions);
+        let told = self.parts(&reply, [place].into_iter(), told, |it| it.partition)?[0];
+        let incarnation =
+            self.incarnation(&reply, place.topic).filter(|it| *it == layout.incarnation)?;
+        let end = told.end.filter(|_| told.error == ErrorCode::None)?.end_offset.0;
+        self.scene.judge(|it| it.ledger(place, incarnation).epoch_ends(epoch, end, reply.sent));
+        Some(end)
     }
 }

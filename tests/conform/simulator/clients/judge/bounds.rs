@@ -46,6 +46,18 @@ impl Ledger<'_> {
         self.high_watermark(epoch, offset);
     }
 
+    /// The response to OffsetForLeaderEpoch, which was sent at this time. An end below what was
+    /// committed tells a consumer that the log was truncated (KIP-320).
+    pub fn epoch_ends(&mut self, epoch: i32, end: u64, sent: Duration) {
+        if let Some((high, when)) = self.log.high_watermarks.floor(epoch, sent)
+            && end < high
+        {
+            let text =
+                format!("epoch {epoch} ends at {end}, and had reached {high} at {}", At(when));
+            self.anomaly("epoch-cut", &text);
+        }
+    }
+
     /// DeleteRecords was acknowledged in this epoch, and no broker outside the ISR could lead.
     pub fn deleted(&mut self, epoch: i32, start: u64) {
         self.log.deleted.raise(epoch, start, self.verdict.now);

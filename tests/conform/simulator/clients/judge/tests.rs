@@ -313,6 +313,15 @@ fn only_a_deposed_leader_tells_an_older_start_or_end() {
 }
 
 #[test]
+fn an_epoch_ends_after_what_was_committed_in_it() {
+    differs(PLAIN, [3, 4], (Anomaly, "epoch-cut"), |it, epoch| {
+        it.ledger().high_watermark(4, 9);
+        let sent = it.now();
+        it.ledger().epoch_ends(epoch, 8, sent);
+    });
+}
+
+#[test]
 fn a_lookup_by_time_finds_the_first_record() {
     for bad in [(0, 1000), (1, 3001), (2, 5000)] {
         differs(PLAIN, [(1, 3000), bad], (Anomaly, "wrong-time"), |it, found| {

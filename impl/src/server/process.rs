@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use klog_host::Host;
 use serde_json::json;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::error::ServerError;
 use super::frames::lock;
@@ -15,7 +15,7 @@ use super::ports::Ports;
 use super::settings::Settings;
 use super::shared::{Inbox, Mail, Shared};
 use super::steps::hosted::Hosted;
-use super::worker::{Common, Stopped, Storage, Worker};
+use super::worker::{Common, Storage, Worker};
 use super::{adoption, session};
 use crate::data::layout::{Identity, TopicPartition};
 use crate::data::{LogDirs, Opened, Options, Started};
@@ -29,7 +29,6 @@ pub struct Process {
     shared: Arc<Shared>,
     epoch: BrokerEpoch,
     storage: Arc<Mutex<Storage>>,
-    shards: Vec<Stopped>,
     ports: Arc<Ports>,
 }
 
@@ -87,15 +86,14 @@ impl Process {
         let storage = Arc::new(Mutex::new(Storage { dirs: Some(dirs), recovered: logs }));
         let (proposals, proposed) = mpsc::unbounded_channel();
         let common = Common { shared: shared.clone(), epoch, storage: storage.clone(), proposals };
-        let mut shards = Vec::new();
         for (number, inbox) in inboxes.into_iter().enumerate() {
-            shards.push(Worker::start(number, common.clone(), inbox).await?);
+            Worker::start(number, common.clone(), inbox).await?;
         }
         shared.spawn("proposer", session::propose(shared.clone(), proposed))?;
         shared.spawn("heartbeat", session::keep(shared.clone(), epoch))?;
         ports.serve(shared)?;
         session::await_active(shared, epoch).await?;
-        Ok(Self { shared: shared.clone(), epoch, storage, shards, ports: ports.clone() })
+        Ok(Self { shared: shared.clone(), epoch, storage, ports: ports.clone() })
     }
 
     /// The committed metadata, as far as this broker has applied it.
@@ -116,18 +114,9 @@ impl Process {
     /// A controlled shutdown (B5, D3): gives up its leaderships, flushes, and writes the marker of
     /// a clean shutdown. Without the quorum's consent it flushes, but writes no marker.
     pub async fn shut_down(self) -> Result<(), ServerError> {
-        let Self { shared, epoch, storage, shards, ports } = self;
+        let Self { shared, epoch, storage, ports } = self;
         shared.is_leaving.store(true, Ordering::SeqCst);
-        let has_resigned = session::resign(&shared, epoch).await;
-        (0..shards.len()).for_each(|shard| _ = shared.send(shard, Mail::Stop));
-        let (mut hosted, mut is_whole) = (Vec::new(), true);
-        for stopped in shards {
-            is_whole &= stopped.await.map(|some| hosted.extend(some)).is_ok();
-        }
-        // The task of a shard that has failed says why a moment later.
-        while !is_whole && shared.failure().is_none() {
-            shared.host.sleep(session::TICK).await;
-        }
+        let (has_resigned, mut hosted) = stop_shards(&shared, epoch).await;
         let mut logs: Vec<_> = hosted.iter_mut().map(Hosted::for_checkpoint).collect();
         let dirs = lock(&storage).dirs.take();
         let closed = match (shared.failure(), dirs) {
@@ -152,6 +141,28 @@ impl Process {
         end(&shared, &ports).await;
         closed
     }
+}
+
+/// Returns whether the broker has resigned, and its partitions. A fenced broker's earlier request
+/// to become active may be committed after its resignation, so it resigns until all shards agree.
+async fn stop_shards(shared: &Shared, epoch: BrokerEpoch) -> (bool, Vec<Hosted<FsDisk>>) {
+    let (mut has_resigned, mut hosted) = (session::resign(shared, epoch).await, Vec::new());
+    let mut shard = 0;
+    while shard < shared.settings.shards {
+        let (reply, replied) = oneshot::channel();
+        shared.send(shard, Mail::Stop { has_resigned, reply });
+        match replied.await {
+            Ok(None) => has_resigned = session::resign(shared, epoch).await,
+            Ok(Some(some)) => {
+                hosted.extend(some);
+                shard += 1;
+            }
+            // The task of a shard that has failed says why a moment later.
+            Err(_) if shared.failure().is_none() => shared.host.sleep(session::TICK).await,
+            Err(_) => shard += 1,
+        }
+    }
+    (has_resigned, hosted)
 }
 
 async fn end(shared: &Shared, ports: &Ports) {

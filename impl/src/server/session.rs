@@ -222,7 +222,7 @@ pub async fn resign(shared: &Shared, epoch: BrokerEpoch) -> bool {
         }
         shared.host.sleep(TICK).await;
     }
-    shared.metadata().is(broker, epoch, |state| state != BrokerState::Active)
+    shared.metadata().is(broker, epoch, |_| true)
 }
 
 /// Ends the session. Then it keeps voting for a moment, for brokers that stop at the same time.

@@ -23,7 +23,9 @@ use super::responses::Responses;
 use super::settings::Settings;
 use super::steps::coordinator::Question;
 use super::steps::fetcher::Answer;
+use super::steps::hosted::Hosted;
 use super::steps::parts::{Proposal, Report, Ticket, Work};
+use crate::disk::FsDisk;
 use crate::groups;
 use crate::replica::io::AlterPartitionResponse;
 use crate::security::ClientAuth;
@@ -42,8 +44,12 @@ pub enum Mail {
     /// The shard's cleaner has ended.
     Cleaned(PartitionId),
     Report(oneshot::Sender<Vec<Report>>),
-    /// It gives up its partitions, and refuses what comes later.
-    Stop,
+    /// It gives up its partitions, and refuses what comes later. If the broker has resigned, it
+    /// does so only while its metadata says that, and else replies `None`.
+    Stop {
+        has_resigned: bool,
+        reply: oneshot::Sender<Option<Vec<Hosted<FsDisk>>>>,
+    },
     End,
 }
 

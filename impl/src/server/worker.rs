@@ -28,7 +28,7 @@ use crate::data::layout::TopicPartition;
 use crate::data::{LogDirs, Opened};
 use crate::disk::FsDisk;
 use crate::groups;
-use crate::replica::io::{AlterPartitionResponse, Input};
+use crate::replica::io::{AlterPartitionResponse, BrokerState, Input};
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
 use chores::Cleaner;
 
@@ -37,9 +37,6 @@ const ROUND: usize = 256;
 
 /// The ISR changes of one round, with the number of their shard.
 pub type Proposals = (usize, Vec<Proposal>);
-
-/// A shard's partitions, once it has stopped.
-pub type Stopped = oneshot::Receiver<Vec<Hosted<FsDisk>>>;
 
 /// The broker's data folders, which all shards share.
 pub struct Storage {
@@ -80,8 +77,7 @@ pub struct Worker {
     checkpoint_at: i64,
     /// Each log's start, recovery point and high watermark at the last checkpoint.
     checkpointed: Vec<[Offset; 3]>,
-    /// `None` once it has stopped.
-    stopped: Option<oneshot::Sender<Vec<Hosted<FsDisk>>>>,
+    has_stopped: bool,
 }
 
 fn begin_round(shared: &Shared) -> Round<'_> {
@@ -91,12 +87,8 @@ fn begin_round(shared: &Shared) -> Round<'_> {
 
 impl Worker {
     /// Opens its partitions, gives them their first metadata, as B4 wants it, and starts its task.
-    pub async fn start(
-        number: usize,
-        common: Common,
-        inbox: Inbox,
-    ) -> Result<Stopped, ServerError> {
-        let (shared, (stopped, has_stopped)) = (common.shared.clone(), oneshot::channel());
+    pub async fn start(number: usize, common: Common, inbox: Inbox) -> Result<(), ServerError> {
+        let shared = common.shared.clone();
         let settings = &shared.settings;
         let config = Config {
             lag_max_ms: settings.lag_max.as_millis() as i64,
@@ -118,13 +110,12 @@ impl Worker {
             cleaner: None,
             checkpoint_at: 0,
             checkpointed: Vec::new(),
-            stopped: Some(stopped),
+            has_stopped: false,
         };
         let mut round = begin_round(&shared);
         worker.apply_metadata(&mut round).await?;
         worker.end_round(&mut round).await?;
-        shared.spawn("shard", worker.run(inbox))?;
-        Ok(has_stopped)
+        shared.spawn("shard", worker.run(inbox))
     }
 
     async fn run(mut self, mut inbox: Inbox) -> Result<(), ServerError> {
@@ -183,7 +174,7 @@ impl Worker {
 
     async fn take(&mut self, mail: Mail, round: &mut Round<'_>) -> Result<(), ServerError> {
         match mail {
-            Mail::Metadata if self.stopped.is_some() => self.apply_metadata(round).await?,
+            Mail::Metadata if !self.has_stopped => self.apply_metadata(round).await?,
             Mail::Work(ticket, work, frame) => self.shard.take(ticket, work, &frame.bytes, round),
             Mail::Group(id, question, caller) => {
                 self.calls += 1;
@@ -208,18 +199,24 @@ impl Worker {
             Mail::Report(reply) => {
                 drop(reply.send(self.shard.all().map(|it| it.report()).collect()))
             }
-            Mail::Stop => {
-                self.cancel_cleaning(|_| true).await;
-                self.end_round(round).await?;
-                self.links.clear();
-                let all =
-                    self.shard.ids().into_iter().filter_map(|id| self.shard.unhost(id, round));
-                let all = all.collect();
-                drop(self.stopped.take().map(|it| it.send(all)));
-            }
+            Mail::Stop { has_resigned: true, reply } if self.is_active() => drop(reply.send(None)),
+            Mail::Stop { reply, .. } => drop(reply.send(Some(self.stop(round).await?))),
             Mail::Metadata | Mail::End => {}
         }
         Ok(())
+    }
+
+    fn is_active(&self) -> bool {
+        let Common { shared, epoch, .. } = &self.common;
+        self.metadata.is(shared.settings.node_id, *epoch, |state| state == BrokerState::Active)
+    }
+
+    async fn stop(&mut self, round: &mut Round<'_>) -> Result<Vec<Hosted<FsDisk>>, ServerError> {
+        self.cancel_cleaning(|_| true).await;
+        self.end_round(round).await?;
+        self.links.clear();
+        self.has_stopped = true;
+        Ok(self.shard.ids().into_iter().filter_map(|id| self.shard.unhost(id, round)).collect())
     }
 
     // ---- The end of a round ----

@@ -62,7 +62,7 @@ impl Worker {
     /// truncated must stand still meanwhile, to drop its notes.
     pub(super) fn checkpoint_if_due(&mut self) -> Result<(), ServerError> {
         let (shared, now_ms) = (&self.common.shared, self.common.shared.now_ms());
-        if now_ms < self.checkpoint_at || self.stopped.is_none() {
+        if now_ms < self.checkpoint_at || self.has_stopped {
             return Ok(());
         }
         let Ok(mut storage) = self.common.storage.try_lock() else { return Ok(()) };

@@ -80,13 +80,14 @@ impl Plan {
             Kind::LastingCut(lanes) => Some(lanes),
             _ => None,
         });
+        let work = Work::of_seed(&mut stream(seed, "work", 0), brokers);
         let stage = Stage {
             seed,
             brokers,
             ms: RUN_MS,
             settings,
             has_quorum_disk: dice("folders").rng.ratio(1, 2),
-            work: Work::of_seed(&mut stream(seed, "work", 0), brokers),
+            work: if has_slow_disks { work.for_slow_disks() } else { work },
             slow_disks: has_slow_disks.then(|| dice("slow disks").slow_disks()),
             lasting_cut: lanes.map(|lanes| dice("lasting cut").lasting_cut(lanes)),
         };

@@ -32,7 +32,7 @@ pub(super) struct Topic {
     pub segment_ms: Option<u32>,
     pub flush_messages: Option<u32>,
     pub retention: Retention,
-    /// It is compacted if its records have keys: so many.
+    /// It is compacted if its records have keys. So many are in use all the time.
     pub keys: Option<u8>,
     /// `delete.retention.ms`. Without it tombstones outlive the run.
     pub tombstone_ms: Option<u32>,
@@ -145,6 +145,16 @@ impl Work {
         let (offsets_partitions, upkeep_ms) =
             (rng.one_of(&[1, 1, 2]), rng.one_of(&[200, 700, 2000]));
         Self { topics, producers, consumers, groups, chores, offsets_partitions, upkeep_ms }
+    }
+
+    /// With large segments. A shard waits for several flushes at each roll, so slow disks would
+    /// fall minutes behind with small ones.
+    pub fn for_slow_disks(mut self) -> Self {
+        for topic in &mut self.topics {
+            topic.segment_bytes = topic.segment_bytes.max(1 << 16);
+            topic.segment_ms = topic.segment_ms.map(|it| it * 5);
+        }
+        self
     }
 
     /// Whether it can run on so many brokers. One that was read from a file need not.

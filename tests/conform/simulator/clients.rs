@@ -143,6 +143,11 @@ impl Clients {
         self.scene.judge(|it| it.verdict.findings())
     }
 
+    /// What has happened so far.
+    pub fn counts(&self) -> Counts {
+        self.scene.judge(|it| it.verdict.counts)
+    }
+
     /// How often the things have happened that [`Counts`] has no field for.
     pub fn tally(&self) -> BTreeMap<&'static str, u64> {
         self.scene.judge(|it| it.verdict.tally.clone())

@@ -64,7 +64,10 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
             report.counts += counts;
             report.findings.extend(findings);
         }
-        Ok(_) => report.findings.extend(clients.get().into_iter().flat_map(Clients::findings)),
+        Ok(_) => {
+            report.counts += clients.get().map(Clients::counts).unwrap_or_default();
+            report.findings.extend(clients.get().into_iter().flat_map(Clients::findings));
+        }
         Err(why) if has_panicked => return Err(why),
         Err(text) => report.findings.push(Finding { kind: Kind::Stalled, text }),
     }

@@ -88,7 +88,7 @@ impl Client {
                 let told = topics.into_iter().flat_map(|it| it.partitions);
                 for it in self.parts(&reply, places.into_iter(), told, |it| it.partition)? {
                     self.scene.judge(|judge| {
-                        judge.offset_fetched(group_id, it.partition, it.offset, as_of)
+                        judge.offset_fetched(group_id, it.partition, it.offset, as_of);
                     });
                 }
             }

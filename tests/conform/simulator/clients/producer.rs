@@ -71,7 +71,9 @@ impl Client {
     fn produce_request(&mut self, acks: i16, batches: &[Batch]) -> Request {
         self.scene.judge(|judge| {
             judge.verdict.note("produce requests");
-            batches.iter().for_each(|it| judge.asked(it.place).0.sends(it.number));
+            for it in batches {
+                judge.asked(it.place).0.sends(it.number);
+            }
         });
         let parts = Place::by_topic(batches, |it| (it.place, (it.place, it.bytes.clone())));
         let topics = parts.iter().map(|(_, name, parts)| {
@@ -229,9 +231,14 @@ impl Producer {
         room = if rng.ratio(1, 50) { room * 3 } else { room };
         let (wall_ms, mut drafts) = (self.client.scene.host.wall_ms(), Vec::new());
         for _ in 0..rng.between(1, self.plan.records.into()) {
-            let key = topic.keys.map(|keys| rng.below(keys.into()) as u8);
+            // Other keys are in use for a second only, so that their last records grow old.
+            let passing = 50 + (wall_ms / 500 % 199) as u8;
+            let key = topic.keys.map(|keys| {
+                let (first, count) = rng.one_of(&[(0, keys), (0, keys), (passing, 2)]);
+                first + rng.below(count.into()) as u8
+            });
             let bytes = rng.size(self.plan.value_bits).min(room);
-            let is_tombstone = key.is_some() && rng.ratio(1, 6);
+            let is_tombstone = key.is_some() && rng.ratio(1, 4);
             // Timestamps need not rise.
             let timestamp = wall_ms - rng.size(8) as i64;
             drafts.push(Draft { key, bytes: (!is_tombstone).then_some(bytes), timestamp });

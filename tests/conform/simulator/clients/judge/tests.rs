@@ -92,7 +92,9 @@ impl History {
         self.now();
         let (asked, verdict) = self.judge.asked(PLACE);
         let number = asked.deletes(to, verdict);
-        response.into_iter().for_each(|it| asked.deleted(number, it, verdict));
+        if let Some(it) = response {
+            asked.deleted(number, it, verdict);
+        }
     }
 
     fn starts_at(&mut self, epoch: i32, start: u64) {
@@ -393,9 +395,9 @@ fn a_generation_has_one_assignment() {
 fn a_group_has_its_last_acknowledged_offset() {
     use ErrorCode::{IllegalGeneration, None as Done, NotCoordinator};
     let fetch = |it: &mut History, (offset, as_of)| {
-        [NotCoordinator, Done, Done, IllegalGeneration]
-            .into_iter()
-            .for_each(|error| it.commit(1, error));
+        for error in [NotCoordinator, Done, Done, IllegalGeneration] {
+            it.commit(1, error);
+        }
         it.judge.offset_fetched("g", 0, offset, Duration::from_secs(as_of));
     };
     differs(PLAIN, [(2, 9), (1, 9)], (Lost, "commit-lost"), fetch);
@@ -407,7 +409,8 @@ fn a_group_has_its_last_acknowledged_offset() {
 #[test]
 fn ids_are_not_reused_or_replaced() {
     differs(PLAIN, [2, 1], (Anomaly, "producer-id-reused"), |it, id| {
-        [1, id].into_iter().for_each(|id| it.judge.producer_id(id));
+        it.judge.producer_id(1);
+        it.judge.producer_id(id);
     });
     differs(PLAIN, [true, false], (Anomaly, "topic-replaced"), |it, is_deleted| {
         it.judge.identify(0, TopicId([1; 16]));

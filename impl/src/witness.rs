@@ -22,7 +22,8 @@ use event::{Compactable, Compacted, Reassigned};
 use file::LogFile;
 pub use file::{End, end_log, file_name, replace_disk};
 use line::{
-    Batch, ControllerState, Decision, Follower, Line, Offsets, Restored, Standing, Step, Unmodelled,
+    Batch, ControllerState, Decision, Ending, Follower, Line, Offsets, Restored, Standing, Step,
+    Unmodelled,
 };
 
 /// A topic's id and a partition's index.
@@ -43,14 +44,15 @@ struct Writer {
 
 enum Output {
     Stored(LogFile),
-    Sink(Box<dyn FnMut(Event) + Send>),
+    /// With the number of events so far.
+    Sink(Box<dyn FnMut(Event) + Send>, u64),
 }
 
 impl fmt::Debug for Output {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Stored(file) => file.fmt(f),
-            Self::Sink(_) => f.write_str("Sink"),
+            Self::Sink(..) => f.write_str("Sink"),
         }
     }
 }
@@ -69,10 +71,10 @@ impl Witness {
         Ok(Self::with(Output::Stored(LogFile::create(folder, broker)?)))
     }
 
-    /// Hands each event to `sink`, and writes no file. There is no header and no end: whoever runs
-    /// the process knows both.
+    /// Hands each event to `sink`, and writes no file. There is no header, and a [`Line::End`] only
+    /// after a clean stop. The quorum's last events may follow that one.
     pub fn to(sink: impl FnMut(Event) + Send + 'static) -> Self {
-        Self::with(Output::Sink(Box::new(sink)))
+        Self::with(Output::Sink(Box::new(sink), 0))
     }
 
     fn with(output: Output) -> Self {
@@ -86,8 +88,11 @@ impl Witness {
 
     /// The broker has shut down cleanly, and written its marker (D3). No replica steps after this.
     pub fn stopped(&self) {
-        if let Output::Stored(file) = &mut self.writer().output {
-            file.stop();
+        match &mut self.writer().output {
+            Output::Stored(file) => file.stop(),
+            Output::Sink(sink, events) => {
+                sink(Event::Line(Line::End { how: Ending::Stop, events: *events }));
+            }
         }
     }
 
@@ -95,7 +100,7 @@ impl Witness {
     pub fn failure(&self) -> Option<String> {
         match &self.writer().output {
             Output::Stored(file) => file.failure.clone(),
-            Output::Sink(_) => None,
+            Output::Sink(..) => None,
         }
     }
 
@@ -108,7 +113,10 @@ impl Writer {
     /// A step that is not in the log must have no effect, so its thread ends.
     fn record(&mut self, event: Event) {
         match &mut self.output {
-            Output::Sink(sink) => sink(event),
+            Output::Sink(sink, events) => {
+                *events += 1;
+                sink(event);
+            }
             Output::Stored(file) => {
                 file.write(Some(&event));
                 if let Some(failure) = file.failure.clone() {

@@ -17,7 +17,7 @@ pub struct ProcessLog {
     pub broker: BrokerId,
     /// Counts this broker's processes from 1.
     pub incarnation: u32,
-    /// The first is line 2 of its file.
+    /// Without the end. The first is line 2 of its file.
     pub events: Vec<Event>,
     pub ending: Ending,
 }

@@ -12,7 +12,7 @@ use klog::replica::io::{
 use klog::replica::{Config, Replica};
 use klog::types::{BrokerEpoch, BrokerId, Offset};
 use klog::wire::TopicId;
-use klog::witness::line::Ending;
+use klog::witness::line::{Ending, Line};
 use klog::witness::{End, Event, PartitionId, Watch, Witness};
 use klog_conform::judge::{Allowed, JudgeError, ProcessLog, judge, judge_in_memory, write_logs};
 
@@ -131,7 +131,11 @@ impl Shell {
     }
 
     pub fn stop(&mut self, id: BrokerId) {
+        self.broker(id).process.as_ref().unwrap().0.stopped();
         self.end(id, Ending::Stop);
+        let events = &mut self.log_of(id).events;
+        let end = Line::End { how: Ending::Stop, events: events.len() as u64 - 1 };
+        assert_eq!(events.pop(), Some(Event::Line(end)));
     }
 
     fn end(&mut self, id: BrokerId, ending: Ending) {

@@ -330,13 +330,17 @@ impl Cluster {
         });
         all.map(|(broker, number, it)| {
             lock(&it.process).take();
-            let (times, events) = std::mem::take(&mut *lock(&it.events)).into_iter().unzip();
+            let mut all = std::mem::take(&mut *lock(&it.events));
+            // A shutdown that no quorum confirms ends without an error, but also without a marker.
+            let ends = all.extract_if(.., |it| matches!(it.1, Event::Line(Line::End { .. })));
+            let has_stopped = ends.count() > 0;
+            let (times, events) = all.into_iter().unzip();
             let has_lost_power = it.has_lost_power.load(Relaxed)
                 || it.machine.life.fate.get() == Some(&Fate::PowerLoss);
-            let ending = match it.exit.get() {
-                Some(Ok(())) => Ending::Stop,
-                _ if has_lost_power => Ending::PowerLoss,
-                _ => Ending::Crash,
+            let ending = match (has_stopped, has_lost_power) {
+                (true, _) => Ending::Stop,
+                (false, true) => Ending::PowerLoss,
+                (false, false) => Ending::Crash,
             };
             (ProcessLog::new(id(broker), number, events, ending), times)
         })

@@ -1,76 +1,22 @@
 //! The network: ordered byte streams with latency and bounded buffers, and the cuts between them.
 
+mod routes;
+
+pub use routes::{CALLED, CALLER, CLIENTS_PORT, Cut, Harm, Lane, QUORUM_PORT, Route, Side};
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, ErrorKind, IoSlice};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use serde::{Deserialize, Serialize};
-
 use super::chance::{Chance as _, MS, Nanos};
 use super::executor::{Executor, Fate, Life, Place};
 use crate::rng::SplitMix64;
-
-pub const CLIENTS_PORT: u16 = 9092;
-pub const QUORUM_PORT: u16 = 9093;
 
 /// The arrival of bytes that a cut holds.
 const HELD: Nanos = Nanos::MAX;
 /// Every latency is a multiple of this, so that events often come at one instant, and race.
 const TICK: Nanos = MS / 4;
-
-/// What a connection is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Lane {
-    Quorum,
-    Brokers,
-    Clients,
-}
-
-/// The two machines of a connection, and its port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Route {
-    pub from: Place,
-    pub to: Place,
-    pub port: u16,
-}
-
-impl Route {
-    pub fn lane(self) -> Lane {
-        match self {
-            Self { from: 0, .. } => Lane::Clients,
-            Self { port: QUORUM_PORT, .. } => Lane::Quorum,
-            _ => Lane::Brokers,
-        }
-    }
-}
-
-/// An end of a connection, and the bytes that it sends.
-pub type Side = usize;
-/// It has connected, and sends requests.
-pub const CALLER: Side = 0;
-/// It has accepted, and sends responses.
-pub const CALLED: Side = 1;
-
-/// What a cut does to the bytes that it applies to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Harm {
-    /// Nothing arrives, and nobody is told. Afterwards all arrives.
-    Hold,
-    /// The same, but afterwards the connections that have lost bytes are reset.
-    Drop,
-    /// Connections are reset, and new ones refused.
-    Refuse,
-    /// They take up to so many milliseconds longer.
-    Delay(u32),
-}
-
-pub struct Cut {
-    pub applies: Box<dyn Fn(Route, Side) -> bool + Send>,
-    pub harm: Harm,
-}
 
 /// The bytes that one end has sent and the other has not read.
 #[derive(Default)]
@@ -368,7 +314,9 @@ impl Network {
         for (id, it) in &self.connections {
             ends.extend((0..2).filter(|side| it.owners[*side].is_over()).map(|side| (*id, side)));
         }
-        ends.into_iter().for_each(|(id, side)| self.close(id, side));
+        for (id, side) in ends {
+            self.close(id, side);
+        }
     }
 
     pub fn power_off(&mut self, place: Place) {
@@ -420,11 +368,5 @@ impl Network {
             }
         }
         self.connections = connections;
-    }
-}
-
-impl Cut {
-    fn refuses(&self, route: Route) -> bool {
-        self.harm == Harm::Refuse && [CALLER, CALLED].iter().any(|it| (self.applies)(route, *it))
     }
 }

@@ -1,0 +1,67 @@
+//! Which way bytes go, and what a cut does to them.
+
+use serde::{Deserialize, Serialize};
+
+use crate::simulator::executor::Place;
+
+pub const CLIENTS_PORT: u16 = 9092;
+pub const QUORUM_PORT: u16 = 9093;
+
+/// What a connection is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Lane {
+    Quorum,
+    Brokers,
+    Clients,
+}
+
+/// The two machines of a connection, and its port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Route {
+    pub from: Place,
+    pub to: Place,
+    pub port: u16,
+}
+
+impl Route {
+    pub fn lane(self) -> Lane {
+        match self {
+            Self { from: 0, .. } => Lane::Clients,
+            Self { port: QUORUM_PORT, .. } => Lane::Quorum,
+            _ => Lane::Brokers,
+        }
+    }
+}
+
+/// An end of a connection, and the bytes that it sends.
+pub type Side = usize;
+/// It has connected, and sends requests.
+pub const CALLER: Side = 0;
+/// It has accepted, and sends responses.
+pub const CALLED: Side = 1;
+
+/// What a cut does to the bytes that it applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Harm {
+    /// Nothing arrives, and nobody is told. Afterwards all arrives.
+    Hold,
+    /// The same, but afterwards the connections that have lost bytes are reset.
+    Drop,
+    /// Connections are reset, and new ones refused.
+    Refuse,
+    /// They take up to so many milliseconds longer.
+    Delay(u32),
+}
+
+pub struct Cut {
+    pub applies: Box<dyn Fn(Route, Side) -> bool + Send>,
+    pub harm: Harm,
+}
+
+impl Cut {
+    pub(super) fn refuses(&self, route: Route) -> bool {
+        self.harm == Harm::Refuse && [CALLER, CALLED].iter().any(|it| (self.applies)(route, *it))
+    }
+}

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, io};
@@ -54,44 +55,26 @@ pub fn run(args: &Args) -> u8 {
     let is_kept = |report: &Report| {
         args.keep || !report.findings.is_empty() && failed.fetch_add(1, Ordering::SeqCst) < TOLD
     };
-    let job = |nth| simulation.run(nth, is_kept).map(|it| it.0);
+    let first = Mutex::new(BTreeMap::new());
+    let job = |nth| {
+        let (simulated, outcome) = simulation.run(nth, is_kept)?;
+        if !outcome.report.findings.is_empty() {
+            let mut first = first.lock().expect("no job panics");
+            first.insert(nth, outcome);
+            if first.len() > 1 {
+                first.pop_last();
+            }
+        }
+        Ok::<_, String>(simulated)
+    };
     let all = side_by_side(args, ("runs", simulation.count(7)), job, |_| false);
     let seconds = started.elapsed().as_secs_f64();
     let mut all = match all {
         Ok(all) => all,
         Err(what) => return fail(&what),
     };
-    let (mut total, mut tally) = (Counts::default(), BTreeMap::<_, u64>::new());
-    for it in &all {
-        total += it.ran.report.counts;
-        it.tally.iter().for_each(|(name, count)| *tally.entry(*name).or_default() += count);
-    }
-    let exit = if all.iter().all(|it| it.ran.report.findings.is_empty()) { 0 } else { DIFFERS };
-    let simulated: f64 = all.iter().map(|it| it.simulated_seconds).sum();
-    let speed = simulated / all.iter().map(|it| it.seconds).sum::<f64>();
-    let written = match args.format {
-        Format::Human => {
-            let failures = match simulation.tell(&mut all) {
-                Ok(text) => text,
-                Err(what) => return fail(&what),
-            };
-            let ran: Vec<_> = all.iter().map(|it| &it.ran).collect();
-            let pace = format!("{speed:.0} times as fast as real time on each core");
-            let time = format!("time     {simulated:.0} s simulated, {pace}\n");
-            print_text(&[time, summary(&ran, &total, seconds), failures].concat())
-        }
-        Format::Json => print_document(&json!({
-            "schema": "klog-conform-chaos/1",
-            "total": total,
-            "work": tally,
-            "runs": all,
-            "seconds": seconds,
-            "simulated_seconds": simulated,
-            "times_real_time": speed,
-            "exit": exit,
-        })),
-    };
-    exit_after_output(written, exit)
+    let first = first.into_inner().expect("no job panics").pop_first().map(|it| it.1);
+    simulation.conclude(&mut all, first, seconds)
 }
 
 impl<'a> Simulation<'a> {
@@ -125,15 +108,7 @@ impl<'a> Simulation<'a> {
         let outcome =
             simulator::run(&plan, self.patience()).map_err(|why| format!("seed {seed}: {why}"))?;
         let seconds = started.elapsed().as_secs_f64();
-        let keep = || {
-            let prefix = format!("simulated-{seed}-");
-            let folder = tempfile::Builder::new().prefix(&prefix).tempdir_in(&self.out)?;
-            outcome.keep(folder.path()).map(|()| folder.keep().display().to_string())
-        };
-        let folder = is_kept(&outcome.report)
-            .then(keep)
-            .transpose()
-            .map_err(|it| unwritable(&self.out, &it))?;
+        let folder = is_kept(&outcome.report).then(|| self.keep(seed, &outcome)).transpose()?;
         let simulated = Simulated {
             ran: Ran { seed, brokers, report: outcome.report.clone(), folder },
             simulated_seconds: outcome.simulated.as_secs_f64(),
@@ -144,10 +119,53 @@ impl<'a> Simulation<'a> {
         Ok((simulated, outcome))
     }
 
-    /// What is to be said of single runs. The first that has failed is repeated for its story.
-    fn tell(&self, all: &mut [Simulated]) -> Result<String, String> {
+    /// Returns its new folder.
+    fn keep(&self, seed: u64, outcome: &Outcome) -> Result<String, String> {
+        let prefix = format!("simulated-{seed}-");
+        let folder = tempfile::Builder::new().prefix(&prefix).tempdir_in(&self.out);
+        let kept = folder.and_then(|folder| outcome.keep(folder.path()).map(|()| folder.keep()));
+        kept.map(|it| it.display().to_string()).map_err(|error| unwritable(&self.out, &error))
+    }
+
+    /// Prints the summary, and returns the exit code.
+    fn conclude(&self, all: &mut [Simulated], first: Option<Outcome>, seconds: f64) -> u8 {
+        let (mut total, mut tally) = (Counts::default(), BTreeMap::<_, u64>::new());
+        for it in &*all {
+            total += it.ran.report.counts;
+            it.tally.iter().for_each(|(name, count)| *tally.entry(*name).or_default() += count);
+        }
+        let exit = if all.iter().all(|it| it.ran.report.findings.is_empty()) { 0 } else { DIFFERS };
+        let simulated: f64 = all.iter().map(|it| it.simulated_seconds).sum();
+        let speed = simulated / all.iter().map(|it| it.seconds).sum::<f64>();
+        let written = match self.args.format {
+            Format::Human => {
+                let failures = match self.tell(all, first) {
+                    Ok(text) => text,
+                    Err(what) => return fail(&what),
+                };
+                let ran: Vec<_> = all.iter().map(|it| &it.ran).collect();
+                let pace = format!("{speed:.0} times as fast as real time on each core");
+                let time = format!("time     {simulated:.0} s simulated, {pace}\n");
+                print_text(&[time, summary(&ran, &total, seconds), failures].concat())
+            }
+            Format::Json => print_document(&json!({
+                "schema": "klog-conform-chaos/1",
+                "total": total,
+                "work": tally,
+                "runs": all,
+                "seconds": seconds,
+                "simulated_seconds": simulated,
+                "times_real_time": speed,
+                "exit": exit,
+            })),
+        };
+        exit_after_output(written, exit)
+    }
+
+    /// What is to be said of single runs, with the story of the first that has failed.
+    fn tell(&self, all: &mut [Simulated], mut outcome: Option<Outcome>) -> Result<String, String> {
         let (mut lines, mut first, mut failed) = (String::new(), String::new(), 0);
-        for (nth, Simulated { ran, .. }) in (0..).zip(all) {
+        for Simulated { ran, .. } in all {
             let Some(finding) = ran.report.findings.first().cloned() else {
                 if let Some(folder) = &ran.folder {
                     let _ = writeln!(lines, "seed {}: passed; kept in {folder}", ran.seed);
@@ -158,9 +176,10 @@ impl<'a> Simulation<'a> {
             if failed > TOLD {
                 continue;
             }
-            if failed == 1 {
-                let (again, outcome) = self.run(nth, |_| ran.folder.is_none())?;
-                ran.folder = ran.folder.take().or(again.ran.folder);
+            if let Some(outcome) = outcome.take() {
+                if ran.folder.is_none() {
+                    ran.folder = Some(self.keep(ran.seed, &outcome)?);
+                }
                 first = self.describe(ran, outcome)?;
             } else {
                 let line = format!("seed {}: FAILED; {}", ran.seed, sentence(&finding));

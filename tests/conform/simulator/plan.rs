@@ -1,4 +1,4 @@
-//! What happens in a run, as plain data, and the file that keeps it: a header, then a failure a line.
+//! What happens in a run, as plain data, and its file: a header, then a failure a line.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -82,6 +82,9 @@ pub(super) struct Failure {
     pub partition: u8,
     /// Until it is undone, or the broker is started again.
     pub for_ms: u32,
+    /// Before that it waits a while for this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_cue: Option<Cue>,
 }
 
 /// Something that a broker does to a partition.

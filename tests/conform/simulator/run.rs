@@ -48,7 +48,12 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
     let cluster = Cluster::new(world.clone(), machine.clone(), stage.clone());
     let patience = patience + settings.lag_max + settings.fetch_timeout;
     let clients = Arc::new(OnceLock::new());
-    let run = Run { cluster: cluster.clone(), clients: clients.clone(), patience };
+    let run = Run {
+        cluster: cluster.clone(),
+        clients: clients.clone(),
+        patience,
+        session: settings.session_timeout,
+    };
     cluster.start()?;
     let failures = plan.failures.clone();
     let ran =
@@ -136,6 +141,8 @@ struct Run {
     cluster: Arc<Cluster>,
     clients: Arc<OnceLock<Clients>>,
     patience: Duration,
+    /// The brokers' session timeout.
+    session: Duration,
 }
 
 impl Run {
@@ -143,7 +150,7 @@ impl Run {
     async fn go(&self, failures: Vec<Failure>) -> Option<(Counts, Vec<Finding>)> {
         let (cluster, stage) = (&self.cluster, &self.cluster.stage);
         self.slow_down(stage.slow_disks.filter(|it| it.from_the_start));
-        if !self.recovers("the cluster did not start").await {
+        if !self.recovers("not-started").await {
             return None;
         }
         let addresses = cluster.brokers().map(address).collect();
@@ -154,7 +161,7 @@ impl Run {
         self.slow_down(stage.slow_disks.filter(|it| !it.from_the_start));
         self.suffer(clients, failures, millis(stage.ms)).await;
         cluster.note("the failures end".to_owned());
-        let mut is_live = self.recovers("the cluster did not recover").await;
+        let mut is_live = self.recovers("not-healed").await;
         if let Some(SlowDisks { flush_ms, .. }) = stage.slow_disks {
             let all: Vec<_> = cluster.brokers().collect();
             is_live = is_live && clients.serves(&all, self.patience).await.is_ok();
@@ -162,7 +169,7 @@ impl Run {
             cluster
                 .brokers()
                 .for_each(|it| cluster.world.disk(it).speed_up(MS * u64::from(flush_ms)));
-            is_live = is_live && self.recovers("the cluster did not recover").await;
+            is_live = is_live && self.recovers("not-healed").await;
         }
         if let Some(cut) = stage.lasting_cut.as_ref().filter(|_| is_live) {
             self.endure(clients, cut).await;
@@ -200,8 +207,10 @@ impl Run {
         let core: Vec<_> = cluster.brokers().filter(|it| !minority.contains(it)).collect();
         cluster.renew_claim();
         let cut = cluster.cut(&minority, links, Scene::default(), "from now on");
-        let time = meanwhile.iter().map(|it| millis(it.at_ms) + TICK).max().unwrap_or_default();
-        self.suffer(clients, meanwhile.clone(), time).await;
+        // The harm of a cut may show only when a session has ended.
+        let times = meanwhile.iter().map(|it| millis(it.at_ms) + TICK);
+        self.suffer(clients, meanwhile.clone(), times.fold(self.session * 5 / 4, Duration::max))
+            .await;
         // The clients keep the finding.
         drop(clients.serves(&core, self.patience).await);
         cluster.world.network().heal(cut);
@@ -209,13 +218,14 @@ impl Run {
     }
 
     /// Waits until every broker is active and in all its ISRs. If not in time, the run has stalled.
-    async fn recovers(&self, complaint: &str) -> bool {
+    async fn recovers(&self, class: &str) -> bool {
         let (cluster, deadline) = (&self.cluster, self.cluster.host.now() + self.patience);
         loop {
             let ailment = cluster.brokers().find_map(|it| cluster.state().ailment(it));
             let Some(ailment) = ailment else { return true };
             if cluster.host.now() >= deadline {
-                let text = format!("{complaint}: after {} s {ailment}", self.patience.as_secs());
+                let (at, waited) = (cluster.host.now().as_secs_f64(), self.patience.as_secs());
+                let text = format!("{class}: at {at:.3} s, after a wait of {waited} s, {ailment}");
                 cluster.state().findings.push(Finding { kind: Kind::Stalled, text });
                 return false;
             }

@@ -13,6 +13,12 @@ const RUNS: u32 = 60;
 /// one was.
 pub fn shrink(failed: &Outcome, patience: Duration) -> Option<Outcome> {
     let mut search = Search { failed, best: None, runs: RUNS, patience };
+    // What comes after the finding is not its cause, and without it the later runs are short.
+    let ms = failed.found_at().saturating_sub(failed.story.began).as_millis() + 100;
+    search.attempt(|plan| {
+        plan.stage.ms = plan.stage.ms.min(u32::try_from(ms).unwrap_or(u32::MAX));
+        plan.failures.retain(|it| it.at_ms < plan.stage.ms);
+    });
     search.stage(|it| it.lasting_cut = None);
     search.stage(|it| it.slow_disks = None);
     search.drop_failures(RUNS / 3);

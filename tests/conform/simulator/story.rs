@@ -1,5 +1,6 @@
 //! A run in words: its failures and what the brokers said, in the order of time. And its folder.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
@@ -16,8 +17,8 @@ use crate::judge::write_logs;
 const STORY_FILE: &str = "story.txt";
 
 /// The most lines of a story on the screen, and the most of them that tell failures.
-const LINES: usize = 28;
-const FAILURE_LINES: usize = 16;
+const LINES: usize = 24;
+const FAILURE_LINES: usize = 14;
 const COLUMNS: usize = 100;
 
 #[derive(Debug)]
@@ -77,22 +78,35 @@ impl Outcome {
         format!("{} brokers; {}\n", stage.brokers, stage.work)
     }
 
+    /// If that is its first finding.
+    fn refusal(&self) -> Option<&(Duration, Option<String>)> {
+        let is_first = self.report.findings.first()?.kind == Kind::Unexplained;
+        self.story.refusal.as_ref().filter(|_| is_first)
+    }
+
+    /// The time of its first finding, or else its end. Most findings begin `class: at 1.234 s`.
+    pub(super) fn found_at(&self) -> Duration {
+        let told = self.report.findings.first().and_then(|it| {
+            let ms = it.text.split_once(": at ")?.1.split_once(" s")?.0.replace('.', "");
+            Some(Duration::from_millis(ms.parse::<u64>().ok()? + 1))
+        });
+        self.refusal().map(|it| it.0).or(told).unwrap_or(self.simulated)
+    }
+
     /// What led to its first finding, in lines that fit a screen. A star marks the failures.
     pub fn story(&self) -> String {
         let first = self.report.findings.first();
-        let refusal = self.story.refusal.as_ref();
-        let refusal = refusal.filter(|_| first.is_some_and(|it| it.kind == Kind::Unexplained));
-        let mut lines = self.story.lines();
-        lines.retain(|it| refusal.is_none_or(|refusal| it.at <= refusal.0));
+        let (mut lines, end) = (self.story.lines(), self.found_at());
+        lines.retain(|it| it.at <= end);
         let mut partitions = lines.iter().filter_map(|it| it.partition.clone());
         let named = partitions.find(|name| first.is_some_and(|it| it.text.contains(name)));
-        let partition = refusal.and_then(|it| it.1.clone()).or(named);
+        let partition = self.refusal().and_then(|it| it.1.clone()).or(named);
         let (mut failures, mut others): (Vec<_>, Vec<_>) =
             lines.iter().partition(|it| it.is_failure);
         failures.drain(..failures.len().saturating_sub(FAILURE_LINES));
         let from = failures.first().map_or(self.story.began, |it| it.at);
         others.retain(|it| it.at >= from && (it.partition.is_none() || it.partition == partition));
-        let mut told = std::collections::BTreeSet::new();
+        let mut told = BTreeSet::new();
         others.retain(|it| told.insert(&it.text));
         // What follows a failure most closely is likeliest to be its effect.
         others.sort_by_key(|line| {

@@ -1,5 +1,5 @@
 //! The plan of a seed. It switches on some kinds of failure, each with a rate of its own, and
-//! leaves the others out (Groce and others: "Swarm Testing", 2012). No plan is made for a known bug.
+//! leaves the others out (Groce and others: "Swarm Testing", 2012). None is made for a known bug.
 
 use std::collections::BTreeMap;
 
@@ -178,9 +178,11 @@ impl Dice {
                     Some((_, Kind::Total(what))) => (what(self), Who::All),
                     _ => continue,
                 };
-                let cue = self.rng.ratio(cued_quarters, 4).then(|| self.rng.one_of(&Cue::ALL));
+                let mut cue =
+                    || self.rng.ratio(cued_quarters, 4).then(|| self.rng.one_of(&Cue::ALL));
+                let (cue, last_cue) = (cue(), cue());
                 let for_ms = self.span();
-                failures.push(Failure { at_ms, cue, what, who, partition, for_ms });
+                failures.push(Failure { at_ms, cue, what, who, partition, for_ms, last_cue });
                 at_ms += self.spread(1 + pace / 32, 1 + pace);
             }
         }
@@ -249,12 +251,15 @@ impl Dice {
         ];
         let ways =
             [Both, Both, Sent, Received, Outgoing, Incoming, ResponsesSent, ResponsesReceived];
-        Links {
+        let links = Links {
             peers: if self.rng.ratio(3, 4) { Who::All } else { self.who() },
             lanes: self.rng.one_of(&lanes).to_vec(),
             way: self.rng.one_of(&ways),
             harm: self.rng.one_of(&[Harm::Hold, Harm::Hold, Harm::Hold, Harm::Drop, Harm::Refuse]),
-        }
+        };
+        // The plainest cut of all would otherwise be one of the rarest.
+        let split = Links { peers: Who::All, lanes: INNER_LANES.to_vec(), way: Both, ..links };
+        if self.rng.ratio(1, 4) { split } else { links }
     }
 
     fn delay(&mut self) -> What {
@@ -278,6 +283,7 @@ impl Dice {
             who: Who::Broker(self.broker()),
             partition: 0,
             for_ms: 0,
+            last_cue: None,
         };
         let meanwhile = (0..3).map(change).collect();
         LastingCut { who: self.rng.one_of(&who), links, meanwhile }

@@ -40,6 +40,8 @@ pub struct Cluster {
     pub host: Arc<dyn Host>,
     pub stage: Stage,
     pub cues: Arc<Cues>,
+    /// Told when a failure no longer keeps a broker down.
+    pub released: Notify,
     state: Mutex<State>,
 }
 
@@ -66,8 +68,8 @@ pub struct State {
 #[derive(Default)]
 pub struct Seat {
     pub incarnations: Vec<Arc<Incarnation>>,
-    /// How long it stays down after its next end.
-    pub rest: Duration,
+    /// How many failures keep it from being started again.
+    pub holds: u32,
     pub gets_new_disk: bool,
 }
 
@@ -174,7 +176,8 @@ impl Cluster {
             names: BTreeMap::new(),
             newest: Arc::default(),
         };
-        Arc::new(Self { world, host, stage, cues: Arc::default(), state: Mutex::new(state) })
+        let (cues, released) = (Arc::default(), Notify::new());
+        Arc::new(Self { world, host, stage, cues, released, state: Mutex::new(state) })
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {
@@ -264,10 +267,14 @@ impl Cluster {
             }
             lock(&incarnation.process).take();
             self.account_for(broker, &incarnation);
-            let rest = std::mem::take(&mut self.state().seat(broker).rest);
-            let rest = if rest.is_zero() { TICK * 4 } else { rest };
-            let until = (self.world.now() + rest).min(self.state().heals_at);
-            self.host.sleep_until(until.max(self.world.now() + TICK / 50)).await;
+            if self.state().seat(broker).holds == 0 {
+                // One that could not even start is not tried again at once.
+                let ticks = if incarnation.machine.now() < TICK { 20 } else { 4 };
+                self.host.sleep(TICK * ticks).await;
+            }
+            while self.state().seat(broker).holds > 0 {
+                self.released.notified().await;
+            }
             if std::mem::take(&mut self.state().seat(broker).gets_new_disk) {
                 self.world.disk(broker).replace(DATA.as_ref());
                 lock(&incarnation.events).push((self.world.now(), Event::DiskReplaced));

@@ -16,9 +16,9 @@ use crate::simulator::disk::Fuse;
 use crate::simulator::executor::{Fate, Place};
 use crate::simulator::lock;
 use crate::simulator::network::{CALLED, CALLER, Cut, Harm, Lane, Route, Side};
-use crate::simulator::plan::{Call, Death, Failure, Links, Way, What, Who, millis};
+use crate::simulator::plan::{Call, Cue, Death, Failure, Links, Way, What, Who, millis};
 
-/// A failure whose cue has not come after this time comes without it.
+/// A failure whose cue has not come after this time begins, or ends, without it.
 const CUE_PATIENCE: Duration = Duration::from_secs(4);
 
 /// What the roles of a [`Who`] refer to.
@@ -33,11 +33,7 @@ pub struct Scene {
 pub async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, failure: Failure) {
     let (host, heals_at) = (&cluster.host, cluster.state().heals_at);
     host.sleep_until(heals_at.min(origin + millis(failure.at_ms))).await;
-    let mut scene = Scene { partition: failure.partition, cued: None };
-    if let Some((last, next)) = failure.cue.map(|cue| &cluster.cues[cue as usize]) {
-        let came = host.until(heals_at.min(host.now() + CUE_PATIENCE), next.notified()).await;
-        scene.cued = came.and(*lock(last));
-    }
+    let scene = Scene { partition: failure.partition, cued: cluster.await_cue(failure.cue).await };
     if host.now() >= heals_at {
         return;
     }
@@ -53,17 +49,27 @@ pub async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, 
         cluster.state().claim.hold(broker, hurt);
     }
     let blow = Blow { cluster: &cluster, what, time };
+    let lasts = async {
+        host.sleep(time).await;
+        cluster.await_cue(failure.last_cue).await;
+    };
+    let end = host.now() + time;
     if let What::Cut(links) = &blow.what {
         let cut = cluster.cut(&brokers, links, scene, &format!("for {}", seconds(time)));
-        host.sleep(time).await;
+        lasts.await;
         cluster.world.network().heal(cut);
     } else {
         if let Some(words) = blow.words() {
             cluster.note(format!("{}: {words}", names(&brokers)));
         }
         brokers.iter().for_each(|broker| blow.strike(*broker));
-        host.sleep(time).await;
+        lasts.await;
         brokers.iter().for_each(|broker| blow.undo(*broker));
+    }
+    if host.now() > end && !blow.keeps_down() && !matches!(blow.what, What::Lead | What::EndSession)
+    {
+        let began = (end.saturating_sub(time)).as_secs_f64();
+        cluster.note(format!("the failure of {began:.3} s has lasted until now"));
     }
     let claim = &mut cluster.state().claim;
     claim.in_place -= 1;
@@ -71,6 +77,14 @@ pub async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, 
 }
 
 impl Cluster {
+    /// Who gives this cue next, and about what. `None` if nobody does in time.
+    async fn await_cue(&self, cue: Option<Cue>) -> Option<(Place, PartitionId)> {
+        let (last, next) = &self.cues[cue? as usize];
+        let deadline = self.state().heals_at.min(self.host.now() + CUE_PATIENCE);
+        self.host.until(deadline, next.notified()).await?;
+        *lock(last)
+    }
+
     /// At least one broker.
     pub fn resolve(&self, who: Who, scene: Scene) -> Vec<Place> {
         let (metadata, count) = (self.state().metadata(), self.stage.brokers);
@@ -179,18 +193,21 @@ struct Blow<'a> {
 }
 
 impl Blow<'_> {
+    fn keeps_down(&self) -> bool {
+        matches!(
+            self.what,
+            What::Die { at_call: None, .. } | What::ShutDown | What::ReplaceDisk { .. }
+        )
+    }
+
     fn strike(&self, broker: Place) {
         let (cluster, world) = (self.cluster, &self.cluster.world);
         let incarnation = cluster.state().incarnation(broker);
         let life = &incarnation.machine.life;
-        let rests = || cluster.state().seat(broker).rest = self.time;
+        cluster.state().seat(broker).holds += u32::from(self.keeps_down());
         match self.what {
             What::Die { how, at_call } => self.die(broker, how, at_call),
-            What::ShutDown if life.is_over() => {}
-            What::ShutDown => {
-                rests();
-                incarnation.shut_down();
-            }
+            What::ShutDown => incarnation.shut_down(),
             What::ReplaceDisk { .. } => {
                 cluster.state().seat(broker).gets_new_disk = true;
                 self.die(broker, Death::Kill, None);
@@ -233,7 +250,6 @@ impl Blow<'_> {
         if let Some(Call { after, skips_appends }) = at_call {
             world.disk(broker).fuse = Some(Fuse { calls: after, skips_appends, fate });
         } else if !incarnation.machine.life.is_over() {
-            cluster.state().seat(broker).rest = self.time;
             world.end(&incarnation.machine, fate);
         } else if fate == Fate::PowerLoss {
             cluster.note(format!("b{broker} loses power while it is down"));
@@ -244,6 +260,10 @@ impl Blow<'_> {
 
     fn undo(&self, broker: Place) {
         let (world, incarnation) = (&self.cluster.world, self.cluster.state().incarnation(broker));
+        if self.keeps_down() {
+            self.cluster.state().seat(broker).holds -= 1;
+            self.cluster.released.notify_waiters();
+        }
         let mut disk = world.disk(broker);
         match self.what {
             What::Die { at_call: Some(_), .. } => disk.fuse = None,

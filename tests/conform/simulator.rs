@@ -1,4 +1,4 @@
-//! Whole brokers in one thread, on a simulated clock, network and disk. A seed determines every byte.
+//! Whole brokers in one thread, on a simulated clock, network and disk. A seed decides every byte.
 //!
 //! | file | job |
 //! |---|---|
@@ -20,6 +20,8 @@ mod run;
 mod shrink;
 mod story;
 mod swarm;
+#[cfg(test)]
+mod tests;
 mod world;
 
 pub use plan::Plan;

@@ -33,6 +33,7 @@ mod reassignment;
 mod replay;
 mod results;
 mod retries;
+mod simulator;
 mod spellings;
 mod support;
 mod sweep;

@@ -1,0 +1,130 @@
+//! Files, and what failures leave of them.
+
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::Arc;
+
+use klog_host::{File, Files, Host, Open};
+
+use super::{SECOND, in_world};
+use crate::simulator::chance::MS;
+use crate::simulator::disk::Fuse;
+use crate::simulator::executor::Fate;
+use crate::simulator::world::World;
+
+fn path(name: &str) -> &Path {
+    Path::new(name)
+}
+
+/// A durable file `/a` of 1024 ones.
+fn durable(files: &dyn Files) -> io::Result<Arc<dyn File>> {
+    let file = files.open(path("/a"), Open::Create)?;
+    file.append(&[1; 1024]).and_then(|()| file.sync())?;
+    files.sync_directory(path("/")).map(|()| file)
+}
+
+/// Each file that the next process finds, as its name and the values of its runs of equal bytes.
+fn found(world: &Arc<World>) -> io::Result<String> {
+    let (files, mut text) = (world.boot(1).files(), String::new());
+    for (name, _) in files.list(path("/"))? {
+        let file = files.open(path(&name), Open::Read)?;
+        let mut bytes = vec![0; file.len()? as usize];
+        file.read_at(&mut bytes, 0)?;
+        bytes.dedup();
+        text.extend(name.chars().chain(bytes.iter().map(|it| char::from(b'0' + it))));
+    }
+    Ok(text)
+}
+
+/// All that is found under many seeds, after this work on the durable file and this end.
+fn outcomes(fate: &Fate, work: fn(&World, &dyn Files, &dyn File) -> io::Result<()>) -> Vec<String> {
+    let outcome = |seed| {
+        let world = World::new(seed);
+        let process = world.boot(1);
+        let file = durable(&*process.files())?;
+        work(&world, &*process.files(), &*file)?;
+        world.end(&process, fate.clone());
+        found(&world)
+    };
+    let all: io::Result<BTreeSet<_>> = (0..200).map(outcome).collect();
+    all.expect("no call fails").into_iter().collect()
+}
+
+#[test]
+fn a_crash_keeps_all_and_a_power_loss_only_what_was_flushed() {
+    let append: fn(&World, &dyn Files, &dyn File) -> _ = |_, _, file| file.append(&[2; 1024]);
+    assert_eq!(outcomes(&Fate::Crash, append), ["a12"]);
+    assert_eq!(outcomes(&Fate::PowerLoss, append), ["a1", "a12", "a120"]);
+    let flushed = outcomes(&Fate::PowerLoss, |_, files, file| {
+        file.append(&[2; 1024]).and_then(|()| files.flush(path("/a")))
+    });
+    assert_eq!(flushed, ["a12"]);
+}
+
+#[test]
+fn a_power_loss_leaves_holes_if_it_is_asked_to() {
+    let all = outcomes(&Fate::PowerLoss, |world, _, file| {
+        world.disk(1).makes_holes = true;
+        file.append(&[2; 1024])
+    });
+    assert!(all.contains(&"a102".to_owned()), "{all:?}");
+}
+
+#[test]
+fn a_power_loss_may_undo_truncations_and_changes_of_names() {
+    assert_eq!(outcomes(&Fate::PowerLoss, |_, _, file| file.truncate(0)), ["a", "a1"]);
+    let replaced = outcomes(&Fate::PowerLoss, |_, files, _| {
+        let new = files.open(path("/b"), Open::Create)?;
+        new.append(&[2]).and_then(|()| new.sync())?;
+        files.rename(path("/b"), path("/a"))
+    });
+    assert_eq!(replaced, ["a1", "a1b2", "a2"]);
+}
+
+#[test]
+fn a_process_that_dies_at_a_write_may_tear_it_and_writes_no_more() {
+    let all = outcomes(&Fate::PowerLoss, |world, _, file| {
+        world.disk(1).fuse = Some(Fuse { calls: 1, skips_appends: false, fate: Fate::Crash });
+        file.append(&[2])?;
+        assert!(file.append(&[3, 4]).is_err() && file.append(&[5]).is_err());
+        Ok(())
+    });
+    assert_eq!(all, ["a12", "a123", "a1234"]);
+}
+
+#[test]
+fn a_full_disk_takes_a_part_and_a_failed_flush_makes_nothing_durable() {
+    let all = outcomes(&Fate::PowerLoss, |world, _, file| {
+        world.disk(1).room = Some(1);
+        assert_eq!(file.append(&[2, 3]).map_err(|it| it.kind()), Err(ErrorKind::StorageFull));
+        world.disk(1).good_flushes = Some(0);
+        assert!(file.sync().is_err());
+        Ok(())
+    });
+    assert_eq!(all, ["a1", "a10", "a12"]);
+}
+
+#[test]
+fn a_lock_ends_with_its_holder_or_its_process() {
+    let world = World::new(0);
+    let (first, second) = (world.boot(1), world.boot(1).files());
+    drop(second.lock(path("/lock")).expect("it is free"));
+    let _held = first.files().lock(path("/lock")).expect("it is free again");
+    assert_eq!(second.lock(path("/lock")).err().map(|it| it.kind()), Some(ErrorKind::WouldBlock));
+    world.end(&first, Fate::Crash);
+    assert!(second.lock(path("/lock")).is_ok());
+}
+
+#[test]
+fn slow_flushes_hold_up_their_task() {
+    let times = in_world(0, |world, host| async move {
+        world.disk(0).slow_flushes.push(1000 * MS);
+        durable(&*host.files()).expect("a file");
+        let before = host.now();
+        host.settle().await;
+        (before, host.now())
+    });
+    let (before, after) = times.expect("it ends");
+    assert!(before.is_zero() && (SECOND * 3 / 2..=SECOND * 2).contains(&after), "{after:?}");
+}

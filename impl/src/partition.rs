@@ -173,19 +173,12 @@ impl<D: Disk> Partition<D> {
         self.log.advance_start(to)
     }
 
-    /// Truncation removes whole batches, and logs diverge only at batch boundaries. An offset
-    /// inside a batch leaves the log shorter than the core expects, which is a failure.
-    fn truncate(&mut self, to: Offset) -> Result<(), WriteFailure> {
-        let leo = self.log.truncate_to(to)?;
-        if !self.producers.truncate(leo) {
+    fn truncate(&mut self, to: Offset) -> Result<(), LogError> {
+        self.log.end_at(to)?;
+        if !self.producers.truncate(to) {
             self.producers.read(&self.log, self.replica.hw())?;
         }
-        if leo == to {
-            return Ok(());
-        }
-        Err(WriteFailure(format!(
-            "asked to truncate to {to}, within a batch; the log ends at {leo}"
-        )))
+        Ok(())
     }
 
     /// Core and log agree after every step, or one of them is wrong about what is stored.

@@ -892,6 +892,20 @@ impl<D: Disk> Log<D> {
         Ok(self.leo)
     }
 
+    /// [`truncate_to`](Self::truncate_to), after which the log ends at exactly this offset: a batch
+    /// that straddles it leaves a gap.
+    pub(crate) fn end_at(&mut self, offset: Offset) -> Result<(), LogError> {
+        if offset == self.start && self.boundary(self.segment_of(offset), offset)?.1 < offset {
+            return self.truncate_fully(offset).map(drop);
+        }
+        let epochs = self.epochs[..self.epochs.partition_point(|it| it.start < offset)].to_vec();
+        if self.truncate_to(offset)? < offset {
+            let rolled = self.roll(offset);
+            self.fence_on_error(rolled)?;
+        }
+        self.store_epochs(&epochs)
+    }
+
     /// Removes all records and epochs and restarts the log at `start_at`, which it returns (T7).
     /// Durable like [`truncate_to`](Self::truncate_to).
     pub fn truncate_fully(&mut self, start_at: Offset) -> Result<Offset, LogError> {

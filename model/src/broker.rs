@@ -132,17 +132,8 @@ fn on_message(
             let response = leader::fetch(actor, me, broker, src, fetch, out);
             out.send(id(src), Event::Peer(response.into()));
         }
-        Message::FetchAnswer {
-            of_epoch,
-            of_offset,
-            error,
-            hw,
-            log_start,
-            ref records,
-            diverging,
-        } => {
-            let of = EpochStart { epoch: of_epoch, offset: of_offset };
-            let response = follower::FetchResponse { of, error, hw, log_start, records, diverging };
+        Message::FetchAnswer { .. } => {
+            let response = follower::FetchResponse::in_message(message).expect("it is one");
             follower::on_fetch_response(actor, broker, src, &response, out);
         }
         Message::EpochEnd { epoch, asked } => {
@@ -305,8 +296,8 @@ fn cap_flush(broker: &mut BrokerView, to: u8) {
 
 /// Deletes the records below `start`; the epoch that covers it now starts there.
 fn delete(broker: &mut BrokerView, start: u8) {
+    broker.log[usize::from(broker.log_start)..usize::from(start)].fill(Record::DELETED);
     broker.log_start = start;
-    broker.log[..usize::from(start)].fill(Record::DELETED);
     let gone = broker.epochs.iter().take_while(|e| e.offset <= start).count();
     if let Some(covering) = gone.checked_sub(1) {
         broker.epochs.drain(..covering);

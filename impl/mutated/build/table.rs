@@ -136,8 +136,7 @@ rows! {
         "if !$on { $was }";
 
     "start-over-out-of-range" "replica/follower.rs"
-        "*s > self.log.leo && s.0 <= MAX_OFFSET" =>
-        "($on || *s > self.log.leo) && s.0 <= MAX_OFFSET";
+        "moves(*s) && s.0 <= MAX_OFFSET" => "($on || moves(*s)) && s.0 <= MAX_OFFSET";
 
     "stay-out-of-range" "replica/follower.rs"
         "if let Some(start) = leader_start.filter(" =>
@@ -304,6 +303,12 @@ rows! {
     "join-isr-before-forgetting" "replica/leader.rs"
         "if fetch.log_start >= self.log.start" =>
         "if ($on || fetch.log_start >= self.log.start)";
+    "join-isr-before-forgetting" "replica/follower.rs"
+        "end != self.log.hw" => "!$on && $was";
+    "join-isr-before-forgetting" "replica/follower.rs"
+        "self.log.is_empty() && to < self.log.start" => "!$on && $was";
+    "join-isr-before-forgetting" "replica/follower.rs"
+        "self.log.is_empty() && s < self.log.leo" => "!$on && $was";
 
     "stale-broker-epoch-rejoins" "controller.rs"
         "epoch.is_none_or(|epoch| epoch == b.epoch)" => "true";

@@ -1,6 +1,7 @@
 //! Nodes on memory disks, with each frame delivered by the test.
 
 mod kafka;
+mod log_start;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -39,6 +39,9 @@ impl Replica {
             return;
         };
         match (response.error, response.diverging) {
+            (ErrorCode::None, Some((_, end))) if self.is_unsure_of(end, response.log_start) => {
+                self.log.truncate_fully(end, effects);
+            }
             (ErrorCode::None, Some(diverging)) => self.reconcile(diverging, effects),
             (ErrorCode::None, None) => self.replicate(epoch, response, effects),
             (ErrorCode::OffsetOutOfRange, _) => self.on_out_of_range(response.log_start, effects),
@@ -70,17 +73,29 @@ impl Replica {
         is_current.then_some(partition.leader_epoch)
     }
 
+    /// T9: a leader that has deleted this log's last epoch says that it ends at its log start. That
+    /// is no offset at which the logs agree, unless the high watermark says so.
+    fn is_unsure_of(&self, end: Offset, leader_start: Option<Offset>) -> bool {
+        let is_in_log = self.log.start < end && end <= self.log.leo;
+        is_in_log && leader_start == Some(end) && end != self.log.hw
+    }
+
     /// Q3: truncates to where the logs diverge. The response's high watermark is ignored, because
     /// it covers records that this log does not have (KAFKA-14704).
     fn reconcile(&mut self, diverging: (Epoch, Offset), effects: &mut Vec<Effect>) {
         let to = truncation_offset(diverging, &self.log.epochs, self.log.leo);
+        // T10: what has diverged of an empty log is its epoch. Its end is committed.
+        if self.log.is_empty() && to < self.log.start {
+            return self.log.truncate_fully(self.log.start, effects);
+        }
         self.log.truncate(to, effects);
     }
 
-    /// OFFSET_OUT_OF_RANGE: the log is discarded only if it ends before the leader's starts.
-    /// Otherwise the fetch is retried and the epoch check resolves it (B28).
+    /// OFFSET_OUT_OF_RANGE: the log is discarded only if it ends before the leader's starts, or is
+    /// empty (T10). Otherwise the fetch is retried and the epoch check resolves it (B28).
     fn on_out_of_range(&mut self, leader_start: Option<Offset>, effects: &mut Vec<Effect>) {
-        if let Some(start) = leader_start.filter(|s| *s > self.log.leo && s.0 <= MAX_OFFSET) {
+        let moves = |s: Offset| s > self.log.leo || self.log.is_empty() && s < self.log.leo;
+        if let Some(start) = leader_start.filter(|s| moves(*s) && s.0 <= MAX_OFFSET) {
             self.log.truncate_fully(start, effects);
         }
     }
@@ -89,11 +104,16 @@ impl Replica {
     /// rises here; only truncation lowers it.
     fn replicate(&mut self, epoch: Epoch, response: FetchResponse, effects: &mut Vec<Effect>) {
         let FetchResponse { hw, log_start, batches, .. } = response;
-        let Some(batches) = self.validate_batches(epoch, batches) else {
+        let Some(batches) = self.validate_batches(epoch, log_start, batches) else {
             return;
         };
-        if let Some(first) = batches.first().filter(|first| first.base < self.log.leo) {
+        let (leo, leader_epoch) =
+            (self.log.leo, batches.first().map_or(epoch, |first| first.epoch));
+        if let Some(first) = batches.first().filter(|first| first.base < leo) {
             self.log.truncate_fully(first.base, effects);
+        } else if self.log.epochs.latest() < Some(leader_epoch) && self.is_unsure_of(leo, log_start)
+        {
+            self.log.discard(effects);
         }
         self.log.append_replicated(batches, effects);
         let leader_hw = hw.map_or(self.log.start, |hw| hw.min(self.log.leo));
@@ -108,17 +128,19 @@ impl Replica {
     /// Batches from an epoch above the follower's current one
     /// are dropped (KAFKA-18723); it fetches them again in that epoch.
     ///
-    /// One exception (G1): an empty log accepts a batch that straddles its start offset.
+    /// One exception (G1): a batch may straddle the LEO where this log or the leader's starts.
     fn validate_batches(
         &self,
         epoch: Epoch,
+        leader_start: Option<Offset>,
         mut batches: Vec<BatchShape>,
     ) -> Option<Vec<BatchShape>> {
         let upto = batches.iter().position(|b| b.epoch > epoch).unwrap_or(batches.len());
         batches.truncate(upto);
-        let (log, empty) = (&self.log, self.log.start == self.log.leo);
+        let log = &self.log;
+        let at_start = log.is_empty() || leader_start == Some(log.leo);
         let fits = |first: &BatchShape| {
-            let straddles = empty && first.base < log.leo && log.leo < first.next;
+            let straddles = at_start && first.base < log.leo && log.leo < first.next;
             first.base >= log.leo || straddles
         };
         let rising = |w: &[BatchShape]| w[0].next <= w[1].base && w[0].epoch <= w[1].epoch;

@@ -31,6 +31,10 @@ impl LogState {
         Self { start, leo, hw, epochs: EpochCache::new(epochs), flushed: start }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.start == self.leo
+    }
+
     /// Whether another `records` records fit below the largest offset the wire can carry.
     pub(super) fn has_room_for(&self, records: u32) -> bool {
         self.leo.0 + u64::from(records) <= MAX_OFFSET
@@ -106,6 +110,16 @@ impl LogState {
         self.epochs.clear();
         effects.push(Effect::TruncateFully { start_at });
         self.store_epochs(StoreWhen::BeforeNext, effects);
+    }
+
+    /// T9: deletes every record, and with them what they say of their producers. The last epoch
+    /// stays, as after any deletion.
+    pub(super) fn discard(&mut self, effects: &mut Vec<Effect>) {
+        let last = self.epochs.latest();
+        self.truncate_fully(self.leo, effects);
+        if let Some(epoch) = last {
+            self.begin_epoch(epoch, effects);
+        }
     }
 
     /// Deletes the records below `to`, provided that all of them are committed (G5).

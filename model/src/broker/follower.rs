@@ -4,8 +4,9 @@ use klog_trace::action::Node;
 use klog_trace::view::Role;
 use klog_trace::{BrokerView, EpochStart, Image, Message, Record};
 
-use super::{append, delete, leo, truncate, truncate_fully};
+use super::{append, assign, delete, leo, truncate, truncate_fully};
 use crate::node::{Event, NodeActor, Outbox, id};
+use crate::rules::follower::doubts;
 use crate::rules::{DivergenceAction, FENCED_LEADER_EPOCH, LastResponse, OFFSET_OUT_OF_RANGE};
 
 pub use crate::deprecated::broker_follower::*;
@@ -24,6 +25,25 @@ pub struct FetchResponse<'a> {
     pub records: &'a [Record],
     /// The diverging epoch and its end offset at the leader, if the logs diverge.
     pub diverging: Option<EpochStart>,
+}
+
+impl<'a> FetchResponse<'a> {
+    pub(super) fn in_message(message: &'a Message) -> Option<Self> {
+        let Message::FetchAnswer {
+            of_epoch,
+            of_offset,
+            error,
+            hw,
+            log_start,
+            ref records,
+            diverging,
+        } = *message
+        else {
+            return None;
+        };
+        let of = EpochStart { epoch: of_epoch, offset: of_offset };
+        Some(Self { of, error, hw, log_start, records, diverging })
+    }
 }
 
 /// M1 to M4: restarts the fetcher for a newer epoch in which another broker leads, or none.
@@ -75,7 +95,10 @@ pub fn on_fetch_response(
     let mut taken = LastResponse::None;
     if let Some(end) = diverging {
         match (rules.on_diverging)(broker.hw, response.hw, leo(broker)) {
-            DivergenceAction::CutAtOnce => truncate_divergent(actor, broker, end),
+            DivergenceAction::CutAtOnce => match restart_offset(actor, broker, response) {
+                Some(start) => truncate_fully(broker, start),
+                None => truncate_divergent(actor, broker, end),
+            },
             DivergenceAction::CutLater(hw) => {
                 broker.hw = hw;
                 broker.diverged = Some(end);
@@ -88,7 +111,7 @@ pub fn on_fetch_response(
         append_fetched(actor, broker, epoch, response);
         taken = if any { LastResponse::Changed } else { LastResponse::Empty };
     } else if response.error == OFFSET_OUT_OF_RANGE
-        && let Some(start) = (rules.begins_anew)(leo(broker), response.log_start)
+        && let Some(start) = restart_out_of_range(actor, broker, response.log_start)
     {
         truncate_fully(broker, start);
         taken = LastResponse::Changed;
@@ -96,6 +119,49 @@ pub fn on_fetch_response(
         return;
     }
     send_request(actor, broker, taken, out);
+}
+
+/// T9, T10: where a follower restarts with an empty log and no producers, if this event is the
+/// response to its current fetch, and has no error. Its state afterwards does not always show that.
+pub fn restarts_at(actor: &NodeActor, broker: &BrokerView, event: &Event) -> Option<u8> {
+    let Event::Peer(message) = event else { return None };
+    restart_offset(actor, broker, &FetchResponse::in_message(message)?)
+}
+
+fn restart_offset(
+    actor: &NodeActor,
+    broker: &BrokerView,
+    response: &FetchResponse<'_>,
+) -> Option<u8> {
+    let last = broker.epochs.last().filter(|_| response.error == 0 && minds_log_start(actor))?;
+    let end = if let Some(end) = response.diverging {
+        // T10: its epoch may be that of records which were never committed. Its log start was.
+        let to = (actor.rules.cut_on_diverging)(&broker.epochs, leo(broker), end);
+        if is_empty(broker) && to < broker.log_start {
+            return Some(broker.log_start);
+        }
+        end.offset
+    } else {
+        // Its last epoch ends at its LEO if the leader goes on in a newer one.
+        let next = response.records.first().map_or(u8::MAX, |record| record.epoch);
+        (last.epoch < next.min(response.of.epoch)).then_some(leo(broker))?
+    };
+    (end > broker.log_start && doubts(end, response.log_start, broker.hw)).then_some(end)
+}
+
+/// OOR, and T10: an empty log past the leader's end has nothing to lose.
+fn restart_out_of_range(actor: &NodeActor, broker: &BrokerView, leader_start: u8) -> Option<u8> {
+    let is_ahead = is_empty(broker) && leader_start < leo(broker) && minds_log_start(actor);
+    (actor.rules.begins_anew)(leo(broker), leader_start).or(is_ahead.then_some(leader_start))
+}
+
+/// T9 and T10 belong to the fix of X7. Kafka, for which any log start is far enough, lacks them.
+fn minds_log_start(actor: &NodeActor) -> bool {
+    !(actor.rules.has_forgotten)(0, 1)
+}
+
+fn is_empty(broker: &BrokerView) -> bool {
+    broker.log_start == leo(broker)
 }
 
 /// Handles an OffsetForLeaderEpoch response: the request's leader epoch, the error code, and the
@@ -153,6 +219,12 @@ fn append_fetched(
     epoch: u8,
     response: &FetchResponse<'_>,
 ) {
+    let restart = restart_offset(actor, broker, response);
+    if let Some((start, last)) = restart.zip(broker.epochs.last().copied()) {
+        truncate_fully(broker, start);
+        // As after a deletion, its last epoch covers the log start.
+        assign(&mut broker.epochs, last.epoch, start);
+    }
     let taken = (actor.rules.takes)(response.records, epoch);
     append(broker, &response.records[..taken]);
     // A new leader's high watermark may be below what its predecessor deleted.

@@ -107,3 +107,10 @@ pub fn fetches_when_fenced() -> bool {
 pub fn full_truncation_offset(leo: u8, leader_start: u8) -> Option<u8> {
     (leo < leader_start).then_some(leader_start)
 }
+
+/// T9: whether a follower restarts at the leader's log start, where its own last epoch is said to
+/// end. Nothing below was compared. A high watermark short of it leaves records that may have
+/// diverged, and one beyond it shows that committed records have.
+pub(crate) fn doubts(end: u8, leader_start: u8, hw: u8) -> bool {
+    end == leader_start && hw != leader_start
+}

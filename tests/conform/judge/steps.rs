@@ -9,6 +9,7 @@ use klog::replica::io::{
 };
 use klog::types::{BrokerId, Epoch, ErrorCode, Offset};
 use klog::witness::line::{Offsets, Role};
+use klog_model::broker::follower::restarts_at;
 use klog_model::node::Event;
 use klog_model::rules::{OFFSET_OUT_OF_RANGE, Rules};
 use klog_trace::action::{CONTROLLER, Node};
@@ -394,17 +395,27 @@ impl Stepper<'_> {
         fetch: &FetchRequest,
         answer: &FetchResponse,
     ) -> Vec<Effect> {
-        let restart = self.restart_for(fetch, answer);
-        let before = self.state.log.offsets;
+        let mut restart = self.restart_for(fetch, answer);
+        let mut before = self.state.log.offsets;
         let mut at = (fetch.current_epoch.unwrap_or_default(), restart.unwrap_or(fetch.offset));
         let runs = self.runs_without_gaps(at, &answer.batches);
-        let mut rest = &runs[..];
+        // T9: a gap is no record of its last epoch, so the model first gets none.
+        let has_filler = runs.first().map(|it| it.0) != answer.batches.first().map(|it| it.epoch);
+        let (mut rest, mut most) = (&runs[..], if has_filler { 0 } else { EPOCHS_AT_ONCE });
         loop {
-            let (runs, later) = rest.split_at(rest.len().min(EPOCHS_AT_ONCE));
-            let messages = self.react(self.state.before(|window| {
+            let (runs, later) = rest.split_at(rest.len().min(most));
+            let reaction = self.state.before(|window| {
                 (window.node(from), Event::Peer(Arc::new(fetched(at, answer, runs, window))))
-            }));
-            (at.1, rest) = (runs.last().map_or(at.1, |run| run.1), later);
+            });
+            let start = restarts_at(&reaction.actor, &reaction.view, &reaction.event);
+            let start = start.map(|it| reaction.window.offsets.real(it));
+            let messages = self.react(reaction);
+            // Only a current response is followed by a fetch.
+            if let Some(start) = start.filter(|_| !messages.is_empty()) {
+                (restart, before) = (Some(start), Offsets { start, leo: start, ..before });
+                (self.state.log.offsets.flushed, self.state.log.cleaned) = (start, Offset(0));
+            }
+            (at.1, rest, most) = (runs.last().map_or(at.1, |run| run.1), later, EPOCHS_AT_ONCE);
             if rest.is_empty() || messages.is_empty() || self.state.log.offsets.leo != at.1 {
                 let restart = restart.map(|start_at| Effect::TruncateFully { start_at });
                 let writes = self.writes(before, &answer.batches);
@@ -434,14 +445,14 @@ impl Stepper<'_> {
         runs
     }
 
-    /// G1: the model has no batches. An empty log that begins within the first of a current
-    /// response begins anew at that batch, and then takes the model's step.
+    /// G1: the model has no batches. A log that ends within the first of a current response, where
+    /// it or the leader's starts, begins anew at that batch, and then takes the model's step.
     fn restart_for(&mut self, fetch: &FetchRequest, answer: &FetchResponse) -> Option<Offset> {
         let (log, epoch) = (&mut self.state.log, self.state.standing.role.epoch());
         let is_current = fetch.current_epoch == epoch && fetch.offset == log.offsets.leo;
         let first = answer.batches.first().filter(|it| is_current && Some(it.epoch) <= epoch)?;
-        let base = Some(first.base)
-            .filter(|it| *it < fetch.offset && log.offsets.start == fetch.offset)?;
+        let at_start = log.offsets.start == fetch.offset || answer.log_start == Some(fetch.offset);
+        let base = Some(first.base).filter(|it| *it < fetch.offset && at_start)?;
         log.offsets = Offsets { start: base, leo: base, hw: base, flushed: base };
         (log.epochs, log.cleaned) = ([].into(), Offset(0));
         Some(base)

@@ -249,12 +249,41 @@ fn the_log_start_follows_the_leaders() {
 fn truncating_below_the_log_start_empties_the_log() {
     let mut w = following();
     w.round(2);
-    w.step(2, Input::AdvanceLogStart { to: Offset(2) });
     let mut divergent = good(2, &[]);
-    divergent.diverging = Some((Epoch(0), Offset(1)));
-    let (effects, at) = respond(&w, divergent);
-    assert_eq!(effects[0], Effect::TruncateFully { start_at: Offset(1) });
-    assert_eq!(at, (1, 1));
+    divergent.diverging = Some((Epoch(0), Offset(0)));
+    for (start, start_at) in [(1, 0), (2, 2)] {
+        w.step(2, Input::AdvanceLogStart { to: Offset(start) });
+        let (effects, at) = respond(&w, divergent.clone());
+        assert_eq!(effects[0], Effect::TruncateFully { start_at: Offset(start_at) });
+        assert_eq!(at, (start_at, start_at), "T10: one that is empty already keeps its end");
+    }
+}
+
+#[test]
+fn a_log_that_the_leader_cannot_compare_is_discarded_unless_it_is_committed() {
+    let mut w = following();
+    w.move_leader(2);
+    w.move_leader(1);
+    w.apply(2);
+    let restart = |w: &World, start, diverges: bool, batches: &[BatchShape]| {
+        let diverging = diverges.then_some((Epoch(0), Offset(start)));
+        let answer =
+            FetchResponse { log_start: Some(Offset(start)), diverging, ..good(2, batches) };
+        match respond(w, answer).0.first() {
+            Some(Effect::TruncateFully { start_at }) => Some(start_at.0),
+            _ => None,
+        }
+    };
+    assert_eq!(restart(&w, 2, false, &[]), Some(2));
+    assert_eq!(restart(&w, 2, false, &[batch(2, 3, 1)]), Some(2));
+    assert_eq!(restart(&w, 2, false, &[batch(1, 3, 1)]), Some(1), "G1");
+    assert_eq!(restart(&w, 2, false, &[batch(2, 3, 0)]), None, "the leader has its epoch");
+    assert_eq!(restart(&w, 1, false, &[]), None, "the leader has its last record");
+    assert_eq!(restart(&w, 1, true, &[]), None, "all that stays is committed");
+    let (now_ms, from, (_, request)) = (w.now, BrokerId(1), w.node(2).fetch.unwrap());
+    w.step(2, Input::FetchAnswer { now_ms, from, request, answer: good(2, &[]) });
+    assert_eq!(restart(&w, 2, false, &[]), None, "all is committed");
+    assert_eq!(restart(&w, 1, true, &[]), Some(1), "committed records have diverged");
 }
 
 #[test]

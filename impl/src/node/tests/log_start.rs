@@ -1,0 +1,171 @@
+//! A former leader returns to a log that starts near its tail, with batches of several records.
+
+use super::*;
+use crate::log::Log;
+
+const PRODUCER: i64 = 7;
+
+/// Tails of a log, as the records of each batch.
+const TAILS: [&[usize]; 6] = [&[1], &[1, 1, 1], &[3], &[1, 2], &[2, 1], &[4]];
+
+/// Both brokers, and the follower's outstanding fetch.
+struct Pair {
+    nodes: [TestNode; 2],
+    leader: i32,
+    epoch: i32,
+    fetch: Vec<u8>,
+}
+
+fn batch_of(records: usize) -> Vec<u8> {
+    batch::build(&vec![NewRecord::default(); records]).unwrap()
+}
+
+/// The idempotent producer's first batch.
+fn signed(records: usize) -> Vec<u8> {
+    let mut bytes = batch_of(records);
+    batch::sign(&mut bytes, (PRODUCER, 0), 0);
+    bytes
+}
+
+impl Pair {
+    /// Broker 1 leads, and both know that this batch is committed.
+    fn with(first: &[u8]) -> Self {
+        let mut pair = Self { nodes: [node(1), node(2)], leader: 1, epoch: -1, fetch: Vec::new() };
+        pair.elect(1, &[1, 2]);
+        pair.write(first);
+        pair.replicate();
+        pair
+    }
+
+    fn node(&mut self, id: i32) -> &mut TestNode {
+        &mut self.nodes[id as usize - 1]
+    }
+
+    fn elect(&mut self, leader: i32, isr: &[i32]) {
+        (self.leader, self.epoch) = (leader, self.epoch + 1);
+        let (mut image, mut out) = (image(leader, self.epoch, self.epoch), Vec::new());
+        image.partition.isr = isr.iter().copied().map(BrokerId).collect();
+        image.partition.min_isr = 1;
+        self.node(leader).metadata(image.clone(), NOW, &mut Vec::new());
+        self.node(3 - leader).metadata(image, NOW, &mut out);
+        self.fetch = single_frame(out, Peer::Broker(BrokerId(leader)), Direction::Request);
+    }
+
+    /// The offset that the leader acknowledges the batch with.
+    fn write(&mut self, batch: &[u8]) -> u64 {
+        let (leader, frame) = (self.node(self.leader), produce_frame(1, &[("orders", 0, batch)]));
+        let mut out = receive(leader, CLIENT, Direction::Request, &frame);
+        leader.complete_produces(NOW, &mut out);
+        produced_one(out).1.expect("it is acknowledged").0
+    }
+
+    fn delete(&mut self, below: u64) {
+        self.node(self.leader).delete_records(Offset(below), &mut Vec::new());
+        assert_eq!(self.node(self.leader).log().start().0, below);
+    }
+
+    /// Enough fetches for any follower to catch up. No proposal reaches the controller.
+    fn replicate(&mut self) {
+        let (leader, follower) = (self.leader, 3 - self.leader);
+        let [to, from] = [leader, follower].map(|id| Peer::Broker(BrokerId(id)));
+        for _ in 0..5 {
+            let fetch = std::mem::take(&mut self.fetch);
+            let mut out = receive(self.node(leader), from, Direction::Request, &fetch);
+            out.retain(|it| !matches!(it, Outgoing::Frame { to: Peer::Controller, .. }));
+            let response = single_frame(out, from, Direction::Response);
+            let out = receive(self.node(follower), to, Direction::Response, &response);
+            assert_eq!(self.node(follower).failure(), None);
+            self.fetch = single_frame(out, to, Direction::Request);
+        }
+    }
+
+    /// Broker 2 leads alone, writes this tail and deletes below `start`; broker 1 follows. Returns
+    /// the LEO, up to which both have the same.
+    fn diverge(&mut self, tail: &[usize], start: u64, case: &str) -> u64 {
+        self.elect(2, &[2]);
+        for records in tail {
+            self.write(&batch_of(*records));
+        }
+        self.delete(start);
+        self.replicate();
+        let [one, two] = self.nodes.each_ref().map(TestNode::log);
+        assert!(one.start() >= two.start() && one.leo() == two.leo(), "{case}");
+        let read = |log: &Log<_>| log.read(one.start(), one.leo(), u32::MAX).unwrap();
+        assert_eq!(read(one), read(two), "{case}");
+        two.leo().0
+    }
+}
+
+/// Broker 1's tail, broker 2's, and each log start of broker 2, after two common records.
+fn cases() -> impl Iterator<Item = (&'static [usize], &'static [usize], u64)> {
+    let pairs = TAILS.into_iter().flat_map(|old| TAILS.map(|new| (old, new)));
+    pairs.flat_map(|(old, new)| {
+        (1..=2 + new.iter().sum::<usize>() as u64).map(move |start| (old, new, start))
+    })
+}
+
+#[test]
+fn an_uncommitted_tail_goes_with_its_producers_wherever_the_leaders_log_starts() {
+    for (old, new, start) in cases() {
+        let (mut pair, case) = (Pair::with(&batch_of(2)), format!("{old:?} {new:?} {start}"));
+        pair.write(&signed(old[0]));
+        for records in &old[1..] {
+            pair.write(&batch_of(*records));
+        }
+        let leo = pair.diverge(new, start, &case);
+        pair.elect(1, &[1]);
+        assert_eq!(pair.write(&signed(old[0])), leo, "{case}: it was never committed");
+    }
+}
+
+#[test]
+fn after_an_unclean_election_a_follower_catches_up_wherever_either_log_starts() {
+    for (old, new, start) in cases() {
+        for own_start in 0..=2 + old.iter().sum::<usize>() as u64 {
+            let mut pair = Pair::with(&batch_of(2));
+            pair.elect(1, &[1]);
+            for records in old {
+                pair.write(&batch_of(*records));
+            }
+            pair.delete(own_start);
+            pair.diverge(new, start, &format!("{old:?} {own_start} {new:?} {start}"));
+        }
+    }
+}
+
+#[test]
+fn a_follower_in_sync_keeps_its_producers_when_every_record_is_deleted() {
+    for (tail, new) in [(0, 0), (0, 2), (3, 0), (3, 2)] {
+        let mut pair = Pair::with(&signed(2));
+        if tail > 0 {
+            pair.write(&batch_of(tail));
+        }
+        pair.elect(2, &[1, 2]);
+        pair.delete(2);
+        if new > 0 {
+            pair.write(&batch_of(new));
+        }
+        pair.replicate();
+        assert_eq!(pair.node(1).log().start(), Offset(2));
+        pair.elect(1, &[1]);
+        assert_eq!(pair.write(&signed(2)), 0, "{tail} {new}");
+    }
+}
+
+/// Kafka's cleaner may remove the first batch of an epoch. A replica that copies such a log places
+/// the epoch's start too late, which can be within a batch of the epoch before.
+#[test]
+fn a_log_ends_where_it_is_truncated_even_within_a_batch() {
+    for start in [0, 3, 4] {
+        let (mut log, _) = Log::open(MemDisk::default(), LogConfig::default()).unwrap();
+        log.append_leader(&batch_of(2), Offset(0), Epoch(0)).unwrap();
+        log.append_leader(&batch_of(4), Offset(2), Epoch(0)).unwrap();
+        log.advance_start(Offset(start)).unwrap();
+        log.end_at(Offset(4)).unwrap();
+        log.append_leader(&batch_of(1), Offset(4), Epoch(1)).unwrap();
+        let (log, _) = Log::open(log.process_crash(), LogConfig::default()).unwrap();
+        let batches = log.batches(log.start(), log.leo()).unwrap();
+        let bases: Vec<u64> = batches.iter().map(|it| it.base.0).collect();
+        assert_eq!(bases, if start == 0 { vec![0, 4] } else { vec![4] }, "{start}");
+    }
+}

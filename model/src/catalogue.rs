@@ -89,6 +89,12 @@ fn searched() -> Vec<(&'static str, &'static str, Protocol, Goal)> {
             Protocol::klog_with(&[Fault::TruncateToHw]),
             Goal::Violate(Property::CommittedSurvives),
         ),
+        (
+            "retry-never-committed",
+            "retry-deletion",
+            Protocol::klog_with(&[Fault::JoinBeforeForgetting]),
+            Goal::Violate(Property::AcknowledgedHonestly),
+        ),
         ("kip279-a-b-a", "fast-failover", exact, Goal::Violate(Property::LogsMatch)),
     ]);
     searched

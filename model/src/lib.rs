@@ -22,6 +22,7 @@ mod memory;
 pub mod mutants;
 pub mod network;
 pub mod node;
+mod producers;
 pub mod protocol;
 pub mod record;
 mod reduce;

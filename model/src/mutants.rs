@@ -171,7 +171,9 @@ pub(crate) use {each_mutation, mutants_of};
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::evaluate::{Kill, LARGE, LEFT_OUT, Outcome, SCENARIOS, STATES, Verdict, evaluate};
+    use super::evaluate::{
+        ALSO_LEFT_OUT, Kill, LARGE, LEFT_OUT, Outcome, SCENARIOS, STATES, Verdict, evaluate,
+    };
     use super::survivors::SURVIVORS;
     use super::{Mutant, page};
     use crate::protocol::Protocol;
@@ -219,7 +221,8 @@ mod tests {
     fn every_standard_scenario_is_run_or_explicitly_left_out() {
         let is_tried = |s: &Scenario| s.suite == Suite::Ci || s.name == LARGE;
         let suite = scenarios().into_iter().filter(is_tried).map(|s| s.name);
-        let tried: BTreeSet<&str> = SCENARIOS.iter().chain(&LEFT_OUT).copied().collect();
+        let tried: BTreeSet<&str> =
+            SCENARIOS.iter().chain(&LEFT_OUT).chain([&ALSO_LEFT_OUT]).copied().collect();
         assert_eq!(suite.collect::<BTreeSet<_>>(), tried);
     }
 

@@ -631,7 +631,7 @@ fn retries() -> Vec<Scenario> {
         Scenario {
             name: "retry-power",
             sentence: "an idempotent producer retries, and a machine loses power",
-            bounds: Bounds { power_losses: 1, ..sends },
+            bounds: Bounds { power_losses: 1, ..sends.clone() },
             witnesses: shows(
                 &[],
                 &[
@@ -643,6 +643,21 @@ fn retries() -> Vec<Scenario> {
                     RecordsLost,
                 ],
             ),
+            suite: Suite::Ci,
+        },
+        Scenario {
+            name: "retry-deletion",
+            sentence: "a former leader returns to a log that starts past a batch which is retried",
+            bounds: Bounds {
+                min_isr: 1,
+                records: 1,
+                sends: 2,
+                moves: 2,
+                lag_checks: 1,
+                deletions: 1,
+                ..sends
+            },
+            witnesses: shows(&[], &[TwoRounds, SameReElected, Coalesced, BegunAnew]),
             suite: Suite::Ci,
         },
         Scenario {

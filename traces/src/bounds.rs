@@ -64,7 +64,7 @@ pub struct Bounds {
     #[serde(default, skip_serializing_if = "is_default")]
     pub reassignments: u8,
     /// Budget of batches that an idempotent producer sends, retries included. With any, it is the
-    /// only producer, and no record is deleted.
+    /// only producer; but if there are deletions too, another one writes one record.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sends: u8,
     /// How many of the brokers, the last ones, have no replica at the start.
@@ -147,13 +147,25 @@ impl Bounds {
         self.has_fixed_replicas() && self.sends == 0
     }
 
+    /// Whether retries meet deletions. Another producer then writes the value after the idempotent
+    /// one's last, so that logs can diverge. It needs acks=all alone, and no more batches than a
+    /// broker remembers.
+    pub fn has_two_producers(&self) -> bool {
+        self.sends > 0 && self.deletions > 0 && self.records <= 5 && self.acks == [Acks::All]
+    }
+
+    /// How many records come from producers that are not idempotent.
+    pub fn plain_records(&self) -> u8 {
+        if self.sends == 0 { self.records } else { self.has_two_producers().into() }
+    }
+
     /// The controller's election settings.
     pub fn policy(&self) -> Policy {
         Policy { elr: self.elr, unclean: self.unclean }
     }
 
     /// The non-zero budgets that cannot be used: jumps and setbacks need the exact clock, lag
-    /// checks the slow one, and deletions a producer that is not idempotent.
+    /// checks the slow one, and deletions beside retries [two producers](Self::has_two_producers).
     pub fn never_spent(&self) -> impl Iterator<Item = Budget> {
         let never: &[Budget] = match self.clock {
             Clock::Slow => &[Budget::ClockJumps, Budget::ClockSetbacks],
@@ -162,7 +174,7 @@ impl Bounds {
         never
             .iter()
             .copied()
-            .chain((self.sends > 0).then_some(Budget::Deletions))
+            .chain((self.sends > 0 && !self.has_two_producers()).then_some(Budget::Deletions))
             .filter(|budget| self.budget(*budget) > 0)
     }
 

@@ -212,12 +212,15 @@ impl Ghost {
             view.log.get(usize::from(offset)).is_some_and(|record| record.value == value)
         };
         let replicated = held.count_ones() >= u32::from(min_isr);
-        self.dishonest |= !replicated || !acker.iter().any(own);
+        // Of a deleted record the broker has only its memory.
+        let is_deleted = offset < acker[0].log_start && !self.outside_claim();
+        let is_other = is_deleted && self.committed[usize::from(offset)] != Some(value);
+        self.dishonest |= !replicated || !acker.iter().any(own) || is_other;
     }
 
     /// The broker loses the records from `keep` on to a power loss.
     fn power_lost(&mut self, view: &BrokerView, broker: Node, keep: u8) {
-        for (offset, record) in view.log.iter().enumerate().skip(keep.into()) {
+        for (offset, record) in view.log.iter().enumerate().skip(keep.max(view.log_start).into()) {
             if self.committed.get(offset).copied().flatten() == Some(record.value) {
                 let offsets = self.lost.len().max(offset + 1);
                 self.lost.resize(offsets, 0);
@@ -300,6 +303,7 @@ fn affects_ghost(old: &BrokerView, new: &BrokerView) -> bool {
     old.hw != new.hw
         || old.leads() != new.leads()
         || old.log != new.log
+        || old.log_start != new.log_start
         || old.waiting != new.waiting
 }
 

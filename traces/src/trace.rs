@@ -351,7 +351,7 @@ fn check_registrations(bounds: &Bounds, registered: usize) -> Result<(), String>
 }
 
 fn check_values(bounds: &Bounds, named: impl IntoIterator<Item = u8>) -> Result<(), String> {
-    let records = bounds.records;
+    let records = bounds.records + u8::from(bounds.has_two_producers());
     let unknown = named.into_iter().find(|value| !(1..=records).contains(value));
     let error = |value| format!("value {value} is not one of the {records} produced");
     unknown.map_or(Ok(()), |value| Err(error(value)))

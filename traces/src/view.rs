@@ -28,7 +28,7 @@ pub struct BrokerView {
     /// The latest partition epoch it knows.
     pub partition_epoch: u8,
     /// The log, indexed by offset, so its length is the LEO. Entries below `log_start` are `[0,
-    /// 0]`.
+    /// 0]`, or `[0, value]` for a batch that the producer snapshot has.
     pub log: Vec<Record>,
     /// The log start offset.
     #[serde(default, skip_serializing_if = "is_default")]

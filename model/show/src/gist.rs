@@ -87,17 +87,18 @@ fn broker(id: Node, old: &BrokerView, new: &BrokerView, phrases: &mut Vec<String
     if old.life != new.life {
         phrases.push(format!("b{id} {}", life(new.life)));
     }
-    if old.log != new.log {
+    let (before, after) = (crate::text::shown(old), crate::text::shown(new));
+    if before != after {
         let what = if new.life == ProcessState::PowerLost {
             "shrinks to"
-        } else if old.log.starts_with(&new.log) {
+        } else if before.starts_with(&after) {
             "is truncated to"
-        } else if new.log.starts_with(&old.log) {
+        } else if after.starts_with(&before) {
             "grows to"
         } else {
             "becomes"
         };
-        phrases.push(format!("b{id}'s log {what} {}", log(&new.log)));
+        phrases.push(format!("b{id}'s log {what} {}", log(&after)));
     }
     if old.hw != new.hw && new.life == ProcessState::Up {
         phrases.push(format!("b{id}'s HW goes from {} to {}", old.hw, new.hw));

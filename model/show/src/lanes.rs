@@ -31,7 +31,7 @@ pub fn lanes_text(cluster: &ClusterView) -> String {
         let offsets = view.log.len().max(cluster.ghost.committed.len());
         for offset in 0..offsets {
             let record = match view.log.get(offset) {
-                Some(&Record::DELETED) => "deleted".to_owned(),
+                Some(_) if offset < view.log_start.into() => "deleted".to_owned(),
                 Some(Record { epoch, value }) => format!("e{epoch}:{value}"),
                 None => "nothing".to_owned(),
             };
@@ -280,7 +280,7 @@ mod tests {
                 assert!(lines.any(|line| line == head), "{file}: no lane `{head}` in\n{plain}");
                 for (offset, record) in view.log.iter().enumerate() {
                     let Record { epoch, value } = *record;
-                    let (cell, line) = if *record == Record::DELETED {
+                    let (cell, line) = if offset < view.log_start.into() {
                         (vec!["deleted".into()], "deleted".into())
                     } else {
                         (vec![format!("e{epoch}"), value.to_string()], format!("e{epoch}:{value}"))

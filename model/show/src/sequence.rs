@@ -107,7 +107,7 @@ fn state(view: &BrokerView) -> String {
         Role::Leader { epoch, isr, .. } => format!("leads e{epoch} {isr:?}"),
         Role::Follower { epoch, .. } => format!("follows e{epoch}"),
     };
-    escape(&format!("{} hw {} {role}", text::log(&view.log), view.hw))
+    escape(&format!("{} hw {} {role}", text::log(&text::shown(view)), view.hw))
 }
 
 fn arrow(svg: &mut String, sent: &PendingMessage, to: Node, y: usize) {

@@ -20,6 +20,13 @@ pub fn log(records: &[Record]) -> String {
     format!("[{}]", words.join(" "))
 }
 
+/// A broker's log, with every deleted record alike, whether it is in a producer snapshot or not.
+pub(crate) fn shown(view: &BrokerView) -> Vec<Record> {
+    let mut records = view.log.clone();
+    records.iter_mut().take(view.log_start.into()).for_each(|it| *it = Record::DELETED);
+    records
+}
+
 /// The header, each step with its changes, and what a replay must show.
 pub fn trace(trace: &Trace) -> String {
     let h = &trace.header;
@@ -130,8 +137,8 @@ pub fn produce_outcome(response: klog_trace::ClientResponse) -> String {
 }
 
 fn broker_changes(id: Node, old: &BrokerView, new: &BrokerView, lines: &mut Vec<String>) {
-    if old.log != new.log {
-        lines.push(format!("b{id} log {} -> {}", log(&old.log), log(&new.log)));
+    if shown(old) != shown(new) {
+        lines.push(format!("b{id} log {} -> {}", log(&shown(old)), log(&shown(new))));
     }
     let rows = diff(old, new).into_iter().filter(|row| row.field != "log");
     lines.extend(rows.map(|row| format!("b{id} {} {} -> {}", row.field, row.left, row.right)));

@@ -141,15 +141,28 @@ pub fn produce(
 
 /// A8, A9: an idempotent producer's batch. All that the leader knows of that producer is its log.
 pub fn send(actor: &NodeActor, me: Node, broker: &mut BrokerView, value: u8, out: &mut Outbox) {
-    let (rules, next) = (&actor.rules, broker.log.last().map_or(0, |last| last.value));
+    send_among(actor, me, broker, (value, u8::MAX), out);
+}
+
+/// [`send`], where only the values up to `batches` are that producer's.
+pub(crate) fn send_among(
+    actor: &NodeActor,
+    me: Node,
+    broker: &mut BrokerView,
+    (value, batches): (u8, u8),
+    out: &mut Outbox,
+) {
+    let own = || broker.log.iter().map(|it| it.value).filter(|it| (1..=batches).contains(it));
+    let (rules, next) = (&actor.rules, own().next_back().unwrap_or(0));
+    let highest = own().max().unwrap_or(0);
     let admitted = match (&broker.role, broker.known_min_isr(actor.brokers)) {
         (Role::Leader { epoch, isr, .. }, Some(min_isr)) => {
             ((rules.admits)(isr.len(), min_isr) == Admission::Append).then_some(*epoch)
         }
         _ => None,
     };
-    let first = broker.log.iter().position(|record| record.value == value);
-    let first = first.filter(|_| (rules.is_retry)(value - 1, next)).map(|at| at as u8);
+    let first = broker.log.iter().rposition(|record| record.value == value);
+    let first = first.filter(|_| (rules.is_retry)(value - 1, highest)).map(|at| at as u8);
     let response = |error, offset| Event::Answer(ClientResponse { value, error, offset });
     match (admitted, first) {
         (Some(epoch), Some(offset)) if (rules.retry_waits)() => {

@@ -67,6 +67,9 @@ pub const LEFT_OUT: [&str; 9] = [
     "three-power",
 ];
 
+/// Skipped as well: it has no rule of [`Rules`] that `retry` and `deletion` lack.
+pub(super) const ALSO_LEFT_OUT: &str = "retry-deletion";
+
 /// The state limit per search, since a mutant may make the space infinite. Under the correct rules
 /// only [`LARGE`] exceeds it.
 pub const STATES: u64 = 500_000;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use super::evaluate::{Kill, LARGE, LEFT_OUT, Outcome, STATES, Verdict};
+use super::evaluate::{ALSO_LEFT_OUT, Kill, LARGE, LEFT_OUT, Outcome, STATES, Verdict};
 use super::survivors::{Assessment, reason};
 use crate::search::Goal;
 use crate::text::thousands;
@@ -79,12 +79,11 @@ fn weak(verdicts: &[Verdict]) -> String {
 }
 
 fn scope() -> String {
-    let (left, last) = (&LEFT_OUT[..LEFT_OUT.len() - 1], LEFT_OUT[LEFT_OUT.len() - 1]);
     format!(
-        "Explored: each scenario of the standard suite except {} and {last}, up to {} states \
-         each, which none reaches under the correct rules. Mutants not covered there also run in \
-         {LARGE}, which is larger.",
-        left.join(", "),
+        "Explored: each scenario of the standard suite except {} and {ALSO_LEFT_OUT}, up to {} \
+         states each, which none reaches under the correct rules. Mutants not covered there also \
+         run in {LARGE}, which is larger.",
+        LEFT_OUT.join(", "),
         thousands(STATES),
     )
 }

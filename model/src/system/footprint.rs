@@ -104,7 +104,7 @@ impl Partition {
                 Summary { enabling: of_value(&(read, requests), 0), exposed, ..Summary::default() }
             }
             NodeState::Client(client) => {
-                let enabling = (client.produced < self.bounds.records).into();
+                let enabling = (client.produced < self.bounds.plain_records()).into();
                 Summary { enabling, ..Summary::default() }
             }
             NodeState::Broker(b) => {

@@ -19,6 +19,7 @@ use stateright::actor::{Actor, Command, Out};
 use super::footprint;
 use crate::network::{self, InFlight, QueueItem};
 use crate::node::{Client, Event, NodeActor, NodeState, Outbox, id, node};
+use crate::producers::TwoProducers;
 use crate::protocol::Protocol;
 use crate::state::{Budgets, State, StateExt as _, StateView};
 use crate::{broker, controller, symmetry};
@@ -271,7 +272,12 @@ impl System for Partition {
         };
         let me = actor as Node;
         let (mut state, mut out) = (Cow::Borrowed(local), Out::new());
-        self.actor.on_msg(id(me), &mut state, id(src), event, &mut out);
+        if self.bounds.has_two_producers() {
+            let producers = TwoProducers { actor: &self.actor, batches: self.bounds.records };
+            producers.on_event(me, state.to_mut(), src, event, &mut out);
+        } else {
+            self.actor.on_msg(id(me), &mut state, id(src), event, &mut out);
+        }
         self.push_effects(me, out, effects);
         let local = match state {
             Cow::Owned(state) => Some(state),

@@ -14,6 +14,7 @@ use crate::broker::isr;
 use crate::controller;
 use crate::network::{self, InFlight, QueueItem};
 use crate::node::{Event, LastImage};
+use crate::producers;
 use crate::state::{Budgets, State, StateExt};
 
 type PartitionStep<'b, 'a> = Step<'b, 'a, Partition>;
@@ -59,7 +60,7 @@ impl Partition {
             Metadata::OneByOne => unread.min(1),
         };
         (1..=unread).for_each(|records| each(Action::ApplyMetadata { broker: n, records }));
-        let has_more = self.bounds.sends == 0 && state.client().produced < self.bounds.records;
+        let has_more = state.client().produced < self.bounds.plain_records();
         if broker.leads().is_some() && has_more {
             self.bounds.acks.iter().for_each(|&acks| each(Action::Produce { broker: n, acks }));
         }
@@ -97,9 +98,12 @@ impl Partition {
                 Clock::Slow => {}
             }
             if budgets.has(Budget::Sends) {
-                (1..=self.bounds.records).for_each(|value| each(Action::Send { broker: n, value }));
+                let last = producers::last_to_send(broker, self.bounds.records);
+                (1..=last).for_each(|value| each(Action::Send { broker: n, value }));
             }
-            if budgets.has(Budget::Deletions) && self.bounds.sends == 0 {
+            if budgets.has(Budget::Deletions)
+                && (self.bounds.sends == 0 || self.bounds.has_two_producers())
+            {
                 let may_delete = |to: &u8| (self.actor.rules.may_delete)(*to, broker.hw);
                 // A record is not deleted while its produce is delayed.
                 let end = broker.waiting.first().map_or(broker.log.len() as u8, |w| w.offset);

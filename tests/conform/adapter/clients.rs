@@ -20,7 +20,7 @@ use super::{AdapterError, Cluster, PARTITION, StepOutput, Storage, TOPIC, TOPIC_
 const TIMEOUT_MS: i32 = 0;
 
 /// That of the idempotent producer.
-const PRODUCER_ID: i64 = 7;
+pub(super) const PRODUCER_ID: i64 = 7;
 
 /// An id that no other request uses.
 const REQUEST: RequestId = RequestId(u64::MAX);
@@ -48,7 +48,7 @@ impl<D: Storage> Cluster<D> {
         output: &mut StepOutput,
     ) -> Result<(), AdapterError> {
         self.budget.check_produce(self.clients.produced(), acks)?;
-        let value = to_u8("value", self.clients.next_value)?;
+        let value = to_u8("value", self.budget.sequenced_values() + self.clients.next_value)?;
         let is_appended = self.request(broker, (value, acks, None), output)?;
         // A rejected value is reused.
         self.clients.next_value += u16::from(is_appended);

@@ -424,11 +424,16 @@ impl Budget {
         (1..=self.bounds.records).contains(&value).then_some(()).ok_or_else(beyond)
     }
 
+    /// The values up to this one are the idempotent producer's.
+    pub fn sequenced_values(&self) -> u16 {
+        if self.bounds.sends > 0 { self.bounds.records.into() } else { 0 }
+    }
+
     /// Checks that the bounds allow one more record with these acks.
     pub fn check_produce(&self, produced: u16, acks: Acks) -> Result<(), AdapterError> {
-        if self.bounds.sends > 0 {
+        if self.bounds.sends > 0 && !self.bounds.has_two_producers() {
             Err(AdapterError::not_enabled("the header's bounds have only an idempotent producer"))
-        } else if produced >= u16::from(self.bounds.records) {
+        } else if produced >= u16::from(self.bounds.plain_records()) {
             Err(AdapterError::not_enabled(
                 "all records of the header's bounds are already produced",
             ))

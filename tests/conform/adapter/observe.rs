@@ -27,6 +27,7 @@ use klog_trace::view::{self, BrokerState as State, PendingFlush, Session};
 use klog_trace::{BrokerView, ControllerView, EpochStart, Message, ProcessState, Record, Role};
 
 use super::broker::Caching;
+use super::clients::PRODUCER_ID;
 use super::{AdapterError, Cluster, PARTITION, Storage, TOPIC, TOPIC_ID};
 
 impl<D: Storage> Cluster<D> {
@@ -113,10 +114,14 @@ pub(super) fn flushing<D: Disk>(
     running.map(|(upto, uncut)| Ok(PendingFlush { upto, uncut: offset(uncut)? })).transpose()
 }
 
-/// Every record on disk, preceded by placeholders for those below the log start.
+/// Every record on disk, preceded by placeholders for those below the log start. That of a batch in
+/// the producer snapshot has its value.
 fn log<D: Disk>(node: &Node<D>) -> Result<Vec<Record>, AdapterError> {
     let log = node.log();
     let mut records = vec![Record::DELETED; offset(log.start())?.into()];
+    for (at, sequence) in log.deleted_batches(PRODUCER_ID)? {
+        records[at.0 as usize].value = to_u8("value", sequence + 1)?;
+    }
     let mut first_error = None;
     log.for_each_record(log.start(), log.leo(), |leader_epoch, found| {
         match record(leader_epoch, found) {

@@ -36,7 +36,7 @@ fn a_bounded_screen_fits_and_claims_nothing() {
         assert!(!ran.out.contains(claim), "{claim}: {}", ran.out);
     }
     assert!(
-        ran.out.contains(" 0 of 39 scenarios") && ran.out.contains("  faults  So far, with"),
+        ran.out.contains(" 0 of 40 scenarios") && ran.out.contains("  faults  So far, with"),
         "{}",
         ran.out
     );

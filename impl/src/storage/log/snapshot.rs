@@ -62,6 +62,15 @@ impl<D: Disk> Log<D> {
         Ok((self.start, Vec::new()))
     }
 
+    /// The deleted batches of this producer whose retry would be recognised: the offset and the
+    /// sequence of the last record of each.
+    pub fn deleted_batches(&self, producer: i64) -> Result<Vec<(Offset, i32)>, LogError> {
+        let own = self.snapshot()?.1.into_iter().filter(|entry| entry[0] == producer);
+        let lasts =
+            own.map(|[_, _, sequence, offset, ..]| (Offset(offset as u64), sequence as i32));
+        Ok(lasts.filter(|last| last.0 < self.start).collect())
+    }
+
     /// The entries of the last snapshot, which Kafka writes when it shuts down.
     pub(crate) fn newest_snapshot(&self) -> Result<Vec<Entry>, LogError> {
         let Some(name) = self.companions.iter().max_by_key(|name| offset_of(name)) else {

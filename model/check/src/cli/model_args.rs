@@ -329,7 +329,9 @@ impl ModelArgs {
 fn validate_clock(bounds: &Bounds) -> Result<(), UsageError> {
     let Some(budget) = bounds.never_spent().next() else { return Ok(()) };
     if budget == trace::Budget::Deletions {
-        return Err("the model deletes no record of an idempotent producer; use --sends 0".into());
+        return Err("retries meet deletions only with --acks all and at most 5 records; \
+                    use these, or use --sends 0"
+            .into());
     }
     let (clock, remedy) = match bounds.clock {
         trace::Clock::Slow => ("a slow", "add --clock exact"),

@@ -340,7 +340,7 @@ impl Canvas<'_> {
     fn log(&mut self, node: Node, y: usize) {
         let view = self.scene.view.broker(node);
         let (leo, hw) = (view.log.len(), hw(view));
-        for (offset, record) in view.log.iter().enumerate() {
+        for (offset, record) in crate::text::shown(view).iter().enumerate() {
             self.record(node, offset, *record, y + 7);
         }
         let marks = marks(self.scene, node);

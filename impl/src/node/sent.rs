@@ -123,7 +123,7 @@ impl<D: Disk> Node<D> {
                     out.push(self.ask_for_start(to, request));
                     return Ok(());
                 }
-                let corruption = answers[0].corruption.clone();
+                let corruption = answers[0].corruption;
                 self.round(now_ms, out, |shard, round| shard.fetched(to, answers, frame, round));
                 corruption.map_or(Ok(()), |(position, error)| {
                     Err(NodeError::CorruptBatch { peer, position, error })

@@ -53,8 +53,11 @@ impl Catalog for Cluster<'_> {
         };
         let found = found.filter(|topic| topic.partition(index).is_some());
         let topic = found.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let (shard, id) = (shared.shard_of(topic, index), (topic.id, index));
-        Ok(Route { shard, id, config: &topic.config })
+        Ok(Route {
+            shard: shared.shard_of(topic, index),
+            id: (topic.id, index),
+            config: &topic.config,
+        })
     }
 }
 

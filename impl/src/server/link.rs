@@ -39,13 +39,13 @@ impl Link {
     /// The responses go to the shard with this number.
     pub fn start(
         shared: &Arc<Shared>,
-        shard: usize,
+        number: usize,
         leader: BrokerId,
     ) -> Result<Self, ServerError> {
         let (state, filled) = Default::default();
         let queue = Arc::new(Queue { shared: shared.clone(), state, filled });
         let task = Task { leader, queue: queue.clone(), reader: None, sent: 0, has_said: false };
-        shared.spawn("fetcher", task.run(shard))?;
+        shared.spawn("fetcher", task.run(number))?;
         Ok(Self(queue))
     }
 

@@ -147,19 +147,19 @@ impl Process {
 /// to become active may be committed after its resignation, so it resigns until all shards agree.
 async fn stop_shards(shared: &Shared, epoch: BrokerEpoch) -> (bool, Vec<Hosted<FsDisk>>) {
     let (mut has_resigned, mut hosted) = (session::resign(shared, epoch).await, Vec::new());
-    let mut shard = 0;
-    while shard < shared.settings.shards {
+    let mut number = 0;
+    while number < shared.settings.shards {
         let (reply, replied) = oneshot::channel();
-        shared.send(shard, Mail::Stop { has_resigned, reply });
+        shared.send(number, Mail::Stop { has_resigned, reply });
         match replied.await {
             Ok(None) => has_resigned = session::resign(shared, epoch).await,
             Ok(Some(some)) => {
                 hosted.extend(some);
-                shard += 1;
+                number += 1;
             }
             // The task of a shard that has failed says why a moment later.
             Err(_) if shared.failure().is_none() => shared.host.sleep(session::TICK).await,
-            Err(_) => shard += 1,
+            Err(_) => number += 1,
         }
     }
     (has_resigned, hosted)

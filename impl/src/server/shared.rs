@@ -272,6 +272,8 @@ impl Shared {
 
     pub fn close_connections(&self) {
         let all: Vec<_> = lock(&self.connections).values().cloned().collect();
-        all.iter().for_each(|it| it.close());
+        for connection in all {
+            connection.close();
+        }
     }
 }

@@ -197,7 +197,7 @@ impl Worker {
             }
             Mail::Cleaned(id) => self.end_cleaning(id, round).await,
             Mail::Report(reply) => {
-                drop(reply.send(self.shard.all().map(|it| it.report()).collect()))
+                drop(reply.send(self.shard.all().map(|it| it.report()).collect()));
             }
             Mail::Stop { has_resigned: true, reply } if self.is_active() => drop(reply.send(None)),
             Mail::Stop { reply, .. } => drop(reply.send(Some(self.stop(round).await?))),
@@ -223,9 +223,8 @@ impl Worker {
 
     async fn end_round(&mut self, round: &mut Round<'_>) -> Result<(), ServerError> {
         let shared = self.common.shared.clone();
-        let shares = self.shard.shares(round);
-        let (followers, consumers): (Vec<_>, _) =
-            shares.into_iter().partition(|it| it.is_followers);
+        let news = self.shard.shares(round);
+        let (followers, consumers): (Vec<_>, _) = news.into_iter().partition(|it| it.is_followers);
         let mut post = Post { shared: &shared, to: BTreeMap::new() };
         post.share(followers);
         post.send();
@@ -256,7 +255,9 @@ impl Worker {
                     post.add(ticket, |exchange| exchange.fill(place, outcome));
                 }
                 Output::Reply(call, reply) => {
-                    drop(self.callers.remove(&call).map(|caller| caller.send(*reply)));
+                    if let Some(caller) = self.callers.remove(&call) {
+                        drop(caller.send(*reply));
+                    }
                 }
                 Output::Fetch(to, id, fetch) => fetches.entry(to).or_default().push((id, fetch)),
                 Output::Proposal(proposal) => proposals.push(proposal),

@@ -51,8 +51,8 @@ impl Disk {
         let recover = |log: &Log| {
             let Offsets { leo, flushed, .. } = log.offsets;
             let flushed = flushed.min(last.offsets.flushed);
-            let least = if ending == Ending::PowerLoss { flushed } else { written };
-            let keep = restored.log.leo.max(least).min(leo);
+            let floor = if ending == Ending::PowerLoss { flushed } else { written };
+            let keep = restored.log.leo.max(floor).min(leo);
             let checkpoint = restored.log.hw.min(self.highest_hw);
             (recovered(id, log.clone(), ending, keep, checkpoint), keep < written)
         };

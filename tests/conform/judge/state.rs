@@ -111,7 +111,9 @@ impl State {
         window.broker_epochs.small(self.broker_epoch);
         window.partition_epochs.small(standing.partition_epoch);
         standing.role.epoch().map(|it| window.epochs.small(it));
-        shown.iter().for_each(|at| _ = window.entry(self.log.epochs[*at]));
+        for at in shown {
+            window.entry(self.log.epochs[*at]);
+        }
         let followers = self.followers.iter().flat_map(|it| [it.leo, it.leader_leo_at_fetch]);
         followers.flatten().chain([start, leo, hw]).for_each(|it| _ = window.offsets.small(it));
         match &standing.role {

@@ -79,6 +79,9 @@ struct Tasks {
     rng: SplitMix64,
 }
 
+/// A task that is taken out to be polled, with its id and its process.
+type Drawn = (u64, Arc<Life>, (Task, Waker));
+
 struct Slot {
     name: &'static str,
     life: Arc<Life>,
@@ -201,7 +204,7 @@ impl Executor {
     }
 
     /// Takes out a task that can run, and lets time pass until there is one.
-    fn draw(&self) -> Result<(u64, Arc<Life>, (Task, Waker)), String> {
+    fn draw(&self) -> Result<Drawn, String> {
         let Tasks { all, ready, polls_at_once, rng, .. } = &mut *lock(&self.tasks);
         loop {
             for id in lock(&self.woken).drain(..) {

@@ -43,9 +43,9 @@ pub struct Outcome {
 /// Runs a plan. A healed cluster has `patience` to recover, besides the brokers' own timeouts. An
 /// error is never a broker's fault.
 pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
-    let (world, stage) = (World::new(plan.stage.seed), &plan.stage);
-    let (machine, settings) = (world.boot(0), stage.settings_of(1)?);
-    let cluster = Cluster::new(world.clone(), machine.clone(), stage.clone());
+    let world = World::new(plan.stage.seed);
+    let (machine, settings) = (world.boot(0), plan.stage.settings_of(1)?);
+    let cluster = Cluster::new(world.clone(), machine.clone(), plan.stage.clone());
     let patience = patience + settings.lag_max + settings.fetch_timeout;
     let clients = Arc::new(OnceLock::new());
     let run = Run {
@@ -56,8 +56,9 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
     };
     cluster.start()?;
     let failures = plan.failures.clone();
-    let ran =
-        world.run(&machine, async move { run.cluster.unless_one_fails(run.go(failures)).await });
+    let ran = world.run(&machine, async move {
+        run.cluster.unless_one_fails(Box::pin(run.go(failures))).await
+    });
     let has_panicked = matches!(machine.life.fate.get(), Some(Fate::Panic(_)));
     let (simulated, digest) = (world.now(), world.executor.digest());
     world.close();
@@ -128,7 +129,7 @@ fn records_cut(logs: &[ProcessLog]) -> u64 {
                 _ => continue,
             };
             if let Some((before, true)) = ends.insert((log.broker, of), (end, false)) {
-                cut += u64::try_from(before - end).unwrap_or(0);
+                cut += before.saturating_sub(end);
             }
         }
         let own = ends.iter_mut().filter(|it| it.0.0 == log.broker);

@@ -74,7 +74,9 @@ impl Worker {
                 if known.is_none_or(|known| known.image() != image) {
                     hosted.step(Input::Metadata { now_ms, image }, round);
                 }
-                known.iter().for_each(|known| shared.of_change(topic, id.1, known, controller));
+                if let Some(known) = known {
+                    shared.of_change(topic, id.1, known, controller);
+                }
             }
             if !has_replica(controller) && known.is_none_or(has_replica) {
                 let why = "has no replica any more, and has deleted its log";

@@ -32,7 +32,8 @@ pub struct Simulation<'a> {
 pub struct Simulated {
     #[serde(flatten)]
     pub ran: Ran,
-    simulated_seconds: f64,
+    #[serde(rename = "simulated_seconds")]
+    duration: f64,
     digest: String,
     #[serde(skip)]
     tally: BTreeMap<&'static str, u64>,
@@ -111,7 +112,7 @@ impl<'a> Simulation<'a> {
         let folder = is_kept(&outcome.report).then(|| self.keep(seed, &outcome)).transpose()?;
         let simulated = Simulated {
             ran: Ran { seed, brokers, report: outcome.report.clone(), folder },
-            simulated_seconds: outcome.simulated.as_secs_f64(),
+            duration: outcome.simulated.as_secs_f64(),
             digest: format!("{:016x}", outcome.digest),
             tally: outcome.tally.clone(),
             seconds,
@@ -135,7 +136,7 @@ impl<'a> Simulation<'a> {
             it.tally.iter().for_each(|(name, count)| *tally.entry(*name).or_default() += count);
         }
         let exit = if all.iter().all(|it| it.ran.report.findings.is_empty()) { 0 } else { DIFFERS };
-        let simulated: f64 = all.iter().map(|it| it.simulated_seconds).sum();
+        let simulated: f64 = all.iter().map(|it| it.duration).sum();
         let speed = simulated / all.iter().map(|it| it.seconds).sum::<f64>();
         let written = match self.args.format {
             Format::Human => {

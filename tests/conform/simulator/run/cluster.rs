@@ -164,7 +164,7 @@ impl State {
 
 impl Cluster {
     pub fn new(world: Arc<World>, host: Arc<dyn Host>, stage: Stage) -> Arc<Self> {
-        let state = State {
+        let first = State {
             seats: (0..stage.brokers).map(|_| Seat::default()).collect(),
             claim: Claim::new(stage.work.lowest_min_isr()),
             counts: Counts::default(),
@@ -177,7 +177,7 @@ impl Cluster {
             newest: Arc::default(),
         };
         let (cues, released) = (Arc::default(), Notify::new());
-        Arc::new(Self { world, host, stage, cues, released, state: Mutex::new(state) })
+        Arc::new(Self { world, host, stage, cues, released, state: Mutex::new(first) })
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {

@@ -45,7 +45,7 @@ pub async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, 
     }
     cluster.state().last_hit = brokers[0];
     cluster.state().claim.in_place += 1;
-    for (broker, hurt) in brokers.iter().flat_map(|broker| Some(*broker).zip(hurt)) {
+    for (broker, hurt) in brokers.iter().filter_map(|broker| Some(*broker).zip(hurt)) {
         cluster.state().claim.hold(broker, hurt);
     }
     let blow = Blow { cluster: &cluster, what, time };
@@ -62,9 +62,13 @@ pub async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, 
         if let Some(words) = blow.words() {
             cluster.note(format!("{}: {words}", names(&brokers)));
         }
-        brokers.iter().for_each(|broker| blow.strike(*broker));
+        for broker in &brokers {
+            blow.strike(*broker);
+        }
         lasts.await;
-        brokers.iter().for_each(|broker| blow.undo(*broker));
+        for broker in &brokers {
+            blow.undo(*broker);
+        }
     }
     if host.now() > end && !blow.keeps_down() && !matches!(blow.what, What::Lead | What::EndSession)
     {
@@ -221,7 +225,7 @@ impl Blow<'_> {
             }
             What::StallThreads { ms } => life.stall.store(MS * u64::from(ms), Relaxed),
             What::StepClock { ms } => {
-                world.clock_errors[usize::from(broker)].store(ms.into(), Relaxed)
+                world.clock_errors[usize::from(broker)].store(ms.into(), Relaxed);
             }
             What::EndSession => {
                 let image = cluster.state().metadata().brokers().get(&id(broker)).copied();

@@ -31,10 +31,10 @@ fn more_bytes_than_a_buffer_holds_arrive_in_order_and_then_the_end() {
     for seed in 0..6 {
         let sent = bytes.clone();
         let got = in_world(seed, |world, host| async move {
-            let (server, [caller, called]) = connected(&world, &*host).await;
-            let (mut got, taken) = (vec![0; sent.len()], called.try_write(&sent));
+            let (server, [caller, accepted]) = connected(&world, &*host).await;
+            let (mut got, taken) = (vec![0; sent.len()], accepted.try_write(&sent));
             assert!(taken < sent.len());
-            spawn(&server, async move { called.write_all(&sent[taken..]).await.expect("room") });
+            spawn(&server, async move { accepted.write_all(&sent[taken..]).await.expect("room") });
             caller.read_exact(&mut got).await.expect("all bytes");
             (got, read(&*host, &*caller).await)
         });
@@ -67,14 +67,14 @@ fn a_kill_is_noticed_at_once_and_a_power_loss_when_the_machine_is_back() {
 fn a_cut_of_one_direction_leaves_the_other() {
     let across = |harm| {
         in_world(0, |world, host| async move {
-            let (_server, [caller, called]) = connected(&world, &*host).await;
+            let (_server, [caller, accepted]) = connected(&world, &*host).await;
             let cut =
                 world.network().cut(Cut { applies: Box::new(|_, side| side == CALLER), harm });
             caller.try_write(b"!");
-            called.try_write(b"!");
-            let (back, forth) = (read(&*host, &*caller).await, read(&*host, &*called).await);
+            accepted.try_write(b"!");
+            let (back, forth) = (read(&*host, &*caller).await, read(&*host, &*accepted).await);
             world.network().heal(cut);
-            [back, forth, read(&*host, &*called).await]
+            [back, forth, read(&*host, &*accepted).await]
         })
     };
     let (byte, reset) = (Some(Ok(1)), Some(Err(ErrorKind::ConnectionReset)));

@@ -136,7 +136,9 @@ fn a_run_of_real_processes_that_compact_and_reassign_is_accepted_only_if_their_l
     assert!(allowed.acknowledged > 0 && allowed.lost == 0, "{allowed:?}");
     let without = |is_it: fn(&Event) -> bool| {
         let mut logs = read_logs(&logs);
-        logs.iter_mut().for_each(|log| log.events.retain(|it| !is_it(it)));
+        for log in &mut logs {
+            log.events.retain(|it| !is_it(it));
+        }
         match judge_in_memory(&logs) {
             Err(JudgeError::Refused(finding)) => finding.what,
             other => panic!("{other:?}"),

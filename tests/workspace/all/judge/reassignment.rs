@@ -171,7 +171,9 @@ fn the_loss_of_every_disk_is_counted() {
     let mut shell = Shell::new();
     shell.controller = shell.controller.clone().with_unclean_election(UncleanElection::Allowed);
     shell.commit(LEADER, &[FOLLOWER, THIRD]);
-    BROKERS.into_iter().for_each(|id| lose_disk(&mut shell, id, true));
+    for id in BROKERS {
+        lose_disk(&mut shell, id, true);
+    }
     shell.unfence(LEADER);
     let allowed = shell.verdict().unwrap();
     assert_eq!((allowed.acknowledged, allowed.lost), (1, 1));

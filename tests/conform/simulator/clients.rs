@@ -121,8 +121,13 @@ impl Clients {
     /// While only the brokers of `core` are healthy, each partition and group for which they are
     /// enough must take a write with acks=all, and serve it. A finding is also kept for the end.
     pub async fn serves(&self, core: &[u8], patience: Duration) -> Result<(), Finding> {
+        self.relenting(Box::pin(self.probe(patience, |it| it.served_by(core.to_vec())))).await
+    }
+
+    /// If this takes long, the clients pause until it ends: overload is no stall.
+    pub async fn relenting<T>(&self, wait: impl Future<Output = T>) -> T {
         *lock(&self.scene.probed_since) = Some(self.scene.host.now());
-        let result = self.probe(patience, |it| it.served_by(core.to_vec())).await;
+        let result = wait.await;
         *lock(&self.scene.probed_since) = None;
         result
     }

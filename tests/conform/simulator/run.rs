@@ -162,7 +162,11 @@ impl Run {
         self.slow_down(stage.slow_disks.filter(|it| !it.from_the_start));
         self.suffer(clients, failures, millis(stage.ms)).await;
         cluster.note("the failures end".to_owned());
-        let mut is_live = self.recovers("not-healed").await;
+        // On slow disks a follower may copy less than the producers write.
+        let mut is_live = match stage.slow_disks {
+            Some(_) => clients.relenting(self.recovers("not-healed")).await,
+            None => self.recovers("not-healed").await,
+        };
         if let Some(SlowDisks { flush_ms, .. }) = stage.slow_disks {
             let all: Vec<_> = cluster.brokers().collect();
             is_live = is_live && clients.serves(&all, self.patience).await.is_ok();

@@ -86,6 +86,9 @@ impl<D: Disk> Node<D> {
         };
         let split = door.split(asked, &request, frame);
         let (exchange, mut work) = split.ok_or(NodeError::Misplaced { peer, api })?;
+        if exchange.shape.len() > MAX_PARTITIONS {
+            return Err(NodeError::TooMany { peer, count: exchange.shape.len() });
+        }
         let Some((_, work)) = work.pop() else {
             self.respond(peer, exchange, out);
             return Ok(());

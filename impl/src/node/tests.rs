@@ -314,6 +314,17 @@ fn a_request_may_name_at_most_a_thousand_partitions() {
 }
 
 #[test]
+fn a_topic_without_partitions_counts_as_one() {
+    let (mut pair, _) = pair();
+    let topics = vec![wire::ProduceTopic { name: "bills", partitions: Vec::new() }; 1001];
+    let request = ProduceRequest { transactional_id: None, acks: 1, timeout_ms: 0, topics };
+    let mut frame = Vec::new();
+    wire::encode_request(&mut frame, CorrelationId(1), None, &request);
+    let result = pair[0].receive(CLIENT, Direction::Request, &frame, NOW, &mut Vec::new());
+    assert!(matches!(result, Err(NodeError::TooMany { count: 1001, .. })), "{result:?}");
+}
+
+#[test]
 fn acks_0_gets_no_response_and_an_error_closes_the_connection() {
     let (mut pair, _) = pair();
     assert_eq!(produce(&mut pair[0], 0, "x"), []);

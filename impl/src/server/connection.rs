@@ -30,6 +30,9 @@ const FREE_BYTES: usize = 64 << 10;
 /// A frame beyond this gets only half of `queued.max.request.bytes`.
 const ORDINARY_BYTES: usize = 2 << 20;
 
+/// The most bytes of topic names in a request. Its response repeats them, and must fit in a frame.
+const MAX_NAME_BYTES: usize = 4 << 20;
+
 pub struct Connection<'a> {
     pub shared: &'a Shared,
     pub number: u64,
@@ -162,6 +165,9 @@ impl Connection<'_> {
 
     fn hand_on(&self, split: Split, frame: &Arc<Frame>, arrival: Arrival) -> io::Result<()> {
         let (exchange, work) = split;
+        if exchange.shape.iter().map(|topic| topic.0.len()).sum::<usize>() > MAX_NAME_BYTES {
+            return Err(invalid(format!("topic names of more than {MAX_NAME_BYTES} bytes")));
+        }
         let name = match exchange.is_followers() {
             Some(true) => "FetchFollower",
             Some(false) => "FetchConsumer",

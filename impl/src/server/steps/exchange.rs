@@ -37,7 +37,7 @@ pub enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Exchange {
     pub asked: Asked,
-    shape: Shape,
+    pub shape: Shape,
     /// The outcomes that are to come, or the shards that have not had their first look at a fetch.
     missing: usize,
     results: Results,

@@ -14,7 +14,7 @@ use super::exporter;
 use super::frames::lock;
 use super::responses::Responses;
 use super::settings::{Endpoint, Listener, Settings};
-use super::shared::Shared;
+use super::shared::{Mail, Shared};
 use crate::security::scram::Users;
 
 /// Each port with its listener; that of the metrics has none.
@@ -36,8 +36,10 @@ struct Listed {
 
 impl Drop for Listed {
     fn drop(&mut self) {
-        lock(&self.gate.shared.connections).remove(&self.number);
-        self.gate.shared.metrics.connections.dec();
+        let shared = &self.gate.shared;
+        lock(&shared.connections).remove(&self.number);
+        shared.metrics.connections.dec();
+        (0..shared.settings.shards).for_each(|it| _ = shared.send(it, Mail::Gone(self.number)));
         self.responses.close();
     }
 }

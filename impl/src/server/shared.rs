@@ -37,6 +37,8 @@ pub enum Mail {
     /// The metadata has changed.
     Metadata,
     Work(Ticket, Work, Arc<Frame>),
+    /// The connection with this number has gone.
+    Gone(u64),
     Group(PartitionId, Box<Question>, oneshot::Sender<groups::Outcome>),
     /// A leader's response. The shard drops the sender when it has sent the fetches that follow.
     Fetched(BrokerId, Vec<Answer>, Vec<u8>, oneshot::Sender<()>),

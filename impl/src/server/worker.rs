@@ -176,6 +176,7 @@ impl Worker {
         match mail {
             Mail::Metadata if !self.has_stopped => self.apply_metadata(round).await?,
             Mail::Work(ticket, work, frame) => self.shard.take(ticket, work, &frame.bytes, round),
+            Mail::Gone(connection) => self.shard.forget(connection),
             Mail::Group(id, question, caller) => {
                 self.calls += 1;
                 self.callers.insert(self.calls, caller);

@@ -132,6 +132,12 @@ impl Fetches {
         }
     }
 
+    /// Drops the fetch of a connection that has gone.
+    pub fn forget(&mut self, connection: u64) {
+        self.by_connection.remove(&connection);
+        self.changed.remove(&connection);
+    }
+
     /// When [`Self::shares`] may next end a wait.
     pub fn due_ms(&self) -> Option<i64> {
         self.due_ms
@@ -167,4 +173,24 @@ impl Fetches {
 /// The fetch with this ticket, unless it has ended.
 fn open(all: &mut BTreeMap<u64, Fetch>, ticket: Ticket) -> Option<&mut Fetch> {
     all.get_mut(&ticket.connection).filter(|it| it.ticket == ticket)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fetch_waits_until_its_deadline_unless_its_connection_has_gone() {
+        let wait = Wait { is_followers: false, min_bytes: 1, max_bytes: 1, max_ms: 100 };
+        let mut fetches = Fetches::default();
+        for connection in 0..2 {
+            fetches.begin(Ticket { connection, request: 0 }, wait, 0);
+        }
+        assert!(fetches.shares(0).iter().all(|it| it.is_first && !it.is_last));
+        fetches.forget(0);
+        assert!(fetches.shares(99).is_empty());
+        let ended = fetches.shares(100);
+        assert!(matches!(ended[..], [Share { ticket: Ticket { connection: 1, .. }, .. }]));
+        assert_eq!(fetches, Fetches::default());
+    }
 }

@@ -160,6 +160,11 @@ impl<D: Disk> Shard<D> {
         hosted
     }
 
+    /// A connection has gone, so its fetch waits no more.
+    pub fn forget(&mut self, connection: u64) {
+        self.fetches.forget(connection);
+    }
+
     /// Takes a leader's response, which is in `frame`.
     pub fn fetched(
         &mut self,

@@ -126,8 +126,12 @@ impl Worker {
             let mut round = begin_round(&shared);
             match self.round(first, &mut inbox, &mut round).await {
                 Ok(ControlFlow::Continue(())) => {}
-                Ok(ControlFlow::Break(())) => return Ok(()),
+                Ok(ControlFlow::Break(())) => {
+                    self.cancel_cleaning(|_| true).await;
+                    return Ok(());
+                }
                 Err(failure) => {
+                    self.cancel_cleaning(|_| true).await;
                     self.abandon(round);
                     return Err(failure);
                 }

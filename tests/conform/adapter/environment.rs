@@ -502,7 +502,11 @@ mod tests {
             assert!(matches!(budget.spend(action), Err(AdapterError::NotEnabled(_))), "{action}");
         }
         assert_eq!(budget.spend(Action::Restart { broker }), Ok(()), "recovery is free");
-        assert!(budget.check_produce(0, Acks::All).is_err() && budget.check_send(3).is_err());
+        assert!(budget.check_send(3).is_err());
+        assert_eq!(budget.check_produce(0, Acks::All), Ok(()), "deletions bring a second producer");
+        assert!(budget.check_produce(1, Acks::All).is_err(), "it writes one record");
+        let budget = Budget::of(&Bounds { deletions: 0, ..bounds.clone() });
+        assert!(budget.check_produce(0, Acks::All).is_err(), "the idempotent one is alone");
         let budget = Budget::of(&Bounds { sends: 0, ..bounds });
         assert_eq!(budget.check_produce(1, Acks::All), Ok(()));
         assert!(budget.check_produce(2, Acks::All).is_err(), "both records are produced");

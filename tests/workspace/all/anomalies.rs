@@ -116,7 +116,7 @@ fn clients_of_model_and_code_see_the_same() {
         }
         broken += usize::from(!model.is_empty());
     }
-    assert_eq!(broken, 6, "a trace ends where a property breaks, mostly before clients notice");
+    assert_eq!(broken, 7, "a trace ends where a property breaks, mostly before clients notice");
 }
 
 #[test]

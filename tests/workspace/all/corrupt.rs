@@ -267,7 +267,12 @@ fn more_records_than_the_bounds_allow_are_refused() {
         };
         let steps: Vec<usize> = trace.steps.iter().filter(appended).map(|s| s.step).collect();
         for (left, &step) in (0..).zip(&steps) {
-            trace.header.bounds.records = left;
+            if trace.header.bounds.has_two_producers() {
+                // `records` are the idempotent producer's, and the other comes with the deletions.
+                trace.header.bounds.deletions = 0;
+            } else {
+                trace.header.bounds.records = left;
+            }
             let failure = failure_of(&trace);
             assert!(matches!(failure.why, FailureKind::NotEnabled(_)), "{}", failure.headline());
             assert!(failure.step <= step, "{}", named.name);

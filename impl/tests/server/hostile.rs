@@ -3,6 +3,7 @@
 use std::io::Write as _;
 use std::time::Duration;
 
+use klog::wire::{ProduceRequest, ProduceTopic};
 use tempfile::tempdir;
 
 use crate::support::{Client, Process, TOPIC, alone, eventually, klog};
@@ -77,6 +78,20 @@ fn a_thousand_idle_connections_garbage_half_frames_and_huge_lengths() {
         "peak MiB: {at_start} at the start, {with_idle} with idle connections, {at_last} at last"
     );
     assert!(with_idle < at_start + 200 && at_last < with_idle + 256, "{with_idle}, {at_last}");
+}
+
+/// A response repeats the names, so it would not fit in a frame.
+#[test]
+fn megabytes_of_topic_names_close_only_that_connection() {
+    let dir = tempdir().unwrap();
+    let (_broker, address) = serve(dir.path(), "");
+    assert_eq!(klog(dir.path(), &["topic", "create", TOPIC, "--bootstrap-server", &address]).0, 0);
+    let name = "x".repeat(30_000);
+    let topics = vec![ProduceTopic { name: &name, partitions: Vec::new() }; 200];
+    let mut sender = Client::to(&address);
+    sender.send(9, &ProduceRequest { transactional_id: None, acks: 1, timeout_ms: 0, topics });
+    assert!(sender.is_closed());
+    assert_eq!(Client::to(&address).produce(0, "small"), Ok(0));
 }
 
 #[test]

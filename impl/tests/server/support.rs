@@ -135,7 +135,7 @@ impl Client {
         Self::to(&self.stream.peer_addr().unwrap().to_string())
     }
 
-    fn send<'a>(&mut self, version: i16, request: &impl wire::RequestMessage<'a>) {
+    pub fn send<'a>(&mut self, version: i16, request: &impl wire::RequestMessage<'a>) {
         let mut bytes = Vec::new();
         self.sent += 1;
         self.awaited.push_back(self.sent);

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::log::Log;
+use crate::server::settings::{Cleanup, TopicConfig};
 
 const PRODUCER: i64 = 7;
 
@@ -168,4 +169,19 @@ fn a_log_ends_where_it_is_truncated_even_within_a_batch() {
         let bases: Vec<u64> = batches.iter().map(|it| it.base.0).collect();
         assert_eq!(bases, if start == 0 { vec![0, 4] } else { vec![4] }, "{start}");
     }
+}
+
+#[test]
+fn a_cleaning_is_not_given_segments_that_its_round_deletes() {
+    let mut pair = Pair::with(&batch_of(1));
+    let (cleanup, usual) = (Cleanup::Compact, TopicConfig::default());
+    let config = TopicConfig { cleanup, segment_bytes: 1, dirty_ratio: 0, ..usual };
+    pair.node(1).hosted_mut().configure(config);
+    assert_eq!([(); 3].map(|()| pair.write(&batch_of(1))), [1, 2, 3]);
+    pair.replicate();
+    let hosted = pair.node(1).hosted_mut();
+    hosted.step(Input::AdvanceLogStart { to: Offset(1) }, &round_at(NOW));
+    let order = hosted.plan_cleaning(NOW, true, 1 << 20).expect("a cleaning is due");
+    hosted.delete_segments();
+    assert_eq!(order.disk.list().unwrap(), hosted.log().disk().list().unwrap());
 }

@@ -82,6 +82,8 @@ impl<D: Disk> Hosted<D> {
     where
         D: Clone,
     {
+        // The round's end would delete them under the cleaner.
+        self.delete_segments();
         self.roll_if_due(wall_ms);
         let (Partition { log, producers, replica, .. }, config) = (&self.partition, self.config);
         let expires_ms = is_whole.then_some(wall_ms);

@@ -99,6 +99,7 @@ impl<D: Disk> Log<D> {
         if survey.intent.is_some() {
             log.note_truncation(leo)?;
         }
+        let producers = if leo < start { log.snapshot_at(start)? } else { None };
         if is_cut {
             log.truncate_companions()?;
         }
@@ -108,6 +109,10 @@ impl<D: Disk> Log<D> {
         if leo < start {
             // D5: only deleted records survived.
             log.truncate_fully(start)?;
+        }
+        if let Some(entries) = producers {
+            // G4: the deleted batches were committed, whatever has become of their bytes.
+            log.store_snapshot(start, &entries)?;
         }
         log.repair_epochs(&survey, &mut recovery)?;
         if survey.intent.is_some()

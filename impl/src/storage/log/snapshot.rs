@@ -62,6 +62,14 @@ impl<D: Disk> Log<D> {
         Ok((self.start, Vec::new()))
     }
 
+    /// The entries of the snapshot at this offset, if there is a whole one.
+    pub(super) fn snapshot_at(&self, at: Offset) -> Result<Option<Vec<Entry>>, LogError> {
+        let Some(name) = self.companions.iter().find(|name| offset_of(name) == Some(at)) else {
+            return Ok(None);
+        };
+        Ok(decode(&self.disk.read_file(name)?.unwrap_or_default()).ok())
+    }
+
     /// The deleted batches of this producer whose retry would be recognised: the offset and the
     /// sequence of the last record of each.
     pub fn deleted_batches(&self, producer: i64) -> Result<Vec<(Offset, i32)>, LogError> {

@@ -71,10 +71,16 @@ fn a_kind_that_is_off_comes_only_if_it_is_asked_for() {
 #[test]
 fn a_blackout_is_noticed_shrunk_and_told_on_one_screen() {
     let out = tempfile::tempdir().expect("a folder");
-    let ran = simulate(out.path(), "--episode blackout --seed 0 --runs 1");
+    // Which seeds lose one changes with the broker.
+    let tried = tempfile::tempdir().expect("a folder");
+    let some = report(tried.path(), "--episode blackout --runs 6", 17);
+    let mut runs = some["runs"].as_array().expect("a list").iter();
+    let seed = &runs.find(|it| it["findings"][0]["kind"] == "lost").expect("a loss")["seed"];
+    let command = format!("--episode blackout --seed {seed} --runs 1");
+    let ran = simulate(out.path(), &command);
     assert_eq!(ran.code, Some(17), "{}{}", ran.out, ran.err);
     assert!(ran.out.lines().count() <= 50, "{}", ran.out);
-    for words in ["* b1 loses power", "--episode blackout --seed 0 --runs 1\n"] {
+    for words in ["* b1 loses power", &format!("{command}\n")] {
         assert!(ran.out.contains(words), "{}", ran.out);
     }
     let shrunk = Path::new(ran.out.split("--schedule ").nth(1).expect("a command").trim());

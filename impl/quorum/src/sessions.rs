@@ -16,7 +16,7 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// A new term begins every session anew.
+    /// A new term restarts every session.
     pub fn of_term(&mut self, term: u64, ids: &BTreeSet<u64>) -> &mut BTreeMap<u64, Session> {
         if self.term != term {
             let new = |&id| (id, Session { heard: Instant::now(), goal: None });

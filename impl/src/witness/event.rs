@@ -1,6 +1,6 @@
 //! The events of a process log: format `klog-process`, version 3.
 //!
-//! It has the lines of version 2 ([`super::line`]), written alike, and the kinds that are here.
+//! It has the lines of version 2 ([`super::line`]), in the same form, and the kinds that are here.
 
 use std::fmt;
 

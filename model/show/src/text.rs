@@ -20,7 +20,7 @@ pub fn log(records: &[Record]) -> String {
     format!("[{}]", words.join(" "))
 }
 
-/// A broker's log, with every deleted record alike, whether it is in a producer snapshot or not.
+/// A broker's log, with one placeholder for deleted records, in a producer snapshot or not.
 pub(crate) fn shown(view: &BrokerView) -> Vec<Record> {
     let mut records = view.log.clone();
     records.iter_mut().take(view.log_start.into()).for_each(|it| *it = Record::DELETED);

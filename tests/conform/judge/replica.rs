@@ -83,7 +83,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Keeps the logs that a crash in this step may leave. A follower begins anew if it must, then
+    /// Keeps the logs that a crash in this step may leave. A follower starts over if it must, then
     /// appends, and then deletes.
     fn note_writes(&mut self, step: &Step, before: Log) {
         self.disk.before_writes.clear();
@@ -96,7 +96,7 @@ impl Replica {
         if let Input::FetchAnswer { now_ms, from, request, ref answer } = step.took
             && step.did.iter().any(|it| matches!(it, Effect::AdvanceLogStart { .. }))
         {
-            // A log that begins anew deletes nothing until its high watermark rises.
+            // A log that starts over deletes nothing until its high watermark rises.
             let log_start = restart.and(answer.log_start);
             let answer = FetchResponse { hw: None, log_start, ..answer.clone() };
             let (standing, in_progress) = (self.state.standing.clone(), &Reassignment::default());

@@ -446,7 +446,7 @@ impl Stepper<'_> {
     }
 
     /// G1: the model has no batches. A log that ends within the first of a current response, where
-    /// it or the leader's starts, begins anew at that batch, and then takes the model's step.
+    /// it or the leader's starts, starts over at that batch, and then takes the model's step.
     fn restart_for(&mut self, fetch: &FetchRequest, answer: &FetchResponse) -> Option<Offset> {
         let (log, epoch) = (&mut self.state.log, self.state.standing.role.epoch());
         let is_current = fetch.current_epoch == epoch && fetch.offset == log.offsets.leo;

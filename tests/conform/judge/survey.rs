@@ -63,7 +63,7 @@ pub struct Survey<'a> {
     pub indexes: BTreeMap<PartitionId, BTreeSet<u64>>,
     /// The brokers that have registered, with the first line that says so.
     registered: BTreeMap<BrokerId, Finding>,
-    /// All topic ids of a cluster begin alike.
+    /// All topic ids of a cluster begin with the same bytes.
     cluster: Option<([u8; 8], PathBuf)>,
     /// Of the log that it is reading.
     broker_epoch: Option<BrokerEpoch>,

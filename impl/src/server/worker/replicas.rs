@@ -118,7 +118,7 @@ impl Worker {
             Some(found) if found.topic_id == Some(id.0) => (found.log, Some(found.high_watermark)),
             found => {
                 if found.is_some() {
-                    // Its topic was deleted and created anew while this broker registered.
+                    // Its topic was deleted and created again while this broker registered.
                     storage.dirs().remove(std::slice::from_ref(&name))?;
                 }
                 (storage.dirs().create(&name, id.0)?, None)

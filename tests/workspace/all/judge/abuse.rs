@@ -242,7 +242,7 @@ fn a_crash_may_come_between_the_writes_of_one_step() {
         shell.kill(FOLLOWER, End::Crash);
         shell.restart(FOLLOWER, 0, Offset(0), false);
     });
-    // It begins anew at the batch from 4 to 7, within which the leader's log starts.
+    // It starts over at the batch from 4 to 7, within which the leader's log starts.
     for lost in [0, 1] {
         only_honestly("recovers", |shell, is_honest| {
             shell.announce(ControllerInput::SessionExpired { broker: THIRD });

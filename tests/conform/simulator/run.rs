@@ -13,11 +13,12 @@ use klog::witness::{Event, file_name};
 
 use super::chance::MS;
 use super::clients::Clients;
+use super::disk::{FAILED_FLUSH, NO_SPACE};
 use super::executor::{Fate, quietly};
 use super::lock;
 use super::plan::{Failure, LastingCut, Plan, SlowDisks, millis};
 use super::story::Story;
-use super::world::{World, address};
+use super::world::{Said, World, address};
 use crate::chaos::{Counts, Finding, Kind, Report};
 use crate::judge::{JudgeError, ProcessLog, judge_in_memory};
 use cluster::{Cluster, TICK};
@@ -83,6 +84,7 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
         began: state.began,
         refusal: None,
     };
+    report.findings.extend(story.journal.iter().find_map(given_up));
     let judged = quietly(|| judge(&logs, &mut report)).map_err(|why| format!("the judge {why}"))?;
     if let Some((log, event)) = judged {
         let name = |(topic, index)| Some(format!("{}-{index}", state.names.get(&topic)?));
@@ -92,6 +94,17 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
     report.findings.sort_by_key(|it| it.kind);
     let tally = clients.get().map(Clients::tally).unwrap_or_default();
     Ok(Outcome { report, simulated, digest, tally, plan: plan.clone(), story, logs })
+}
+
+/// A broker may stop compacting a partition only because its disk has failed.
+fn given_up(Said { place, line, .. }: &Said) -> Option<Finding> {
+    let has_cause = || line.contains(NO_SPACE) || line.contains(FAILED_FLUSH);
+    (line.contains("\"uncleanable\"") && !has_cause()).then_some(())?;
+    let said: serde_json::Value = serde_json::from_str(line).ok()?;
+    Some(Finding {
+        kind: Kind::BrokerFailed,
+        text: format!("b{place}: {}", said["message"].as_str()?),
+    })
 }
 
 /// Adds the model's verdict. Returns the log and the event that it refuses.

@@ -365,6 +365,23 @@ rows! {
         {
             return Some(answer.clone());
         }";
+    "accepted-before-committed" "server/session.rs"
+        "let mut all = Vec::new();" =>
+        "$was
+        let leads = shared.quorum.leader() == Some(shared.settings.node_id.0 as u64);
+        let accepting = ($on && leads).then(|| shared.metadata());";
+    "accepted-before-committed" "server/session.rs"
+        "_ => vec![AlterPartitionResponse::Lost; all.len()]," =>
+        "_ if accepting.is_some() => {
+            let mut own = (*accepting.unwrap()).clone();
+            let all = all.iter().map(|(_, it)| (it.partition, it.request.clone())).collect();
+            let applied = own.apply(own.index + 1, Command::AlterPartitions(all), None);
+            let Ok(Reply::Altered(responses)) = applied else { unreachable!() };
+            let is_sent = |it: &_| matches!(it, AlterPartitionResponse::Accepted { .. });
+            let sent = responses.into_iter().map(|it| Some(it).filter(is_sent));
+            sent.map(|it| it.unwrap_or(AlterPartitionResponse::Lost)).collect()
+        }
+        $was";
     "refused-before-committed" "node/controller.rs"
         "::Resigned;" =>
         "$was
@@ -373,6 +390,23 @@ rows! {
         {
             return Some(answer.clone());
         }";
+    "refused-before-committed" "server/session.rs"
+        "let mut all = Vec::new();" =>
+        "$was
+        let leads = shared.quorum.leader() == Some(shared.settings.node_id.0 as u64);
+        let refusing = ($on && leads).then(|| shared.metadata());";
+    "refused-before-committed" "server/session.rs"
+        "_ => vec![AlterPartitionResponse::Lost; all.len()]," =>
+        "_ if refusing.is_some() => {
+            let mut own = (*refusing.unwrap()).clone();
+            let all = all.iter().map(|(_, it)| (it.partition, it.request.clone())).collect();
+            let applied = own.apply(own.index + 1, Command::AlterPartitions(all), None);
+            let Ok(Reply::Altered(responses)) = applied else { unreachable!() };
+            let is_sent = |it: &_| matches!(it, AlterPartitionResponse::Refused(_));
+            let sent = responses.into_iter().map(|it| Some(it).filter(is_sent));
+            sent.map(|it| it.unwrap_or(AlterPartitionResponse::Lost)).collect()
+        }
+        $was";
 
     "resend-with-fresh-broker-epochs" "replica/leader.rs"
         "let Role::Leader(leader) = &self.role else {
@@ -529,6 +563,9 @@ rows! {
                 return Ok(epoch);
             }
             $was";
+    // A broker would otherwise end the old session itself, before it registers.
+    "resume-epoch-after-restart" "server/session.rs"
+        "old.filter(|old| old.state != BrokerState::Fenced)" => "None";
 
     "no-epoch-bump-on-unclean-restart" "controller.rs"
         "self.partition.last_leader = self.last_known_leader(leader);" =>

@@ -42,6 +42,6 @@ impl From<LogError> for ServerError {
 
 impl ServerError {
     pub(super) fn disk(error: &dyn std::fmt::Display) -> Self {
-        Self::Disk(format!("{error}; mend the disk, and start the broker again"))
+        Self::Disk(format!("{error}; repair the disk, and start the broker again"))
     }
 }

@@ -62,7 +62,8 @@ impl Worker {
             let known = before.and_then(|before| before.partition(id.1));
             if topic.config.cleanup != Cleanup::Delete && may_have_been_away(me, known, controller)
             {
-                self.unhost((id, topic), "is being added, and copies the log anew", round).await?;
+                self.unhost((id, topic), "is being added, and copies the whole log again", round)
+                    .await?;
             }
             if has_replica(controller) && self.shard.get(id).is_none() {
                 self.host(id, topic, round)?;

@@ -7,7 +7,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::thread;
+
+use rayon::ThreadPoolBuilder;
+use rayon::prelude::*;
 
 /// The states found so far, by key `K`, each with the action `A` that first led to it.
 #[derive(Debug)]
@@ -65,19 +67,13 @@ impl<K: Ord, A: Copy> Bfs<K, A> {
     where
         Self: Sync,
     {
-        let expand = &expand;
+        // The threads last for all levels: it is slow to free what an ended thread has allocated.
+        let pool = ThreadPoolBuilder::new().num_threads(threads.max(1)).build();
+        let pool = pool.expect("threads can be started");
         let expand_level = |bfs: &Self, level: Vec<S>| {
-            let size = level.len().div_ceil(threads.max(1));
-            let mut level = level.into_iter();
-            thread::scope(|scope| {
-                let mut workers = Vec::new();
-                while level.len() > 0 {
-                    let share = level.by_ref().take(size).collect();
-                    workers.push(scope.spawn(move || expand(bfs, share)));
-                }
-                drop(level);
-                workers.into_iter().flat_map(|it| it.join().expect("a worker panicked")).collect()
-            })
+            let size = level.len().div_ceil(pool.current_num_threads());
+            let shares = level.into_par_iter().chunks(size);
+            pool.install(|| shares.flat_map_iter(|share| expand(bfs, share)).collect())
         };
         self.by_levels(start, expand_level, visit)
     }

@@ -77,8 +77,9 @@ pub(super) struct ControllerCache {
 /// How much of a cluster's state a fingerprint covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FingerprintScope {
-    /// Every byte of the nodes, disks and frames in flight, except correlation ids, which only
-    /// count up and are only compared for equality.
+    /// Every byte of the replicas, logs, disks and frames in flight, except correlation ids, which
+    /// only count up and are only compared for equality. What a shard notes beside its replica,
+    /// such as a backoff, is left out too.
     Whole,
     /// Also leaves out five things that no rule depends on: the flushed offset (D2); timestamps,
     /// except whether a follower fetched recently; a follower's copy of the broker registrations

@@ -59,7 +59,7 @@ pub struct Executor {
     /// When the blocking calls of the task that is being polled will have taken their time.
     busy_until: AtomicU64,
     digest: AtomicU64,
-    woken: Arc<Mutex<Vec<u64>>>,
+    woken: Arc<Mutex<Vec<usize>>>,
     timers: Mutex<Timers>,
     tasks: Mutex<Tasks>,
 }
@@ -71,16 +71,16 @@ struct Timers {
 }
 
 struct Tasks {
-    all: BTreeMap<u64, Slot>,
+    /// By id. `None` for one that has ended.
+    all: Vec<Option<Slot>>,
     /// Sorted, so that the order of wakes decides nothing.
-    ready: Vec<u64>,
-    count: u64,
+    ready: Vec<usize>,
     polls_at_once: u32,
     rng: SplitMix64,
 }
 
 /// A task that is taken out to be polled, with its id and its process.
-type Drawn = (u64, Arc<Life>, (Task, Waker));
+type Drawn = (usize, Arc<Life>, (Task, Waker));
 
 struct Slot {
     name: &'static str,
@@ -91,8 +91,8 @@ struct Slot {
 }
 
 struct Alarm {
-    id: u64,
-    woken: Arc<Mutex<Vec<u64>>>,
+    id: usize,
+    woken: Arc<Mutex<Vec<usize>>>,
 }
 
 impl Wake for Alarm {
@@ -107,8 +107,7 @@ impl Wake for Alarm {
 
 impl Executor {
     pub fn new(rng: SplitMix64) -> Arc<Self> {
-        let tasks =
-            Tasks { all: BTreeMap::new(), ready: Vec::new(), count: 0, polls_at_once: 0, rng };
+        let tasks = Tasks { all: Vec::new(), ready: Vec::new(), polls_at_once: 0, rng };
         Arc::new(Self {
             now: AtomicU64::new(0),
             busy_until: AtomicU64::new(0),
@@ -155,11 +154,10 @@ impl Executor {
 
     pub fn spawn(&self, life: &Arc<Life>, name: &'static str, task: Task) {
         let mut tasks = lock(&self.tasks);
-        tasks.count += 1;
-        let id = tasks.count;
+        let id = tasks.all.len();
         let waker = Waker::from(Arc::new(Alarm { id, woken: self.woken.clone() }));
         let slot = Slot { name, life: life.clone(), task: Some((task, waker)), busy_until: 0 };
-        tasks.all.insert(id, slot);
+        tasks.all.push(Some(slot));
         tasks.ready.push(id);
     }
 
@@ -167,19 +165,19 @@ impl Executor {
     pub fn pause(&self, life: &Arc<Life>, is_paused: bool) {
         life.is_paused.store(is_paused, Relaxed);
         let tasks = lock(&self.tasks);
-        let own = tasks.all.iter().filter(|it| Arc::ptr_eq(&it.1.life, life));
-        lock(&self.woken).extend(own.map(|it| *it.0));
+        let is_own =
+            |id: &usize| tasks.all[*id].as_ref().is_some_and(|it| Arc::ptr_eq(&it.life, life));
+        lock(&self.woken).extend((0..tasks.all.len()).filter(is_own));
     }
 
     /// Drops the tasks of the processes that have ended.
     pub fn sweep(&self) {
         let mut tasks = lock(&self.tasks);
-        let (ended, others): (BTreeMap<_, _>, _) =
-            std::mem::take(&mut tasks.all).into_iter().partition(|it| it.1.life.is_over());
-        tasks.all = others;
+        let ended = tasks.all.iter_mut().filter_map(|it| it.take_if(|it| it.life.is_over()));
+        let ended: Vec<_> = ended.collect();
         // What a task owns may wake or spawn others when it is dropped.
         drop(tasks);
-        for slot in ended.into_values() {
+        for slot in ended {
             drop(quietly(|| drop(slot)));
         }
     }
@@ -193,10 +191,10 @@ impl Executor {
             life.end(Fate::Panic(message.clone()));
         }
         let mut tasks = lock(&self.tasks);
-        if let (Ok(Poll::Pending), Some(slot)) = (polled, tasks.all.get_mut(&id)) {
+        if let (Ok(Poll::Pending), Some(slot)) = (polled, &mut tasks.all[id]) {
             (slot.task, slot.busy_until) = (Some((task, waker)), self.busy_until.load(Relaxed));
         } else {
-            tasks.all.remove(&id);
+            tasks.all[id] = None;
             drop(tasks);
             drop(quietly(|| drop(task)));
         }
@@ -217,7 +215,7 @@ impl Executor {
                 continue;
             }
             let id = ready.remove(rng.below(ready.len()));
-            let Some(slot) = all.get_mut(&id).filter(|it| !it.life.is_paused.load(Relaxed)) else {
+            let Some(slot) = all[id].as_mut().filter(|it| !it.life.is_paused.load(Relaxed)) else {
                 continue;
             };
             let (now, stall) = (self.now(), slot.life.stall.load(Relaxed));
@@ -226,7 +224,7 @@ impl Executor {
             }
             if slot.busy_until > now {
                 let waker = slot.task.as_ref().expect("none is polled").1.clone();
-                lock(&self.timers).due.insert((slot.busy_until, u64::MAX - id), waker);
+                lock(&self.timers).due.insert((slot.busy_until, u64::MAX - id as u64), waker);
                 continue;
             }
             *polls_at_once += 1;
@@ -254,7 +252,7 @@ impl Executor {
 pub struct Sleep {
     executor: Arc<Executor>,
     at: Nanos,
-    timer: Option<(Nanos, u64)>,
+    timer: Option<((Nanos, u64), Waker)>,
 }
 
 impl Future for Sleep {
@@ -264,19 +262,24 @@ impl Future for Sleep {
         if self.executor.now() >= self.at {
             return Poll::Ready(());
         }
-        let waker = context.waker().clone();
-        match self.timer {
-            Some(key) => drop(lock(&self.executor.timers).due.insert(key, waker)),
-            None => self.timer = Some(self.executor.wake_at(self.at, waker)),
-        }
+        let waker = context.waker();
+        let key = match &self.timer {
+            Some((_, known)) if known.will_wake(waker) => return Poll::Pending,
+            Some((key, _)) => {
+                lock(&self.executor.timers).due.insert(*key, waker.clone());
+                *key
+            }
+            None => self.executor.wake_at(self.at, waker.clone()),
+        };
+        self.timer = Some((key, waker.clone()));
         Poll::Pending
     }
 }
 
 impl Drop for Sleep {
     fn drop(&mut self) {
-        if let Some(key) = self.timer.filter(|key| key.0 > self.executor.now()) {
-            lock(&self.executor.timers).due.remove(&key);
+        if let Some((key, _)) = self.timer.as_ref().filter(|_| self.at > self.executor.now()) {
+            lock(&self.executor.timers).due.remove(key);
         }
     }
 }

@@ -82,7 +82,27 @@ pub struct Incarnation {
     /// From the time at which it is active until it shuts down.
     process: Mutex<Option<Arc<Process>>>,
     exit: OnceLock<Result<(), ServerError>>,
-    events: Arc<Mutex<Vec<(Duration, Event)>>>,
+    witnessed: Arc<Mutex<Witnessed>>,
+}
+
+/// The events of a process, and the time of each.
+#[derive(Default)]
+struct Witnessed {
+    events: Vec<Event>,
+    times: Vec<Duration>,
+    /// A shutdown that no quorum confirms ends without an error, but also without a marker.
+    has_stopped: bool,
+}
+
+impl Witnessed {
+    fn add(&mut self, at: Duration, event: Event) {
+        if let Event::Line(Line::End { .. }) = event {
+            self.has_stopped = true;
+        } else {
+            self.events.push(event);
+            self.times.push(at);
+        }
+    }
 }
 
 /// For each [`Cue`], the last broker that gave it, and those who wait for the next.
@@ -235,10 +255,10 @@ impl Cluster {
             orders: Notify::new(),
             process: Mutex::default(),
             exit: OnceLock::new(),
-            events: Arc::default(),
+            witnessed: Arc::default(),
         });
         self.state().seat(broker).incarnations.push(incarnation.clone());
-        let (life, events) = (incarnation.machine.life.clone(), incarnation.events.clone());
+        let (life, witnessed) = (incarnation.machine.life.clone(), incarnation.witnessed.clone());
         let (world, cues) = (self.world.clone(), self.cues.clone());
         let witness = Witness::to(move |event| {
             if !life.is_over() {
@@ -246,7 +266,7 @@ impl Cluster {
                     *lock(&cues[cue as usize].0) = Some((broker, partition));
                     cues[cue as usize].1.notify_waiters();
                 }
-                lock(&events).push((world.now(), event));
+                lock(&witnessed).add(world.now(), event);
             }
         });
         let machine = incarnation.machine.clone();
@@ -277,7 +297,7 @@ impl Cluster {
             }
             if std::mem::take(&mut self.state().seat(broker).gets_new_disk) {
                 self.world.disk(broker).replace(DATA.as_ref());
-                lock(&incarnation.events).push((self.world.now(), Event::DiskReplaced));
+                lock(&incarnation.witnessed).add(self.world.now(), Event::DiskReplaced);
                 self.note(format!("b{broker} starts with an empty disk"));
             } else {
                 self.note(format!("b{broker} starts"));
@@ -337,11 +357,8 @@ impl Cluster {
         });
         all.map(|(broker, number, it)| {
             lock(&it.process).take();
-            let mut all = std::mem::take(&mut *lock(&it.events));
-            // A shutdown that no quorum confirms ends without an error, but also without a marker.
-            let ends = all.extract_if(.., |it| matches!(it.1, Event::Line(Line::End { .. })));
-            let has_stopped = ends.count() > 0;
-            let (times, events) = all.into_iter().unzip();
+            let Witnessed { events, times, has_stopped } =
+                std::mem::take(&mut *lock(&it.witnessed));
             let has_lost_power = it.has_lost_power.load(Relaxed)
                 || it.machine.life.fate.get() == Some(&Fate::PowerLoss);
             let ending = match (has_stopped, has_lost_power) {

@@ -17,6 +17,8 @@ use crate::rng::SplitMix64;
 const HELD: Nanos = Nanos::MAX;
 /// Every latency is a multiple of this, so that events often come at one instant, and race.
 const TICK: Nanos = MS / 4;
+/// After this a lost packet is sent again. The time doubles while it is lost again.
+const RETRANSMISSION: Nanos = 200 * MS;
 
 /// The bytes that one end has sent and the other has not read.
 #[derive(Default)]
@@ -118,7 +120,10 @@ impl Network {
             match cut.harm {
                 Harm::Delay(ms) => at += MS * self.rng.between(0, ms.into()),
                 Harm::Hold | Harm::Drop => return HELD,
-                Harm::Refuse => {}
+                Harm::Loss(one_in) if self.rng.ratio(1, one_in.max(1).into()) => {
+                    at += RETRANSMISSION * ((2 << self.rng.below(5)) - 1);
+                }
+                Harm::Loss(_) | Harm::Refuse => {}
             }
         }
         at

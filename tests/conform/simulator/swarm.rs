@@ -33,7 +33,7 @@ const ALL_LANES: &[Lane] = &[Lane::Quorum, Lane::Brokers, Lane::Clients];
 const INNER_LANES: &[Lane] = &[Lane::Quorum, Lane::Brokers];
 
 /// The kinds that the broker must survive, each with its weight.
-const KINDS: [(&str, u64, Kind); 18] = [
+const KINDS: [(&str, u64, Kind); 20] = [
     ("kill", 3, Kind::Passing(|_| What::Die { how: Death::Kill, at_call: None })),
     ("crash-at-write", 2, Kind::Passing(|it| What::Die { how: Death::Kill, at_call: it.call() })),
     ("power-loss", 3, Kind::Passing(|it| it.death(Death::PowerLoss))),
@@ -46,6 +46,8 @@ const KINDS: [(&str, u64, Kind); 18] = [
     ("leader-move", 4, Kind::Passing(|_| What::Lead)),
     ("cut", 8, Kind::Passing(|it| What::Cut(it.cut()))),
     ("delay", 4, Kind::Passing(Dice::delay)),
+    ("packet-loss", 3, Kind::Passing(Dice::packet_loss)),
+    ("lossy-network", 3, Kind::Total(Dice::packet_loss)),
     ("slow-flush", 2, Kind::Passing(|it| What::SlowFlushes { ms: it.spread(10, 2000) })),
     ("failed-flush", 1, Kind::Passing(|it| What::FailFlush { after: it.spread(1, 32) - 1 })),
     ("full-disk", 1, Kind::Passing(|it| What::FillDisk { room: it.spread(1, 16_384) })),
@@ -264,6 +266,10 @@ impl Dice {
 
     fn delay(&mut self) -> What {
         What::Cut(Links { harm: Harm::Delay(self.spread(10, 2000)), ..self.cut() })
+    }
+
+    fn packet_loss(&mut self) -> What {
+        What::Cut(Links { harm: Harm::Loss(self.spread(2, 64) as u8), ..self.cut() })
     }
 
     /// A vote takes a flush of the candidate and one of a voter. Both fit in an election timeout.

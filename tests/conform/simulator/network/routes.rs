@@ -53,6 +53,8 @@ pub enum Harm {
     Refuse,
     /// They take up to so many milliseconds longer.
     Delay(u32),
+    /// One packet in so many is lost. Its connection waits until it is sent again; others go on.
+    Loss(u8),
 }
 
 pub struct Cut {

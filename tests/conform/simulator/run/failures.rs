@@ -165,7 +165,8 @@ impl Cluster {
         let (mut peers, own) = (self.resolve(links.peers, scene), brokers.to_vec());
         peers.retain(|it| !own.contains(it));
         if peers.is_empty() {
-            peers.extend(self.brokers().filter(|it| !own.contains(it)));
+            let is_everybody = own.len() == self.brokers().count();
+            peers.extend(self.brokers().filter(|it| is_everybody || !own.contains(it)));
         }
         self.note(format!("{}: {} {how_long}", names(brokers), describe(links, &peers)));
         self.state().counts.link_faults += 1;
@@ -324,6 +325,7 @@ fn describe(links: &Links, peers: &[Place]) -> String {
         Harm::Drop => "dropped".to_owned(),
         Harm::Refuse => "refused".to_owned(),
         Harm::Delay(ms) => format!("up to {ms} ms late"),
+        Harm::Loss(one_in) => format!("losing one packet in {one_in}"),
     };
     match (links.peers, &links.lanes[..]) {
         (Who::All, _) | (_, [Lane::Clients]) => format!("{what} are {harm}"),

@@ -83,3 +83,20 @@ fn a_cut_of_one_direction_leaves_the_other() {
     assert_eq!(across(Harm::Refuse), Ok([reset; 3]));
     assert_eq!(across(Harm::Delay(1000)), Ok([byte, byte, None]));
 }
+
+#[test]
+fn a_lost_packet_holds_up_its_own_connection_for_a_while() {
+    let reads = in_world(0, |world, host| async move {
+        let (_server, [caller, accepted]) = connected(&world, &*host).await;
+        let cut = world.network().cut(Cut { applies: Box::new(|_, _| true), harm: Harm::Loss(1) });
+        caller.try_write(b"1");
+        world.network().heal(cut);
+        caller.try_write(b"2");
+        accepted.try_write(b"!");
+        let (back, mut forth) = (read(&*host, &*caller).await, [0; 2]);
+        let early = host.within(SECOND / 10, accepted.read(&mut forth)).await.is_some();
+        accepted.read_exact(&mut forth).await.expect("both bytes");
+        (back, early, forth)
+    });
+    assert_eq!(reads, Ok((Some(Ok(1)), false, *b"12")));
+}

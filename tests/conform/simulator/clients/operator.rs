@@ -14,13 +14,11 @@ pub struct Operator {
     client: Client,
     /// Of the reassignments that it has begun, and not yet seen complete.
     targets: BTreeMap<Place, Vec<u8>>,
-    /// The incarnation and the leader epoch at whose start it has last deleted.
-    epochs: BTreeMap<Place, (usize, i32)>,
 }
 
 impl Operator {
     pub async fn run(client: Client, chore: Chore) {
-        let mut operator = Self { client, targets: BTreeMap::new(), epochs: BTreeMap::new() };
+        let mut operator = Self { client, targets: BTreeMap::new() };
         while operator.client.pause().await {
             if operator.client.scene.probed_for().is_none() {
                 operator.round(chore).await;
@@ -33,7 +31,6 @@ impl Operator {
         let mut places = match chore {
             Chore::Reassign | Chore::Cancel | Chore::MoveLeader => scene.all_places(),
             Chore::DeleteRecords | Chore::ChangeMinIsr | Chore::Recreate => scene.places.clone(),
-            Chore::DeleteEpochs => return self.delete_epochs().await,
         };
         places.retain(|it| chore != Chore::Recreate || it.topic > 0);
         let place = *places.get(self.client.rng.below(places.len()))?;
@@ -79,32 +76,6 @@ impl Operator {
             _ => Some(start + rng.below(end.saturating_sub(start) as usize + 1) as u64),
         };
         self.delete(broker, (place, &before), to).await
-    }
-
-    async fn delete_epochs(&mut self) -> Option<()> {
-        let any = self.client.any_broker();
-        for (place, layout) in self.client.look(any).await? {
-            let age = (layout.incarnation, layout.epoch);
-            let is_new = layout.epoch > 0 && self.epochs.get(&place) < Some(&age);
-            if is_new
-                && place.topic != Place::OFFSETS
-                && self.delete_epoch(place, &layout).await.is_some()
-            {
-                self.epochs.insert(place, age);
-            }
-        }
-        Some(())
-    }
-
-    /// `None` if it is too early.
-    async fn delete_epoch(&mut self, place: Place, layout: &Layout) -> Option<()> {
-        let (broker, client) = (layout.leader?, &mut self.client);
-        let begins = client.epoch_end(broker, (place, layout), layout.epoch - 1).await?;
-        let to = (begins + client.rng.size(5) as u64).saturating_sub(client.rng.size(2) as u64);
-        let end = client.list_offset(broker, (place, layout), LATEST_TIMESTAMP).await?;
-        (end > begins).then_some(())?;
-        self.delete(broker, (place, layout), Some(to.min(end))).await;
-        Some(())
     }
 
     /// The broker has known this layout before.

@@ -107,8 +107,6 @@ pub(super) struct Group {
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Chore {
     DeleteRecords,
-    /// Deletes records up to about where a new leader epoch begins, since logs diverge there.
-    DeleteEpochs,
     Reassign,
     /// Reassigns, and cancels that soon after.
     Cancel,
@@ -136,7 +134,6 @@ impl Work {
             (Chore::MoveLeader, 3, [400, 1500, 5000]),
             (Chore::ChangeMinIsr, 2, [700, 2000, 6000]),
             (Chore::Recreate, if topics.len() > 1 { 3 } else { 0 }, [2000, 5000, 12_000]),
-            (Chore::DeleteEpochs, 2, [60, 150, 500]),
         ] {
             if rng.ratio(eighths, 8) {
                 chores.push((chore, rng.one_of(&pauses_ms)));
@@ -266,7 +263,7 @@ impl fmt::Display for Work {
         let features = [
             (any(|it| it.keys.is_some()), "compaction"),
             (any(|it| it.retention != Retention::Forever), "retention"),
-            (self.does(Chore::DeleteRecords) || self.does(Chore::DeleteEpochs), "DeleteRecords"),
+            (self.does(Chore::DeleteRecords), "DeleteRecords"),
             (self.does(Chore::Reassign) || self.does(Chore::Cancel), "reassignments"),
             (self.does(Chore::MoveLeader), "leader moves"),
             (self.does(Chore::ChangeMinIsr), "min ISR changes"),

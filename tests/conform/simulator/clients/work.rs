@@ -206,12 +206,12 @@ impl Work {
         self.chores.iter().any(|it| it.0 == chore)
     }
 
-    /// The fewest copies that an acknowledged record or offset may have. A reassignment that is
-    /// cancelled can leave one.
+    /// The fewest replicas that may be eligible as leaders. A reassignment that is cancelled can
+    /// leave one, and so can a change of the min ISR, which empties the ELR.
     pub fn lowest_min_isr(&self) -> u8 {
-        if self.does(Chore::Cancel) {
+        if self.does(Chore::Cancel) || self.does(Chore::ChangeMinIsr) {
             1
-        } else if self.does(Chore::Reassign) || self.does(Chore::ChangeMinIsr) {
+        } else if self.does(Chore::Reassign) {
             2
         } else {
             self.offsets_min_isr()

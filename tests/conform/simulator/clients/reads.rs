@@ -113,7 +113,17 @@ impl Client {
             let high_watermark =
                 told.high_watermark.filter(|_| error == ErrorCode::None).map(|it| it.0);
             let Polled { bytes, batches, .. } = polled;
-            shares.push(Share { place, offset, max_bytes, high_watermark, bytes, batches });
+            let topic = self.scene.work.topics.get(place.topic);
+            let is_compacted = topic.is_none_or(|it| it.keys.is_some());
+            shares.push(Share {
+                place,
+                offset,
+                max_bytes,
+                high_watermark,
+                bytes,
+                batches,
+                is_compacted,
+            });
             let start = told.log_start_offset.map(|it| it.0);
             let fetched = Fetched { error, start, high_watermark, polled };
             all.push(self.fetched(&reply, fetch.version, wanted, fetched));

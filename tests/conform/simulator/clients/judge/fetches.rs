@@ -14,6 +14,8 @@ pub struct Share {
     pub high_watermark: Option<u64>,
     pub bytes: usize,
     pub batches: usize,
+    /// Then no record need be left below a high watermark that has fallen in a restart.
+    pub is_compacted: bool,
 }
 
 impl Verdict {
@@ -22,8 +24,8 @@ impl Verdict {
         let (mut bytes, mut batches) = (0, 0);
         for it in shares {
             let Share { place, offset, .. } = it;
-            if let Some(end) = it.high_watermark.filter(|end| bytes + it.bytes == 0 && end > offset)
-            {
+            let is_empty = bytes + it.bytes == 0 && !it.is_compacted;
+            if let Some(end) = it.high_watermark.filter(|end| is_empty && end > offset) {
                 let text = format!(
                     "broker {broker} sends nothing of {place} from offset {offset}, the first \
                      partition of a fetch that has records (up to {end})"

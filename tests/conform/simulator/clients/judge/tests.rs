@@ -365,7 +365,15 @@ fn only_the_first_batch_of_a_fetch_exceeds_its_limits() {
     let fetch = |it: &mut History, shares: [(u64, usize, usize); 2]| {
         let share = |(end, bytes, batches)| {
             let high_watermark = Some(end);
-            Share { place: PLACE, offset: 0, max_bytes: 100, high_watermark, bytes, batches }
+            Share {
+                place: PLACE,
+                offset: 0,
+                max_bytes: 100,
+                high_watermark,
+                bytes,
+                batches,
+                is_compacted: false,
+            }
         };
         it.judge.verdict.fetched(1, 150, &shares.map(share));
     };

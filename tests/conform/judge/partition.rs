@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klog::controller::{ControllerEffect, ControllerInput, Reassignment};
-use klog::replica::io::{AlterPartitionResponse, Effect, FetchRequest, Input, RequestId};
+use klog::replica::io::{
+    AlterPartitionResponse, BrokerState, Effect, FetchRequest, Input, RequestId,
+};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use klog::witness::Event;
 use klog::witness::line::{Batch, ControllerState, Decision, Ending, Line, Restored, Role, Step};
@@ -289,7 +291,9 @@ impl Partition {
                 Err(Objection::NotYet("this proposal was not sent, or was taken before"))
             }
             &ControllerInput::Register { broker, clean_shutdown } => {
-                let old = before.image.brokers.get(&broker).map(|it| it.epoch);
+                // One that is refused may be the late request of a process that has long ended.
+                let old = before.image.brokers.get(&broker);
+                let old = old.filter(|it| it.state == BrokerState::Fenced).map(|it| it.epoch);
                 let life = old.and_then(|old| lives.get(&(broker, old)));
                 life.map_or(Ok(()), |life| self.succeed(broker, *life, clean_shutdown == old))
             }

@@ -289,8 +289,17 @@ fn a_broker_registers_after_its_end() {
         if is_honest {
             shell.kill(LEADER, End::Crash);
         }
+        shell.decide(ControllerInput::SessionExpired { broker: LEADER });
         shell.decide(ControllerInput::Register { broker: LEADER, clean_shutdown: None });
     });
+}
+
+#[test]
+fn a_late_registration_may_be_refused_while_its_successor_runs() {
+    let mut shell = busy();
+    shell.decide(ControllerInput::Register { broker: LEADER, clean_shutdown: None });
+    shell.commit(LEADER, &[FOLLOWER, THIRD]);
+    shell.verdict().unwrap();
 }
 
 #[test]

@@ -113,7 +113,10 @@ impl Fetches {
             if std::mem::replace(&mut parked.seen, seen) == seen {
                 return true;
             }
-            let Some(fetch) = open(&mut self.by_connection, parked.ticket) else { return false };
+            // An urgent fetch stays as it is. An error may have replaced the records that came
+            // first, or may yet, and the others would have made room for nothing.
+            let fetch = open(&mut self.by_connection, parked.ticket).filter(|it| !it.is_urgent);
+            let Some(fetch) = fetch else { return false };
             let part = hosted.reread(parked.asked, fetch.room(parked.place, parked.bytes), round);
             let before = std::mem::replace(&mut parked.bytes, part.records.len());
             fetch.put(parked.place, part, before);

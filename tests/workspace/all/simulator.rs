@@ -7,7 +7,7 @@ use std::path::Path;
 use klog_conform::simulator::Plan;
 use serde_json::Value;
 
-use crate::support::{CommandResult, run};
+use crate::support::{CommandResult, files, root, run};
 
 fn simulate(out: &Path, words: &str) -> CommandResult {
     let first = ["chaos", "--simulated", "--out", out.to_str().expect("UTF-8")];
@@ -45,6 +45,21 @@ fn a_seed_repeats_after_another_and_from_its_file_and_the_model_accepts_its_logs
     }
     let accepted = run("conform", &["accept", &format!("{folder}/process-logs")]);
     assert_eq!(accepted.code, Some(0), "{}{}", accepted.out, accepted.err);
+}
+
+/// Each is the plan of a seed that failed before the fault in its name was fixed.
+#[test]
+fn the_seeds_that_found_a_fault_pass() {
+    let out = tempfile::tempdir().expect("a folder");
+    let mut plans = files(".jsonl");
+    plans.retain(|it| it.starts_with("tests/workspace/seeds/"));
+    assert!(!plans.is_empty());
+    for plan in plans {
+        let (out, plan) = (out.path().to_str().expect("UTF-8"), root().join(plan));
+        let plan = plan.to_str().expect("UTF-8");
+        let ran = run("conform", &["chaos", "--simulated", "--out", out, "--schedule", plan]);
+        assert_eq!(ran.code, Some(0), "{plan}: {}{}", ran.out, ran.err);
+    }
 }
 
 #[test]

@@ -75,16 +75,6 @@ impl Operator {
             2..7 => Some(end.saturating_sub(rng.size(5) as u64)),
             _ => Some(start + rng.below(end.saturating_sub(start) as usize + 1) as u64),
         };
-        self.delete(broker, (place, &before), to).await
-    }
-
-    /// The broker has known this layout before.
-    async fn delete(
-        &mut self,
-        broker: u8,
-        (place, before): (Place, &Layout),
-        to: Option<u64>,
-    ) -> Option<()> {
         let upto = to.map_or("the high watermark".to_owned(), |to| format!("offset {to}"));
         self.say(&format!("asks broker {broker} to delete the records of {place} below {upto}"));
         let (error, low) = self.client.delete_records(broker, place, to).await?;

@@ -89,6 +89,16 @@ impl Queue {
     }
 }
 
+/// To another broker, on the listener that brokers use.
+pub async fn connect(shared: &Shared, broker: BrokerId) -> io::Result<Reader> {
+    let Shared { settings, host, .. } = shared;
+    let name = &settings.listeners[0].name;
+    let address = shared.metadata().endpoint(broker, name).map(ToString::to_string);
+    let address = address.ok_or_else(|| invalid(format!("it has no listener {name}")))?;
+    let connected = host.within(settings.fetch_timeout, host.connect(&address)).await;
+    Ok(Reader::new(host, connected.ok_or(ErrorKind::TimedOut)??))
+}
+
 struct Task {
     leader: BrokerId,
     queue: Arc<Queue>,
@@ -131,13 +141,7 @@ impl Task {
     /// A leader that is down is no news. One that does not let this broker in is.
     async fn connect(&mut self) -> io::Result<Reader> {
         let (shared, leader) = (&self.queue.shared, self.leader);
-        let (settings, host) = (&shared.settings, &shared.host);
-        let name = &settings.listeners[0].name;
-        let connected = match shared.metadata().endpoint(leader, name).map(ToString::to_string) {
-            Some(address) => host.within(settings.fetch_timeout, host.connect(&address)).await,
-            None => Some(Err(invalid(format!("it has no listener {name}")))),
-        };
-        let connected = connected.ok_or(ErrorKind::TimedOut)?;
+        let connected = connect(shared, leader).await;
         match &connected {
             Ok(_) => self.has_said = false,
             Err(why) if why.kind() == ErrorKind::InvalidData && !self.has_said => {
@@ -147,7 +151,7 @@ impl Task {
             }
             Err(_) => {}
         }
-        connected.map(|socket| Reader::new(host, socket))
+        connected
     }
 
     async fn exchange(&mut self, fetches: &[Wanted]) -> io::Result<(Vec<u8>, Vec<Answer>)> {

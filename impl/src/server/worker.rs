@@ -1,9 +1,11 @@
 //! A shard's task: it feeds the shard its mail and the time, flushes, and carries out what the
-//! shard puts out. `worker/replicas.rs` opens and deletes logs as the metadata says, and
-//! `worker/chores.rs` runs the cleaner and the checkpoints beside the shard.
+//! shard puts out. `worker/replicas.rs` opens and deletes logs as the metadata says,
+//! `worker/chores.rs` runs the cleaner and the checkpoints beside the shard, and
+//! `worker/tombstones.rs` asks the other replicas before a tombstone goes.
 
 mod chores;
 mod replicas;
+mod tombstones;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -74,6 +76,7 @@ pub struct Worker {
     calls: u64,
     callers: BTreeMap<u64, oneshot::Sender<groups::Outcome>>,
     cleaner: Option<Cleaner>,
+    is_inquiring: bool,
     checkpoint_at: i64,
     /// Each log's start, recovery point and high watermark at the last checkpoint.
     checkpointed: Vec<[Offset; 3]>,
@@ -108,6 +111,7 @@ impl Worker {
             calls: 0,
             callers: BTreeMap::new(),
             cleaner: None,
+            is_inquiring: false,
             checkpoint_at: 0,
             checkpointed: Vec::new(),
             has_stopped: false,
@@ -156,6 +160,7 @@ impl Worker {
         }
         self.shard.run_timers(&self.metadata, round);
         self.clean_if_due(round.wall_ms)?;
+        self.inquire_if_due()?;
         self.end_round(round).await?;
         self.checkpoint_if_due()?;
         self.common.shared.host.settle().await;
@@ -201,6 +206,12 @@ impl Worker {
                 }
             }
             Mail::Cleaned(id) => self.end_cleaning(id, round).await,
+            Mail::Compacted(least) => {
+                self.is_inquiring = false;
+                for (id, upto) in least {
+                    self.shard.touch(id).into_iter().for_each(|it| it.compacted_everywhere(upto));
+                }
+            }
             Mail::Report(reply) => {
                 drop(reply.send(self.shard.all().map(|it| it.report()).collect()));
             }

@@ -1,6 +1,7 @@
 //! Compacted topics in a cluster: each replica cleans its own log, and a follower copies the gaps.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::Path;
 
 use klog::log::batch::{self, NewRecord};
@@ -12,7 +13,7 @@ use tempfile::tempdir;
 
 use crate::cluster::{restart, start};
 use crate::operating::{run, until};
-use crate::support::{Client, broker, eventually, klog, signal};
+use crate::support::{Client, Process, broker, eventually, klog, signal};
 
 const COMPACTED: [&str; 4] = [
     "log.cleanup.policy=compact",
@@ -102,6 +103,38 @@ fn a_follower_that_was_away_gets_the_gaps_and_misses_no_tombstone() {
         // One that was not acknowledged may be there too.
         assert!(kept.iter().all(|(offset, it)| sent.get(offset).is_none_or(|sent| sent == it)));
     }
+    back.interrupt();
+    cluster.interrupt();
+}
+
+#[test]
+fn a_tombstone_stays_while_a_member_of_the_isr_has_an_older_value() {
+    let (dir, mut sent) = (tempdir().unwrap(), Records::new());
+    let settings = [&COMPACTED[..], &["log.cleaner.delete.retention.ms=0"]].concat();
+    let (mut cluster, brokers) = start(dir.path(), &settings);
+    signal(brokers[2].1, Signal::KILL);
+    let ended = cluster.line("has ended");
+    let config = dir.path().join(ended.split(['`', ' ']).find(|it| it.contains('/')).unwrap());
+    let lazy = fs::read_to_string(&config).unwrap().replace("backoff.ms=20", "backoff.ms=3600000");
+    fs::write(&config, lazy).unwrap();
+    let mut back = Process::start(dir.path(), &["serve", "--config", config.to_str().unwrap()]);
+    back.line("serves");
+    until(&brokers[0], &json!({"isr": [1, 2, 3]}));
+
+    put(&brokers[..2], &mut sent, "key", Some("old".into()));
+    put(&brokers[..2], &mut sent, "key", None);
+    for _ in 0..5 {
+        let next = sent.last_key_value().unwrap().0 + 1;
+        overwrite(&brokers[..2], &mut sent);
+        let is_clean = |id| stored(dir.path(), id).is_some_and(|it| !it.contains_key(&next));
+        eventually("both have cleaned", || (is_clean(1) && is_clean(2)).then_some(()));
+    }
+    let values = |id| -> Vec<_> {
+        let all = eventually("a dump", || stored(dir.path(), id));
+        all.into_values().filter(|it| it.0 == "key").map(|it| it.1).collect()
+    };
+    assert_eq!(values(3).first(), Some(&Some("old".to_owned())));
+    assert_eq!([values(1), values(2)], [[None], [None]]);
     back.interrupt();
     cluster.interrupt();
 }

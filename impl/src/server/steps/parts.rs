@@ -11,7 +11,7 @@ use crate::data::layout::TopicPartition;
 use crate::groups;
 use crate::partition::records::Rejection;
 use crate::replica::io::{AlterPartitionRequest, FetchRequest, OffsetSpec};
-use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
+use crate::types::{BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use crate::witness::{PartitionId, Witness};
 
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -72,6 +72,8 @@ pub enum Lookup {
     LeaderEnd(Option<Epoch>),
     /// Of any replica, for an operator.
     LogEnd,
+    /// How far any replica has compacted, for another one whose metadata is this new.
+    Compacted(PartitionEpoch),
     /// DeleteRecords; −1 is the high watermark.
     Delete {
         to: i64,

@@ -9,12 +9,16 @@ use crate::log::batch;
 use crate::partition::records::{Rejection, require_keys, validate_produced};
 use crate::replica::io::{FetchRequest, OffsetSpec};
 use crate::server::settings::{Cleanup, TopicConfig};
-use crate::types::{BrokerId, Epoch, ErrorCode};
+use crate::types::{BrokerId, Epoch, ErrorCode, PartitionEpoch};
 use crate::wire::{self, ReplicaState, Request, TopicId};
 use crate::witness::PartitionId;
 
 /// The ListOffsets timestamp that asks for the log start without tiered storage (KIP-405).
 const EARLIEST_LOCAL_TIMESTAMP: i64 = -4;
+
+/// klog's own: a replica asks how far another has compacted its log. In place of the leader epoch
+/// it sends its partition epoch.
+pub const COMPACTED_TIMESTAMP: i64 = -1000;
 
 /// How a request names a topic.
 #[derive(Clone, Copy)]
@@ -174,6 +178,9 @@ impl Door<'_> {
                 (wire::LATEST_TIMESTAMP, None) => Some(Lookup::Offset(epoch, OffsetSpec::Latest)),
                 (wire::EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP, _) => {
                     Some(Lookup::Offset(epoch, OffsetSpec::Earliest))
+                }
+                (COMPACTED_TIMESTAMP, Some(_)) => {
+                    epoch.map(|it| Lookup::Compacted(PartitionEpoch(it.0)))
                 }
                 (ms @ (wire::MAX_TIMESTAMP | 0..), _) => Some(Lookup::Time(epoch, ms)),
                 _ => None,

@@ -41,8 +41,10 @@ pub struct Retention {
     pub times: Times,
     /// Below this offset no key is there twice. A start forgets it, and cleans all again.
     clean: Offset,
-    /// When the next tombstone may go.
-    next_horizon_ms: Option<i64>,
+    /// The same of every replica, as they last told it. Tombstones go only below it.
+    pub clean_everywhere: Offset,
+    /// When the next tombstone expires, and where its batch ends.
+    next_expiry: Option<(i64, Offset)>,
     /// Where the cleaning ends that is under way, unless a truncation has spoilt it.
     cleaning: Option<Offset>,
     /// A cleaning has failed. The next start tries again.
@@ -70,6 +72,7 @@ impl Retention {
     ) {
         if log.leo() < leo {
             self.clean = self.clean.min(log.leo());
+            self.clean_everywhere = self.clean_everywhere.min(log.leo());
             self.cleaning = self.cleaning.filter(|end| *end <= log.leo());
         }
         let is_produced = matches!(payload, Payload::Produced { .. });
@@ -115,13 +118,22 @@ impl Retention {
         self.times.older_than(wall_ms.saturating_sub_unsigned(age_ms)).unwrap_or(log.leo())
     }
 
-    /// The cleaning that is due, if any. Tombstones are due if their horizon is not after
-    /// `expires_ms`.
+    /// Below this offset the log has no value that a later record there replaces.
+    pub fn clean(&self, log: &Log<impl Disk>) -> Offset {
+        self.clean.max(log.start())
+    }
+
+    /// The end of a batch with expired tombstones.
+    pub fn expired(&self, wall_ms: i64) -> Option<Offset> {
+        self.next_expiry.filter(|it| it.0 <= wall_ms).map(|it| it.1)
+    }
+
+    /// The cleaning that is due, if any.
     pub fn plan(
         &mut self,
         (log, hw): (&Log<impl Disk>, Offset),
         config: TopicConfig,
-        (wall_ms, expires_ms): (i64, Option<i64>),
+        wall_ms: i64,
     ) -> Option<Cleaning> {
         if config.cleanup == Cleanup::Delete || self.is_uncleanable {
             return None;
@@ -133,7 +145,7 @@ impl Retention {
         let is_dirty = dirty * u128::from(PER_MILLION) >= all * u128::from(config.dirty_ratio);
         let oldest = self.times.first_from(cleaning.dirty.start).unwrap_or(wall_ms);
         let is_late = oldest < wall_ms.saturating_sub_unsigned(config.max_compaction_lag_ms);
-        let has_expired = self.next_horizon_ms.is_some_and(|it| Some(it) <= expires_ms);
+        let has_expired = self.expired(wall_ms).is_some_and(|end| end <= self.clean_everywhere);
         let is_due = has_expired || !cleaning.dirty.is_empty() && (is_dirty || is_late);
         self.cleaning = is_due.then_some(cleaning.dirty.end);
         is_due.then_some(cleaning)
@@ -147,12 +159,12 @@ impl Retention {
         (cleaned, times): (Cleaned, Times),
         watch: Option<Watch<'_>>,
     ) -> Result<bool, LogError> {
-        let Cleaned { clean, end, next_horizon_ms, .. } = cleaned;
+        let Cleaned { clean, end, next_expiry, .. } = cleaned;
         watch.filter(|_| self.cleaning.is_some()).iter().for_each(|it| it.compacted(clean));
         if self.cleaning.take().is_none() || !log.swap_in(cleaned)? {
             return log.discard_cleaned().map(|()| false);
         }
-        (self.clean, self.next_horizon_ms) = (clean, next_horizon_ms);
+        (self.clean, self.next_expiry) = (clean, next_expiry);
         self.times.replace_front(times, end);
         self.times.keep(log.start()..log.leo());
         Ok(true)

@@ -18,7 +18,7 @@ use crate::disk::Disk;
 use crate::groups;
 use crate::log::Flush;
 use crate::server::metadata::Metadata;
-use crate::types::{BrokerId, ErrorCode};
+use crate::types::{BrokerId, ErrorCode, Offset};
 use crate::witness::PartitionId;
 
 /// How often timeouts and lost proposals are looked for.
@@ -53,6 +53,8 @@ struct Timers {
     cleaning_at: i64,
     /// The partitions that the cleaner has yet to look at in this turn.
     uncleaned: Vec<PartitionId>,
+    /// Those in which it has found tombstones that wait for the other replicas.
+    inquiries: BTreeMap<PartitionId, Offset>,
 }
 
 /// A partition with its groups, or what their members are told.
@@ -248,26 +250,26 @@ impl<D: Disk> Shard<D> {
     }
 
     /// What the cleaner is to do next. Each partition has its turn, and then it pauses.
-    pub fn next_cleaning(
-        &mut self,
-        metadata: &Metadata,
-        wall_ms: i64,
-    ) -> Option<(PartitionId, Order<D>)>
+    pub fn next_cleaning(&mut self, wall_ms: i64) -> Option<(PartitionId, Order<D>)>
     where
         D: Clone,
     {
         let map_bytes = self.config.cleaner_map_bytes;
         while let Some(id) = self.timers.uncleaned.pop() {
-            let image = metadata.topic(id.0).and_then(|it| it.partition(id.1));
-            let is_whole =
-                image.is_some_and(|it| it.partition().isr.len() == it.partition().replicas.len());
-            let planned =
-                self.touch(id).and_then(|it| it.plan_cleaning(wall_ms, is_whole, map_bytes));
-            if let Some(order) = planned {
+            let inquiry = self.get(id).and_then(|it| it.inquiry(wall_ms));
+            self.timers.inquiries.extend(inquiry.map(|clean| (id, clean)));
+            if let Some(order) = self.touch(id).and_then(|it| it.plan_cleaning(wall_ms, map_bytes))
+            {
                 return Some((id, order));
             }
         }
         None
+    }
+
+    /// The partitions whose other replicas are to be asked how far they have compacted, each with
+    /// how far this one has.
+    pub fn take_inquiries(&mut self) -> BTreeMap<PartitionId, Offset> {
+        std::mem::take(&mut self.timers.inquiries)
     }
 
     // ---- The end of a round ----

@@ -24,8 +24,7 @@ pub struct Cleaner {
 impl Worker {
     /// The shard gets [`Mail::Cleaned`] at its end.
     pub(super) fn clean_if_due(&mut self, wall_ms: i64) -> Result<(), ServerError> {
-        let next =
-            self.cleaner.is_none().then(|| self.shard.next_cleaning(&self.metadata, wall_ms));
+        let next = self.cleaner.is_none().then(|| self.shard.next_cleaning(wall_ms));
         let Some((partition, order)) = next.flatten() else { return Ok(()) };
         let (shared, number) = (self.common.shared.clone(), self.number);
         let (is_cancelled, (finish, done)) =

@@ -34,8 +34,10 @@ type Latest = BTreeMap<Vec<u8>, Offset>;
 pub struct Policy {
     /// The delete horizon that a tombstone gets when it is first cleaned.
     pub horizon_ms: i64,
-    /// Tombstones go if their horizon is not after this. With `None` all stay.
-    pub expires_ms: Option<i64>,
+    /// Tombstones go if their horizon is not after this,
+    pub expires_ms: i64,
+    /// and if they are below this, up to which every replica has compacted its log.
+    pub clean_everywhere: Offset,
     /// The base offsets of the batches whose headers stay.
     pub pinned: BTreeSet<Offset>,
     /// The memory for keys. If they need more, a part of the log is left for the next cleaning.
@@ -66,8 +68,8 @@ pub struct Cleaned {
     pub clean: Offset,
     /// Where the last successor ends.
     pub end: Offset,
-    /// The earliest delete horizon of the tombstones that are left.
-    pub next_horizon_ms: Option<i64>,
+    /// The earliest delete horizon of the tombstones that are left, and where that batch ends.
+    pub next_expiry: Option<(i64, Offset)>,
 }
 
 impl Cleaning {
@@ -80,7 +82,7 @@ impl Cleaning {
         mut kept: impl FnMut(&BatchHeader, Offset),
     ) -> Result<Cleaned, LogError> {
         let (latest, clean) = self.map(from, policy)?;
-        let mut sieve = Sieve { cleaning: self, policy, latest, clean, next_horizon_ms: None };
+        let mut sieve = Sieve { cleaning: self, policy, latest, clean, next_expiry: None };
         let mut rest = &self.segments[..self.segments.partition_point(|it| it.base < clean)];
         let (mut groups, mut end) = (Vec::new(), self.start);
         while !rest.is_empty() {
@@ -104,7 +106,7 @@ impl Cleaning {
             groups.push((group.to_vec(), successor.finish(to)?));
             rest = later;
         }
-        Ok(Cleaned { groups, clean, end, next_horizon_ms: sieve.next_horizon_ms })
+        Ok(Cleaned { groups, clean, end, next_expiry: sieve.next_expiry })
     }
 
     /// The keys of the dirty part, and how far they reach.
@@ -191,7 +193,7 @@ struct Sieve<'a> {
     policy: &'a Policy,
     latest: Latest,
     clean: Offset,
-    next_horizon_ms: Option<i64>,
+    next_expiry: Option<(i64, Offset)>,
 }
 
 impl Sieve<'_> {
@@ -206,7 +208,8 @@ impl Sieve<'_> {
             return Ok(Some(bytes.to_vec()));
         }
         let (unpacked, policy) = (batch::unpack(bytes, *header)?, self.policy);
-        let has_expired = header.delete_horizon().is_some_and(|it| Some(it) <= policy.expires_ms);
+        let has_expired = header.delete_horizon().is_some_and(|it| it <= policy.expires_ms)
+            && header.next_offset() <= policy.clean_everywhere;
         let is_tombstone = |it: &Record<'_>| it.key.is_some() && it.value.is_none();
         let mut records = unpacked.records().collect::<Result<Vec<_>, _>>()?;
         records.retain(|it| {
@@ -223,7 +226,8 @@ impl Sieve<'_> {
         }
         let horizon = header.delete_horizon().unwrap_or(policy.horizon_ms);
         let horizon = records.iter().any(is_tombstone).then_some(horizon);
-        self.next_horizon_ms = self.next_horizon_ms.into_iter().chain(horizon).min();
+        let expiry = horizon.map(|it| (it, header.next_offset()));
+        self.next_expiry = self.next_expiry.into_iter().chain(expiry).min();
         if records.len() == header.records as usize && horizon == header.delete_horizon() {
             return Ok(Some(bytes.to_vec()));
         }

@@ -114,6 +114,13 @@ impl<D: Disk> Hosted<D> {
                 }
             }
             Lookup::LogEnd => log_end,
+            // With older metadata the other one may not know of all replicas.
+            Lookup::Compacted(known) => match self.replica().registration() {
+                Some(own) if own.partition_epoch <= known => {
+                    Outcome { offset: Some(self.retention.clean(self.log())), ..log_end }
+                }
+                _ => ErrorCode::FencedLeaderEpoch.into(),
+            },
             Lookup::Delete { to, timeout_ms } => {
                 return self.delete_records((to, timeout_ms), slot, round);
             }

@@ -72,13 +72,18 @@ impl<D: Disk> Hosted<D> {
 
     // ---- Compaction ----
 
-    /// A tombstone goes only while every replica is in sync, so none can miss it.
-    pub fn plan_cleaning(
-        &mut self,
-        wall_ms: i64,
-        is_whole: bool,
-        map_bytes: usize,
-    ) -> Option<Order<D>>
+    /// How far this log is compacted, if a tombstone waits for news of the other replicas.
+    pub fn inquiry(&self, wall_ms: i64) -> Option<Offset> {
+        let waits = self.retention.expired(wall_ms)? > self.retention.clean_everywhere;
+        waits.then(|| self.retention.clean(self.log()))
+    }
+
+    /// Every replica has compacted its log up to this offset.
+    pub fn compacted_everywhere(&mut self, upto: Offset) {
+        self.retention.clean_everywhere = upto.min(self.retention.clean(self.log()));
+    }
+
+    pub fn plan_cleaning(&mut self, wall_ms: i64, map_bytes: usize) -> Option<Order<D>>
     where
         D: Clone,
     {
@@ -86,11 +91,11 @@ impl<D: Disk> Hosted<D> {
         self.delete_segments();
         self.roll_if_due(wall_ms);
         let (Partition { log, producers, replica, .. }, config) = (&self.partition, self.config);
-        let expires_ms = is_whole.then_some(wall_ms);
-        let cleaning = self.retention.plan((log, replica.hw()), config, (wall_ms, expires_ms))?;
+        let cleaning = self.retention.plan((log, replica.hw()), config, wall_ms)?;
         let policy = Policy {
             horizon_ms: wall_ms.saturating_add_unsigned(config.tombstone_ms),
-            expires_ms,
+            expires_ms: wall_ms,
+            clean_everywhere: self.retention.clean_everywhere,
             pinned: producers.bases().collect(),
             map_bytes,
             ..Policy::default()

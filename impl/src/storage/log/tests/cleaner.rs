@@ -50,8 +50,13 @@ fn live(all: &[Seen]) -> Vec<Seen> {
 }
 
 fn at(wall_ms: i64) -> Policy {
-    let expires_ms = Some(wall_ms);
-    Policy { horizon_ms: wall_ms + 10, expires_ms, map_bytes: usize::MAX, ..Policy::default() }
+    Policy {
+        horizon_ms: wall_ms + 10,
+        expires_ms: wall_ms,
+        clean_everywhere: Offset(u64::MAX),
+        map_bytes: usize::MAX,
+        ..Policy::default()
+    }
 }
 
 /// Returns how far the log is clean.
@@ -155,7 +160,8 @@ fn a_small_map_takes_several_turns() {
 #[test]
 fn tombstones_and_pinned_headers_stay_if_the_policy_says_so() {
     let mut log = log_of(MemDisk::new(), LogConfig::default(), "a a a A b");
-    let policy = |wall_ms| Policy { expires_ms: None, pinned: [Offset(2)].into(), ..at(wall_ms) };
+    let policy =
+        |wall_ms| Policy { clean_everywhere: Offset(0), pinned: [Offset(2)].into(), ..at(wall_ms) };
     clean(&mut log, 0, &policy(0)).and_then(|_| clean(&mut log, 0, &policy(99))).unwrap();
     let headers = log.layout().unwrap().into_iter().map(|it| it.header);
     let headers: Vec<_> =

@@ -34,8 +34,10 @@ use crate::replica::io::{AlterPartitionResponse, BrokerState, Input};
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
 use chores::Cleaner;
 
-/// The most mail in a round, so that a flood delays no response for long.
+/// The most mail in a round, and the time after which it takes no more, so that neither a flood nor
+/// a slow disk delays a response for long.
 const ROUND: usize = 256;
+const ROUND_MS: i64 = 100;
 
 /// The ISR changes of one round, with the number of their shard.
 pub type Proposals = (usize, Vec<Proposal>);
@@ -149,14 +151,17 @@ impl Worker {
         inbox: &mut Inbox,
         round: &mut Round<'_>,
     ) -> Result<ControlFlow<()>, ServerError> {
+        let ends_ms = round.now_ms + ROUND_MS;
         for taken in 1.. {
             match next {
                 Some(Mail::End) => return Ok(ControlFlow::Break(())),
                 Some(mail) => self.take(mail, round).await?,
                 None => break,
             }
+            self.common.shared.host.settle().await;
             round.now_ms = self.common.shared.now_ms();
-            next = if taken < ROUND { inbox.try_recv().ok() } else { None };
+            next =
+                if taken < ROUND && round.now_ms < ends_ms { inbox.try_recv().ok() } else { None };
         }
         self.shard.run_timers(&self.metadata, round);
         self.clean_if_due(round.wall_ms)?;

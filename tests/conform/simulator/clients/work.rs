@@ -144,11 +144,11 @@ impl Work {
         Self { topics, producers, consumers, groups, chores, offsets_partitions, upkeep_ms }
     }
 
-    /// With segments that hold many of the largest batches. A shard waits for several flushes at
-    /// each roll, so slow disks would fall minutes behind with small ones.
+    /// With large segments. A shard waits for several flushes at each roll, so slow disks would
+    /// fall minutes behind with small ones.
     pub fn for_slow_disks(mut self) -> Self {
         for topic in &mut self.topics {
-            topic.segment_bytes = 1 << 20;
+            topic.segment_bytes = topic.segment_bytes.max(1 << 16);
             topic.segment_ms = topic.segment_ms.map(|it| it * 5);
         }
         self

@@ -124,6 +124,12 @@ impl Clients {
         self.relenting(Box::pin(self.probe(patience, |it| it.served_by(core.to_vec())))).await
     }
 
+    /// [`Self::serves`] for a whole cluster on slow disks, which may first commit a backlog.
+    pub async fn serves_slowly(&self, all: &[u8], patience: Duration) -> Result<(), Finding> {
+        let probes = self.probe(patience, |it| it.served_after_backlog(all.to_vec()));
+        self.relenting(Box::pin(probes)).await
+    }
+
     /// If this takes long, the clients pause until it ends: overload is no stall.
     pub async fn relenting<T>(&self, wait: impl Future<Output = T>) -> T {
         *lock(&self.scene.probed_since) = Some(self.scene.host.now());

@@ -182,7 +182,7 @@ impl Run {
         };
         if let Some(SlowDisks { flush_ms, .. }) = stage.slow_disks {
             let all: Vec<_> = cluster.brokers().collect();
-            is_live = is_live && clients.serves(&all, self.patience).await.is_ok();
+            is_live = is_live && clients.serves_slowly(&all, self.patience).await.is_ok();
             cluster.note("the disks are fast again".to_owned());
             cluster
                 .brokers()

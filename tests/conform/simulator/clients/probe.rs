@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use klog::types::ErrorCode;
-use klog::wire::Api;
+use klog::wire::{self, Api};
 
 use super::Place;
 use super::client::{Client, Layout};
@@ -80,6 +80,32 @@ impl Probe {
             self.bear("not-served", &format!("with {core:?} healthy, {why}")).await?;
         }
         Ok(())
+    }
+
+    /// The same with all brokers on slow disks, where the write waits behind all that the followers
+    /// have yet to copy. Its patience begins anew whenever more of that is committed, which ends
+    /// because the other clients pause.
+    pub async fn served_after_backlog(mut self, all: Vec<u8>) -> Result<(), Finding> {
+        let (mut seen, mut attempts) = (None, 0);
+        while let Err(why) = self.try_core(&all).await {
+            attempts += 1;
+            if let Some(committed) = self.high_watermark().await {
+                // Its own writes are no progress.
+                if seen.is_some_and(|before| committed > before + attempts) {
+                    self.since = self.client.scene.host.now();
+                    self.client.scene.note("probes behind a backlog");
+                    seen = None;
+                }
+                seen.get_or_insert(committed);
+            }
+            self.bear("not-served", &format!("on slow disks, {why}")).await?;
+        }
+        Ok(())
+    }
+
+    async fn high_watermark(&mut self) -> Option<u64> {
+        let layout = self.layout.clone().filter(|_| self.place.topic != Place::OFFSETS)?;
+        self.client.list_offset(layout.leader?, (self.place, &layout), wire::LATEST_TIMESTAMP).await
     }
 
     async fn try_core(&mut self, core: &[u8]) -> Attempt {

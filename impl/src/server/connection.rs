@@ -175,8 +175,9 @@ impl Connection<'_> {
         };
         let request = self.responses.push(Arrival { name, ..arrival }, Pending::Open(exchange));
         let ticket = Ticket { connection: self.number, request };
+        let now_ms = self.shared.now_ms();
         for (shard, work) in work {
-            if !self.shared.send(shard, Mail::Work(ticket, work, frame.clone())) {
+            if !self.shared.send(shard, Mail::Work(ticket, work, frame.clone(), now_ms)) {
                 self.responses.close();
                 return Err(ErrorKind::BrokenPipe.into());
             }

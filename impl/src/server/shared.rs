@@ -36,7 +36,8 @@ use crate::witness::{PartitionId, Witness};
 pub enum Mail {
     /// The metadata has changed.
     Metadata,
-    Work(Ticket, Work, Arc<Frame>),
+    /// With the time at which it was sent.
+    Work(Ticket, Work, Arc<Frame>, i64),
     /// The connection with this number has gone.
     Gone(u64),
     Group(PartitionId, Box<Question>, oneshot::Sender<groups::Outcome>),

@@ -25,7 +25,7 @@ use super::shared::{Inbox, Mail, Shared};
 use super::steps::exchange::Exchange;
 use super::steps::hosted::Hosted;
 use super::steps::parts::{Output, Proposal, Round, Share, Ticket};
-use super::steps::shard::{Config, Shard};
+use super::steps::shard::{self, Config, Shard};
 use crate::data::layout::TopicPartition;
 use crate::data::{LogDirs, Opened};
 use crate::disk::FsDisk;
@@ -189,7 +189,11 @@ impl Worker {
     async fn take(&mut self, mail: Mail, round: &mut Round<'_>) -> Result<(), ServerError> {
         match mail {
             Mail::Metadata if !self.has_stopped => self.apply_metadata(round).await?,
-            Mail::Work(ticket, work, frame) => self.shard.take(ticket, work, &frame.bytes, round),
+            Mail::Work(ticket, work, frame, sent_ms) => {
+                if let Some(work) = shard::unless_overdue(ticket, work, sent_ms, round) {
+                    self.shard.take(ticket, work, &frame.bytes, round);
+                }
+            }
             Mail::Gone(connection) => self.shard.forget(connection),
             Mail::Group(id, question, caller) => {
                 self.calls += 1;

@@ -24,6 +24,9 @@ use crate::witness::PartitionId;
 /// How often timeouts and lost proposals are looked for.
 const TICK_MS: i64 = 50;
 
+/// A produce may wait so long for its shard, however short its timeout is.
+const QUEUE_MS: i32 = 5000;
+
 /// What a shard takes of the broker's settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Config {
@@ -334,6 +337,23 @@ impl<D: Disk> Shard<D> {
     }
 }
 
+/// A produce that has timed out while it waited for the shard is not appended. Its client has sent
+/// it again or given up, and such a backlog would keep the followers' fetches waiting too.
+pub fn unless_overdue(
+    ticket: Ticket,
+    work: Work,
+    sent_ms: i64,
+    round: &mut Round<'_>,
+) -> Option<Work> {
+    let Work::Produce(terms, parts) = &work else { return Some(work) };
+    if terms.acks == 0 || round.now_ms - sent_ms <= terms.timeout_ms.max(QUEUE_MS).into() {
+        return Some(work);
+    }
+    let refusal = |place| Output::Outcome((ticket, place), ErrorCode::RequestTimedOut.into());
+    round.out.extend(parts.iter().map(|it| refusal(it.1)));
+    None
+}
+
 /// Whether a timer has run out, which then begins again.
 fn is_due(at: &mut i64, period_ms: i64, now_ms: i64) -> bool {
     let is_due = now_ms >= *at;
@@ -341,4 +361,28 @@ fn is_due(at: &mut i64, period_ms: i64, now_ms: i64) -> bool {
         *at = now_ms + period_ms;
     }
     is_due
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::steps::parts::Terms;
+    use crate::wire::TopicId;
+
+    #[test]
+    fn a_produce_that_has_timed_out_in_the_queue_is_refused_unless_nobody_would_be_told() {
+        let is_refused = |(acks, timeout_ms, now_ms)| {
+            let mut round = Round { now_ms, wall_ms: 0, witness: None, out: Vec::new() };
+            let parts = vec![((TopicId([1; 16]), 0), 0, Batch::InFrame(0..0))];
+            let work = Work::Produce(Terms { acks, timeout_ms }, parts);
+            let left = unless_overdue(Ticket { connection: 0, request: 0 }, work, 0, &mut round);
+            assert_eq!(round.out.len(), usize::from(left.is_none()));
+            left.is_none()
+        };
+        assert_eq!([(-1, 30_000, 30_001), (1, 0, 5001)].map(is_refused), [true; 2]);
+        assert_eq!(
+            [(-1, 30_000, 30_000), (1, 0, 5000), (0, 0, 60_000)].map(is_refused),
+            [false; 3]
+        );
+    }
 }

@@ -83,7 +83,7 @@ impl Probe {
     }
 
     /// The same with all brokers on slow disks, where the write waits behind all that the followers
-    /// have yet to copy. Its patience begins anew whenever more of that is committed, which ends
+    /// have yet to copy. Its patience restarts whenever more of that is committed, which ends
     /// because the other clients pause.
     pub async fn served_after_backlog(mut self, all: Vec<u8>) -> Result<(), Finding> {
         let (mut seen, mut attempts) = (None, 0);

@@ -1,7 +1,8 @@
 """Three brokers under load for a long time, with retention, compaction, kills and rolling restarts.
 
 The clients are confluent-kafka's. Nothing may be lost or appended twice, no client may report an
-error, and broker 1, which runs from the first rolling restart to the last, must not grow.
+error but that a coordinator has moved, and broker 1, which runs from the first rolling restart to
+the last, must not grow.
 """
 
 import argparse
@@ -21,7 +22,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Producer,
+    TopicPartition,
+)
 
 BROKERS = (1, 2, 3)
 PARTITIONS = {"events": 6, "state": 3}
@@ -160,6 +168,10 @@ class Load:
         self.positions: dict[int, int] = {}
         return made
 
+    def replace_member(self) -> None:
+        self.consumer.close()
+        self.consumer = self.member()
+
     def send(self, topic: str, partition: int, key: bytes | None, value: bytes | None) -> None:
         def delivered(offset: int, error: Any, message: Any) -> None:
             expect(error is None, f"a producer reports {error}")
@@ -199,6 +211,12 @@ class Load:
     def consume(self, timeout: float) -> None:
         messages: list[Any] = self.consumer.consume(100_000, timeout)
         for it in messages:
+            if it.error() and it.error().code() == KafkaError.NOT_COORDINATOR:
+                # The coordinator has moved just before an OffsetFetch. librdkafka does not retry
+                # that request and never begins to fetch (its issue 5586), so start another member.
+                counts["members replaced after an OffsetFetch that librdkafka gave up"] += 1
+                self.replace_member()
+                return
             if it.error():
                 expect(False, f"the consumer reports {it.error()}")
                 continue
@@ -245,8 +263,7 @@ class Load:
         reader.close()
         self.compare("the leaders", found)
         self.producers["state"] = self.producer()
-        self.consumer.close()
-        self.consumer = self.member()
+        self.replace_member()
         counts["audits"] += 1
 
     def compare(self, whose: str, found: dict[bytes, tuple[int, bytes | None]]) -> None:
@@ -338,6 +355,8 @@ def run(options: argparse.Namespace, cluster: Cluster) -> None:
         load.consume(0.05)
         for chore in chores:
             chore()
+    # After a failure it is still restarting brokers.
+    faults.join()
     load.audit()
     deadline = time.time() + 60
     while load.read != [load.sent["events", n] for n in range(6)] and time.time() < deadline:

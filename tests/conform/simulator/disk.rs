@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use klog_host::{Entry, File, Files, Held, Open};
@@ -135,8 +136,13 @@ impl Mount {
             });
             let fails = disk.good_flushes == Some(0);
             disk.good_flushes = disk.good_flushes.and_then(|count| count.checked_sub(1));
-            if fails { Err(io::Error::other(FAILED_FLUSH)) } else { work(&mut disk.store) }
+            if fails { self.fail(io::Error::other(FAILED_FLUSH)) } else { work(&mut disk.store) }
         })
+    }
+
+    fn fail(&self, error: io::Error) -> io::Result<()> {
+        self.life.disk_failed_at.store(self.executor.now().max(1), Relaxed);
+        Err(error)
     }
 }
 
@@ -262,7 +268,7 @@ impl File for Handle {
             self.mount.executor.absorb(written);
             disk.store.files[self.file].bytes.extend_from_slice(written);
             let full = || io::Error::new(ErrorKind::StorageFull, NO_SPACE);
-            if written.len() < bytes.len() { Err(full()) } else { Ok(()) }
+            if written.len() < bytes.len() { self.mount.fail(full()) } else { Ok(()) }
         })
     }
 

@@ -10,7 +10,7 @@ use klog::witness::PartitionId;
 
 use super::claim::Hurt;
 use super::cluster::{Cluster, id};
-use crate::simulator::chance::MS;
+use crate::simulator::chance::{MS, Nanos};
 use crate::simulator::clients::Clients;
 use crate::simulator::disk::Fuse;
 use crate::simulator::executor::{Fate, Place};
@@ -20,6 +20,8 @@ use crate::simulator::plan::{Call, Cue, Death, Failure, Links, Way, What, Who, m
 
 /// A failure whose cue has not come after this time begins, or ends, without it.
 const CUE_PATIENCE: Duration = Duration::from_secs(4);
+/// A broker exits within this time of a failed write or flush, if it does. A flush can be slow.
+const EXIT_TIME: Nanos = 4000 * MS;
 
 /// What the roles of a [`Who`] refer to.
 #[derive(Clone, Copy, Default)]
@@ -121,7 +123,9 @@ impl Cluster {
     pub fn renew_claim(&self) {
         let mut state = self.state();
         for broker in state.claim.recovering() {
-            if state.ailment(broker).is_none() {
+            let failed_at = state.incarnation(broker).machine.life.disk_failed_at.load(Relaxed);
+            let may_exit = failed_at > 0 && self.world.executor.now() < failed_at + EXIT_TIME;
+            if !may_exit && state.ailment(broker).is_none() {
                 state.claim.has_recovered(broker);
             }
         }

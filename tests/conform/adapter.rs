@@ -49,9 +49,9 @@ pub use clients::PollResult;
 use environment::{Alive, Budget, Time};
 pub use network::{FrameId, InFlightMessage};
 use network::{Network, SharedMessage};
-pub(crate) use sharing::fingerprint;
 use sharing::{ControllerCache, Shared};
 pub use sharing::{FingerprintScope, Memo};
+pub(crate) use sharing::{Pool, fingerprint};
 pub use storage::{CrashKind, Recovery, SnapshotDisk, Storage, recover};
 
 const TOPIC: &str = "orders";

@@ -20,7 +20,7 @@ use klog_model::system::{Outcome, System};
 use klog_trace::trace::DiscardedMessage;
 use klog_trace::{Action, Expect, Trace};
 
-use crate::adapter::{AdapterError, Cluster, FingerprintScope, Memo, StepOutput};
+use crate::adapter::{AdapterError, Cluster, FingerprintScope, Memo, Pool, StepOutput};
 pub use crate::deprecated::lockstep::*;
 use crate::replay::{Failure, StaleCheck, replay};
 use crate::script::with_fingerprint;
@@ -93,6 +93,9 @@ pub(crate) trait SystemUnderTest: Clone + Send + Sync {
 
     fn fingerprint(&self, scope: FingerprintScope) -> u64;
 
+    /// Called before it is stored, so that it can share its parts with others that are.
+    fn intern(&mut self, _: &mut Pool) {}
+
     /// Takes the step that leads the model from `before` to `outcome`.
     fn step(
         &mut self,
@@ -161,7 +164,7 @@ pub(crate) fn walk_with<S: SystemUnderTest>(
     let row = system.initial().row();
     let start = product_key(system, &row, &sut);
     let mut states = BTreeSet::from([start.0]);
-    let mut cores = BTreeSet::from([(start.0, sut.fingerprint(FingerprintScope::Core))]);
+    let mut cores = vec![(start.0, sut.fingerprint(FingerprintScope::Core))];
     let (mut bfs, mut summary) = (Bfs::default(), WalkSummary::default());
     let start = (start, ProductState { row, sut, is_first: true });
     let expand = |found: &_, share| expand(&system.for_thread(), found, share);
@@ -177,12 +180,14 @@ pub(crate) fn walk_with<S: SystemUnderTest>(
         }
         for Successor { state, core, row, sut, action } in expansion.successors {
             if let Some(number) = at.discover(action, state) {
-                cores.insert((state.0, core));
+                cores.push((state.0, core));
                 at.enqueue(number, ProductState { row, sut, is_first: states.insert(state.0) });
             }
         }
         Continue(())
     });
+    cores.sort_unstable();
+    cores.dedup();
     let [states, cores, products] = [states.len(), cores.len(), bfs.states()].map(|n| n as u64);
     (WalkSummary { executions: summary.steps, states, cores, products, ..summary }, differs)
 }
@@ -195,6 +200,7 @@ fn expand<S: SystemUnderTest>(
     states: Vec<ProductState<S>>,
 ) -> Vec<Expansion<S>> {
     let (mut expansions, mut actions, mut queued) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut pool = Pool::default();
     for ProductState { row, sut, is_first } in states {
         let mut expansion = Expansion {
             is_first,
@@ -223,6 +229,7 @@ fn expand<S: SystemUnderTest>(
             let row = outcome.row.row();
             let state = product_key(system, &row, &sut);
             if found.number_of(&state).is_none() && system.admits(&row) && queued.insert(state) {
+                sut.intern(&mut pool);
                 let core = sut.fingerprint(FingerprintScope::Core);
                 expansion.successors.push(Successor { state, core, row, sut, action });
             }
@@ -239,6 +246,10 @@ impl SystemUnderTest for Cluster<MemDisk> {
 
     fn fingerprint(&self, scope: FingerprintScope) -> u64 {
         Self::fingerprint(self, scope)
+    }
+
+    fn intern(&mut self, pool: &mut Pool) {
+        Self::intern(self, pool);
     }
 
     fn step(

@@ -221,7 +221,7 @@ impl<D: Storage> Broker<D> {
 pub(super) struct BrokerCache {
     /// The fingerprint of its complete state without correlation ids.
     pub whole: OnceLock<u64>,
-    /// The fingerprint with correlation ids: the memo's key.
+    /// The fingerprint with correlation ids: the key of the memo and of the pool.
     pub state: OnceLock<u64>,
     /// The core fingerprint, and the time for which it is valid.
     pub core: OnceLock<(Option<i64>, u64)>,

@@ -397,6 +397,10 @@ impl Network {
         Some(self.0.remove(at).1)
     }
 
+    pub fn messages_mut(&mut self) -> impl Iterator<Item = &mut SharedMessage> {
+        self.0.iter_mut().map(|(_, message)| message)
+    }
+
     /// The message on this channel, if there is exactly one.
     pub fn only(&self, channel: Channel) -> Option<&SharedMessage> {
         let mut queue = self.0.iter().filter(|(on, _)| *on == channel);

@@ -1,8 +1,10 @@
 //! Shares state and work between the many clusters of a lockstep walk.
 //!
 //! A walk clones a cluster for every edge, and a step changes one or two nodes. So nodes are
-//! copy-on-write, equal states are recognized by fingerprint, and transitions can be memoized.
+//! copy-on-write, equal states are recognized by fingerprint and stored once, and transitions can
+//! be memoized.
 
+use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, OnceLock};
@@ -19,7 +21,7 @@ use klog_trace::message::Kind;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::broker::{Broker, BrokerCache, Process};
-use super::network::{Outbound, WireMessage};
+use super::network::{Outbound, SharedMessage, WireMessage};
 use super::{AdapterError, Cluster};
 
 /// A copy-on-write value. `C` caches what is derived from it: clones share the cache, and mutable
@@ -74,6 +76,32 @@ pub(super) struct ControllerCache {
     pub view: OnceLock<ControllerView>,
 }
 
+/// The nodes and messages of stored clusters, by the fingerprint of all their bytes. A walk has far
+/// fewer of these than clusters.
+#[derive(Default)]
+pub(crate) struct Pool {
+    brokers: BTreeMap<u64, Shared<Broker<MemDisk>, BrokerCache>>,
+    controllers: BTreeMap<u64, Shared<ControllerNode, ControllerCache>>,
+    messages: BTreeMap<u64, SharedMessage>,
+}
+
+/// Replaces `value` by the pool's equal one, or adds it.
+fn intern<T: Clone>(pool: &mut BTreeMap<u64, T>, key: u64, value: &mut T) {
+    *value = pool.entry(key).or_insert_with(|| value.clone()).clone();
+}
+
+impl Shared<ControllerNode, ControllerCache> {
+    fn fingerprint(&self) -> u64 {
+        *self.cache().whole.get_or_init(|| fingerprint::<ControllerNode>(self))
+    }
+}
+
+impl SharedMessage {
+    fn fingerprint(&self) -> u64 {
+        *self.cache().get_or_init(|| fingerprint(&WithoutCorrelationId(self)))
+    }
+}
+
 /// How much of a cluster's state a fingerprint covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FingerprintScope {
@@ -89,6 +117,18 @@ pub enum FingerprintScope {
 }
 
 impl Cluster<MemDisk> {
+    /// Shares its nodes and messages with the other clusters of the pool. Its state stays the same.
+    pub(crate) fn intern(&mut self, pool: &mut Pool) {
+        for broker in &mut self.brokers {
+            let state = *broker.cache().state.get_or_init(|| fingerprint::<Broker<_>>(broker));
+            intern(&mut pool.brokers, state, broker);
+        }
+        intern(&mut pool.controllers, self.controller.fingerprint(), &mut self.controller);
+        for message in self.network.messages_mut() {
+            intern(&mut pool.messages, fingerprint(&(message.fingerprint(), message.id)), message);
+        }
+    }
+
     /// A hash of the state within `scope`.
     pub fn fingerprint(&self, scope: FingerprintScope) -> u64 {
         fingerprint_with(|bytes| {
@@ -108,15 +148,11 @@ impl Cluster<MemDisk> {
                 .hash(bytes);
             }
             let controllers = [Some(&self.controller), self.old_controller.as_ref()];
-            let whole = |node: &Shared<ControllerNode, ControllerCache>| {
-                *node.cache().whole.get_or_init(|| fingerprint::<ControllerNode>(node))
-            };
-            controllers.map(|node| node.map(whole)).hash(bytes);
+            controllers.map(|node| node.map(Shared::<ControllerNode, _>::fingerprint)).hash(bytes);
             for message in self.network.messages() {
                 match scope {
                     FingerprintScope::Whole => {
-                        let whole = || fingerprint(&WithoutCorrelationId(message));
-                        message.cache().get_or_init(whole).hash(bytes);
+                        message.fingerprint().hash(bytes);
                         self.request_rank(message).hash(bytes);
                     }
                     FingerprintScope::Core if message.envelope.message.is_error() => {

@@ -265,9 +265,10 @@ impl Replica {
         assert!(leader.epoch_start <= log.leo, "epoch begins above the LEO");
         let committed = isr.membership.committed();
         assert!(committed.contains(&self.id), "leader outside its ISR");
-        assert!(isr.membership.maximal().is_superset(committed), "maximal ISR too small (I1)");
+        let maximal = isr.membership.maximal();
+        assert!(maximal.is_superset(committed), "maximal ISR too small (I1)");
         let assigned = |id| partition.replicas.contains(id);
-        assert!(isr.membership.maximal().iter().all(assigned), "ISR outside the assignment");
+        assert!(maximal.iter().all(assigned), "ISR outside the assignment");
         let others = partition.replicas.iter().filter(|id| **id != self.id);
         assert!(others.clone().all(|id| isr.followers.contains_key(id)), "untracked follower");
         assert_eq!(others.count(), isr.followers.len(), "follower outside the assignment");

@@ -9,10 +9,13 @@ pub mod os;
 
 use std::future::poll_fn;
 use std::io;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use pin_project_lite::pin_project;
 
 pub use files::{Entry, File, Files, Held, Open};
 pub use net::{Listener, Socket};
@@ -54,7 +57,8 @@ pub trait Host: Send + Sync {
     /// Ends once this task's calls of [`files`](Self::files) have taken their time. A real call has
     /// when it returns, and a simulated one has not. Await this before telling anybody the result.
     fn settle(&self) -> Task {
-        Box::pin(std::future::ready(()))
+        // It has no size, so nothing is allocated.
+        Box::pin(poll_fn(|_| Poll::Ready(())))
     }
 
     /// Writes a line for the operator. It has no line end.
@@ -68,26 +72,51 @@ impl dyn Host + '_ {
     }
 
     /// The result of `work`, unless `deadline` comes first. Work that is ready needs no timer.
-    pub async fn until<T>(&self, deadline: Duration, work: impl Future<Output = T>) -> Option<T> {
-        race(async { Some(work.await) }, async {
-            self.sleep_until(deadline).await;
-            None
-        })
-        .await
+    pub fn until<F: Future>(
+        &self,
+        deadline: Duration,
+        work: F,
+    ) -> impl Future<Output = Option<F::Output>> {
+        let timer = async move { self.sleep_until(deadline).await };
+        race(work.map(Some), timer.map(|()| None))
     }
 
-    /// The result of `work`, unless it takes longer than `time`.
-    pub async fn within<T>(&self, time: Duration, work: impl Future<Output = T>) -> Option<T> {
-        self.until(self.now().saturating_add(time), work).await
+    /// The result of `work`, unless it takes longer than `time` from now.
+    pub fn within<F: Future>(
+        &self,
+        time: Duration,
+        work: F,
+    ) -> impl Future<Output = Option<F::Output>> {
+        self.until(self.now().saturating_add(time), work)
     }
 }
 
 /// The result that is there first; of `one` if both are. Nothing is left to chance.
-pub async fn race<T>(one: impl Future<Output = T>, other: impl Future<Output = T>) -> T {
-    let (mut one, mut other) = (pin!(one), pin!(other));
-    poll_fn(|context| match one.as_mut().poll(context) {
-        Poll::Pending => other.as_mut().poll(context),
-        ready @ Poll::Ready(_) => ready,
-    })
-    .await
+pub fn race<T>(
+    one: impl Future<Output = T>,
+    other: impl Future<Output = T>,
+) -> impl Future<Output = T> {
+    Race { one, other }
+}
+
+pin_project! {
+    // An `async fn` would hold each future twice, and these are nested deeply.
+    struct Race<A, B> {
+        #[pin]
+        one: A,
+        #[pin]
+        other: B,
+    }
+}
+
+impl<A: Future, B: Future<Output = A::Output>> Future for Race<A, B> {
+    type Output = A::Output;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<A::Output> {
+        let both = self.project();
+        match both.one.poll(context) {
+            Poll::Pending => both.other.poll(context),
+            ready @ Poll::Ready(_) => ready,
+        }
+    }
 }

@@ -145,8 +145,9 @@ async fn bound_log(voter: Arc<Voter>, log: LogStore) -> Result<(), Fatal<Types>>
 
 /// Waits until openraft stops, and says why.
 async fn fatal(voter: &Voter) -> String {
-    let mut metrics = voter.metrics.clone();
-    while metrics.borrow_watched().running_state.is_ok() && metrics.changed().await.is_ok() {}
-    let fatal = metrics.borrow_watched().running_state.clone().err();
+    // It closes this channel then. The other metrics change with every message.
+    let mut seldom = voter.raft.server_metrics();
+    while seldom.changed().await.is_ok() {}
+    let fatal = voter.metrics.borrow_watched().running_state.clone().err();
     format!("the quorum has stopped: {}", fatal.unwrap_or(Fatal::Panicked))
 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use klog_host::Task;
 use openraft::AsyncRuntime;
 use openraft::impls::TokioRuntime;
+use pin_project_lite::pin_project;
 use tokio::sync::oneshot;
 
 use crate::scope::{Handle, Lost, current};
@@ -94,9 +95,9 @@ pub fn sleep_until(at: Instant) -> Task {
     current(|scope| scope.host.sleep_until(at.0.saturating_sub(ORIGIN)))
 }
 
-/// The result of `work`, unless it takes longer than `time`.
-pub async fn timeout<T>(time: Duration, work: impl Future<Output = T>) -> io::Result<T> {
-    Timeout { work: pin!(work), deadline: Instant::now() + time, timer: None }.await
+/// The result of `work`, unless it takes longer than `time` from now.
+pub fn timeout<F: Future>(time: Duration, work: F) -> Timeout<F> {
+    Timeout { work, deadline: Instant::now() + time, timer: None }
 }
 
 /// Exempts `work` from the timeout that encloses it, for where openraft has no setting. It must
@@ -124,25 +125,28 @@ pub async fn yield_now() {
     .await;
 }
 
-/// Work with a deadline. Work that is ready wins, and needs no timer.
-pub struct Timeout<F> {
-    work: F,
-    deadline: Instant,
-    timer: Option<Task>,
+pin_project! {
+    /// Work with a deadline. Work that is ready wins, and needs no timer.
+    pub struct Timeout<F> {
+        #[pin]
+        work: F,
+        deadline: Instant,
+        timer: Option<Task>,
+    }
 }
 
-impl<F: Future + Unpin> Future for Timeout<F> {
+impl<F: Future> Future for Timeout<F> {
     type Output = io::Result<F::Output>;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let Self { work, deadline, timer } = &mut *self;
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = self.project();
         IS_UNHURRIED.set(false);
-        if let Poll::Ready(result) = Pin::new(work).poll(context) {
+        if let Poll::Ready(result) = this.work.poll(context) {
             return Poll::Ready(Ok(result));
         } else if IS_UNHURRIED.take() {
             return Poll::Pending;
         }
-        let timer = timer.get_or_insert_with(|| sleep_until(*deadline));
+        let timer = this.timer.get_or_insert_with(|| sleep_until(*this.deadline));
         timer.as_mut().poll(context).map(|()| Err(io::ErrorKind::TimedOut.into()))
     }
 }
@@ -185,7 +189,7 @@ impl AsyncRuntime for Hosted {
     type Sleep = Task;
     type Instant = Instant;
     type TimeoutError = io::Error;
-    type Timeout<R, T: Future<Output = R> + Send> = Timeout<Pin<Box<T>>>;
+    type Timeout<R, T: Future<Output = R> + Send> = Timeout<T>;
     type ThreadLocalRng = Chance;
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
     type Watch = <TokioRuntime as AsyncRuntime>::Watch;
@@ -222,11 +226,11 @@ impl AsyncRuntime for Hosted {
     }
 
     fn timeout<R, F: Future<Output = R> + Send>(time: Duration, work: F) -> Self::Timeout<R, F> {
-        Self::timeout_at(Instant::now() + time, work)
+        timeout(time, work)
     }
 
     fn timeout_at<R, F: Future<Output = R> + Send>(at: Instant, work: F) -> Self::Timeout<R, F> {
-        Timeout { work: Box::pin(work), deadline: at, timer: None }
+        Timeout { work, deadline: at, timer: None }
     }
 
     /// openraft's tasks are otherwise dropped only all at once, and then none is left to ask.

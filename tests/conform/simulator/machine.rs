@@ -92,6 +92,9 @@ impl Host for Machine {
     }
 
     fn settle(&self) -> Task {
+        if !self.world.executor.is_in_debt() {
+            return Box::pin(poll_fn(|_| Poll::Ready(())));
+        }
         let executor = self.world.executor.clone();
         Box::pin(poll_fn(move |context| {
             if !executor.is_in_debt() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::path::{Component, Path};
+use std::path::Path;
 
 use crate::rng::SplitMix64;
 use crate::simulator::chance::Chance as _;
@@ -119,12 +119,10 @@ impl Default for Store {
 
 impl Store {
     pub fn find(&self, path: &Path) -> Option<Node> {
-        path.components().try_fold(Node::Directory(0), |node, part| match (node, part) {
-            (Node::Directory(at), Component::Normal(name)) => {
-                self.directories[at].names.get(name.to_str()?).copied()
-            }
-            (_, Component::RootDir | Component::CurDir) => Some(node),
-            _ => None,
+        path.to_str()?.split('/').try_fold(Node::Directory(0), |node, name| match (node, name) {
+            (_, "" | ".") => Some(node),
+            (Node::Directory(at), _) => self.directories[at].names.get(name).copied(),
+            (Node::File(_), _) => None,
         })
     }
 

@@ -321,7 +321,8 @@ impl<D: Disk> Log<D> {
                 split_name(name).is_some_and(|(base, kind)| is_of(base) && kind != SNAPSHOT)
             };
             self.companions.extract_if(.., is_stale).try_for_each(|it| self.disk.remove(&it))?;
-            old[1..].iter().try_for_each(|segment| segment.remove(&mut self.disk))?;
+            // The first too, or its log would lie beside the new index for a moment.
+            old.iter().try_for_each(|segment| segment.remove(&mut self.disk))?;
             let index: Vec<u8> = new.index.iter().flat_map(|entry| entry.encode()).collect();
             // This syncs the directory, so the old segments are gone before the `.swap` is.
             self.disk.replace(&new.index_name, &index)?;

@@ -6,6 +6,7 @@ use super::{Disk, Epoch, Log, LogConfig, LogError, MemDisk, Offset, SMALL, open}
 use crate::disk::{AfterFault, Fault, FaultOn, FaultyDisk, Survival};
 use crate::log::batch::{self, NewHeader, NewRecord, build};
 use crate::log::cleaner::Policy;
+use crate::log::segment::{Segment, base_of_log};
 
 /// Offset, epoch, timestamp, key, and whether it has a value.
 type Seen = (u64, i32, i64, u8, bool);
@@ -99,6 +100,17 @@ fn of_every_log_of_five_records_the_latest_stay_and_a_follower_can_copy_them() {
     }
 }
 
+/// One that points past the log of its name. Kafka's DumpLogSegments pairs them without recovery.
+fn misleading_index(disk: &MemDisk) -> Option<String> {
+    let names = disk.list().unwrap();
+    let segments = names.iter().filter_map(|name| base_of_log(name));
+    let mut segments = segments.map(|base| Segment::found(disk, base, "").unwrap());
+    let misleads = |it: &Segment| {
+        disk.len(&it.index_name).unwrap().is_some() && it.read_index(disk).unwrap().is_none()
+    };
+    segments.find(misleads).map(|it| it.index_name.to_string())
+}
+
 #[test]
 fn a_crash_at_each_step_loses_no_value_and_brings_none_back() {
     let (mut calls, mut mixed) = (0, 0);
@@ -122,6 +134,7 @@ fn a_crash_at_each_step_loses_no_value_and_brings_none_back() {
                 break 'calls;
             }
             calls += 1;
+            assert_eq!(misleading_index(log.disk().inner()), None, "call {after} at {wall_ms}");
             for (odd, others) in odd.iter().flat_map(|it| [(it, true), (it, false)]) {
                 let mut disk = log.disk().inner().clone();
                 disk.power_loss(|it| {

@@ -175,20 +175,19 @@ impl Run {
         self.slow_down(stage.slow_disks.filter(|it| !it.from_the_start));
         self.suffer(clients, failures, millis(stage.ms)).await;
         cluster.note("the failures end".to_owned());
-        // On slow disks a follower may copy less than the producers write.
-        let mut is_live = match stage.slow_disks {
-            Some(_) => clients.relenting(self.recovers("not-healed")).await,
-            None => self.recovers("not-healed").await,
-        };
+        let mut is_live = true;
         if let Some(SlowDisks { flush_ms, .. }) = stage.slow_disks {
+            // The producers may have outrun a follower, which keeps no place in the ISR meanwhile.
+            let catches_up = self.recovers_after("not-healed", || cluster.last_commit());
             let all: Vec<_> = cluster.brokers().collect();
-            is_live = is_live && clients.serves_slowly(&all, self.patience).await.is_ok();
+            is_live = clients.relenting(catches_up).await
+                && clients.serves_slowly(&all, self.patience).await.is_ok();
             cluster.note("the disks are fast again".to_owned());
             cluster
                 .brokers()
                 .for_each(|it| cluster.world.disk(it).speed_up(MS * u64::from(flush_ms)));
-            is_live = is_live && self.recovers("not-healed").await;
         }
+        is_live = is_live && self.recovers("not-healed").await;
         if let Some(cut) = stage.lasting_cut.as_ref().filter(|_| is_live) {
             self.endure(clients, cut).await;
         }
@@ -237,10 +236,18 @@ impl Run {
 
     /// Waits until every broker is active and in all its ISRs. If not in time, the run has stalled.
     async fn recovers(&self, class: &str) -> bool {
-        let (cluster, deadline) = (&self.cluster, self.cluster.host.now() + self.patience);
+        self.recovers_after(class, || Duration::ZERO).await
+    }
+
+    /// The same, but the time counts from the last `progress` if that is later.
+    async fn recovers_after(&self, class: &str, progress: impl Fn() -> Duration) -> bool {
+        let (cluster, mut deadline) = (&self.cluster, self.cluster.host.now() + self.patience);
         loop {
             let ailment = cluster.brokers().find_map(|it| cluster.state().ailment(it));
             let Some(ailment) = ailment else { return true };
+            if cluster.host.now() >= deadline {
+                deadline = progress() + self.patience;
+            }
             if cluster.host.now() >= deadline {
                 let (at, waited) = (cluster.host.now().as_secs_f64(), self.patience.as_secs());
                 let text = format!("{class}: at {at:.3} s, after a wait of {waited} s, {ailment}");

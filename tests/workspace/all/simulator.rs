@@ -62,6 +62,24 @@ fn the_seeds_that_found_a_fault_pass() {
     }
 }
 
+/// The bounds there restart while a backlog is committed, and these disks commit none.
+#[test]
+fn a_stall_on_slow_disks_is_noticed() {
+    let out = tempfile::tempdir().expect("a folder");
+    let plan = root().join("tests/workspace/seeds/overload-on-slow-disks.jsonl");
+    let plan = fs::read_to_string(plan).expect("a plan");
+    let header = plan.lines().next().expect("a header").replace(":215,", ":600000,");
+    let kill = r#"{"at_ms":0,"what":{"die":{"how":"kill","at_call":null}},"who":{"broker":3},"#;
+    let with_kill = format!(r#"{header}{}{kill}"partition":0,"for_ms":1}}"#, '\n');
+    for (plan, class) in [(header, "not-served"), (with_kill, "not-healed")] {
+        let file = out.path().join(class);
+        fs::write(&file, plan).expect("a file");
+        let report = report(out.path(), &format!("--schedule {}", file.display()), 17);
+        let first = report["runs"][0]["findings"][0]["text"].as_str().expect("a finding");
+        assert!(first.starts_with(class), "{first}");
+    }
+}
+
 #[test]
 fn a_plan_is_read_as_it_was_written() {
     let file = tempfile::NamedTempFile::new().expect("a file");

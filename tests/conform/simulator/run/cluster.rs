@@ -103,6 +103,17 @@ impl Witnessed {
             self.times.push(at);
         }
     }
+
+    /// When a high watermark last rose above all that its replica had before.
+    fn last_commit(&self) -> Option<Duration> {
+        let mut highest = BTreeMap::new();
+        let rises = self.events.iter().zip(&self.times).filter_map(|(event, at)| {
+            let Event::Line(Line::Step(step)) = event else { return None };
+            let known = highest.entry(step.of).or_insert(step.log.hw);
+            (std::mem::replace(known, step.log.hw.max(*known)) < step.log.hw).then_some(*at)
+        });
+        rises.max()
+    }
 }
 
 /// For each [`Cue`], the last broker that gave it, and those who wait for the next.
@@ -217,6 +228,12 @@ impl Cluster {
     pub fn controller(&self) -> Option<Place> {
         let journal = lock(&self.world.journal);
         journal.iter().rev().find(|it| it.line.contains("\"active-controller\"")).map(|it| it.place)
+    }
+
+    /// When a running broker last learned that more is committed. It reads all their events.
+    pub fn last_commit(&self) -> Duration {
+        let of = |broker| lock(&self.state().incarnation(broker).witnessed).last_commit();
+        self.brokers().filter_map(of).max().unwrap_or_default()
     }
 
     /// Has the broker with the newest metadata propose these, without waiting for the outcome.

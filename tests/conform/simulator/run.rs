@@ -115,7 +115,8 @@ fn judge(logs: &[ProcessLog], report: &mut Report) -> Option<(usize, usize)> {
         Ok(allowed) => {
             // It allows that outside the claim, where no run should be.
             if allowed.lost > 0 {
-                add(format!("{} acknowledged records are lost outside the claim", allowed.lost));
+                let why = format!("it counts {} acknowledged records as lost", allowed.lost);
+                add(format!("no step, but the run is outside the claim, and {why}"));
             }
             (report.counts.events, report.counts.elections) = (allowed.events, allowed.elections);
             None

@@ -187,7 +187,11 @@ impl Schedule {
         let Some(Header { seed, brokers, segment_bytes, .. }) =
             header.filter(|it: &Header| it.format == FORMAT && it.version == VERSION)
         else {
-            let why = format!("no header of {FORMAT} {VERSION}; name the schedule.jsonl of a run");
+            let why = if first.contains("\"klog-simulation\"") {
+                "this is the plan of a simulated run; add --simulated".to_owned()
+            } else {
+                format!("no header of {FORMAT} {VERSION}; name the schedule.jsonl of a run")
+            };
             return Err((number, why));
         };
         if !(3..=5).contains(&brokers) || !(1024..=1 << 30).contains(&segment_bytes) {

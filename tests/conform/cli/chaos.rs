@@ -36,8 +36,8 @@ pub struct Args {
     #[arg(long, value_name = "NAME", conflicts_with = "schedule")]
     #[arg(help_heading = "What happens in a run")]
     episode: Vec<String>,
-    /// The number of runs [default: 7, which have every episode; for a mutant at most 28, or 200
-    /// simulated ones].
+    /// The number of runs [default: 7, which have every episode unless they are simulated; for a
+    /// mutant at most 28, or 200 simulated ones].
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
     #[arg(help_heading = "What happens in a run")]
     runs: Option<u64>,

@@ -242,15 +242,18 @@ impl Stage {
         if !(3..=5).contains(&self.brokers) || self.ms > MAX_MS {
             return Err(format!("write 3 to 5 brokers, and at most {MAX_MS} ms"));
         }
-        if !self.work.fits(self.brokers) {
-            return Err("the work does not fit the brokers; take that of a seed".to_owned());
+        if let Some(bound) = self.work.broken_bound(self.brokers) {
+            return Err(format!("the work cannot be run; write {bound}"));
         }
         // The default number of shards is that of the real machine.
         if !self.settings.contains_key("num.io.threads") {
             return Err("num.io.threads is missing; add it to the settings".to_owned());
         }
-        if self.settings.keys().any(|it| it.starts_with("klog.") || it.contains(['=', '\n'])) {
-            return Err("only numbers under Kafka's names can be set; remove the others".to_owned());
+        let is_kafkas =
+            |it: &str| it.contains('.') && !it.starts_with("klog.") && !it.contains(['=', '\n']);
+        if let Some(name) = self.settings.keys().find(|it| !is_kafkas(it)) {
+            let name: String = name.escape_default().take(60).collect();
+            return Err(format!("only Kafka's settings can be set; remove `{name}`"));
         }
         if let Some(cut) = &self.lasting_cut {
             [cut.who, cut.links.peers].iter().try_for_each(|who| who.check(self.brokers))?;
@@ -328,8 +331,12 @@ impl Plan {
         let stage = header.and_then(|it| parse::<Stage>(&it.stage.to_string()));
         let stage = stage.and_then(|it| it.check().map(|()| it)).map_err(place(number))?;
         let failure = |(number, line)| {
-            let failure = parse::<Failure>(line);
-            failure.and_then(|it| it.check(stage.brokers).map(|()| it)).map_err(place(number))
+            let failure = parse::<Failure>(line).and_then(|it| {
+                let late = format!("the failures end at {} ms; write an earlier at_ms", stage.ms);
+                it.check(stage.brokers)?;
+                if it.at_ms > stage.ms { Err(late) } else { Ok(it) }
+            });
+            failure.map_err(place(number))
         };
         Ok(Self { failures: lines.map(failure).collect::<Result<_, _>>()?, stage })
     }

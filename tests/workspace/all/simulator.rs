@@ -137,9 +137,13 @@ fn a_wrong_command_or_plan_is_one_line() {
     let (file, plan) = (out.path().join("plan"), Plan::of_seed(0, &[]).expect("a plan").to_text());
     let header = plan.lines().next().expect("a header");
     let ninth = r#"{"at_ms":0,"what":"pause","who":{"broker":9},"partition":0,"for_ms":1}"#;
+    let late = ninth.replace("\"at_ms\":0", "\"at_ms\":30001");
     for (text, complaint) in [
         (klog_conform::chaos::generate(0).to_text(), ":1: no header of klog-simulation 1"),
         (header.replace("num.io.threads", "num.threads"), ":1: num.io.threads is missing"),
+        (header.replace("{\"controller", "{\"foo\":1,\"controller"), "remove `foo`"),
+        (header.replace("\"min_isr\":", "\"min_isr\":1"), ":1: the work cannot be run"),
+        (format!("{header}\n{}", late.replace(":9", ":1")), ":2: the failures end at 30000 ms"),
         (format!("{header}\n{ninth}"), ":2: there is no broker 9"),
         (format!("{header}\n{}", ninth.replace("pause", "nap")), ":2: unknown variant `nap`"),
     ] {
@@ -147,4 +151,6 @@ fn a_wrong_command_or_plan_is_one_line() {
         let said = refusal(&format!("--schedule {}", file.display()));
         assert!(said.contains(complaint), "{said}");
     }
+    let real = run("conform", &["chaos", "--schedule", file.to_str().expect("UTF-8")]);
+    assert!(real.err.contains("add --simulated"), "{}", real.err);
 }

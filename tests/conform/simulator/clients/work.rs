@@ -154,23 +154,27 @@ impl Work {
         self
     }
 
-    /// Whether it can run on so many brokers. One that was read from a file need not.
-    pub fn fits(&self, brokers: u8) -> bool {
-        let is_sound = |it: &Topic| {
-            it.partitions > 0
-                && (2..=brokers).contains(&it.replicas)
-                && (2..=3).contains(&it.min_isr)
-                && it.segment_bytes >= 1024
-                && it.keys != Some(0)
-        };
-        let can_send =
-            |it: &Producer| (1..=5).contains(&it.pipeline) && it.records > 0 && it.value_bits <= 16;
-        (1..=100).contains(&self.topics.len())
-            && self.topics.iter().all(is_sound)
-            && self.producers.iter().all(can_send)
-            && self.groups.len() <= 6
-            && (1..=3).contains(&self.offsets_partitions)
-            && self.upkeep_ms > 0
+    /// A bound that it breaks on so many brokers. One that was read from a file may.
+    pub fn broken_bound(&self, brokers: u8) -> Option<&'static str> {
+        let topics = |is_so: &dyn Fn(&Topic) -> bool| self.topics.iter().all(is_so);
+        let producers = |is_so: &dyn Fn(&Producer) -> bool| self.producers.iter().all(is_so);
+        let bounds = [
+            ((1..=100).contains(&self.topics.len()), "1 to 100 topics"),
+            (topics(&|it| it.partitions > 0), "partitions of at least 1"),
+            (topics(&|it| (2..=brokers).contains(&it.replicas)), "2 replicas, up to one a broker"),
+            (topics(&|it| (2..=3).contains(&it.min_isr)), "a min_isr of 2 or 3"),
+            (topics(&|it| it.segment_bytes >= 1024), "segment_bytes of at least 1024"),
+            (topics(&|it| it.segment_ms != Some(0)), "segment_ms of at least 1, or null"),
+            (topics(&|it| it.flush_messages != Some(0)), "flush_messages of at least 1, or null"),
+            (topics(&|it| it.keys != Some(0)), "keys of at least 1, or null"),
+            (producers(&|it| (1..=5).contains(&it.pipeline)), "a pipeline of 1 to 5"),
+            (producers(&|it| it.records > 0), "records of at least 1"),
+            (producers(&|it| it.value_bits <= 16), "value_bits of at most 16"),
+            (self.groups.len() <= 6, "at most 6 groups"),
+            ((1..=3).contains(&self.offsets_partitions), "offsets_partitions of 1 to 3"),
+            (self.upkeep_ms > 0, "upkeep_ms of at least 1"),
+        ];
+        bounds.into_iter().find(|it| !it.0).map(|it| it.1)
     }
 
     /// Each has one thing less than this, the largest things first.

@@ -115,7 +115,7 @@ impl Reader {
             if !self.advance()? {
                 return Err(self.finding(
                     "the log has no end; restore it, or stop its broker, after starting it again \
-                     if it was killed"
+                     if it was killed or no quorum confirmed its shutdown"
                         .to_owned(),
                 ));
             }

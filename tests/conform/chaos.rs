@@ -194,13 +194,17 @@ impl Report {
             Ok(allowed) => {
                 self.counts.events = allowed.events;
                 self.counts.elections = allowed.elections;
-                // It allows that outside the claim, where no run should be.
-                let lost =
-                    format!("{} acknowledged records are lost outside the claim", allowed.lost);
-                self.add(Kind::Unexplained, (allowed.lost > 0).then_some(lost));
+                self.note_losses(allowed.lost);
             }
             Err(error) => self.add(Kind::Unexplained, [error.to_string()]),
         }
+    }
+
+    /// The model allows these outside the claim, where no run should be.
+    pub(crate) fn note_losses(&mut self, lost: u64) {
+        let why = format!("it counts {lost} acknowledged records as lost");
+        let text = format!("no step, but the run is outside the claim, and {why}");
+        self.add(Kind::Unexplained, (lost > 0).then_some(text));
     }
 
     fn add(&mut self, kind: Kind, texts: impl IntoIterator<Item = String>) {

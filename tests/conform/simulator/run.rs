@@ -110,19 +110,14 @@ fn given_up(Said { place, line, .. }: &Said) -> Option<Finding> {
 /// Adds the model's verdict. Returns the log and the event that it refuses.
 fn judge(logs: &[ProcessLog], report: &mut Report) -> Option<(usize, usize)> {
     report.counts.records_cut = records_cut(logs);
-    let mut add = |text| report.findings.push(Finding { kind: Kind::Unexplained, text });
     match judge_in_memory(logs) {
         Ok(allowed) => {
-            // It allows that outside the claim, where no run should be.
-            if allowed.lost > 0 {
-                let why = format!("it counts {} acknowledged records as lost", allowed.lost);
-                add(format!("no step, but the run is outside the claim, and {why}"));
-            }
+            report.note_losses(allowed.lost);
             (report.counts.events, report.counts.elections) = (allowed.events, allowed.elections);
             None
         }
         Err(JudgeError::Refused(at) | JudgeError::Unreadable(at)) => {
-            add(at.to_string());
+            report.findings.push(Finding { kind: Kind::Unexplained, text: at.to_string() });
             let log = logs
                 .iter()
                 .position(|it| at.file.ends_with(file_name(it.broker, it.incarnation)))?;

@@ -47,8 +47,9 @@ pub struct Disk {
     rng: SplitMix64,
     /// The longest that a flush usually takes.
     usual_flush: Nanos,
-    /// A flush takes between three quarters of the longest of these and all of it.
-    pub slow_flushes: Vec<Nanos>,
+    /// A flush takes between three quarters of the longest of these and all of it. Each comes with
+    /// the time until which it is sure to last.
+    pub slow_flushes: Vec<(Nanos, Nanos)>,
     pub fuse: Option<Fuse>,
     /// So many flushes succeed, and then one fails.
     pub good_flushes: Option<u32>,
@@ -85,7 +86,8 @@ impl Disk {
 
     /// Takes back one of the [`slow_flushes`](Self::slow_flushes).
     pub fn speed_up(&mut self, slow: Nanos) {
-        if let Some(position) = self.slow_flushes.iter().position(|it| *it == slow) {
+        let all = self.slow_flushes.iter().enumerate().filter(|it| it.1.0 == slow);
+        if let Some((position, _)) = all.min_by_key(|it| it.1.1) {
             self.slow_flushes.remove(position);
         }
     }
@@ -130,7 +132,10 @@ impl Mount {
 
     fn flush_by(&self, work: impl FnOnce(&mut Store) -> io::Result<()>) -> io::Result<()> {
         self.call(Call::Flush, |disk| {
-            self.executor.charge(match disk.slow_flushes.iter().max().copied() {
+            // The clock stands still in a poll, but its earlier calls have taken their time.
+            let (now, begins) = (self.executor.now(), self.executor.task_time());
+            let slow = disk.slow_flushes.iter().filter(|it| begins <= it.1.max(now));
+            self.executor.charge(match slow.map(|it| it.0).max() {
                 None => disk.rng.between(disk.usual_flush / 4, disk.usual_flush),
                 Some(slow) => disk.rng.between(slow / 4 * 3, slow),
             });

@@ -133,9 +133,14 @@ impl Executor {
         self.digest.load(Relaxed)
     }
 
-    /// The task that is being polled has blocked its thread for this long.
+    /// The time for the task that is being polled, after its blocking calls.
+    pub fn task_time(&self) -> Nanos {
+        self.busy_until.load(Relaxed).max(self.now())
+    }
+
+    /// That task has blocked its thread for this long.
     pub fn charge(&self, time: Nanos) {
-        self.busy_until.store(self.busy_until.load(Relaxed).max(self.now()) + time, Relaxed);
+        self.busy_until.store(self.task_time() + time, Relaxed);
     }
 
     pub fn is_in_debt(&self) -> bool {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use klog::witness::line::{Ending, Line};
 use klog::witness::{Event, file_name};
 
-use super::chance::MS;
+use super::chance::{MS, Nanos};
 use super::clients::Clients;
 use super::disk::{FAILED_FLUSH, NO_SPACE};
 use super::executor::{Fate, quietly};
@@ -194,7 +194,8 @@ impl Run {
         let Some(SlowDisks { flush_ms, .. }) = disks else { return };
         self.cluster.note(format!("from now on every flush takes up to {flush_ms} ms"));
         for broker in self.cluster.brokers() {
-            self.cluster.world.disk(broker).slow_flushes.push(MS * u64::from(flush_ms));
+            let slow = (MS * u64::from(flush_ms), Nanos::MAX);
+            self.cluster.world.disk(broker).slow_flushes.push(slow);
         }
     }
 

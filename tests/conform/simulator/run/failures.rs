@@ -223,7 +223,10 @@ impl Blow<'_> {
             }
             What::FillDisk { room } => world.disk(broker).room = Some(room.into()),
             What::FailFlush { after } => world.disk(broker).good_flushes = Some(after),
-            What::SlowFlushes { ms } => world.disk(broker).slow_flushes.push(MS * u64::from(ms)),
+            What::SlowFlushes { ms } => {
+                let until = (world.now() + self.time).as_nanos() as Nanos;
+                world.disk(broker).slow_flushes.push((MS * u64::from(ms), until));
+            }
             What::Pause => {
                 cluster.state().counts.pauses += u64::from(!life.is_over());
                 world.executor.pause(life, true);

@@ -117,14 +117,18 @@ fn a_lock_ends_with_its_holder_or_its_process() {
 }
 
 #[test]
-fn slow_flushes_hold_up_their_task() {
-    let times = in_world(0, |world, host| async move {
-        world.disk(0).slow_flushes.push(1000 * MS);
-        durable(&*host.files()).expect("a file");
-        let before = host.now();
-        host.settle().await;
-        (before, host.now())
-    });
-    let (before, after) = times.expect("it ends");
-    assert!(before.is_zero() && (SECOND * 3 / 2..=SECOND * 2).contains(&after), "{after:?}");
+fn slow_flushes_hold_up_their_task_while_the_disk_is_slow() {
+    // The second flush begins after at least 750 ms.
+    for (until_ms, flushes) in [(1000, 2), (700, 1)] {
+        let times = in_world(0, move |world, host| async move {
+            world.disk(0).slow_flushes.push((1000 * MS, until_ms * MS));
+            durable(&*host.files()).expect("a file");
+            let before = host.now();
+            host.settle().await;
+            (before, host.now())
+        });
+        let (before, after) = times.expect("it ends");
+        let expected = SECOND * flushes * 3 / 4..=SECOND * flushes + SECOND / 100;
+        assert!(before.is_zero() && expected.contains(&after), "{after:?}");
+    }
 }

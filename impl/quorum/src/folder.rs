@@ -1,4 +1,4 @@
-//! A voter's files, `lock`, `log` and `snapshot`, as checked records.
+//! A voter's files, each but `lock` as checked records.
 //!
 //! A file is the line [`FORMAT`] and records. A record is its body's length (8 bytes), the body's
 //! CRC-32C, a checksum of these two and of the record's position, and the body. A file is born
@@ -17,6 +17,10 @@ use crate::types::invalid;
 
 pub const LOG: &str = "log";
 pub const SNAPSHOT: &str = "snapshot";
+/// The id of its cluster, once it knows that.
+pub const CLUSTER: &str = "cluster";
+/// It exists from before the log is begun until the voter has caught up.
+pub const CATCHING_UP: &str = "catching-up";
 const MAGIC: &str = "klog-quorum ";
 const FORMAT: &str = "klog-quorum 1\n";
 const HEADER: usize = 16;
@@ -92,8 +96,8 @@ impl Folder {
     /// The refusal of a file that cannot be recovered.
     pub fn unusable(&self, name: &str, why: &str) -> io::Error {
         at(&self.path.join(name))(invalid(format!(
-            "{why}; move this voter's folder away and start it while the other voters have a \
-             leader, to copy their state"
+            "{why}; move this voter's folder away and start it while all other voters run, to \
+             copy their state"
         )))
     }
 
@@ -111,6 +115,20 @@ impl Folder {
             self.files.sync_directory(&self.path)
         });
         replaced.map_err(at(&path))
+    }
+
+    pub fn has(&self, name: &str) -> io::Result<bool> {
+        let path = self.path.join(name);
+        Ok(self.files.entry(&path).map_err(at(&path))?.is_some())
+    }
+
+    /// Removes a file if it is there, durably.
+    pub fn remove(&self, name: &str) -> io::Result<()> {
+        let path = self.path.join(name);
+        if self.has(name)? {
+            self.files.remove(&path).map_err(at(&path))?;
+        }
+        self.files.sync_directory(&self.path).map_err(at(&path))
     }
 
     /// Appends a record to the log, durably.

@@ -3,6 +3,7 @@
 //! A voter reaches time, tasks, chance, sockets and files only through its [`Host`]. Its work is
 //! done by tasks of that host, so any executor may poll the futures of a [`Quorum`].
 
+mod admission;
 mod election;
 mod folder;
 mod log;
@@ -37,7 +38,7 @@ use crate::scope::Owner;
 pub use crate::stream::Tls;
 use crate::voter::Voter;
 use crate::wire::{Request, Response};
-use crate::writer::Failure;
+use crate::writer::{Failure, Write};
 
 /// The limit of a command.
 const COMMAND_BYTES: usize = 32 << 20;
@@ -53,6 +54,8 @@ pub struct Config {
     pub id: u64,
     /// Every voter with its `host:port`. The ids are fixed when the quorum is first formed.
     pub voters: BTreeMap<u64, String>,
+    /// The id of its cluster, if the caller knows that. Voters of two clusters do not talk.
+    pub cluster: Option<String>,
     /// The `host:port` to listen on.
     pub listen: String,
     /// For its vote, log and snapshot. It is created if it is missing, and locked.
@@ -154,6 +157,27 @@ impl Quorum {
     /// this voter answers the leader and has what was committed two election timeouts ago.
     pub async fn heartbeat(&self, timeout: Duration) -> Result<(), Unconfirmed> {
         self.ask_leader(Request::Heartbeat, Vec::new(), timeout).await.map(drop)
+    }
+
+    /// Stores the id of its cluster, which the caller has learned from the committed commands. An
+    /// error of the disk is its [`failure`](Self::failure).
+    pub async fn name_cluster(&self, id: &str) {
+        let Some(voter) = self.running() else { return };
+        let (id, writer) =
+            (voter.cluster.0.get_or_init(|| id.into()).clone(), voter.writer.clone());
+        drop(voter);
+        drop(writer.write(Write::Replace(folder::CLUSTER, id.into())).await);
+    }
+
+    /// Its own cluster, and the other one to which a majority of the voters belongs.
+    pub fn foreign_majority(&self) -> Option<(String, String)> {
+        let voter = self.running()?;
+        Some((voter.cluster.0.get()?.clone(), voter.foreign_majority()?))
+    }
+
+    /// What it waits for, if it began with an empty folder and has not caught up.
+    pub fn awaited(&self) -> Option<String> {
+        self.running()?.network.admission.awaited()
     }
 
     /// The leader, as far as this voter knows.

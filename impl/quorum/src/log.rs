@@ -10,7 +10,7 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, LogState, RaftLogReader};
 use tokio::sync::Notify;
 
-use crate::folder::{Folder, LOG, SNAPSHOT};
+use crate::folder::{CATCHING_UP, Folder, LOG, SNAPSHOT};
 use crate::lock;
 use crate::runtime::Instant;
 use crate::truce::Truce;
@@ -49,8 +49,10 @@ impl Log {
             if snapshot.is_some() {
                 return Err(folder.unusable(LOG, "missing"));
             }
-            // Every voter begins with the same entry, so none has to go first, and none has to
-            // know whether the others have formed the quorum already.
+            if voters.len() > 1 {
+                folder.replace(CATCHING_UP, &[])?;
+            }
+            // Every voter begins with the same entry, so none has to go first.
             let payload = EntryPayload::Membership(types::membership(voters.clone()));
             log.entries.push_back(Entry { log_id: types::log_id(0, 0), payload });
             folder.replace(LOG, &log.whole())?;
@@ -139,11 +141,18 @@ fn put_vote(out: &mut Vec<u8>, vote: &Vote) {
     put(out, &[VOTE, vote.leader_id.term, vote.leader_id.voted_for, vote.committed.into()]);
 }
 
+/// How far a voter has come.
+#[derive(Clone, Copy, Default)]
+pub struct Position {
+    pub term: u64,
+    pub last: Option<LogId>,
+}
+
 /// The log as openraft uses it.
 #[derive(Clone)]
 pub struct LogStore {
     log: Arc<Mutex<Log>>,
-    writer: Writer,
+    pub writer: Writer,
     pub truce: Arc<Truce>,
     /// Told of each append.
     pub grown: Arc<Notify>,
@@ -157,6 +166,12 @@ impl LogStore {
             truce: Arc::new(truce),
             grown: Arc::default(),
         }
+    }
+
+    /// It is durable once a later write is.
+    pub fn position(&self) -> Position {
+        let log = lock(&self.log);
+        Position { term: log.vote.map_or(0, |vote| vote.leader_id.term), last: log.last() }
     }
 
     /// About the bytes that the kept entries take.

@@ -14,6 +14,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
+use crate::admission::Admission;
 use crate::election::Precedence;
 use crate::peer::{Peer, RETRY};
 use crate::runtime::{Instant, timeout, unhurried};
@@ -31,6 +32,7 @@ pub struct Network {
     pub election_timeout: Duration,
     pub precedence: Arc<Precedence>,
     pub truce: Arc<Truce>,
+    pub admission: Arc<Admission>,
 }
 
 pub struct Link {
@@ -79,6 +81,9 @@ impl Link {
         &mut self,
         request: Request,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        if !self.network.admission.is_complete() {
+            return Err(failed("this voter has not caught up").into());
+        }
         match self.call(request, &[]).await? {
             Response::Vote(response) => Ok(response),
             _ => Err(failed(MISMATCH).into()),

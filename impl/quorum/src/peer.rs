@@ -11,7 +11,7 @@ use tokio::sync::{Notify, Semaphore};
 use crate::lock;
 use crate::runtime::{Instant, sleep_until, timeout};
 use crate::stream::{self, Stream, Tls};
-use crate::wire::{self, Answer, Failed, Hello, Request, Response};
+use crate::wire::{self, Answer, ClusterId, Failed, Hello, Request, Response};
 
 /// The pause between two tries to reach a voter.
 pub const RETRY: Duration = Duration::from_millis(20);
@@ -21,6 +21,9 @@ const FORWARDED: usize = 32;
 pub struct Peer {
     address: String,
     hello: Hello,
+    own_cluster: ClusterId,
+    /// What it last said of its own.
+    cluster: Mutex<Option<String>>,
     tls: Option<Tls>,
     /// How long a connection may take.
     patience: Duration,
@@ -35,10 +38,18 @@ pub struct Peer {
 }
 
 impl Peer {
-    pub fn new(address: String, hello: Hello, tls: Option<Tls>, patience: Duration) -> Self {
+    pub fn new(
+        address: String,
+        hello: Hello,
+        own_cluster: ClusterId,
+        tls: Option<Tls>,
+        patience: Duration,
+    ) -> Self {
         Self {
             address,
             hello,
+            own_cluster,
+            cluster: Mutex::default(),
             tls,
             patience,
             idle: Mutex::default(),
@@ -60,6 +71,15 @@ impl Peer {
 
     pub fn problem(&self) -> Option<String> {
         lock(&self.problem).clone()
+    }
+
+    pub fn cluster(&self) -> Option<String> {
+        lock(&self.cluster).clone()
+    }
+
+    /// The answer, if it comes within the time of a connection and of one exchange.
+    pub async fn call_briefly(&self, request: &Request) -> Option<(Response, Vec<u8>)> {
+        timeout(self.patience * 2, self.call(request, &[])).await.ok()?.ok()
     }
 
     /// Asks and waits for the answer; the caller bounds the time. If it gives up, the connection
@@ -133,9 +153,10 @@ impl Peer {
 
     async fn greet(&self) -> io::Result<Stream> {
         let mut stream = stream::connect(&self.address, self.tls.as_ref()).await?;
-        wire::send(&mut stream, &self.hello, &[]).await?;
-        let (welcome, _): (Result<(), String>, _) =
+        wire::send(&mut stream, &self.hello, self.own_cluster.bytes()).await?;
+        let (welcome, cluster): (Result<(), String>, _) =
             wire::receive(&mut stream, wire::HELLO_BYTES).await?;
+        *lock(&self.cluster) = String::from_utf8(cluster).ok().filter(|it| !it.is_empty());
         welcome.map(|()| stream).map_err(io::Error::other)
     }
 

@@ -54,10 +54,10 @@ async fn greet(
     places: Arc<Semaphore>,
 ) -> io::Result<()> {
     let mut stream = stream::accept(socket, tls.as_ref()).await?;
-    let (hello, _): (Hello, _) = wire::receive(&mut stream, wire::HELLO_BYTES).await?;
-    let place = check(&voter, &hello)
+    let (hello, cluster): (Hello, _) = wire::receive(&mut stream, wire::HELLO_BYTES).await?;
+    let place = check(&voter, &hello, &cluster)
         .and_then(|()| places.try_acquire_owned().map_err(|_| "too many connections".into()));
-    wire::send(&mut stream, &place.as_ref().map(|_| ()), &[]).await?;
+    wire::send(&mut stream, &place.as_ref().map(|_| ()), voter.cluster.bytes()).await?;
     if let Ok(place) = place {
         voter.network.peers[&hello.from].lives();
         spawn(async move {
@@ -70,10 +70,13 @@ async fn greet(
     Ok(())
 }
 
-fn check(voter: &Voter, hello: &Hello) -> Result<(), String> {
+fn check(voter: &Voter, hello: &Hello, cluster: &[u8]) -> Result<(), String> {
     let Hello { version, from, to, voters } = hello;
     if *version != wire::VERSION {
         Err(format!("it speaks version {}, not {version}; run one release", wire::VERSION))
+    } else if voter.cluster.excludes(cluster) {
+        let own = String::from_utf8_lossy(voter.cluster.bytes());
+        Err(format!("it belongs to another cluster, {own:?}; check the folders and the voters"))
     } else if (*to, voters) != (voter.id, &voter.ids) {
         let (id, ids) = (voter.id, &voter.ids);
         Err(format!("it is voter {id} of {ids:?}, not {to} of {voters:?}; correct the voters"))
@@ -100,7 +103,8 @@ async fn serve(stream: &mut Stream, voter: &Voter, from: u64) -> io::Result<()> 
 
 /// Answers a voter, which may be this one.
 pub async fn answer(voter: &Voter, from: u64, request: &Request, bytes: &[u8]) -> Answer {
-    let raft = &voter.raft;
+    let (raft, admission) = (&voter.raft, &voter.network.admission);
+    admission.check(request)?;
     let response = match request {
         &Request::Append { vote, previous, committed } => {
             let entries = entries(previous, Reader(bytes)).map_err(unknown)?;
@@ -109,7 +113,10 @@ pub async fn answer(voter: &Voter, from: u64, request: &Request, bytes: &[u8]) -
             Response::Append(raft.append_entries(append).await.map_err(unknown)?)
         }
         Request::PreVote(request) => {
-            Response::Vote(election::pre_vote(voter, from, request.clone()).await?)
+            // First, so that a position from before it caught up is not taken for a complete one.
+            let remark = admission.remark();
+            let response = election::pre_vote(voter, from, request.clone()).await?;
+            return Ok((Response::Vote(response), remark));
         }
         Request::Vote(request) => {
             Response::Vote(raft.vote(request.clone()).await.map_err(unknown)?)

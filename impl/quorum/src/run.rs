@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use openraft::SnapshotPolicy;
@@ -10,7 +10,8 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use tokio::sync::{Notify, oneshot};
 
-use crate::folder::{Folder, SNAPSHOT};
+use crate::admission::Admission;
+use crate::folder::{CATCHING_UP, CLUSTER, Folder, SNAPSHOT};
 use crate::log::{Log, LogStore};
 use crate::machine::{Image, Machine};
 use crate::network::Network;
@@ -20,7 +21,7 @@ use crate::scope::{self, Lost, Owner};
 use crate::truce::Truce;
 use crate::types::{Raft, Types, invalid};
 use crate::voter::Voter;
-use crate::wire::{self, Hello};
+use crate::wire::{self, ClusterId, Hello};
 use crate::writer::{self, Failure, Writer};
 use crate::{Config, StateMachine, election, port};
 
@@ -31,6 +32,14 @@ const KEPT_ENTRIES: u64 = 200;
 /// A log of more bytes is replaced by a snapshot, however few its entries.
 const LOG_BYTES: usize = 32 << 20;
 
+/// What a voter's folder holds.
+struct Recovered {
+    log: Log,
+    image: Option<Image>,
+    cluster: ClusterId,
+    admission: Arc<Admission>,
+}
+
 /// Recovers the folder and starts the voter's tasks. They run until their scope is closed, which
 /// a failure does too.
 pub async fn run(
@@ -38,12 +47,17 @@ pub async fn run(
     machine: Box<dyn StateMachine>,
     failure: Failure,
 ) -> io::Result<Arc<Voter>> {
-    let (log, image, writer) = open(config.clone(), failure.clone()).await?;
+    let (Recovered { log, image, cluster, admission }, writer) =
+        open(config.clone(), failure.clone()).await?;
     let (ids, path) = (config.voters.keys().copied().collect(), config.folder.join(SNAPSHOT));
     let machine = Machine::new(machine, image, ids, writer.clone(), failure.clone())
         .map_err(|error| invalid(format!("{}: cannot be restored: {error}", path.display())))?;
     let log = LogStore::new(log, writer, Truce::new(config.election_timeout));
-    let voter = start(&config, log, machine).await?;
+    let voter = start(&config, log.clone(), machine, cluster, admission.clone()).await?;
+    if !admission.is_complete() {
+        let peers = voter.network.peers.clone();
+        spawn(async move { admission.run(config.id, &peers, &log, &config.folder).await });
+    }
     let (watched, owner) = (voter.clone(), Owner(scope::current(Arc::clone)));
     spawn(async move {
         drop(failure.set(fatal(&watched).await));
@@ -53,15 +67,15 @@ pub async fn run(
 }
 
 /// Starts the task that recovers the folder, and then writes it.
-async fn open(config: Config, failure: Failure) -> io::Result<(Log, Option<Image>, Writer)> {
+async fn open(config: Config, failure: Failure) -> io::Result<(Recovered, Writer)> {
     let (sender, opened) = oneshot::channel();
     scope::current(Arc::clone).spawn_blocking(async move {
         let recovered = recover(&config);
         writer::settle().await;
         match recovered {
-            Ok((folder, log, image)) => {
+            Ok((folder, recovered)) => {
                 let (writer, queue) = Writer::new();
-                drop(sender.send(Ok((log, image, writer))));
+                drop(sender.send(Ok((recovered, writer))));
                 queue.write_to(folder, failure).await;
             }
             Err(error) => drop(sender.send(Err(error))),
@@ -70,15 +84,41 @@ async fn open(config: Config, failure: Failure) -> io::Result<(Log, Option<Image
     opened.await.map_err(|_| io::Error::other(Lost))?
 }
 
-fn recover(config: &Config) -> io::Result<(Folder, Log, Option<Image>)> {
+fn recover(config: &Config) -> io::Result<(Folder, Recovered)> {
     let ids: BTreeSet<u64> = config.voters.keys().copied().collect();
     let folder = Folder::open(scope::current(|scope| scope.host.files()), &config.folder)?;
+    let cluster = recover_cluster(&folder, config.cluster.clone())?;
     let image = Image::recover(&folder)?;
     let log = Log::recover(&folder, config.id, &ids, image.as_ref().map(|image| image.last))?;
-    Ok((folder, log, image))
+    let admission = Arc::new(Admission::new(folder.has(CATCHING_UP)?));
+    Ok((folder, Recovered { log, image, cluster, admission }))
 }
 
-async fn start(config: &Config, log: LogStore, machine: Machine) -> io::Result<Arc<Voter>> {
+fn recover_cluster(folder: &Folder, expected: Option<String>) -> io::Result<ClusterId> {
+    let mut stored = None;
+    folder.recover(CLUSTER, |body| {
+        stored = Some(String::from_utf8_lossy(body).into_owned());
+        Ok(())
+    })?;
+    if let Some((stored, expected)) =
+        stored.as_ref().zip(expected.as_ref()).filter(|it| it.0 != it.1)
+    {
+        return Err(invalid(format!(
+            "{}: it belongs to cluster {stored:?}, and log.dirs belong to cluster {expected:?}; \
+             name the folders of one broker",
+            folder.path().display()
+        )));
+    }
+    Ok(ClusterId(Arc::new(stored.or(expected).map(OnceLock::from).unwrap_or_default())))
+}
+
+async fn start(
+    config: &Config,
+    log: LogStore,
+    machine: Machine,
+    cluster: ClusterId,
+    admission: Arc<Admission>,
+) -> io::Result<Arc<Voter>> {
     let &Config { id, ref listen, election_timeout, .. } = config;
     let listener = scope::current(|scope| scope.host.listen(listen)).map_err(|error| {
         let why = format!("the quorum cannot listen on {listen}: {error}; choose another address");
@@ -87,15 +127,17 @@ async fn start(config: &Config, log: LogStore, machine: Machine) -> io::Result<A
     let ids: BTreeSet<u64> = config.voters.keys().copied().collect();
     let peers = config.voters.iter().filter(|&(&to, _)| to != id).map(|(&to, address)| {
         let hello = Hello { version: wire::VERSION, from: id, to, voters: ids.clone() };
-        (to, Arc::new(Peer::new(address.clone(), hello, config.tls.clone(), election_timeout)))
+        let (address, cluster) = (address.clone(), cluster.clone());
+        (to, Arc::new(Peer::new(address, hello, cluster, config.tls.clone(), election_timeout)))
     });
     let (precedence, truce) = (Arc::default(), log.truce.clone());
-    let network = Network { peers: peers.collect(), election_timeout, precedence, truce };
+    let network =
+        Network { peers: peers.collect(), election_timeout, precedence, truce, admission };
     let settings = Arc::new(settings(election_timeout).validate().map_err(io::Error::other)?);
     let raft = Raft::new(id, settings, network.clone(), log.clone(), machine).await;
     let raft = raft.map_err(|error| invalid(format!("{}: {error}", config.folder.display())))?;
-    let (metrics, sessions) = (raft.metrics(), Mutex::default());
-    let voter = Arc::new(Voter { id, ids, raft, metrics, network, sessions });
+    let (metrics, sessions, writer) = (raft.metrics(), Mutex::default(), log.writer.clone());
+    let voter = Arc::new(Voter { id, ids, cluster, writer, raft, metrics, network, sessions });
     let refusal = Arc::new(Notify::new());
     for peer in voter.network.peers.values() {
         spawn(peer.clone().watch(refusal.clone()));

@@ -15,7 +15,8 @@ use crate::network::Network;
 use crate::runtime::{Instant, sleep, timeout};
 use crate::sessions::{Progress, Session, Sessions};
 use crate::types::{Command, Raft, Types};
-use crate::wire::{Answer, Failed, Request, Response};
+use crate::wire::{Answer, ClusterId, Failed, Request, Response};
+use crate::writer::Writer;
 use crate::{Heard, STOPPED, lock, port};
 
 /// The pause before the leader is asked again.
@@ -28,6 +29,8 @@ const LAG: u32 = 2;
 pub struct Voter {
     pub id: u64,
     pub ids: BTreeSet<u64>,
+    pub cluster: ClusterId,
+    pub writer: Writer,
     pub raft: Raft,
     pub metrics: WatchReceiverOf<Types, RaftMetrics<Types>>,
     pub network: Network,
@@ -45,6 +48,13 @@ impl Voter {
 
     pub fn is_refused(&self, id: u64) -> bool {
         self.network.peers.get(&id).is_some_and(|peer| peer.is_refused())
+    }
+
+    /// The other cluster to which a majority belongs, if there is one.
+    pub fn foreign_majority(&self) -> Option<String> {
+        let all = || self.network.peers.values().filter_map(|peer| peer.cluster());
+        let is_majority = |one: &String| all().filter(|it| it == one).count() * 2 > self.ids.len();
+        all().find(|it| self.cluster.excludes(it.as_bytes()) && is_majority(it))
     }
 
     /// The leader's answer, or why there is none within this time.

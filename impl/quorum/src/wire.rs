@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::io;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openraft::raft::{
@@ -28,7 +29,24 @@ pub const HELLO_BYTES: usize = 4 << 10;
 /// A connection on which nothing is asked for this long is closed.
 pub const IDLE: Duration = Duration::from_secs(60);
 
-/// The first message. The answer is `Result<(), String>`.
+/// The id of this voter's cluster, once it knows that.
+#[derive(Clone, Default)]
+pub struct ClusterId(pub Arc<OnceLock<String>>);
+
+impl ClusterId {
+    /// As it is sent: empty while it is not known.
+    pub fn bytes(&self) -> &[u8] {
+        self.0.get().map_or(&[], String::as_bytes)
+    }
+
+    /// Whether both are known, and differ.
+    pub fn excludes(&self, other: &[u8]) -> bool {
+        !other.is_empty() && !self.bytes().is_empty() && self.bytes() != other
+    }
+}
+
+/// The first message. The answer is `Result<(), String>`. With each goes the id of its sender's
+/// cluster, if it knows that.
 #[derive(Serialize, Deserialize)]
 pub struct Hello {
     pub version: u32,

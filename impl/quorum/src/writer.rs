@@ -18,6 +18,7 @@ pub enum Write {
     Append(Vec<u8>),
     /// All of the named file.
     Replace(&'static str, Vec<u8>),
+    Remove(&'static str),
 }
 
 /// The way to the task.
@@ -61,6 +62,10 @@ impl Queue {
                     Write::Replace(name, body) => {
                         batch.flush().await;
                         batch.complete(vec![done], |folder| folder.replace(name, &body)).await;
+                    }
+                    Write::Remove(name) => {
+                        batch.flush().await;
+                        batch.complete(vec![done], |folder| folder.remove(name)).await;
                     }
                 }
             }

@@ -37,8 +37,8 @@ type Folders = (LogDirs, Started, Option<Identity>);
 
 impl Process {
     /// Recovers the logs, registers and serves. It returns once the broker is active, so it waits
-    /// for a majority of the voters. Its own voter runs on `voter_host`. Without a `witness`, it
-    /// writes a process log if its settings ask for one.
+    /// for a majority of the voters, and on an empty folder for all. Its own voter runs on
+    /// `voter_host`. Without a `witness`, it writes a process log if its settings ask for one.
     pub async fn start(
         settings: Settings,
         host: Arc<dyn Host>,
@@ -50,12 +50,15 @@ impl Process {
         host.settle().await;
         // Kafka does not start beside the quorum's folder, so a refusal comes before that is made.
         let is_new = !files.exists(&settings.quorum_dir);
-        if let Some(path) = adoption::metadata_log(&settings, &*files).filter(|_| is_new) {
-            adoption::read(&settings, (&path, ""), &folders.1.logs)?;
+        let kafkas = adoption::metadata_log(&settings, &*files);
+        if let Some(path) = kafkas.as_ref().filter(|_| is_new) {
+            adoption::read(&settings, (path, ""), &folders.1.logs)?;
         }
+        let cluster = folders.2.as_ref().map(|it| it.cluster_id.clone());
+        let cluster = cluster.filter(|id| !id.is_empty() && kafkas.is_none());
         let witness = witness.map(Ok).or_else(|| begin_process_log(&settings)).transpose()?;
         let (shared, inboxes) =
-            Shared::start(settings, [host, voter_host], witness.map(Arc::new)).await?;
+            Shared::start(settings, [host, voter_host], cluster, witness.map(Arc::new)).await?;
         let joined = Self::join(&shared, folders, inboxes, &ports).await;
         if joined.is_err() {
             end(&shared, &ports).await;

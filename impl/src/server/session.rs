@@ -19,6 +19,9 @@ use crate::wire::TopicId;
 /// How often sessions are looked at.
 pub const TICK: Duration = Duration::from_millis(20);
 
+/// How long a voter with an empty folder waits before it says why, and between two such lines.
+const QUIET: Duration = Duration::from_secs(3);
+
 /// Founds the cluster unless it exists, and catches up with its metadata. From now on this broker
 /// counts sessions and moves leaders whenever it leads the quorum. Kafka's folders keep its id.
 pub async fn join_cluster(
@@ -26,6 +29,7 @@ pub async fn join_cluster(
     own: Option<Identity>,
     is_kafkas: bool,
 ) -> Result<Identity, ServerError> {
+    await_admission(shared).await?;
     shared.spawn("sessions", count_sessions(shared.clone()))?;
     if shared.settings.rebalances {
         shared.spawn("leaders", rebalance(shared.clone()))?;
@@ -35,11 +39,36 @@ pub async fn join_cluster(
     insist(shared, &Command::Found { cluster_id, nonce: random(shared)? }).await?.ok();
     let cluster_id = shared.metadata().cluster_id.clone();
     if let Some(own) = own.clone().filter(|own| *own != cluster_id && !is_kafkas) {
-        return Err(ServerError::Refused(format!(
-            "log.dirs belong to cluster {own:?}, and the voters to {cluster_id:?}; change one"
-        )));
+        return Err(foreign((own, cluster_id)));
     }
+    shared.quorum.name_cluster(&cluster_id).await;
     Ok(Identity { cluster_id: own.unwrap_or(cluster_id), node_id: shared.settings.node_id.0 })
+}
+
+/// A broker that serves is a full voter, so that the operator may then replace the next disk.
+async fn await_admission(shared: &Shared) -> Result<(), ServerError> {
+    let (mut said, mut due) = (String::new(), shared.host.now() + QUIET);
+    while let Some(message) = shared.quorum.awaited() {
+        check_quorum(shared)?;
+        if shared.host.now() >= due && message != said {
+            shared.warn("empty-voter", json!({}), &message);
+            (said, due) = (message, shared.host.now() + QUIET);
+        }
+        shared.host.sleep(TICK).await;
+    }
+    check_quorum(shared)
+}
+
+/// Fails if waiting for the quorum would be in vain.
+fn check_quorum(shared: &Shared) -> Result<(), ServerError> {
+    shared.failure().or_else(|| shared.quorum.foreign_majority().map(foreign)).map_or(Ok(()), Err)
+}
+
+fn foreign((own, theirs): (String, String)) -> ServerError {
+    ServerError::Refused(format!(
+        "this broker's folders belong to cluster {own:?}, and the voters to {theirs:?}; change \
+         log.dirs and metadata.log.dir, or controller.quorum.voters"
+    ))
 }
 
 /// B1, B2. This process has the lock on the broker's folders, so the previous incarnation is dead,
@@ -76,7 +105,7 @@ pub async fn insist(
             outcome => return Ok(outcome),
         };
         let why = why.split_once("; ").map_or("none has been elected", |it| it.1);
-        shared.failure().map_or(Ok(()), Err)?;
+        check_quorum(shared)?;
         if !std::mem::replace(&mut has_said, true) {
             let message = "waiting for a majority of controller.quorum.voters to run";
             shared.warn("no-quorum", json!({}), &format!("{message}: {why}"));

@@ -120,6 +120,7 @@ impl Shared {
     pub async fn start(
         settings: Settings,
         [host, voter_host]: [Arc<dyn Host>; 2],
+        cluster: Option<String>,
         witness: Option<Arc<Witness>>,
     ) -> Result<(Arc<Self>, Vec<Inbox>), ServerError> {
         let credentials = &settings.credentials;
@@ -134,6 +135,7 @@ impl Shared {
         let config = klog_quorum::Config {
             id: settings.node_id.0 as u64,
             voters: settings.voters.iter().map(|(id, at)| (id.0 as u64, at.to_string())).collect(),
+            cluster,
             listen: settings.controller_listener.bound.to_string(),
             folder: settings.quorum_dir.clone(),
             election_timeout: settings.election_timeout,

@@ -60,7 +60,7 @@ const KINDS: [(&str, u64, Kind); 20] = [
 const KINDS_THAT_ARE_OFF: [(&str, u64, Kind); 4] = [
     // It refuses to start with a hole above its recovery point.
     ("holes", 2, Kind::Passing(|it| it.death(Death::PowerLossWithHoles))),
-    // It elects an empty replica if all others have crashed, and an empty voter votes.
+    // It elects an empty replica if all others have crashed.
     ("reckless-replacement", 3, Kind::Passing(|_| What::ReplaceDisk { is_reckless: true })),
     // It elects the last known leader, whatever that has lost.
     ("blackout", 1, Kind::Total(|_| What::Die { how: Death::Blackout, at_call: None })),

@@ -54,7 +54,7 @@ impl StateMachine for List {
 /// A voter on a host of its own, with calls that block.
 #[derive(Debug)]
 pub struct Voter {
-    quorum: Quorum,
+    pub quorum: Quorum,
     /// It is dropped after the quorum.
     _host: Released,
 }
@@ -121,6 +121,7 @@ impl Cluster {
         let config = |id: u64| Config {
             id,
             voters: voters.clone(),
+            cluster: None,
             listen: voters[&id].clone(),
             folder: folder.path().join(format!("{id}/quorum")),
             election_timeout,
@@ -140,7 +141,19 @@ impl Cluster {
     pub fn started(count: u64, election_timeout: Duration) -> Self {
         let mut cluster = Self::new(count, election_timeout);
         (1..=count).for_each(|id| cluster.start(id));
+        cluster.await_admissions();
         cluster
+    }
+
+    pub fn await_admissions(&self) {
+        let is_admitted = |(voter, _): &(Voter, List)| voter.quorum.awaited().is_none();
+        until("all to catch up", || self.running.values().all(is_admitted).then_some(()));
+    }
+
+    /// Kills it, and removes its folder.
+    pub fn wipe(&mut self, id: u64) {
+        self.kill(id);
+        std::fs::remove_dir_all(&self.configs[&id].folder).unwrap();
     }
 
     /// Three voters behind relays, and their [roles](Self::roles).
@@ -192,6 +205,7 @@ impl Cluster {
 
     /// The leader and the others, of three.
     pub fn roles(&self) -> [u64; 3] {
+        self.await_admissions();
         let leader = self.leader();
         [leader, leader % 3 + 1, (leader + 1) % 3 + 1]
     }
@@ -264,7 +278,7 @@ fn relay(target: String, loses: Loses) -> String {
 /// Below the ports that the system hands out, so it stays free while its voter is down.
 pub fn free_address() -> String {
     static TAKEN: AtomicU16 = AtomicU16::new(0);
-    let first = 10_000 + (std::process::id() % 200) as u16 * 100;
+    let first = 10_000 + (std::process::id() % 100) as u16 * 200;
     let next = || format!("127.0.0.1:{}", first + TAKEN.fetch_add(1, SeqCst));
     std::iter::repeat_with(next).find(|address| TcpListener::bind(address).is_ok()).unwrap()
 }

@@ -1,5 +1,6 @@
 //! Voters on real sockets and files.
 
+mod admission;
 mod agreement;
 mod cluster;
 mod port;

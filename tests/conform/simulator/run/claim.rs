@@ -5,7 +5,7 @@
 //! broker may have lost records, fewer than min ISR brokers may be hurt in any way. A broker counts
 //! as hurt until it is back in all its ISRs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::simulator::executor::Place;
 
@@ -22,15 +22,13 @@ pub struct Claim {
     min_isr: usize,
     /// With the number of failures that can still hurt it.
     hurt: BTreeMap<Place, (Hurt, u32)>,
-    /// How many passing failures are in place.
-    pub in_place: u32,
-    /// A voter that has lost its votes. Nothing else may fail until it has caught up.
-    pub forgetful_voter: Option<Place>,
+    /// Those that have lost the quorum's folder, and have not recovered.
+    empty_voters: BTreeSet<Place>,
 }
 
 impl Claim {
     pub fn new(min_isr: u8) -> Self {
-        Self { min_isr: min_isr.into(), hurt: BTreeMap::new(), in_place: 0, forgetful_voter: None }
+        Self { min_isr: min_isr.into(), hurt: BTreeMap::new(), empty_voters: BTreeSet::new() }
     }
 
     /// Whether no record is lost if these brokers are hurt too.
@@ -63,10 +61,17 @@ impl Claim {
 
     pub fn has_recovered(&mut self, broker: Place) {
         self.hurt.remove(&broker);
-        self.forgetful_voter.take_if(|it| *it == broker);
+        self.empty_voters.remove(&broker);
     }
 
-    pub fn is_calm(&self) -> bool {
-        self.hurt.is_empty() && self.in_place == 0
+    /// Notes that these lose the quorum's folder, unless a majority would then be without it. That
+    /// waits for an operator.
+    pub fn empties_voters(&mut self, brokers: &[Place], voters: Place) -> bool {
+        let empty: BTreeSet<_> = self.empty_voters.iter().chain(brokers).copied().collect();
+        let may = empty.len() * 2 <= voters.into();
+        if may {
+            self.empty_voters = empty;
+        }
+        may
     }
 }

@@ -16,7 +16,7 @@ use crate::simulator::disk::Fuse;
 use crate::simulator::executor::{Fate, Place};
 use crate::simulator::lock;
 use crate::simulator::network::{CALLED, CALLER, Cut, Harm, Lane, Route, Side};
-use crate::simulator::plan::{Call, Cue, Death, Failure, Links, Way, What, Who, millis};
+use crate::simulator::plan::{Call, Cue, Death, Failure, Links, Stage, Way, What, Who, millis};
 
 /// A failure whose cue has not come after this time begins, or ends, without it.
 const CUE_PATIENCE: Duration = Duration::from_secs(4);
@@ -46,7 +46,6 @@ pub async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, 
         clients.clock_is_ahead(millis(ahead.unsigned_abs()));
     }
     cluster.state().last_hit = brokers[0];
-    cluster.state().claim.in_place += 1;
     for (broker, hurt) in brokers.iter().filter_map(|broker| Some(*broker).zip(hurt)) {
         cluster.state().claim.hold(broker, hurt);
     }
@@ -78,7 +77,6 @@ pub async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, 
         cluster.note(format!("the failure of {began:.3} s has lasted until now"));
     }
     let claim = &mut cluster.state().claim;
-    claim.in_place -= 1;
     brokers.iter().filter(|_| hurt.is_some()).for_each(|broker| claim.release(*broker));
 }
 
@@ -139,19 +137,15 @@ impl Cluster {
         let kill = |at_call| What::Die { how: Death::Kill, at_call };
         let (what, hurt) = match *what {
             What::Die { how: Death::Blackout, .. } => return Some((what.clone(), Some(power))),
-            What::ReplaceDisk { is_reckless: true } if claim.leaves_a_copy(brokers) => {
-                return Some((what.clone(), Some(Hurt::Loss)));
-            }
-            _ if claim.forgetful_voter.is_some() => return None,
-            What::ReplaceDisk { .. } if !claim.covers(brokers, Hurt::Loss) => {
+            What::ReplaceDisk { is_reckless } => {
+                let Stage { has_quorum_disk, brokers: voters, .. } = self.stage;
+                let may = claim.covers(brokers, Hurt::Loss)
+                    || is_reckless && claim.leaves_a_copy(brokers);
+                if may && (has_quorum_disk || claim.empties_voters(brokers, voters)) {
+                    return Some((what.clone(), Some(Hurt::Loss)));
+                }
                 (kill(None), Hurt::Crash)
             }
-            What::ReplaceDisk { .. } if self.stage.has_quorum_disk => (what.clone(), Hurt::Loss),
-            What::ReplaceDisk { .. } if claim.is_calm() && brokers.len() == 1 => {
-                claim.forgetful_voter = Some(brokers[0]);
-                (what.clone(), Hurt::Loss)
-            }
-            What::ReplaceDisk { .. } => (kill(None), Hurt::Crash),
             What::Die { how, .. } if how != Death::Kill && claim.covers(brokers, power) => {
                 (what.clone(), power)
             }

@@ -1,0 +1,98 @@
+//! Voters with an empty folder, or with that of another cluster.
+
+use std::fs;
+use std::time::Duration;
+
+use klog_host::os::block_on;
+
+use crate::cluster::{Cluster, List, Voter, until};
+use crate::sessions::DEFAULT;
+
+/// This voter says what it waits for, and for four election timeouts nobody leads.
+fn assert_waits(cluster: &Cluster, id: u64, words: &str) {
+    until(words, || cluster.voter(id).quorum.awaited().filter(|it| it.contains(words)));
+    assert!(cluster.voter(id).heartbeat(4 * DEFAULT).is_err());
+    assert!(cluster.running.values().all(|it| it.0.heard().is_none()));
+}
+
+fn with_a_command(count: u64) -> Cluster {
+    let cluster = Cluster::started(count, DEFAULT);
+    cluster.propose(1, "a");
+    cluster.assert_all_have(&["a"]);
+    cluster
+}
+
+#[test]
+fn a_new_quorum_needs_all_its_voters() {
+    let mut cluster = Cluster::new(3, DEFAULT);
+    cluster.start(1);
+    cluster.start(2);
+    assert_waits(&cluster, 2, "voter 3 at ");
+    cluster.start(3);
+    cluster.propose(1, "a");
+    cluster.assert_all_have(&["a"]);
+}
+
+#[test]
+fn an_empty_voter_does_not_elect_a_stale_one_also_after_a_restart() {
+    let mut cluster = with_a_command(3);
+    let [whole, empty, stale] = cluster.roles();
+    cluster.kill(stale);
+    cluster.propose(whole, "b");
+    cluster.kill(whole);
+    cluster.wipe(empty);
+    cluster.start(empty);
+    cluster.kill(empty);
+    cluster.start(empty);
+    cluster.start(stale);
+    assert_waits(&cluster, empty, &format!("voter {whole} at "));
+    cluster.start(whole);
+    cluster.assert_all_have(&["a", "b"]);
+    cluster.await_admissions();
+}
+
+#[test]
+fn one_of_two_voters_can_lose_its_folder() {
+    let mut cluster = with_a_command(2);
+    let leader = cluster.leader();
+    cluster.wipe(leader);
+    cluster.start(leader);
+    cluster.assert_all_have(&["a"]);
+}
+
+#[test]
+fn an_empty_majority_waits_for_the_operator_and_then_copies_what_is_left() {
+    let mut cluster = with_a_command(3);
+    cluster.wipe(1);
+    cluster.wipe(2);
+    cluster.start(1);
+    cluster.start(2);
+    assert_waits(&cluster, 1, "voters [1, 2] are empty and a majority");
+    cluster.kill(1);
+    fs::remove_file(cluster.file(1, "catching-up")).unwrap();
+    cluster.start(1);
+    cluster.assert_all_have(&["a"]);
+}
+
+#[test]
+fn the_folder_of_another_cluster_is_kept_out() {
+    let [mut ours, mut theirs] = ["ours", "theirs"].map(|name| {
+        let cluster = with_a_command(3);
+        (1..=3).for_each(|id| block_on(cluster.voter(id).quorum.name_cluster(name)));
+        cluster
+    });
+    theirs.running.clear();
+    ours.running.clear();
+    ours.configs.get_mut(&3).unwrap().folder.clone_from(&theirs.configs[&3].folder);
+    (1..=3).for_each(|id| ours.start(id));
+    let found = until("the refusal", || ours.voter(3).quorum.foreign_majority());
+    assert_eq!(found, ("theirs".into(), "ours".into()));
+    assert!(ours.voter(3).heartbeat(4 * DEFAULT).is_err() && ours.commands(3).is_empty());
+    assert_eq!(ours.voter(1).quorum.foreign_majority(), None);
+    ours.kill(3);
+    ours.assert_all_have(&["a"]);
+
+    ours.configs.get_mut(&3).unwrap().cluster = Some("ours".into());
+    let why = Voter::start(&ours.configs[&3], &List::default(), Duration::ZERO).unwrap_err();
+    assert!(why.to_string().contains("it belongs to cluster \"theirs\""), "{why}");
+}

@@ -61,8 +61,8 @@ pub struct Options {
     pub log: LogConfig,
     /// Whether to cut a damaged log, although that removes what may have been acknowledged.
     pub accept_loss: bool,
-    /// Whether to cut a torn tail that was never flushed, although it is below the high watermark.
-    /// A power loss leaves that, and a broker gets the records back from its leader.
+    /// Whether to cut at a torn tail or a hole that was never flushed, even below the high
+    /// watermark. A power loss leaves those, and a broker gets the records back from its leader.
     pub accept_power_loss: bool,
 }
 
@@ -361,7 +361,8 @@ impl Surveyed {
         let unseen = &mut |_: &StoredBatch<'_>| ControlFlow::Continue(());
         let mut survey = Survey::of(&disk, &options.log, checkpoints, unseen)?;
         let recovery_point = survey.checkpoints.recovery_point;
-        let is_unflushed = survey.torn.as_ref().is_some_and(|torn| torn.offset >= recovery_point);
+        let is_unflushed =
+            (survey.torn.is_some() || survey.is_hole) && survey.leo >= recovery_point;
         let accepts = options.accept_loss || options.accept_power_loss && is_unflushed;
         if let Some(damage) = survey.damage.take_if(|_| !accepts) {
             return Err(damage);

@@ -247,3 +247,30 @@ fn recover_leaves_alone_what_it_should_not_have_been_given() {
     }
     assert_eq!(files(folder.path()), before);
 }
+
+#[test]
+fn a_broker_cuts_at_an_unflushed_hole_and_at_no_other_damage() {
+    let options = Options { accept_power_loss: true, ..Options::default() };
+    for (is_flushed, filler) in [(false, 0), (false, 0xff), (true, 0)] {
+        let folder = tempdir().unwrap();
+        let open = || LogDirs::open(&[folder.path().into()], &options);
+        let (mut dirs, _) = open().unwrap();
+        let mut log = dirs.create(&orders(), TopicId([7; 16])).unwrap();
+        append(&mut log, 0, 30);
+        if is_flushed {
+            log.flush().unwrap();
+        }
+        dirs.checkpoint(&mut [(&mut log, Offset(60))]).unwrap();
+        let hit = log.layout().unwrap().into_iter().rfind(|it| it.position <= 1024).unwrap();
+        drop((dirs, log));
+        let file = last_segment(folder.path());
+        let mut bytes = fs::read(&file).unwrap();
+        bytes[1024..1536].fill(filler);
+        fs::write(&file, &bytes).unwrap();
+
+        let end = open().ok().map(|it| it.1.logs[&orders()].log.leo());
+        assert_eq!(end, (!is_flushed && filler == 0).then_some(hit.header.base_offset));
+        let kept = [file.clone(), file.with_extension("log.cut")];
+        assert_eq!(kept.map(|it| fs::read(it).unwrap_or_default()).concat(), bytes);
+    }
+}

@@ -33,10 +33,11 @@ const ALL_LANES: &[Lane] = &[Lane::Quorum, Lane::Brokers, Lane::Clients];
 const INNER_LANES: &[Lane] = &[Lane::Quorum, Lane::Brokers];
 
 /// The kinds that the broker must survive, each with its weight.
-const KINDS: [(&str, u64, Kind); 20] = [
+const KINDS: [(&str, u64, Kind); 21] = [
     ("kill", 3, Kind::Passing(|_| What::Die { how: Death::Kill, at_call: None })),
     ("crash-at-write", 2, Kind::Passing(|it| What::Die { how: Death::Kill, at_call: it.call() })),
     ("power-loss", 3, Kind::Passing(|it| it.death(Death::PowerLoss))),
+    ("holes", 2, Kind::Passing(|it| it.death(Death::PowerLossWithHoles))),
     ("shutdown", 2, Kind::Passing(|_| What::ShutDown)),
     ("outage", 1, Kind::Total(Dice::outage)),
     ("pause", 3, Kind::Passing(|_| What::Pause)),
@@ -57,9 +58,7 @@ const KINDS: [(&str, u64, Kind); 20] = [
 ];
 
 /// The kinds that the broker is known not to survive. They are off unless they are asked for.
-const KINDS_THAT_ARE_OFF: [(&str, u64, Kind); 4] = [
-    // It refuses to start with a hole above its recovery point.
-    ("holes", 2, Kind::Passing(|it| it.death(Death::PowerLossWithHoles))),
+const KINDS_THAT_ARE_OFF: [(&str, u64, Kind); 3] = [
     // It elects an empty replica if all others have crashed.
     ("reckless-replacement", 3, Kind::Passing(|_| What::ReplaceDisk { is_reckless: true })),
     // It elects the last known leader, whatever that has lost.

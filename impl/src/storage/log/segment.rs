@@ -316,6 +316,26 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         self.all(pos, self.end, |bytes| bytes.iter().fold(0, |sum, byte| sum | byte) == 0)
     }
 
+    /// Whether a sector that begins before `upto` is zero from the invalid batch at `bad` on, as
+    /// one is that never reached the disk. That batch should have the offset `expected`.
+    pub(super) fn has_unwritten_sector(
+        &mut self,
+        bad: u64,
+        upto: u64,
+        expected: Offset,
+    ) -> Result<bool, DiskError> {
+        const SECTOR: u64 = 512;
+        // A sound batch begins with these zeros too.
+        let usual = u64::from(expected.0.leading_zeros() / 8);
+        for sector in bad / SECTOR..upto.div_ceil(SECTOR) {
+            let (from, end) = (bad.max(sector * SECTOR), self.end.min((sector + 1) * SECTOR));
+            if end > bad + usual && self.all(from, end, |bytes| bytes.iter().all(|it| *it == 0))? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// The position of a valid batch after the invalid one at byte `bad` and offset `expected`. If
     /// there is one, the defect is corruption rather than a torn tail.
     pub(super) fn valid_batch_after(

@@ -44,6 +44,9 @@ pub struct Survey {
     pub is_preallocated: bool,
     /// Why a start refuses, unless it is told to accept a loss.
     pub damage: Option<LogError>,
+    /// Whether that damage is a sector of the last segment that was never written. Unflushed pages
+    /// reach the disk in any order.
+    pub(crate) is_hole: bool,
     /// Evidence that records are gone, one line each. It makes a start unclean.
     pub losses: Vec<String>,
     /// The checkpoints, lowered by what the log has done since they were written.
@@ -120,6 +123,7 @@ impl Survey {
             torn,
             is_preallocated,
             damage,
+            is_hole: false,
             losses,
             checkpoints,
             outer,
@@ -194,10 +198,13 @@ impl Survey {
         let is_zero = remedy.is_none() && reader.is_zero_from(position)?;
         let Checkpoints { recovery_point, high_watermark, .. } = self.checkpoints;
         let why = if remedy.is_some() {
+            // The checksum does not cover the offset, which may be all that a hole has taken.
+            self.is_hole = is_last && reader.has_unwritten_sector(position, position + 1, next)?;
             String::new()
         } else if !is_last {
             " (and later segments)".to_owned()
         } else if !is_zero && let Some(at) = reader.valid_batch_after(position, next)? {
+            self.is_hole = reader.has_unwritten_sector(position, at, next)?;
             format!(" (and a valid batch after it at byte {at})")
         } else {
             let (bytes, reason) =

@@ -79,6 +79,22 @@ impl Shared {
                 self.warn("records-lost", about(name, facts), &message);
                 self.metrics.lost_records.inc_by(end.0 - start.0);
             }
+            Event::Expired { name, offsets: Range { start, end } } => {
+                let message = format!(
+                    "{}-{}: retention has deleted the records from offset {start} up to {end}",
+                    name.0, name.1
+                );
+                self.info("retention", about(name, json!({"from": start, "upto": end})), &message);
+            }
+            Event::Corrupt { name, offset, leader, error } => {
+                let message = format!(
+                    "{}-{}: broker {leader} sends a corrupt batch at or after offset {offset} \
+                     (expected {error}); restart that broker, which then checks its log",
+                    name.0, name.1
+                );
+                let facts = about(name, json!({"offset": offset, "leader": leader}));
+                self.warn_seldom("corrupt-batch", facts, &message);
+            }
             Event::Compacted { name, bytes_before, bytes } => {
                 let facts = json!({"bytes_before": bytes_before, "bytes": bytes});
                 let message = format!("compacted from {bytes_before} bytes to {bytes}");

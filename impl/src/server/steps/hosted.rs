@@ -277,7 +277,11 @@ impl<D: Disk> Hosted<D> {
         max_backoff_ms: i64,
         round: &mut Round<'_>,
     ) {
-        let Answer { request, response, records, spans, .. } = answer;
+        let Answer { request, response, records, spans, corruption, .. } = answer;
+        if let Some((_, error)) = corruption {
+            let (name, offset, error) = (self.name.clone(), request.offset, error.to_string());
+            round.out.push(Output::Event(Event::Corrupt { name, offset, leader: from, error }));
+        }
         let is_empty = response.as_ref().is_some_and(|it| {
             it.error == ErrorCode::None && it.diverging.is_none() && it.batches.is_empty()
         });

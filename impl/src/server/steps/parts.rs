@@ -124,6 +124,18 @@ pub enum Event {
         offsets: Range<Offset>,
         leader: BrokerId,
     },
+    /// Retention has deleted these offsets at the leader.
+    Expired {
+        name: TopicPartition,
+        offsets: Range<Offset>,
+    },
+    /// The leader's records from this offset on cannot be appended.
+    Corrupt {
+        name: TopicPartition,
+        offset: Offset,
+        leader: BrokerId,
+        error: String,
+    },
     Compacted {
         name: TopicPartition,
         bytes_before: u64,

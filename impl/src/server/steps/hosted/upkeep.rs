@@ -46,12 +46,14 @@ impl<D: Disk> Hosted<D> {
     // ---- Retention ----
 
     /// Each replica rolls by time. Only the leader deletes, and the followers do as it does.
-    pub fn apply_retention(&mut self, round: &Round<'_>) {
+    pub fn apply_retention(&mut self, round: &mut Round<'_>) {
         self.roll_if_due(round.wall_ms);
         let (log, hw) = (self.log(), self.replica().hw());
         let to = self.retention.retained(log, hw, self.config, round.wall_ms);
         if to > log.start() && self.leader_epoch().is_some() {
+            let (name, offsets) = (self.name.clone(), log.start()..to);
             self.step(Input::AdvanceLogStart { to }, round);
+            round.out.push(Output::Event(Event::Expired { name, offsets }));
         }
     }
 

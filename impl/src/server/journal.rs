@@ -2,6 +2,7 @@
 //! sentence, the name of the event and its facts.
 
 use std::ops::Range;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
@@ -60,6 +61,13 @@ impl Shared {
         let mut facts = json!({"leader": new.leader, "leader_epoch": epoch, "isr": isr});
         (facts["elr"], facts["replicas"]) = (json!(elr), json!(replicas));
         self.of_partition(&(topic.name.to_string(), index), event, facts, &message);
+    }
+
+    /// Records of this partition are kept in a stray directory.
+    pub fn set_aside(&self, name: &TopicPartition, why: &str, path: &Path) {
+        let path = path.display().to_string();
+        let message = format!("{}-{}: {why}; the records are kept in {path}", name.0, name.1);
+        self.warn("set-aside", about(name, json!({"path": path})), &message);
     }
 
     /// Counts and tells what has happened in a shard.

@@ -3,7 +3,7 @@
 //! The quorum replicates [`Command`]s, and every broker applies the committed ones to its own copy.
 //! Applying is pure, so all copies agree, and nothing is told before it is committed (K1).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -21,6 +21,9 @@ use crate::witness::{PartitionId, Witness};
 
 /// The most partitions of all topics together.
 pub const MAX_PARTITIONS: usize = 10_000;
+
+/// So many deletions of topics are remembered.
+const DELETIONS: usize = 10_000;
 
 /// An entry of the metadata log. A proposer may repeat one whose outcome it does not know.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -144,6 +147,12 @@ pub struct Metadata {
     /// What was adopted, if anything.
     #[serde(default)]
     legacy: Arc<Legacy>,
+    /// The topics that were deleted last, oldest first.
+    #[serde(default)]
+    deleted: Arc<VecDeque<TopicId>>,
+    /// For each partition, the last epoch whose leader came from outside the ISR and the ELR.
+    #[serde(default)]
+    unclean: Arc<BTreeMap<TopicId, BTreeMap<i32, Epoch>>>,
 }
 
 type Advertised = (u64, BTreeMap<String, Endpoint>);
@@ -185,6 +194,8 @@ impl Default for Metadata {
             names: BTreeMap::new(),
             last_deletion: 0,
             legacy: Arc::default(),
+            deleted: Arc::default(),
+            unclean: Arc::default(),
         }
     }
 }
@@ -228,6 +239,22 @@ impl Metadata {
     pub fn has_deleted(&self, id: TopicId) -> bool {
         let was_created = id.0[..8] == self.nonce && id <= self.topic_id();
         (was_created || self.legacy.topics.contains_key(&id)) && !self.topics.contains_key(&id)
+    }
+
+    /// Whether its deletion is on record. A topic that is merely missing may have been lost with a
+    /// part of the metadata.
+    pub(super) fn remembers_deleting(&self, id: TopicId) -> bool {
+        self.deleted.contains(&id)
+    }
+
+    /// Whether this cluster can have given a topic this id.
+    pub(super) fn may_have_had(&self, id: TopicId) -> bool {
+        id.0[..8] == self.nonce || self.legacy.topics.contains_key(&id)
+    }
+
+    /// The last epoch whose leader may have lacked committed records.
+    pub(super) fn last_unclean_epoch(&self, (topic, index): PartitionId) -> Option<Epoch> {
+        self.unclean.get(&topic)?.get(&index).copied()
     }
 
     /// The id of a topic that the current command creates.
@@ -278,14 +305,7 @@ impl Metadata {
             Command::AddPartitions { topic, from, placement } => {
                 self.add_partitions(topic, from, placement, witness)?;
             }
-            Command::DeleteTopic { topic } => {
-                let name = self.existing(topic)?.name.clone();
-                self.names.remove(&name);
-                self.last_deletion = index;
-                if let (Some(topic), Some(witness)) = (self.topics.remove(&topic), witness) {
-                    topic.partition_ids().for_each(|id| witness.of(id).deleted(index));
-                }
-            }
+            Command::DeleteTopic { topic } => self.delete_topic(topic, witness)?,
             Command::NewProducer => return Ok(Reply::Producer(self.producer_id(index))),
             Command::Reassign { partition, target } => {
                 self.reassign(partition, target.as_deref(), witness)?;
@@ -353,7 +373,7 @@ impl Metadata {
         let Some(controller) = self.existing(id.0)?.partitions.get_mut(id.1 as usize) else {
             return refuse(ErrorCode::UnknownTopicOrPartition, "there is no such partition");
         };
-        let mut effects = Vec::new();
+        let (mut effects, eligible) = (Vec::new(), eligible(controller));
         controller.reassign(target, &mut effects).or_else(|why| match why {
             ReassignmentError::NotInProgress => {
                 refuse(ErrorCode::NoReassignmentInProgress, why.to_string())
@@ -363,6 +383,7 @@ impl Metadata {
         if let Some(witness) = witness {
             witness.of(id).reassigned(index, target, &effects, controller);
         }
+        self.note_election(id, &eligible);
         Ok(())
     }
 
@@ -384,12 +405,22 @@ impl Metadata {
     ) -> Option<ControllerEffect> {
         let topic = Arc::make_mut(self.topics.get_mut(&id.0)?);
         let controller = topic.partitions.get_mut(usize::try_from(id.1).ok()?)?;
-        let mut effects = Vec::new();
+        let (mut effects, eligible) = (Vec::new(), eligible(controller));
         controller.step(input.clone(), &mut effects);
         if let Some(witness) = witness {
             witness.of(id).decided(self.index, input, &effects, controller);
         }
+        self.note_election(id, &eligible);
         effects.pop()
+    }
+
+    /// After a change of a partition that had these eligible replicas.
+    fn note_election(&mut self, (topic, index): PartitionId, eligible: &[BrokerId]) {
+        let now = self.topics[&topic].partitions[index as usize].partition();
+        if now.leader.is_some_and(|leader| !eligible.contains(&leader)) {
+            let epochs = Arc::make_mut(&mut self.unclean).entry(topic).or_default();
+            epochs.insert(index, now.leader_epoch);
+        }
     }
 
     // ---- Topics ----
@@ -428,6 +459,20 @@ impl Metadata {
         let topic = Topic { id, name, config, partitions, highest_earlier_producer };
         self.topics.insert(id, Arc::new(topic));
         Ok(Reply::Created(id))
+    }
+
+    fn delete_topic(&mut self, id: TopicId, witness: Option<&Witness>) -> Result<(), Refusal> {
+        let name = self.existing(id)?.name.clone();
+        self.names.remove(&name);
+        self.last_deletion = self.index;
+        Arc::make_mut(&mut self.unclean).remove(&id);
+        let deleted = Arc::make_mut(&mut self.deleted);
+        deleted.push_back(id);
+        deleted.drain(..deleted.len().saturating_sub(DELETIONS));
+        if let (Some(topic), Some(witness)) = (self.topics.remove(&id), witness) {
+            topic.partition_ids().for_each(|id| witness.of(id).deleted(self.index));
+        }
+        Ok(())
     }
 
     fn adopt(&mut self, legacy: Legacy, witness: Option<&Witness>) -> Result<(), Refusal> {
@@ -582,6 +627,11 @@ impl Metadata {
         }
         Ok(())
     }
+}
+
+/// The replicas that are known to have every committed record.
+fn eligible(controller: &Controller) -> Vec<BrokerId> {
+    controller.partition().isr.union(&controller.partition().elr).copied().collect()
 }
 
 const ACTIVE: BrokerState = BrokerState::Active;

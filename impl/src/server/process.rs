@@ -15,7 +15,7 @@ use super::ports::Ports;
 use super::settings::Settings;
 use super::shared::{Inbox, Mail, Shared};
 use super::steps::hosted::Hosted;
-use super::worker::{Common, Storage, Worker};
+use super::worker::{Common, Storage, Worker, drop_logs};
 use super::{adoption, session};
 use crate::data::layout::{Identity, TopicPartition};
 use crate::data::{LogDirs, Opened, Options, Started};
@@ -82,7 +82,7 @@ impl Process {
             adoption::adopt(shared, (&path, &identity.cluster_id), &logs).await?;
         }
         dirs.identify(&identity)?;
-        drop_deleted(&mut dirs, &mut logs, &shared.metadata())?;
+        drop_unknown(shared, &mut dirs, &mut logs)?;
         shared.host.settle().await;
         let epoch = session::register(shared, started.clean_shutdown).await?;
 
@@ -197,20 +197,20 @@ fn open_logs(settings: &Settings, host: &dyn Host) -> Result<Folders, ServerErro
     Ok((dirs, started, identity))
 }
 
-/// Removes the logs of topics that were deleted meanwhile. A log that this cluster never had is
-/// somebody's data, and stops the start.
-fn drop_deleted(
+/// Takes away the logs of topics that the metadata does not have. A log of another cluster points
+/// to a wrong setting, and stops the start.
+fn drop_unknown(
+    shared: &Shared,
     dirs: &mut LogDirs,
     logs: &mut BTreeMap<TopicPartition, Opened>,
-    metadata: &Metadata,
 ) -> Result<(), ServerError> {
-    let mut deleted = Vec::new();
+    let (metadata, mut unknown) = (shared.metadata(), Vec::new());
     for (partition, Opened { log, topic_id, .. }) in &*logs {
         match *topic_id {
             Some(id) if metadata.topic(id).is_some_and(|topic| *topic.name == partition.0) => {}
-            Some(id) if metadata.has_deleted(id) => deleted.push(partition.clone()),
+            Some(id) if metadata.may_have_had(id) => unknown.push((partition.clone(), Some(id))),
             // A crash came while it was being created.
-            None if log.leo().0 == 0 => deleted.push(partition.clone()),
+            None if log.leo().0 == 0 => unknown.push((partition.clone(), None)),
             _ => {
                 let path = log.disk().root().display();
                 let remedy = "check metadata.log.dir and the voters, or move it elsewhere";
@@ -219,6 +219,6 @@ fn drop_deleted(
             }
         }
     }
-    logs.retain(|partition, _| !deleted.contains(partition));
-    if deleted.is_empty() { Ok(()) } else { Ok(dirs.remove(&deleted)?) }
+    logs.retain(|partition, _| unknown.iter().all(|it| it.0 != *partition));
+    drop_logs(shared, dirs, unknown)
 }

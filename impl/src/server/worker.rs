@@ -1,11 +1,15 @@
 //! A shard's task: it feeds the shard its mail and the time, flushes, and carries out what the
 //! shard puts out. `worker/replicas.rs` opens and deletes logs as the metadata says,
+//! `worker/strays.rs` keeps what must not be destroyed,
 //! `worker/chores.rs` runs the cleaner and the checkpoints beside the shard, and
 //! `worker/tombstones.rs` asks the other replicas before a tombstone goes.
 
 mod chores;
 mod replicas;
+mod strays;
 mod tombstones;
+
+pub use strays::drop_logs;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -201,6 +205,7 @@ impl Worker {
                 self.shard.ask(id, (self.calls, *question), round);
             }
             Mail::Fetched(from, answers, frame, taken) => {
+                answers.iter().try_for_each(|answer| self.keep_truncated(from, answer))?;
                 self.shard.fetched(from, answers, &frame, round);
                 self.taken.push(taken);
             }

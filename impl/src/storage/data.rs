@@ -4,6 +4,7 @@
 //! that refuses leaves all as it was.
 
 pub mod layout;
+pub(crate) mod stray;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -192,13 +193,18 @@ impl LogDirs {
         Ok(Log::open(disk, self.config)?.0)
     }
 
-    /// Deletes these logs, which must be closed. Their checkpoints go first, or a new log of the
-    /// same name would seem to have lost records.
-    pub fn remove(&mut self, partitions: &[TopicPartition]) -> Result<(), LogError> {
+    /// A log's checkpoints go before it does, or a new log of the same name would seem to have lost
+    /// records.
+    fn forget(&mut self, partitions: &[TopicPartition]) -> Result<(), LogError> {
         for folder in &mut self.folders {
             folder.checkpoints.retain(|partition, _| !partitions.contains(partition));
         }
-        self.checkpoint(&mut [])?;
+        self.checkpoint(&mut [])
+    }
+
+    /// Deletes these logs, which must be closed.
+    pub fn remove(&mut self, partitions: &[TopicPartition]) -> Result<(), LogError> {
+        self.forget(partitions)?;
         for (folder, (topic, index)) in
             self.folders.iter().flat_map(|folder| partitions.iter().map(move |it| (folder, it)))
         {

@@ -11,6 +11,7 @@
 pub mod batch;
 pub mod checkpoint;
 pub(crate) mod cleaner;
+mod copy;
 mod files;
 mod recovery;
 mod segment;

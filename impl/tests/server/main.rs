@@ -10,4 +10,5 @@ mod producers;
 mod records;
 mod retention;
 mod settings;
+mod strays;
 mod support;

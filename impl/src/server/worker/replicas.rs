@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 
-use super::Worker;
+use super::{Worker, drop_logs};
 use crate::controller::Controller;
 use crate::partition::Partition;
 use crate::replica;
@@ -33,9 +33,9 @@ impl Worker {
             let is_gone = |id: PartitionId| new.topic(id.0).is_none();
             self.cancel_cleaning(is_gone).await;
             let gone = self.shard.ids().into_iter().filter(|id| is_gone(*id));
-            let names = gone.filter_map(|id| self.shard.unhost(id, round)).map(|it| it.name);
-            let names: Vec<_> = names.collect();
-            lock(&self.common.storage).dirs().remove(&names)?;
+            let logs = gone.filter_map(|id| Some((self.shard.unhost(id, round)?.name, Some(id.0))));
+            let logs = logs.collect();
+            drop_logs(&self.common.shared, lock(&self.common.storage).dirs(), logs)?;
         }
         for topic in new.topics() {
             let before = old.topic(topic.id);
@@ -118,9 +118,9 @@ impl Worker {
         let (log, hw) = match storage.recovered.remove(&name) {
             Some(found) if found.topic_id == Some(id.0) => (found.log, Some(found.high_watermark)),
             found => {
-                if found.is_some() {
+                if let Some(former) = found.map(|it| it.topic_id) {
                     // Its topic was deleted and created again while this broker registered.
-                    storage.dirs().remove(std::slice::from_ref(&name))?;
+                    drop_logs(&self.common.shared, storage.dirs(), vec![(name.clone(), former)])?;
                 }
                 (storage.dirs().create(&name, id.0)?, None)
             }

@@ -1,0 +1,66 @@
+//! Records that a broker no longer serves, but must not destroy. They go into a directory beside
+//! the partition's, named as Kafka names a stray one, which no broker reads or deletes.
+
+use std::path::PathBuf;
+
+use super::LogDirs;
+use super::layout::{PARTITION_FILE, TopicPartition};
+use crate::disk::{Disk as _, DiskError, DiskOp, FsDisk};
+use crate::log::checkpoint::{self, Offsets};
+use crate::log::{Log, LogError};
+use crate::types::Offset;
+
+/// So much of a topic's name leaves room for the rest within a file name.
+const TOPIC_BYTES: usize = 200;
+
+impl LogDirs {
+    /// Sets a whole log aside, which must be closed. Returns where it is, if there was one.
+    pub(crate) fn set_aside(
+        &mut self,
+        partition: &TopicPartition,
+    ) -> Result<Option<PathBuf>, LogError> {
+        let name = format!("{}-{}", partition.0, partition.1);
+        let found = self.folders.iter().find(|it| it.root.system().exists(&it.root.path(&name)));
+        let Some(folder) = found else { return Ok(None) };
+        let (root, known) = (folder.root.clone(), folder.checkpoints.get(partition));
+        let mut disk = FsDisk::existing_on(root.system(), root.path(&name));
+        note_committed(&mut disk, partition, known.map_or(Offset(0), |it| it.high_watermark))?;
+        self.forget(std::slice::from_ref(partition))?;
+        Ok(Some(rename(&root, &name, partition)?))
+    }
+}
+
+/// Durably copies the batches that end above `from`, and returns where they are.
+pub fn copy(
+    partition: &TopicPartition,
+    log: &Log<FsDisk>,
+    from: Offset,
+    high_watermark: Offset,
+) -> Result<PathBuf, LogError> {
+    let (own, unfinished) = (log.disk(), name(partition, 0, "delete"));
+    let root = FsDisk::existing_on(own.system(), own.root().parent().unwrap_or(own.root()));
+    root.remove_directory(&unfinished, &name(partition, 1, "delete"))?;
+    let mut disk = FsDisk::open_on(own.system(), root.path(&unfinished))?;
+    log.copy_from(from, &mut disk)?;
+    disk.replace(PARTITION_FILE, &own.read_file(PARTITION_FILE)?.unwrap_or_default())?;
+    note_committed(&mut disk, partition, high_watermark)?;
+    Ok(rename(&root, &unfinished, partition)?)
+}
+
+/// The data folder's checkpoints say nothing of a stray directory.
+fn note_committed(disk: &mut FsDisk, of: &TopicPartition, upto: Offset) -> Result<(), LogError> {
+    checkpoint::write_offsets(disk, checkpoint::HW_FILE, &Offsets::from([(of.clone(), upto)]))
+}
+
+fn name((topic, index): &TopicPartition, number: u64, purpose: &str) -> String {
+    format!("{topic:.TOPIC_BYTES$}-{index}.{number}-{purpose}")
+}
+
+/// Durably gives a directory the partition's first unused stray name.
+fn rename(root: &FsDisk, directory: &str, of: &TopicPartition) -> Result<PathBuf, DiskError> {
+    let (system, from) = (root.system(), root.path(directory));
+    let mut paths = (1..u64::MAX).map(|number| root.path(&name(of, number, "stray")));
+    let to = paths.find(|path| !system.exists(path)).expect("a folder has fewer entries");
+    let renamed = system.rename(&from, &to).and_then(|()| system.sync_directory(root.root()));
+    renamed.map(|()| to).map_err(|error| DiskError::new(DiskOp::Rename, from, error))
+}

@@ -1,0 +1,35 @@
+//! A copy of the end of a log, byte for byte, which reads as a log of its own.
+
+use super::segment::Segment;
+use super::{Log, LogError, checkpoint};
+use crate::disk::Disk;
+use crate::types::Offset;
+
+/// So much is in memory at once.
+const PIECE: u64 = 1 << 20;
+
+impl<D: Disk> Log<D> {
+    /// Writes the batches that end above `from` into an empty directory, with their epochs, and
+    /// without indexes. No batch is checked, so a damaged one does not prevent it.
+    pub(crate) fn copy_from(&self, from: Offset, to: &mut D) -> Result<(), LogError> {
+        let first = self.segment_of(from);
+        for (number, segment) in self.segments.iter().enumerate().skip(first) {
+            let (start, base) =
+                if number == first { self.boundary(first, from)? } else { (0, segment.base) };
+            if start == segment.bytes && number == first {
+                continue;
+            }
+            let name = Segment::at(base).log_name;
+            to.create(&name)?;
+            for at in (start..segment.bytes).step_by(PIECE as usize) {
+                let length = PIECE.min(segment.bytes - at);
+                to.append(&name, &self.disk.read_at(&segment.log_name, at, length)?)?;
+            }
+            to.sync_file(&name)?;
+        }
+        // Whatever gaps it has were explained in this log.
+        to.replace(checkpoint::COMPACTED_FILE, &[])?;
+        checkpoint::write_offset(to, checkpoint::START_FILE, from)?;
+        checkpoint::write_epochs(to, &self.epochs)
+    }
+}

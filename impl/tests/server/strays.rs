@@ -1,0 +1,116 @@
+//! What a broker drops, it keeps aside or at least tells of.
+
+use std::fs::{self, File};
+use std::path::Path;
+
+use rustix::process::Signal;
+use tempfile::tempdir;
+
+use crate::cluster::{produce, start};
+use crate::support::{Client, Process, TOPIC, alone, eventually, klog, signal, stop};
+
+/// The broker of these settings. It logs to `SETTINGS.log`.
+fn serve(dir: &Path, settings: &str) -> Process {
+    let log = File::create(dir.join(format!("{settings}.log"))).unwrap();
+    Process::logging(dir, &["serve", "--config", settings], log.into())
+}
+
+fn await_line(dir: &Path, settings: &str, words: &str) {
+    let said = || fs::read_to_string(dir.join(format!("{settings}.log"))).unwrap();
+    eventually(words, || said().contains(words).then_some(()));
+}
+
+fn member(index: usize) -> String {
+    format!("klog-data/broker-{}.properties", index + 1)
+}
+
+fn partition(index: usize) -> String {
+    format!("klog-data/broker-{}/orders-0", index + 1)
+}
+
+/// Starts the broker of the settings `one`, and writes a record.
+fn with_a_record(dir: &Path) -> Process {
+    let mut broker = serve(dir, "one");
+    let address = broker.line("serves").rsplit(' ').next().unwrap().to_owned();
+    klog(dir, &["topic", "create", TOPIC, "--bootstrap-server", &address]);
+    produce(&[(address, 0)], "precious");
+    broker
+}
+
+/// No high watermark is checkpointed, so only the election tells that the record may be committed.
+#[test]
+fn what_an_unclean_election_truncates_is_kept_for_dump_log_and_compare() {
+    let folder = tempdir().unwrap();
+    let (dir, rarely) = (folder.path(), "replica.high.watermark.checkpoint.interval.ms=900000");
+    let (mut cluster, brokers) = start(dir, &["unclean.leader.election.enable=true", rarely]);
+    let leader = produce(&brokers, "common");
+    let segment = |index| dir.join(partition(index)).join(format!("{:020}.log", 0));
+    let shorter = fs::read(segment(leader)).unwrap();
+    Client::to(&brokers[leader].0).produce(0, "precious").unwrap();
+    for (_, pid) in &brokers {
+        stop(*pid);
+    }
+    for (_, pid) in &brokers {
+        signal(*pid, Signal::KILL);
+    }
+    cluster.child.wait().unwrap();
+    let _others = [1, 2]
+        .map(|step| (leader + step) % 3)
+        .map(|index| {
+            fs::write(segment(index), &shorter).unwrap();
+            serve(dir, &member(index))
+        })
+        .map(|mut it| (it.line("serves"), it));
+    let others = [1, 2].map(|step| brokers[(leader + step) % 3].clone());
+    produce(&others, "later");
+
+    let _back = serve(dir, &member(leader));
+    await_line(dir, &member(leader), "orders-0.1-stray");
+    let stray = format!("{}.1-stray", partition(leader));
+    let (code, out, err) = klog(dir, &["dump-log", "--records", &stray]);
+    assert!(code == 0 && out.contains("precious") && !out.contains("common"), "{out}{err}");
+    let other = partition((leader + 1) % 3);
+    assert_eq!(klog(dir, &["compare", &stray, &other, "--export", "lost.txt"]).0, 1);
+    assert!(fs::read_to_string(dir.join("lost.txt")).unwrap().ends_with("precious\n"));
+}
+
+#[test]
+fn the_log_of_a_topic_that_the_metadata_has_lost_is_kept() {
+    let folder = tempdir().unwrap();
+    let (dir, metadata) = (folder.path(), folder.path().join("data/__klog_quorum/log"));
+    fs::write(dir.join("one"), alone(&dir.join("data"), "")).unwrap();
+    serve(dir, "one").line("serves");
+    let backup = fs::read(&metadata).unwrap();
+    with_a_record(dir).interrupt();
+    fs::write(&metadata, backup).unwrap();
+    let _again = with_a_record(dir);
+    await_line(dir, "one", "neither this topic nor its deletion");
+    let (code, out, err) = klog(dir, &["dump-log", "--records", "data/orders-0.1-stray"]);
+    assert!(code == 0 && out.contains("precious"), "{out}{err}");
+}
+
+#[test]
+fn retention_says_what_it_deletes() {
+    let folder = tempdir().unwrap();
+    let (dir, often) = (folder.path(), "log.retention.check.interval.ms=1\nlog.retention.ms=1");
+    fs::write(dir.join("one"), alone(&dir.join("data"), often)).unwrap();
+    let _broker = with_a_record(dir);
+    await_line(dir, "one", "orders-0: retention has deleted the records from offset 0 up to 1");
+}
+
+#[test]
+fn a_follower_says_that_its_leader_sends_a_corrupt_batch() {
+    let folder = tempdir().unwrap();
+    let dir = folder.path();
+    let (mut cluster, brokers) = start(dir, &["log.retention.ms=-1"]);
+    let leader = produce(&brokers, "one");
+    let follower = (leader + 1) % 3;
+    signal(brokers[follower].1, Signal::KILL);
+    cluster.line("has ended");
+    fs::remove_dir_all(dir.join(partition(follower))).unwrap();
+    let segment = dir.join(partition(leader)).join(format!("{:020}.log", 0));
+    let file = File::options().write(true).open(segment).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&file, b"?", 68).unwrap();
+    let _back = serve(dir, &member(follower));
+    await_line(dir, &member(follower), "sends a corrupt batch at or after offset 0");
+}

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use klog_host::os::OsFiles;
 
-use crate::data::layout::{Directory, parse_directory};
+use crate::data::layout::{Directory, Purpose, parse_directory};
 use crate::disk::{FsDisk, named_twice};
 use crate::dump::transactions::Transactions;
 use crate::dump::{self, DumpError};
@@ -52,7 +52,7 @@ impl From<LogError> for CompareError {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Comparison {
-    /// Has the newest epoch and, among equals, the longest log.
+    /// Has the newest epoch and, among equals, the longest log. A stray directory comes last.
     pub leader: usize,
     pub replicas: Vec<Summary>,
     /// For each replica and each other that it might follow.
@@ -136,8 +136,20 @@ pub fn compare(paths: &[PathBuf], export: Option<&mut Export>) -> Result<Compari
     }
     let mut notes = check_related(&replicas)?;
     notes.extend(replicas.iter().flat_map(|it| dump::notes(&it.directory, &it.survey)));
-    let rank = |at: &usize| (replicas[*at].epochs.latest(), replicas[*at].survey.leo);
+    let rank = |at: &usize| {
+        let it = &replicas[*at];
+        (!it.is_abandoned(), it.epochs.latest(), it.survey.leo)
+    };
     let leader = (0..replicas.len()).rev().max_by_key(rank).unwrap_or(0);
+    for it in replicas.iter().filter(|it| it.is_abandoned()) {
+        let (path, start) = (it.directory.disk.root().display(), replicas[leader].survey.start);
+        if it.survey.start < start {
+            notes.push(format!(
+                "{path}: its records below the leader's log start {start} are neither compared nor \
+                 exported; `klog dump-log --records` prints them"
+            ));
+        }
+    }
     let cuts: Vec<Vec<Offset>> = replicas
         .iter()
         .map(|it| replicas.iter().map(|other| it.cut_to_follow(other)).collect())
@@ -208,6 +220,13 @@ impl Replica {
             epochs.assign(entry.epoch, entry.start);
         }
         Ok(Self { directory, survey, epochs })
+    }
+
+    /// No broker serves it, so it cannot lead, however long it is.
+    fn is_abandoned(&self) -> bool {
+        let path = self.directory.disk.root().canonicalize().unwrap_or_default();
+        let name = path.file_name().and_then(|name| name.to_str()).and_then(parse_directory);
+        name.is_some_and(|it| it.1 == Purpose::Abandoned)
     }
 
     fn summary(&self) -> Summary {

@@ -169,3 +169,18 @@ fn slips_give_no_false_all_clear_and_harm_no_replica() {
     fs::remove_file(folder.path().join("other-0/partition.metadata")).unwrap();
     assert!(klog(folder.path(), "compare a/orders-0 other-0").2.contains("another name"));
 }
+
+#[test]
+fn a_stray_directory_does_not_lead_and_what_is_not_exported_is_named() {
+    let folder = tempdir().unwrap();
+    for (name, batches, start) in [("orders-0.1-stray", 3, 0), ("orders-0", 1, 1)] {
+        let disk = FsDisk::open(folder.path().join(name)).unwrap();
+        let (mut log, _) = Log::open(disk, LogConfig::default()).unwrap();
+        append(&mut log, 0, batches);
+        log.advance_start(Offset(start)).unwrap();
+    }
+    let (code, out, err) = klog(folder.path(), "compare orders-0.1-stray orders-0 --export l.txt");
+    assert_eq!(code, 1, "{out}{err}");
+    assert_eq!(fs::read_to_string(folder.path().join("l.txt")).unwrap().lines().count(), 4);
+    assert!((out + &err).contains("below the leader's log start 1 are neither compared"));
+}

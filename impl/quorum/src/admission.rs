@@ -149,8 +149,9 @@ fn most_promised(peers: &Peers, reports: &Reports, folder: &Path) -> Result<Posi
     let empty: Vec<_> = reports.iter().filter(|it| it.1.1).map(|it| it.0).collect();
     if !is_new && empty.len() * 2 > reports.len() {
         return Err(format!(
-            "voters {empty:?} are empty and a majority, so metadata may be lost; start them on \
-             their folders. To accept that loss, restart only one of them without its file {}",
+            "voters {empty:?} are empty and a majority, so metadata and records may be lost; \
+             start them on their folders. To accept that loss, restart only one of them without \
+             its file {}",
             folder.join(CATCHING_UP).display()
         ));
     }

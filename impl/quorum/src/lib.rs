@@ -30,6 +30,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use std::{fmt, io};
 
+use futures_util::future::join_all;
 use klog_host::{Host, race};
 use tokio::sync::oneshot;
 
@@ -56,6 +57,8 @@ pub struct Config {
     pub voters: BTreeMap<u64, String>,
     /// The id of its cluster, if the caller knows that. Voters of two clusters do not talk.
     pub cluster: Option<String>,
+    /// The highest version of commands that its state machine applies, from 1.
+    pub version: u32,
     /// The `host:port` to listen on.
     pub listen: String,
     /// For its vote, log and snapshot. It is created if it is missing, and locked.
@@ -167,6 +170,13 @@ impl Quorum {
             (voter.cluster.0.get_or_init(|| id.into()).clone(), voter.writer.clone());
         drop(voter);
         drop(writer.write(Write::Replace(folder::CLUSTER, id.into())).await);
+    }
+
+    /// Asks each other voter for its [`Config::version`], which is `None` if it is silent.
+    pub async fn versions(&self) -> Option<Vec<Option<u32>>> {
+        let peers = self.running()?.network.peers.clone();
+        let ask = async move { join_all(peers.values().map(|peer| peer.version())).await };
+        self.scope.0.spawn(ask).await.ok()
     }
 
     /// Its own cluster, and the other one to which a majority of the voters belongs.

@@ -82,6 +82,12 @@ impl Peer {
         timeout(self.patience * 2, self.call(request, &[])).await.ok()?.ok()
     }
 
+    /// The highest version of commands that it applies. The first release names none.
+    pub async fn version(&self) -> Option<u32> {
+        let (_, bytes) = self.call_briefly(&Request::Ping).await?;
+        Some(bytes.first_chunk().map_or(1, |it| u32::from_be_bytes(*it)))
+    }
+
     /// Asks and waits for the answer; the caller bounds the time. If it gives up, the connection
     /// is dropped with the future, so a late answer is never taken for another's.
     pub async fn call(&self, request: &Request, bytes: &[u8]) -> Answer {

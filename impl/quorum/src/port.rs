@@ -130,7 +130,7 @@ pub async fn answer(voter: &Voter, from: u64, request: &Request, bytes: &[u8]) -
         }
         Request::Propose => return voter.append(bytes).await,
         Request::Heartbeat => voter.hear(from).map(|()| Response::Done)?,
-        Request::Ping => Response::Done,
+        Request::Ping => return Ok((Response::Done, voter.version.to_be_bytes().into())),
     };
     Ok((response, Vec::new()))
 }

@@ -119,7 +119,7 @@ async fn start(
     cluster: ClusterId,
     admission: Arc<Admission>,
 ) -> io::Result<Arc<Voter>> {
-    let &Config { id, ref listen, election_timeout, .. } = config;
+    let &Config { id, version, ref listen, election_timeout, .. } = config;
     let listener = scope::current(|scope| scope.host.listen(listen)).map_err(|error| {
         let why = format!("the quorum cannot listen on {listen}: {error}; choose another address");
         io::Error::new(error.kind(), why)
@@ -137,7 +137,8 @@ async fn start(
     let raft = Raft::new(id, settings, network.clone(), log.clone(), machine).await;
     let raft = raft.map_err(|error| invalid(format!("{}: {error}", config.folder.display())))?;
     let (metrics, sessions, writer) = (raft.metrics(), Mutex::default(), log.writer.clone());
-    let voter = Arc::new(Voter { id, ids, cluster, writer, raft, metrics, network, sessions });
+    let voter =
+        Arc::new(Voter { id, ids, version, cluster, writer, raft, metrics, network, sessions });
     let refusal = Arc::new(Notify::new());
     for peer in voter.network.peers.values() {
         spawn(peer.clone().watch(refusal.clone()));

@@ -29,6 +29,7 @@ const LAG: u32 = 2;
 pub struct Voter {
     pub id: u64,
     pub ids: BTreeSet<u64>,
+    pub version: u32,
     pub cluster: ClusterId,
     pub writer: Writer,
     pub raft: Raft,

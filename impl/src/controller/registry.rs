@@ -17,6 +17,11 @@ impl Controller {
         registry
     }
 
+    /// Takes a fenced broker out of this registry.
+    pub(crate) fn forget(&mut self, broker: BrokerId) {
+        self.brokers.remove(&broker);
+    }
+
     /// A new partition on this registry's brokers. Its active replicas are the ISR, and the first
     /// of them leads epoch 0. `None` if no replica is active.
     pub(crate) fn new_partition(&self, replicas: Vec<BrokerId>, min_isr: u32) -> Option<Self> {

@@ -3,11 +3,16 @@
 //! The quorum replicates [`Command`]s, and every broker applies the committed ones to its own copy.
 //! Applying is pure, so all copies agree, and nothing is told before it is committed (K1).
 
+mod v2;
+mod version;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::v2::CommandV2;
+pub(crate) use self::version::{LATEST_VERSION, Versioned};
 use super::settings::{Cleanup, Endpoint, TopicConfig};
 use crate::controller::{
     Controller, ControllerEffect, ControllerInput, MoveOutcome, ReassignmentError,
@@ -136,6 +141,8 @@ pub struct Metadata {
     /// Empty until the cluster is founded.
     pub cluster_id: String,
     nonce: [u8; 8],
+    #[serde(default = "first_version")]
+    version: u32,
     registry: Controller,
     /// Each broker's incarnation and advertised listeners.
     #[serde(default)]
@@ -153,6 +160,10 @@ pub struct Metadata {
     /// For each partition, the last epoch whose leader came from outside the ISR and the ELR.
     #[serde(default)]
     unclean: Arc<BTreeMap<TopicId, BTreeMap<i32, Epoch>>>,
+}
+
+fn first_version() -> u32 {
+    1
 }
 
 type Advertised = (u64, BTreeMap<String, Endpoint>);
@@ -188,6 +199,7 @@ impl Default for Metadata {
             index: 0,
             cluster_id: String::new(),
             nonce: [0; 8],
+            version: first_version(),
             registry: Controller::registry(),
             advertised: BTreeMap::new(),
             topics: BTreeMap::new(),
@@ -280,7 +292,8 @@ impl Metadata {
                 (self.cluster_id, self.nonce) = (cluster_id, nonce);
             }
             Command::Register { broker, incarnation, listeners, clean_shutdown } => {
-                return self.register(broker, (incarnation, listeners), clean_shutdown, witness);
+                let (advertised, none) = ((incarnation, listeners), BTreeSet::new());
+                return self.register(broker, advertised, clean_shutdown, &none, witness);
             }
             Command::Fence { broker, epoch } if self.is(broker, epoch, |it| it != FENCED) => {
                 self.tell_all(&ControllerInput::SessionExpired { broker }, witness);
@@ -336,11 +349,20 @@ impl Metadata {
         broker: BrokerId,
         advertised: Advertised,
         clean_shutdown: Option<BrokerEpoch>,
+        not_intact: &BTreeSet<PartitionId>,
         witness: Option<&Witness>,
     ) -> Result<Reply, Refusal> {
         if self.advertised.get(&broker) != Some(&advertised) {
             let before = self.registry.last_broker_epoch();
-            self.tell_all(&ControllerInput::Register { broker, clean_shutdown }, witness);
+            let input = |clean_shutdown| ControllerInput::Register { broker, clean_shutdown };
+            self.registry.step(input(clean_shutdown), &mut Vec::new());
+            for id in self.partition_ids() {
+                self.tell(
+                    id,
+                    &input(clean_shutdown.filter(|_| !not_intact.contains(&id))),
+                    witness,
+                );
+            }
             if self.registry.last_broker_epoch() == before {
                 let message = "its previous incarnation still has a session";
                 return refuse(ErrorCode::DuplicateBrokerRegistration, message);
@@ -369,6 +391,13 @@ impl Metadata {
         target: Option<&[BrokerId]>,
         witness: Option<&Witness>,
     ) -> Result<(), Refusal> {
+        // A partition's controller still knows the brokers that were unregistered.
+        if let Some(gone) = target.into_iter().flatten().find(|it| !self.brokers().contains_key(it))
+            && self.version >= 2
+        {
+            let message = format!("broker {gone} is not registered; start it first");
+            return refuse(ErrorCode::InvalidReplicaAssignment, message);
+        }
         let index = self.index;
         let Some(controller) = self.existing(id.0)?.partitions.get_mut(id.1 as usize) else {
             return refuse(ErrorCode::UnknownTopicOrPartition, "there is no such partition");
@@ -390,10 +419,13 @@ impl Metadata {
     /// Gives an input about a broker to the registry and to every partition.
     fn tell_all(&mut self, input: &ControllerInput, witness: Option<&Witness>) {
         self.registry.step(input.clone(), &mut Vec::new());
-        let ids: Vec<_> = self.topics.values().flat_map(|topic| topic.partition_ids()).collect();
-        for id in ids {
+        for id in self.partition_ids() {
             self.tell(id, input, witness);
         }
+    }
+
+    fn partition_ids(&self) -> Vec<PartitionId> {
+        self.topics.values().flat_map(|topic| topic.partition_ids()).collect()
     }
 
     /// Gives an input to a partition's controller. Returns its last effect, which is its response.

@@ -84,7 +84,7 @@ impl Process {
         dirs.identify(&identity)?;
         drop_unknown(shared, &mut dirs, &mut logs)?;
         shared.host.settle().await;
-        let epoch = session::register(shared, started.clean_shutdown).await?;
+        let epoch = session::register(shared, started.clean_shutdown, [].into()).await?;
 
         let storage = Arc::new(Mutex::new(Storage { dirs: Some(dirs), recovered: logs }));
         let (proposals, proposed) = mpsc::unbounded_channel();

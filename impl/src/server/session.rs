@@ -1,5 +1,6 @@
 //! A broker's dealings with the quorum, from its registration to its shutdown (B1 to B5).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -8,13 +9,14 @@ use serde_json::json;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::error::ServerError;
-use super::metadata::{Command, Refusal, Reply};
+use super::metadata::{Command, CommandV2, LATEST_VERSION, Refusal, Reply, Versioned};
 use super::shared::{Mail, Shared};
 use super::worker::Proposals;
 use crate::data::layout::Identity;
 use crate::replica::io::{AlterPartitionResponse, BrokerState};
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode};
 use crate::wire::TopicId;
+use crate::witness::PartitionId;
 
 /// How often sessions are looked at.
 pub const TICK: Duration = Duration::from_millis(20);
@@ -42,7 +44,36 @@ pub async fn join_cluster(
         return Err(foreign((own, cluster_id)));
     }
     shared.quorum.name_cluster(&cluster_id).await;
+    if may_upgrade(shared).await {
+        insist(shared, &CommandV2::Begin).await?.ok();
+    }
+    if shared.metadata().version() < LATEST_VERSION {
+        shared.spawn("upgrade", upgrade(shared.clone()))?;
+    }
     Ok(Identity { cluster_id: own.unwrap_or(cluster_id), node_id: shared.settings.node_id.0 })
+}
+
+/// Whether the latest version has not begun, and every voter says now that it can apply it. At
+/// version 1 all brokers are voters. A new cluster does not wait for one that is silent.
+async fn may_upgrade(shared: &Shared) -> bool {
+    let metadata = shared.metadata();
+    let can =
+        |it: &Option<u32>| it.map_or(metadata.brokers().is_empty(), |it| it >= LATEST_VERSION);
+    metadata.version() < LATEST_VERSION
+        && shared.quorum.versions().await.is_some_and(|all| all.iter().all(can))
+}
+
+async fn upgrade(shared: Arc<Shared>) -> Result<(), ServerError> {
+    while shared.runs_after(shared.settings.heartbeat_interval).await {
+        if shared.metadata().version() == LATEST_VERSION {
+            let message = format!("the cluster is at metadata version {LATEST_VERSION}");
+            shared.info("metadata-version", json!({"version": LATEST_VERSION}), &message);
+            break;
+        } else if may_upgrade(&shared).await {
+            shared.propose(&CommandV2::Begin).await.ok();
+        }
+    }
+    Ok(())
 }
 
 /// A broker that serves is a full voter, so that the operator may then replace the next disk.
@@ -72,22 +103,34 @@ fn foreign((own, theirs): (String, String)) -> ServerError {
 }
 
 /// B1, B2. This process has the lock on the broker's folders, so the previous incarnation is dead,
-/// and its session need not run out.
+/// and its session need not run out. `clean_shutdown` does not hold for the partitions in
+/// `not_intact`, which version 1 can only say of all.
 pub async fn register(
     shared: &Shared,
     clean_shutdown: Option<BrokerEpoch>,
+    not_intact: BTreeSet<PartitionId>,
 ) -> Result<BrokerEpoch, ServerError> {
     let listeners =
         shared.settings.listeners.iter().map(|it| (it.name.clone(), it.advertised.clone()));
-    let (broker, listeners) = (shared.settings.node_id, listeners.collect());
+    let listeners: BTreeMap<_, _> = listeners.collect();
+    let broker = shared.settings.node_id;
     let incarnation = u64::from_be_bytes(random(shared)?);
-    let register = Command::Register { broker, incarnation, listeners, clean_shutdown };
     loop {
         let old = shared.metadata().brokers().get(&broker).copied();
         if let Some(old) = old.filter(|old| old.state != BrokerState::Fenced) {
             insist(shared, &Command::Fence { broker, epoch: old.epoch }).await?.ok();
         }
-        if let Ok(Reply::Registered(epoch)) = insist(shared, &register).await? {
+        let (listeners, not_intact) = (listeners.clone(), not_intact.clone());
+        let outcome = if shared.metadata().version() >= 2 {
+            let register =
+                CommandV2::Register { broker, incarnation, listeners, clean_shutdown, not_intact };
+            insist(shared, &register).await?
+        } else {
+            let clean_shutdown = clean_shutdown.filter(|_| not_intact.is_empty());
+            let register = Command::Register { broker, incarnation, listeners, clean_shutdown };
+            insist(shared, &register).await?
+        };
+        if let Ok(Reply::Registered(epoch)) = outcome {
             return Ok(epoch);
         }
     }
@@ -96,7 +139,7 @@ pub async fn register(
 /// Proposes a command until its outcome is known.
 pub async fn insist(
     shared: &Shared,
-    command: &Command,
+    command: &impl Versioned,
 ) -> Result<Result<Reply, Refusal>, ServerError> {
     let mut has_said = false;
     loop {

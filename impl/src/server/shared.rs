@@ -17,7 +17,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::error::ServerError;
 use super::frames::{Frame, lock};
-use super::metadata::{Command, Metadata, Refusal, Reply, Topic};
+use super::metadata::{LATEST_VERSION, Metadata, Refusal, Reply, Topic, Versioned};
 use super::metrics::Metrics;
 use super::responses::Responses;
 use super::settings::Settings;
@@ -88,18 +88,18 @@ struct Applier(Arc<Published>, Option<Arc<Witness>>);
 
 impl StateMachine for Applier {
     fn apply(&mut self, index: u64, command: &[u8]) -> io::Result<Vec<u8>> {
-        let (command, mut reply) = (serde_json::from_slice(command)?, None);
-        self.0.change(|metadata| reply = Some(metadata.apply(index, command, self.1.as_deref())));
-        Ok(serde_json::to_vec(&reply)?)
+        let mut reply = Ok(Ok(Reply::Done));
+        self.0.change(|metadata| reply = metadata.apply_entry(index, command, self.1.as_deref()));
+        Ok(serde_json::to_vec(&reply?)?)
     }
 
     fn snapshot(&self) -> Vec<u8> {
         let metadata = self.0.metadata.borrow().clone();
-        serde_json::to_vec(&metadata).expect("plain data")
+        metadata.to_snapshot()
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> io::Result<()> {
-        let restored = serde_json::from_slice(snapshot)?;
+        let restored = Metadata::from_snapshot(snapshot)?;
         self.0.change(|metadata| *metadata = restored);
         Ok(())
     }
@@ -136,6 +136,7 @@ impl Shared {
             id: settings.node_id.0 as u64,
             voters: settings.voters.iter().map(|(id, at)| (id.0 as u64, at.to_string())).collect(),
             cluster,
+            version: LATEST_VERSION,
             listen: settings.controller_listener.bound.to_string(),
             folder: settings.quorum_dir.clone(),
             election_timeout: settings.election_timeout,
@@ -192,21 +193,22 @@ impl Shared {
     }
 
     /// Waits until the command is committed, and applied on this broker.
-    pub async fn propose(&self, command: &Command) -> Result<Reply, Refusal> {
+    pub async fn propose(&self, command: &impl Versioned) -> Result<Reply, Refusal> {
         let time = (self.settings.election_timeout * 10).max(Duration::from_secs(2));
         self.propose_within(command, time).await
     }
 
     pub async fn propose_within(
         &self,
-        command: &Command,
+        command: &impl Versioned,
         time: Duration,
     ) -> Result<Reply, Refusal> {
         let unknown = |why: &dyn std::fmt::Display| Refusal {
             error: ErrorCode::RequestTimedOut,
             message: format!("the quorum has not confirmed it, but may yet: {why}"),
         };
-        let command = serde_json::to_vec(command).expect("plain data");
+        self.metadata().require(command.needs())?;
+        let command = command.to_entry();
         let committed = self.quorum.propose(command, time).await.map_err(|why| unknown(&why))?;
         if !self.await_metadata(time, |metadata| metadata.index >= committed.index).await {
             return Err(unknown(&"this broker is behind"));

@@ -122,6 +122,7 @@ impl Cluster {
             id,
             voters: voters.clone(),
             cluster: None,
+            version: 2,
             listen: voters[&id].clone(),
             folder: folder.path().join(format!("{id}/quorum")),
             election_timeout,

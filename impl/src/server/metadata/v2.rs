@@ -1,0 +1,69 @@
+//! The commands that exist from metadata version 2 on.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{FENCED, Metadata, Refusal, Reply, refuse};
+use crate::server::settings::Endpoint;
+use crate::types::{BrokerEpoch, BrokerId, ErrorCode};
+use crate::witness::{PartitionId, Witness};
+
+/// A proposer may repeat one whose outcome it does not know.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub enum CommandV2 {
+    /// Version 2 begins with this entry.
+    Begin,
+    /// As [`Command::Register`](super::Command::Register).
+    Register {
+        broker: BrokerId,
+        incarnation: u64,
+        listeners: BTreeMap<String, Endpoint>,
+        clean_shutdown: Option<BrokerEpoch>,
+        /// The partitions for which `clean_shutdown` does not hold.
+        not_intact: BTreeSet<PartitionId>,
+    },
+    /// Forgets a fenced broker without replicas, so that nothing is placed on it.
+    Unregister { broker: BrokerId },
+}
+
+impl Metadata {
+    pub(super) fn apply_v2(
+        &mut self,
+        command: CommandV2,
+        witness: Option<&Witness>,
+    ) -> Result<Reply, Refusal> {
+        match command {
+            CommandV2::Begin => self.version = self.version.max(2),
+            CommandV2::Register { broker, incarnation, listeners, clean_shutdown, not_intact } => {
+                let advertised = (incarnation, listeners);
+                return self.register(broker, advertised, clean_shutdown, &not_intact, witness);
+            }
+            CommandV2::Unregister { broker } => self.unregister(broker)?,
+        }
+        Ok(Reply::Done)
+    }
+
+    fn unregister(&mut self, broker: BrokerId) -> Result<(), Refusal> {
+        let mut hosted = self.topics().flat_map(|topic| {
+            let all = topic.partitions.iter().enumerate();
+            let own = all.filter(|(_, it)| it.partition().replicas.contains(&broker));
+            own.map(|(index, _)| format!("{}-{index}", topic.name))
+        });
+        if let (Some(first), more) = (hosted.next(), hosted.count()) {
+            let message = format!(
+                "broker {broker} is a replica of {first} and {more} more partitions; reassign them \
+                 first"
+            );
+            return refuse(ErrorCode::InvalidRequest, message);
+        }
+        if self.brokers().get(&broker).is_some_and(|it| it.state != FENCED) {
+            let message = format!("broker {broker} still has a session; stop it first");
+            return refuse(ErrorCode::InvalidRequest, message);
+        }
+        self.registry.forget(broker);
+        self.advertised.remove(&broker);
+        Ok(())
+    }
+}

@@ -24,6 +24,9 @@ pub struct Partition<D> {
     pub failure: Option<String>,
 }
 
+/// Called before each truncation, with the core after its step and the first offset that goes.
+pub type Keep<'a, D> = dyn FnMut(&Replica, &Log<D>, Offset) -> Result<(), LogError> + 'a;
+
 /// The error message of a failed write.
 struct WriteFailure(String);
 
@@ -85,6 +88,7 @@ impl<D: Disk> Partition<D> {
         input: Input,
         payload: Payload<'_>,
         watch: Option<Watch<'_>>,
+        keep: &mut Keep<'_, D>,
         messages: &mut Vec<Effect>,
     ) {
         let (mut at, seen) = (messages.len(), watch.map(|watch| (watch, input.clone())));
@@ -93,14 +97,14 @@ impl<D: Disk> Partition<D> {
             watch.step(&input, payload.bytes(), &messages[at..], &self.replica);
         }
         while let Some(effect) = messages.get(at) {
-            match self.write(effect, payload) {
+            match self.write(effect, payload, keep) {
                 Ok(true) => drop(messages.remove(at)),
                 Ok(false) => at += 1,
                 Err(WriteFailure(why)) => {
                     messages.truncate(at);
                     self.failure.get_or_insert(why);
                     // A failed replica only sends responses.
-                    return self.step(Input::AppendFailed, Payload::None, watch, messages);
+                    return self.step(Input::AppendFailed, Payload::None, watch, keep, messages);
                 }
             }
         }
@@ -108,12 +112,21 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Carries out the effect if it is a write, and returns whether it is.
-    fn write(&mut self, effect: &Effect, payload: Payload<'_>) -> Result<bool, WriteFailure> {
+    fn write(
+        &mut self,
+        effect: &Effect,
+        payload: Payload<'_>,
+        keep: &mut Keep<'_, D>,
+    ) -> Result<bool, WriteFailure> {
         match *effect {
             Effect::Append { request: _, base, epoch } => self.append(base, epoch, payload)?,
             Effect::AppendReplicated { ref batches } => self.append_replicated(batches, payload)?,
-            Effect::Truncate { to } => self.truncate(to)?,
+            Effect::Truncate { to } => {
+                keep(&self.replica, &self.log, to)?;
+                self.truncate(to)?;
+            }
             Effect::TruncateFully { start_at } => {
+                keep(&self.replica, &self.log, self.log.start())?;
                 self.log.truncate_fully(start_at)?;
                 self.producers.read(&self.log, start_at)?;
             }

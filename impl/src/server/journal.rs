@@ -2,7 +2,6 @@
 //! sentence, the name of the event and its facts.
 
 use std::ops::Range;
-use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
@@ -12,6 +11,7 @@ use super::shared::Shared;
 use super::steps::parts::Event;
 use crate::controller::Controller;
 use crate::data::layout::TopicPartition;
+use crate::data::stray::Stray;
 use crate::types::BrokerId;
 
 impl Shared {
@@ -64,10 +64,11 @@ impl Shared {
     }
 
     /// Records of this partition are kept in a stray directory.
-    pub fn set_aside(&self, name: &TopicPartition, why: &str, path: &Path) {
-        let path = path.display().to_string();
+    pub fn set_aside(&self, name: &TopicPartition, why: &str, stray: &Stray) {
+        let (path, records) = (stray.path.display().to_string(), stray.records());
+        self.metrics.set_aside_records.inc_by(records);
         let message = format!("{}-{}: {why}; the records are kept in {path}", name.0, name.1);
-        self.warn("set-aside", about(name, json!({"path": path})), &message);
+        self.warn("set-aside", about(name, json!({"path": path, "records": records})), &message);
     }
 
     /// Counts and tells what has happened in a shard.
@@ -87,6 +88,7 @@ impl Shared {
                 self.warn("records-lost", about(name, facts), &message);
                 self.metrics.lost_records.inc_by(end.0 - start.0);
             }
+            Event::SetAside { name, stray } => self.set_aside(name, &last_copy(stray), stray),
             Event::Expired { name, offsets: Range { start, end } } => {
                 let message = format!(
                     "{}-{}: retention has deleted the records from offset {start} up to {end}",
@@ -128,6 +130,15 @@ impl Shared {
         };
         self.host.say(&line);
     }
+}
+
+/// Why records that a replica drops are set aside.
+pub fn last_copy(stray: &Stray) -> String {
+    let Range { start, end } = stray.offsets;
+    format!(
+        "this replica drops the records from offset {start} up to {end}, which may be committed \
+         and on no other broker"
+    )
 }
 
 /// These facts with the partition that they are about.

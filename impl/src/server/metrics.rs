@@ -19,6 +19,7 @@ pub struct Metrics {
     pub failed_logins: Counter,
     pub cleanings: Counter,
     pub lost_records: Counter,
+    pub set_aside_records: Counter,
     pub connections: Gauge,
 }
 
@@ -37,6 +38,7 @@ impl Metrics {
             failed_logins: Counter::default(),
             cleanings: Counter::default(),
             lost_records: Counter::default(),
+            set_aside_records: Counter::default(),
             connections: Gauge::default(),
         }
     }
@@ -56,6 +58,7 @@ impl Metrics {
             ("failed_logins", "failed-authentication-total", &self.failed_logins),
             ("cleanings", "Compactions of a partition", &self.cleanings),
             ("lost_records", "Committed offsets that a follower has truncated", &self.lost_records),
+            ("set_aside_records", "Offsets put into stray directories", &self.set_aside_records),
         ];
         for (name, help, counter) in counters {
             all.register(name, help, counter.clone());

@@ -206,11 +206,12 @@ fn drop_unknown(
 ) -> Result<(), ServerError> {
     let (metadata, mut unknown) = (shared.metadata(), Vec::new());
     for (partition, Opened { log, topic_id, .. }) in &*logs {
+        let found = (partition.clone(), *topic_id, log.offsets());
         match *topic_id {
             Some(id) if metadata.topic(id).is_some_and(|topic| *topic.name == partition.0) => {}
-            Some(id) if metadata.may_have_had(id) => unknown.push((partition.clone(), Some(id))),
+            Some(id) if metadata.may_have_had(id) => unknown.push(found),
             // A crash came while it was being created.
-            None if log.leo().0 == 0 => unknown.push((partition.clone(), None)),
+            None if log.leo().0 == 0 => unknown.push(found),
             _ => {
                 let path = log.disk().root().display();
                 let remedy = "check metadata.log.dir and the voters, or move it elsewhere";

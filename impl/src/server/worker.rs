@@ -205,7 +205,6 @@ impl Worker {
                 self.shard.ask(id, (self.calls, *question), round);
             }
             Mail::Fetched(from, answers, frame, taken) => {
-                answers.iter().try_for_each(|answer| self.keep_truncated(from, answer))?;
                 self.shard.fetched(from, answers, &frame, round);
                 self.taken.push(taken);
             }

@@ -124,6 +124,11 @@ pub trait Disk {
         Ok(None)
     }
 
+    /// Itself, if it is a directory of a file system, and so can have others beside it.
+    fn directory(&self) -> Option<&FsDisk> {
+        None
+    }
+
     /// The whole file, or `None` if there is no such file.
     fn read_file(&self, name: &str) -> Result<Option<Cow<'_, [u8]>>, DiskError> {
         match self.len(name)? {

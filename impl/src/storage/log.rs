@@ -210,6 +210,11 @@ impl<D: Disk> Log<D> {
         self.leo
     }
 
+    /// From the log start up to the log end offset.
+    pub(crate) fn offsets(&self) -> Range<Offset> {
+        self.start..self.leo
+    }
+
     /// Everything below is known to survive a power loss. Advanced by [`flush`](Self::flush),
     /// [`end_flush`](Self::end_flush), a segment roll and a truncation, since the last two also
     /// flush the file.

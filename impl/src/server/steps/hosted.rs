@@ -2,10 +2,13 @@
 //!
 //! What the core wants to send is held back until [`Hosted::release`], which comes after the
 //! round's flush. `hosted/reads.rs` has fetches and lookups, and `hosted/upkeep.rs` the flushes,
-//! retention and compaction.
+//! retention and compaction. `hosted/keeping.rs` sets records aside before a truncation.
 
+mod keeping;
 mod reads;
 mod upkeep;
+
+pub use keeping::Keeping;
 
 use std::collections::BTreeMap;
 
@@ -13,6 +16,7 @@ use super::fetcher::Answer;
 use super::parts::{Event, Outcome, Output, Proposal, Report, Round, Slot, Terms};
 use super::retention::Retention;
 use crate::data::layout::TopicPartition;
+use crate::data::stray::Stray;
 use crate::disk::Disk;
 use crate::log::batch::BatchHeader;
 use crate::log::{Log, LogError};
@@ -50,6 +54,10 @@ pub struct Hosted<D> {
     pub was_truncated: bool,
     /// The outcomes of the coordinator's produces, until it takes them.
     pub written: Vec<(RequestId, ErrorCode)>,
+    /// `None` outside a broker, where nothing is set aside.
+    pub keeping: Option<Keeping>,
+    /// What was set aside, until the operator is told.
+    strays: Vec<Stray>,
     id: PartitionId,
     config: TopicConfig,
     retention: Retention,
@@ -84,6 +92,8 @@ impl<D: Disk> Hosted<D> {
             name,
             was_truncated: false,
             written: Vec::new(),
+            keeping: None,
+            strays: Vec::new(),
             id,
             config: TopicConfig::default(),
             retention,
@@ -108,6 +118,8 @@ impl<D: Disk> Hosted<D> {
             name: self.name.clone(),
             was_truncated: self.was_truncated,
             written: self.written.clone(),
+            keeping: self.keeping,
+            strays: self.strays.clone(),
             id: self.id,
             config: self.config,
             retention: self.retention.clone(),
@@ -137,7 +149,12 @@ impl<D: Disk> Hosted<D> {
     fn step_with(&mut self, input: Input, payload: Payload<'_>, round: &Round<'_>) -> bool {
         let (watch, before) = (round.witness.map(|it| it.of(self.id)), self.held.len());
         let (start, leo) = (self.log().start(), self.log().leo());
-        self.partition.step(input, payload, watch, &mut self.held);
+        let hw = self.replica().hw();
+        let mut keep = |after: &Replica, log: &Log<D>, from| {
+            let Some(keeping) = self.keeping else { return Ok(()) };
+            keeping.keep((&self.name, hw), after, log, from).map(|it| self.strays.extend(it))
+        };
+        self.partition.step(input, payload, watch, &mut keep, &mut self.held);
         let log = &self.partition.log;
         self.was_truncated |= log.start() != start || log.leo() < leo;
         self.has_deleted |= log.start() > start;
@@ -346,8 +363,16 @@ impl<D: Disk> Hosted<D> {
         }
     }
 
+    /// Tells the operator what was set aside.
+    pub fn tell_strays(&mut self, round: &mut Round<'_>) {
+        for stray in self.strays.drain(..) {
+            round.out.push(Output::Event(Event::SetAside { name: self.name.clone(), stray }));
+        }
+    }
+
     /// Sends what was held back.
     pub fn release(&mut self, round: &mut Round<'_>) {
+        self.tell_strays(round);
         for deletion in std::mem::take(&mut self.deletions) {
             match self.verdict(&deletion, round.now_ms) {
                 Some(outcome) => round.out.push(Output::Outcome(deletion.slot, outcome)),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use klog_host::File;
 
 use crate::data::layout::TopicPartition;
+use crate::data::stray::Stray;
 use crate::groups;
 use crate::partition::records::Rejection;
 use crate::replica::io::{AlterPartitionRequest, FetchRequest, OffsetSpec};
@@ -123,6 +124,11 @@ pub enum Event {
         name: TopicPartition,
         offsets: Range<Offset>,
         leader: BrokerId,
+    },
+    /// A replica has kept these records before it truncated them.
+    SetAside {
+        name: TopicPartition,
+        stray: Stray,
     },
     /// Retention has deleted these offsets at the leader.
     Expired {

@@ -92,6 +92,7 @@ impl<D: Disk> Shard<D> {
     /// Takes a partition out, and ends the requests that wait for it.
     pub fn unhost(&mut self, id: PartitionId, round: &mut Round<'_>) -> Option<Hosted<D>> {
         let mut hosted = self.hosted.remove(&id)?;
+        hosted.tell_strays(round);
         hosted.refuse_all(ErrorCode::NotLeaderOrFollower, round);
         self.coordinators.remove(&id).into_iter().for_each(|it| it.resign(round));
         self.fetches.release(id);

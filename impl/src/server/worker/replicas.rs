@@ -11,9 +11,10 @@ use crate::replica;
 use crate::replica::io::Input;
 use crate::server::error::ServerError;
 use crate::server::frames::lock;
+use crate::server::journal::last_copy;
 use crate::server::metadata::Topic;
 use crate::server::settings::Cleanup;
-use crate::server::steps::hosted::Hosted;
+use crate::server::steps::hosted::{Hosted, Keeping};
 use crate::server::steps::parts::Round;
 use crate::types::BrokerId;
 use crate::witness::PartitionId;
@@ -33,7 +34,10 @@ impl Worker {
             let is_gone = |id: PartitionId| new.topic(id.0).is_none();
             self.cancel_cleaning(is_gone).await;
             let gone = self.shard.ids().into_iter().filter(|id| is_gone(*id));
-            let logs = gone.filter_map(|id| Some((self.shard.unhost(id, round)?.name, Some(id.0))));
+            let logs = gone.filter_map(|id| {
+                let hosted = self.shard.unhost(id, round)?;
+                Some((hosted.name.clone(), Some(id.0), hosted.log().offsets()))
+            });
             let logs = logs.collect();
             drop_logs(&self.common.shared, lock(&self.common.storage).dirs(), logs)?;
         }
@@ -60,10 +64,11 @@ impl Worker {
             }
             let has_replica = |it: &Controller| it.partition().replicas.contains(&me);
             let known = before.and_then(|before| before.partition(id.1));
+            let keeping = self.keeping(id, known, controller);
             if topic.config.cleanup != Cleanup::Delete && may_have_been_away(me, known, controller)
             {
-                self.unhost((id, topic), "is being added, and copies the whole log again", round)
-                    .await?;
+                let why = "is being added, and copies the whole log again";
+                self.unhost((id, topic), keeping, why, round).await?;
             }
             if has_replica(controller) && self.shard.get(id).is_none() {
                 self.host(id, topic, round)?;
@@ -72,6 +77,7 @@ impl Worker {
             if let Some(hosted) = self.shard.touch(id) {
                 let (now_ms, image) = (round.now_ms, controller.image());
                 hosted.configure(topic.config);
+                hosted.keeping = Some(keeping);
                 if known.is_none_or(|known| known.image() != image) {
                     hosted.step(Input::Metadata { now_ms, image }, round);
                 }
@@ -80,30 +86,52 @@ impl Worker {
                 }
             }
             if !has_replica(controller) && known.is_none_or(has_replica) {
-                let why = "has no replica any more, and has deleted its log";
-                self.unhost((id, topic), why, round).await?;
+                let why = "has no replica any more, and has removed its log";
+                self.unhost((id, topic), keeping, why, round).await?;
             }
         }
         Ok(())
+    }
+
+    /// A replica that was in the ISR after an unclean election has already dropped what that cost.
+    fn keeping(&self, id: PartitionId, known: Option<&Controller>, now: &Controller) -> Keeping {
+        let (me, now) = (self.common.shared.settings.node_id, now.partition());
+        let in_sync = known.map(Controller::partition).filter(|it| it.isr.contains(&me));
+        let is_later = |epoch: &_| in_sync.is_none_or(|it| it.leader_epoch < *epoch);
+        Keeping {
+            unclean: self.metadata.last_unclean_epoch(id).filter(is_later),
+            has_leader: now.leader.is_some(),
+            is_assigned: now.replicas.contains(&me),
+        }
     }
 
     /// J9: the log of a replica that was moved away goes, also if this broker was down then.
     async fn unhost(
         &mut self,
         (id, topic): (PartitionId, &Topic),
+        keeping: Keeping,
         why: &str,
         round: &mut Round<'_>,
     ) -> Result<(), ServerError> {
         let name = &(topic.name.to_string(), id.1);
         self.cancel_cleaning(|it| it == id).await;
-        let was_hosted = self.shard.unhost(id, round).is_some();
-        let mut storage = lock(&self.common.storage);
-        if was_hosted || storage.recovered.remove(name).is_some() {
-            round.witness.iter().for_each(|witness| witness.of(id).removed());
-            storage.dirs().remove(std::slice::from_ref(name))?;
-            let message = format!("this broker {why}");
-            self.common.shared.of_partition(name, "replica-removed", json!({}), &message);
+        let hosted = self.shard.unhost(id, round).map(|it| it.partition);
+        if let Some(why) = hosted.as_ref().and_then(|it| it.failure.as_ref()) {
+            return Err(ServerError::disk(why));
         }
+        let (shared, mut storage) = (&self.common.shared, lock(&self.common.storage));
+        let log = hosted.map(|it| it.log).or_else(|| Some(storage.recovered.remove(name)?.log));
+        let Some((is_kept, offsets)) = log.map(|it| (keeping.may_be_last_copy(&it), it.offsets()))
+        else {
+            return Ok(());
+        };
+        round.witness.iter().for_each(|witness| witness.of(id).removed());
+        if !is_kept {
+            storage.dirs().remove(std::slice::from_ref(name))?;
+        } else if let Some(stray) = storage.dirs().set_aside(name, offsets)? {
+            shared.set_aside(name, &last_copy(&stray), &stray);
+        }
+        shared.of_partition(name, "replica-removed", json!({}), &format!("this broker {why}"));
         Ok(())
     }
 
@@ -118,9 +146,10 @@ impl Worker {
         let (log, hw) = match storage.recovered.remove(&name) {
             Some(found) if found.topic_id == Some(id.0) => (found.log, Some(found.high_watermark)),
             found => {
-                if let Some(former) = found.map(|it| it.topic_id) {
+                if let Some(former) = found.map(|it| (name.clone(), it.topic_id, it.log.offsets()))
+                {
                     // Its topic was deleted and created again while this broker registered.
-                    drop_logs(&self.common.shared, storage.dirs(), vec![(name.clone(), former)])?;
+                    drop_logs(&self.common.shared, storage.dirs(), vec![former])?;
                 }
                 (storage.dirs().create(&name, id.0)?, None)
             }

@@ -1,6 +1,7 @@
 //! Records that a broker no longer serves, but must not destroy. They go into a directory beside
 //! the partition's, named as Kafka names a stray one, which no broker reads or deletes.
 
+use std::ops::Range;
 use std::path::PathBuf;
 
 use super::LogDirs;
@@ -13,12 +14,27 @@ use crate::types::Offset;
 /// So much of a topic's name leaves room for the rest within a file name.
 const TOPIC_BYTES: usize = 200;
 
+/// A stray directory.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Stray {
+    pub path: PathBuf,
+    pub offsets: Range<Offset>,
+}
+
+impl Stray {
+    /// Compaction may have removed some of them.
+    pub fn records(&self) -> u64 {
+        self.offsets.end.0.saturating_sub(self.offsets.start.0)
+    }
+}
+
 impl LogDirs {
     /// Sets a whole log aside, which must be closed. Returns where it is, if there was one.
     pub(crate) fn set_aside(
         &mut self,
         partition: &TopicPartition,
-    ) -> Result<Option<PathBuf>, LogError> {
+        offsets: Range<Offset>,
+    ) -> Result<Option<Stray>, LogError> {
         let name = format!("{}-{}", partition.0, partition.1);
         let found = self.folders.iter().find(|it| it.root.system().exists(&it.root.path(&name)));
         let Some(folder) = found else { return Ok(None) };
@@ -26,7 +42,7 @@ impl LogDirs {
         let mut disk = FsDisk::existing_on(root.system(), root.path(&name));
         note_committed(&mut disk, partition, known.map_or(Offset(0), |it| it.high_watermark))?;
         self.forget(std::slice::from_ref(partition))?;
-        Ok(Some(rename(&root, &name, partition)?))
+        Ok(Some(Stray { path: rename(&root, &name, partition)?, offsets }))
     }
 }
 
@@ -36,15 +52,17 @@ pub fn copy(
     log: &Log<FsDisk>,
     from: Offset,
     high_watermark: Offset,
-) -> Result<PathBuf, LogError> {
-    let (own, unfinished) = (log.disk(), name(partition, 0, "delete"));
+) -> Result<Stray, LogError> {
+    // Another shard may be copying a topic whose long name begins alike.
+    let number = 2 * u64::from(crc_fast::crc32_iscsi(partition.0.as_bytes()));
+    let (own, unfinished) = (log.disk(), name(partition, number, "delete"));
     let root = FsDisk::existing_on(own.system(), own.root().parent().unwrap_or(own.root()));
-    root.remove_directory(&unfinished, &name(partition, 1, "delete"))?;
+    root.remove_directory(&unfinished, &name(partition, number + 1, "delete"))?;
     let mut disk = FsDisk::open_on(own.system(), root.path(&unfinished))?;
     log.copy_from(from, &mut disk)?;
     disk.replace(PARTITION_FILE, &own.read_file(PARTITION_FILE)?.unwrap_or_default())?;
     note_committed(&mut disk, partition, high_watermark)?;
-    Ok(rename(&root, &unfinished, partition)?)
+    Ok(Stray { path: rename(&root, &unfinished, partition)?, offsets: from..log.leo() })
 }
 
 /// The data folder's checkpoints say nothing of a stray directory.
@@ -61,6 +79,11 @@ fn rename(root: &FsDisk, directory: &str, of: &TopicPartition) -> Result<PathBuf
     let (system, from) = (root.system(), root.path(directory));
     let mut paths = (1..u64::MAX).map(|number| root.path(&name(of, number, "stray")));
     let to = paths.find(|path| !system.exists(path)).expect("a folder has fewer entries");
-    let renamed = system.rename(&from, &to).and_then(|()| system.sync_directory(root.root()));
+    let renamed = system.rename(&from, &to);
+    if renamed.is_err() && system.exists(&to) && system.exists(&from) {
+        // Another shard has just taken the name.
+        return rename(root, directory, of);
+    }
+    let renamed = renamed.and_then(|()| system.sync_directory(root.root()));
     renamed.map(|()| to).map_err(|error| DiskError::new(DiskOp::Rename, from, error))
 }

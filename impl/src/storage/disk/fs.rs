@@ -230,6 +230,10 @@ impl Disk for FsDisk {
         self.root.join(name)
     }
 
+    fn directory(&self) -> Option<&FsDisk> {
+        Some(self)
+    }
+
     fn share(&mut self, name: &str) -> Result<Option<Arc<dyn File>>, DiskError> {
         self.with((DiskOp::Read, name), |file| Ok(Some(file.clone())))
     }

@@ -5,6 +5,7 @@ use std::io;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// How to open a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +16,8 @@ pub enum Open {
     Append,
     /// The same for a new file. It must not exist.
     Create,
+    /// It exists, and is written by [`File::write_at`].
+    InPlace,
 }
 
 /// What a path leads to.
@@ -24,6 +27,28 @@ pub enum Entry {
     File(u64),
     /// A directory.
     Directory,
+}
+
+/// What tells a file from a copy of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stamp {
+    /// Its number in its file system.
+    pub inode: u64,
+    /// When it was last changed in any way, by [`Files::time`]. No program can set this.
+    pub changed: Duration,
+    /// Whether that change was a write, and not one of its times, its name or its owner.
+    pub is_written: bool,
+    /// Its device and its mount, if the system gives no other mount of this boot the same number.
+    pub mount: Option<[u64; 2]>,
+}
+
+/// One run of the operating system. What was not flushed may end with it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Boot {
+    /// No other has it, and it is not 0.
+    pub id: u128,
+    /// By [`Files::time`].
+    pub began: Duration,
 }
 
 /// A lock, until it is dropped.
@@ -40,6 +65,9 @@ pub trait File: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
 
     /// Writes at the end. After an error any prefix of the bytes may be there.
     fn append(&self, bytes: &[u8]) -> io::Result<()>;
+
+    /// Writes at this position of a file that was opened with [`Open::InPlace`].
+    fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()>;
 
     /// Shortens it.
     fn truncate(&self, length: u64) -> io::Result<()>;
@@ -87,6 +115,15 @@ pub trait Files: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
 
     /// Locks a file, which is created if needed. Fails with `WouldBlock` if anybody has it locked.
     fn lock(&self, path: &Path) -> io::Result<Held>;
+
+    /// The identity of a file or a directory.
+    fn stamp(&self, path: &Path) -> io::Result<Stamp>;
+
+    /// The time on the clock that stamps files.
+    fn time(&self) -> Duration;
+
+    /// `None` if the system does not tell.
+    fn boot(&self) -> Option<Boot>;
 
     /// The total and the usable bytes of the disk that has this directory.
     fn space(&self, directory: &Path) -> io::Result<[u64; 2]>;

@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use pin_project_lite::pin_project;
 
-pub use files::{Entry, File, Files, Held, Open};
+pub use files::{Boot, Entry, File, Files, Held, Open, Stamp};
 pub use net::{Listener, Socket};
 
 /// A computation that waits for its host.

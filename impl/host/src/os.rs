@@ -1,5 +1,6 @@
 //! The operating system's part of a [`Host`](crate::Host): its files, and a task on a thread.
 
+mod boot;
 mod files;
 mod lock;
 mod thread;

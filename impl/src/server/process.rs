@@ -1,6 +1,6 @@
 //! The life of a broker on any host: its start, and its controlled shutdown.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
@@ -17,18 +17,21 @@ use super::shared::{Inbox, Mail, Shared};
 use super::steps::hosted::Hosted;
 use super::worker::{Common, Storage, Worker, drop_logs};
 use super::{adoption, session};
+use crate::data::acknowledged::Acknowledged;
+use crate::data::intact::Intact;
 use crate::data::layout::{Identity, TopicPartition};
 use crate::data::{LogDirs, Opened, Options, Started};
 use crate::disk::FsDisk;
 use crate::log::LogConfig;
 use crate::types::BrokerEpoch;
-use crate::witness::Witness;
+use crate::witness::{PartitionId, Witness};
 
 /// A running broker. Its tasks end with [`Process::shut_down`], or with their host.
 pub struct Process {
     shared: Arc<Shared>,
     epoch: BrokerEpoch,
     storage: Arc<Mutex<Storage>>,
+    acknowledged: Arc<Acknowledged>,
     ports: Arc<Ports>,
 }
 
@@ -54,13 +57,18 @@ impl Process {
         if let Some(path) = kafkas.as_ref().filter(|_| is_new) {
             adoption::read(&settings, (path, ""), &folders.1.logs)?;
         }
+        let vouched = folders.0.vouch(&folders.1);
+        let (intact, acknowledged) = vouched.map_err(|it| ServerError::disk(&it))?;
+        host.settle().await;
         let cluster = folders.2.as_ref().map(|it| it.cluster_id.clone());
         let cluster = cluster.filter(|id| !id.is_empty() && kafkas.is_none());
         let witness = witness.map(Ok).or_else(|| begin_process_log(&settings)).transpose()?;
         let (shared, inboxes) =
             Shared::start(settings, [host, voter_host], cluster, witness.map(Arc::new)).await?;
-        let joined = Self::join(&shared, folders, inboxes, &ports).await;
-        if joined.is_err() {
+        let joined =
+            Self::join(&shared, folders, (&intact, acknowledged.clone()), inboxes, &ports).await;
+        if let Err(failure) = &joined {
+            revoke_after(failure, &acknowledged);
             end(&shared, &ports).await;
         }
         joined
@@ -69,6 +77,7 @@ impl Process {
     async fn join(
         shared: &Arc<Shared>,
         (mut dirs, started, identity): Folders,
+        (intact, acknowledged): (&Intact, Arc<Acknowledged>),
         inboxes: Vec<Inbox>,
         ports: &Arc<Ports>,
     ) -> Result<Self, ServerError> {
@@ -84,11 +93,19 @@ impl Process {
         dirs.identify(&identity)?;
         drop_unknown(shared, &mut dirs, &mut logs)?;
         shared.host.settle().await;
-        let epoch = session::register(shared, started.clean_shutdown, [].into()).await?;
+        let epoch = session::register(shared, intact.epoch, not_intact(shared, intact)).await?;
+        acknowledged.begin(epoch).map_err(|it| ServerError::disk(&it))?;
+        shared.host.settle().await;
 
         let storage = Arc::new(Mutex::new(Storage { dirs: Some(dirs), recovered: logs }));
         let (proposals, proposed) = mpsc::unbounded_channel();
-        let common = Common { shared: shared.clone(), epoch, storage: storage.clone(), proposals };
+        let common = Common {
+            shared: shared.clone(),
+            epoch,
+            storage: storage.clone(),
+            acknowledged: acknowledged.clone(),
+            proposals,
+        };
         for (number, inbox) in inboxes.into_iter().enumerate() {
             Worker::start(number, common.clone(), inbox).await?;
         }
@@ -96,7 +113,7 @@ impl Process {
         shared.spawn("heartbeat", session::keep(shared.clone(), epoch))?;
         ports.serve(shared)?;
         session::await_active(shared, epoch).await?;
-        Ok(Self { shared: shared.clone(), epoch, storage, ports: ports.clone() })
+        Ok(Self { shared: shared.clone(), epoch, storage, acknowledged, ports: ports.clone() })
     }
 
     /// The committed metadata, as far as this broker has applied it.
@@ -111,13 +128,13 @@ impl Process {
 
     /// Why the broker cannot go on. The process must then end, as in a crash.
     pub fn failure(&self) -> Option<ServerError> {
-        self.shared.failure()
+        self.shared.failure().inspect(|it| revoke_after(it, &self.acknowledged))
     }
 
     /// A controlled shutdown (B5, D3): gives up its leaderships, flushes, and writes the marker of
     /// a clean shutdown. Without the quorum's consent it flushes, but writes no marker.
     pub async fn shut_down(self) -> Result<(), ServerError> {
-        let Self { shared, epoch, storage, ports } = self;
+        let Self { shared, epoch, storage, acknowledged, ports } = self;
         shared.is_leaving.store(true, Ordering::SeqCst);
         let (has_resigned, mut hosted) = stop_shards(&shared, epoch).await;
         let mut logs: Vec<_> = hosted.iter_mut().map(Hosted::for_checkpoint).collect();
@@ -131,11 +148,12 @@ impl Process {
                     .map_err(Into::into)
             }
             (None, _) => {
-                let message = "no quorum has confirmed the shutdown, so the next start is unclean";
+                let message = "no quorum has confirmed the shutdown, so it counts as a crash";
                 shared.warn("unclean-shutdown", json!({}), message);
                 logs.iter_mut().try_for_each(|it| it.0.flush().map(drop)).map_err(Into::into)
             }
         };
+        let closed = closed.inspect_err(|it| revoke_after(it, &acknowledged));
         drop(hosted);
         shared.host.settle().await;
         if has_resigned {
@@ -144,6 +162,32 @@ impl Process {
         end(&shared, &ports).await;
         closed
     }
+}
+
+fn revoke_after(failure: &ServerError, acknowledged: &Acknowledged) {
+    if matches!(failure, ServerError::Disk(_)) {
+        acknowledged.revoke();
+    }
+}
+
+/// The replicas for which the former broker epoch does not hold. It tells the operator why.
+fn not_intact(shared: &Shared, intact: &Intact) -> BTreeSet<PartitionId> {
+    for (why, logs) in &intact.doubted {
+        let ((topic, index), more) = (&logs[0], logs.len() - 1);
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        let message = format!("{topic}-{index}{more} may lack acknowledged records: {why}");
+        shared.warn("not-intact", json!({"partitions": logs.len()}), &message);
+    }
+    let (metadata, mut all) = (shared.metadata(), BTreeSet::new());
+    for topic in metadata.topics().filter(|_| intact.epoch.is_some()) {
+        for (id, controller) in topic.partition_ids().zip(&topic.partitions) {
+            let is_ours = controller.partition().replicas.contains(&shared.settings.node_id);
+            if is_ours && !intact.has(&(topic.name.to_string(), id.1)) {
+                all.insert(id);
+            }
+        }
+    }
+    all
 }
 
 /// Returns whether the broker has resigned, and its partitions. A fenced broker's earlier request

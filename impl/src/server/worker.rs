@@ -30,12 +30,14 @@ use super::steps::exchange::Exchange;
 use super::steps::hosted::Hosted;
 use super::steps::parts::{Output, Proposal, Round, Share, Ticket};
 use super::steps::shard::{self, Config, Shard};
+use crate::data::acknowledged::{Acknowledged, Slot};
 use crate::data::layout::TopicPartition;
 use crate::data::{LogDirs, Opened};
 use crate::disk::FsDisk;
 use crate::groups;
 use crate::replica::io::{AlterPartitionResponse, BrokerState, Input};
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
+use crate::witness::PartitionId;
 use chores::Cleaner;
 
 /// The most mail in a round, and the time after which it takes no more, so that neither a flood nor
@@ -66,6 +68,7 @@ pub struct Common {
     pub shared: Arc<Shared>,
     pub epoch: BrokerEpoch,
     pub storage: Arc<Mutex<Storage>>,
+    pub acknowledged: Arc<Acknowledged>,
     pub proposals: UnboundedSender<Proposals>,
 }
 
@@ -75,6 +78,8 @@ pub struct Worker {
     shard: Shard<FsDisk>,
     /// What the partitions have been told.
     metadata: Arc<Metadata>,
+    /// Where each partition notes what it acknowledges.
+    slots: BTreeMap<PartitionId, Slot>,
     links: BTreeMap<BrokerId, Link>,
     /// Dropped at the end of the round, which lets their links go on.
     taken: Vec<oneshot::Sender<()>>,
@@ -112,6 +117,7 @@ impl Worker {
             common,
             shard: Shard::new(config),
             metadata: Arc::default(),
+            slots: BTreeMap::new(),
             links: BTreeMap::new(),
             taken: Vec::new(),
             calls: 0,
@@ -141,6 +147,7 @@ impl Worker {
                     return Ok(());
                 }
                 Err(failure) => {
+                    self.common.acknowledged.revoke();
                     self.cancel_cleaning(|_| true).await;
                     self.abandon(round);
                     return Err(failure);
@@ -253,9 +260,12 @@ impl Worker {
     async fn end_round(&mut self, round: &mut Round<'_>) -> Result<(), ServerError> {
         let shared = self.common.shared.clone();
         let news = self.shard.shares(round);
-        let (followers, consumers): (Vec<_>, _) = news.into_iter().partition(|it| it.is_followers);
+        let touched = self.shard.touched();
+        let may_hurry = !touched.iter().any(|id| self.commits_unflushed(*id));
+        let (early, late): (Vec<_>, _) =
+            news.into_iter().partition(|it| it.is_followers && may_hurry);
         let mut post = Post { shared: &shared, to: BTreeMap::new() };
-        post.share(followers);
+        post.share(early);
         post.send();
         for (id, flush, path) in self.shard.begin_flushes(round.now_ms) {
             let flushed = shared.host.files().flush(&path);
@@ -265,13 +275,37 @@ impl Worker {
         }
         shared.host.settle().await;
         self.shard.failure().map_or(Ok(()), |why| Err(ServerError::disk(&why)))?;
+        self.note_acknowledged(&touched)?;
+        shared.host.settle().await;
         round.now_ms = shared.now_ms();
         self.shard.complete(round);
         self.shard.release(round);
-        post.share(consumers);
+        post.share(late);
         self.carry_out(std::mem::take(&mut round.out), &mut post)?;
         self.taken.clear();
         post.send();
+        Ok(())
+    }
+
+    /// A leader alone in the ISR raises its high watermark before the flush. If a power loss would
+    /// leave it intact, no follower may hear of that yet.
+    fn commits_unflushed(&self, id: PartitionId) -> bool {
+        self.slots.get(&id).is_some_and(Slot::promises_flushes)
+            && self.shard.get(id).is_some_and(|it| it.replica().hw() > it.log().flushed())
+    }
+
+    /// Before a leader's responses and a follower's next fetches leave.
+    fn note_acknowledged(&mut self, touched: &[PartitionId]) -> Result<(), ServerError> {
+        let mut must_flush = false;
+        for id in touched {
+            if let Some((slot, hosted)) = self.slots.get_mut(id).zip(self.shard.touch(*id)) {
+                let always_flushes = hosted.always_flushes();
+                must_flush |= slot.note(&mut hosted.partition.log, always_flushes)?;
+            }
+        }
+        if must_flush {
+            self.common.acknowledged.flush().map_err(|it| ServerError::disk(&it))?;
+        }
         Ok(())
     }
 

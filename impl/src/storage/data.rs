@@ -3,6 +3,8 @@
 //! [`layout`] reads a data folder. Every log is surveyed before any file is changed, so a start
 //! that refuses leaves all as it was.
 
+pub(crate) mod acknowledged;
+pub(crate) mod intact;
 pub mod layout;
 pub(crate) mod stray;
 
@@ -20,6 +22,7 @@ use crate::log::checkpoint::{self, Offsets};
 use crate::log::{Checkpoints, Log, LogConfig, LogError, StoredBatch, Survey};
 use crate::types::{BrokerEpoch, Offset};
 use crate::wire::TopicId;
+use intact::Evidence;
 use layout::{Directory, Identity, Purpose, TopicPartition, parse_directory};
 
 /// The name that Kafka locks.
@@ -77,6 +80,7 @@ pub struct Started {
     pub logs: BTreeMap<TopicPartition, Opened>,
     /// What was cut, is gone, or was left alone, one line each.
     pub notes: Vec<String>,
+    evidence: Evidence,
 }
 
 /// A recovered log.
@@ -123,8 +127,8 @@ impl LogDirs {
         options: &Options,
     ) -> Result<(Self, Started), DataError> {
         let mut dirs = Self { folders: Vec::new(), config: options.log };
-        let mut started =
-            Started { clean_shutdown: None, logs: BTreeMap::new(), notes: Vec::new() };
+        let (clean_shutdown, logs, notes, evidence) = Default::default();
+        let mut started = Started { clean_shutdown, logs, notes, evidence };
         let (mut surveyed, mut markers) = (BTreeMap::new(), Vec::new());
         let mut identity = options.identity.clone();
         if let Some(path) = named_twice(&**files, paths) {
@@ -144,10 +148,14 @@ impl LogDirs {
             let note = "the start is unclean in spite of the marker of a clean shutdown";
             started.notes.push(note.to_owned());
         }
+        if let Some(first) = dirs.folders.first() {
+            started.evidence = Evidence::gather(&first.root, &surveyed);
+        }
 
         // Nothing has been changed so far. The markers go first (KAFKA-10471).
         for folder in &mut dirs.folders {
             checkpoint::take_clean_shutdown(&mut folder.root)?;
+            folder.remove_acknowledged()?;
             folder.identify(options.identity.as_ref())?;
         }
         for it in surveyed.values_mut() {
@@ -256,8 +264,10 @@ impl LogDirs {
             log.flush()?;
         }
         self.checkpoint(logs)?;
-        let mut roots = self.folders.iter_mut().map(|folder| &mut folder.root);
-        roots.try_for_each(|root| checkpoint::write_clean_shutdown(root, epoch))
+        for folder in &mut self.folders {
+            checkpoint::write_clean_shutdown(&mut folder.root, epoch)?;
+        }
+        self.folders.iter_mut().try_for_each(Folder::remove_acknowledged)
     }
 }
 
@@ -324,7 +334,9 @@ impl Folder {
         let inner = inner.filter(|_| inner_markers.iter().all(|it| *it == inner));
         let marker = checkpoint::read_clean_shutdown(&self.root)?.or(inner);
         let gone = layout::gone(&self.root, &self.checkpoints, &names);
-        let marker = marker.filter(|_| gone.is_empty());
+        // The copy of a running broker's folder may have been restored over that of a stopped one.
+        let has_run = self.root.len(layout::ACKNOWLEDGED_FILE)?.is_some();
+        let marker = marker.filter(|_| gone.is_empty() && !has_run);
         notes.extend(gone);
         let present: BTreeSet<_> =
             names.iter().filter_map(|it| Some(parse_directory(it)?.0)).collect();
@@ -338,6 +350,13 @@ impl Folder {
         {
             let text = format!("version=1\ncluster.id={cluster_id}\nnode.id={node_id}\n");
             self.root.replace(layout::META_FILE, text.as_bytes())?;
+        }
+        Ok(())
+    }
+
+    fn remove_acknowledged(&mut self) -> Result<(), LogError> {
+        if checkpoint::remove_if_there(&mut self.root, layout::ACKNOWLEDGED_FILE)? {
+            self.root.sync_dir()?;
         }
         Ok(())
     }

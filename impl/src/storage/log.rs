@@ -536,6 +536,13 @@ impl<D: Disk> Log<D> {
         Ok(self.flushed)
     }
 
+    /// Also flushes the truncation or the new name that a crash may have come right after.
+    pub(crate) fn flush_inherited(&mut self) -> Result<(), LogError> {
+        let name = self.active().log_name.clone();
+        let synced = self.disk.sync_file(&name).and_then(|()| self.disk.sync_dir());
+        self.fence_on_error(synced.map_err(LogError::from))
+    }
+
     /// Begins a background flush; the log stays writable, and more may begin. The caller syncs its
     /// file, and then calls [`finish_flush`](Self::finish_flush).
     pub fn start_flush(&mut self) -> Result<Flush, LogError> {

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod compaction;
+mod crashes;
 mod groups;
 mod hostile;
 mod logins;

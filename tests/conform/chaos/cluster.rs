@@ -295,6 +295,7 @@ impl Cluster {
             self.counts.records_cut +=
                 power::cut_tail(&data, (STEADY, index), partition.leader_epoch, batches)?;
         }
+        power::end_boot(&data)?;
         self.bury(broker, End::PowerLoss)
     }
 

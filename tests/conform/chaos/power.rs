@@ -4,10 +4,19 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use klog::data::layout::read_checkpoints;
+use klog::data::layout::{ACKNOWLEDGED_FILE, read_checkpoints};
 use klog::disk::FsDisk;
 use klog::log::batch;
 use klog::types::Epoch;
+
+/// The machine's boot id stays, so this takes away what a new one would void. The broker must not
+/// learn from its unflushed notes whether anything was cut.
+pub fn end_boot(data: &Path) -> io::Result<()> {
+    match fs::remove_file(data.join(ACKNOWLEDGED_FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
 
 /// Cuts up to so many batches off a log in the data folder `data`. Returns how many records are
 /// gone. The first is left torn.

@@ -8,8 +8,9 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
 
-use klog_host::{Entry, File, Files, Held, Open};
+use klog_host::{Boot, Entry, File, Files, Held, Open, Stamp};
 
 use super::chance::{Chance as _, MS, Nanos};
 use super::executor::{Executor, Fate, Life};
@@ -43,6 +44,9 @@ enum Call {
 #[derive(Debug)]
 pub struct Disk {
     store: Store,
+    /// A power loss ends a boot, and the next begins when a process first asks for it.
+    boots: u128,
+    booted: Option<Nanos>,
     locks: BTreeMap<PathBuf, (Arc<Life>, Weak<()>)>,
     rng: SplitMix64,
     /// The longest that a flush usually takes.
@@ -63,6 +67,8 @@ impl Disk {
     pub fn new(mut rng: SplitMix64) -> Self {
         Self {
             store: Store::default(),
+            boots: 1,
+            booted: None,
             locks: BTreeMap::new(),
             usual_flush: rng.one_of(&[MS / 10, MS / 2, 2 * MS]),
             rng,
@@ -75,6 +81,7 @@ impl Disk {
     }
 
     pub fn lose_power(&mut self) {
+        (self.boots, self.booted) = (self.boots + 1, None);
         self.store.lose_power(&mut self.rng, std::mem::take(&mut self.makes_holes));
     }
 
@@ -159,7 +166,7 @@ impl Files for Mount {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
         let file = match how {
             Open::Create => self.call(Call::Change, |disk| disk.store.create_file(path))?,
-            Open::Read | Open::Append => self.disk()?.store.file(path)?,
+            Open::Read | Open::Append | Open::InPlace => self.disk()?.store.file(path)?,
         };
         Ok(Arc::new(Handle { mount: self.clone(), file, how }))
     }
@@ -227,6 +234,27 @@ impl Files for Mount {
         Ok(Box::new(held))
     }
 
+    /// Only brokers change files here, and no number is given out twice. Directories keep no time.
+    fn stamp(&self, path: &Path) -> io::Result<Stamp> {
+        let store = &self.disk()?.store;
+        let (inode, changed) = match store.find(path).ok_or(ErrorKind::NotFound)? {
+            Node::File(file) => (2 * file, store.files[file].changed),
+            Node::Directory(directory) => (2 * directory + 1, 0),
+        };
+        let (inode, changed) = (inode as u64, Duration::from_nanos(changed));
+        Ok(Stamp { inode, changed, is_written: true, mount: Some([1; 2]) })
+    }
+
+    fn time(&self) -> Duration {
+        Duration::from_nanos(self.executor.now())
+    }
+
+    fn boot(&self) -> Option<Boot> {
+        let mut disk = self.disk().ok()?;
+        let began = *disk.booted.get_or_insert(self.executor.now());
+        Some(Boot { id: disk.boots, began: Duration::from_nanos(began) })
+    }
+
     fn space(&self, _directory: &Path) -> io::Result<[u64; 2]> {
         Ok([SIZE, self.disk()?.room.unwrap_or(SIZE)])
     }
@@ -272,14 +300,33 @@ impl File for Handle {
             let written = &bytes[..count as usize];
             self.mount.executor.absorb(written);
             disk.store.files[self.file].bytes.extend_from_slice(written);
+            disk.store.files[self.file].changed = self.mount.executor.now();
             let full = || io::Error::new(ErrorKind::StorageFull, NO_SPACE);
             if written.len() < bytes.len() { self.mount.fail(full()) } else { Ok(()) }
+        })
+    }
+
+    fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        self.writable()?.call(Call::Append, |disk| {
+            let content = &mut disk.store.files[self.file];
+            let more = (position + bytes.len() as u64).saturating_sub(content.bytes.len() as u64);
+            if disk.room.is_some_and(|room| room < more) {
+                return self.mount.fail(io::Error::new(ErrorKind::StorageFull, NO_SPACE));
+            }
+            if !self.mount.life.is_over() || disk.rng.ratio(1, 2) {
+                disk.room = disk.room.map(|room| room - more);
+                self.mount.executor.absorb(bytes);
+                content.write_at(bytes, position as usize);
+                content.changed = self.mount.executor.now();
+            }
+            Ok(())
         })
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {
         self.writable()?.call(Call::Change, |disk| {
             disk.store.files[self.file].truncate(length as usize);
+            disk.store.files[self.file].changed = self.mount.executor.now();
             Ok(())
         })
     }

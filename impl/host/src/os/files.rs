@@ -2,12 +2,14 @@
 
 use std::fs;
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
+use super::boot;
 use super::lock::Lock;
-use crate::{Entry, File, Files, Held, Open};
+use crate::{Boot, Entry, File, Files, Held, Open, Stamp};
 
 /// Flushes the bytes and the length of a file.
 pub fn sync_file(path: &Path) -> io::Result<()> {
@@ -35,7 +37,8 @@ impl OsFiles {
 impl Files for OsFiles {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
         let mut options = fs::File::options();
-        options.read(true).append(how != Open::Read).create_new(how == Open::Create);
+        options.read(true).write(how == Open::InPlace).create_new(how == Open::Create);
+        options.append(matches!(how, Open::Append | Open::Create));
         Ok(Arc::new(OsFile(options.open(path)?)))
     }
 
@@ -96,6 +99,24 @@ impl Files for OsFiles {
         Ok(Box::new(Lock::take(path)?))
     }
 
+    fn stamp(&self, path: &Path) -> io::Result<Stamp> {
+        let it = path.metadata()?;
+        Ok(Stamp {
+            inode: it.ino(),
+            changed: Duration::new(it.ctime().max(0) as u64, it.ctime_nsec() as u32),
+            is_written: (it.mtime(), it.mtime_nsec()) == (it.ctime(), it.ctime_nsec()),
+            mount: boot::mount_of(path).map(|mount| [it.dev(), mount]),
+        })
+    }
+
+    fn time(&self) -> Duration {
+        UNIX_EPOCH.elapsed().unwrap_or_default()
+    }
+
+    fn boot(&self) -> Option<Boot> {
+        boot::current()
+    }
+
     fn space(&self, directory: &Path) -> io::Result<[u64; 2]> {
         let it = rustix::fs::statvfs(directory)?;
         Ok([it.f_blocks, it.f_bavail].map(|blocks| blocks * it.f_frsize))
@@ -116,6 +137,10 @@ impl File for OsFile {
 
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
         (&self.0).write_all(bytes)
+    }
+
+    fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        self.0.write_all_at(bytes, position)
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {

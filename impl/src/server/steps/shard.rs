@@ -119,6 +119,11 @@ impl<D: Disk> Shard<D> {
         Some(hosted)
     }
 
+    /// Those that this round has touched so far.
+    pub fn touched(&self) -> Vec<PartitionId> {
+        self.touched.iter().copied().collect()
+    }
+
     // ---- Work ----
 
     /// Takes its part of the request in `frame`.

@@ -33,6 +33,7 @@ impl Worker {
         if old.topics().any(|topic| new.topic(topic.id).is_none()) {
             let is_gone = |id: PartitionId| new.topic(id.0).is_none();
             self.cancel_cleaning(is_gone).await;
+            self.slots.retain(|id, _| !is_gone(*id));
             let gone = self.shard.ids().into_iter().filter(|id| is_gone(*id));
             let logs = gone.filter_map(|id| {
                 let hosted = self.shard.unhost(id, round)?;
@@ -115,6 +116,7 @@ impl Worker {
     ) -> Result<(), ServerError> {
         let name = &(topic.name.to_string(), id.1);
         self.cancel_cleaning(|it| it == id).await;
+        self.slots.remove(&id);
         let hosted = self.shard.unhost(id, round).map(|it| it.partition);
         if let Some(why) = hosted.as_ref().and_then(|it| it.failure.as_ref()) {
             return Err(ServerError::disk(why));
@@ -155,6 +157,8 @@ impl Worker {
             }
         };
         drop(storage);
+        let slot = self.common.acknowledged.slot(&name, &log);
+        self.slots.insert(id, slot.map_err(|it| ServerError::disk(&it))?);
         let config = replica::Config {
             broker_epoch: self.common.epoch,
             lag_max_ms: settings.lag_max.as_millis() as i64,

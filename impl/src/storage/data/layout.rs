@@ -13,6 +13,9 @@ use crate::wire::TopicId;
 pub const META_FILE: &str = "meta.properties";
 /// Says which topic id a partition's directory belongs to.
 pub const PARTITION_FILE: &str = "partition.metadata";
+/// Says how far a running broker has acknowledged each log. Without it, a crash counts as a power
+/// loss.
+pub const ACKNOWLEDGED_FILE: &str = ".klog_acknowledged";
 /// Where a broker of klog keeps its copy of the metadata log.
 pub const QUORUM_DIRECTORY: &str = "__klog_quorum";
 

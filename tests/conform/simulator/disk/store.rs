@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use crate::rng::SplitMix64;
-use crate::simulator::chance::Chance as _;
+use crate::simulator::chance::{Chance as _, Nanos};
 
 /// What reaches the disk as a whole, or not at all.
 const SECTOR: usize = 512;
@@ -23,9 +23,23 @@ pub struct Content {
     clean: usize,
     /// What follows them on the disk, although it has been truncated.
     truncated: Vec<u8>,
+    /// The durable content of each sector that has been overwritten, by its first byte.
+    overwritten: BTreeMap<usize, Vec<u8>>,
+    /// When it was last written.
+    pub changed: Nanos,
 }
 
 impl Content {
+    pub fn write_at(&mut self, bytes: &[u8], position: usize) {
+        let end = position + bytes.len();
+        for at in (position / SECTOR * SECTOR..end.min(self.clean)).step_by(SECTOR) {
+            let old = &self.bytes[at..self.clean.min(at + SECTOR)];
+            self.overwritten.entry(at).or_insert_with(|| old.to_vec());
+        }
+        self.bytes.resize(end.max(self.bytes.len()), 0);
+        self.bytes[position..end].copy_from_slice(bytes);
+    }
+
     pub fn truncate(&mut self, length: usize) {
         if length < self.clean {
             self.truncated.splice(..0, self.bytes[length..self.clean].iter().copied());
@@ -36,9 +50,15 @@ impl Content {
 
     pub fn flush(&mut self) {
         (self.clean, self.truncated) = (self.bytes.len(), Vec::new());
+        self.overwritten.clear();
     }
 
     fn lose_power(&mut self, rng: &mut SplitMix64, makes_holes: bool) {
+        for (at, old) in std::mem::take(&mut self.overwritten) {
+            if rng.ratio(2, 3) {
+                self.bytes.iter_mut().skip(at).zip(old).for_each(|(byte, old)| *byte = old);
+            }
+        }
         if self.clean == self.bytes.len() && self.truncated.is_empty() {
             return;
         }

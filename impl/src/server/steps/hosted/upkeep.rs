@@ -13,6 +13,11 @@ use crate::types::Offset;
 impl<D: Disk> Hosted<D> {
     // ---- Flush ----
 
+    /// Whether every round flushes what it has written.
+    pub fn always_flushes(&self) -> bool {
+        self.config.flush_messages <= 1 || self.config.flush_ms == 0
+    }
+
     pub(super) fn must_flush(&mut self, now_ms: i64) -> bool {
         let unflushed = self.log().leo().0 - self.log().flushed().0;
         let since = self.unflushed_since_ms.unwrap_or(now_ms);

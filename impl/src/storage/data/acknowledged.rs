@@ -1,0 +1,164 @@
+//! The file in which a running broker notes how far it has acknowledged each log, so that its next
+//! start can tell which logs are intact.
+//!
+//! An entry is overwritten before the acknowledgement leaves. It is not flushed, so it shares the
+//! fate of the records: a crash keeps both. Only the promise that a log is flushed before every
+//! acknowledgement is made and withdrawn durably. This file writes, `acknowledged/former.rs` judges
+//! at a start, and `acknowledged/format.rs` has the bytes.
+
+mod format;
+mod former;
+
+pub(super) use format::Entry;
+pub(super) use former::Former;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use klog_host::{File, Open};
+
+use super::layout::{ACKNOWLEDGED_FILE, TopicPartition};
+use crate::disk::{Disk as _, DiskError, DiskOp, FsDisk};
+use crate::log::{Log, LogError};
+use crate::types::BrokerEpoch;
+use format::{BLOCK, Header, Place, Words};
+
+/// A write that takes longer is repeated, so that the time in a block is that of the file's change.
+const WRITE_TIME: Duration = Duration::from_millis(5);
+
+/// The open file, which all shards write to.
+#[derive(Debug)]
+pub struct Acknowledged {
+    root: FsDisk,
+    file: Arc<dyn File>,
+    blocks: Mutex<Blocks>,
+}
+
+/// The blocks of the entries, which count from 1.
+#[derive(Debug, Default)]
+struct Blocks {
+    last: u64,
+    free: Vec<u64>,
+    /// Those that the start has written, until their shards take them.
+    inherited: BTreeMap<TopicPartition, (u64, Entry)>,
+}
+
+/// One log's block.
+#[derive(Debug)]
+pub struct Slot {
+    of: Arc<Acknowledged>,
+    block: u64,
+    place: Place,
+    written: Option<Entry>,
+    /// Whether what an earlier process may have left unflushed is flushed.
+    is_settled: bool,
+}
+
+impl Acknowledged {
+    /// Begins with the logs that are intact for this former incarnation, so that they still are if
+    /// the broker is stopped before it has registered.
+    pub(super) fn create(
+        root: &FsDisk,
+        former: Option<BrokerEpoch>,
+        intact: BTreeMap<TopicPartition, Entry>,
+    ) -> Result<Arc<Self>, DiskError> {
+        let (system, path) = (root.system(), root.path(ACKNOWLEDGED_FILE));
+        let file = system.open(&path, Open::Create).and_then(|_| system.open(&path, Open::InPlace));
+        let file = file.map_err(|error| DiskError::new(DiskOp::Create, path, error))?;
+        let this = Self { root: root.clone(), file, blocks: Mutex::default() };
+        root.clone().sync_dir()?;
+        for (block, (name, entry)) in (1..).zip(intact) {
+            this.write(block, entry.words())?;
+            let mut blocks = this.blocks();
+            blocks.last = block;
+            blocks.inherited.insert(name, (block, entry));
+        }
+        former.map_or(Ok(()), |epoch| this.begin(epoch)).inspect_err(|_| this.revoke())?;
+        Ok(Arc::new(this))
+    }
+
+    /// From now on the entries speak for this incarnation.
+    pub fn begin(&self, epoch: BrokerEpoch) -> Result<(), DiskError> {
+        let boot = self.root.system().boot().map(|it| it.id);
+        self.write(0, Header { epoch, boot }.words())?;
+        self.flush()
+    }
+
+    pub fn slot(
+        self: &Arc<Self>,
+        name: &TopicPartition,
+        log: &Log<FsDisk>,
+    ) -> Result<Slot, DiskError> {
+        let (place, mut blocks) = (Place::of(name, log.disk())?, self.blocks());
+        let (block, written) = blocks.inherited.remove(name).unzip();
+        let block = block.or_else(|| blocks.free.pop()).unwrap_or(blocks.last + 1);
+        blocks.last = blocks.last.max(block);
+        Ok(Slot { of: self.clone(), block, place, written, is_settled: false })
+    }
+
+    pub fn flush(&self) -> Result<(), DiskError> {
+        self.file.sync().map_err(|error| DiskError::new(DiskOp::SyncFile, self.path(), error))
+    }
+
+    /// After a failed write or flush the page cache may show what the disk will never have, so no
+    /// log is intact. A failing disk may refuse some of these calls, and any one suffices.
+    pub fn revoke(&self) {
+        self.file.write_at(&[0; BLOCK], 0).and_then(|()| self.file.sync()).ok();
+        let system = self.root.system();
+        system.remove(&self.path()).and_then(|()| system.sync_directory(self.root.root())).ok();
+    }
+
+    /// If all tries are slow, a crash before the next write passes for a restored folder.
+    fn write(&self, block: u64, words: Words) -> Result<(), DiskError> {
+        let system = self.root.system();
+        for _ in 0..3 {
+            let time = system.time();
+            let written = self.file.write_at(&format::encode(words, time), block * BLOCK as u64);
+            written.map_err(|error| DiskError::new(DiskOp::Append, self.path(), error))?;
+            if system.time() <= time + WRITE_TIME {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn path(&self) -> PathBuf {
+        self.root.path(ACKNOWLEDGED_FILE)
+    }
+
+    fn blocks(&self) -> MutexGuard<'_, Blocks> {
+        self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Slot {
+    /// Whether the log would count as intact after a power loss.
+    pub fn promises_flushes(&self) -> bool {
+        self.written.is_some_and(|it| it.is_flushed)
+    }
+
+    /// Notes the log as it is. Returns whether the file must be flushed before anything of this log
+    /// is acknowledged.
+    pub fn note(&mut self, log: &mut Log<FsDisk>, always_flushes: bool) -> Result<bool, LogError> {
+        let entry = Entry::of(self.place, log, always_flushes && log.flushed() == log.leo());
+        if entry.is_flushed && !std::mem::replace(&mut self.is_settled, true) {
+            log.flush_inherited()?;
+        }
+        if self.written == Some(entry) {
+            return Ok(false);
+        }
+        let was_promised = self.promises_flushes();
+        self.of.write(self.block, entry.words())?;
+        // After a power loss an older entry would make a truncation or retention look like a loss.
+        let has_shrunk = self.written.replace(entry).is_some_and(|it| !it.is_in(log));
+        Ok(entry.is_flushed != was_promised || was_promised && has_shrunk)
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.of.blocks().free.push(self.block);
+    }
+}

@@ -1,0 +1,120 @@
+//! The blocks of the file: a header, and an entry for each log.
+//!
+//! A block has 16 big-endian words: its content, the time of its write, and a checksum. It lies
+//! within one sector, so it reaches the disk whole or not at all.
+
+use std::time::Duration;
+
+use crate::data::layout::{PARTITION_FILE, TopicPartition};
+use crate::disk::{Disk as _, DiskError, DiskOp, FsDisk};
+use crate::log::Log;
+use crate::types::{BrokerEpoch, Offset};
+
+pub const BLOCK: usize = 128;
+const VERSION: u64 = 1;
+
+pub type Words = [u64; 14];
+
+pub fn encode(words: Words, time: Duration) -> [u8; BLOCK] {
+    let mut bytes = [0; BLOCK];
+    let words = words.into_iter().chain([time.as_nanos() as u64]);
+    bytes.as_chunks_mut().0.iter_mut().zip(words).for_each(|(to, word)| *to = word.to_be_bytes());
+    let (content, checksum) = bytes.split_at_mut(BLOCK - 4);
+    checksum.copy_from_slice(&crc_fast::crc32_iscsi(content).to_be_bytes());
+    bytes
+}
+
+pub fn decode(bytes: &[u8; BLOCK]) -> Option<(Words, Duration)> {
+    let all: [u64; 15] = std::array::from_fn(|at| u64::from_be_bytes(bytes.as_chunks().0[at]));
+    let [words @ .., time] = all;
+    Some((words, Duration::from_nanos(time))).filter(|it| encode(it.0, it.1) == *bytes)
+}
+
+fn padded(some: &[u64]) -> Words {
+    std::array::from_fn(|at| some.get(at).copied().unwrap_or(0))
+}
+
+pub struct Header {
+    pub epoch: BrokerEpoch,
+    pub boot: Option<u128>,
+}
+
+impl Header {
+    pub fn words(&self) -> Words {
+        let boot = self.boot.unwrap_or(0);
+        padded(&[VERSION, self.epoch.0 as u64, (boot >> 64) as u64, boot as u64])
+    }
+
+    pub fn from_words([version, epoch, high, low, ..]: Words) -> Option<Self> {
+        let boot = Some(u128::from(high) << 64 | u128::from(low)).filter(|it| *it != 0);
+        (version == VERSION).then_some(Self { epoch: BrokerEpoch(epoch as i64), boot })
+    }
+}
+
+/// Which directory a log is in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Place {
+    /// Its name, and the inode and change time of a file that is written once. No copy has those.
+    pub directory: [u64; 4],
+    pub mount: Option<[u64; 2]>,
+}
+
+impl Place {
+    pub fn of((topic, index): &TopicPartition, disk: &FsDisk) -> Result<Self, DiskError> {
+        let path = disk.path(PARTITION_FILE);
+        let stamp = disk.system().stamp(&path);
+        let stamp = stamp.map_err(|error| DiskError::new(DiskOp::Read, path, error))?;
+        let topic = crc_fast::crc32_iscsi(topic.as_bytes()).into();
+        let directory = [topic, *index as u64, stamp.inode, stamp.changed.as_nanos() as u64];
+        Ok(Self { directory, mount: stamp.mount })
+    }
+}
+
+/// What a replica may have acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Entry {
+    pub(super) place: Place,
+    end: Offset,
+    /// Of the last record.
+    epoch: u64,
+    /// Of all segments, which shows that one before the last is gone.
+    bytes: u64,
+    /// Whether all of it is flushed, and all that follows will be before it is acknowledged.
+    pub(super) is_flushed: bool,
+}
+
+impl Entry {
+    pub(super) fn of(place: Place, log: &Log<FsDisk>, is_flushed: bool) -> Self {
+        let (end, bytes) = (log.leo(), log.bytes());
+        Self { place, end, epoch: epoch_below(log, end), bytes, is_flushed }
+    }
+
+    /// For a log that a clean shutdown has left.
+    pub fn whole(name: &TopicPartition, log: &Log<FsDisk>) -> Option<Self> {
+        Some(Self::of(Place::of(name, log.disk()).ok()?, log, false))
+    }
+
+    /// Whether this log has all of it.
+    pub fn is_in(&self, log: &Log<FsDisk>) -> bool {
+        let agrees = self.end <= log.start() || epoch_below(log, self.end) == self.epoch;
+        self.end <= log.leo() && self.bytes <= log.bytes() && agrees
+    }
+
+    pub(super) fn words(&self) -> Words {
+        let Self { place, end, epoch, bytes, is_flushed } = *self;
+        let [topic, index, inode, changed] = place.directory;
+        let ([device, mount], flushed) = (place.mount.unwrap_or_default(), is_flushed.into());
+        padded(&[topic, index, inode, changed, device, mount, end.0, epoch, bytes, flushed])
+    }
+
+    pub(super) fn from_words(words: Words) -> Self {
+        let [topic, index, inode, changed, device, mount, end, epoch, bytes, flushed, ..] = words;
+        let mount = Some([device, mount]).filter(|it| *it != [0; 2]);
+        let place = Place { directory: [topic, index, inode, changed], mount };
+        Self { place, end: Offset(end), epoch, bytes, is_flushed: flushed == 1 }
+    }
+}
+
+fn epoch_below(log: &Log<FsDisk>, end: Offset) -> u64 {
+    log.epochs().iter().rfind(|it| it.start < end).map_or(0, |it| it.epoch.0 as u64)
+}

@@ -1,0 +1,89 @@
+//! Whether a start may believe what the former incarnation has noted.
+//!
+//! A restored folder brings its own notes along, which agree with its logs. What gives it away are
+//! the files' change times, which no program can set.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use klog_host::Stamp;
+
+use super::WRITE_TIME;
+use super::format::{self, Entry, Header, Place};
+use crate::data::layout::{ACKNOWLEDGED_FILE, TopicPartition};
+use crate::disk::{Disk as _, FsDisk};
+use crate::log::is_segment;
+use crate::types::BrokerEpoch;
+
+/// The clock that stamps files moves in ticks, and so lags.
+const LAG: Duration = Duration::from_millis(100);
+
+/// Why a log may lack what was acknowledged, for the operator.
+pub type Doubt = &'static str;
+
+const UNKNOWN: Doubt = "the broker's last run has left no proof to the contrary";
+const CHANGED: Doubt = "the files are new, copied, restored or changed";
+const REBOOTED: Doubt = "the machine has restarted, and flush.messages was not 1";
+const REMOUNTED: Doubt = "the disk was mounted again";
+const UNTOLD: Doubt = "this system does not tell a crash from a power loss";
+
+pub struct Former {
+    pub epoch: BrokerEpoch,
+    /// When this boot began, if the file is from an earlier one.
+    rebooted: Option<Duration>,
+    /// The time in its newest block.
+    written: Duration,
+    entries: BTreeMap<[u64; 4], Entry>,
+}
+
+impl Former {
+    pub fn read(root: &FsDisk) -> Result<Self, Doubt> {
+        let bytes = root.read_file(ACKNOWLEDGED_FILE).ok().flatten().ok_or(UNKNOWN)?;
+        let mut blocks = bytes.as_chunks().0.iter().map(format::decode);
+        let (header, mut written) = blocks.next().flatten().ok_or(UNKNOWN)?;
+        let Header { epoch, boot } = Header::from_words(header).ok_or(UNKNOWN)?;
+        let (then, now) = boot.zip(root.system().boot()).ok_or(UNTOLD)?;
+        let mut entries = BTreeMap::new();
+        for (words, time) in blocks.flatten() {
+            let entry = Entry::from_words(words);
+            // A directory that was replaced within one tick can have its predecessor's identity.
+            if entries.insert(entry.place.directory, entry).is_some() {
+                return Err(UNKNOWN);
+            }
+            written = written.max(time);
+        }
+        let this =
+            Self { epoch, rebooted: (then != now.id).then_some(now.began), written, entries };
+        let stamp = root.system().stamp(&root.path(ACKNOWLEDGED_FILE)).or(Err(UNKNOWN))?;
+        let is_set_back = this.rebooted.is_none() && stamp.changed + LAG < written;
+        let is_own = stamp.is_written && this.is_untouched(stamp) && !is_set_back;
+        if is_own { Ok(this) } else { Err(CHANGED) }
+    }
+
+    /// What the log in this directory must have to be intact. Its recovery has not begun.
+    pub fn entry(&self, name: &TopicPartition, disk: &FsDisk) -> Result<Entry, Doubt> {
+        let place = Place::of(name, disk).or(Err(CHANGED))?;
+        let mut entry = *self.entries.get(&place.directory).ok_or(CHANGED)?;
+        if self.rebooted.is_none() {
+            let is_same = entry.place.mount == Some(place.mount.ok_or(UNTOLD)?);
+            return if is_same { Ok(entry) } else { Err(REMOUNTED) };
+        }
+        if !entry.is_flushed {
+            return Err(REBOOTED);
+        }
+        // The entry may be behind the log, so it would not show a cut at the end.
+        let last = disk.list().unwrap_or_default().into_iter().rfind(|it| is_segment(it));
+        for path in [disk.root(), &disk.path(&last.ok_or(CHANGED)?)] {
+            disk.system().stamp(path).ok().filter(|it| self.is_untouched(*it)).ok_or(CHANGED)?;
+        }
+        entry.place = place;
+        Ok(entry)
+    }
+
+    /// Whether the last change can have been the broker's. A power loss may have taken its last
+    /// notes, so after one that is any plain write of an earlier boot.
+    fn is_untouched(&self, stamp: Stamp) -> bool {
+        stamp.changed <= self.written + WRITE_TIME
+            || stamp.is_written && self.rebooted.is_some_and(|began| stamp.changed < began)
+    }
+}

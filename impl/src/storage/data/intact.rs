@@ -1,0 +1,75 @@
+//! Which logs have all that the broker's last incarnation acknowledged (D3).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::acknowledged::{Acknowledged, Entry, Former};
+use super::layout::TopicPartition;
+use super::{LogDirs, Started, Surveyed};
+use crate::disk::{DiskError, FsDisk};
+use crate::types::BrokerEpoch;
+
+const SHORTER: &str = "records are gone";
+
+/// What the files showed before their recovery changed them: for each log what it must have, or why
+/// that is not known.
+#[derive(Debug, Default)]
+pub(super) struct Evidence {
+    epoch: Option<BrokerEpoch>,
+    logs: BTreeMap<TopicPartition, Result<Entry, &'static str>>,
+}
+
+/// What a broker says when it registers.
+pub struct Intact {
+    /// Of the last incarnation. `None` if nothing is intact.
+    pub epoch: Option<BrokerEpoch>,
+    /// By the reason for it.
+    pub doubted: BTreeMap<&'static str, Vec<TopicPartition>>,
+    /// After a clean shutdown also those that this broker never had are intact.
+    is_clean: bool,
+    logs: BTreeSet<TopicPartition>,
+}
+
+impl Evidence {
+    pub fn gather(root: &FsDisk, surveyed: &BTreeMap<TopicPartition, Surveyed>) -> Self {
+        let former = Former::read(root);
+        let entry = |name, it: &Surveyed| {
+            let entry = former.as_ref().map_err(|doubt| *doubt)?.entry(name, &it.disk)?;
+            if it.survey.losses.is_empty() { Ok(entry) } else { Err(SHORTER) }
+        };
+        let logs = surveyed.iter().map(|(name, it)| (name.clone(), entry(name, it))).collect();
+        Self { epoch: former.ok().map(|it| it.epoch), logs }
+    }
+}
+
+impl Intact {
+    pub fn has(&self, name: &TopicPartition) -> bool {
+        self.is_clean || self.logs.contains(name)
+    }
+}
+
+impl LogDirs {
+    /// Judges the recovered logs, and begins the notes for the next start.
+    pub(crate) fn vouch(
+        &self,
+        started: &Started,
+    ) -> Result<(Intact, Arc<Acknowledged>), DiskError> {
+        let Started { clean_shutdown, evidence, .. } = started;
+        let (mut entries, mut doubted) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        for (name, opened) in &started.logs {
+            let entry = match evidence.logs[name] {
+                _ if clean_shutdown.is_some() => Entry::whole(name, &opened.log),
+                Ok(entry) if entry.is_in(&opened.log) => Some(entry),
+                other => {
+                    doubted.entry(other.err().unwrap_or(SHORTER)).or_default().push(name.clone());
+                    None
+                }
+            };
+            entries.extend(entry.map(|it| (name.clone(), it)));
+        }
+        let epoch = clean_shutdown.or(evidence.epoch.filter(|_| !entries.is_empty()));
+        let logs = entries.keys().cloned().collect();
+        let intact = Intact { epoch, doubted, is_clean: clean_shutdown.is_some(), logs };
+        Ok((intact, Acknowledged::create(&self.folders[0].root, epoch, entries)?))
+    }
+}

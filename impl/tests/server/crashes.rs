@@ -1,0 +1,192 @@
+//! Which logs a broker registers as intact after a crash, a reboot, or a change to its folder.
+//!
+//! Only Linux, from 6.8 on, tells a crash from a power loss.
+#![cfg(target_os = "linux")]
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use klog_host::os::OsFiles;
+use serde_json::Value;
+use tempfile::{TempDir, tempdir};
+
+use crate::cluster::produce;
+use crate::operating::run;
+use crate::support::{Client, Process, alone, eventually};
+
+const NOTES: &str = "data/.klog_acknowledged";
+
+/// A broker by itself, with two partitions that have a record each.
+struct Scene {
+    process: Option<Process>,
+    broker: (String, u32),
+    folder: TempDir,
+}
+
+impl Scene {
+    fn new(settings: &str) -> Self {
+        let folder = tempdir().unwrap();
+        // No checkpoint gives a loss away.
+        let more = format!(
+            "replica.high.watermark.checkpoint.interval.ms=900000\nnum.io.threads=1\n{settings}"
+        );
+        fs::write(folder.path().join("one"), alone(&folder.path().join("data"), &more)).unwrap();
+        let mut this = Self { process: None, broker: Default::default(), folder };
+        this.start();
+        this.klog("topic create orders --partitions 2");
+        this.write();
+        eventually("it leads", || Client::to(&this.broker.0).produce(1, "other").ok());
+        this
+    }
+
+    fn klog(&self, command: &str) {
+        let (code, said) = run(&self.broker, command);
+        assert_eq!(code, 0, "{said}");
+    }
+
+    /// To partition 0.
+    fn write(&self) {
+        produce(std::slice::from_ref(&self.broker), "precious");
+    }
+
+    /// Kills the broker if it runs. Returns the partitions that it then registers as intact.
+    fn start(&mut self) -> Vec<i32> {
+        self.process = None;
+        let mut process = Process::start(self.folder.path(), &["serve", "--config", "one"]);
+        self.broker.0 = process.line("serves").rsplit(' ').next().unwrap().to_owned();
+        self.process = Some(process);
+        let log = fs::read(self.folder.path().join("data/__klog_quorum/log")).unwrap();
+        let log = String::from_utf8_lossy(&log);
+        let last = |field: &str| -> Value {
+            let rest = log.rsplit_once(&format!("\"{field}\":")).unwrap().1;
+            serde_json::Deserializer::from_str(rest).into_iter().next().unwrap().unwrap()
+        };
+        let (epoch, doubted) = (last("clean_shutdown"), last("not_intact"));
+        let is_doubted = |index| doubted.as_array().unwrap().iter().any(|it| it[1] == index);
+        let is_former = epoch == log.matches("clean_shutdown").count() - 1;
+        (0..2).filter(|index| is_former && !is_doubted(*index)).collect()
+    }
+
+    /// No operator is as quick as the broker's last write. `$LOG` is partition 0's first segment.
+    fn shell(&self, script: &str) {
+        let (files, log) = (OsFiles::shared(), format!("orders-0/{:020}.log", 0));
+        let later = files.time() + Duration::from_millis(50);
+        eventually("a moment passes", || (files.time() > later).then_some(()));
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", script]).env("LOG", log).current_dir(&self.folder);
+        assert!(shell.status().unwrap().success(), "{script}");
+    }
+
+    /// Kills the broker, and leaves these notes as if it had just written them with another word
+    /// at this byte.
+    fn kill_with(&mut self, notes: &str, byte: usize) {
+        self.process = None;
+        let (files, path) = (OsFiles::shared(), self.folder.path().join(NOTES));
+        let mut bytes = fs::read(self.folder.path().join(notes)).unwrap();
+        bytes[byte] ^= 1;
+        eventually("a quick write", || {
+            let (time, block) = (files.time(), &mut bytes[byte / 128 * 128..][..128]);
+            block[112..120].copy_from_slice(&(time.as_nanos() as u64).to_be_bytes());
+            let checksum = crc_fast::crc32_iscsi(&block[..124]);
+            block[124..].copy_from_slice(&checksum.to_be_bytes());
+            fs::write(&path, &bytes).unwrap();
+            (files.stamp(&path).unwrap().changed < time + Duration::from_millis(5)).then_some(())
+        });
+    }
+
+    /// The notes are from another boot.
+    fn reboot(&mut self, notes: &str) {
+        self.kill_with(notes, 16);
+    }
+}
+
+#[test]
+fn a_crash_leaves_every_log_intact_and_a_reboot_or_a_remount_does_not() {
+    let mut scene = Scene::new("");
+    assert_eq!(scene.start(), [0, 1], "this needs Linux 6.8");
+    scene.write();
+    assert_eq!(scene.start(), [0, 1]);
+    // The mount in the first entry.
+    scene.kill_with(NOTES, 128 + 40);
+    assert_eq!(scene.start(), [1]);
+    scene.reboot(NOTES);
+    assert_eq!(scene.start(), [0; 0]);
+    assert_eq!(scene.start(), [0, 1]);
+}
+
+#[test]
+fn a_copy_from_the_same_incarnation_is_not_intact_however_it_is_restored() {
+    let restores: [(&str, &[i32]); 9] = [
+        ("rm -r data; mv copy data", &[]),
+        ("cp -a copy/. data", &[]),
+        ("tar -C copy -c . | tar -C data -x", &[]),
+        // As `rsync --inplace` does, with and without the times: only what differs.
+        ("for it in $LOG .klog_acknowledged; do cp -p copy/$it data/$it; done", &[]),
+        ("for it in $LOG .klog_acknowledged; do cat copy/$it > data/$it; done", &[]),
+        ("rm -r data/orders-0; cp -a copy/orders-0 data", &[1]),
+        ("mv data/orders-0 new; cp -a new data/orders-0", &[1]),
+        ("truncate -r copy/$LOG data/$LOG", &[1]),
+        ("rm -r data/orders-0", &[1]),
+    ];
+    for ((restore, intact), reboots) in restores.iter().flat_map(|it| [(it, false), (it, true)]) {
+        let mut scene = Scene::new("log.flush.interval.messages=1");
+        scene.shell("cp -a data copy");
+        scene.write();
+        scene.process = None;
+        if reboots {
+            // The last note has not reached the disk.
+            scene.reboot("copy/.klog_acknowledged");
+            scene.shell("cp -p data/.klog_acknowledged copy");
+        }
+        scene.shell(restore);
+        assert_eq!(scene.start(), *intact, "{restore}, after a reboot: {reboots}");
+    }
+}
+
+#[test]
+fn a_copy_that_is_restored_over_a_clean_shutdown_voids_its_marker() {
+    let mut scene = Scene::new("");
+    scene.shell("cp -a data copy; rm -r copy/__klog_quorum");
+    scene.write();
+    assert_eq!(scene.process.take().unwrap().interrupt(), Some(0));
+    scene.shell("cp -a copy/. data");
+    assert_eq!(scene.start(), [0; 0]);
+}
+
+#[test]
+fn a_log_without_its_first_segment_is_not_intact() {
+    let mut scene = Scene::new("log.segment.bytes=1048576");
+    for _ in 0..2 {
+        Client::to(&scene.broker.0).produce(0, &"x".repeat(600_000)).unwrap();
+    }
+    scene.process = None;
+    scene.shell("rm data/${LOG%log}*");
+    assert_eq!(scene.start(), [1]);
+}
+
+#[test]
+fn after_a_reboot_a_log_is_intact_only_if_all_was_flushed_before_it_was_acknowledged() {
+    let mut scene = Scene::new("");
+    scene.klog("topic alter orders --config flush.messages=1");
+    scene.write();
+    scene.reboot(NOTES);
+    assert_eq!(scene.start(), [0, 1]);
+    scene.klog("topic alter orders --config flush.messages=2");
+    scene.write();
+    scene.reboot(NOTES);
+    assert_eq!(scene.start(), [0; 0]);
+}
+
+#[test]
+fn no_log_is_intact_after_a_failed_write() {
+    let mut scene = Scene::new("log.segment.bytes=1048576");
+    // The next segment cannot be created.
+    scene.shell("mkdir data/orders-0/00000000000000000002.log");
+    let (mut client, large) = (Client::to(&scene.broker.0), "x".repeat(600_000));
+    client.produce(0, &large).unwrap();
+    client.send_produce(-1, 30_000, &[0], &large);
+    assert_eq!(scene.process.take().unwrap().child.wait().unwrap().code(), Some(74));
+    scene.shell("rmdir data/orders-0/00000000000000000002.log");
+    assert_eq!(scene.start(), [0; 0]);
+}

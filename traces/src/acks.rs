@@ -1,4 +1,4 @@
-//! What producers get for their `acks`: the promises of acks=1 and acks=0, and lost records.
+//! What producers get for their `acks`: the promise of each setting, and lost records.
 //!
 //! Unlike a [`Property`](crate::property::Property), these depend on what was produced, and are
 //! checked outside the claim too.
@@ -7,7 +7,7 @@ use std::fmt;
 
 use crate::action::{Acks, Action, Node};
 use crate::property::{Kind, first_missing};
-use crate::trace::{Step, Trace};
+use crate::trace::{Step, Trace, Unclean};
 use crate::view::{ClusterView, World};
 
 /// A witness of a loss, or the property of one `acks` setting.
@@ -19,12 +19,18 @@ pub enum AcksGoal {
     ReadDataLoss,
     LeaderKeeps,
     AtMostOnce,
+    OneCopySuffices,
 }
 
 impl AcksGoal {
     /// In declaration order.
-    pub const ALL: &[Self] =
-        &[Self::DataLoss, Self::ReadDataLoss, Self::LeaderKeeps, Self::AtMostOnce];
+    pub const ALL: &[Self] = &[
+        Self::DataLoss,
+        Self::ReadDataLoss,
+        Self::LeaderKeeps,
+        Self::AtMostOnce,
+        Self::OneCopySuffices,
+    ];
 
     /// The id used on the command line and in files.
     pub fn id(self) -> &'static str {
@@ -33,6 +39,7 @@ impl AcksGoal {
             Self::ReadDataLoss => "read-data-loss",
             Self::LeaderKeeps => "acks-1-leader-keeps",
             Self::AtMostOnce => "acks-0-at-most-once",
+            Self::OneCopySuffices => "one-copy-suffices",
         }
     }
 
@@ -45,7 +52,7 @@ impl AcksGoal {
     pub fn kind(self) -> Kind {
         match self {
             Self::DataLoss | Self::ReadDataLoss => Kind::Witness,
-            Self::LeaderKeeps | Self::AtMostOnce => Kind::Always,
+            Self::LeaderKeeps | Self::AtMostOnce | Self::OneCopySuffices => Kind::Always,
         }
     }
 
@@ -62,13 +69,18 @@ impl AcksGoal {
                  that were produced, a later one all of its epoch that any log has"
             }
             Self::AtMostOnce => "no log has a record twice, or before one that was sent earlier",
+            Self::OneCopySuffices => {
+                "a committed record is in some log and in every current leader's, however many \
+                 brokers fail, unless a power loss or a reassignment took its last copy from the \
+                 replicas, or an operator allowed an unclean election"
+            }
         }
     }
 
     /// Whether a run with these producers checks it unasked.
     pub fn applies_to(self, acks: &[Acks]) -> bool {
         match self {
-            Self::DataLoss => true,
+            Self::DataLoss | Self::OneCopySuffices => true,
             // With acks=all alone it is the same as `DataLoss`.
             Self::ReadDataLoss => weak_acks(acks).is_some(),
             Self::LeaderKeeps => acks.contains(&Acks::Leader),
@@ -99,6 +111,7 @@ impl AcksGoal {
             Self::AtMostOnce => world
                 .nodes()
                 .any(|n| !world.broker(n).records().is_sorted_by(|a, b| a.1.value < b.1.value)),
+            Self::OneCopySuffices => given_up(world).is_some(),
         }
     }
 
@@ -118,6 +131,21 @@ impl AcksGoal {
             (_, false) => "holds",
         }
     }
+}
+
+/// The offset and value of a committed record that the protocol has given up: a current leader
+/// lacks it, or every log does, although no failure has destroyed its last copy.
+pub fn given_up<W: World>(world: &W) -> Option<(u8, u8)> {
+    let ghost = world.ghost();
+    if ghost.unclean && world.policy().unclean == Unclean::Allowed {
+        return None;
+    }
+    ghost.surviving().find(|&record| {
+        let has = |n: Node| world.broker(n).has(record);
+        let is_kept = |n: Node| has(n) && world.controller().image.is_settled_replica(n);
+        !world.nodes().any(has)
+            || world.nodes().any(|n| world.leads_now(n) && !has(n)) && world.nodes().any(is_kept)
+    })
 }
 
 /// The strongest of these settings that does not wait for replication.

@@ -136,6 +136,7 @@ pub enum Action {
     Truncate { broker: Node },
     /// Under the exact clock, the leader's shrink task runs without time passing: it proposes to
     /// remove followers not caught up recently (S1) and tries to advance the high watermark (X5).
+    /// At node 0, under any clock, the controller's task runs: it elects by the replicas' logs.
     Tick { broker: Node },
     /// The clock of all brokers jumps by more than `replica.lag.time.max.ms`.
     ClockJump,
@@ -162,6 +163,9 @@ pub enum Action {
 }
 
 impl Action {
+    /// The replicas report their logs, and the controller elects by them if it can (Y3 to Y7).
+    pub const RECOVER: Self = Self::Tick { broker: CONTROLLER };
+
     /// The kinds of action: the rows of a coverage table.
     pub const KINDS: [&'static str; 33] = [
         "produce",
@@ -249,6 +253,7 @@ impl Action {
             | Self::ClockJump
             | Self::ClockSetback
             | Self::ControllerFailover
+            | Self::RECOVER
             | Self::StepDown => return None,
             Self::DeliverFetch { from, to, .. } | Self::DeliverFetchAnswer { from, to } => {
                 [from, to]
@@ -339,6 +344,7 @@ impl fmt::Display for Action {
             Self::ChangeMinIsr { to } => write!(f, "min.insync.replicas is set to {to}"),
             Self::TimeOut { broker } => write!(f, "b{broker}'s delayed produces time out"),
             Self::Truncate { broker } => write!(f, "b{broker} truncates its log"),
+            &Self::RECOVER => write!(f, "the controller elects by the replicas' logs"),
             Self::Tick { broker } => write!(f, "b{broker}'s shrink task runs"),
             Self::ClockJump => write!(f, "more than the lag limit passes"),
             Self::ClockSetback => write!(f, "the clock is set back"),

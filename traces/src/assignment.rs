@@ -63,6 +63,14 @@ impl fmt::Display for Assignment {
 #[serde(try_from = "Vec<Node>", into = "Vec<Node>")]
 pub struct BrokerSet(u8);
 
+/// Panics unless each is one of 1 to 8.
+impl FromIterator<Node> for BrokerSet {
+    fn from_iter<T: IntoIterator<Item = Node>>(nodes: T) -> Self {
+        let bit = |n: Node| 1_u8.checked_shl(u32::from(n).wrapping_sub(1)).expect("1 to 8");
+        Self(nodes.into_iter().fold(0, |bits, n| bits | bit(n)))
+    }
+}
+
 impl BrokerSet {
     /// No broker.
     pub const EMPTY: Self = Self(0);

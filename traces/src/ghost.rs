@@ -10,7 +10,7 @@ use crate::action::{Acks, Action, Node};
 use crate::bounds::{Elr, Unclean};
 use crate::message::{ClientResponse, Image};
 use crate::trace::CommittedRecord;
-use crate::view::{BrokerView, Policy, ProcessState, World};
+use crate::view::{BrokerView, Policy, ProcessState, Record, World};
 
 /// The history that properties need, and flags for violations that show in a step, not in a state.
 #[derive(
@@ -24,7 +24,8 @@ pub struct Ghost {
     pub committed: Vec<Option<u8>>,
     /// By offset: the leader's min ISR at the time the value was committed; 0 if none was.
     pub floors: Vec<u8>,
-    /// By offset: the first value that any live broker showed below its high watermark (N3).
+    /// By offset: the first value that any live broker showed below its high watermark (N3). A
+    /// committed one is forgotten when a power loss or a reassignment takes its last copy.
     pub read: Vec<Option<u8>>,
     /// By offset: the brokers that lost the committed record there to a power loss, one bit each.
     pub lost: Vec<u8>,
@@ -33,7 +34,8 @@ pub struct Ghost {
     /// By value, 1 first: the brokers that have held the record while its acks=all produce was
     /// delayed, one bit each.
     pub held: Vec<u8>,
-    /// There was a permitted unclean election: no member of ISR or ELR was available.
+    /// There was a permitted unclean election: no member of ISR or ELR was available. An election
+    /// by logs counts only if its leader may lack a committed record.
     pub unclean: bool,
     /// An offset showed two different values to readers.
     pub read_differs: bool,
@@ -103,6 +105,13 @@ impl Ghost {
         self.lost.iter().zip(&self.floors).any(gone)
     }
 
+    /// The offset and value of each committed record that is neither deleted nor destroyed.
+    pub fn surviving(&self) -> impl Iterator<Item = CommittedRecord> {
+        let all =
+            (0..=u8::MAX).zip(self.committed.iter().zip(&self.read)).skip(self.deleted.into());
+        all.filter_map(|(offset, (committed, read))| Some((offset, committed.and(*read)?)))
+    }
+
     /// The records committed since `before`.
     pub fn committed_since(&self, before: &Self) -> Vec<CommittedRecord> {
         let at = |ghost: &Self, offset: usize| ghost.committed.get(offset).copied().flatten();
@@ -129,7 +138,8 @@ impl Ghost {
     }
 
     /// The ghost state after a step; `None` if it is unchanged. Of a broker that the step neither
-    /// names nor changes it reads only the log and the delayed produces: searches memoize by those.
+    /// names nor changes it reads only the log and the delayed produces, and of such a
+    /// controller the assignment: searches memoize by those.
     pub fn after<W: World>(
         &self,
         before: &W,
@@ -150,6 +160,7 @@ impl Ghost {
         if let Action::PowerLoss { broker, keep } = action {
             ghost.power_lost(before.broker(broker), broker, keep);
         }
+        ghost.forget_destroyed(before, after, action);
         if let Action::DeleteRecords { broker, .. } = action {
             ghost.deleted = ghost.deleted.max(after.broker(broker).log_start);
         }
@@ -162,8 +173,15 @@ impl Ghost {
             it.has_gap |= value > 1 && !holds(old, value - 1);
         }
         ghost.epoch_shared |= shares;
-        ghost.unclean |=
-            elects && is_unclean(old, new, unclean_registration(before, action), after.policy());
+        ghost.unclean |= match new.leader.filter(|_| elects) {
+            Some(leader) if action == Action::RECOVER => {
+                // A removed leader has not reported, and may yet commit what it holds.
+                let is_unheard = |n: Node| !new.is_replica(n) && !after.log(n).is_empty();
+                !self.is_complete(after.log(leader)) || after.nodes().any(is_unheard)
+            }
+            Some(_) => is_unclean(old, new, unclean_registration(before, action), after.policy()),
+            None => false,
+        };
         ghost.record_responses(before, after, action, responses);
         for n in after.nodes().filter(changed) {
             ghost.observe(after, n, before.broker(n));
@@ -229,6 +247,29 @@ impl Ghost {
         }
     }
 
+    /// Forgets the committed records whose last copy this step has taken, by a power loss or from a
+    /// broker that a reassignment has moved.
+    fn forget_destroyed<W: World>(&mut self, before: &W, after: &W, action: Action) {
+        let image = &after.controller().image;
+        let is_excused =
+            |n| matches!(action, Action::PowerLoss { .. }) || !image.is_settled_replica(n);
+        for record in self.surviving().collect::<Vec<_>>() {
+            if !after.nodes().any(|n| after.broker(n).has(record))
+                && before.nodes().any(|n| before.broker(n).has(record) && is_excused(n))
+            {
+                self.read[usize::from(record.0)] = None;
+            }
+        }
+    }
+
+    /// Whether this log has every committed record that it has not deleted.
+    fn is_complete(&self, log: &[Record]) -> bool {
+        self.committed.iter().enumerate().all(|(offset, value)| {
+            let fits = |it: &Record| Some(it.value) == *value || *it == Record::DELETED;
+            value.is_none() || log.get(offset).is_some_and(fits)
+        })
+    }
+
     /// Records what `broker` exposes after a step that changed it, and compares that with what was
     /// exposed earlier. `old` is its state before the step.
     fn observe<W: World>(&mut self, world: &W, broker: Node, old: &BrokerView) {
@@ -243,8 +284,10 @@ impl Ghost {
         }
         let upto = |end: u8| view.records().take_while(move |(offset, _)| *offset < end.into());
         for (offset, record) in upto(world.readable(broker)) {
+            let is_forgotten = self.read.get(offset) == Some(&None);
+            let forgotten = self.committed.get(offset).copied().flatten().filter(|_| is_forgotten);
             let first = first_value(&mut self.read, offset as u8, record.value);
-            if claimed && first != record.value {
+            if claimed && forgotten.unwrap_or(first) != record.value {
                 self.read_differs = true;
             }
         }

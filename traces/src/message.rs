@@ -162,6 +162,19 @@ pub struct Image {
 }
 
 impl Image {
+    /// Whether this broker has a replica, and is not still being added.
+    pub(crate) fn is_settled_replica(&self, n: Node) -> bool {
+        self.assignment
+            .as_ref()
+            .is_none_or(|it| it.replicas.contains(&n) && !it.adding.contains(&n))
+    }
+
+    /// Whether ISR and ELR are empty, so that no replica is known to have every committed record.
+    #[inline]
+    pub fn has_no_candidate(&self) -> bool {
+        self.isr.is_empty() && self.elr.is_empty()
+    }
+
     /// The assignment, also where the field leaves it out.
     pub fn assigned(&self) -> Assignment {
         let all = || Assignment::of((1..=self.brokers.len() as Node).collect());

@@ -121,11 +121,13 @@ impl Progress {
     }
 }
 
-/// Settling is required only within the claim, and while ISR or ELR has an intact member.
+/// Unless logs always decide, settling is required only within the claim, and while ISR or ELR has
+/// an intact member.
 fn must_settle<W: World>(world: &W) -> bool {
     let image = &world.controller().image;
     let mut members = image.isr.iter().chain(&image.elr);
-    !world.ghost().outside_claim() && members.any(|member| world.is_intact(*member))
+    world.always_recovers()
+        || !world.ghost().outside_claim() && members.any(|member| world.is_intact(*member))
 }
 
 fn is_settled<W: World>(world: &W) -> bool {

@@ -13,13 +13,15 @@ pub use crate::deprecated::trace::*;
 use crate::message::{ClientResponse, Envelope, Image, Message};
 use crate::progress::Progress;
 use crate::property::Property;
-use crate::view::{BrokerView, ClusterView, ControllerView, Role};
+use crate::view::{BrokerView, ClusterView, ControllerView, ProcessState, Role};
 use crate::witness::{Transition, Witness};
 
 /// The name in every header.
 pub const FORMAT: &str = "klog-trace";
-/// The version this crate writes, and the newest it reads.
+/// The version of a trace in which the rules of recovery play no part, or are the former ones.
 pub const VERSION: u32 = 1;
+/// The version of any other trace, and the newest that this crate reads. It has the same fields.
+pub const RECOVERY_VERSION: u32 = 2;
 
 /// Where a correct implementation must diverge from a trace of a faulty protocol. It is predicted
 /// by running the model's correct and faulty rules on the same actions.
@@ -54,7 +56,7 @@ pub enum Expect {
 pub struct Header {
     /// Always `klog-trace`.
     pub format: String,
-    /// The format version, currently 1.
+    /// The format version: 2 if the rules of recovery play a part, and else 1.
     pub version: u32,
     /// The protocol that the model ran, as in `check list protocols`.
     pub protocol: String,
@@ -216,6 +218,28 @@ impl Trace {
         Ok(trace)
     }
 
+    /// The version to record it in. The rules of recovery play a part if ISR and ELR are ever empty,
+    /// or if a member of the ELR restarts after a crash.
+    pub fn needed_version(&self) -> u32 {
+        let (mut image, mut lives) = (&self.start.controller.image, BTreeMap::new());
+        let meets_recovery = self.steps.iter().any(|step| {
+            let restarts = |n: &Node| step.action == Action::Restart { broker: *n };
+            let has_crashed = |n: &Node| lives.get(n) == Some(&ProcessState::Crashed);
+            let is_lost = |n: &Node| restarts(n) && lives.get(n) != Some(&ProcessState::Stopped);
+            let meets = image.isr.is_empty() && image.elr.iter().all(is_lost)
+                || image.elr.iter().any(|n| restarts(n) && has_crashed(n));
+            image = step.controller.as_ref().map_or(image, |it| &it.image);
+            lives.extend(step.brokers.iter().map(|(n, view)| (*n, view.life)));
+            meets
+        });
+        if meets_recovery { RECOVERY_VERSION } else { VERSION }
+    }
+
+    /// Whether it was recorded when klog recovered as Kafka does, and depends on that.
+    pub fn has_former_rules(&self) -> bool {
+        self.header.version < self.needed_version()
+    }
+
     /// Checks that the trace has steps, and that its initial state and actions name exactly the
     /// brokers of its bounds.
     pub fn check_shape(&self) -> Result<(), TraceError> {
@@ -316,8 +340,11 @@ fn parse_header(line: &str) -> Result<Header, TraceError> {
             let what = format!("format `{}`, expected `{FORMAT}`", kind.format);
             return fail(what, "name a trace written by `check record`");
         }
-        if kind.version != VERSION {
-            let what = format!("version {}, this program reads version {VERSION}", kind.version);
+        if !(VERSION..=RECOVERY_VERSION).contains(&kind.version) {
+            let what = format!(
+                "version {}, this program reads versions {VERSION} and {RECOVERY_VERSION}",
+                kind.version
+            );
             return fail(what, "use the program that wrote it, or record it again");
         }
     }
@@ -460,7 +487,7 @@ pub fn fnv1a(text: &str) -> u64 {
 mod tests {
     use super::*;
     use crate::action::Acks;
-    use crate::view::{BrokerState, ProcessState, Session};
+    use crate::view::{BrokerState, Session};
 
     fn sample() -> Trace {
         let view = BrokerView {

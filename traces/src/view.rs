@@ -10,7 +10,7 @@ pub use crate::deprecated::view::*;
 use crate::ghost::Ghost;
 use crate::is_default;
 use crate::message::{ClientResponse, Image, Member};
-use crate::trace::{Start, Step};
+use crate::trace::{CommittedRecord, Start, Step};
 
 /// A broker's complete state. A dead broker has role none, HW 0 and partition epoch 0; its log is
 /// what a recovery would find.
@@ -63,6 +63,10 @@ impl BrokerView {
     /// The records from the log start on, each with its offset.
     pub fn records(&self) -> impl Iterator<Item = (usize, &Record)> {
         self.log.iter().enumerate().skip(self.log_start.into())
+    }
+
+    pub(crate) fn has(&self, (offset, value): CommittedRecord) -> bool {
+        self.log.get(usize::from(offset)).is_some_and(|record| record.value == value)
     }
 
     /// The first offset below `upto` at which two logs have different records.
@@ -379,6 +383,10 @@ pub trait World {
     #[inline]
     fn hw(&self, broker: Node) -> u8 {
         self.broker(broker).hw
+    }
+    /// Whether the partition must settle after any failures, because logs always decide on a leader.
+    fn always_recovers(&self) -> bool {
+        false
     }
     /// The offset below which consumers may read from this broker.
     fn readable(&self, broker: Node) -> u8 {

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
+use klog_trace::acks::AcksGoal;
 use klog_trace::progress::Progress;
-use klog_trace::property::{Property, Witness};
+use klog_trace::property::{Kind, Property, Witness};
 use klog_trace::trace::Bounds;
 use klog_trace::{Action, Trace};
 
@@ -13,9 +14,10 @@ use crate::bfs::Bfs;
 use crate::fault::{Detection, Fault};
 use crate::protocol::Protocol;
 use crate::record::{Purpose, diverges_at, record, record_corrected};
+use crate::recovery::RecoveryFault;
 use crate::scenario::{self, Scenario, Suite};
 use crate::scripts;
-use crate::search::{Goal, Limits, search};
+use crate::search::{Files, Goal, Limits, Target, search, search_for};
 use crate::system::System;
 
 pub use crate::deprecated::catalogue::*;
@@ -110,6 +112,15 @@ pub fn catalogue() -> Vec<Entry> {
         let (name, row) = (name.to_owned(), goal.row().0);
         entries.push(Entry { name, scenario, path: PathSource::Search, protocol, row });
     }
+    for &fault in RecoveryFault::ALL.iter().filter(|it| it.info().steps.is_some()) {
+        entries.push(Entry {
+            name: fault.info().name.to_owned(),
+            scenario: fault.info().scenario,
+            path: PathSource::Search,
+            protocol: Protocol::klog().with_recovery_faults(&[fault]),
+            row: AcksGoal::OneCopySuffices.id(),
+        });
+    }
     for (name, protocol, row, bounds, script) in scripts::scripts() {
         let (name, path) = (name.to_owned(), PathSource::Script(bounds, script));
         entries.push(Entry { name, scenario: "script", path, protocol, row });
@@ -166,6 +177,18 @@ fn extend_to_divergence(system: &System, progress: Progress, path: &mut Vec<Acti
     }
 }
 
+fn shortest_path(system: &Arc<System>, row: &str) -> Option<Vec<Action>> {
+    let Some(goal) = Goal::of(row) else {
+        let target = Target::Acks(AcksGoal::by_id(row)?);
+        return search_for(system, target, &Limits::default(), &Files::default()).ok()?.1.pop()?.2;
+    };
+    let mut path = search(system, Some(goal), &Limits::default()).path(goal)?.clone();
+    if let Goal::Lose(progress) = goal {
+        extend_to_divergence(system, progress, &mut path);
+    }
+    Some(path)
+}
+
 impl Entry {
     /// Finds the path, once, and records it; `None` if there is none.
     pub fn record(&self) -> Option<Vec<TraceFile>> {
@@ -174,13 +197,7 @@ impl Entry {
             PathSource::Search => {
                 let bounds = scenario::by_name(self.scenario)?.bounds;
                 let system = Arc::new(System::new(self.protocol.clone(), bounds.clone()));
-                let goal = Goal::of(self.row)?;
-                let found = search(&system, Some(goal), &Limits::default());
-                let mut path = found.path(goal)?.clone();
-                if let Goal::Lose(progress) = goal {
-                    extend_to_divergence(&system, progress, &mut path);
-                }
-                (bounds, path)
+                (bounds, shortest_path(&system, self.row)?)
             }
         };
         let system = System::new(self.protocol.clone(), bounds);
@@ -191,11 +208,12 @@ impl Entry {
         };
         // The correct protocol's behaviours conform.
         let folder = if self.protocol.is_correct() { "conform" } else { "diverge" };
-        Some(match Goal::of(self.row)? {
-            Goal::Witness(_) => {
+        let kind = Goal::of(self.row).map(|goal| goal.row().1);
+        Some(match kind.or(AcksGoal::by_id(self.row).map(AcksGoal::kind))? {
+            Kind::Witness => {
                 vec![in_folder(folder, "", record(&system, &path, &purpose("witnessed")))]
             }
-            Goal::Violate(_) | Goal::Lose(_) => vec![
+            Kind::Always | Kind::Progress => vec![
                 in_folder(folder, "", record(&system, &path, &purpose("violated"))),
                 in_folder(
                     "conform",

@@ -267,7 +267,7 @@ faults! {
         |r| r.has_forgotten = |_, _| true;
     StaleBrokerEpochRejoins "stale-broker-epoch-rejoins" "KIP-903 (B47, B62)" "E1, 18.13"
         "a restarted broker joins the ISR through a proposal with its old broker epoch"
-        By("last-replica", Violate(CandidatesComplete), 17);
+        By("reset", Violate(CandidatesComplete), 13);
         |r| r.member_lives = |_, _| true;
     UncheckedPartitionEpoch "alter-partition-unchecked-partition-epoch" "KIP-497" "18.8"
         "the controller accepts a proposal with a stale partition epoch"
@@ -428,7 +428,7 @@ faults! {
         |r| r.may_register = |_| true;
     NoEpochBumpOnReElection "no-epoch-bump-on-unclean-restart" "AutoMQ #1187 (B51)" "K1"
         "a restarted leader is re-elected without a new leader epoch"
-        By("last-replica", Violate(CandidatesComplete), 12);
+        By("both-lose-power", Violate(CandidatesComplete), 15);
         |r| r.begins_epoch = |was, last, now| was != now && now != last;
     LastReplicaStanding "last-replica-standing-without-elr" "KIP-966 (B54)" "B7, Z1, Z2"
         "the last ISR member is never removed, and is elected even after losing records"
@@ -440,7 +440,7 @@ faults! {
         |r| r.may_be_empty = || true;
     ElectInactiveLastLeader "elect-inactive-last-leader" "Kafka before 4.1" "O2"
         "the last known leader is elected although it is fenced or shutting down"
-        By("last-replica", Violate(IsrSound), 6);
+        By("both-lose-power", Violate(IsrSound), 6);
         |r| r.last_leader_may = |_| true;
     ElrKeptOnMinIsrChange "elr-kept-on-min-isr-change" "KAFKA-16540 (B58)" "Z4"
         "the ELR is kept when the min ISR changes"

@@ -25,6 +25,7 @@ pub mod node;
 mod producers;
 pub mod protocol;
 pub mod record;
+pub mod recovery;
 mod reduce;
 pub mod report;
 pub mod rules;

@@ -3,7 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
+use klog_trace::Trace;
+
 use crate::fault::Fault;
+use crate::recovery::{Recovery, RecoveryFault};
 use crate::rules::Rules;
 
 pub use crate::deprecated::protocol::*;
@@ -15,7 +18,7 @@ pub struct Protocol {
     pub name: String,
     /// The broken rules.
     pub faults: Vec<Fault>,
-    /// Custom rules, applied after the faults.
+    /// Custom rules, applied after the faults, and the faults of its [`Recovery`].
     pub own: Vec<CustomRules>,
 }
 
@@ -23,12 +26,18 @@ pub struct Protocol {
 #[derive(Clone)]
 pub struct CustomRules {
     name: String,
-    replace: Arc<dyn Fn(&mut Rules) + Send + Sync>,
+    change: Change,
+}
+
+#[derive(Clone)]
+enum Change {
+    Rules(Arc<dyn Fn(&mut Rules) + Send + Sync>),
+    Recovery(RecoveryFault),
 }
 
 impl fmt::Debug for CustomRules {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "CustomRules({})", self.name)
+        write!(f, "CustomRules({})", self.name.trim_start_matches("own:"))
     }
 }
 
@@ -141,7 +150,10 @@ impl Protocol {
     ) -> Self {
         let fits = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-';
         assert!(!name.is_empty() && name.bytes().all(fits), "`{name}`: use a-z, 0-9 and -");
-        self.own.push(CustomRules { name: name.into(), replace: Arc::new(replace) });
+        self.own.push(CustomRules {
+            name: format!("own:{name}"),
+            change: Change::Rules(Arc::new(replace)),
+        });
         self
     }
 
@@ -152,13 +164,80 @@ impl Protocol {
         text: &str,
         replace: impl Fn(&mut Rules) + Send + Sync + 'static,
     ) -> Self {
-        self.own.push(CustomRules { name: format!("({text})"), replace: Arc::new(replace) });
+        self.own.push(CustomRules {
+            name: format!("own:({text})"),
+            change: Change::Rules(Arc::new(replace)),
+        });
         self
+    }
+
+    /// Adds those of these faults that it does not have yet.
+    #[must_use]
+    pub fn with_recovery_faults(mut self, faults: &[RecoveryFault]) -> Self {
+        for &fault in faults {
+            if !self.recovery_faults().contains(&fault) {
+                let name = fault.info().name.to_owned();
+                self.own.push(CustomRules { name, change: Change::Recovery(fault) });
+            }
+        }
+        self
+    }
+
+    /// The faults of its recovery. A release of Kafka has [two](RecoveryFault::OF_KAFKA) that
+    /// [`Self::fault_names`] does not list.
+    pub fn recovery_faults(&self) -> Vec<RecoveryFault> {
+        let inherited = RecoveryFault::OF_KAFKA.into_iter().filter(|_| self.is_kafka());
+        let added = self.own.iter().filter_map(|own| match own.change {
+            Change::Recovery(fault) => Some(fault),
+            Change::Rules(_) => None,
+        });
+        inherited.chain(added).collect()
+    }
+
+    /// The correct recovery with its faults applied.
+    pub fn recovery(&self) -> Recovery {
+        let mut recovery = Recovery::CORRECT;
+        self.recovery_faults().iter().for_each(|fault| (fault.info().replace)(&mut recovery));
+        recovery
+    }
+
+    /// Whether it is based on a release of Kafka.
+    pub fn is_kafka(&self) -> bool {
+        self.name.starts_with("kafka")
+    }
+
+    /// The same rules as faults of `klog`, each of which can be taken away.
+    #[must_use]
+    pub fn based_on_klog(&self) -> Self {
+        Self { name: "klog".into(), ..self.clone() }.with_recovery_faults(&self.recovery_faults())
+    }
+
+    /// `klog` at metadata version 1, which recovers as Kafka does.
+    pub fn former_klog() -> Self {
+        Self::klog().with_recovery_faults(&RecoveryFault::OF_KAFKA)
+    }
+
+    /// The `klog` that a trace's header predicts the code to be.
+    pub fn klog_for(trace: &Trace) -> Self {
+        if trace.has_former_rules() { Self::former_klog() } else { Self::klog() }
+    }
+
+    /// The rules that a trace was recorded under; `None` if it has a rule that is not known here.
+    pub fn of_trace(trace: &Trace) -> Option<Self> {
+        let base = Self { name: trace.header.protocol.clone(), ..Self::klog() };
+        let base = base.with_recovery_faults(&Self::klog_for(trace).recovery_faults());
+        trace.header.faults.iter().try_fold(base, |mut protocol, name| {
+            if let Some(fault) = RecoveryFault::by_name(name) {
+                return Some(protocol.with_recovery_faults(&[fault]));
+            }
+            protocol.faults.push(Fault::by_name(name)?);
+            Some(protocol)
+        })
     }
 
     /// Whether no rule is broken or replaced.
     pub fn is_correct(&self) -> bool {
-        self.faults.is_empty() && self.own.is_empty()
+        self.faults.is_empty() && self.own.is_empty() && !self.is_kafka()
     }
 
     /// The correct rules with the faults, then the custom rules, applied.
@@ -183,7 +262,9 @@ impl Protocol {
             (fault.info().replace)(&mut rules);
         }
         for own in &self.own {
-            (own.replace)(&mut rules);
+            if let Change::Rules(replace) = &own.change {
+                replace(&mut rules);
+            }
         }
         rules
     }
@@ -191,7 +272,7 @@ impl Protocol {
     /// The names of its faults, then those of its custom rules as `own:NAME`.
     pub fn fault_names(&self) -> Vec<String> {
         let faults = self.faults.iter().map(|f| f.info().name.to_owned());
-        faults.chain(self.own.iter().map(|own| format!("own:{}", own.name))).collect()
+        faults.chain(self.own.iter().map(|own| own.name.clone())).collect()
     }
 }
 

@@ -93,6 +93,7 @@ fn assemble(
         fingerprint: String::new(),
     };
     let mut trace = Trace { header, start, steps };
+    trace.header.version = trace.needed_version();
     trace.header.fingerprint = trace.fingerprint();
     trace
 }

@@ -391,7 +391,10 @@ fn run_once(
     let may_lose = found.outside_claim > 0 || weak_acks(&job.bounds.acks).is_some();
     let is_invariant = matches!(
         target,
-        Target::One(Goal::Violate(_)) | Target::Acks(AcksGoal::LeaderKeeps | AcksGoal::AtMostOnce)
+        Target::One(Goal::Violate(_))
+            | Target::Acks(
+                AcksGoal::LeaderKeeps | AcksGoal::AtMostOnce | AcksGoal::OneCopySuffices
+            )
     );
     if is_invariant && may_lose && found.figures.bound.is_none() {
         let files = Files { kept: None, ..files.clone() };

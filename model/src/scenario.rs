@@ -79,6 +79,7 @@ pub fn scenarios() -> Vec<Scenario> {
         three_brokers(),
         reassignments(),
         retries(),
+        outages(),
         deep_two_brokers(),
         deep_three_brokers(),
         deep_three_brokers_with_lag(),
@@ -119,7 +120,6 @@ fn broker_failures() -> Vec<Scenario> {
                     BelowEpochStart,
                     FrozenUnderMinIsr,
                     TwoRounds,
-                    Coalesced,
                     UncleanLeavesElr,
                     RecordsLost,
                     LastMemberStands,
@@ -152,7 +152,8 @@ fn broker_failures() -> Vec<Scenario> {
             },
             witnesses: shows(
                 &[],
-                &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands]].concat(),
+                &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands, ElrElection]]
+                    .concat(),
             ),
             suite: Suite::Ci,
         },
@@ -217,7 +218,8 @@ fn broker_failures() -> Vec<Scenario> {
             },
             witnesses: shows(
                 &[],
-                &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands]].concat(),
+                &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands, ElrElection]]
+                    .concat(),
             ),
             suite: Suite::Ci,
         },
@@ -283,7 +285,6 @@ fn isr_changes() -> Vec<Scenario> {
                     Error20,
                     FrozenUnderMinIsr,
                     ElrElection,
-                    UncleanLeavesElr,
                     LastMemberStands,
                     AnsweredByAppend,
                 ],
@@ -405,10 +406,7 @@ fn isr_changes() -> Vec<Scenario> {
                 resets: 1,
                 ..PLAIN
             },
-            witnesses: shows(
-                &[],
-                &[TwoRounds, Coalesced, UncleanLeavesElr, RecordsLost, LastMemberStands],
-            ),
+            witnesses: shows(&[], &[TwoRounds, UncleanLeavesElr, RecordsLost, LastMemberStands]),
             suite: Suite::Ci,
         },
         Scenario {
@@ -417,8 +415,7 @@ fn isr_changes() -> Vec<Scenario> {
             bounds: Bounds { min_isr: 2, records: 1, acks: all(), crashes: 1, fences: 1, ..PLAIN },
             witnesses: shows(
                 &[],
-                &[UNDER_MIN, &[SameReElected, ElrElection, UncleanLeavesElr, LastMemberStands]]
-                    .concat(),
+                &[UNDER_MIN, &[SameReElected, ElrElection, LastMemberStands]].concat(),
             ),
             suite: Suite::Ci,
         },
@@ -435,15 +432,7 @@ fn isr_changes() -> Vec<Scenario> {
             },
             witnesses: shows(
                 &[],
-                &[
-                    TwoRounds,
-                    SameReElected,
-                    Coalesced,
-                    ElrElection,
-                    UncleanLeavesElr,
-                    LastMemberStands,
-                    WaitedFor,
-                ],
+                &[TwoRounds, SameReElected, Coalesced, ElrElection, LastMemberStands, WaitedFor],
             ),
             suite: Suite::Ci,
         },
@@ -459,7 +448,7 @@ fn isr_changes() -> Vec<Scenario> {
                 clock_setbacks: 1,
                 ..PLAIN
             },
-            witnesses: shows(&[], &[Coalesced, UncleanLeavesElr, LastMemberStands, WaitedFor]),
+            witnesses: shows(&[], &[Coalesced, LastMemberStands, ElrElection, WaitedFor]),
             suite: Suite::Ci,
         },
         Scenario {
@@ -910,5 +899,28 @@ fn deep_three_brokers_with_lag() -> Vec<Scenario> {
                 &[UNDER_MIN, every],
             )
         },
+    ]
+}
+
+/// So many brokers lose power that no replica is known to be complete.
+fn outages() -> Vec<Scenario> {
+    let outage = |name, sentence, bounds| Scenario {
+        name,
+        sentence,
+        bounds: Bounds { acks: vec![Acks::All], ..bounds },
+        witnesses: vec![Acknowledged, ReadToTheEnd, UncleanLeavesElr, RecordsLost],
+        suite: Suite::None,
+    };
+    vec![
+        outage(
+            "outage-of-two",
+            "both machines lose power, with min ISR 1",
+            Bounds { power_losses: 2, ..PLAIN },
+        ),
+        outage(
+            "outage-diverged",
+            "the leadership moves, and both machines lose power",
+            Bounds { power_losses: 2, moves: 1, ..PLAIN },
+        ),
     ]
 }

@@ -133,7 +133,7 @@ impl Target {
 
     pub(crate) fn acks_goals(self, system: &System) -> Vec<AcksGoal> {
         let is_wanted = |goal: &AcksGoal| match self {
-            Self::All(_) => goal.applies_to(&system.bounds.acks),
+            Self::All(_) => system.checks(*goal),
             Self::One(_) => false,
             Self::Acks(only) => only == *goal,
         };

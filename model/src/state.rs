@@ -1,9 +1,11 @@
 //! The global state of the model, and its accessors.
 
 use klog_trace::action::Node;
+use klog_trace::assignment::BrokerSet;
 use klog_trace::trace::{Bounds, Budget};
 use klog_trace::view::{Policy, ProcessState, Role};
 use klog_trace::{Action, BrokerView, ControllerView, Ghost, Image, World};
+use levelwise::system::Step;
 
 use crate::broker::isr;
 use crate::network;
@@ -14,7 +16,8 @@ use crate::system::Partition;
 /// remaining budgets and the ghost. The engine stores it as a *row* of `u32` words.
 pub type State<'a> = levelwise::system::State<'a, Partition>;
 
-/// How many perturbations of each kind remain.
+/// How many perturbations of each kind remain. The last byte of these words holds the last known
+/// ELR, which is the controller's, but no part of its view in a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budgets([u8; Budgets::BYTES]);
 
@@ -22,11 +25,6 @@ impl Budgets {
     /// How many words of a state they take.
     pub const WORDS: usize = Budget::ALL.len().div_ceil(4);
     const BYTES: usize = Self::WORDS * 4;
-
-    /// How many of them a state has. The last is for sends alone, which most searches lack.
-    pub(crate) fn words_in(bounds: &Bounds) -> usize {
-        Self::WORDS - usize::from(bounds.sends == 0)
-    }
 
     /// The initial budgets.
     pub fn of(bounds: &Bounds) -> Self {
@@ -67,7 +65,24 @@ impl Budgets {
         Self(left)
     }
 
-    /// From a state's [`words_in`](Self::words_in).
+    pub(crate) fn last_known_elr(self) -> BrokerSet {
+        (1..=8).filter(|n| self.0[Self::BYTES - 1] >> (n - 1) & 1 == 1).collect()
+    }
+
+    pub(crate) fn with_last_known_elr(mut self, known: BrokerSet) -> Self {
+        const { assert!(Budget::ALL.len() < Self::BYTES, "the last byte is no budget") };
+        self.0[Self::BYTES - 1] = known.nodes().map(|n| 1 << (n - 1)).sum();
+        self
+    }
+
+    /// Writes them into the state after a step.
+    pub(crate) fn store(self, step: &mut Step<'_, '_, Partition>) {
+        for (n, word) in self.words().into_iter().enumerate().take(step.state.plain_words().len()) {
+            step.set_word(n, word);
+        }
+    }
+
+    /// From the words of a state, which may lack the last.
     #[inline]
     pub(crate) fn in_state(words: &[u32]) -> Self {
         Self::of_words(|n| words.get(n).copied().unwrap_or(0))
@@ -189,6 +204,9 @@ impl World for StateView<'_, '_> {
     }
     fn ghost(&self) -> &Ghost {
         self.row.world()
+    }
+    fn always_recovers(&self) -> bool {
+        self.partition.always_recovers
     }
     fn readable(&self, broker: Node) -> u8 {
         let BrokerView { hw, log, .. } = self.row.broker(broker);

@@ -5,12 +5,14 @@
 
 mod footprint;
 mod partition;
+mod recovery;
 mod step;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use klog_trace::acks::AcksGoal;
 use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::trace::Bounds;
+use klog_trace::trace::{Bounds, Elr};
 use klog_trace::{Action, BrokerView, ClientResponse, ControllerView, Envelope};
 use levelwise::Space as _;
 use levelwise::system::{Actors, System as _, Worker};
@@ -18,6 +20,7 @@ use smallvec::SmallVec;
 
 use crate::network::{self, InFlight};
 use crate::protocol::Protocol;
+use crate::recovery::RecoveryFault;
 use crate::reduce;
 use crate::state::{Budgets, State, StateExt as _, StateView};
 
@@ -32,6 +35,7 @@ pub struct System {
     space: Arc<Actors<Partition>>,
     /// Memoizes the actors' reactions.
     worker: Mutex<Worker<Partition>>,
+    former: OnceLock<Box<Self>>,
 }
 
 /// The next state and the observable output of one step.
@@ -78,7 +82,7 @@ impl System {
     fn of(protocol: Protocol, bounds: Bounds, partition: Partition, seed: u64) -> Self {
         let space = Arc::new(Actors::new(partition, seed));
         let worker = Mutex::new(space.worker());
-        Self { protocol, bounds, space, worker }
+        Self { protocol, bounds, space, worker, former: OnceLock::new() }
     }
 
     /// A handle for another thread. Both share their interned values, so a row is valid in either.
@@ -90,7 +94,14 @@ impl System {
             bounds,
             space: self.shared_space(),
             worker: Mutex::new(self.space.worker()),
+            former: OnceLock::new(),
         }
+    }
+
+    /// The same system with the recovery of metadata version 1.
+    pub fn with_former_recovery(&self) -> &Self {
+        let protocol = || self.protocol.clone().with_recovery_faults(&RecoveryFault::OF_KAFKA);
+        self.former.get_or_init(|| Box::new(Self::new(protocol(), self.bounds.clone())))
     }
 
     /// The state space, for the search engine.
@@ -106,6 +117,12 @@ impl System {
     /// A state as properties see it.
     pub fn view<'b, 'a>(&'b self, state: &'b State<'a>) -> StateView<'b, 'a> {
         self.space.system().view(state)
+    }
+
+    /// Whether a run checks this goal unasked. One copy suffices only where that is claimed.
+    pub fn checks(&self, goal: AcksGoal) -> bool {
+        let is_claimed = !self.protocol.is_kafka() && self.bounds.elr == Elr::On;
+        goal.applies_to(&self.bounds.acks) && (goal != AcksGoal::OneCopySuffices || is_claimed)
     }
 
     /// The one initial state.
@@ -203,7 +220,7 @@ pub struct Walk<'a> {
     here: State<'a>,
     /// The result of the last `try_step`.
     next: State<'a>,
-    budgets: [u32; Budgets::WORDS],
+    budgets: Budgets,
 }
 
 /// What a step of a [`Walk`] sent.
@@ -220,7 +237,7 @@ impl<'a> Walk<'a> {
     pub fn new(system: &'a System) -> Self {
         let space = system.space();
         let here = space.start();
-        let budgets = Budgets::of(&system.bounds).words();
+        let budgets = Budgets::of(&system.bounds);
         Self { space, worker: space.worker(), next: here.clone(), here, budgets }
     }
 
@@ -274,9 +291,7 @@ impl<'a> Walk<'a> {
                 flight.message().message().is_some_and(|m| reduce::is_abandoned(state, m))
             });
         }
-        for (n, word) in self.budgets.into_iter().enumerate().take(self.here.plain_words().len()) {
-            step.set_word(n, word);
-        }
+        self.budgets.with_last_known_elr(step.state.budgets().last_known_elr()).store(&mut step);
         let output = std::mem::take(&mut step.told);
         let envelope = |number: &u32| {
             let message = self.here.message_of(*number).message();

@@ -12,6 +12,7 @@ use levelwise::fingerprint::of_value;
 use levelwise::system::{Footprint, Summary};
 
 use super::Partition;
+use super::recovery::idle_in;
 use crate::network;
 use crate::node::NodeState;
 use crate::state::Budgets;
@@ -89,7 +90,7 @@ impl Partition {
         // A record goes to the brokers that run, unless the last one makes it irrelevant.
         let others = actors & controller != 0;
         let tails = if queues & publishing == publishing { RECORDS } else { 0 };
-        let words = Budget::of(action).is_some();
+        let words = Budget::of(action).is_some() || others && self.keeps_last_known_elr;
         Footprint { choice: pack(action), actors, peers, others, queues, tails, consumes, words }
     }
 
@@ -101,7 +102,10 @@ impl Partition {
                 let requests =
                     (self.bounds.reassignments > 0).then_some((&image.assignment, &image.isr));
                 let exposed = of_value(image, 0);
-                Summary { enabling: of_value(&(read, requests), 0), exposed, ..Summary::default() }
+                let waits = image.has_no_candidate().then_some(exposed);
+                let enabling = of_value(&(read, requests, waits), 0);
+                let wide = of_value(&image.assignment, 0);
+                Summary { enabling, wide, exposed, ..Summary::default() }
             }
             NodeState::Client(client) => {
                 let enabling = (client.produced < self.bounds.plain_records()).into();
@@ -114,7 +118,7 @@ impl Partition {
                 let min_isr = b.known_min_isr(self.bounds.brokers);
                 let wide = of_value(&(&b.log, &b.waiting), 0);
                 Summary {
-                    enabling: of_value(&enabling, 0),
+                    enabling: of_value(&(enabling, idle_in(&b.role)), 0),
                     narrow: u64::from(up) << 16 | epoch.map_or(0, |epoch| u64::from(epoch) + 1),
                     wide,
                     exposed: of_value(&(without_isr(b.clone()), min_isr), 0),

@@ -7,7 +7,7 @@ use klog_trace::action::Node;
 use klog_trace::progress::PROGRESS;
 use klog_trace::property::{PROPERTIES, Transition, WITNESSES};
 use klog_trace::trace::Bounds;
-use klog_trace::{Action, ClientResponse, Envelope, Ghost, Message};
+use klog_trace::{Action, ClientResponse, Envelope, Ghost, Message, ProcessState};
 use levelwise::Goal;
 use levelwise::system::{
     CanonicalForm, Component, Effect, Footprint, LocalUpdate, Start, Step, StepOutcome, Stimulus,
@@ -21,14 +21,22 @@ use crate::network::{self, InFlight, QueueItem};
 use crate::node::{Client, Event, NodeActor, NodeState, Outbox, id, node};
 use crate::producers::TwoProducers;
 use crate::protocol::Protocol;
+use crate::recovery::Recovery;
 use crate::state::{Budgets, State, StateExt as _, StateView};
 use crate::{broker, controller, symmetry};
 
 /// A partition's brokers, controller and clients under the rules of a protocol.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Partition {
     pub(crate) bounds: Bounds,
     pub(crate) actor: NodeActor,
+    pub(super) recovery: Recovery,
+    pub(super) elects_by_logs: bool,
+    /// Not where it stays empty, which saves a word in each state.
+    pub(super) keeps_last_known_elr: bool,
+    /// See [`World::always_recovers`](klog_trace::World::always_recovers).
+    pub(crate) always_recovers: bool,
     /// Whether each step canonicalizes its result.
     pub(crate) up_to_symmetry: bool,
     pub(super) memoizes_steps: bool,
@@ -105,10 +113,22 @@ impl Partition {
     pub fn new(protocol: &Protocol, bounds: &Bounds) -> Self {
         let &Bounds { brokers, min_isr, clock, .. } = bounds;
         let (rules, policy) = (protocol.rules(), bounds.policy());
-        let actor = NodeActor { rules, min_isr, policy, clock, brokers };
+        let mut actor = NodeActor { rules, min_isr, policy, clock, brokers };
+        let recovery = protocol.recovery();
+        let elects_by_logs = recovery.takes_over(&mut actor);
+        let may_leave_elr = bounds.power_losses > 0
+            || bounds.min_isr_changes > 0
+            || bounds.crashes > 0 && !recovery.crash_is_clean;
+        // Y7 takes two replicas outside the last known ELR.
+        let is_fixed = bounds.min_isr_changes == 0 && bounds.has_fixed_replicas();
+        let outside = brokers.saturating_sub(if is_fixed { min_isr } else { 1 });
         Self {
             bounds: bounds.clone(),
             actor,
+            recovery,
+            elects_by_logs,
+            keeps_last_known_elr: elects_by_logs && may_leave_elr,
+            always_recovers: elects_by_logs && outside < 2 && protocol.is_correct(),
             up_to_symmetry: false,
             memoizes_steps: brokers <= footprint::MAX_BROKERS,
         }
@@ -224,7 +244,7 @@ impl System for Partition {
 
     #[inline]
     fn words(&self) -> usize {
-        Budgets::words_in(&self.bounds)
+        Budgets::WORDS - usize::from(self.bounds.sends == 0 && !self.keeps_last_known_elr)
     }
 
     fn start(&self) -> Start<Self> {
@@ -241,7 +261,7 @@ impl System for Partition {
             Effect::Send(item @ QueueItem::Message(_)) => Some(item),
             _ => None,
         });
-        let words = Budgets::of(&self.bounds).words()[..Budgets::words_in(&self.bounds)].to_vec();
+        let words = Budgets::of(&self.bounds).words()[..self.words()].to_vec();
         Start { locals, world: Ghost::default(), words, messages: messages.collect() }
     }
 
@@ -272,6 +292,14 @@ impl System for Partition {
         };
         let me = actor as Node;
         let (mut state, mut out) = (Cow::Borrowed(local), Out::new());
+        if event == Event::Restart
+            && self.recovery.crash_is_clean
+            && let NodeState::Broker(broker) = state.to_mut()
+            && broker.life == ProcessState::Crashed
+        {
+            // Y1: it has all that it wrote, and registers as after a clean shutdown.
+            broker.life = ProcessState::Stopped;
+        }
         if self.bounds.has_two_producers() {
             let producers = TwoProducers { actor: &self.actor, batches: self.bounds.records };
             producers.on_event(me, state.to_mut(), src, event, &mut out);
@@ -308,7 +336,7 @@ impl System for Partition {
 
     #[inline]
     fn footprint(&self, action: Action) -> Option<Footprint> {
-        Some(self.footprint_of(action))
+        (action != Action::RECOVER).then(|| self.footprint_of(action))
     }
 
     #[inline]

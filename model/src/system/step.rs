@@ -169,6 +169,9 @@ impl Partition {
                 each(Action::Move { to: n });
             }
         }
+        if self.can_recover(state) {
+            each(Action::RECOVER);
+        }
         if budgets.has(Budget::MinIsrChanges) {
             let others = (1..=self.bounds.brokers).filter(|to| *to != image.min_isr);
             others.for_each(|to| each(Action::ChangeMinIsr { to }));
@@ -289,6 +292,7 @@ impl Partition {
             Action::ShutDown { broker } => self.react_controller(step, Event::ShutDown { broker }),
             Action::Move { to } => self.react_controller(step, Event::Move { to }),
             Action::ChangeMinIsr { to } => self.react_controller(step, Event::ChangeMinIsr { to }),
+            Action::RECOVER => self.recover(step),
             Action::Tick { broker } => self.react(step, broker, broker, Event::Tick),
             Action::ClockJump => self.react_brokers(step, &Event::ClockJump),
             Action::ClockSetback => self.react_brokers(step, &Event::ClockSetback),
@@ -301,6 +305,7 @@ impl Partition {
             Action::Flush { broker } => self.react(step, broker, broker, Event::Flush),
             Action::Reassign { to } => self.react_controller(step, Event::Reassign { to }),
         }
+        self.update_last_known_elr(step);
         Self::spend(step, action);
     }
 
@@ -311,11 +316,7 @@ impl Partition {
         }
         let mut budgets: Budgets = step.state.budgets();
         budgets.spend(action);
-        for (n, word) in
-            budgets.words().into_iter().enumerate().take(step.state.plain_words().len())
-        {
-            step.set_word(n, word);
-        }
+        budgets.store(step);
     }
 
     fn apply(&self, step: &mut PartitionStep<'_, '_>, broker: Node, records: u8) {
@@ -395,7 +396,7 @@ impl Partition {
         (1..=self.bounds.brokers).for_each(|n| self.react(step, n, n, event.clone()));
     }
 
-    fn react_controller(&self, step: &mut PartitionStep<'_, '_>, event: Event) {
+    pub(super) fn react_controller(&self, step: &mut PartitionStep<'_, '_>, event: Event) {
         self.react(step, CONTROLLER, CONTROLLER, event);
     }
 

@@ -1,0 +1,67 @@
+//! The election by logs as a step, and the last known ELR that the controller keeps for it.
+//!
+//! Reports and election are one step. No behaviour is lost: a replica's log stands still once it
+//! knows that nobody leads, a report counts only while its sender's session lasts, and a death that
+//! the controller has not noticed commutes with the election.
+
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::view::Role;
+use levelwise::system::Step;
+
+use super::Partition;
+use crate::node::Event;
+use crate::recovery::{self, Holding, Standing};
+use crate::state::{State, StateExt as _};
+
+impl Partition {
+    /// Y3, Y4: whether the partition waits for logs, and has all that it waits for.
+    #[inline]
+    pub(super) fn can_recover(&self, state: &State<'_>) -> bool {
+        let image = &state.controller().image;
+        let is_missing =
+            |n: &Node| !reports(state, *n) && (self.recovery.awaits)(standing(state, *n));
+        self.elects_by_logs
+            && image.has_no_candidate()
+            && !image.assigned().replicas.iter().any(is_missing)
+    }
+
+    /// Y5 to Y7.
+    pub(super) fn recover(&self, step: &mut Step<'_, '_, Self>) {
+        let state = step.before;
+        let replicas = state.controller().image.assigned().replicas.into_iter();
+        let holding = |n| Holding::of(n, standing(state, n), state.broker(n));
+        let logs: Vec<_> = replicas.filter(|n| reports(state, *n)).map(holding).collect();
+        if let Some(to) = (self.recovery.elects)(&logs).filter(|_| self.can_recover(state)) {
+            self.react_controller(step, Event::Move { to });
+        }
+    }
+
+    /// Y2, after any step.
+    #[inline]
+    pub(super) fn update_last_known_elr(&self, step: &mut Step<'_, '_, Self>) {
+        let at = CONTROLLER.into();
+        if self.keeps_last_known_elr && step.before.local_number(at) != step.state.local_number(at)
+        {
+            let (before, after) = (&step.before.controller().image, &step.state.controller().image);
+            let words = step.state.budgets();
+            let known =
+                recovery::last_known_elr(words.last_known_elr().nodes(), before, after).collect();
+            words.with_last_known_elr(known).store(step);
+        }
+    }
+}
+
+fn standing(state: &State<'_>, replica: Node) -> Standing {
+    Standing::of(replica, &state.controller().image, state.budgets().last_known_elr())
+}
+
+/// Whether the broker is active, and knows that nobody leads in this epoch.
+fn reports(state: &State<'_>, n: Node) -> bool {
+    let image = &state.controller().image;
+    image.is_active(n) && idle_in(&state.broker(n).role) == Some(image.leader_epoch)
+}
+
+/// The epoch in which a broker follows nobody.
+pub(super) fn idle_in(role: &Role) -> Option<u8> {
+    if let Role::Follower { epoch, leader: None, .. } = role { Some(*epoch) } else { None }
+}

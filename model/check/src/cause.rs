@@ -30,7 +30,7 @@ impl Cause {
         Some(match loss.acks {
             Acks::None if !loss.readable => Self::Acks0,
             Acks::Leader if !loss.readable => Self::Acks1,
-            _ if view.ghost.lost_too_much() && fate.copies.iter().all(lost_power) => {
+            _ if view.ghost.outside_claim() && fate.copies.iter().all(lost_power) => {
                 Self::EveryCopyLostPower
             }
             _ if view.ghost.lost_too_much() => Self::MinIsrCopiesLostPower,
@@ -120,7 +120,7 @@ pub fn needed(system: &System, harms: &dyn Fn(&System) -> bool) -> Protocol {
     if harms(&Protocol::klog()) {
         return Protocol::klog();
     }
-    let mut needed = Protocol { name: "klog".into(), ..system.protocol.clone() };
+    let mut needed = system.protocol.based_on_klog();
     let mut faults = needed.faults.clone();
     // Gaps go first, so that they are not blamed for what happens without them too.
     faults.sort_by_key(|fault| gap(*fault).is_none());

@@ -7,6 +7,7 @@ pub mod arguments;
 use klog_model::cases::{Coverage, cases};
 use klog_model::fault::{Detection, Fault};
 use klog_model::protocol::{KAFKA, LADDER, Protocol};
+use klog_model::recovery::RecoveryFault;
 use klog_model::rules::Rules;
 use klog_model::scenario::{self, Scenario, Suite};
 use klog_show::predicate::{any_of, suggestions};
@@ -84,9 +85,24 @@ pub fn fault(typed: &str) -> Result<Fault, String> {
     let name = |fault: &Fault| fault.info().name;
     let name = match only("fault", typed, reported(typed).iter().map(name).collect())? {
         Some(name) => name,
-        None => pick("fault", typed, Fault::ALL.iter().map(name), "faults")?,
+        None => {
+            let of_recovery = RecoveryFault::ALL.iter().map(|it| it.info().name);
+            pick("fault", typed, Fault::ALL.iter().map(name).chain(of_recovery), "faults")?
+        }
     };
-    Ok(Fault::by_name(name).expect("a known name"))
+    Fault::by_name(name)
+        .ok_or_else(|| format!("`{name}` cannot be used here; try `check run --fault {name}`"))
+}
+
+/// The source and the sentence of a fault of either kind, by its exact name.
+pub fn described(fault: &str) -> Option<(&'static str, &'static str)> {
+    let of_rules = Fault::by_name(fault).map(|it| (it.info().report, it.info().sentence));
+    of_rules.or(RecoveryFault::by_name(fault).map(|it| (it.info().report, it.info().sentence)))
+}
+
+/// A fault of the recovery, by its name.
+pub fn recovery_fault(typed: &str) -> Option<RecoveryFault> {
+    RecoveryFault::by_name(spelled(typed, RecoveryFault::ALL.iter().map(|it| it.info().name))?)
 }
 
 /// A scenario, by its name or by the report of a fault that it catches.
@@ -169,6 +185,9 @@ pub fn protocol(typed: &str) -> Result<Protocol, String> {
 }
 
 pub fn with_fault(mut protocol: Protocol, typed: &str) -> Result<Protocol, String> {
+    if let Some(fault) = recovery_fault(typed) {
+        return Ok(protocol.with_recovery_faults(&[fault]));
+    }
     let fault = fault(typed)?;
     if !protocol.faults.contains(&fault) {
         protocol.faults.push(fault);

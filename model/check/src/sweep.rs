@@ -49,11 +49,20 @@ impl Sweep {
     /// fault of a changed rule.
     pub fn scenarios(&self) -> Vec<Scenario> {
         let catching = self.catching();
+        let of_recovery = self.protocol.recovery_faults();
+        let is_for_recovery = |scenario: &Scenario| {
+            !self.protocol.is_kafka()
+                && of_recovery.iter().any(|it| it.info().scenario == scenario.name)
+        };
         let mut scenarios = scenario::scenarios();
         scenarios.retain(|it| {
-            it.suite == scenario::Suite::Ci || catching.iter().any(|run| run.scenario == it.name)
+            it.suite == scenario::Suite::Ci
+                || is_for_recovery(it)
+                || catching.iter().any(|run| run.scenario == it.name)
         });
-        scenarios.sort_by_key(|it| (it.name != DEFAULT_SCENARIO, size(it.name, "klog")));
+        scenarios.sort_by_key(|it| {
+            (it.name != DEFAULT_SCENARIO, !is_for_recovery(it), size(it.name, "klog"))
+        });
         scenarios
     }
 
@@ -150,7 +159,9 @@ impl Sweep {
         let goal = self.only.unwrap_or(CommittedSurvives.id());
         // Some scenarios lose a record under any rules.
         let is_usual = run.loss().is_some_and(|row| row.id == goal) && new_loss(run).is_none();
-        cannot_go_on || hits(run, goal) && !is_usual
+        let gives_up = !self.protocol.recovery_faults().is_empty()
+            && hits(run, AcksGoal::OneCopySuffices.id());
+        cannot_go_on || gives_up || hits(run, goal) && !is_usual
     }
 }
 

@@ -4,13 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use klog_model::fault::Fault;
 use klog_model::protocol::Protocol;
 use klog_model::report::{Outcome, Report, Row, RunBounds};
 use klog_model::system::System;
 use klog_model::text::{self, counted};
 use klog_trace::Acks;
-use klog_trace::acks::{AcksGoal, Loss, weak_acks};
+use klog_trace::acks::{AcksGoal, Loss, given_up, weak_acks};
 use klog_trace::progress::PROGRESS;
 use klog_trace::property::Property::CommittedSurvives;
 use klog_trace::property::{Kind, Property};
@@ -100,6 +99,9 @@ fn meaning(run: &Report, row: &Row) -> String {
     if row.id == CommittedSurvives.id() {
         return ": a committed record is lost".into();
     }
+    if row.id == AcksGoal::OneCopySuffices.id() {
+        return ": a committed record is given up, although a copy survived".into();
+    }
     let reason = || {
         let view = ending(&system(run)?, row.path.as_ref()?).0;
         Some(format!(": {}", Property::by_id(row.id)?.check(&view)?))
@@ -113,6 +115,9 @@ fn meaning(run: &Report, row: &Row) -> String {
 fn culprits(run: &Report, row: &Row) -> Vec<String> {
     let (Some(system), Some(path)) = (system(run), &row.path) else { return Vec::new() };
     match (Property::by_id(row.id), row.result) {
+        _ if row.id == AcksGoal::OneCopySuffices.id() => {
+            needed(&system, &|it| given_up(&ending(it, path).0).is_some()).fault_names()
+        }
         (Some(property), _) => {
             needed(&system, &|it| property.check(&ending(it, path).0).is_some()).fault_names()
         }
@@ -153,10 +158,10 @@ fn blame(culprits: &[String]) -> Vec<String> {
 
 /// A fault with its source and what it does, or an own rule beside the correct one.
 fn describe(name: &str) -> String {
-    if let Some(info) = Fault::by_name(name).map(Fault::info) {
-        let source = info.report.split(" (").next().filter(|source| *source != "derived");
+    if let Some((report, sentence)) = names::described(name) {
+        let source = report.split(" (").next().filter(|source| *source != "derived");
         let source = source.map(|source| format!(" ({source})")).unwrap_or_default();
-        return format!("the fault {name}{source}: {}.", info.sentence);
+        return format!("the fault {name}{source}: {sentence}.");
     }
     let line = names::line_of(name).unwrap_or(name);
     match line.split_once(':').and_then(|(rule, _)| Form::of(rule)) {

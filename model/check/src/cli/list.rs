@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use klog_model::fault::{Detection, Fault};
 use klog_model::protocol::{LADDER, Protocol};
+use klog_model::recovery::RecoveryFault;
 use klog_model::rules::Rules;
 use klog_model::scenario::{self, Scenario, Suite};
 use klog_model::{cases, text};
@@ -20,7 +21,10 @@ use crate::rule::forms::{Form, ONLY_IN_RUST};
 pub fn list(command: &List) -> CommandResult {
     let entries = match command.topic {
         Topic::Protocols => protocols(),
-        Topic::Faults => Fault::ALL.iter().copied().map(fault).collect(),
+        Topic::Faults => {
+            let of_recovery = RecoveryFault::ALL.iter().copied().map(recovery_fault);
+            Fault::ALL.iter().copied().map(fault).chain(of_recovery).collect()
+        }
         Topic::Rules => (0..Rules::NAMES.len()).map(rule).collect(),
         Topic::Properties => properties(),
         Topic::Actions => actions(),
@@ -64,7 +68,9 @@ impl Entry {
 
 /// Each protocol by how its faults differ from those of the next newer one.
 fn protocols() -> Vec<Entry> {
-    let faults = |name| Protocol::by_name(name).expect("a protocol of the ladder").fault_names();
+    let faults = |name| {
+        Protocol::by_name(name).expect("a protocol of the ladder").based_on_klog().fault_names()
+    };
     let difference = |one, other| {
         let (mut one, other) = (faults(one), faults(other));
         one.retain(|fault| !other.contains(fault));
@@ -92,6 +98,18 @@ fn fault(fault: Fault) -> Entry {
             format!("{property} in {scenario}, {steps} steps, together with {other}")
         }
         Detection::Never(scenarios, why) => format!("nothing in {}: {why}", scenarios.join(", ")),
+    };
+    Entry::new(info.name, info.sentence)
+        .with("rule", info.rule)
+        .with("source", info.report)
+        .with("caught by", &caught)
+}
+
+fn recovery_fault(fault: RecoveryFault) -> Entry {
+    let info = fault.info();
+    let caught = match info.steps {
+        Some(steps) => format!("one-copy-suffices in {}, {steps} steps", info.scenario),
+        None => format!("nothing in {}: the election by logs makes up for it", info.scenario),
     };
     Entry::new(info.name, info.sentence)
         .with("rule", info.rule)
@@ -127,7 +145,8 @@ fn properties() -> Vec<Entry> {
     });
     let progress = PROGRESS.iter().map(|&(progress, id, description)| {
         let claim = "within the claim, while a member of the ISR or ELR is running, or was shut \
-                     down cleanly, in its registered broker epoch";
+                     down cleanly, in its registered broker epoch; under klog always, unless two \
+                     replicas can be outside an ISR that commits";
         let settles = matches!(progress, Progress::CanSettle | Progress::NoFairLivelock);
         let actions = match progress.requirement() {
             Requirement::Possible => "reachable by",

@@ -108,11 +108,13 @@ impl Path {
 
     /// The gaps of docs/findings.md that this loss needs or, if none, the other faults.
     pub(super) fn causes(&self, system: &System) -> Vec<&'static str> {
-        let needed = needed(system, &|it| replay(it, &self.actions).is_some()).faults;
-        let mut gaps: Vec<_> = needed.iter().copied().filter_map(gap).collect();
+        let needed = needed(system, &|it| replay(it, &self.actions).is_some());
+        let mut gaps: Vec<_> = needed.faults.iter().copied().filter_map(gap).collect();
         gaps.sort_unstable();
         gaps.dedup();
-        if gaps.is_empty() { needed.iter().map(|it| it.info().name).collect() } else { gaps }
+        let of_recovery = needed.recovery_faults().into_iter().map(|it| it.info().name);
+        let others = needed.faults.iter().map(|it| it.info().name).chain(of_recovery);
+        if gaps.is_empty() { others.collect() } else { gaps }
     }
 }
 

@@ -3,6 +3,7 @@
 use klog_model::fault::Fault;
 use klog_model::protocol::Protocol;
 use klog_model::record::split_enabled;
+use klog_model::recovery::RecoveryFault;
 use klog_model::system::System;
 use klog_show::harm::Harm;
 use klog_show::history::History;
@@ -29,6 +30,7 @@ pub struct Culprits {
     /// The user's own rules.
     pub lines: Vec<String>,
     pub faults: Vec<Fault>,
+    pub of_recovery: Vec<RecoveryFault>,
     /// Faults that merely let one of the steps happen, such as a restart before the fencing, or
     /// that let a high watermark pass a divergence which is there without them.
     pub enablers: Vec<Fault>,
@@ -65,8 +67,9 @@ impl Blame {
     /// In a few words: the faults and own rules, or what the guarantee leaves out.
     pub fn name(&self) -> String {
         match self {
-            Self::Rules(Culprits { lines, faults, .. }) => {
+            Self::Rules(Culprits { lines, faults, of_recovery, .. }) => {
                 let faults = faults.iter().map(|fault| fault.info().name);
+                let faults = faults.chain(of_recovery.iter().map(|fault| fault.info().name));
                 lines.iter().map(String::as_str).chain(faults).collect::<Vec<_>>().join(", ")
             }
             Self::Beyond(cause) => cause.name().to_owned(),
@@ -105,6 +108,13 @@ impl Culprits {
         let mut first = Protocol { faults: faults.clone(), ..protocol.clone() };
         first.own.truncate(1);
         first.faults.truncate(1 - first.own.len());
-        Self { lines, faults, enablers, rules: first.replaced_rules(), under_klog: None }
+        Self {
+            lines,
+            faults,
+            of_recovery: protocol.recovery_faults(),
+            enablers,
+            rules: first.replaced_rules(),
+            under_klog: None,
+        }
     }
 }

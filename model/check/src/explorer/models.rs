@@ -7,6 +7,7 @@ use klog_model::fault::Fault;
 use klog_model::network;
 use klog_model::protocol::{LADDER, Protocol};
 use klog_model::record::{Purpose, record, start_of, step_of};
+use klog_model::recovery::RecoveryFault;
 use klog_model::scenario::scenarios;
 use klog_model::system::System;
 use klog_trace::trace::{Bounds, Header, Start};
@@ -138,6 +139,11 @@ impl Models {
             let info = fault.info();
             item(&format!("klog+{}", info.name), info.sentence)
         }));
+        rules.extend(
+            RecoveryFault::ALL
+                .iter()
+                .map(|fault| item(&format!("klog+{}", fault.info().name), fault.info().sentence)),
+        );
         let scenarios = all.iter().map(|s| item(s.name, s.sentence)).collect();
         let (imports, opened) = (Mutex::default(), NavigatorCache::default());
         Self { scenarios, bounds, rules, stories: all_stories, imports, opened }
@@ -220,15 +226,16 @@ pub fn protocol_spec(protocol: &Protocol) -> String {
 }
 
 /// The protocol that a trace was recorded under, in the same notation.
-fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
+pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
     let header = &trace.header;
     let added = header.faults.iter().map(|name| format!("+{name}"));
     // The protocol may have gained faults since the recording; the header is authoritative.
     let version = names::protocol(&header.protocol)?;
     let is_subset = version.fault_names().iter().all(|name| header.faults.contains(name));
+    let inherited = [version.recovery_faults(), Protocol::klog_for(trace).recovery_faults()];
     let base = if is_subset { version } else { Protocol::klog() };
     let text: String = std::iter::once(base.name).chain(added).collect();
-    Ok(protocol_spec(&names::protocol(&text)?))
+    Ok(protocol_spec(&names::protocol(&text)?.with_recovery_faults(&inherited.concat())))
 }
 
 /// A navigator with the trace's protocol and bounds. Fails if the protocol is unknown.

@@ -89,10 +89,10 @@ const CONDITIONS: [fn(&StockModel, &StockState) -> bool; 32] = conditions!(
 const _: () = assert!(PROPERTIES.len() + AcksGoal::ALL.len() <= CONDITIONS.len());
 
 impl StockModel {
-    /// The invariants of acks=1 and acks=0 that apply to this scenario's producers.
+    /// The invariants of each `acks` that apply to this scenario's producers.
     fn acks_invariants(&self) -> impl Iterator<Item = AcksGoal> {
         let all = AcksGoal::ALL.iter().copied();
-        all.filter(|goal| goal.kind() == Kind::Always && goal.applies_to(&self.0.bounds.acks))
+        all.filter(|goal| goal.kind() == Kind::Always && self.0.checks(*goal))
     }
 
     /// The ids of the invariants that `check run` checks.

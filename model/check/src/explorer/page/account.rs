@@ -104,9 +104,12 @@ fn other_loss(page: &PageState, scene: &Scene, harm: Harm) -> Markup {
 fn why(blame: &Blame) -> Markup {
     html! {
         @match blame {
-            Blame::Rules(Culprits { lines, faults, enablers, .. }) => {
+            Blame::Rules(Culprits { lines, faults, of_recovery, enablers, .. }) => {
                 @for line in lines { "Your rule " code { (line) } ". " }
                 @for fault in faults.iter().map(|fault| fault.info()) {
+                    (sentence(fault.sentence)) " " span.quiet { "(" (fault.name) ") " }
+                }
+                @for fault in of_recovery.iter().map(|fault| fault.info()) {
                     (sentence(fault.sentence)) " " span.quiet { "(" (fault.name) ") " }
                 }
                 @for (number, fault) in enablers.iter().map(|fault| fault.info()).enumerate() {
@@ -159,6 +162,9 @@ fn correct_rules(page: &PageState, harm: Harm, culprits: &Culprits) -> Markup {
             "Truncation by leader epoch (KIP-101): a follower keeps its log ("
             code { "cut_on_following: leo" } "), and truncates only where its epochs diverge from "
             "the leader's. "
+        } @else if culprits.rules.is_empty() {
+            "klog's recovery: a broker that has only crashed stays eligible, and otherwise the "
+            "controller waits for every replica's log, and elects by them. "
         } @else {
             "The correct rule for "
             @for (number, rule) in culprits.rules.iter().enumerate() {

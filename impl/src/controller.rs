@@ -2,13 +2,16 @@
 //!
 //! Like the replica it is a pure step function, without clock, file or socket. It keeps no metadata
 //! log: each change is published as the resulting image, and the partition epoch counts the change
-//! records (K1). It cannot see whether a broker lost data, and relies on the clean shutdown marker
-//! that the broker reports when it registers (B1, B2).
+//! records (K1). It cannot see whether a broker lost data, and relies on what the broker says
+//! when it registers (B1, B2). If all may have, `controller/recovery.rs` elects by their logs.
 
 mod reassignment;
+mod recovery;
 mod registry;
 
 pub use reassignment::{Reassignment, ReassignmentError};
+pub(crate) use recovery::Awaited;
+pub use recovery::{LogReport, RecoveryInput};
 
 use crate::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerImage, BrokerState, MetadataImage,
@@ -17,6 +20,7 @@ use crate::replica::io::{
 use crate::replica::isr::effective_min_isr;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, PartitionEpoch};
 use reassignment::Placement;
+use recovery::Recovery;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -125,6 +129,9 @@ pub struct Controller {
     /// The time of each unfenced broker's last heartbeat.
     sessions: BTreeMap<BrokerId, i64>,
     last_epoch: BrokerEpoch,
+    /// `None` under Kafka's rules, which klog has at metadata version 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    recovery: Option<Recovery>,
 }
 
 /// How an incarnation ended (D3).
@@ -145,6 +152,8 @@ enum Election {
     Online,
     /// Elect this broker, which the caller has checked.
     To(BrokerId),
+    /// Elect this broker, although it may lack committed records (Y8).
+    Anyway(BrokerId),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -190,6 +199,7 @@ impl Controller {
             brokers,
             sessions,
             last_epoch,
+            recovery: None,
         }
     }
 
@@ -212,6 +222,7 @@ impl Controller {
         let before = (self.partition.clone(), self.brokers.clone());
         let mut responses = Vec::new();
         self.dispatch(input, &mut responses);
+        self.update_recovery();
         self.assert_invariants();
         // A broker must learn its new epoch before the metadata that names it. All other responses
         // follow the metadata update.
@@ -466,13 +477,14 @@ impl Controller {
         let elected = match election {
             Election::Keep => old.map_or(ElectionResult::NoLeader, ElectionResult::Clean),
             Election::To(broker) => ElectionResult::Clean(broker),
+            Election::Anyway(broker) => ElectionResult::Unclean(broker),
             Election::Online => self.elect(&isr, &elr),
         };
         let leader = match elected {
             ElectionResult::NoLeader => None,
             ElectionResult::Clean(leader) => {
                 if !isr.contains(&leader) {
-                    // O4: elected out of the ELR.
+                    // O4: elected out of the ELR, or by its log.
                     isr = BTreeSet::from([leader]);
                     elr.remove(&leader);
                     if isr.len() >= self.min_isr() {
@@ -485,6 +497,7 @@ impl Controller {
                 // O5: no other replica is known to match this leader's log.
                 isr = BTreeSet::from([leader]);
                 elr.clear();
+                self.forget_members();
                 Some(leader)
             }
         };
@@ -527,8 +540,8 @@ impl Controller {
     }
 
     /// O1, O2: the current leader if it is eligible, else the first eligible replica. If ISR and
-    /// ELR are both empty, the last known leader. Failing that, the first active replica, if
-    /// unclean elections are allowed (O6).
+    /// ELR are both empty, the last known leader, unless logs decide. Failing that, the first active
+    /// replica, if unclean elections are allowed (O6).
     fn elect(&self, isr: &BTreeSet<BrokerId>, elr: &BTreeSet<BrokerId>) -> ElectionResult {
         let current = &self.partition;
         let candidates = if isr.is_empty() { elr } else { isr };
@@ -538,7 +551,7 @@ impl Controller {
         if let Some(leader) = present.or_else(|| current.replicas.iter().copied().find(may_lead)) {
             return ElectionResult::Clean(leader);
         }
-        let no_candidates = self.elr == Elr::On && candidates.is_empty();
+        let no_candidates = self.elr == Elr::On && candidates.is_empty() && !self.waits_for_logs();
         let last_known = current.last_leader.filter(|id| no_candidates && is_active(id));
         let any = || match self.unclean {
             UncleanElection::Allowed => current.replicas.iter().copied().find(is_active),

@@ -591,6 +591,8 @@ rows! {
 
     "elect-inactive-last-leader" "controller.rs"
         "no_candidates && is_active(id)" => "no_candidates && ($on || is_active(id))";
+    "elect-inactive-last-leader" "controller.rs"
+        "!self.waits_for_logs()" => "true";
 
     "elr-kept-on-min-isr-change" "controller.rs"
         "self.partition.elr.clear();" => "if !$on { $was }";

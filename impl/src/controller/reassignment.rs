@@ -84,6 +84,7 @@ impl Controller {
             None => self.placement().reverted(&mut isr)?,
         };
         self.apply_record(placement, isr, None, Election::Online);
+        self.update_recovery();
         self.assert_invariants();
         if self.partition.partition_epoch != version {
             effects.push(ControllerEffect::Metadata(self.image()));

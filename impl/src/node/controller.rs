@@ -3,7 +3,7 @@
 use super::shell::{self, alter_partition_error, read_request};
 use super::{NodeError, Outgoing, Peer};
 use crate::controller::{
-    Controller, ControllerEffect, ControllerInput, MoveOutcome, ReassignmentError,
+    Controller, ControllerEffect, ControllerInput, MoveOutcome, ReassignmentError, RecoveryInput,
 };
 use crate::replica::io::{AlterPartitionRequest, AlterPartitionResponse, MetadataImage};
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode, PartitionEpoch};
@@ -90,6 +90,11 @@ impl ControllerNode {
             return Err(ReassignmentError::NotController);
         }
         result
+    }
+
+    /// See [`Controller::recover`].
+    pub fn recover(&mut self, input: RecoveryInput, out: &mut Vec<ControllerOutput>) {
+        self.commit(|controller, effects| _ = controller.recover(input, effects), out);
     }
 
     /// Handles a broker's request frame. Appends the resulting metadata updates to `out`, then the

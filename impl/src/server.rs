@@ -55,6 +55,7 @@ pub mod metadata;
 mod metrics;
 mod ports;
 mod process;
+mod recovery;
 mod requester;
 mod responses;
 mod session;

@@ -12,13 +12,13 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fmt, io};
 
-use crate::controller::{Controller, ControllerEffect, ControllerInput};
+use crate::controller::{Controller, ControllerEffect, ControllerInput, RecoveryInput};
 use crate::replica::Replica;
 use crate::replica::io::{Effect, Input, RequestId};
 use crate::types::{BrokerId, Offset};
 use crate::wire::TopicId;
 pub use event::Event;
-use event::{Compactable, Compacted, Reassigned};
+use event::{Compactable, Compacted, Reassigned, Recovering};
 use file::LogFile;
 pub use file::{End, end_log, file_name, replace_disk};
 use line::{
@@ -223,6 +223,23 @@ impl Watch<'_> {
     /// The command at this index created the partition in a compacted topic, or made its topic one.
     pub fn compactable(self, index: u64) {
         self.record(Event::Compactable(Compactable { of: self.partition, index }));
+    }
+
+    /// From the command at this index on, the partition recovers by its replicas' logs.
+    pub fn recovers_by_logs(self, index: u64) {
+        self.record(Event::RecoversByLogs((self.partition, index)));
+    }
+
+    /// The command at this index brought a report or an operator's election that counted.
+    pub fn recovering(
+        self,
+        index: u64,
+        input: &RecoveryInput,
+        effects: &[ControllerEffect],
+        after: &Controller,
+    ) {
+        let (took, did, shows) = (input.clone(), effects.to_vec(), ControllerState::of(after));
+        self.record(Event::Recovering(Recovering { of: self.partition, index, took, did, shows }));
     }
 
     /// The command at this index deleted the partition.

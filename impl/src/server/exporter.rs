@@ -15,7 +15,7 @@ use prometheus_client::registry::Registry;
 use super::metadata::Metadata;
 use super::shared::Shared;
 use super::steps::parts::Report;
-use crate::controller::Controller;
+use crate::controller::{Awaited, Controller};
 use crate::replica::io::BrokerState;
 use crate::replica::isr::effective_min_isr;
 
@@ -60,6 +60,7 @@ fn text(shared: &Shared, reports: &[Report]) -> String {
         all.register(name, help, ConstGauge::new(value as i64));
     }
     of_partitions(reports, all);
+    of_waiting(shared, all);
     let mut text = String::new();
     prometheus_client::encoding::text::encode(&mut text, &top).expect("a string takes it");
     text
@@ -113,6 +114,26 @@ fn of_cluster(shared: &Shared, metadata: &Metadata, reports: &[Report]) -> [Read
             shared.is_leaving.load(Ordering::SeqCst).into(),
         ),
     ]
+}
+
+/// At the active controller, as `offline_partitions` is.
+fn of_waiting(shared: &Shared, all: &mut Registry) {
+    let (metadata, is_active) = (shared.metadata(), shared.quorum.heard().is_some());
+    let family = Family::<[(&str, String); 1], Gauge>::default();
+    let partitions = metadata.topics().flat_map(|topic| &topic.partitions).filter(|_| is_active);
+    let waiting_for = |whom: String| family.get_or_create_owned(&[("for", whom)]);
+    let operator = waiting_for("operator".to_owned());
+    for awaited in partitions.filter_map(Controller::awaited) {
+        match awaited {
+            Awaited::AnyOf(ids) | Awaited::AllOf(ids) => {
+                for id in ids {
+                    waiting_for(id.to_string()).inc();
+                }
+            }
+            Awaited::Operator => _ = operator.inc(),
+        }
+    }
+    all.register("waiting_partitions", "Those without a leader, by whom they wait for", family);
 }
 
 fn of_partitions(reports: &[Report], all: &mut Registry) {

@@ -435,15 +435,18 @@ impl Metadata {
         input: &ControllerInput,
         witness: Option<&Witness>,
     ) -> Option<ControllerEffect> {
-        let topic = Arc::make_mut(self.topics.get_mut(&id.0)?);
-        let controller = topic.partitions.get_mut(usize::try_from(id.1).ok()?)?;
+        let (index, controller) = (self.index, self.controller(id)?);
         let (mut effects, eligible) = (Vec::new(), eligible(controller));
         controller.step(input.clone(), &mut effects);
         if let Some(witness) = witness {
-            witness.of(id).decided(self.index, input, &effects, controller);
+            witness.of(id).decided(index, input, &effects, controller);
         }
         self.note_election(id, &eligible);
         effects.pop()
+    }
+
+    fn controller(&mut self, (topic, index): PartitionId) -> Option<&mut Controller> {
+        Arc::make_mut(self.topics.get_mut(&topic)?).partitions.get_mut(usize::try_from(index).ok()?)
     }
 
     /// After a change of a partition that had these eligible replicas.
@@ -490,6 +493,7 @@ impl Metadata {
         let highest_earlier_producer = self.producer_id(self.last_deletion);
         let topic = Topic { id, name, config, partitions, highest_earlier_producer };
         self.topics.insert(id, Arc::new(topic));
+        self.recover_by_logs(self.topics[&id].partition_ids(), witness);
         Ok(Reply::Created(id))
     }
 
@@ -532,6 +536,7 @@ impl Metadata {
             }
             self.names.insert(topic.name.clone(), id);
             self.topics.insert(id, Arc::new(topic));
+            self.recover_by_logs(self.topics[&id].partition_ids(), None);
         }
         self.legacy = Arc::new(legacy);
         Ok(())
@@ -551,6 +556,7 @@ impl Metadata {
         }
         let added = self.new_partitions((id, count as i32), placement, config, witness)?;
         self.existing(id)?.partitions.extend(added);
+        self.recover_by_logs(self.topics[&id].partition_ids().skip(count), witness);
         Ok(())
     }
 

@@ -16,7 +16,7 @@ use super::settings::Settings;
 use super::shared::{Inbox, Mail, Shared};
 use super::steps::hosted::Hosted;
 use super::worker::{Common, Storage, Worker, drop_logs};
-use super::{adoption, session};
+use super::{adoption, recovery, session};
 use crate::data::acknowledged::Acknowledged;
 use crate::data::intact::Intact;
 use crate::data::layout::{Identity, TopicPartition};
@@ -111,6 +111,7 @@ impl Process {
         }
         shared.spawn("proposer", session::propose(shared.clone(), proposed))?;
         shared.spawn("heartbeat", session::keep(shared.clone(), epoch))?;
+        shared.spawn("recovery", recovery::run(shared.clone()))?;
         ports.serve(shared)?;
         session::await_active(shared, epoch).await?;
         Ok(Self { shared: shared.clone(), epoch, storage, acknowledged, ports: ports.clone() })

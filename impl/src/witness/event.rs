@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::PartitionId;
 use super::line::{ControllerState, Decision, Header, Line};
-use crate::controller::{ControllerEffect, Reassignment};
+use crate::controller::{ControllerEffect, Reassignment, RecoveryInput};
 use crate::types::{BrokerId, Offset};
 
 /// The `version` that a broker writes.
@@ -28,6 +28,10 @@ pub fn header(broker: BrokerId, incarnation: u32) -> Header {
 pub enum Event {
     /// The controller has accepted a reassignment, or its cancellation.
     Reassigned(Reassigned),
+    /// From this index of the metadata log on, the partition recovers by its replicas' logs.
+    RecoversByLogs((PartitionId, u64)),
+    /// The controller has accepted a replica's report of its log, or an operator's election.
+    Recovering(Recovering),
     /// The partition's topic is compacted from now on.
     Compactable(Compactable),
     /// The replica is about to replace the front of its log by what its cleaner has left of it.
@@ -56,6 +60,19 @@ pub struct Reassigned {
     pub in_progress: Reassignment,
 }
 
+/// See [`Event::Recovering`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Recovering {
+    pub of: PartitionId,
+    pub index: u64,
+    pub took: RecoveryInput,
+    pub did: Vec<ControllerEffect>,
+    pub shows: ControllerState,
+}
+
 /// See [`Event::Compactable`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -82,6 +99,8 @@ impl Event {
     pub fn partition(&self) -> Option<PartitionId> {
         match self {
             Self::Reassigned(Reassigned { of, .. })
+            | Self::RecoversByLogs((of, _))
+            | Self::Recovering(Recovering { of, .. })
             | Self::Compactable(Compactable { of, .. })
             | Self::Compacted(Compacted { of, .. })
             | Self::Removed(of) => Some(*of),
@@ -94,6 +113,8 @@ impl Event {
     pub fn index(&self) -> Option<u64> {
         match self {
             Self::Reassigned(Reassigned { index, .. })
+            | Self::RecoversByLogs((_, index))
+            | Self::Recovering(Recovering { index, .. })
             | Self::Compactable(Compactable { index, .. })
             | Self::Line(
                 Line::Created { index, .. }
@@ -125,6 +146,8 @@ impl<'de> Visitor<'de> for ByKind {
         let (kind, content) = event.variant::<String>()?;
         match kind.as_str() {
             "reassigned" => content.newtype_variant().map(Event::Reassigned),
+            "recovers-by-logs" => content.newtype_variant().map(Event::RecoversByLogs),
+            "recovering" => content.newtype_variant().map(Event::Recovering),
             "compactable" => content.newtype_variant().map(Event::Compactable),
             "compacted" => content.newtype_variant().map(Event::Compacted),
             "removed" => content.newtype_variant().map(Event::Removed),

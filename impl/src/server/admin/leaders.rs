@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::{Changes, Outcome, broker_ids, named, status};
-use crate::controller::{MoveOutcome, Reassignment};
-use crate::server::metadata::{Command, Metadata, Reply, refuse};
+use crate::controller::{MoveOutcome, Reassignment, RecoveryInput};
+use crate::server::metadata::{Command, CommandV2, Metadata, Reply, refuse};
 use crate::server::requester::Requester;
 use crate::server::shared::Shared;
 use crate::types::ErrorCode;
-use crate::wire::{self};
+use crate::wire;
+use crate::witness::PartitionId;
 
 pub async fn elect_leaders(
     shared: &Shared,
@@ -68,12 +69,22 @@ async fn elect(
             ),
         },
         (1, Some(_)) => refuse(ErrorCode::ElectionNotNeeded, "it has a leader"),
-        (1, None) => refuse(
-            ErrorCode::EligibleLeadersNotAvailable,
-            "klog holds no unclean election on request; with unclean.leader.election.enable=true \
-             it holds one when a replica starts",
-        ),
+        (1, None) => elect_anyway(changes, partition).await,
         _ => refuse(ErrorCode::InvalidRequest, "an election is preferred (0) or unclean (1)"),
+    }
+}
+
+/// Y8.
+async fn elect_anyway(changes: &Changes<'_>, id: PartitionId) -> Outcome<()> {
+    changes.shared.propose(&CommandV2::Recover(vec![(id, RecoveryInput::ElectAnyway)])).await?;
+    let metadata = changes.shared.metadata();
+    match metadata.topic(id.0).and_then(|topic| topic.partition(id.1)?.partition().leader) {
+        Some(_) => Ok(()),
+        None => refuse(
+            ErrorCode::EligibleLeadersNotAvailable,
+            "no running replica has reported a log; start one, or reassign the partition to a \
+             running broker",
+        ),
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{FENCED, Metadata, Refusal, Reply, refuse};
+use crate::controller::RecoveryInput;
 use crate::server::settings::Endpoint;
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode};
 use crate::witness::{PartitionId, Witness};
@@ -26,6 +27,8 @@ pub enum CommandV2 {
     },
     /// Forgets a fenced broker without replicas, so that nothing is placed on it.
     Unregister { broker: BrokerId },
+    /// Y4, Y8. It names each partition once, and skips the inputs that no longer count.
+    Recover(Vec<(PartitionId, RecoveryInput)>),
 }
 
 impl Metadata {
@@ -35,7 +38,17 @@ impl Metadata {
         witness: Option<&Witness>,
     ) -> Result<Reply, Refusal> {
         match command {
-            CommandV2::Begin => self.version = self.version.max(2),
+            CommandV2::Begin if self.version < 2 => {
+                self.version = 2;
+                let all: Vec<_> = self.topics().flat_map(|topic| topic.partition_ids()).collect();
+                self.recover_by_logs(all, witness);
+            }
+            CommandV2::Begin => {}
+            CommandV2::Recover(inputs) => {
+                for (id, input) in inputs {
+                    self.recover(id, &input, witness);
+                }
+            }
             CommandV2::Register { broker, incarnation, listeners, clean_shutdown, not_intact } => {
                 let advertised = (incarnation, listeners);
                 return self.register(broker, advertised, clean_shutdown, &not_intact, witness);
@@ -43,6 +56,29 @@ impl Metadata {
             CommandV2::Unregister { broker } => self.unregister(broker)?,
         }
         Ok(Reply::Done)
+    }
+
+    /// Y3 holds for these partitions from now on, if the cluster is at version 2.
+    pub(super) fn recover_by_logs(
+        &mut self,
+        ids: impl IntoIterator<Item = PartitionId>,
+        witness: Option<&Witness>,
+    ) {
+        let (index, version) = (self.index, self.version);
+        for id in ids.into_iter().filter(|_| version >= 2) {
+            let controller = self.controller(id).expect("it exists");
+            *controller = controller.clone().with_recovery_by_logs();
+            witness.iter().for_each(|witness| witness.of(id).recovers_by_logs(index));
+        }
+    }
+
+    fn recover(&mut self, id: PartitionId, input: &RecoveryInput, witness: Option<&Witness>) {
+        let (index, mut effects) = (self.index, Vec::new());
+        let Some(controller) = self.controller(id) else { return };
+        if controller.recover(input.clone(), &mut effects) {
+            witness.iter().for_each(|it| it.of(id).recovering(index, input, &effects, controller));
+            self.note_election(id, &[]);
+        }
     }
 
     fn unregister(&mut self, broker: BrokerId) -> Result<(), Refusal> {

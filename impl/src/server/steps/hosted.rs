@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use super::fetcher::Answer;
 use super::parts::{Event, Outcome, Output, Proposal, Report, Round, Slot, Terms};
 use super::retention::Retention;
+use crate::controller::LogReport;
 use crate::data::layout::TopicPartition;
 use crate::data::stray::Stray;
 use crate::disk::Disk;
@@ -204,6 +205,7 @@ impl<D: Disk> Hosted<D> {
             bytes: log.bytes(),
             lags: followers.map(|(id, it)| (*id, lag(it.leo))).collect(),
             is_uncleanable: self.retention.is_uncleanable,
+            holding: LogReport::of(self.replica()).map(|it| (self.id, it)),
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use klog_host::File;
 
+use crate::controller::LogReport;
 use crate::data::layout::TopicPartition;
 use crate::data::stray::Stray;
 use crate::groups;
@@ -265,4 +266,6 @@ pub struct Report {
     /// At a leader, how many offsets each follower lacks.
     pub lags: Vec<(BrokerId, u64)>,
     pub is_uncleanable: bool,
+    /// What it tells the controller while nobody leads.
+    pub holding: Option<(PartitionId, LogReport)>,
 }

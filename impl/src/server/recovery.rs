@@ -1,0 +1,91 @@
+//! A broker's part in the election by logs: it reports what it holds of each partition that has no
+//! leader, and tells the operator whom a partition waits for (Y4).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::error::ServerError;
+use super::metadata::{CommandV2, Metadata};
+use super::shared::Shared;
+use crate::controller::{Awaited, RecoveryInput};
+use crate::witness::PartitionId;
+
+/// How long a partition waits before a line says so.
+const QUIET: Duration = Duration::from_secs(3);
+
+/// A command has about this many reports and entries of their epoch caches.
+const COMMAND_ENTRIES: usize = 2_000;
+
+/// The first and the longest pause between two looks at the metadata while a partition waits.
+const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(500)];
+
+/// What each partition waits for, and when that is to be said unless it has been.
+type Waits = BTreeMap<PartitionId, (Awaited, Option<Duration>)>;
+
+pub async fn run(shared: Arc<Shared>) -> Result<(), ServerError> {
+    let (mut waits, mut pause) = (Waits::new(), PAUSES[0]);
+    loop {
+        let metadata = shared.metadata();
+        report(&shared, &metadata).await;
+        tell(&shared, &metadata, &mut waits);
+        let is_newer = |now: &Metadata| now.index != metadata.index;
+        let has_changed = shared.await_metadata(pause, is_newer).await;
+        pause = if has_changed { PAUSES[0] } else { (pause * 4).min(PAUSES[1]) };
+        if !shared.runs_after(PAUSES[0]).await {
+            return Ok(());
+        }
+    }
+}
+
+/// A report that is lost is still needed at the next look.
+async fn report(shared: &Shared, metadata: &Metadata) {
+    let mut all = metadata.topics().flat_map(|topic| &topic.partitions);
+    if !all.any(|it| it.needs_report_of(shared.settings.node_id)) {
+        return;
+    }
+    let needed = shared.reports().await.into_iter().filter_map(|it| {
+        let (id, report) = it.holding?;
+        metadata.topic(id.0)?.partition(id.1)?.needs(&report).then_some((id, report))
+    });
+    let (mut inputs, mut entries) = (Vec::new(), 0);
+    for (id, report) in needed {
+        entries += 1 + report.epochs.len();
+        inputs.push((id, RecoveryInput::Report(report)));
+        if entries >= COMMAND_ENTRIES {
+            break;
+        }
+    }
+    if !inputs.is_empty() {
+        shared.propose(&CommandV2::Recover(inputs)).await.ok();
+    }
+}
+
+/// One line for all partitions that wait for the same.
+fn tell(shared: &Shared, metadata: &Metadata, waits: &mut Waits) {
+    let (mut before, now) = (std::mem::take(waits), shared.host.now());
+    let mut due = BTreeMap::<String, Vec<String>>::new();
+    for topic in metadata.topics() {
+        for (id, controller) in topic.partition_ids().zip(&topic.partitions) {
+            let Some(awaited) = controller.awaited() else { continue };
+            let known = before.remove(&id).filter(|it| it.0 == awaited);
+            let mut at = known.map_or(Some(now + QUIET), |it| it.1);
+            if at.take_if(|at| *at <= now).is_some() {
+                due.entry(awaited.to_string())
+                    .or_default()
+                    .push(format!("{}-{}", topic.name, id.1));
+            }
+            waits.insert(id, (awaited, at));
+        }
+    }
+    for (awaited, names) in due {
+        let subject = match names.len() - 1 {
+            0 => format!("{} has no leader, and waits", names[0]),
+            more => format!("{} and {more} more have no leader, and wait", names[0]),
+        };
+        let message = format!("{subject} for {awaited}; `klog elect` shows the way out");
+        shared.warn("partition-waits", json!({"partitions": names}), &message);
+    }
+}

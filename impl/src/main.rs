@@ -1,6 +1,7 @@
 //! The binary `klog`.
 //!
-//! Exit codes: 0 done; 1 `compare` found records that the leader lacks, or `may-stop` says no;
+//! Exit codes: 0 done; 1 `compare` found records that the leader lacks, `may-stop` says no, or
+//! after `elect` a partition waits;
 //! 2 a wrong argument or setting, or a log that cannot be read; 70 a claim of the demo did not
 //! hold, or a broker met a bug; 74 a disk failed, or standard output could not be written.
 //! A command for a running cluster ends with 2 if a broker refuses, and with 69 if none answers.
@@ -17,7 +18,7 @@ use klog::demo::{self, DemoError, Settings};
 use klog::disk::{Disk as _, FsDisk, raise_file_limit};
 use klog::dump::Printer;
 use klog::log::{LogError, checkpoint, holds_records};
-use klog::operator::{OperatorError, describe, may_stop, topic};
+use klog::operator::{OperatorError, describe, elect, may_stop, topic};
 use klog::security::scram;
 use klog::server::{ServerError, command};
 
@@ -60,6 +61,9 @@ enum Command {
     /// Show brokers, partitions and groups with their offsets and lags, of klog or Kafka
     #[command(after_help = "Example: klog describe partitions orders")]
     Describe(describe::Arguments),
+    /// Show whom the partitions without a leader wait for, or elect anyway; 1 if one still waits
+    #[command(after_help = "Example: klog elect orders --partition 0 --accept-loss")]
+    Elect(elect::Arguments),
     /// Ask whether a broker may stop now, and every partition still take acks=all; 1 is no
     #[command(after_help = "Example: klog may-stop 2 --wait 600")]
     MayStop(may_stop::Arguments),
@@ -168,6 +172,7 @@ fn main() -> ExitCode {
         Command::Serve(broker) => Ok(served(broker.run(out))),
         Command::Topic(arguments) => operated(arguments.run().map(|text| (true, text)), out),
         Command::Describe(arguments) => operated(arguments.run().map(|text| (true, text)), out),
+        Command::Elect(arguments) => operated(arguments.run(), out),
         Command::MayStop(arguments) => operated(arguments.run(), out),
         Command::ScramUser { name } => match scram::user_line(&name, &password()) {
             Ok(line) => writeln!(out, "{line}").map(|()| 0),

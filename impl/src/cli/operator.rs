@@ -3,6 +3,7 @@
 //! This file has what they share: the way to a broker, and the form of a table.
 
 pub mod describe;
+pub mod elect;
 pub mod may_stop;
 pub mod topic;
 

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::topic::{Partition, Topic, topic_name};
 use super::{Access, Admin, Broker, OperatorError, cell, shown, table};
+use crate::controller::Awaited;
 use crate::types::{BrokerId, ErrorCode};
 use crate::wire::{self, offsets_log};
 
@@ -55,15 +56,18 @@ struct BrokerRow {
 }
 
 #[derive(Serialize)]
-struct PartitionRow {
-    topic: String,
+pub(super) struct PartitionRow {
+    pub topic: String,
     #[serde(flatten)]
-    partition: Partition,
+    pub partition: Partition,
     log_start: Option<u64>,
     high_watermark: Option<u64>,
     /// For each replica, in order.
     log_ends: Vec<Option<u64>>,
     lags: Vec<Option<u64>>,
+    /// Without a leader: the ELR, of which one is enough, or else all whose logs are missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    awaited: Option<Vec<BrokerId>>,
 }
 
 #[derive(Serialize)]
@@ -104,6 +108,7 @@ impl Arguments {
         if matches!(part, None | Some(Part::Partitions { .. })) {
             let rows = PartitionRow::all(&mut brokers, &topics);
             texts.push(PartitionRow::table(&rows));
+            texts.extend(Some(PartitionRow::waits(&rows)).filter(|it| !it.is_empty()));
             json["partitions"] = json!(rows);
         }
         if matches!(part, None | Some(Part::Groups { .. })) {
@@ -196,7 +201,7 @@ impl Broker {
 
 impl PartitionRow {
     /// The brokers are asked in turn, so under load a lag is off by what came in between.
-    fn all(brokers: &mut [Broker], topics: &[Topic]) -> Vec<Self> {
+    pub fn all(brokers: &mut [Broker], topics: &[Topic]) -> Vec<Self> {
         let [starts, marks] = [wire::EARLIEST_TIMESTAMP, wire::LATEST_TIMESTAMP]
             .map(|timestamp| of_leaders(brokers, topics, timestamp));
         let ends = |it: &mut Broker| {
@@ -207,7 +212,10 @@ impl PartitionRow {
             let key = (topic.name.clone(), it.index);
             let end = |id: &BrokerId| ends.get(id)?.get(&key).copied();
             let lag = |id| Some(end(&it.leader?)?.saturating_sub(end(id)?));
+            let silent = it.replicas.iter().copied().filter(|id| end(id).is_none());
+            let awaited = if it.elr.is_empty() { silent.collect() } else { it.elr.clone() };
             Self {
+                awaited: it.leader.is_none().then_some(awaited),
                 topic: topic.name.clone(),
                 partition: it.clone(),
                 log_start: starts.get(&key).copied(),
@@ -221,6 +229,35 @@ impl PartitionRow {
         all.map(row).collect()
     }
 
+    pub fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.partition.index)
+    }
+
+    /// The partitions without a leader, by what they wait for, with what each replica holds.
+    pub fn waits(rows: &[Self]) -> String {
+        let mut groups = BTreeMap::<String, Vec<_>>::new();
+        for (row, ids) in rows.iter().filter_map(|it| Some((it, it.awaited.clone()?))) {
+            let awaited = match () {
+                () if !row.partition.elr.is_empty() => Awaited::AnyOf(ids),
+                () if ids.is_empty() => Awaited::Operator,
+                () => Awaited::AllOf(ids),
+            };
+            let holds =
+                row.partition.replicas.iter().zip(&row.log_ends).map(|(id, end)| match end {
+                    Some(0) => format!("broker {id} nothing"),
+                    Some(end) => format!("broker {id} up to offset {end}"),
+                    None => format!("broker {id} unknown"),
+                });
+            let line = [row.name(), holds.collect::<Vec<_>>().join(", ")];
+            groups.entry(awaited.to_string()).or_default().push(line);
+        }
+        let group = |(awaited, lines): (String, Vec<_>)| {
+            format!("waiting for {awaited}\n")
+                + &table(["partition", "holdings"], lines.into_iter())
+        };
+        groups.into_iter().map(group).collect::<Vec<_>>().join("\n")
+    }
+
     fn table(rows: &[Self]) -> String {
         let head =
             ["partition", "leader", "epoch", "replicas", "ISR", "ELR", "start", "HW", "LEO", "lag"];
@@ -229,7 +266,7 @@ impl PartitionRow {
             let each =
                 |all: &[Option<u64>]| cell(&all.iter().copied().map(number).collect::<Vec<_>>());
             [
-                format!("{}-{}", row.topic, it.index),
+                row.name(),
                 cell(it.leader.as_slice()),
                 cell(it.leader_epoch.as_slice()),
                 cell(&it.replicas),

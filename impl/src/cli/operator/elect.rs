@@ -1,0 +1,102 @@
+//! The command `klog elect`: what each partition without a leader waits for, and the way out.
+
+use std::fmt::Write as _;
+
+use serde_json::json;
+
+use super::describe::PartitionRow;
+use super::topic::topic_name;
+use super::{Access, Admin, OperatorError, cell, shown};
+use crate::types::ErrorCode;
+use crate::wire;
+
+/// The arguments of `klog elect`.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Arguments {
+    /// Only this topic's partitions
+    #[arg(value_parser = topic_name)]
+    topic: Option<String>,
+    /// Only this partition of it
+    #[arg(long, requires = "topic")]
+    partition: Option<i32>,
+    /// Elect among the running replicas, and give up what only the others hold
+    #[arg(long)]
+    accept_loss: bool,
+    #[command(flatten)]
+    access: Access,
+}
+
+impl Arguments {
+    /// Returns whether each of these partitions has a leader now, and what to print.
+    pub fn run(&self) -> Result<(bool, String), OperatorError> {
+        let mut admin = self.access.connect()?;
+        let mut rows = self.rows(&mut admin)?;
+        rows.retain(|it| it.partition.leader.is_none());
+        let (mut text, mut json) = (PartitionRow::waits(&rows), json!({"waiting": rows}));
+        if rows.is_empty() {
+            return Ok((
+                true,
+                self.access.printed("No partition waits for a leader.\n".into(), &json),
+            ));
+        }
+        if !self.accept_loss {
+            text += "\nNothing was changed. Start what is awaited, and nothing is lost. Or add --accept-loss,\n\
+                     and the most complete running replica leads: what it lacks is given up, even if it was\n\
+                     committed. A replica that has such records sets them aside when it follows.\n";
+            return Ok((false, self.access.printed(text, &json)));
+        }
+        let (refusals, mut after) = (admin.elect(&rows)?, self.rows(&mut admin)?);
+        after.retain(|now| {
+            now.partition.leader.is_some() && rows.iter().any(|it| it.name() == now.name())
+        });
+        text.push('\n');
+        for it in &after {
+            writeln!(text, "{}: broker {} leads", it.name(), cell(it.partition.leader.as_slice()))
+                .ok();
+        }
+        text.extend(refusals.iter().flat_map(|it| [it, "\n"]));
+        (json["elected"], json["refused"]) = (json!(after), json!(refusals));
+        Ok((refusals.is_empty(), self.access.printed(text, &json)))
+    }
+
+    fn rows(&self, admin: &mut Admin) -> Result<Vec<PartitionRow>, OperatorError> {
+        let topics = admin.describe(self.topic.as_deref())?;
+        let mut rows = PartitionRow::all(&mut admin.brokers()?, &topics);
+        rows.retain(|it| self.partition.is_none_or(|index| index == it.partition.index));
+        match self.partition.filter(|_| rows.is_empty()) {
+            Some(index) => Err(OperatorError::Refused(format!(
+                "this topic has no partition {index}; see `klog describe partitions`"
+            ))),
+            None => Ok(rows),
+        }
+    }
+}
+
+impl Admin {
+    /// Asks for unclean elections. Returns a line for each that is refused.
+    fn elect(&mut self, rows: &[PartitionRow]) -> Result<Vec<String>, OperatorError> {
+        let topics = rows.chunk_by(|one, other| one.topic == other.topic).map(|rows| {
+            wire::TopicPartitions {
+                name: &rows[0].topic,
+                partitions: rows.iter().map(|it| it.partition.index).collect(),
+            }
+        });
+        let (topics, timeout_ms) = (Some(topics.collect()), super::TIMEOUT_MS);
+        let response: wire::ElectLeadersResponse<'_> =
+            self.call(&wire::ElectLeadersRequest { election_type: 1, topics, timeout_ms })?;
+        if response.error != ErrorCode::None {
+            let why = format!("the broker refuses with {:?}; ask another one", response.error);
+            return Err(OperatorError::Refused(why));
+        }
+        let all = response
+            .topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name, it)));
+        let refused = all
+            .filter(|(_, it)| !matches!(it.error, ErrorCode::None | ErrorCode::ElectionNotNeeded));
+        let line = |(topic, it): (&str, &wire::ElectedPartition<'_>)| {
+            shown(&format!("{topic}-{}: {}", it.partition, it.error_message.unwrap_or("refused")))
+        };
+        Ok(refused.map(line).collect())
+    }
+}

@@ -59,6 +59,7 @@
 //! What the shell does after the core, such as the bytes that a client gets, is in no log.
 
 mod controller;
+mod election;
 mod files;
 mod images;
 mod memory;

@@ -4,17 +4,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use klog::controller::{
-    ControllerEffect, ControllerInput, Elr, MoveOutcome, Reassignment, UncleanElection,
+    ControllerEffect, ControllerInput, Elr, MoveOutcome, Reassignment, RecoveryInput,
+    UncleanElection,
 };
 use klog::replica::io::{AlterPartitionResponse, BrokerState, MetadataImage, PartitionImage};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, PartitionEpoch};
 use klog::witness::line::ControllerState;
-use klog_model::node::{Event, Outbox};
+use klog_model::node::{Event, NodeActor, Outbox};
+use klog_model::recovery::Recovery;
 use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::assignment::BrokerSet;
 use klog_trace::view::{Policy, Session};
 use klog_trace::{ControllerView, Message, trace};
 
+use super::election::Election;
 use super::window::{Window, error_code, sent};
 
 /// The most replicas that the model can reassign a partition to.
@@ -25,6 +28,8 @@ pub const MAX_TARGET: usize = 8;
 pub struct State {
     pub shows: ControllerState,
     pub in_progress: Reassignment,
+    /// `None` at metadata version 1.
+    pub election: Option<Election>,
 }
 
 /// The model begins with every replica active. A partition may also begin with only some: these are
@@ -54,19 +59,18 @@ pub fn created(like: &ControllerState) -> Result<ControllerState, String> {
 
 /// Takes the step, or says why the model has none.
 pub fn step(state: &mut State, input: &ControllerInput) -> Result<Vec<ControllerEffect>, String> {
-    let (window, (mut view, event)) =
+    let (mut window, (mut view, event)) =
         Window::around(|window| (view_of(state, window), event_of(input, window)));
     let (from, event) = event.ok_or("the model's controller has no clock")?;
-    let mut actor = window.actor();
     let is_new = matches!(input, ControllerInput::Register { broker, .. }
         if !state.shows.image.brokers.contains_key(broker));
-    actor.policy = policy(&state.shows, is_new);
+    let actor = actor_of(state, is_new, &window);
     if !is_enabled(&state.shows, input, &view, from) {
         return rejection(&state.shows, input).map(|response| vec![response]);
     }
     let mut outbox = Outbox::new();
     klog_model::controller::on_event(&actor, &mut view, from, event, &mut outbox);
-    adopt(state, &view, &window);
+    adopt(state, &view, false, &mut window);
     let effect = |(to, event)| effect_of(input, to, &event, &window);
     let mut effects: Vec<_> = sent(outbox).map(effect).collect();
     if let ControllerInput::MoveLeader { to } = *input {
@@ -92,27 +96,60 @@ pub fn reassign(
         return Err(format!("the model has no such step in {}", super::json(before)));
     }
     let target = target.unwrap_or_default();
-    let (window, mut view) = Window::around(|window| {
+    let (mut window, mut view) = Window::around(|window| {
         window.first = target.to_vec();
         view_of(state, window)
     });
     let to = BrokerSet::try_from((1..=target.len() as Node).collect::<Vec<_>>())?;
-    let (mut actor, version) = (window.actor(), view.image.partition_epoch);
-    actor.policy = policy(&state.shows, false);
+    let (actor, version) = (actor_of(state, false, &window), view.image.partition_epoch);
     let event = Event::Reassign { to };
     klog_model::controller::on_event(&actor, &mut view, CONTROLLER, event, &mut Outbox::new());
-    adopt(state, &view, &window);
+    adopt(state, &view, false, &mut window);
     let published = || ControllerEffect::Metadata(state.shows.image.clone());
     Ok((view.image.partition_epoch != version).then(published).into_iter().collect())
 }
 
-fn adopt(state: &mut State, view: &ControllerView, window: &Window) {
+/// Y4 to Y8. `shown` is the logged leader, which is the operator's choice if there is one.
+pub fn recover(
+    state: &mut State,
+    input: &RecoveryInput,
+    shown: Option<BrokerId>,
+) -> Result<Vec<ControllerEffect>, String> {
+    let election = state.election.as_mut().ok_or("this partition does not recover by logs")?;
+    let leader = match input {
+        RecoveryInput::Report(report) => election.report(report, &state.shows.image)?,
+        _ => Some(shown.filter(|it| election.may_be_forced(*it)).ok_or("no reported log leads")?),
+    };
+    let Some(leader) = leader else { return Ok(Vec::new()) };
+    let (mut window, (mut view, to)) =
+        Window::around(|window| (view_of(state, window), window.node(leader)));
+    let (actor, event) = (actor_of(state, false, &window), Event::Move { to });
+    klog_model::controller::on_event(&actor, &mut view, CONTROLLER, event, &mut Outbox::new());
+    adopt(state, &view, *input != RecoveryInput::ElectAnyway, &mut window);
+    Ok(vec![ControllerEffect::Metadata(state.shows.image.clone())])
+}
+
+fn actor_of(state: &State, is_new: bool, window: &Window) -> NodeActor {
+    let mut actor = NodeActor { policy: policy(&state.shows, is_new), ..window.actor() };
+    if state.election.is_some() {
+        Recovery::CORRECT.takes_over(&mut actor);
+    }
+    actor
+}
+
+fn adopt(state: &mut State, view: &ControllerView, is_by_logs: bool, window: &mut Window) {
+    if let Some(election) = &mut state.election {
+        let before = window.image(&state.shows.image, &state.in_progress);
+        let is_outside = |it: Node| !before.isr.contains(&it) && !before.elr.contains(&it);
+        let is_unclean = !is_by_logs && view.image.leader.is_some_and(is_outside);
+        election.update([&before, &view.image], is_unclean, window);
+    }
     state.shows.image = window.real_image(&view.image);
     state.shows.last_broker_epoch = window.broker_epochs.real(view.last_broker_epoch);
     state.in_progress = window.real_reassignment(&view.image);
 }
 
-fn view_of(State { shows: state, in_progress }: &State, window: &mut Window) -> ControllerView {
+fn view_of(State { shows: state, in_progress, .. }: &State, window: &mut Window) -> ControllerView {
     // What the model gets when it adds one.
     let partition = &state.image.partition;
     window.epochs.small(Epoch(partition.leader_epoch.0 + 1));

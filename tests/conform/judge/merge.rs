@@ -39,8 +39,11 @@ struct Merge<'a> {
     allowed: Allowed,
 }
 
-pub fn judge(Survey { logs, indexes, .. }: Survey<'_>) -> Result<Allowed, JudgeError> {
-    let partitions = indexes.into_iter().map(|(id, all)| (id, Partition::new(all))).collect();
+pub fn judge(Survey { logs, indexes, by_logs, .. }: Survey<'_>) -> Result<Allowed, JudgeError> {
+    let partitions = indexes
+        .into_iter()
+        .map(|(id, all)| (id, Partition::new(all, by_logs.get(&id).copied())))
+        .collect();
     let life = |log: &Process<'_>| Some(((log.broker, log.broker_epoch?), (log.ending, false)));
     let lives = logs.iter().filter_map(life).collect();
     let mut merge = Merge { logs: &logs, partitions, lives, allowed: Allowed::default() };
@@ -188,6 +191,9 @@ fn supplies(later: &Event, waiting: &Event) -> bool {
     let (waiting, later) = match (waiting, later) {
         (Event::Line(waiting), Event::Line(later)) => (waiting, later),
         (Event::Line(Line::Step(Step { took, .. })), Event::Reassigned(later)) => {
+            return matches!(took, Input::Metadata { image, .. } if *image == later.shows.image);
+        }
+        (Event::Line(Line::Step(Step { took, .. })), Event::Recovering(later)) => {
             return matches!(took, Input::Metadata { image, .. } if *image == later.shows.image);
         }
         (Event::Compacted(_), later) => return matches!(later, Event::Compactable(_)),

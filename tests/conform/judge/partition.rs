@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog::controller::{ControllerEffect, ControllerInput, Reassignment};
+use klog::controller::{ControllerEffect, ControllerInput, Reassignment, RecoveryInput};
 use klog::replica::io::{
     AlterPartitionResponse, BrokerState, Effect, FetchRequest, Input, RequestId,
 };
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use klog::witness::Event;
+use klog::witness::event::Recovering;
 use klog::witness::line::{Batch, ControllerState, Decision, Ending, Line, Restored, Role, Step};
 
 use super::images::{Images, digest};
@@ -24,6 +25,8 @@ pub struct Partition {
     /// The controller's events in the union of all logs, by index, and the digest of those judged.
     indexes: Vec<u64>,
     judged: Vec<u64>,
+    /// The index from which it recovers by logs.
+    by_logs: Option<u64>,
     controller: Option<controller::State>,
     images: Images,
     is_deleted: bool,
@@ -42,8 +45,8 @@ pub struct Partition {
 }
 
 impl Partition {
-    pub fn new(indexes: BTreeSet<u64>) -> Self {
-        Self { indexes: indexes.into_iter().collect(), ..Self::default() }
+    pub fn new(indexes: BTreeSet<u64>, by_logs: Option<u64>) -> Self {
+        Self { indexes: indexes.into_iter().collect(), by_logs, ..Self::default() }
     }
 
     /// Judges an event of this broker's log. If it is [`Objection::NotYet`], nothing has changed.
@@ -66,6 +69,9 @@ impl Partition {
                 self.is_compactable = true;
                 Ok(())
             }
+            (Event::RecoversByLogs(_), index) => {
+                Ok(same("recovers by logs from index", &index, &self.by_logs)?)
+            }
             (_, Some(index)) => self.apply(index, event, lives),
             (_, None) => Err("the judge cannot follow this event".to_owned().into()),
         }
@@ -83,7 +89,13 @@ impl Partition {
         let at = assigned.ok_or(Objection::NotYet("the broker is not in the assignment"))?;
         let replica = self.replicas.entry(broker).or_insert_with(|| Replica::new(broker));
         replica.newest_image = at;
+        let (is_vouched_for, before) = (replica.is_vouched_for, replica.state.log.clone());
         if replica.restore(restored)? {
+            if is_vouched_for && self.records.is_acknowledged_from(&before, restored.log.leo) {
+                return Err("it has registered as intact, but lost an acknowledged record"
+                    .to_owned()
+                    .into());
+            }
             self.have_lost_records.insert(broker);
         }
         Ok(())
@@ -243,12 +255,18 @@ impl Partition {
             None if at > self.judged.len() => return Err(Objection::NotYet(EARLIER_INDEX)),
             None => {}
         }
+        if let Some(state) =
+            self.controller.as_mut().filter(|_| self.by_logs.is_some_and(|it| it <= index))
+        {
+            state.election.get_or_insert_default();
+        }
         match (event, self.controller.clone()) {
             (Event::Line(Line::Created { shows, .. }), None) => {
                 same("begins as", shows, &controller::created(shows)?)?;
                 let in_progress = Reassignment::default();
                 self.images.publish(&shows.image, &in_progress);
-                self.controller = Some(controller::State { shows: shows.clone(), in_progress });
+                self.controller =
+                    Some(controller::State { shows: shows.clone(), in_progress, election: None });
             }
             (Event::Line(Line::Decided(Decision { took, did, shows, .. })), Some(mut state))
                 if !self.is_deleted =>
@@ -264,6 +282,7 @@ impl Partition {
                 same("has the reassignment", &it.in_progress, &state.in_progress)?;
                 self.settle((&it.shows, &it.did), (state, &effects))?;
             }
+            (Event::Recovering(it), Some(state)) if !self.is_deleted => self.recover(it, state)?,
             (Event::Line(Line::Deleted { .. }), Some(_)) if !self.is_deleted => {
                 self.is_deleted = true;
             }
@@ -274,6 +293,27 @@ impl Partition {
             self.lowest_min_isr = Some(self.lowest_min_isr.unwrap_or(min_isr).min(min_isr));
         }
         self.judged.push(digest(event));
+        Ok(())
+    }
+
+    /// A report must be true. An election by logs excuses no loss, and an operator's does.
+    fn recover(&mut self, it: &Recovering, mut state: controller::State) -> Result<(), Objection> {
+        if let RecoveryInput::Report(report) = &it.took {
+            let idle = Role::Follower { epoch: report.leader_epoch, leader: None };
+            let sender = self.replicas.get(&report.broker).map(|it| &it.state);
+            let sender = sender
+                .filter(|it| it.broker_epoch == report.broker_epoch && it.standing.role == idle);
+            let log =
+                &sender.ok_or(Objection::NotYet("its sender does not know that nobody leads"))?.log;
+            let leo = log.offsets.leo;
+            let epochs = &log.epochs[..log.epochs.partition_point(|it| it.1 < leo)];
+            same("reports", &(report.leo, &report.epochs[..]), &(leo, epochs))?;
+        }
+        state.shows.unclean = it.shows.unclean;
+        let effects = controller::recover(&mut state, &it.took, it.shows.image.partition.leader)?;
+        let is_excused = self.has_elected_uncleanly || it.took == RecoveryInput::ElectAnyway;
+        self.settle((&it.shows, &it.did), (state, &effects))?;
+        self.has_elected_uncleanly = is_excused;
         Ok(())
     }
 
@@ -295,7 +335,8 @@ impl Partition {
                 let old = before.image.brokers.get(&broker);
                 let old = old.filter(|it| it.state == BrokerState::Fenced).map(|it| it.epoch);
                 let life = old.and_then(|old| lives.get(&(broker, old)));
-                life.map_or(Ok(()), |life| self.succeed(broker, *life, clean_shutdown == old))
+                let stays = clean_shutdown == old && before.image.partition.elr.contains(&broker);
+                life.map_or(Ok(()), |life| self.succeed(broker, *life, stays))
             }
             _ => Ok(()),
         }
@@ -324,23 +365,19 @@ impl Partition {
         Ok(())
     }
 
-    /// B1, D3: a broker registers after its last process's end, with a marker only after a stop.
-    /// That process may have died between its marker and its last line; it then counts as stopped.
+    /// B1, D3, Y1: a broker registers after its last process's end. After a power loss its replica
+    /// may stay eligible only if the log bears that out when it is restored.
     fn succeed(
         &mut self,
         broker: BrokerId,
         (ending, has_ended): (Ending, bool),
-        has_marker: bool,
+        stays_eligible: bool,
     ) -> Result<(), Objection> {
         if !has_ended {
             return Err(Objection::NotYet("the broker's previous process has not ended"));
         }
-        let replica =
-            self.replicas.get_mut(&broker).filter(|_| has_marker && ending != Ending::Stop);
-        match replica.filter(|it| !it.is_removed()) {
-            Some(replica) if replica.has_resigned => replica.ending = Some(Ending::Stop),
-            Some(_) => return Err("the broker has a marker, but did not stop".to_owned().into()),
-            None => {}
+        if let Some(replica) = self.replicas.get_mut(&broker) {
+            replica.is_vouched_for = stays_eligible && ending != Ending::Stop;
         }
         Ok(())
     }

@@ -86,6 +86,18 @@ impl Records {
         same("takes for a retry the batch", &retry, &first)
     }
 
+    /// Whether this log has an acknowledged batch at this offset or a later one.
+    pub fn is_acknowledged_from(&self, log: &Log, from: Offset) -> bool {
+        self.epochs.iter().any(|(epoch, it)| {
+            let is_there = |it: &&Produced| {
+                from < it.next
+                    && it.next <= log.offsets.leo
+                    && log.epoch_at(it.base) == Some(*epoch)
+            };
+            it.batches.iter().filter(is_there).any(|it| it.acknowledged_in.is_some())
+        })
+    }
+
     /// The batch that has the record at this offset of this log.
     fn at(&self, log: &Log, offset: Offset) -> Option<Batch> {
         self.produced(log.epoch_at(offset)?, offset)

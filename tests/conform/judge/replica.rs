@@ -23,6 +23,8 @@ pub struct Replica {
     disk: Disk,
     /// Whether its last image says that its broker is not active, and so leads nothing.
     pub has_resigned: bool,
+    /// Whether it has since stayed in the ELR as intact, without having stopped (Y1).
+    pub is_vouched_for: bool,
     /// How many of the controller's images are behind its process.
     pub images_read: usize,
     /// The place of the newest image that any of its processes has acted on.

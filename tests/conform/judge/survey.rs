@@ -61,6 +61,8 @@ pub struct Survey<'a> {
     pub logs: Vec<Process<'a>>,
     /// Where in the metadata log any broker has an event of a partition's controller.
     pub indexes: BTreeMap<PartitionId, BTreeSet<u64>>,
+    /// The index from which a partition recovers by logs.
+    pub by_logs: BTreeMap<PartitionId, u64>,
     /// The brokers that have registered, with the first line that says so.
     registered: BTreeMap<BrokerId, Finding>,
     /// All topic ids of a cluster begin with the same bytes.
@@ -133,6 +135,10 @@ impl<'a> Survey<'a> {
                 self.broker_epoch.get_or_insert(it.broker_epoch);
                 return Ok(());
             }
+            &Event::RecoversByLogs((of, index)) => {
+                self.by_logs.entry(of).or_insert(index);
+                return Ok(());
+            }
             Event::Line(Line::Created { shows, .. }) => {
                 shows.image.brokers.keys().copied().collect()
             }
@@ -144,9 +150,9 @@ impl<'a> Survey<'a> {
                 let what = format!("the judge cannot follow more than {MAX_TARGET} replicas here");
                 return Err(finding(format!("{what}; reassign to fewer")));
             }
-            Event::Line(Line::Decided(_) | Line::Deleted { .. }) | Event::Reassigned(_) => {
-                Vec::new()
-            }
+            Event::Line(Line::Decided(_) | Line::Deleted { .. })
+            | Event::Reassigned(_)
+            | Event::Recovering(_) => Vec::new(),
             Event::Line(Line::Unmodelled { of: (topic, index), how }) => {
                 let how = super::json(how).replace('"', "");
                 return Err(finding(format!(

@@ -40,7 +40,7 @@ use klog::wire::TopicId;
 use klog_trace::action::{CONTROLLER, Node as Id};
 use klog_trace::message::Kind;
 use klog_trace::trace::{self, Bounds, Interleaving};
-use klog_trace::{Action, ClientResponse, Connection, Envelope, Step};
+use klog_trace::{Action, ClientResponse, Connection, Envelope, Step, Trace};
 
 pub use crate::deprecated::adapter::*;
 use broker::{Broker, BrokerCache, BrokerInput, Process};
@@ -68,6 +68,7 @@ pub struct Cluster<D: Storage> {
     old_controller: Option<Shared<ControllerNode, ControllerCache>>,
     budget: Budget,
     interleaving: Interleaving,
+    has_former_rules: bool,
     network: Network,
     /// Messages that the model discarded as stale, and that could still arrive.
     stale: Vec<(Connection, SharedMessage)>,
@@ -111,6 +112,19 @@ impl<D: Storage> Cluster<D> {
     ///
     /// The bounds have at least one broker and a min ISR of at least 1.
     pub fn new(bounds: &Bounds) -> Result<Self, AdapterError> {
+        Self::with_rules(bounds, false)
+    }
+
+    /// The cluster that a trace is replayed on. For one of the former rules, that is klog at metadata
+    /// version 1, on machines that cannot tell a crash from a power loss.
+    pub fn for_trace(trace: &Trace) -> Result<Self, AdapterError> {
+        Self::with_rules(&trace.header.bounds, trace.has_former_rules())
+    }
+
+    pub(crate) fn with_rules(
+        bounds: &Bounds,
+        has_former_rules: bool,
+    ) -> Result<Self, AdapterError> {
         let &Bounds { brokers, min_isr, interleaving, elr, unclean, clock, .. } = bounds;
         let storage_root = D::home()?;
         let ids = (1..=bounds.replicas()).map(|id| BrokerId(id.into())).collect();
@@ -124,6 +138,9 @@ impl<D: Storage> Cluster<D> {
         };
         let mut controller =
             Controller::new(ids, min_isr.into(), elr).with_unclean_election(unclean);
+        if !has_former_rules {
+            controller = controller.with_recovery_by_logs();
+        }
         for spare in (1..=brokers).skip(bounds.replicas().into()) {
             let (broker, epoch) = (BrokerId(spare.into()), BrokerEpoch(spare.into()));
             let register = ControllerInput::Register { broker, clean_shutdown: None };
@@ -137,6 +154,7 @@ impl<D: Storage> Cluster<D> {
             old_controller: None,
             budget: Budget::of(bounds),
             interleaving,
+            has_former_rules,
             network: Network::default(),
             stale: Vec::new(),
             clients: Shared::new(Clients::new()),
@@ -215,6 +233,7 @@ impl<D: Storage> Cluster<D> {
             Action::ApplyMetadata { broker, records } => {
                 self.apply_metadata(broker, records, output)
             }
+            Action::RECOVER => self.recover(),
             Action::LagCheck { broker } | Action::Tick { broker } => {
                 self.time.check(action)?;
                 self.dispatch(broker, BrokerInput::CheckLag, output)

@@ -300,7 +300,7 @@ fn observably_equal(one: &Outcome<'_>, other: &Outcome<'_>, brokers: Node) -> bo
 
 /// The class of each step of a trace of the correct protocol.
 pub fn classes_of(trace: &Trace) -> Vec<Class> {
-    let system = System::new(Protocol::klog(), trace.header.bounds.clone());
+    let system = System::new(Protocol::klog_for(trace), trace.header.bounds.clone());
     classes_along(&system, trace.steps.iter().map(|step| step.action))
 }
 

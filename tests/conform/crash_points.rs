@@ -81,9 +81,9 @@ impl fmt::Display for CrashPointError {
 
 /// Crashes every broker at every crash point of a trace of the correct protocol.
 pub fn check(trace: &Trace) -> Result<CrashPointCounts, CrashPointError> {
-    let system = System::new(Protocol::klog(), with_one_more_crash(&trace.header.bounds));
+    let system = System::new(Protocol::klog_for(trace), with_one_more_crash(&trace.header.bounds));
     let at = |step| move |error| CrashPointError::Fault(step, error);
-    let cluster = Cluster::new(&trace.header.bounds).map_err(at(0))?;
+    let cluster = Cluster::for_trace(trace).map_err(at(0))?;
     let mut run =
         Run { system: &system, cluster, flushed: Vec::new(), counts: CrashPointCounts::default() };
     let mut before = system.initial();

@@ -16,6 +16,9 @@
 //! - **Budgets apply to the run as a whole**, across all logs and regardless of order.
 //!
 //! It discards no stale messages and merges no steps, as with `--interleaving full`.
+//!
+//! These logs have no event for the election by logs, so both sides recover as at metadata version
+//! 1. [`judge`](crate::judge) follows a whole broker, with today's recovery.
 
 pub mod batch;
 pub mod bounds;

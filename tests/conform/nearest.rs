@@ -4,7 +4,6 @@
 use std::fmt;
 
 use klog::disk::MemDisk;
-use klog_model::fault::Fault;
 use klog_model::protocol::Protocol;
 use klog_model::state::{State, StateExt as _};
 use klog_model::system::{Outcome, System};
@@ -41,10 +40,9 @@ impl fmt::Display for NearestStep {
 /// cannot reach that step, or if the trace names an unknown fault.
 pub fn nearest(trace: &Trace, failing: usize) -> Option<NearestStep> {
     let header = &trace.header;
-    let faults = header.faults.iter().map(|name| Fault::by_name(name));
-    let protocol = Protocol::klog_with(&faults.collect::<Option<Vec<_>>>()?);
+    let protocol = Protocol::of_trace(trace)?;
     let system = System::new(protocol, header.bounds.clone());
-    let mut cluster = Cluster::<MemDisk>::new(&header.bounds).ok()?;
+    let mut cluster = Cluster::<MemDisk>::for_trace(trace).ok()?;
     let mut row = system.initial();
     let mut enabled = Vec::new();
     for step in trace.steps.iter().take(failing) {

@@ -150,7 +150,7 @@ impl<'t, D: Storage> Run<'t, D> {
     fn start(trace: &'t Trace) -> Result<Self, Box<Failure>> {
         let bounds = &trace.header.bounds;
         let error = |error| Failure::at(0, None, FailureKind::from_error(error));
-        let cluster = Cluster::new(bounds).map_err(error)?;
+        let cluster = Cluster::for_trace(trace).map_err(error)?;
         let controller = cluster.observe_controller().map_err(error)?;
         let brokers = (1..=cluster.brokers()).map(|id| cluster.observe(id));
         let brokers = brokers.collect::<Result<_, _>>().map_err(error)?;

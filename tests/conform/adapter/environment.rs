@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use klog::controller::{ControllerInput, MoveOutcome};
+use klog::controller::{ControllerInput, LogReport, MoveOutcome, RecoveryInput};
 use klog::node::{ControllerOutput, Node, take_clean_shutdown};
 use klog::replica::Config;
 use klog::replica::io::BrokerState;
@@ -121,7 +121,11 @@ impl<D: Storage> Cluster<D> {
             return Err(AdapterError::Internal(format!("b{id} is gone")));
         };
         let broker = BrokerId(id.into());
-        let clean_shutdown = disk.with_copy(|mut copy| Ok(take_clean_shutdown(&mut copy)?))?;
+        let marker = disk.with_copy(|mut copy| Ok(take_clean_shutdown(&mut copy)?))?;
+        // Y1. A broker asks its machine whether the boot is the same, and the adapter is the machine.
+        let is_same_boot = view.life == ProcessState::Crashed && !self.has_former_rules;
+        let clean_shutdown =
+            marker.or(is_same_boot.then_some(BrokerEpoch(view.broker_epoch.into())));
         let register = ControllerInput::Register { broker, clean_shutdown };
         self.controller.step(register, &mut self.controller_out);
         let is_rejection = |output: &ControllerOutput| match output {
@@ -247,6 +251,24 @@ impl<D: Storage> Cluster<D> {
         }
         let broker = BrokerId(id.into());
         self.controller.step(ControllerInput::Unfence { broker, epoch }, &mut self.controller_out);
+        Ok(())
+    }
+
+    /// Every running replica that has a report sends it. The model's reports and election are one
+    /// step, so reports that elect nobody are not kept.
+    pub(super) fn recover(&mut self) -> Result<(), AdapterError> {
+        if self.controller.controller().partition().leader.is_some() {
+            return Err(AdapterError::not_enabled("the partition has a leader"));
+        }
+        let mut controller = self.controller.clone();
+        for id in 1..=self.brokers() {
+            if let Some(report) = self.running(id).ok().and_then(|it| LogReport::of(it.replica())) {
+                controller.recover(RecoveryInput::Report(report), &mut self.controller_out);
+            }
+        }
+        if controller.controller().partition().leader.is_some() {
+            self.controller = controller;
+        }
         Ok(())
     }
 

@@ -24,6 +24,7 @@ use std::convert::Infallible;
 use std::fmt;
 
 use klog::disk::MemDisk;
+use klog_check::explorer::models::trace_protocol_spec;
 use klog_model::protocol::Protocol;
 use klog_model::record::{Purpose, record_corrected};
 use klog_model::state::{State, StateExt as _};
@@ -194,7 +195,7 @@ fn poll_model(world: &impl World, broker: Node, from: u8) -> PollResponse {
 pub fn code_history<D: Storage>(trace: &Trace, on_ready: impl FnOnce()) -> Result<History, String> {
     let bounds = &trace.header.bounds;
     let at = |step: usize| move |fault: AdapterError| format!("step {step}: {fault}");
-    let mut cluster = Cluster::<D>::new(bounds).map_err(at(0))?;
+    let mut cluster = Cluster::<D>::for_trace(trace).map_err(at(0))?;
     let mut clients = ClusterClients::new(&cluster, bounds).map_err(at(0))?;
     on_ready();
     for step in &trace.steps {
@@ -340,9 +341,7 @@ pub fn check_trace(trace: &Trace) -> Result<TraceAnomalies, TraceError> {
 
 /// The model that recorded this trace. An error names a rule that this program does not know.
 pub fn system_of(trace: &Trace) -> Result<System, String> {
-    let added = trace.header.faults.iter().flat_map(|name| ["+", name]);
-    let protocol =
-        klog_check::names::protocol(&["klog"].into_iter().chain(added).collect::<String>())?;
+    let protocol = klog_check::names::protocol(&trace_protocol_spec(trace)?)?;
     Ok(System::new(protocol, trace.header.bounds.clone()))
 }
 

@@ -120,7 +120,8 @@ pub fn cause(finding: Finding, trace: &Trace) -> Option<Cause> {
     faults.sort_by_key(|fault| gap_of(*fault).is_none());
     for fault in faults.repeat(2) {
         let fewer: Vec<Fault> = faults.iter().copied().filter(|it| *it != fault).collect();
-        let system = || System::new(Protocol::klog_with(&fewer), bounds.clone());
+        let system =
+            || System::new(Protocol { faults: fewer.clone(), ..Protocol::kafka() }, bounds.clone());
         if fewer != faults && path_to_finding(&system(), &steps).is_some() {
             faults = fewer;
         }

@@ -150,16 +150,21 @@ fn diverges_at(trace: &Trace, other: &Trace) -> Option<usize> {
 /// the other fault by fault, and collects those that change the trace. `None` if the trace is not a
 /// behaviour of its own protocol.
 fn causes(trace: &Trace, step: usize) -> Option<Vec<Fault>> {
-    let named = trace.header.faults.iter().map(|name| Fault::by_name(name));
-    let Some(mut faults) = named.collect::<Option<Vec<Fault>>>() else {
+    let Some(protocol) = Protocol::of_trace(trace) else {
         // User-defined rules cannot be run here, so rely on the fingerprint.
-        let is_known = |name: &String| name.starts_with("own:") || Fault::by_name(name).is_some();
+        let is_known = |name: &String| {
+            name.starts_with("own:") || klog_check::names::described(name).is_some()
+        };
         let is_as_recorded = trace.header.fingerprint == trace.fingerprint();
         return (is_as_recorded && trace.header.faults.iter().all(is_known)).then(Vec::new);
     };
+    let mut faults = protocol.faults.clone();
     let keeps_trace = |faults: &[Fault]| {
-        diverges_at(trace, &under(Protocol::klog_with(faults), trace, step))
-            .is_none_or(|at| at > step)
+        diverges_at(
+            trace,
+            &under(Protocol { faults: faults.to_vec(), ..protocol.clone() }, trace, step),
+        )
+        .is_none_or(|at| at > step)
     };
     if !keeps_trace(&faults) {
         return None;
@@ -191,6 +196,7 @@ pub fn rules_of(action: Action) -> &'static str {
         A::DeliverFetch { .. } => "F1 to F7, U1 to U4, E1, H1 to H5",
         A::DeliverFetchAnswer { .. } | A::Truncate { .. } => "Q1 to Q7, T3 to T7, OOR",
         A::ApplyMetadata { .. } => "L1 to L5, M1 to M6, H5",
+        A::RECOVER => "Y2 to Y7",
         A::LagCheck { .. } | A::Tick { .. } => "S1 to S3, C1",
         A::ClockJump | A::ClockSetback => "C1",
         A::DeliverAlterPartition { .. } | A::AskOldController { .. } => "18, K1, Z1, Z2",

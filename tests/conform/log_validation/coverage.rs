@@ -60,7 +60,7 @@ pub fn measure(
     into: &mut Coverage,
 ) -> Result<(), AdapterError> {
     let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
-    let system = System::new(Protocol::klog(), bounds);
+    let system = System::new(Protocol::former_klog(), bounds);
     let (mut rng, mut left) = (SplitMix64::new(seed), steps);
     while left > 0 {
         let (run, walk) = (Simulation::unlogged(&system.bounds)?, Walk::new(&system));

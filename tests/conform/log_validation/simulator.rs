@@ -54,7 +54,7 @@ impl Simulation {
 
     fn with(bounds: &Bounds, run: Option<&str>) -> Result<Self, AdapterError> {
         let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
-        let cluster = Cluster::new(&bounds)?;
+        let cluster = Cluster::with_rules(&bounds, true)?;
         let recorder = Recorder::new(&cluster, run, &bounds)?;
         let brokers = (1..=bounds.brokers).map(|id| cluster.observe(id));
         let size = usize::from(bounds.brokers) + 1;

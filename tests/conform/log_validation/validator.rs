@@ -69,7 +69,7 @@ pub struct Validator<'a> {
 impl<'a> Validator<'a> {
     /// A validator for runs with the bounds of `system`.
     pub fn new(system: &'a System) -> Self {
-        let walk = Walk::new(system);
+        let walk = Walk::new(system.with_former_recovery());
         let nodes = usize::from(system.bounds.brokers) + 1;
         let json = JsonCache((0..nodes).map(|_| Vec::new()).collect());
         Self { start: walk.row(), walk, bounds: &system.bounds, json }

@@ -336,6 +336,7 @@ fn inputs<'a>(
         }
         Action::Verdict { broker } => one(broker, Input::AnswerProduces),
         Action::TimeOut { broker } => one(broker, Input::TimeOut),
+        Action::RECOVER => Some(Vec::new()),
         Action::LagCheck { broker } | Action::Tick { broker } => one(broker, Input::CheckLag),
         Action::Resend { broker } => one(broker, Input::Resend),
         Action::Reset { one, other } => {

@@ -67,8 +67,8 @@ pub fn origin(header: &Header) -> Vec<String> {
 }
 
 fn describe(fault: &str) -> String {
-    match Fault::by_name(fault) {
-        Some(known) => format!("{fault}: {}.", known.info().sentence),
+    match klog_check::names::described(fault) {
+        Some((_, sentence)) => format!("{fault}: {sentence}."),
         None => format!("{fault}."),
     }
 }

@@ -44,6 +44,16 @@ impl Broker {
         self.0.failure()
     }
 
+    /// See [`Process::damage`].
+    pub fn damage(&self) -> Option<&str> {
+        self.0.damage()
+    }
+
+    /// See [`Process::must_restart`].
+    pub fn must_restart(&self) -> bool {
+        self.0.must_restart()
+    }
+
     /// See [`Process::shut_down`].
     pub fn shut_down(self) -> Result<(), ServerError> {
         block_on(self.0.shut_down())

@@ -90,22 +90,42 @@ impl Serve {
         let addresses: Vec<_> =
             settings.listeners.iter().map(|it| it.advertised.to_string()).collect();
         let ready = format!("broker {} serves {}", settings.node_id, addresses.join(","));
-        let starting = thread::spawn(|| Broker::start(settings, sync_file));
-        while !starting.is_finished() {
-            // It may wait for its quorum for ever.
-            if stop.load(Ordering::SeqCst) {
-                return Ok(());
-            }
-            pause(POLL);
-        }
-        let broker =
-            starting.join().map_err(|_| ServerError::Bug("its start has panicked".into()))??;
+        let Some(mut broker) = start(&settings, &stop, 0)? else { return Ok(()) };
         writeln!(out, "{ready}").and_then(|()| out.flush()).ok();
         while !stop.load(Ordering::SeqCst) {
             broker.failure().map_or(Ok(()), Err)?;
+            if broker.must_restart() {
+                broker.shut_down()?;
+                // Its threads take a moment to let go of the ports.
+                let Some(next) = start(&settings, &stop, 10)? else { return Ok(()) };
+                broker = next;
+            }
             pause(POLL * 4);
         }
         broker.shut_down()
+    }
+}
+
+/// `None` after a signal, since it may wait for its quorum for ever.
+fn start(
+    settings: &Settings,
+    stop: &AtomicBool,
+    retries: u32,
+) -> Result<Option<Broker>, ServerError> {
+    let own = settings.clone();
+    let starting = thread::spawn(|| Broker::start(own, sync_file));
+    while !starting.is_finished() {
+        if stop.load(Ordering::SeqCst) {
+            return Ok(None);
+        }
+        pause(POLL);
+    }
+    match starting.join().map_err(|_| ServerError::Bug("its start has panicked".into()))? {
+        Err(ServerError::Refused(_)) if retries > 0 => {
+            pause(POLL * 100);
+            start(settings, stop, retries - 1)
+        }
+        started => started.map(Some),
     }
 }
 

@@ -97,9 +97,14 @@ impl Shared {
                 self.info("retention", about(name, json!({"from": start, "upto": end})), &message);
             }
             Event::Corrupt { name, offset, leader, error } => {
+                let how = match error {
+                    Some(error) => {
+                        format!("expected {error}; if this goes on, restart that broker")
+                    }
+                    None => "it hands over once another replica is in sync".to_owned(),
+                };
                 let message = format!(
-                    "{}-{}: broker {leader} sends a corrupt batch at or after offset {offset} \
-                     (expected {error}); restart that broker, which then checks its log",
+                    "{}-{}: broker {leader} has a corrupt batch at or after offset {offset}: {how}",
                     name.0, name.1
                 );
                 let facts = about(name, json!({"offset": offset, "leader": leader}));

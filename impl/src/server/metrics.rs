@@ -21,6 +21,7 @@ pub struct Metrics {
     pub lost_records: Counter,
     pub set_aside_records: Counter,
     pub connections: Gauge,
+    pub damaged_partitions: Gauge,
 }
 
 impl Metrics {
@@ -40,6 +41,7 @@ impl Metrics {
             lost_records: Counter::default(),
             set_aside_records: Counter::default(),
             connections: Gauge::default(),
+            damaged_partitions: Gauge::default(),
         }
     }
 
@@ -66,5 +68,7 @@ impl Metrics {
         let help = "TotalTimeMs: from a request's last byte to its response's";
         all.register("request_seconds", help, self.requests.clone());
         all.register("connections", "connection-count", self.connections.clone());
+        let help = "Replicas on this broker whose logs are known to be damaged";
+        all.register("damaged_partitions", help, self.damaged_partitions.clone());
     }
 }

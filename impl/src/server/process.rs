@@ -15,12 +15,12 @@ use super::ports::Ports;
 use super::settings::Settings;
 use super::shared::{Inbox, Mail, Shared};
 use super::steps::hosted::Hosted;
-use super::worker::{Common, Storage, Worker, drop_logs};
+use super::worker::{Common, Damage, Storage, Worker, drop_logs};
 use super::{adoption, recovery, session};
 use crate::data::acknowledged::Acknowledged;
 use crate::data::intact::Intact;
 use crate::data::layout::{Identity, TopicPartition};
-use crate::data::{LogDirs, Opened, Options, Started};
+use crate::data::{LogDirs, OnDamage, Opened, Options, Started};
 use crate::disk::FsDisk;
 use crate::log::LogConfig;
 use crate::types::BrokerEpoch;
@@ -32,6 +32,7 @@ pub struct Process {
     epoch: BrokerEpoch,
     storage: Arc<Mutex<Storage>>,
     acknowledged: Arc<Acknowledged>,
+    damage: Arc<Damage>,
     ports: Arc<Ports>,
 }
 
@@ -55,6 +56,7 @@ impl Process {
         let is_new = !files.exists(&settings.quorum_dir);
         let kafkas = adoption::metadata_log(&settings, &*files);
         if let Some(path) = kafkas.as_ref().filter(|_| is_new) {
+            refuse_damage(&folders.1)?;
             adoption::read(&settings, (path, ""), &folders.1.logs)?;
         }
         let vouched = folders.0.vouch(&folders.1);
@@ -82,27 +84,35 @@ impl Process {
         ports: &Arc<Ports>,
     ) -> Result<Self, ServerError> {
         started.notes.iter().for_each(|note| shared.warn("recovery", json!({}), note));
-        let mut logs = started.logs;
+        let damage = Arc::<Damage>::default();
+        for (name, it) in &started.damaged {
+            let what = "stays offline until another broker leads it. If no other replica is left, \
+                        stop this broker and repair it";
+            damage.tell(shared, name, &format!("{what}: {}", it.error));
+        }
         let kafkas = adoption::metadata_log(&shared.settings, &*shared.host.files());
         let identity = session::join_cluster(shared, identity, kafkas.is_some()).await?;
         if let Some(path) =
             kafkas.filter(|_| shared.metadata().legacy().cluster_id != identity.cluster_id)
         {
-            adoption::adopt(shared, (&path, &identity.cluster_id), &logs).await?;
+            refuse_damage(&started)?;
+            adoption::adopt(shared, (&path, &identity.cluster_id), &started.logs).await?;
         }
         dirs.identify(&identity)?;
+        let Started { mut logs, damaged, .. } = started;
         drop_unknown(shared, &mut dirs, &mut logs)?;
         shared.host.settle().await;
         let epoch = session::register(shared, intact.epoch, not_intact(shared, intact)).await?;
         acknowledged.begin(epoch).map_err(|it| ServerError::disk(&it))?;
         shared.host.settle().await;
 
-        let storage = Arc::new(Mutex::new(Storage { dirs: Some(dirs), recovered: logs }));
+        let storage = Arc::new(Mutex::new(Storage { dirs: Some(dirs), recovered: logs, damaged }));
         let (proposals, proposed) = mpsc::unbounded_channel();
         let common = Common {
             shared: shared.clone(),
             epoch,
             storage: storage.clone(),
+            damage: damage.clone(),
             acknowledged: acknowledged.clone(),
             proposals,
         };
@@ -114,7 +124,14 @@ impl Process {
         shared.spawn("recovery", recovery::run(shared.clone()))?;
         ports.serve(shared)?;
         session::await_active(shared, epoch).await?;
-        Ok(Self { shared: shared.clone(), epoch, storage, acknowledged, ports: ports.clone() })
+        Ok(Self {
+            shared: shared.clone(),
+            epoch,
+            storage,
+            acknowledged,
+            damage,
+            ports: ports.clone(),
+        })
     }
 
     /// The committed metadata, as far as this broker has applied it.
@@ -132,10 +149,20 @@ impl Process {
         self.shared.failure().inspect(|it| revoke_after(it, &self.acknowledged))
     }
 
+    /// The first damage that it has found in a log, whether or not that has healed.
+    pub fn damage(&self) -> Option<&str> {
+        self.damage.first.get().map(String::as_str)
+    }
+
+    /// Whether an open log is damaged, and a shutdown and a new start would heal it.
+    pub fn must_restart(&self) -> bool {
+        self.damage.must_restart.load(Ordering::SeqCst)
+    }
+
     /// A controlled shutdown (B5, D3): gives up its leaderships, flushes, and writes the marker of
     /// a clean shutdown. Without the quorum's consent it flushes, but writes no marker.
     pub async fn shut_down(self) -> Result<(), ServerError> {
-        let Self { shared, epoch, storage, acknowledged, ports } = self;
+        let Self { shared, epoch, storage, acknowledged, ports, .. } = self;
         shared.is_leaving.store(true, Ordering::SeqCst);
         let (has_resigned, mut hosted) = stop_shards(&shared, epoch).await;
         let mut logs: Vec<_> = hosted.iter_mut().map(Hosted::for_checkpoint).collect();
@@ -163,6 +190,11 @@ impl Process {
         end(&shared, &ports).await;
         closed
     }
+}
+
+/// A log of Kafka's has no other replica here to heal from.
+fn refuse_damage(started: &Started) -> Result<(), ServerError> {
+    started.damaged.values().next().map_or(Ok(()), |it| Err(ServerError::Refused(it.error.clone())))
 }
 
 fn revoke_after(failure: &ServerError, acknowledged: &Acknowledged) {
@@ -238,7 +270,7 @@ fn open_logs(settings: &Settings, host: &dyn Host) -> Result<Folders, ServerErro
     let log = LogConfig::default();
     let options =
         Options { identity: identity.clone(), log, accept_loss: false, accept_power_loss: true };
-    let (dirs, started) = LogDirs::open_on(&files, &settings.log_dirs, &options)?;
+    let (dirs, started) = LogDirs::open_on(&files, &settings.log_dirs, &options, OnDamage::Skip)?;
     Ok((dirs, started, identity))
 }
 

@@ -1,18 +1,20 @@
 //! A shard's task: it feeds the shard its mail and the time, flushes, and carries out what the
 //! shard puts out. `worker/replicas.rs` opens and deletes logs as the metadata says,
-//! `worker/strays.rs` keeps what must not be destroyed,
+//! `worker/strays.rs` keeps what must not be destroyed, `worker/damage.rs` replaces damaged logs,
 //! `worker/chores.rs` runs the cleaner and the checkpoints beside the shard, and
 //! `worker/tombstones.rs` asks the other replicas before a tombstone goes.
 
 mod chores;
+mod damage;
 mod replicas;
 mod strays;
 mod tombstones;
 
+pub use damage::Damage;
 pub use strays::drop_logs;
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -32,7 +34,7 @@ use super::steps::parts::{Output, Proposal, Round, Share, Ticket};
 use super::steps::shard::{self, Config, Shard};
 use crate::data::acknowledged::{Acknowledged, Slot};
 use crate::data::layout::TopicPartition;
-use crate::data::{LogDirs, Opened};
+use crate::data::{Damaged, LogDirs, Opened};
 use crate::disk::FsDisk;
 use crate::groups;
 use crate::replica::io::{AlterPartitionResponse, BrokerState, Input};
@@ -54,6 +56,8 @@ pub struct Storage {
     pub dirs: Option<LogDirs>,
     /// The logs that the start has found, until their shards take them.
     pub recovered: BTreeMap<TopicPartition, Opened>,
+    /// Those that it has found damaged, until they are set aside.
+    pub damaged: BTreeMap<TopicPartition, Damaged>,
 }
 
 impl Storage {
@@ -69,6 +73,7 @@ pub struct Common {
     pub epoch: BrokerEpoch,
     pub storage: Arc<Mutex<Storage>>,
     pub acknowledged: Arc<Acknowledged>,
+    pub damage: Arc<Damage>,
     pub proposals: UnboundedSender<Proposals>,
 }
 
@@ -80,6 +85,8 @@ pub struct Worker {
     metadata: Arc<Metadata>,
     /// Where each partition notes what it acknowledges.
     slots: BTreeMap<PartitionId, Slot>,
+    /// The open logs whose damage has been told.
+    damaged: BTreeSet<PartitionId>,
     links: BTreeMap<BrokerId, Link>,
     /// Dropped at the end of the round, which lets their links go on.
     taken: Vec<oneshot::Sender<()>>,
@@ -118,6 +125,7 @@ impl Worker {
             shard: Shard::new(config),
             metadata: Arc::default(),
             slots: BTreeMap::new(),
+            damaged: BTreeSet::new(),
             links: BTreeMap::new(),
             taken: Vec::new(),
             calls: 0,
@@ -129,6 +137,7 @@ impl Worker {
             has_stopped: false,
         };
         let mut round = begin_round(&shared);
+        worker.drop_damaged_without_topic()?;
         worker.apply_metadata(&mut round).await?;
         worker.end_round(&mut round).await?;
         shared.spawn("shard", worker.run(inbox))
@@ -275,6 +284,7 @@ impl Worker {
         }
         shared.host.settle().await;
         self.shard.failure().map_or(Ok(()), |why| Err(ServerError::disk(&why)))?;
+        self.heed_damage(&touched);
         self.note_acknowledged(&touched)?;
         shared.host.settle().await;
         round.now_ms = shared.now_ms();

@@ -10,12 +10,13 @@ pub(crate) mod stray;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klog_host::Files;
 use klog_host::os::OsFiles;
+use rustix::io::Errno;
 
 use crate::disk::{Disk as _, DiskError, FsDisk, Lock, named_twice};
 use crate::log::checkpoint::{self, Offsets};
@@ -80,7 +81,26 @@ pub struct Started {
     pub logs: BTreeMap<TopicPartition, Opened>,
     /// What was cut, is gone, or was left alone, one line each.
     pub notes: Vec<String>,
+    pub(crate) damaged: BTreeMap<TopicPartition, Damaged>,
     evidence: Evidence,
+}
+
+/// A log that a broker's start has left untouched, and has not opened.
+#[derive(Clone, Debug)]
+pub(crate) struct Damaged {
+    /// `None` if it cannot be read.
+    pub topic_id: Option<TopicId>,
+    /// As far as the checkpoints tell.
+    pub offsets: Range<Offset>,
+    pub path: PathBuf,
+    pub error: String,
+}
+
+/// What a start does about a damaged log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnDamage {
+    Refuse,
+    Skip,
 }
 
 /// A recovered log.
@@ -118,17 +138,18 @@ struct Surveyed {
 impl LogDirs {
     /// Starts on these folders, and creates those that are missing. It reads every log in full.
     pub fn open(paths: &[PathBuf], options: &Options) -> Result<(Self, Started), DataError> {
-        Self::open_on(&OsFiles::shared(), paths, options)
+        Self::open_on(&OsFiles::shared(), paths, options, OnDamage::Refuse)
     }
 
     pub(crate) fn open_on(
         files: &Arc<dyn Files>,
         paths: &[PathBuf],
         options: &Options,
+        on_damage: OnDamage,
     ) -> Result<(Self, Started), DataError> {
         let mut dirs = Self { folders: Vec::new(), config: options.log };
-        let (clean_shutdown, logs, notes, evidence) = Default::default();
-        let mut started = Started { clean_shutdown, logs, notes, evidence };
+        let (clean_shutdown, logs, notes, damaged, evidence) = Default::default();
+        let mut started = Started { clean_shutdown, logs, notes, damaged, evidence };
         let (mut surveyed, mut markers) = (BTreeMap::new(), Vec::new());
         let mut identity = options.identity.clone();
         if let Some(path) = named_twice(&**files, paths) {
@@ -137,7 +158,7 @@ impl LogDirs {
         }
         for path in paths {
             let mut folder = Folder::open(FsDisk::open_on(files, path)?, &mut identity)?;
-            markers.push(folder.survey(options, &mut surveyed, &mut started.notes)?);
+            markers.push(folder.survey((options, on_damage), &mut surveyed, &mut started)?);
             dirs.folders.push(folder);
         }
         let is_whole = surveyed.values().all(|it: &Surveyed| it.survey.is_whole());
@@ -306,9 +327,9 @@ impl Folder {
     /// Surveys its logs. Returns its marker of a clean shutdown, unless a whole log is gone.
     fn survey(
         &mut self,
-        options: &Options,
+        (options, on_damage): (&Options, OnDamage),
         surveyed: &mut BTreeMap<TopicPartition, Surveyed>,
-        notes: &mut Vec<String>,
+        Started { notes, damaged, .. }: &mut Started,
     ) -> Result<Option<BrokerEpoch>, DataError> {
         let (mut inner_markers, names) = (Vec::new(), self.root.directories()?);
         for name in &names {
@@ -319,15 +340,24 @@ impl Folder {
                 }
                 continue;
             };
-            if let Some(other) = surveyed.get(&partition) {
-                let (one, other) = (path.display(), other.disk.root().display());
+            let other = surveyed.get(&partition).map(|it| it.disk.root());
+            if let Some(other) = other.or(damaged.get(&partition).map(|it| &*it.path)) {
+                let (one, other) = (path.display(), other.display());
                 let remedy = "move the stale one away; `klog compare` tells them apart";
                 return Err(DataError::Mismatch(format!("{one} is also at {other}; {remedy}")));
             }
             let outer = self.checkpoints.get(&partition).map(|it| (partition.clone(), *it));
-            let directory = Directory::on(FsDisk::existing_on(self.root.system(), path), outer)?;
-            inner_markers.push(checkpoint::read_clean_shutdown(&directory.disk)?);
-            surveyed.insert(partition, Surveyed::of(directory, options, notes)?);
+            let disk = FsDisk::existing_on(self.root.system(), path);
+            inner_markers.push(checkpoint::read_clean_shutdown(&disk)?);
+            match Directory::on(disk.clone(), outer).and_then(|it| Surveyed::of(it, options, notes))
+            {
+                Ok(it) => drop(surveyed.insert(partition, it)),
+                Err(error) if on_damage == OnDamage::Refuse => return Err(error.into()),
+                Err(error) => {
+                    let known = self.checkpoints.get(&partition).copied().unwrap_or_default();
+                    damaged.insert(partition, Damaged::of(disk, known, error)?);
+                }
+            }
         }
         // Until `d1216bd` each directory had its own.
         let inner = inner_markers.first().copied().flatten();
@@ -373,6 +403,22 @@ impl Folder {
     ) -> Result<(), LogError> {
         let entries = self.checkpoints.iter().filter_map(|it| Some((it.0.clone(), of(it.1)?)));
         checkpoint::write_offsets(&mut self.root, name, &entries.collect::<Offsets>())
+    }
+}
+
+impl Damaged {
+    /// A sector that cannot be read is damage. A lack of permissions or of descriptors is not.
+    fn of(disk: FsDisk, known: Checkpoints, error: LogError) -> Result<Self, LogError> {
+        if matches!(&error, LogError::Disk(it) if Errno::from_io_error(&it.source) != Some(Errno::IO))
+        {
+            return Err(error);
+        }
+        Ok(Self {
+            path: disk.root().to_owned(),
+            topic_id: Directory::on(disk, None).and_then(|it| it.topic_id()).ok().flatten(),
+            offsets: known.start..known.recovery_point.max(known.high_watermark),
+            error: error.to_string(),
+        })
     }
 }
 

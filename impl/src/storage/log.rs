@@ -9,6 +9,7 @@
 //! [`checkpoint`] and `snapshot.rs`. Compaction is in `cleaner.rs`.
 
 pub mod batch;
+mod check;
 pub mod checkpoint;
 pub(crate) mod cleaner;
 mod copy;
@@ -197,6 +198,13 @@ pub enum LogError {
     /// A topic name cannot be written to a checkpoint.
     #[error("topic name {0:?} is empty or has white space in it")]
     TopicName(String),
+}
+
+impl LogError {
+    /// Whether bytes of a segment are no batch, or fail their checksum.
+    pub(crate) fn is_invalid_batch(&self) -> bool {
+        matches!(self, Self::Corrupt { expected, .. } if expected == segment::BATCH)
+    }
 }
 
 impl<D: Disk> Log<D> {

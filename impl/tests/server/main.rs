@@ -3,6 +3,7 @@
 mod cluster;
 mod compaction;
 mod crashes;
+mod damage;
 mod groups;
 mod hostile;
 mod logins;

@@ -37,7 +37,7 @@ fn get(address: &str, path: &str) -> String {
 }
 
 /// Waits until each of these metrics has this sum over these brokers.
-fn sums(listeners: &[String], expected: &[(&str, u64)]) {
+pub fn sums(listeners: &[String], expected: &[(&str, u64)]) {
     eventually(&format!("{expected:?}"), || {
         let all: String = listeners.iter().map(|it| get(it, "/metrics")).collect();
         let sum = |name: &str| -> Option<u64> {

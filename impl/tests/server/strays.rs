@@ -10,26 +10,26 @@ use crate::cluster::{produce, start};
 use crate::support::{Client, Process, TOPIC, alone, eventually, klog, signal, stop};
 
 /// The broker of these settings. It logs to `SETTINGS.log`.
-fn serve(dir: &Path, settings: &str) -> Process {
+pub fn serve(dir: &Path, settings: &str) -> Process {
     let log = File::create(dir.join(format!("{settings}.log"))).unwrap();
     Process::logging(dir, &["serve", "--config", settings], log.into())
 }
 
-fn await_line(dir: &Path, settings: &str, words: &str) {
+pub fn await_line(dir: &Path, settings: &str, words: &str) {
     let said = || fs::read_to_string(dir.join(format!("{settings}.log"))).unwrap();
     eventually(words, || said().contains(words).then_some(()));
 }
 
-fn member(index: usize) -> String {
+pub fn member(index: usize) -> String {
     format!("klog-data/broker-{}.properties", index + 1)
 }
 
-fn partition(index: usize) -> String {
+pub fn partition(index: usize) -> String {
     format!("klog-data/broker-{}/orders-0", index + 1)
 }
 
 /// Starts the broker of the settings `one`, and writes a record.
-fn with_a_record(dir: &Path) -> Process {
+pub fn with_a_record(dir: &Path) -> Process {
     let mut broker = serve(dir, "one");
     let address = broker.line("serves").rsplit(' ').next().unwrap().to_owned();
     klog(dir, &["topic", "create", TOPIC, "--bootstrap-server", &address]);
@@ -96,21 +96,4 @@ fn retention_says_what_it_deletes() {
     fs::write(dir.join("one"), alone(&dir.join("data"), often)).unwrap();
     let _broker = with_a_record(dir);
     await_line(dir, "one", "orders-0: retention has deleted the records from offset 0 up to 1");
-}
-
-#[test]
-fn a_follower_says_that_its_leader_sends_a_corrupt_batch() {
-    let folder = tempdir().unwrap();
-    let dir = folder.path();
-    let (mut cluster, brokers) = start(dir, &["log.retention.ms=-1"]);
-    let leader = produce(&brokers, "one");
-    let follower = (leader + 1) % 3;
-    signal(brokers[follower].1, Signal::KILL);
-    cluster.line("has ended");
-    fs::remove_dir_all(dir.join(partition(follower))).unwrap();
-    let segment = dir.join(partition(leader)).join(format!("{:020}.log", 0));
-    let file = File::options().write(true).open(segment).unwrap();
-    std::os::unix::fs::FileExt::write_all_at(&file, b"?", 68).unwrap();
-    let _back = serve(dir, &member(follower));
-    await_line(dir, &member(follower), "sends a corrupt batch at or after offset 0");
 }

@@ -195,6 +195,8 @@ fn obey<'a>(
         if let Some(failure) = broker.failure() {
             return Err(failure.to_string());
         }
+        // No fault of ours damages a log, so healing would hide a bug.
+        broker.damage().map_or(Ok(()), Err)?;
         let metadata = broker.metadata();
         if reported.replace(metadata.index) != Some(metadata.index) {
             report(&News::View(View::of(&metadata)));

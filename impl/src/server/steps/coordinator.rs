@@ -58,6 +58,8 @@ impl Coordinator {
             };
         });
         hosted.check(read)?;
+        let checked = hosted.log().check(hosted.log().offsets());
+        hosted.check_read(checked);
         let entries = live.iter().filter_map(|(key, value)| Entry::decode(key, value));
         let groups = Groups::restore(config, format!("{epoch}.{now_ms:x}"), now_ms, entries);
         Some(Self { epoch, groups, calls: BTreeSet::new(), steps: VecDeque::new() })

@@ -55,8 +55,10 @@ pub struct Hosted<D> {
     pub was_truncated: bool,
     /// The outcomes of the coordinator's produces, until it takes them.
     pub written: Vec<(RequestId, ErrorCode)>,
-    /// `None` outside a broker, where nothing is set aside.
+    /// `None` outside a broker, where nothing is set aside and no damage heals.
     pub keeping: Option<Keeping>,
+    /// The first place where the log was found damaged.
+    pub damage: Option<String>,
     /// What was set aside, until the operator is told.
     strays: Vec<Stray>,
     id: PartitionId,
@@ -94,6 +96,7 @@ impl<D: Disk> Hosted<D> {
             was_truncated: false,
             written: Vec::new(),
             keeping: None,
+            damage: None,
             strays: Vec::new(),
             id,
             config: TopicConfig::default(),
@@ -120,6 +123,7 @@ impl<D: Disk> Hosted<D> {
             was_truncated: self.was_truncated,
             written: self.written.clone(),
             keeping: self.keeping,
+            damage: self.damage.clone(),
             strays: self.strays.clone(),
             id: self.id,
             config: self.config,
@@ -172,6 +176,24 @@ impl<D: Disk> Hosted<D> {
     /// An error of the disk ends the broker at the end of the round.
     pub fn check<T>(&mut self, result: Result<T, LogError>) -> Option<T> {
         result.map_err(|error| self.partition.failure.get_or_insert(error.to_string())).ok()
+    }
+
+    /// The same for a read, but damage leaves a broker running.
+    pub fn check_read<T>(&mut self, result: Result<T, LogError>) -> Option<T> {
+        match &result {
+            Err(error @ LogError::Corrupt { .. }) if self.keeping.is_some() => {
+                self.note_damage(error);
+                None
+            }
+            _ => self.check(result),
+        }
+    }
+
+    fn note_damage(&mut self, error: &LogError) {
+        if let LogError::Corrupt { file, position, expected, found, .. } = error {
+            let place = || format!("{file}: at byte {position} expected {expected}, found {found}");
+            self.damage.get_or_insert_with(place);
+        }
     }
 
     fn next_request(&mut self) -> RequestId {
@@ -297,8 +319,9 @@ impl<D: Disk> Hosted<D> {
         round: &mut Round<'_>,
     ) {
         let Answer { request, response, records, spans, corruption, .. } = answer;
-        if let Some((_, error)) = corruption {
-            let (name, offset, error) = (self.name.clone(), request.offset, error.to_string());
+        if response.as_ref().is_some_and(|it| it.error == ErrorCode::CorruptMessage) {
+            let (name, offset, error) =
+                (self.name.clone(), request.offset, corruption.map(|it| it.1.to_string()));
             round.out.push(Output::Event(Event::Corrupt { name, offset, leader: from, error }));
         }
         let is_empty = response.as_ref().is_some_and(|it| {

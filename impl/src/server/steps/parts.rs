@@ -141,7 +141,8 @@ pub enum Event {
         name: TopicPartition,
         offset: Offset,
         leader: BrokerId,
-        error: String,
+        /// `None` if the leader has found it itself.
+        error: Option<String>,
     },
     Compacted {
         name: TopicPartition,

@@ -41,6 +41,7 @@ impl Worker {
             });
             let logs = logs.collect();
             drop_logs(&self.common.shared, lock(&self.common.storage).dirs(), logs)?;
+            self.drop_damaged_without_topic()?;
         }
         for topic in new.topics() {
             let before = old.topic(topic.id);
@@ -65,13 +66,21 @@ impl Worker {
             }
             let has_replica = |it: &Controller| it.partition().replicas.contains(&me);
             let known = before.and_then(|before| before.partition(id.1));
+            let may_have_log = has_replica(controller) || known.is_none_or(has_replica);
+            if may_have_log
+                && self.shard.get(id).is_none()
+                && self.stays_offline((id, topic), controller, round)?
+            {
+                continue;
+            }
             let keeping = self.keeping(id, known, controller);
             if topic.config.cleanup != Cleanup::Delete && may_have_been_away(me, known, controller)
             {
                 let why = "is being added, and copies the whole log again";
                 self.unhost((id, topic), keeping, why, round).await?;
             }
-            if has_replica(controller) && self.shard.get(id).is_none() {
+            let is_new = has_replica(controller) && self.shard.get(id).is_none();
+            if is_new {
                 self.host(id, topic, round)?;
                 round.now_ms = shared.now_ms();
             }
@@ -79,14 +88,14 @@ impl Worker {
                 let (now_ms, image) = (round.now_ms, controller.image());
                 hosted.configure(topic.config);
                 hosted.keeping = Some(keeping);
-                if known.is_none_or(|known| known.image() != image) {
+                if is_new || known.is_none_or(|known| known.image() != image) {
                     hosted.step(Input::Metadata { now_ms, image }, round);
                 }
                 if let Some(known) = known {
                     shared.of_change(topic, id.1, known, controller);
                 }
             }
-            if !has_replica(controller) && known.is_none_or(has_replica) {
+            if !has_replica(controller) && may_have_log {
                 let why = "has no replica any more, and has removed its log";
                 self.unhost((id, topic), keeping, why, round).await?;
             }

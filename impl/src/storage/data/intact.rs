@@ -28,6 +28,7 @@ pub struct Intact {
     /// After a clean shutdown also those that this broker never had are intact.
     is_clean: bool,
     logs: BTreeSet<TopicPartition>,
+    damaged: BTreeSet<TopicPartition>,
 }
 
 impl Evidence {
@@ -44,7 +45,7 @@ impl Evidence {
 
 impl Intact {
     pub fn has(&self, name: &TopicPartition) -> bool {
-        self.is_clean || self.logs.contains(name)
+        self.is_clean && !self.damaged.contains(name) || self.logs.contains(name)
     }
 }
 
@@ -69,7 +70,8 @@ impl LogDirs {
         }
         let epoch = clean_shutdown.or(evidence.epoch.filter(|_| !entries.is_empty()));
         let logs = entries.keys().cloned().collect();
-        let intact = Intact { epoch, doubted, is_clean: clean_shutdown.is_some(), logs };
+        let damaged = started.damaged.keys().cloned().collect();
+        let intact = Intact { epoch, doubted, is_clean: clean_shutdown.is_some(), logs, damaged };
         Ok((intact, Acknowledged::create(&self.folders[0].root, epoch, entries)?))
     }
 }

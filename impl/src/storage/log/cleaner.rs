@@ -172,9 +172,8 @@ fn each_batch<D: Disk>(
         if policy.is_cancelled.load(Ordering::Relaxed) {
             return Err(LogError::Fenced);
         }
-        let header = reader.verified(position)?.map_err(|error| {
-            segment.corrupt(disk, position, ("a batch".to_owned(), error.to_string()))
-        })?;
+        let header =
+            reader.verified(position)?.map_err(|error| segment.invalid(disk, position, &error))?;
         if !each(&header, reader.bytes(position, header.bytes)?)? {
             break;
         }

@@ -153,7 +153,15 @@ impl Segment {
         let file = disk.path(&self.log_name).display().to_string();
         LogError::Corrupt { file, position, expected, found, remedy: CORRUPT_REMEDY }
     }
+
+    /// The bytes at this position are no valid batch.
+    pub(super) fn invalid<D: Disk>(&self, disk: &D, position: u64, error: &BatchError) -> LogError {
+        self.corrupt(disk, position, (BATCH.to_owned(), format!("none (expected {error})")))
+    }
 }
+
+/// What [`Segment::invalid`] has expected.
+pub(super) const BATCH: &str = "a batch";
 
 fn file_name(base: Offset, suffix: &str) -> String {
     format!("{:020}{suffix}", base.0)

@@ -140,6 +140,8 @@ impl Incarnation {
         *lock(&self.process) = Some(process.clone());
         loop {
             process.failure().map_or(Ok(()), Err)?;
+            // No simulated failure damages a log, so healing would hide a bug.
+            process.damage().map_or(Ok(()), |it| Err(ServerError::Refused(it.to_owned())))?;
             if self.is_leaving.load(Relaxed) {
                 lock(&self.process).take();
                 // A proposal of the operator's may still be using it.

@@ -35,6 +35,10 @@ impl Keeping {
         log: &Log<D>,
         from: Offset,
     ) -> Result<Option<Stray>, LogError> {
+        if from > log.start() {
+            // A damaged offset would move the cut, and leave a gap in place of committed records.
+            log.check(from..from)?;
+        }
         let is_committed = self.is_assigned && after.leo() < hw;
         let is_due = from < log.leo() && (is_committed || self.may_be_last_copy(log));
         let directory = log.disk().directory().filter(|_| is_due);

@@ -1,8 +1,8 @@
 //! A leader's reads: fetches, and lookups of offsets.
 
 use super::Hosted;
-use crate::disk::{Disk, DiskError};
-use crate::log::Extent;
+use crate::disk::Disk;
+use crate::log::{Extent, LogError};
 use crate::replica::io::{Effect, FetchRequest, Input, OffsetSpec, ReadRange, RequestId};
 use crate::server::steps::parts::{Fetched, Handle, Lookup, Outcome, Output, Piece, Round, Slot};
 use crate::types::{Epoch, ErrorCode, Offset};
@@ -64,26 +64,34 @@ impl<D: Disk> Hosted<D> {
         let (bytes, is_first) = (room.0.min(fetch.max_bytes as usize) as u64, room.1);
         let read = self.log().extent(from, upto, bytes, is_first).and_then(|extent| {
             let is_full = extent.next < upto;
-            let records = self.read(request, extent, fetch.replica_id.is_some(), round)?;
+            let records = self.read(request, (from, extent), fetch.replica_id.is_some(), round)?;
             let is_oversized = records.len() as u64 > bytes;
             Ok(Fetched { records, is_full, is_oversized, ..part })
         });
-        self.check(read).unwrap_or_else(|| ErrorCode::KafkaStorageError.into())
+        self.check_read(read).unwrap_or_else(|| {
+            // A consumer retries after a storage error, and so finds the next leader.
+            let is_told = fetch.replica_id.is_some() && self.partition.failure.is_none();
+            if is_told { ErrorCode::CorruptMessage } else { ErrorCode::KafkaStorageError }.into()
+        })
     }
 
-    /// A follower's records may be truncated before they are sent, so they are copied now.
+    /// A follower's records may be truncated before they are sent, so they are copied now. They
+    /// are checked too, so that no damage spreads.
     fn read(
         &mut self,
         request: RequestId,
-        Extent { file, bytes, .. }: Extent,
+        (from, Extent { file, bytes, next }): (Offset, Extent),
         is_followers: bool,
         round: &Round<'_>,
-    ) -> Result<Piece, DiskError> {
+    ) -> Result<Piece, LogError> {
         let (length, disk) = (bytes.end - bytes.start, self.partition.log.disk_mut());
         let shared = if is_followers || length < COPIED_BYTES { None } else { disk.share(&file)? };
         let mut records = Vec::new();
         if length > 0 && (shared.is_none() || round.witness.is_some()) {
             records = disk.read_at(&file, bytes.start, length)?.into_owned();
+        }
+        if is_followers && self.keeping.is_some() {
+            self.log().check_read(&records, from..next)?;
         }
         round.witness.iter().for_each(|witness| witness.of(self.id).read(request, &records));
         Ok(shared.map_or(Piece::Bytes(records), |file| Piece::InFile(Handle(file), bytes)))
@@ -144,7 +152,7 @@ impl<D: Disk> Hosted<D> {
         let (times, log) = (&self.retention.times, self.log());
         let is_latest = ms == wire::MAX_TIMESTAMP;
         let found = if is_latest { times.latest(log, hw) } else { times.first_at(log, hw, ms) };
-        match self.check(found) {
+        match self.check_read(found) {
             Some(Some((ms, offset, epoch))) => {
                 let (timestamp_ms, offset, epoch) = (Some(ms), Some(offset), Some(epoch));
                 Outcome { offset, epoch, timestamp_ms, ..ErrorCode::None.into() }

@@ -120,11 +120,15 @@ impl<D: Disk> Hosted<D> {
                 self.retention.finish(log, cleaned, round.witness.map(|it| it.of(self.id)))
             }
             Err((error, base)) => {
+                let discarded = log.discard_cleaned().map(|()| false);
                 if self.retention.fail(log, base) {
+                    if error.is_invalid_batch() {
+                        self.note_damage(&error);
+                    }
                     let (name, error) = (name.clone(), error.to_string());
                     round.out.push(Output::Event(Event::Uncleanable { name, error }));
                 }
-                log.discard_cleaned().map(|()| false)
+                discarded
             }
         };
         if self.check(swapped) == Some(true) {

@@ -1,0 +1,114 @@
+//! A damaged log heals from the other replicas.
+//!
+//! One that a start finds stays offline and untouched until another broker leads. It is then set
+//! aside, and copied again. One that is found later makes the broker restart, since the ISR, the
+//! ELR and fetches in flight count on it for as long as the broker epoch lasts.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use serde_json::json;
+
+use super::Worker;
+use crate::controller::Controller;
+use crate::data::layout::TopicPartition;
+use crate::data::{Damaged, LogDirs};
+use crate::server::error::ServerError;
+use crate::server::frames::lock;
+use crate::server::metadata::Topic;
+use crate::server::shared::Shared;
+use crate::server::steps::parts::Round;
+use crate::witness::PartitionId;
+
+/// What the start and the shards have found.
+#[derive(Default)]
+pub struct Damage {
+    pub first: OnceLock<String>,
+    pub must_restart: AtomicBool,
+}
+
+impl Damage {
+    pub fn tell(&self, shared: &Shared, (topic, index): &TopicPartition, what: &str) {
+        let message = format!("{topic}-{index} is damaged, and {what}");
+        shared.warn("damaged", json!({"topic": topic, "partition": index}), &message);
+        shared.metrics.damaged_partitions.inc();
+        self.first.get_or_init(|| message);
+    }
+}
+
+impl Worker {
+    /// Whether this replica must not be opened yet. Otherwise its damaged log, if any, has gone.
+    pub(super) fn stays_offline(
+        &self,
+        (id, topic): (PartitionId, &Topic),
+        controller: &Controller,
+        round: &Round<'_>,
+    ) -> Result<bool, ServerError> {
+        let (shared, it) = (&self.common.shared, controller.partition());
+        let (name, me) = ((topic.name.to_string(), id.1), shared.settings.node_id);
+        let mut storage = lock(&self.common.storage);
+        let Some(damaged) = storage.damaged.get(&name).cloned() else { return Ok(false) };
+        if damaged.topic_id.is_none_or(|own| own == id.0) {
+            let is_needed = it.leader.is_none() || it.isr.contains(&me) || it.elr.contains(&me);
+            if is_needed && it.replicas.contains(&me) {
+                return Ok(true);
+            }
+            round.witness.iter().for_each(|witness| witness.of(id).removed());
+        }
+        storage.damaged.remove(&name);
+        drop_damaged(shared, storage.dirs(), &name, damaged).map(|()| false)
+    }
+
+    /// Takes away the damaged logs whose topics are gone, whichever shard they were for.
+    pub(super) fn drop_damaged_without_topic(&self) -> Result<(), ServerError> {
+        let (shared, mut storage) = (&self.common.shared, lock(&self.common.storage));
+        let metadata = shared.metadata();
+        for (name, damaged) in storage.damaged.clone() {
+            if metadata.topic_named(&name.0).and_then(|it| it.partition(name.1)).is_none() {
+                storage.damaged.remove(&name);
+                drop_damaged(shared, storage.dirs(), &name, damaged)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Tells of new damage in open logs, and asks for the restart once another replica can lead.
+    pub(super) fn heed_damage(&mut self, touched: &[PartitionId]) {
+        let (shared, damage) = (&self.common.shared, &self.common.damage);
+        for (id, hosted) in touched.iter().filter_map(|id| Some((*id, self.shard.get(*id)?))) {
+            if let Some(error) = hosted.damage.as_ref().filter(|_| self.damaged.insert(id)) {
+                let what = "is served as it is until another replica is in sync. This broker then \
+                            restarts by itself, and copies it again";
+                damage.tell(shared, &hosted.name, &format!("{what}: {error}"));
+            }
+        }
+        let before = self.damaged.len();
+        self.damaged.retain(|id| self.shard.get(*id).is_some_and(|it| it.damage.is_some()));
+        if self.damaged.len() < before {
+            shared.metrics.damaged_partitions.dec_by((before - self.damaged.len()) as i64);
+        }
+        let all = self.damaged.iter().filter_map(|id| self.metadata.topic(id.0)?.partition(id.1));
+        if all.flat_map(|it| &it.partition().isr).any(|id| *id != shared.settings.node_id)
+            && shared.quorum.leader().is_some()
+            && !damage.must_restart.swap(true, Ordering::SeqCst)
+        {
+            shared.warn("restart", json!({}), "hands over and restarts, to replace a damaged log");
+        }
+    }
+}
+
+/// Only a deletion that is on record destroys it.
+fn drop_damaged(
+    shared: &Shared,
+    dirs: &mut LogDirs,
+    name: &TopicPartition,
+    damaged: Damaged,
+) -> Result<(), ServerError> {
+    if damaged.topic_id.is_some_and(|id| shared.metadata().remembers_deleting(id)) {
+        dirs.remove(std::slice::from_ref(name))?;
+    } else if let Some(stray) = dirs.set_aside(name, damaged.offsets)? {
+        shared.set_aside(name, "this broker no longer needs its damaged log", &stray);
+    }
+    shared.metrics.damaged_partitions.dec();
+    Ok(())
+}

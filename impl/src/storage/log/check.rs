@@ -1,0 +1,74 @@
+//! Finds damage in an open log. It is no stricter than the survey of a start, which so finds the
+//! same.
+
+use std::ops::Range;
+
+use super::batch::{self, BatchHeader};
+use super::segment::SegmentReader;
+use super::{Log, LogError, first_byte};
+use crate::disk::Disk;
+use crate::types::{Epoch, Offset};
+
+impl<D: Disk> Log<D> {
+    /// Checks the batches that were read for these offsets. No checksum covers a base offset, and a
+    /// follower would take a wrong one for a gap of compaction. Its neighbours tell them apart.
+    pub(crate) fn check_read(
+        &self,
+        mut bytes: &[u8],
+        offsets: Range<Offset>,
+    ) -> Result<(), LogError> {
+        let mut next = offsets.start;
+        while !bytes.is_empty()
+            && let Ok(header) = batch::verify(bytes)
+            && header.base_offset == next
+            && self.other_epoch(&header, bytes).is_none()
+        {
+            (next, bytes) = (header.next_offset(), &bytes[header.bytes as usize..]);
+        }
+        if bytes.is_empty() && next == offsets.end {
+            return Ok(());
+        }
+        // The end was read from a header too.
+        self.check(offsets.start..offsets.end.max(next))
+    }
+
+    /// Checks the checksums, offsets and epochs of the batches in and around these offsets.
+    pub(crate) fn check(&self, offsets: Range<Offset>) -> Result<(), LogError> {
+        // The first batch beyond them may only seem so, which the second shows.
+        let mut beyond = 0;
+        for (number, segment) in
+            self.segments.iter().enumerate().skip(self.segment_of(offsets.start))
+        {
+            let end = self.segments.get(number + 1).map_or(self.leo, |it| it.base);
+            let mut reader = SegmentReader::new(&self.disk, &segment.log_name, segment.bytes);
+            let (mut at, mut next) =
+                (first_byte(&mut reader, segment, offsets.start)?, segment.base);
+            while at < segment.bytes {
+                let corrupt = |expected, found| segment.corrupt(&self.disk, at, (expected, found));
+                let header =
+                    reader.verified(at)?.map_err(|it| segment.invalid(&self.disk, at, &it))?;
+                let base = header.base_offset;
+                if base < next || header.next_offset() > end {
+                    let expected = format!("a batch between offsets {next} and {end}");
+                    return Err(corrupt(expected, format!("offset {base}")));
+                }
+                if let Some(epoch) = self.other_epoch(&header, reader.bytes(at, header.bytes)?) {
+                    return Err(corrupt(format!("leader epoch {epoch}"), "another".to_owned()));
+                }
+                beyond += u8::from(base >= offsets.end);
+                if beyond == 2 {
+                    return Ok(());
+                }
+                (at, next) = (at + header.bytes, header.next_offset());
+            }
+        }
+        Ok(())
+    }
+
+    /// The epoch that this batch should have, unless it has.
+    fn other_epoch(&self, header: &BatchHeader, bytes: &[u8]) -> Option<Epoch> {
+        let after = self.epochs.partition_point(|it| it.start <= header.base_offset);
+        let known = self.epochs[after.checked_sub(1)?].epoch;
+        (header.leader_epoch != Some(known) && !batch::is_legacy(bytes)).then_some(known)
+    }
+}

@@ -391,10 +391,7 @@ fn run_once(
     let may_lose = found.outside_claim > 0 || weak_acks(&job.bounds.acks).is_some();
     let is_invariant = matches!(
         target,
-        Target::One(Goal::Violate(_))
-            | Target::Acks(
-                AcksGoal::LeaderKeeps | AcksGoal::AtMostOnce | AcksGoal::OneCopySuffices
-            )
+        Target::One(Goal::Violate(_)) | Target::Acks(AcksGoal::LeaderKeeps | AcksGoal::AtMostOnce)
     );
     if is_invariant && may_lose && found.figures.bound.is_none() {
         let files = Files { kept: None, ..files.clone() };

@@ -152,8 +152,7 @@ fn broker_failures() -> Vec<Scenario> {
             },
             witnesses: shows(
                 &[],
-                &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands, ElrElection]]
-                    .concat(),
+                &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands]].concat(),
             ),
             suite: Suite::Ci,
         },
@@ -218,8 +217,7 @@ fn broker_failures() -> Vec<Scenario> {
             },
             witnesses: shows(
                 &[],
-                &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands, ElrElection]]
-                    .concat(),
+                &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands]].concat(),
             ),
             suite: Suite::Ci,
         },

@@ -3,6 +3,7 @@
 pub mod across;
 pub mod by_stateright;
 mod identity;
+mod undecided;
 
 use std::fmt;
 use std::path::PathBuf;
@@ -23,6 +24,7 @@ use levelwise::{
 
 use crate::system::{Partition, System};
 use across::Peers;
+use undecided::Undecided;
 
 pub use crate::deprecated::search::*;
 pub use identity::Identity;
@@ -441,8 +443,13 @@ pub(crate) fn search_for(
         Engine::Stateright => Ok(by_stateright::search_for(system, target, limits)),
         Engine::Timely => Ok(across::search(system, target, limits)),
         Engine::Levelwise => {
-            let outcome =
-                files.search(system.space(), limits.options(goals, until), &limits.watch)?;
+            let options = limits.options(goals, until);
+            let outcome = match (target, Undecided::of(system)) {
+                (Target::Acks(AcksGoal::OneCopySuffices), Some(space)) => {
+                    files.search(&space, options, &limits.watch)?
+                }
+                _ => files.search(system.space(), options, &limits.watch)?,
+            };
             Ok((result_of(system, &outcome), acks_hits(system, &outcome)))
         }
     }

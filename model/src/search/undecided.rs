@@ -1,0 +1,142 @@
+//! A reduction for `one-copy-suffices` alone: a run ends where the property cannot fail any more.
+//!
+//! With crashes and power losses as the only disruptions, a leader is replaced only after its
+//! death. So after the last failure, a running broker that the controller has elected leads for
+//! ever, and nobody else leads. Once no response of an earlier leader is in flight, its log only
+//! grows, and every record is committed from that log. If it has the surviving records then, it
+//! always will. The test below checks this on every edge of smaller bounds.
+
+use klog_trace::trace::Budget;
+use klog_trace::{Action, Message};
+use levelwise::{Goal, MemoStats, Sink, Space};
+
+use crate::network;
+use crate::state::{State, StateExt as _};
+use crate::system::{Partition, System};
+
+const FAILURES: [Budget; 2] = [Budget::Crashes, Budget::PowerLosses];
+
+/// A system's state space, in which a decided state has no successor.
+pub(super) struct Undecided<'a>(&'a levelwise::system::Actors<Partition>);
+
+impl<'a> Undecided<'a> {
+    /// `None` without symmetry reduction, with other disruptions, or with a replaced rule.
+    pub fn of(system: &'a System) -> Option<Self> {
+        let mut others = Budget::ALL.into_iter().filter(|it| !FAILURES.contains(it));
+        let applies = system.space().system().up_to_symmetry
+            && others.all(|it| system.bounds.budget(it) == 0)
+            && system.protocol.replaced_rules().is_empty();
+        applies.then_some(Self(system.space()))
+    }
+}
+
+fn is_decided(state: &State<'_>) -> bool {
+    let image = &state.controller().image;
+    let Some(leader) = image.leader.filter(|n| state.is_reachable(*n)) else { return false };
+    let log = &state.broker(leader).log;
+    let has = |(offset, value): (u8, u8)| {
+        log.get(usize::from(offset)).is_some_and(|it| it.value == value)
+    };
+    let is_earlier = |message: &Message| matches!(*message, Message::FetchAnswer { of_epoch, error: 0, .. } if of_epoch < image.leader_epoch);
+    !FAILURES.iter().any(|it| state.budgets().has(*it))
+        && state.ghost().surviving().all(has)
+        && !network::messages(state).any(|it| is_earlier(&it.envelope.message))
+}
+
+impl Space for Undecided<'_> {
+    type Action = Action;
+    type Worker = levelwise::system::Worker<Partition>;
+
+    fn visit(&self, worker: &mut Self::Worker, row: &[u32], sink: &mut impl Sink<Action>) {
+        let state = self.0.state(row);
+        if !is_decided(&state) {
+            self.0.visit(worker, row, sink);
+        } else if state.ghost().outside_claim() {
+            sink.hit(Partition::OUTSIDE_CLAIM);
+        }
+    }
+
+    fn worker(&self) -> Self::Worker {
+        self.0.worker()
+    }
+
+    fn seed(&self) -> u64 {
+        self.0.seed()
+    }
+
+    fn kinds(&self) -> Vec<String> {
+        self.0.kinds()
+    }
+
+    fn guards(&self) -> Vec<String> {
+        self.0.guards()
+    }
+
+    fn goals(&self) -> Vec<Goal> {
+        self.0.goals()
+    }
+
+    fn initial(&self, worker: &mut Self::Worker, sink: &mut impl Sink<Action>) {
+        self.0.initial(worker, sink);
+    }
+
+    fn bytes(&self) -> u64 {
+        self.0.bytes()
+    }
+
+    fn is_repeatable(&self) -> bool {
+        self.0.is_repeatable()
+    }
+
+    fn memo(&self, worker: &Self::Worker) -> MemoStats {
+        self.0.memo(worker)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::ControlFlow::Continue;
+
+    use klog_trace::acks::given_up;
+    use klog_trace::trace::Bounds;
+
+    use super::*;
+    use crate::bfs::Bfs;
+    use crate::protocol::Protocol;
+    use crate::scenario::by_name;
+
+    /// The former rules violate the property, so there a state can be decided too early.
+    #[test]
+    #[ignore = "slow"]
+    fn a_decided_state_has_the_property_and_only_decided_successors() {
+        let two = by_name("outage-of-two").expect("a scenario").bounds;
+        let three = Bounds { brokers: 3, min_isr: 2, records: 1, ..two.clone() };
+        for (protocol, bounds) in [
+            (Protocol::former_klog(), two.clone()),
+            (Protocol::klog(), two),
+            (Protocol::klog(), three),
+        ] {
+            let (system, mut decided) = (System::up_to_symmetry(protocol, bounds, 0), 0);
+            let keyed = |row: Vec<u32>| (system.space().fingerprint(&row), row);
+            Bfs::default().explore::<_, ()>(keyed(system.initial().row()), |row, at| {
+                let (state, mut actions) = (system.state(&row), Vec::new());
+                let was_decided = is_decided(&state);
+                assert!(
+                    !was_decided || given_up(&system.view(&state)).is_none(),
+                    "{:?}",
+                    at.path()
+                );
+                decided += u32::from(was_decided);
+                system.enabled(&state, &mut actions);
+                for action in actions {
+                    let next = system.step_with_witnesses(&state, action).0;
+                    assert!(!was_decided || is_decided(&next), "{:?}", at.path_with(action));
+                    let (key, row) = keyed(next.row());
+                    at.discover(action, key).into_iter().for_each(|it| at.enqueue(it, row.clone()));
+                }
+                Continue(())
+            });
+            assert!(decided > 10_000, "{decided}");
+        }
+    }
+}

@@ -180,11 +180,14 @@ fn a_torn_tail_below_the_high_watermark_is_cut_unless_it_was_flushed() {
     let segment = std::fs::File::options().write(true).open(path).unwrap();
     segment.set_len(segment.metadata().unwrap().len() - 1).unwrap();
     let settings = Settings::parse("test", &alone(dir.path(), "")).unwrap();
-    let refusal = Broker::start(settings, sync_file).err().unwrap().to_string();
-    assert!(refusal.contains("below the recovery point 3"), "{refusal}");
+    let (length, offline) =
+        (segment.metadata().unwrap().len(), Broker::start(settings, sync_file).unwrap());
+    assert!(offline.damage().unwrap().contains("below the recovery point 3"));
+    offline.shut_down().unwrap();
+    assert_eq!(segment.metadata().unwrap().len(), length);
 
     std::fs::write(dir.path().join("recovery-point-offset-checkpoint"), "0\n0\n").unwrap();
     let (second, mut client) = broker(dir.path(), "", sync_file);
-    assert_eq!(client.produce(0, "y"), Ok(2));
+    assert_eq!(eventually("it leads", || client.produce(0, "y").ok()), 2);
     second.shut_down().unwrap();
 }

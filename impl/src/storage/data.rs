@@ -23,6 +23,7 @@ use crate::log::checkpoint::{self, Offsets};
 use crate::log::{Checkpoints, Log, LogConfig, LogError, StoredBatch, Survey};
 use crate::types::{BrokerEpoch, Offset};
 use crate::wire::TopicId;
+use acknowledged::Former;
 use intact::Evidence;
 use layout::{Directory, Identity, Purpose, TopicPartition, parse_directory};
 
@@ -156,9 +157,15 @@ impl LogDirs {
             let path = path.display();
             return Err(DataError::Mismatch(format!("{path} is named twice; name it once")));
         }
+        let mut former = None;
         for path in paths {
             let mut folder = Folder::open(FsDisk::open_on(files, path)?, &mut identity)?;
-            markers.push(folder.survey((options, on_damage), &mut surveyed, &mut started)?);
+            let former = former.get_or_insert_with(|| Former::read(&folder.root)).as_ref().ok();
+            markers.push(folder.survey(
+                (options, on_damage, former),
+                &mut surveyed,
+                &mut started,
+            )?);
             dirs.folders.push(folder);
         }
         let is_whole = surveyed.values().all(|it: &Surveyed| it.survey.is_whole());
@@ -169,8 +176,8 @@ impl LogDirs {
             let note = "the start is unclean in spite of the marker of a clean shutdown";
             started.notes.push(note.to_owned());
         }
-        if let Some(first) = dirs.folders.first() {
-            started.evidence = Evidence::gather(&first.root, &surveyed);
+        if let Some(former) = former {
+            started.evidence = Evidence::gather(former, &surveyed);
         }
 
         // Nothing has been changed so far. The markers go first (KAFKA-10471).
@@ -327,7 +334,7 @@ impl Folder {
     /// Surveys its logs. Returns its marker of a clean shutdown, unless a whole log is gone.
     fn survey(
         &mut self,
-        (options, on_damage): (&Options, OnDamage),
+        (options, on_damage, former): (&Options, OnDamage, Option<&Former>),
         surveyed: &mut BTreeMap<TopicPartition, Surveyed>,
         Started { notes, damaged, .. }: &mut Started,
     ) -> Result<Option<BrokerEpoch>, DataError> {
@@ -346,11 +353,9 @@ impl Folder {
                 let remedy = "move the stale one away; `klog compare` tells them apart";
                 return Err(DataError::Mismatch(format!("{one} is also at {other}; {remedy}")));
             }
-            let outer = self.checkpoints.get(&partition).map(|it| (partition.clone(), *it));
             let disk = FsDisk::existing_on(self.root.system(), path);
             inner_markers.push(checkpoint::read_clean_shutdown(&disk)?);
-            match Directory::on(disk.clone(), outer).and_then(|it| Surveyed::of(it, options, notes))
-            {
+            match self.survey_log((&partition, &disk), options, former, notes) {
                 Ok(it) => drop(surveyed.insert(partition, it)),
                 Err(error) if on_damage == OnDamage::Refuse => return Err(error.into()),
                 Err(error) => {
@@ -372,6 +377,27 @@ impl Folder {
             names.iter().filter_map(|it| Some(parse_directory(it)?.0)).collect();
         self.checkpoints.retain(|partition, _| present.contains(partition));
         Ok(marker)
+    }
+
+    /// A last batch that was acknowledged and is all there is damaged, not torn. The recovery point
+    /// moves past it, so that every later start sees that too.
+    fn survey_log(
+        &mut self,
+        (partition, disk): (&TopicPartition, &FsDisk),
+        options: &Options,
+        former: Option<&Former>,
+        notes: &mut Vec<String>,
+    ) -> Result<Surveyed, LogError> {
+        let outer = self.checkpoints.get(partition).map(|it| (partition.clone(), *it));
+        let before = notes.len();
+        let surveyed = Surveyed::of(Directory::on(disk.clone(), outer)?, options, notes)?;
+        let end = former
+            .filter(|_| surveyed.survey.torn.is_some())
+            .and_then(|it| it.written_end(partition, disk));
+        let Some(end) = end.filter(|end| *end > surveyed.survey.leo) else { return Ok(surveyed) };
+        notes.truncate(before);
+        self.checkpoints.entry(partition.clone()).or_default().recovery_point = end;
+        self.survey_log((partition, disk), options, None, notes)
     }
 
     fn identify(&mut self, identity: Option<&Identity>) -> Result<(), LogError> {

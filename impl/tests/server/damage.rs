@@ -10,8 +10,8 @@ use tempfile::tempdir;
 
 use crate::cluster::{consume, produce, start};
 use crate::operating::{run, sums, until};
-use crate::strays::{await_line, member, partition, serve};
-use crate::support::{Client, Process, eventually, signal};
+use crate::strays::{await_line, member, partition, serve, with_a_record};
+use crate::support::{Client, Process, alone, eventually, klog, signal};
 
 const VALUES: [&str; 4] = ["a", "b", "c", "d"];
 
@@ -128,4 +128,22 @@ fn an_only_copy_is_served_while_it_is_open_and_left_untouched_by_a_start() {
     run(&brokers[other], "topic delete orders");
     shows(dir, only, &[("damaged_partitions", 0), ("set_aside_records_total", 0)]);
     assert!(!path.exists());
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux tells a crash from a power loss")]
+fn an_acknowledged_last_batch_is_no_torn_tail_and_waits_for_the_operator() {
+    let folder = tempdir().unwrap();
+    let dir = folder.path();
+    fs::write(dir.join("one"), alone(&dir.join("data"), "")).unwrap();
+    drop(with_a_record(dir));
+    let path = segment(dir, "data/orders-0");
+    let damaged = flip(&path, VALUE);
+    for _ in 0..2 {
+        serve(dir, "one").line("serves");
+        assert_eq!(fs::read(&path).unwrap(), damaged);
+    }
+    klog(dir, &["recover", "--accept-loss", "data"]);
+    with_a_record(dir);
+    assert_eq!(fs::read(path.with_extension("log.cut")).unwrap(), damaged);
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::acknowledged::{Acknowledged, Entry, Former};
 use super::layout::TopicPartition;
 use super::{LogDirs, Started, Surveyed};
-use crate::disk::{DiskError, FsDisk};
+use crate::disk::DiskError;
 use crate::types::BrokerEpoch;
 
 const SHORTER: &str = "records are gone";
@@ -32,8 +32,10 @@ pub struct Intact {
 }
 
 impl Evidence {
-    pub fn gather(root: &FsDisk, surveyed: &BTreeMap<TopicPartition, Surveyed>) -> Self {
-        let former = Former::read(root);
+    pub fn gather(
+        former: Result<Former, &'static str>,
+        surveyed: &BTreeMap<TopicPartition, Surveyed>,
+    ) -> Self {
         let entry = |name, it: &Surveyed| {
             let entry = former.as_ref().map_err(|doubt| *doubt)?.entry(name, &it.disk)?;
             if it.survey.losses.is_empty() { Ok(entry) } else { Err(SHORTER) }

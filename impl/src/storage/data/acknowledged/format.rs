@@ -74,11 +74,11 @@ impl Place {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub(super) place: Place,
-    end: Offset,
+    pub(super) end: Offset,
     /// Of the last record.
     epoch: u64,
     /// Of all segments, which shows that one before the last is gone.
-    bytes: u64,
+    pub(super) bytes: u64,
     /// Whether all of it is flushed, and all that follows will be before it is acknowledged.
     pub(super) is_flushed: bool,
 }

@@ -13,10 +13,13 @@ use super::format::{self, Entry, Header, Place};
 use crate::data::layout::{ACKNOWLEDGED_FILE, TopicPartition};
 use crate::disk::{Disk as _, FsDisk};
 use crate::log::is_segment;
-use crate::types::BrokerEpoch;
+use crate::types::{BrokerEpoch, Offset};
 
 /// The clock that stamps files moves in ticks, and so lags.
 const LAG: Duration = Duration::from_millis(100);
+
+/// A batch seldom ends in so many zeros.
+const TAIL: u64 = 16;
 
 /// Why a log may lack what was acknowledged, for the operator.
 pub type Doubt = &'static str;
@@ -78,6 +81,18 @@ impl Former {
         }
         entry.place = place;
         Ok(entry)
+    }
+
+    /// Where the acknowledged records end, if the segments have exactly their length, and do not
+    /// end in the zeros of a page that was never written.
+    pub fn written_end(&self, name: &TopicPartition, disk: &FsDisk) -> Option<Offset> {
+        let (entry, mut segments) = (self.entry(name, disk).ok()?, disk.list().ok()?);
+        segments.retain(|it| is_segment(it));
+        let lengths: Vec<_> =
+            segments.iter().map(|it| disk.len(it).ok()?).collect::<Option<_>>()?;
+        let tail = disk.read_at(segments.last()?, lengths.last()?.checked_sub(TAIL)?, TAIL).ok()?;
+        let is_written = tail.iter().any(|byte| *byte != 0);
+        (is_written && lengths.iter().sum::<u64>() == entry.bytes).then_some(entry.end)
     }
 
     /// Whether the last change can have been the broker's. A power loss may have taken its last

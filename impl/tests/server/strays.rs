@@ -4,9 +4,11 @@ use std::fs::{self, File};
 use std::path::Path;
 
 use rustix::process::Signal;
+use serde_json::json;
 use tempfile::tempdir;
 
 use crate::cluster::{produce, start};
+use crate::operating::{run, until};
 use crate::support::{Client, Process, TOPIC, alone, eventually, klog, signal, stop};
 
 /// The broker of these settings. It logs to `SETTINGS.log`.
@@ -72,6 +74,38 @@ fn what_an_unclean_election_truncates_is_kept_for_dump_log_and_compare() {
     let other = partition((leader + 1) % 3);
     assert_eq!(klog(dir, &["compare", &stray, &other, "--export", "lost.txt"]).0, 1);
     assert!(fs::read_to_string(dir.join("lost.txt")).unwrap().ends_with("precious\n"));
+}
+
+/// Only the first leader has the record, and is away while the others elect and move on.
+#[test]
+fn a_last_copy_that_is_reassigned_away_is_kept() {
+    let folder = tempdir().unwrap();
+    let dir = folder.path();
+    let (mut cluster, brokers) = start(dir, &["unclean.leader.election.enable=true"]);
+    let leader = produce(&brokers, "precious");
+    for (_, pid) in &brokers {
+        stop(*pid);
+    }
+    for (_, pid) in &brokers {
+        signal(*pid, Signal::KILL);
+    }
+    cluster.child.wait().unwrap();
+    let others = [1, 2].map(|step| (leader + step) % 3);
+    let _others = others
+        .map(|index| {
+            fs::remove_dir_all(dir.join(partition(index))).unwrap();
+            serve(dir, &member(index))
+        })
+        .map(|mut it| (it.line("serves"), it));
+    produce(&others.map(|index| brokers[index].clone()), "later");
+    let (via, [one, other]) = (&brokers[others[0]], others.map(|index| index + 1));
+    run(via, &format!("topic reassign orders --partition 0 --replicas {one},{other}"));
+    until(via, &json!({"replicas": [one, other]}));
+
+    serve(dir, &member(leader)).line("serves");
+    let stray = format!("{}.1-stray", partition(leader));
+    let (code, out, err) = klog(dir, &["dump-log", "--records", &stray]);
+    assert!(code == 0 && out.contains("precious"), "{out}{err}");
 }
 
 #[test]

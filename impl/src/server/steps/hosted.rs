@@ -6,6 +6,8 @@
 
 mod keeping;
 mod reads;
+#[cfg(test)]
+mod tests;
 mod upkeep;
 
 pub use keeping::Keeping;

@@ -1,0 +1,72 @@
+//! Every way in which the core drops records sets them aside, if they may be the last copy.
+
+use super::*;
+use crate::controller::{Controller, Elr};
+use crate::disk::FsDisk;
+use crate::log::LogConfig;
+use crate::log::batch::{self, NewRecord};
+use crate::replica::Config;
+use crate::replica::io::FetchResponse;
+use crate::types::BrokerEpoch;
+use crate::wire::TopicId;
+
+const LEADER: BrokerId = BrokerId(1);
+
+/// A follower with three records of epoch 0 hears of epoch 1, and gets this response. Without one
+/// it is reassigned away. Returns how many records it then has, and how many are in strays.
+fn drops(response: Option<FetchResponse>, unclean: Option<Epoch>, is_damaged: bool) -> [u64; 2] {
+    let (folder, me) = (tempfile::tempdir().unwrap(), BrokerId(2));
+    let open = |name| {
+        Log::open(FsDisk::open(folder.path().join(name)).unwrap(), LogConfig::default()).unwrap().0
+    };
+    let (mut log, batch) = (open("t-0"), batch::build(&[NewRecord::default()]).unwrap());
+    for offset in 0..3 {
+        log.append_leader(&batch, Offset(offset), Epoch(0)).unwrap();
+    }
+    if is_damaged {
+        // Offset 0 reads as 2.
+        let (disk, name) = (log.disk_mut(), format!("{:020}.log", 0));
+        let mut bytes = disk.read_file(&name).unwrap().unwrap().into_owned();
+        bytes[7] = 2;
+        disk.replace(&name, &bytes).unwrap();
+    }
+    let round = &mut Round { now_ms: 0, wall_ms: 0, witness: None, out: Vec::new() };
+    let config = Config { broker_epoch: BrokerEpoch(2), lag_max_ms: 1, fetch_max_bytes: 1 };
+    let (id, partition) = ((TopicId([1; 16]), 0), Partition::new(me, config, log, None));
+    let mut hosted = Hosted::new((id, ("t".to_owned(), 0)), partition, round);
+    hosted.keeping = Some(Keeping { unclean, has_leader: true, is_assigned: response.is_some() });
+    let mut image = Controller::new(vec![LEADER, me], 1, Elr::On).image();
+    (image.partition.leader_epoch, image.partition.isr) = (Epoch(1), [LEADER].into());
+    image.partition.replicas.retain(|it| *it == LEADER || response.is_some());
+    hosted.step(Input::Metadata { now_ms: 0, image }, round);
+    if let Some(Effect::SendFetch { fetch, .. }) = hosted.held.pop() {
+        hosted.fetched((LEADER, Answer { response, ..Answer::lost((id, fetch)) }, &[]), 0, round);
+    }
+    [hosted.log(), &open("t-0.1-stray")].map(|it| it.leo().0 - it.start().0)
+}
+
+fn response(error: ErrorCode, start: u64, end: Option<u64>) -> FetchResponse {
+    let (log_start, diverging) = (Some(Offset(start)), end.map(|it| (Epoch(0), Offset(it))));
+    FetchResponse { error, hw: log_start, log_start, diverging, batches: Vec::new() }
+}
+
+#[test]
+fn a_log_is_not_truncated_at_a_damaged_offset() {
+    assert_eq!(drops(Some(response(ErrorCode::None, 0, Some(1))), None, true), [3, 0]);
+}
+
+#[test]
+fn what_is_dropped_after_an_unclean_election_is_set_aside_and_nothing_else() {
+    let response = |error, start, end| Some(response(error, start, end));
+    let ways = [
+        ("diverged", response(ErrorCode::None, 0, Some(1)), 1),
+        ("T9, diverged", response(ErrorCode::None, 2, Some(2)), 0),
+        ("T9, on a plain response", response(ErrorCode::None, 3, None), 0),
+        ("out of range", response(ErrorCode::OffsetOutOfRange, 5, None), 0),
+        ("reassigned away", None, 0),
+    ];
+    for (way, response, left) in ways {
+        assert_eq!(drops(response.clone(), Some(Epoch(1)), false), [left, 3 - left], "{way}");
+        assert_eq!(drops(response, Some(Epoch(0)), false), [left, 0], "{way}");
+    }
+}

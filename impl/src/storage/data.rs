@@ -379,8 +379,8 @@ impl Folder {
         Ok(marker)
     }
 
-    /// A last batch that was acknowledged and is all there is damaged, not torn. The recovery point
-    /// moves past it, so that every later start sees that too.
+    /// A last batch that was acknowledged and is all there is damaged, not torn. The recovery
+    /// point moves past it, so that every later start sees that too.
     fn survey_log(
         &mut self,
         (partition, disk): (&TopicPartition, &FsDisk),

@@ -1,159 +1,164 @@
-//! When a voter that began with an empty folder may take part.
+//! When a member with an empty or a restored folder may take part.
 //!
-//! It cannot know whether it is new or has lost its disk, and with that its votes and the entries
-//! that it has acknowledged. So it asks every other voter for its term and its last entry. Whoever
-//! relies on one of its promises is among them, so it has promised no more than the highest of
-//! each, and it acts as if it had promised exactly that. A majority of responses would not do: a
-//! candidate outside it may still be counting a forgotten vote.
-//!
-//! If no voter has voted or has an entry, the quorum is new. If one has, and a majority has empty
-//! folders, a committed entry may have no copy left, and they wait for the operator.
+//! It may have forgotten votes, and entries that it has acknowledged. Until it knows the most that
+//! it can have promised (`joining.rs`), it takes no part. Then it acts as if it had promised
+//! exactly that, and it stands only when it has caught up.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
 use openraft::LogIdOptionExt as _;
-use openraft::raft::VoteRequest;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
 
-use crate::folder::CATCHING_UP;
+use crate::folder::{CATCHING_UP, Folder, IDS};
 use crate::lock;
 use crate::log::{LogStore, Position};
-use crate::peer::{Peer, RETRY};
-use crate::runtime::sleep;
-use crate::types::Vote;
-use crate::wire::{Failed, Request, Response};
+use crate::memory::{Mark, Memory};
+use crate::wire::{Failed, Request};
 use crate::writer::Write;
 
-/// The bytes beside a response to a pre-vote, if its sender has not caught up.
-const BEGAN_EMPTY: &[u8] = b"empty";
+/// What the file `catching-up` holds, unless the folder began empty.
+pub const RESTORED: &[u8] = b"restored";
 
-type Peers = BTreeMap<u64, Arc<Peer>>;
+/// Why a folder may lack what its member has promised.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Doubt {
+    Empty,
+    Restored,
+}
 
-/// Each voter's position, and whether it began empty and has not caught up.
-type Reports = BTreeMap<u64, (Position, bool)>;
+impl Doubt {
+    pub fn recover(folder: &Folder) -> io::Result<Option<Self>> {
+        let mut doubt = None;
+        folder.recover(CATCHING_UP, |body| {
+            doubt = Some(if body == RESTORED { Self::Restored } else { Self::Empty });
+            Ok(())
+        })?;
+        Ok(doubt)
+    }
+}
 
-pub struct Admission(Mutex<Stage>);
+pub struct Admission {
+    pub log: LogStore,
+    pub memory: Memory,
+    /// Told when a running member is found to be on a restored folder.
+    pub doubted: Notify,
+    /// `None` once it is admitted.
+    state: Mutex<Option<(Doubt, Stage)>>,
+}
 
 enum Stage {
     /// With what it waits for.
     Asking(String),
     /// The most that it may have promised.
     Behind(Position),
-    Admitted,
+}
+
+fn asking(doubt: Doubt) -> (Doubt, Stage) {
+    (doubt, Stage::Asking("it waits until all other voters have responded".into()))
 }
 
 impl Admission {
-    pub fn new(began_empty: bool) -> Self {
-        let asking = || Stage::Asking("it waits until all other voters have responded".into());
-        Self(Mutex::new(if began_empty { asking() } else { Stage::Admitted }))
+    pub fn new(doubt: Option<Doubt>, log: LogStore, memory: Memory) -> Self {
+        Self { log, memory, doubted: Notify::new(), state: Mutex::new(doubt.map(asking)) }
+    }
+
+    pub fn doubt(&self) -> Option<Doubt> {
+        lock(&self.state).as_ref().map(|it| it.0)
     }
 
     /// Only then may it stand.
     pub fn is_complete(&self) -> bool {
-        matches!(*lock(&self.0), Stage::Admitted)
+        self.doubt().is_none()
     }
 
     /// What it waits for, unless it has caught up.
     pub fn awaited(&self) -> Option<String> {
-        let what = match &*lock(&self.0) {
-            Stage::Asking(what) => what.clone(),
-            Stage::Behind(_) => "it waits for a leader to copy the metadata from".into(),
-            Stage::Admitted => return None,
+        let held = lock(&self.state);
+        let (doubt, stage) = held.as_ref()?;
+        let what = match stage {
+            Stage::Asking(what) => what,
+            Stage::Behind(_) => "it waits for a leader to copy the metadata from",
         };
-        Some(format!("this voter began with an empty folder; {what}"))
+        let folder = match doubt {
+            Doubt::Empty => "an empty",
+            Doubt::Restored => "a copied or restored",
+        };
+        Some(format!("this broker began with {folder} folder; {what}"))
     }
 
-    /// What goes with a response to a pre-vote.
-    pub fn remark(&self) -> Vec<u8> {
-        if self.is_complete() { Vec::new() } else { BEGAN_EMPTY.to_vec() }
+    /// How far it is now, unless its folder is in doubt anyway.
+    pub fn mark(&self) -> Option<Mark> {
+        let (Position { term, last }, folder) = (self.log.position(), self.memory.folder());
+        self.is_complete().then_some(Mark { folder, term, entries: last.next_index() })
+    }
+
+    /// Another member knows that it has been further.
+    pub fn doubt_folder(&self) -> io::Result<()> {
+        if self.is_complete() {
+            *lock(&self.state) = Some(asking(Doubt::Restored));
+            self.doubted.notify_one();
+            let write =
+                |name, body| self.log.writer.submit(Write::Replace(name, body), Box::new(drop));
+            write(CATCHING_UP, RESTORED.into())?;
+            self.memory.renew()?;
+            write(IDS, self.memory.to_bytes())?;
+        }
+        Ok(())
+    }
+
+    pub fn wait_for(&self, what: String) {
+        self.advance(Stage::Asking(what));
+    }
+
+    /// It has promised no more than this.
+    pub fn bound(&self, most: Position) {
+        self.advance(Stage::Behind(most));
+    }
+
+    fn advance(&self, next: Stage) {
+        if let Some((_, stage @ Stage::Asking(_))) = &mut *lock(&self.state) {
+            *stage = next;
+        }
+    }
+
+    pub fn most(&self) -> Option<Position> {
+        match *lock(&self.state) {
+            Some((_, Stage::Behind(most))) => Some(most),
+            _ => None,
+        }
+    }
+
+    /// It has caught up.
+    pub async fn complete(&self) -> io::Result<()> {
+        self.log.writer.write(Write::Remove(CATCHING_UP)).await?;
+        *lock(&self.state) = None;
+        Ok(())
     }
 
     /// Refuses a request that could make it break a forgotten promise.
     pub fn check(&self, request: &Request) -> Result<(), Failed> {
-        let most = match *lock(&self.0) {
-            Stage::Asking(_) => None,
-            Stage::Behind(most) => Some(most),
-            Stage::Admitted => return Ok(()),
-        };
+        if self.is_complete() {
+            return Ok(());
+        }
+        let most = self.most();
         let is_safe = match request {
             Request::Append { vote, .. } | Request::Snapshot(vote, _) => {
                 most.is_some_and(|most| vote.leader_id.term >= most.term)
             }
-            // It is never granted; see `ask`.
+            // It is never granted; see `joining.rs`.
             Request::PreVote(it) if it.last_log_id.is_none() => true,
             Request::PreVote(it) | Request::Vote(it) => most.is_some_and(|most| {
                 it.vote.leader_id.term > most.term && it.last_log_id >= most.last
             }),
             Request::Transfer(_) => false,
-            Request::Propose | Request::Heartbeat | Request::Ping => true,
+            Request::Propose
+            | Request::Heartbeat
+            | Request::Ping
+            | Request::Describe
+            | Request::Change(..) => true,
         };
         is_safe.then_some(()).ok_or_else(|| Failed::Undone("it has not caught up".into()))
     }
-
-    /// Ends when this voter has caught up, and its folder says so.
-    pub async fn run(
-        &self,
-        id: u64,
-        peers: &Peers,
-        log: &LogStore,
-        folder: &Path,
-    ) -> io::Result<()> {
-        let mut reports = Reports::from([(id, (log.position(), true))]);
-        let most = loop {
-            for (other, peer) in peers {
-                reports.extend(ask(id, peer).await.map(|report| (*other, report)));
-            }
-            match most_promised(peers, &reports, folder) {
-                Ok(most) => break most,
-                Err(what) => *lock(&self.0) = Stage::Asking(what),
-            }
-            sleep(RETRY).await;
-        };
-        // In a new quorum it skips this stage, so a majority is admitted before the first vote.
-        while log.position().term < most.term || log.position().last < most.last {
-            *lock(&self.0) = Stage::Behind(most);
-            sleep(RETRY).await;
-        }
-        log.writer.write(Write::Remove(CATCHING_UP)).await?;
-        *lock(&self.0) = Stage::Admitted;
-        Ok(())
-    }
-}
-
-/// Every release rejects a pre-vote of a candidate without entries, and tells its position.
-async fn ask(id: u64, peer: &Peer) -> Option<(Position, bool)> {
-    let request = Request::PreVote(VoteRequest::new(Vote::new(0, id), None));
-    let (Response::Vote(it), remark) = peer.call_briefly(&request).await? else { return None };
-    Some((Position { term: it.vote.leader_id.term, last: it.last_log_id }, remark == BEGAN_EMPTY))
-}
-
-/// Fails with what it waits for.
-fn most_promised(peers: &Peers, reports: &Reports, folder: &Path) -> Result<Position, String> {
-    let silent = peers.iter().filter(|it| !reports.contains_key(it.0));
-    let silent = silent.map(|(id, peer)| peer.problem().unwrap_or(format!("voter {id} is silent")));
-    let silent = silent.collect::<Vec<_>>().join("; ");
-    if !silent.is_empty() {
-        return Err(format!("it waits until all other voters have responded; {silent}"));
-    }
-    let clusters: BTreeSet<_> = peers.values().filter_map(|peer| peer.cluster()).collect();
-    if clusters.len() > 1 {
-        return Err(format!("the others belong to the clusters {clusters:?}; check their folders"));
-    }
-    let most = reports.values().fold(Position::default(), |most, (it, _)| Position {
-        term: most.term.max(it.term),
-        last: most.last.max(it.last),
-    });
-    let is_new = most.term == 0 && most.last.next_index() <= 1;
-    let empty: Vec<_> = reports.iter().filter(|it| it.1.1).map(|it| it.0).collect();
-    if !is_new && empty.len() * 2 > reports.len() {
-        return Err(format!(
-            "voters {empty:?} are empty and a majority, so metadata and records may be lost; \
-             start them on their folders. To accept that loss, restart only one of them without \
-             its file {}",
-            folder.join(CATCHING_UP).display()
-        ));
-    }
-    Ok(most)
 }

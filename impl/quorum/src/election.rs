@@ -11,7 +11,6 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
-use tokio::sync::Notify;
 
 use crate::lock;
 use crate::runtime::{Instant, sleep, timeout};
@@ -45,10 +44,10 @@ impl Precedence {
 }
 
 /// Stands at the start, and whenever the port of the leader, or of its candidate, refuses.
-pub async fn stand_early(voter: Arc<Voter>, refusal: Arc<Notify>) -> Result<(), Fatal<Types>> {
+pub async fn stand_early(voter: Arc<Voter>) -> Result<(), Fatal<Types>> {
     campaign(&voter, || true).await?;
     loop {
-        refusal.notified().await;
+        voter.network.peers.refusal.notified().await;
         let (vote, _) = contact(&voter).await?;
         let is_gone = || voter.is_refused(vote.leader_id.voted_for);
         if is_gone() {
@@ -91,11 +90,11 @@ async fn stand(
     last: Contact,
     is_due: impl Fn() -> bool,
 ) -> Result<(), Fatal<Types>> {
-    let rank = voter.ids.range(..voter.id).filter(|&&id| !voter.is_refused(id)).count();
+    let rank = voter.voters().range(..voter.id).filter(|&&id| !voter.is_refused(id)).count();
     // The first waits a little too, for the others to notice what it has noticed.
     sleep(TURN / 5 + TURN * rank as u32).await;
     // Each round ends the one before, so the pause must grow beyond any round trip.
-    let mut pause = TURN * voter.ids.len() as u32;
+    let mut pause = TURN * voter.voters().len() as u32;
     while is_due() && contact(voter).await? == last {
         voter.raft.trigger().elect(true).await?;
         sleep(pause).await;
@@ -135,11 +134,12 @@ pub async fn pre_vote(
 /// heartbeats and proposals, so it hands over if they can do without it. Each voter pings every
 /// other once in an election timeout.
 pub async fn resign_if_unreachable(voter: Arc<Voter>) {
-    let (peers, period) = (&voter.network.peers, voter.network.election_timeout);
-    let is_majority = |count: usize| count * 2 > voter.ids.len();
-    let mut unreached = 0;
+    let (period, mut unreached) = (voter.network.election_timeout, 0);
     loop {
         sleep(period).await;
+        let (mut peers, voters) = (voter.network.peers.all(), voter.voters());
+        peers.retain(|id, _| voters.contains(id));
+        let is_majority = |count: usize| count * 2 > voters.len();
         let callers = peers.values().filter(|peer| peer.has_called.swap(false, Relaxed)).count();
         let answers = |id: u64| voter.progress(id).answered.is_some_and(|at| at.elapsed() < period);
         let followers = peers.keys().filter(|&&id| answers(id)).count();
@@ -157,8 +157,9 @@ pub async fn hand_over(voter: &Voter) {
     let (Some(matched), Some(answered)) = (metrics.replication, metrics.heartbeat) else {
         return;
     };
-    let followers = voter.network.peers.keys().filter(|&&id| !voter.is_refused(id));
-    let Some(&successor) = followers.max_by_key(|id| (matched.get(id), answered.get(id))) else {
+    let followers =
+        voter.voters().into_iter().filter(|&id| id != voter.id && !voter.is_refused(id));
+    let Some(successor) = followers.max_by_key(|id| (matched.get(id), answered.get(id))) else {
         return;
     };
     let transfer = async {

@@ -19,8 +19,10 @@ pub const LOG: &str = "log";
 pub const SNAPSHOT: &str = "snapshot";
 /// The id of its cluster, once it knows that.
 pub const CLUSTER: &str = "cluster";
-/// It exists from before the log is begun until the voter has caught up.
+/// It exists from before the log is begun, or is found to be a copy, until the voter has caught up.
 pub const CATCHING_UP: &str = "catching-up";
+/// The id of this folder, and what it remembers of the other members' folders.
+pub const IDS: &str = "folder-ids";
 const MAGIC: &str = "klog-quorum ";
 const FORMAT: &str = "klog-quorum 1\n";
 const HEADER: usize = 16;

@@ -6,11 +6,15 @@
 mod admission;
 mod election;
 mod folder;
+mod joining;
 mod log;
 mod machine;
+mod members;
+mod memory;
 mod network;
 mod os;
 mod peer;
+mod peers;
 mod port;
 mod run;
 mod runtime;
@@ -34,6 +38,7 @@ use futures_util::future::join_all;
 use klog_host::{Host, race};
 use tokio::sync::oneshot;
 
+pub use crate::members::{Change, Description, Member};
 pub use crate::os::os_host;
 use crate::scope::Owner;
 pub use crate::stream::Tls;
@@ -46,6 +51,7 @@ const COMMAND_BYTES: usize = 32 << 20;
 /// The limits of the election timeout. The upper one is also the longest that a call waits.
 const SHORTEST: Duration = Duration::from_millis(20);
 const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
+const MISMATCH: &str = "the quorum's leader answered another request";
 const STOPPED: &str = "this voter of the quorum has stopped";
 
 /// One voter's settings.
@@ -53,7 +59,8 @@ const STOPPED: &str = "this voter of the quorum has stopped";
 pub struct Config {
     /// This voter.
     pub id: u64,
-    /// Every voter with its `host:port`. The ids are fixed when the quorum is first formed.
+    /// The voters of a new quorum, each with its `host:port`; later its log says who votes. A
+    /// member that is not among them joins as an observer.
     pub voters: BTreeMap<u64, String>,
     /// The id of its cluster, if the caller knows that. Voters of two clusters do not talk.
     pub cluster: Option<String>,
@@ -61,6 +68,8 @@ pub struct Config {
     pub version: u32,
     /// The `host:port` to listen on.
     pub listen: String,
+    /// The `host:port` at which it joins as an observer.
+    pub address: String,
     /// For its vote, log and snapshot. It is created if it is missing, and locked.
     pub folder: PathBuf,
     /// A follower that has not heard of a leader for between one and two times this stands.
@@ -73,6 +82,10 @@ pub struct Config {
 pub trait StateMachine: Send + 'static {
     /// Applies the command at this index, and returns the reply to whoever proposed it.
     fn apply(&mut self, index: u64, command: &[u8]) -> io::Result<Vec<u8>>;
+    /// Fails if `apply` would fail now. The leader does not append such a command.
+    fn check(&self, command: &[u8]) -> io::Result<()>;
+    /// The version of commands that is in force. Members can change from version 2 on.
+    fn version(&self) -> u32;
     /// The whole state.
     fn snapshot(&self) -> Vec<u8>;
     /// Replaces the state with a snapshot.
@@ -152,7 +165,7 @@ impl Quorum {
         }
         match self.ask_leader(Request::Propose, command, timeout).await? {
             (Response::Committed(index), reply) => Ok(Committed { index, reply }),
-            _ => Err(Unconfirmed("the quorum's leader answered another request".into())),
+            _ => Err(Unconfirmed(MISMATCH.into())),
         }
     }
 
@@ -160,6 +173,33 @@ impl Quorum {
     /// this voter answers the leader and has what was committed two election timeouts ago.
     pub async fn heartbeat(&self, timeout: Duration) -> Result<(), Unconfirmed> {
         self.ask_leader(Request::Heartbeat, Vec::new(), timeout).await.map(drop)
+    }
+
+    /// Asks the leader who the members are.
+    pub async fn describe(&self, timeout: Duration) -> Result<Description, Unconfirmed> {
+        match self.ask_leader(Request::Describe, Vec::new(), timeout).await?.0 {
+            Response::Described(description) => Ok(description),
+            _ => Err(Unconfirmed(MISMATCH.into())),
+        }
+    }
+
+    /// Has the leader change a member. The inner error says why it has refused, and what to do.
+    pub async fn change(
+        &self,
+        id: u64,
+        change: Change,
+        timeout: Duration,
+    ) -> Result<Result<(), String>, Unconfirmed> {
+        match self.ask_leader(Request::Change(id, change), Vec::new(), timeout).await?.0 {
+            Response::Changed(outcome) => Ok(outcome.map(drop)),
+            _ => Err(Unconfirmed(MISMATCH.into())),
+        }
+    }
+
+    /// The voters by this member's log, each with its `host:port`. None once it has stopped.
+    pub fn voters(&self) -> BTreeMap<u64, String> {
+        let nodes = self.running().map(|voter| voter.voting_nodes()).unwrap_or_default();
+        nodes.into_iter().map(|(id, node)| (id, node.address)).collect()
     }
 
     /// Stores the id of its cluster, which the caller has learned from the committed commands. An
@@ -174,9 +214,9 @@ impl Quorum {
 
     /// Asks each other voter for its [`Config::version`], which is `None` if it is silent.
     pub async fn versions(&self) -> Option<Vec<Option<u32>>> {
-        let peers = self.running()?.network.peers.clone();
-        let ask = async move { join_all(peers.values().map(|peer| peer.version())).await };
-        self.scope.0.spawn(ask).await.ok()
+        let peers = self.running()?.network.peers.all();
+        let ask = async move { join_all(peers.values().map(|peer| peer.status())).await };
+        Some(self.scope.0.spawn(ask).await.ok()?.into_iter().map(|it| Some(it?.version)).collect())
     }
 
     /// Its own cluster, and the other one to which a majority of the voters belongs.
@@ -185,9 +225,11 @@ impl Quorum {
         Some((voter.cluster.0.get()?.clone(), voter.foreign_majority()?))
     }
 
-    /// What it waits for, if it began with an empty folder and has not caught up.
+    /// What it waits for, if it began with an empty or a restored folder and has not caught up.
     pub fn awaited(&self) -> Option<String> {
-        self.running()?.network.admission.awaited()
+        let voter = self.running()?;
+        let awaited = voter.network.admission.awaited()?;
+        Some(lock(&voter.rejection).iter().fold(awaited, |line, why| format!("{line}; {why}")))
     }
 
     /// The leader, as far as this voter knows.
@@ -204,7 +246,8 @@ impl Quorum {
     /// Whether so many voters' ports refuse connections that the rest are no majority.
     pub fn is_outnumbered(&self) -> bool {
         self.voter.upgrade().is_some_and(|voter| {
-            voter.ids.iter().filter(|id| !voter.is_refused(**id)).count() * 2 <= voter.ids.len()
+            let ids = voter.voters();
+            ids.iter().filter(|id| !voter.is_refused(**id)).count() * 2 <= ids.len()
         })
     }
 
@@ -260,9 +303,9 @@ impl fmt::Debug for Quorum {
 }
 
 fn check(config: &Config) -> Result<(), String> {
-    let Config { id, voters, election_timeout, .. } = config;
-    if !voters.contains_key(id) {
-        Err(format!("{id} is none of the voters {:?}; add it to them", voters.keys()))
+    let Config { voters, election_timeout, .. } = config;
+    if voters.is_empty() {
+        Err("there are no voters; name one".into())
     } else if !(SHORTEST..=LONGEST).contains(election_timeout) {
         Err(format!("an election timeout of {election_timeout:?}; choose between 20 ms and a day"))
     } else {

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 
 use crate::folder::{CATCHING_UP, Folder, LOG, SNAPSHOT};
 use crate::lock;
+use crate::machine::Image;
 use crate::runtime::Instant;
 use crate::truce::Truce;
 use crate::types::{self, Entry, LogId, Reader, Types, Vote, invalid, put, put_entry};
@@ -30,26 +31,31 @@ const APPEND_BYTES: usize = 1 << 20;
 #[derive(Default)]
 pub struct Log {
     id: u64,
-    voters: BTreeSet<u64>,
+    /// Those of entry 0.
+    pub voters: BTreeSet<u64>,
     vote: Option<Vote>,
     purged: Option<LogId>,
     entries: VecDeque<Entry>,
 }
 
 impl Log {
-    /// Reads the log, or begins one. `snapshot` is the last entry in the stored snapshot.
+    /// Reads the log, or begins one.
     pub fn recover(
         folder: &Folder,
         id: u64,
         voters: &BTreeSet<u64>,
-        snapshot: Option<LogId>,
+        image: Option<&Image>,
     ) -> io::Result<Self> {
-        let mut log = Self { id, voters: voters.clone(), ..Self::default() };
-        if !folder.recover(LOG, |body| log.replay(Reader(body)))? {
+        let (mut log, snapshot) = (Self::default(), image.map(|image| image.last));
+        let exists = folder.recover(LOG, |body| log.replay(Reader(body)))?;
+        // Settings with which it has never taken part may be corrected.
+        let is_corrected = log.id == id && log.voters != *voters && log.vote.is_none();
+        if !exists || is_corrected {
+            log = Self { id, voters: voters.clone(), ..Self::default() };
             if snapshot.is_some() {
                 return Err(folder.unusable(LOG, "missing"));
             }
-            if voters.len() > 1 {
+            if voters.iter().any(|&it| it != id) {
                 folder.replace(CATCHING_UP, &[])?;
             }
             // Every voter begins with the same entry, so none has to go first.
@@ -57,10 +63,14 @@ impl Log {
             log.entries.push_back(Entry { log_id: types::log_id(0, 0), payload });
             folder.replace(LOG, &log.whole())?;
         }
-        if (log.id, &log.voters) != (id, voters) {
+        let is_change =
+            |it: &Entry| it.log_id.index > 0 && matches!(it.payload, EntryPayload::Membership(_));
+        let has_changed =
+            image.is_some_and(|it| it.members.is_some()) || log.entries.iter().any(is_change);
+        if log.id != id || (log.voters != *voters && !has_changed) {
             return Err(invalid(format!(
-                "{}: it belongs to voter {} of {:?}, not to voter {id} of {voters:?}; the ids of \
-                 a quorum cannot change, so set them as they were",
+                "{}: it belongs to voter {} of {:?}, not to voter {id} of {voters:?}; set the ids \
+                 as they were, and change voters with `klog quorum`",
                 folder.path().display(),
                 log.id,
                 log.voters,

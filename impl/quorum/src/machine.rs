@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
-use openraft::type_config::alias::{SnapshotMetaOf, StoredMembershipOf};
-use openraft::{EntryPayload, RaftSnapshotBuilder};
+use openraft::type_config::alias::SnapshotMetaOf;
+use openraft::{EntryPayload, LogIdOptionExt as _, RaftSnapshotBuilder};
 
 use crate::folder::{Folder, SNAPSHOT};
-use crate::types::{self, LogId, Reader, Snapshot, Types};
+use crate::types::{self, LogId, Members, Reader, Snapshot, Types};
 use crate::writer::{Failure, Write, Writer};
 use crate::{StateMachine, lock};
 
@@ -20,6 +20,8 @@ use crate::{StateMachine, lock};
 pub struct Image {
     pub last: LogId,
     state: Arc<[u8]>,
+    /// `None` if they are those of entry 0.
+    pub members: Option<Members>,
 }
 
 impl Image {
@@ -27,7 +29,10 @@ impl Image {
         let mut image = None;
         folder.recover(SNAPSHOT, |body| {
             let mut body = Reader(body);
-            image = Some(Self { last: body.log_id()?, state: body.bytes()?.into() });
+            let (last, state) = (body.log_id()?, body.bytes()?.into());
+            let members =
+                if body.0.is_empty() { None } else { serde_json::from_slice(body.bytes()?)? };
+            image = Some(Self { last, state, members });
             Ok(())
         })?;
         Ok(image)
@@ -37,8 +42,8 @@ impl Image {
 #[derive(Clone)]
 pub struct Machine {
     state: Arc<Mutex<State>>,
-    /// It never changes: it is entry 0 of every log.
-    membership: StoredMembershipOf<Types>,
+    /// Entry 0.
+    first: Members,
     writer: Writer,
     failure: Failure,
 }
@@ -46,6 +51,8 @@ pub struct Machine {
 struct State {
     machine: Box<dyn StateMachine>,
     applied: Option<LogId>,
+    /// The last change that was applied.
+    members: Option<Members>,
     image: Option<Image>,
 }
 
@@ -62,12 +69,35 @@ impl Machine {
             machine.restore(&image.state)?;
         }
         let applied = image.as_ref().map(|image| image.last);
+        let members = image.as_ref().and_then(|image| image.members.clone());
         let (first, voters) = (types::log_id(0, 0), types::membership(voters));
         Ok(Self {
-            state: Arc::new(Mutex::new(State { machine, applied, image })),
-            membership: StoredMembershipOf::<Types>::new(Some(first), voters),
+            state: Arc::new(Mutex::new(State { machine, applied, members, image })),
+            first: Members::new(Some(first), voters),
             writer,
             failure,
+        })
+    }
+
+    pub fn version(&self) -> u32 {
+        lock(&self.state).machine.version()
+    }
+
+    pub fn applied(&self) -> Option<LogId> {
+        lock(&self.state).applied
+    }
+
+    /// These members, with its own entry 0 in place of another's.
+    pub fn or_first(&self, members: Option<Members>) -> Members {
+        members.and_then(changed).unwrap_or_else(|| self.first.clone())
+    }
+
+    /// Fails if the command would stop whoever applies it.
+    pub fn check(&self, command: &[u8]) -> io::Result<()> {
+        let machine = &lock(&self.state).machine;
+        let result = panic::catch_unwind(AssertUnwindSafe(|| machine.check(command)));
+        result.unwrap_or_else(|_| {
+            Err(io::Error::other("applying it panics, which is a bug to report"))
         })
     }
 
@@ -88,7 +118,7 @@ impl Machine {
     }
 
     fn snapshot(&self, image: Image) -> Snapshot {
-        let (last_log_id, last_membership) = (Some(image.last), self.membership.clone());
+        let (last_log_id, last_membership) = (Some(image.last), self.or_first(image.members));
         let meta = SnapshotMetaOf::<Types> { last_log_id, last_membership };
         Snapshot { meta, snapshot: image.state }
     }
@@ -98,9 +128,14 @@ impl Machine {
         let mut body = Vec::new();
         types::put_log_id(&mut body, image.last);
         types::put_bytes(&mut body, &image.state);
+        types::put_json(&mut body, &image.members);
         lock(&self.state).image = Some(image);
         self.writer.write(Write::Replace(SNAPSHOT, body)).await
     }
+}
+
+fn changed(members: Members) -> Option<Members> {
+    (members.log_id().index() > Some(0)).then_some(members)
 }
 
 impl RaftSnapshotBuilder<Types> for Machine {
@@ -109,7 +144,7 @@ impl RaftSnapshotBuilder<Types> for Machine {
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let last = lock(&self.state).applied.ok_or_else(|| types::invalid("nothing is applied"))?;
         let state = self.call(|| "take a snapshot".into(), |machine| Ok(machine.snapshot()))?;
-        let image = Image { last, state: state.into() };
+        let image = Image { last, state: state.into(), members: lock(&self.state).members.clone() };
         self.store(image.clone()).await?;
         Ok(self.snapshot(image))
     }
@@ -119,9 +154,9 @@ impl RaftStateMachine<Types> for Machine {
     type SnapshotData = Arc<[u8]>;
     type SnapshotBuilder = Self;
 
-    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembershipOf<Types>)> {
-        let applied = lock(&self.state).applied;
-        Ok((applied, applied.map(|_| self.membership.clone()).unwrap_or_default()))
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, Members)> {
+        let State { applied, ref members, .. } = *lock(&self.state);
+        Ok((applied, applied.map(|_| self.or_first(members.clone())).unwrap_or_default()))
     }
 
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
@@ -135,7 +170,12 @@ impl RaftStateMachine<Types> for Machine {
                     || format!("apply command {index}"),
                     |machine| machine.apply(index, &command.0),
                 )?,
-                EntryPayload::Blank | EntryPayload::Membership(_) => Vec::new(),
+                EntryPayload::Membership(it) => {
+                    lock(&self.state).members =
+                        changed(Members::new(Some(entry.log_id), it.clone()));
+                    Vec::new()
+                }
+                EntryPayload::Blank => Vec::new(),
             };
             lock(&self.state).applied = Some(entry.log_id);
             if let Some(responder) = responder {
@@ -157,7 +197,9 @@ impl RaftStateMachine<Types> for Machine {
         let last = meta.last_log_id.ok_or_else(|| types::invalid("a snapshot of no entry"))?;
         self.call(|| "restore the leader's snapshot".into(), |machine| machine.restore(&state))?;
         lock(&self.state).applied = Some(last);
-        self.store(Image { last, state }).await
+        let members = changed(meta.last_membership.clone());
+        lock(&self.state).members.clone_from(&members);
+        self.store(Image { last, state, members }).await
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {

@@ -1,12 +1,10 @@
 //! openraft's calls to the other voters.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use klog_host::race;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::impls::EmptyNode;
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory};
 use openraft::raft::{
@@ -17,9 +15,10 @@ use openraft::raft::{
 use crate::admission::Admission;
 use crate::election::Precedence;
 use crate::peer::{Peer, RETRY};
+use crate::peers::Peers;
 use crate::runtime::{Instant, timeout, unhurried};
 use crate::truce::{self, Truce};
-use crate::types::{Snapshot, Types, Vote, put_entry};
+use crate::types::{Node, Raft, Snapshot, Types, Vote, put_entry};
 use crate::wire::{Failed, Request, Response};
 
 /// The most election timeouts that a voter with a slow disk is given to answer.
@@ -27,8 +26,9 @@ const SLOWEST: u32 = 16;
 
 #[derive(Clone)]
 pub struct Network {
-    /// The voters but this one.
-    pub peers: BTreeMap<u64, Arc<Peer>>,
+    pub peers: Arc<Peers>,
+    /// Its user, once that exists.
+    pub raft: Arc<OnceLock<Weak<Raft>>>,
     pub election_timeout: Duration,
     pub precedence: Arc<Precedence>,
     pub truce: Arc<Truce>,
@@ -45,12 +45,35 @@ pub struct Link {
 impl RaftNetworkFactory<Types> for Network {
     type Network = Link;
 
-    async fn new_client(&mut self, target: u64, _: &EmptyNode) -> Link {
+    async fn new_client(&mut self, target: u64, node: &Node) -> Link {
+        if self.peers.get(target).is_none() {
+            self.peers.learn(target, node);
+        }
         Link { network: self.clone(), target, patience: self.election_timeout }
     }
 }
 
 impl Link {
+    fn peer(&self) -> Result<Arc<Peer>, Unreachable<Types>> {
+        self.network.peers.get(self.target).ok_or_else(|| failed("no such member"))
+    }
+
+    /// The follower lacks entries that it has acknowledged. The request has told it so, and it
+    /// responds only under the rules of its admission. So this once its log may be sent again.
+    async fn allow_reversion(&self) -> Result<(), Unreachable<Types>> {
+        let raft = self
+            .network
+            .raft
+            .get()
+            .and_then(Weak::upgrade)
+            .ok_or_else(|| failed(crate::STOPPED))?;
+        let trigger = raft.trigger();
+        match timeout(self.patience, trigger.allow_next_revert(&self.target, true)).await {
+            Ok(Ok(Ok(()))) => Ok(()),
+            _ => Err(failed("its log has reverted")),
+        }
+    }
+
     /// A voter has the election timeout to answer, and a second more for each megabyte. It answers
     /// after its flush, so it gets more if it has been slow or late.
     async fn call(
@@ -58,7 +81,7 @@ impl Link {
         request: Request,
         bytes: &[u8],
     ) -> Result<Response, Unreachable<Types>> {
-        let peer = self.network.peers.get(&self.target).ok_or_else(|| failed("no such voter"))?;
+        let peer = self.peer()?;
         let (began, least) = (Instant::now(), self.network.election_timeout);
         let patience = self.patience + Duration::from_micros(bytes.len() as u64);
         let answer = timeout(patience, peer.call(&request, bytes)).await;
@@ -110,10 +133,18 @@ impl RaftNetworkV2<Types> for Link {
             put_entry(&mut entries, entry);
         }
         let (vote, previous, committed) = (append.vote, append.prev_log_id, append.leader_commit);
-        match self.call(Request::Append { vote, previous, committed }, &entries).await? {
-            Response::Append(response) => Ok(response),
-            _ => Err(failed(MISMATCH).into()),
+        let (peer, term) = (self.peer()?, vote.leader_id.term);
+        let acknowledged = peer.acknowledged(term);
+        let request = Request::Append { vote, previous, committed, acknowledged };
+        let Response::Append(response) = self.call(request, &entries).await? else {
+            return Err(failed(MISMATCH).into());
+        };
+        if response.is_success() {
+            peer.acknowledge(term, append.entries.last().map(|it| it.log_id).or(previous));
+        } else if response.is_conflict() && previous <= peer.acknowledged(term) {
+            self.allow_reversion().await?;
         }
+        Ok(response)
     }
 
     async fn pre_vote(
@@ -145,10 +176,14 @@ impl RaftNetworkV2<Types> for Link {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let (peer, last) = (self.peer()?, snapshot.meta.last_log_id);
         let call = self.call(Request::Snapshot(vote, snapshot.meta), &snapshot.snapshot);
         let sent = async {
             match call.await? {
-                Response::Snapshot(response) => Ok(response),
+                Response::Snapshot(response) => {
+                    peer.acknowledge(vote.leader_id.term, last.filter(|_| response.vote == vote));
+                    Ok(response)
+                }
                 _ => Err(failed(MISMATCH).into()),
             }
         };

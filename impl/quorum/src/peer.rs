@@ -1,5 +1,6 @@
 //! Another voter as this one reaches it: its connections, and whether anything listens there.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -8,23 +9,39 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore};
 
-use crate::lock;
+use crate::admission::Admission;
 use crate::runtime::{Instant, sleep_until, timeout};
-use crate::stream::{self, Stream, Tls};
-use crate::wire::{self, Answer, ClusterId, Failed, Hello, Request, Response};
+use crate::stream::{self, Stream};
+use crate::types::LogId;
+use crate::wire::{self, Answer, ClusterId, Failed, Hello, Request, Response, Status};
+use crate::{Config, lock};
 
 /// The pause between two tries to reach a voter.
 pub const RETRY: Duration = Duration::from_millis(20);
 /// How many proposals are forwarded at once, each on its own connection.
 const FORWARDED: usize = 32;
 
+/// This member, as it calls the others.
+pub struct Caller {
+    pub config: Config,
+    pub cluster: ClusterId,
+    pub admission: Arc<Admission>,
+    /// The voters of its entry 0.
+    pub first_voters: BTreeSet<u64>,
+    /// See [`Hello::is_dynamic`].
+    pub is_dynamic: AtomicBool,
+}
+
 pub struct Peer {
-    address: String,
-    hello: Hello,
-    own_cluster: ClusterId,
-    /// What it last said of its own.
+    id: u64,
+    address: Mutex<String>,
+    caller: Arc<Caller>,
+    /// The id of its folder, as it last said.
+    folder: Mutex<Option<u128>>,
+    /// A term in which this member has led, and the last entry that the peer acknowledged in it.
+    acknowledged: Mutex<(u64, Option<LogId>)>,
+    /// The id of its cluster, as it last said.
     cluster: Mutex<Option<String>>,
-    tls: Option<Tls>,
     /// How long a connection may take.
     patience: Duration,
     /// Connections that are free, and since when.
@@ -38,26 +55,45 @@ pub struct Peer {
 }
 
 impl Peer {
-    pub fn new(
-        address: String,
-        hello: Hello,
-        own_cluster: ClusterId,
-        tls: Option<Tls>,
-        patience: Duration,
-    ) -> Self {
+    pub fn new(id: u64, address: String, caller: Arc<Caller>) -> Self {
         Self {
-            address,
-            hello,
-            own_cluster,
+            id,
+            address: Mutex::new(address),
+            patience: caller.config.election_timeout,
+            caller,
+            folder: Mutex::default(),
+            acknowledged: Mutex::default(),
             cluster: Mutex::default(),
-            tls,
-            patience,
             idle: Mutex::default(),
             is_refused: AtomicBool::new(false),
             has_called: AtomicBool::new(false),
             problem: Mutex::default(),
             forwarding: Semaphore::new(FORWARDED),
         }
+    }
+
+    pub fn move_to(&self, address: String) {
+        if *lock(&self.address) != address {
+            *lock(&self.address) = address;
+            lock(&self.idle).clear();
+            self.lives();
+        }
+    }
+
+    /// 0 if it is not known.
+    pub fn folder(&self) -> u128 {
+        let remembered = || Some(self.caller.admission.memory.of(self.id).last()?.folder);
+        lock(&self.folder).or_else(remembered).unwrap_or(0)
+    }
+
+    pub fn acknowledged(&self, term: u64) -> Option<LogId> {
+        let (then, last) = *lock(&self.acknowledged);
+        last.filter(|_| then == term)
+    }
+
+    pub fn acknowledge(&self, term: u64, last: Option<LogId>) {
+        let mut known = lock(&self.acknowledged);
+        *known = (*known).max((term, last));
     }
 
     pub fn is_refused(&self) -> bool {
@@ -82,10 +118,9 @@ impl Peer {
         timeout(self.patience * 2, self.call(request, &[])).await.ok()?.ok()
     }
 
-    /// The highest version of commands that it applies. The first release names none.
-    pub async fn version(&self) -> Option<u32> {
-        let (_, bytes) = self.call_briefly(&Request::Ping).await?;
-        Some(bytes.first_chunk().map_or(1, |it| u32::from_be_bytes(*it)))
+    /// `None` if it is silent.
+    pub async fn status(&self) -> Option<Status> {
+        Status::read(&self.call_briefly(&Request::Ping).await?.1)
     }
 
     /// Asks and waits for the answer; the caller bounds the time. If it gives up, the connection
@@ -127,9 +162,15 @@ impl Peer {
 
     async fn hold(&self, mut stream: Stream) {
         let pause = self.patience.min(wire::IDLE / 2);
-        while timeout(pause, wire::closed(&stream)).await.is_err() {
-            let pong = timeout(self.patience, exchange(&mut stream, &Request::Ping, &[])).await;
-            if !matches!(pong, Ok(Ok(_))) {
+        while let Ok(Ok((_, pong))) =
+            timeout(self.patience, exchange(&mut stream, &Request::Ping, &[])).await
+        {
+            let Status { folder, durable, .. } = Status::read(&pong).unwrap_or_default();
+            *lock(&self.folder) = Some(folder);
+            if let Some(mark) = durable {
+                self.caller.admission.memory.remember(self.id, mark);
+            }
+            if timeout(pause, wire::closed(&stream)).await.is_ok() {
                 return;
             }
         }
@@ -158,8 +199,19 @@ impl Peer {
     }
 
     async fn greet(&self) -> io::Result<Stream> {
-        let mut stream = stream::connect(&self.address, self.tls.as_ref()).await?;
-        wire::send(&mut stream, &self.hello, self.own_cluster.bytes()).await?;
+        let Caller { config, cluster, admission, first_voters, is_dynamic } = &*self.caller;
+        let address = lock(&self.address).clone();
+        let mut stream = stream::connect(&address, config.tls.as_ref()).await?;
+        let hello = Hello {
+            version: wire::VERSION,
+            from: config.id,
+            to: self.id,
+            voters: first_voters.clone(),
+            is_dynamic: is_dynamic.load(Relaxed),
+            mark: admission.mark(),
+            remembered: admission.memory.of(self.id),
+        };
+        wire::send(&mut stream, &hello, cluster.bytes()).await?;
         let (welcome, cluster): (Result<(), String>, _) =
             wire::receive(&mut stream, wire::HELLO_BYTES).await?;
         *lock(&self.cluster) = String::from_utf8(cluster).ok().filter(|it| !it.is_empty());
@@ -167,7 +219,7 @@ impl Peer {
     }
 
     fn describe(&self, error: &io::Error) -> String {
-        format!("voter {} at {}: {error}", self.hello.to, self.address)
+        format!("voter {} at {}: {error}", self.id, lock(&self.address))
     }
 }
 

@@ -9,9 +9,7 @@ use std::time::Duration;
 use klog_host::{Listener, Socket, race};
 use openraft::LogIdOptionExt;
 use openraft::raft::AppendEntriesRequest;
-use tokio::sync::Semaphore;
 
-use crate::election;
 use crate::peer::RETRY;
 use crate::runtime::{sleep, spawn, timeout, yield_now};
 use crate::scope::Handle;
@@ -19,15 +17,17 @@ use crate::stream::{self, Stream, Tls};
 use crate::types::{Entry, LogId, Reader, Snapshot, invalid};
 use crate::voter::{Voter, unknown};
 use crate::wire::{self, Answer, Hello, Request, Response};
+use crate::{election, members};
 
 /// Connections that have not said hello. One more closes the oldest, so they keep no voter out.
 const STRANGERS: usize = 64;
 const HELLO_TIME: Duration = Duration::from_secs(5);
-/// Connections that have said hello, for each other voter.
+/// Connections that have said hello, for each member.
 const CONNECTIONS: usize = 128;
 
 pub async fn listen(listener: Arc<dyn Listener>, voter: Arc<Voter>, tls: Option<Tls>) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS * voter.network.peers.len()));
+    // Each connection holds a reference.
+    let places = Arc::new(());
     let mut strangers = VecDeque::<Handle<_>>::new();
     loop {
         let Ok(socket) = listener.accept().await else {
@@ -51,15 +51,20 @@ async fn greet(
     socket: Arc<dyn Socket>,
     tls: Option<Tls>,
     voter: Arc<Voter>,
-    places: Arc<Semaphore>,
+    place: Arc<()>,
 ) -> io::Result<()> {
     let mut stream = stream::accept(socket, tls.as_ref()).await?;
     let (hello, cluster): (Hello, _) = wire::receive(&mut stream, wire::HELLO_BYTES).await?;
-    let place = check(&voter, &hello, &cluster)
-        .and_then(|()| places.try_acquire_owned().map_err(|_| "too many connections".into()));
-    wire::send(&mut stream, &place.as_ref().map(|_| ()), voter.cluster.bytes()).await?;
-    if let Ok(place) = place {
-        voter.network.peers[&hello.from].lives();
+    let room = STRANGERS + CONNECTIONS * voter.network.peers.all().len().max(1);
+    let welcome = if Arc::strong_count(&place) > room {
+        Err("too many connections".into())
+    } else {
+        check(&voter, &hello, &cluster)
+    };
+    let welcome = welcome.and_then(|()| compare_folders(&voter, &hello));
+    wire::send(&mut stream, &welcome, voter.cluster.bytes()).await?;
+    if welcome.is_ok() {
+        voter.network.peers.get(hello.from).inspect(|peer| peer.lives());
         spawn(async move {
             // A voter that has just started need not wait to learn who leads.
             let _ = voter.raft.trigger().heartbeat().await;
@@ -71,26 +76,42 @@ async fn greet(
 }
 
 fn check(voter: &Voter, hello: &Hello, cluster: &[u8]) -> Result<(), String> {
-    let Hello { version, from, to, voters } = hello;
+    let Hello { version, from, to, voters, is_dynamic, .. } = hello;
+    let caller = &voter.network.peers.caller;
+    let (id, ids) = (voter.id, &caller.first_voters);
+    let is_fixed = !is_dynamic && !caller.is_dynamic.load(Relaxed);
     if *version != wire::VERSION {
         Err(format!("it speaks version {}, not {version}; run one release", wire::VERSION))
     } else if voter.cluster.excludes(cluster) {
         let own = String::from_utf8_lossy(voter.cluster.bytes());
         Err(format!("it belongs to another cluster, {own:?}; check the folders and the voters"))
-    } else if (*to, voters) != (voter.id, &voter.ids) {
-        let (id, ids) = (voter.id, &voter.ids);
+    } else if *to != id || (is_fixed && voters != ids) {
         Err(format!("it is voter {id} of {ids:?}, not {to} of {voters:?}; correct the voters"))
-    } else if !voter.network.peers.contains_key(from) {
+    } else if *from == id || (is_fixed && !ids.contains(from)) {
         Err(format!("{from} is none of its other voters; give each voter its own id"))
     } else {
         Ok(())
     }
 }
 
+/// Either side may know that the other's folder has been further.
+fn compare_folders(voter: &Voter, hello: &Hello) -> Result<(), String> {
+    let admission = &voter.network.admission;
+    if admission.mark().is_some_and(|own| own.is_outdated(&hello.remembered)) {
+        admission.doubt_folder().map_err(|error| error.to_string())?;
+    }
+    if hello.mark.is_some_and(|it| it.is_outdated(&admission.memory.of(hello.from)))
+        && voter.voters().contains(&hello.from)
+    {
+        return Err("it knows a later state of this folder; let it reach this broker's port".into());
+    }
+    Ok(())
+}
+
 /// Serves one request.
 async fn serve(stream: &mut Stream, voter: &Voter, from: u64) -> io::Result<()> {
     let (request, bytes) = timeout(wire::IDLE, wire::receive(stream, wire::FRAME_BYTES)).await??;
-    voter.network.peers[&from].has_called.store(true, Relaxed);
+    voter.network.peers.get(from).inspect(|peer| peer.has_called.store(true, Relaxed));
     // What was given up while this process stood still is not begun.
     let given_up = async {
         wire::closed(stream).await;
@@ -104,9 +125,17 @@ async fn serve(stream: &mut Stream, voter: &Voter, from: u64) -> io::Result<()> 
 /// Answers a voter, which may be this one.
 pub async fn answer(voter: &Voter, from: u64, request: &Request, bytes: &[u8]) -> Answer {
     let (raft, admission) = (&voter.raft, &voter.network.admission);
+    if let &Request::Append { vote, acknowledged, .. } = request {
+        let own = admission.log.position();
+        // The log is purged a moment after a snapshot is acknowledged.
+        if vote.leader_id.term >= own.term && own.last.max(voter.machine.applied()) < acknowledged {
+            admission.doubt_folder().map_err(unknown)?;
+        }
+    }
     admission.check(request)?;
     let response = match request {
-        &Request::Append { vote, previous, committed } => {
+        &Request::Append { vote, previous, committed, .. } => {
+            voter.has_followed.store(true, Relaxed);
             let entries = entries(previous, Reader(bytes)).map_err(unknown)?;
             let (prev_log_id, leader_commit) = (previous, committed);
             let append = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit };
@@ -114,15 +143,17 @@ pub async fn answer(voter: &Voter, from: u64, request: &Request, bytes: &[u8]) -
         }
         Request::PreVote(request) => {
             // First, so that a position from before it caught up is not taken for a complete one.
-            let remark = admission.remark();
+            let report = voter.report().to_bytes();
             let response = election::pre_vote(voter, from, request.clone()).await?;
-            return Ok((Response::Vote(response), remark));
+            return Ok((Response::Vote(response), report));
         }
         Request::Vote(request) => {
             Response::Vote(raft.vote(request.clone()).await.map_err(unknown)?)
         }
         Request::Snapshot(vote, meta) => {
-            let snapshot = Snapshot { meta: meta.clone(), snapshot: bytes.into() };
+            let mut meta = meta.clone();
+            meta.last_membership = voter.machine.or_first(Some(meta.last_membership));
+            let snapshot = Snapshot { meta, snapshot: bytes.into() };
             Response::Snapshot(raft.install_full_snapshot(*vote, snapshot).await.map_err(unknown)?)
         }
         Request::Transfer(request) => {
@@ -130,7 +161,9 @@ pub async fn answer(voter: &Voter, from: u64, request: &Request, bytes: &[u8]) -
         }
         Request::Propose => return voter.append(bytes).await,
         Request::Heartbeat => voter.hear(from).map(|()| Response::Done)?,
-        Request::Ping => return Ok((Response::Done, voter.version.to_be_bytes().into())),
+        Request::Ping => return Ok((Response::Done, voter.status().to_bytes())),
+        Request::Describe => Response::Described(members::describe(voter)?),
+        Request::Change(id, change) => Box::pin(members::change(voter, *id, change)).await?,
     };
     Ok((response, Vec::new()))
 }

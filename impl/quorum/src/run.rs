@@ -8,22 +8,24 @@ use std::time::Duration;
 use openraft::SnapshotPolicy;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 
-use crate::admission::Admission;
-use crate::folder::{CATCHING_UP, CLUSTER, Folder, SNAPSHOT};
+use crate::admission::{Admission, Doubt};
+use crate::folder::{CLUSTER, Folder, SNAPSHOT};
 use crate::log::{Log, LogStore};
 use crate::machine::{Image, Machine};
+use crate::memory::Memory;
 use crate::network::Network;
-use crate::peer::Peer;
+use crate::peer::Caller;
+use crate::peers::Peers;
 use crate::runtime::{sleep, spawn};
 use crate::scope::{self, Lost, Owner};
 use crate::truce::Truce;
 use crate::types::{Raft, Types, invalid};
 use crate::voter::Voter;
-use crate::wire::{self, ClusterId, Hello};
+use crate::wire::ClusterId;
 use crate::writer::{self, Failure, Writer};
-use crate::{Config, StateMachine, election, port};
+use crate::{Config, StateMachine, election, joining, members, port};
 
 /// A snapshot is taken after this many entries.
 const SNAPSHOT_ENTRIES: u64 = 2000;
@@ -37,7 +39,8 @@ struct Recovered {
     log: Log,
     image: Option<Image>,
     cluster: ClusterId,
-    admission: Arc<Admission>,
+    doubt: Option<Doubt>,
+    memory: Memory,
 }
 
 /// Recovers the folder and starts the voter's tasks. They run until their scope is closed, which
@@ -47,17 +50,17 @@ pub async fn run(
     machine: Box<dyn StateMachine>,
     failure: Failure,
 ) -> io::Result<Arc<Voter>> {
-    let (Recovered { log, image, cluster, admission }, writer) =
+    let (Recovered { log, image, cluster, doubt, memory }, writer) =
         open(config.clone(), failure.clone()).await?;
-    let (ids, path) = (config.voters.keys().copied().collect(), config.folder.join(SNAPSHOT));
-    let machine = Machine::new(machine, image, ids, writer.clone(), failure.clone())
-        .map_err(|error| invalid(format!("{}: cannot be restored: {error}", path.display())))?;
+    let (first_voters, path) = (log.voters.clone(), config.folder.join(SNAPSHOT));
+    let machine =
+        Machine::new(machine, image, first_voters.clone(), writer.clone(), failure.clone())
+            .map_err(|error| invalid(format!("{}: cannot be restored: {error}", path.display())))?;
     let log = LogStore::new(log, writer, Truce::new(config.election_timeout));
-    let voter = start(&config, log.clone(), machine, cluster, admission.clone()).await?;
-    if !admission.is_complete() {
-        let peers = voter.network.peers.clone();
-        spawn(async move { admission.run(config.id, &peers, &log, &config.folder).await });
-    }
+    let admission = Arc::new(Admission::new(doubt, log, memory));
+    let is_dynamic = (!first_voters.contains(&config.id)).into();
+    let voter =
+        start(Caller { config, cluster, admission, first_voters, is_dynamic }, machine).await?;
     let (watched, owner) = (voter.clone(), Owner(scope::current(Arc::clone)));
     spawn(async move {
         drop(failure.set(fatal(&watched).await));
@@ -89,9 +92,9 @@ fn recover(config: &Config) -> io::Result<(Folder, Recovered)> {
     let folder = Folder::open(scope::current(|scope| scope.host.files()), &config.folder)?;
     let cluster = recover_cluster(&folder, config.cluster.clone())?;
     let image = Image::recover(&folder)?;
-    let log = Log::recover(&folder, config.id, &ids, image.as_ref().map(|image| image.last))?;
-    let admission = Arc::new(Admission::new(folder.has(CATCHING_UP)?));
-    Ok((folder, Recovered { log, image, cluster, admission }))
+    let log = Log::recover(&folder, config.id, &ids, image.as_ref())?;
+    let (memory, doubt) = (Memory::recover(&folder)?, Doubt::recover(&folder)?);
+    Ok((folder, Recovered { log, image, cluster, doubt, memory }))
 }
 
 fn recover_cluster(folder: &Folder, expected: Option<String>) -> io::Result<ClusterId> {
@@ -112,39 +115,46 @@ fn recover_cluster(folder: &Folder, expected: Option<String>) -> io::Result<Clus
     Ok(ClusterId(Arc::new(stored.or(expected).map(OnceLock::from).unwrap_or_default())))
 }
 
-async fn start(
-    config: &Config,
-    log: LogStore,
-    machine: Machine,
-    cluster: ClusterId,
-    admission: Arc<Admission>,
-) -> io::Result<Arc<Voter>> {
-    let &Config { id, version, ref listen, election_timeout, .. } = config;
+async fn start(caller: Caller, machine: Machine) -> io::Result<Arc<Voter>> {
+    let (config, admission) = (caller.config.clone(), caller.admission.clone());
+    let (cluster, log) = (caller.cluster.clone(), admission.log.clone());
+    let Config { id, ref listen, election_timeout, .. } = config;
     let listener = scope::current(|scope| scope.host.listen(listen)).map_err(|error| {
         let why = format!("the quorum cannot listen on {listen}: {error}; choose another address");
         io::Error::new(error.kind(), why)
     })?;
-    let ids: BTreeSet<u64> = config.voters.keys().copied().collect();
-    let peers = config.voters.iter().filter(|&(&to, _)| to != id).map(|(&to, address)| {
-        let hello = Hello { version: wire::VERSION, from: id, to, voters: ids.clone() };
-        let (address, cluster) = (address.clone(), cluster.clone());
-        (to, Arc::new(Peer::new(address, hello, cluster, config.tls.clone(), election_timeout)))
-    });
+    let peers = Arc::new(Peers::new(caller));
     let (precedence, truce) = (Arc::default(), log.truce.clone());
     let network =
-        Network { peers: peers.collect(), election_timeout, precedence, truce, admission };
+        Network { peers, raft: Arc::default(), election_timeout, precedence, truce, admission };
     let settings = Arc::new(settings(election_timeout).validate().map_err(io::Error::other)?);
-    let raft = Raft::new(id, settings, network.clone(), log.clone(), machine).await;
+    let raft = Raft::new(id, settings, network.clone(), log.clone(), machine.clone()).await;
     let raft = raft.map_err(|error| invalid(format!("{}: {error}", config.folder.display())))?;
-    let (metrics, sessions, writer) = (raft.metrics(), Mutex::default(), log.writer.clone());
-    let voter =
-        Arc::new(Voter { id, ids, version, cluster, writer, raft, metrics, network, sessions });
-    let refusal = Arc::new(Notify::new());
-    for peer in voter.network.peers.values() {
-        spawn(peer.clone().watch(refusal.clone()));
-    }
+    let raft = Arc::new(raft);
+    network.raft.get_or_init(|| Arc::downgrade(&raft));
+    // Its metrics have no members until its task has run.
+    let wait = raft.wait(None);
+    wait.metrics(|it| it.membership_config.log_id().is_some(), "the members")
+        .await
+        .map_err(io::Error::other)?;
+    let voter = Arc::new(Voter {
+        id,
+        machine,
+        cluster,
+        writer: log.writer.clone(),
+        metrics: raft.metrics(),
+        raft,
+        network,
+        sessions: Mutex::default(),
+        has_followed: false.into(),
+        rejection: Mutex::default(),
+    });
+    spawn(members::follow(voter.clone()));
+    spawn(joining::join(voter.clone()));
+    spawn(joining::catch_up(voter.clone()));
+    spawn(joining::keep_marks(voter.clone()));
     spawn(port::listen(listener, voter.clone(), config.tls.clone()));
-    spawn(election::stand_early(voter.clone(), refusal));
+    spawn(election::stand_early(voter.clone()));
     spawn(election::resign_if_unreachable(voter.clone()));
     spawn(bound_log(voter.clone(), log));
     Ok(voter)
@@ -161,8 +171,6 @@ fn settings(election_timeout: Duration) -> openraft::Config {
         enable_pre_vote: Some(true),
         // A restarted leader does not know what it has committed.
         enable_leader_restore: Some(false),
-        // A voter may come back with an empty folder.
-        allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
         max_in_snapshot_log_to_keep: KEPT_ENTRIES,
         ..openraft::Config::default()

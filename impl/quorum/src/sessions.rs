@@ -3,10 +3,11 @@
 //! A heartbeat travels on its sender's connection, and the log on the leader's. So it counts only
 //! while its sender follows the log. Otherwise a voter that learns nothing would seem to be well.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::runtime::Instant;
+use crate::types::Members;
 
 /// The sessions of the last term in which this voter led.
 #[derive(Default)]
@@ -17,10 +18,13 @@ pub struct Sessions {
 
 impl Sessions {
     /// A new term restarts every session.
-    pub fn of_term(&mut self, term: u64, ids: &BTreeSet<u64>) -> &mut BTreeMap<u64, Session> {
+    pub fn of_term(&mut self, term: u64, members: &Members) -> &mut BTreeMap<u64, Session> {
         if self.term != term {
-            let new = |&id| (id, Session { heard: Instant::now(), goal: None });
-            *self = Self { term, of: ids.iter().map(new).collect() };
+            *self = Self { term, of: BTreeMap::new() };
+        }
+        self.of.retain(|id, _| members.membership().get_node(id).is_some());
+        for (&id, _) in members.nodes() {
+            self.of.entry(id).or_insert_with(|| Session { heard: Instant::now(), goal: None });
         }
         &mut self.of
     }

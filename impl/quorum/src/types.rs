@@ -5,19 +5,18 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 
-use openraft::impls::EmptyNode;
 use openraft::type_config::alias;
 use openraft::vote::leader_id_std;
 use openraft::{EntryPayload, Membership};
 use serde::{Deserialize, Serialize};
 
 openraft::declare_raft_types!(
-    /// Raft as published, with one leader in a term. Addresses are no part of the membership.
+    /// Raft as published, with one leader in a term.
     pub Types:
         D = Command,
         R = Vec<u8>,
         NodeId = u64,
-        Node = EmptyNode,
+        Node = Node,
         LeaderId = leader_id_std::LeaderId<u64, u64>,
         AsyncRuntime = crate::runtime::Hosted,
 );
@@ -27,6 +26,19 @@ pub type Entry = alias::EntryOf<Types>;
 pub type LogId = alias::LogIdOf<Types>;
 pub type Vote = alias::VoteOf<Types>;
 pub type Snapshot = alias::SnapshotOf<Types, Arc<[u8]>>;
+
+/// A membership with its entry. Entry 0 is never sent: each member makes it of its first settings.
+pub type Members = alias::StoredMembershipOf<Types>;
+
+/// Where a member is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Node {
+    /// Empty in entry 0.
+    pub address: String,
+    /// Whether it has named the address itself. Otherwise one in the settings comes first.
+    pub has_joined: bool,
+}
 
 /// openraft asks for serde, but a command travels only by [`put_entry`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -40,13 +52,14 @@ impl fmt::Display for Command {
 
 const BLANK: u64 = 0;
 const COMMAND: u64 = 1;
-const MEMBERSHIP: u64 = 2;
+const FIRST_VOTERS: u64 = 2;
+const MEMBERSHIP: u64 = 3;
 
 pub fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(leader_id_std::CommittedLeaderId::new(term), index)
 }
 
-pub fn membership(voters: BTreeSet<u64>) -> Membership<u64, EmptyNode> {
+pub fn membership(voters: BTreeSet<u64>) -> Membership<u64, Node> {
     Membership::new_with_defaults(vec![voters], [])
 }
 
@@ -69,6 +82,10 @@ pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
+pub fn put_json(out: &mut Vec<u8>, value: &impl Serialize) {
+    put_bytes(out, &serde_json::to_vec(value).expect("plain data"));
+}
+
 pub fn put_ids(out: &mut Vec<u8>, ids: &[u64]) {
     put(out, &[ids.len() as u64]);
     put(out, ids);
@@ -86,8 +103,12 @@ pub fn put_entry(out: &mut Vec<u8>, entry: &Entry) {
             put(out, &[COMMAND]);
             put_bytes(out, &command.0);
         }
-        EntryPayload::Membership(membership) => {
+        EntryPayload::Membership(membership) if entry.log_id.index > 0 => {
             put(out, &[MEMBERSHIP]);
+            put_json(out, membership);
+        }
+        EntryPayload::Membership(membership) => {
+            put(out, &[FIRST_VOTERS]);
             put_ids(out, &membership.voter_ids().collect::<Vec<_>>());
         }
     }
@@ -125,7 +146,8 @@ impl<'a> Reader<'a> {
         let payload = match self.number()? {
             BLANK => EntryPayload::Blank,
             COMMAND => EntryPayload::Normal(Command(self.bytes()?.into())),
-            MEMBERSHIP => EntryPayload::Membership(membership(self.ids()?)),
+            MEMBERSHIP => EntryPayload::Membership(serde_json::from_slice(self.bytes()?)?),
+            FIRST_VOTERS => EntryPayload::Membership(membership(self.ids()?)),
             kind => return Err(invalid(format!("an entry of the unknown kind {kind}"))),
         };
         Ok(Entry { log_id, payload })

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
-use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use klog_host::race;
@@ -11,11 +12,12 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{LogIdOptionExt, RaftMetrics};
 
+use crate::machine::Machine;
 use crate::network::Network;
 use crate::runtime::{Instant, sleep, timeout};
 use crate::sessions::{Progress, Session, Sessions};
-use crate::types::{Command, Raft, Types};
-use crate::wire::{Answer, ClusterId, Failed, Request, Response};
+use crate::types::{Command, Members, Node, Raft, Types};
+use crate::wire::{Answer, ClusterId, Failed, Request, Response, Status};
 use crate::writer::Writer;
 use crate::{Heard, STOPPED, lock, port};
 
@@ -28,14 +30,17 @@ const LAG: u32 = 2;
 
 pub struct Voter {
     pub id: u64,
-    pub ids: BTreeSet<u64>,
-    pub version: u32,
+    pub machine: Machine,
     pub cluster: ClusterId,
     pub writer: Writer,
-    pub raft: Raft,
+    pub raft: Arc<Raft>,
     pub metrics: WatchReceiverOf<Types, RaftMetrics<Types>>,
     pub network: Network,
     pub sessions: Mutex<Sessions>,
+    /// Whether it has taken a request of a leader since its start.
+    pub has_followed: AtomicBool,
+    /// Why the leader has not let it join.
+    pub rejection: Mutex<Option<String>>,
 }
 
 pub fn unknown(error: impl Display) -> Failed {
@@ -47,14 +52,54 @@ impl Voter {
         self.metrics.borrow_watched().current_leader
     }
 
+    /// The latest in its log.
+    pub fn members(&self) -> Arc<Members> {
+        self.metrics.borrow_watched().membership_config.clone()
+    }
+
+    /// During a change, the old and the new ones.
+    pub fn voters(&self) -> BTreeSet<u64> {
+        self.members().voter_ids().collect()
+    }
+
+    pub fn voting_nodes(&self) -> BTreeMap<u64, Node> {
+        let (members, voters) = (self.members(), self.voters());
+        let addressed = |(&id, node): (&u64, &Node)| {
+            (id, Node { address: self.network.peers.address(id, node), ..*node })
+        };
+        members.nodes().filter(|it| voters.contains(it.0)).map(addressed).collect()
+    }
+
+    pub fn is_in_touch(&self) -> bool {
+        self.has_followed.load(Relaxed) || self.metrics.borrow_watched().state.is_leader()
+    }
+
+    pub fn status(&self) -> Status {
+        let admission = &self.network.admission;
+        Status {
+            version: self.network.peers.caller.config.version,
+            folder: admission.memory.folder(),
+            durable: admission.memory.durable(),
+            doubt: admission.doubt(),
+            voters: None,
+        }
+    }
+
+    /// Its status with the voters, unless it only has an observer's settings for them.
+    pub fn report(&self) -> Status {
+        let knows = self.members().log_id().index() > Some(0) || self.voters().contains(&self.id);
+        Status { voters: knows.then(|| self.voting_nodes()), ..self.status() }
+    }
+
     pub fn is_refused(&self, id: u64) -> bool {
-        self.network.peers.get(&id).is_some_and(|peer| peer.is_refused())
+        self.network.peers.get(id).is_some_and(|peer| peer.is_refused())
     }
 
     /// The other cluster to which a majority belongs, if there is one.
     pub fn foreign_majority(&self) -> Option<String> {
-        let all = || self.network.peers.values().filter_map(|peer| peer.cluster());
-        let is_majority = |one: &String| all().filter(|it| it == one).count() * 2 > self.ids.len();
+        let voters = self.voters();
+        let all = || voters.iter().filter_map(|&id| self.network.peers.get(id)?.cluster());
+        let is_majority = |one: &String| all().filter(|it| it == one).count() * 2 > voters.len();
         all().find(|it| self.cluster.excludes(it.as_bytes()) && is_majority(it))
     }
 
@@ -78,7 +123,7 @@ impl Voter {
     }
 
     /// Asks until a leader answers. A proposal is sent again only if it surely had no effect.
-    /// `refusal` is why the last heartbeat has failed.
+    /// `refusal` is why any other request has last failed.
     async fn insist(
         &self,
         request: &Request,
@@ -96,7 +141,7 @@ impl Voter {
                 Err(why @ Failed::Unknown(_)) if matches!(request, Request::Propose) => {
                     return Err(why);
                 }
-                Err(why) if matches!(request, Request::Heartbeat) => {
+                Err(why) if !matches!(request, Request::Propose) => {
                     *refusal = Some(why);
                     sleep((began.elapsed() / 8).clamp(PAUSE, LONGEST_PAUSE)).await;
                 }
@@ -118,7 +163,7 @@ impl Voter {
     }
 
     async fn ask(&self, leader: u64, request: &Request, bytes: &[u8]) -> Answer {
-        let Some(peer) = self.network.peers.get(&leader) else {
+        let Some(peer) = self.network.peers.get(leader) else {
             return port::answer(self, self.id, request, bytes).await;
         };
         let _turn = match request {
@@ -145,13 +190,20 @@ impl Voter {
             Some(leader) => format!("the quorum's leader, voter {leader}, has confirmed nothing"),
             None => "the quorum has elected no leader".into(),
         };
-        let problems = self.network.peers.values().filter_map(|peer| peer.problem());
+        let problems =
+            self.voters().into_iter().filter_map(|id| self.network.peers.get(id)?.problem());
+        let problems =
+            problems.chain(self.network.admission.awaited()).chain(lock(&self.rejection).clone());
         let first = format!("{state} in {} ms", waited.as_millis());
         problems.fold(first, |line, problem| format!("{line}; {problem}"))
     }
 
     /// As the leader, appends a command and waits until it is applied.
     pub async fn append(&self, command: &[u8]) -> Answer {
+        // Not `Undone`, which would be sent again.
+        self.machine
+            .check(command)
+            .map_err(|why| unknown(format!("voter {} has refused the command; {why}", self.id)))?;
         match self.raft.client_write(Command(command.into())).await {
             Ok(written) => Ok((Response::Committed(written.log_id.index), written.data)),
             // An entry that was appended and then overwritten is another error.
@@ -167,9 +219,10 @@ impl Voter {
     pub fn hear(&self, from: u64) -> Result<(), Failed> {
         let mut sessions = lock(&self.sessions);
         let term = self.confirmed_term().ok_or_else(|| self.follows())?;
-        let session = sessions.of_term(term, &self.ids).get_mut(&from);
-        let session = session.ok_or_else(|| unknown(format!("{from} is no voter")))?;
-        if let Some(peer) = self.network.peers.get(&from) {
+        let session = sessions.of_term(term, &self.members()).get_mut(&from);
+        let session = session
+            .ok_or_else(|| unknown(format!("{from} is no member; restart it to join again")))?;
+        if let Some(peer) = self.network.peers.get(from) {
             let lag = self.network.election_timeout * LAG;
             session.check(&self.progress(from), lag).map_err(|why| {
                 Failed::Undone(format!("the heartbeats of voter {from} do not count: {why}"))
@@ -185,7 +238,7 @@ impl Voter {
             (id, Heard { silence: session.heard.elapsed(), is_refused: self.is_refused(id) })
         };
         let mut sessions = lock(&self.sessions);
-        Some(sessions.of_term(self.confirmed_term()?, &self.ids).iter().map(heard).collect())
+        Some(sessions.of_term(self.confirmed_term()?, &self.members()).iter().map(heard).collect())
     }
 
     /// How far a follower is, if this voter leads.
@@ -198,16 +251,16 @@ impl Voter {
     }
 
     /// Its term, if it leads, has applied all of the earlier terms, and a majority has answered.
-    fn confirmed_term(&self) -> Option<u64> {
+    pub fn confirmed_term(&self) -> Option<u64> {
         let metrics = self.metrics.borrow_watched();
         let is_confirmed = metrics.state.is_leader()
             && metrics.last_applied?.leader_id.term == metrics.current_term
-            && (self.ids.len() == 1
+            && (metrics.membership_config.voter_ids().eq([self.id])
                 || metrics.last_quorum_acked?.elapsed() < self.network.election_timeout);
         is_confirmed.then_some(metrics.current_term)
     }
 
-    fn follows(&self) -> Failed {
+    pub fn follows(&self) -> Failed {
         Failed::Undone(format!("voter {} does not lead", self.id))
     }
 }

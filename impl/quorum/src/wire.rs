@@ -3,7 +3,7 @@
 //! A frame is its length (4 bytes), a message as JSON after its length (8 bytes), and the bytes
 //! that go with the message, as they are.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -18,8 +18,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::admission::Doubt;
+use crate::members::{Change, Description};
+use crate::memory::Mark;
 use crate::stream::Stream;
-use crate::types::{LogId, Reader, Types, Vote, invalid, put_bytes};
+use crate::types::{LogId, Node, Reader, Types, Vote, invalid, put_bytes};
 
 pub const VERSION: u32 = 1;
 /// The limit of a frame, and so of a snapshot.
@@ -52,7 +55,42 @@ pub struct Hello {
     pub version: u32,
     pub from: u64,
     pub to: u64,
+    /// Those of the sender's entry 0.
     pub voters: BTreeSet<u64>,
+    /// Whether entry 0 says nothing about the sender: it is not in it, or knows of a later one.
+    #[serde(default)]
+    pub is_dynamic: bool,
+    /// How far the sender's folder is.
+    pub mark: Option<Mark>,
+    /// What the sender remembers of the receiver's folders.
+    #[serde(default)]
+    pub remembered: Vec<Mark>,
+}
+
+/// What a member says of itself, beside its response to a ping or a pre-vote.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Status {
+    /// The highest version of commands that it applies.
+    pub version: u32,
+    pub folder: u128,
+    pub durable: Option<Mark>,
+    pub doubt: Option<Doubt>,
+    /// With a pre-vote: the voters by its log.
+    pub voters: Option<BTreeMap<u64, Node>>,
+}
+
+impl Status {
+    /// The first release says nothing.
+    pub fn read(bytes: &[u8]) -> Option<Self> {
+        if bytes.is_empty() {
+            return Some(Self { version: 1, ..Self::default() });
+        }
+        serde_json::from_slice(bytes).ok()
+    }
+
+    pub fn to_bytes(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("plain data")
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -62,6 +100,8 @@ pub enum Request {
         vote: Vote,
         previous: Option<LogId>,
         committed: Option<LogId>,
+        /// The last entry that the receiver has acknowledged to this leader.
+        acknowledged: Option<LogId>,
     },
     PreVote(VoteRequest<Types>),
     Vote(VoteRequest<Types>),
@@ -72,6 +112,8 @@ pub enum Request {
     Propose,
     Heartbeat,
     Ping,
+    Describe,
+    Change(u64, Change),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -82,6 +124,9 @@ pub enum Response {
     Transfer(TransferLeaderResponse<Types>),
     /// The index, with the reply.
     Committed(u64),
+    Described(Description),
+    /// Its entry, or why it was refused.
+    Changed(Result<LogId, String>),
     Done,
     Failed(Failed),
 }

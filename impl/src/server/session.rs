@@ -14,7 +14,7 @@ use super::shared::{Mail, Shared};
 use super::worker::Proposals;
 use crate::data::layout::Identity;
 use crate::replica::io::{AlterPartitionResponse, BrokerState};
-use crate::types::{BrokerEpoch, BrokerId, ErrorCode};
+use crate::types::{BrokerEpoch, ErrorCode};
 use crate::wire::TopicId;
 use crate::witness::PartitionId;
 
@@ -43,6 +43,9 @@ pub async fn join_cluster(
     if let Some(own) = own.clone().filter(|own| *own != cluster_id && !is_kafkas) {
         return Err(foreign((own, cluster_id)));
     }
+    // Another voter may have recognised a restored folder meanwhile.
+    await_admission(shared).await?;
+    warn_of_stale_voters(shared);
     shared.quorum.name_cluster(&cluster_id).await;
     if may_upgrade(shared).await {
         insist(shared, &CommandV2::Begin).await?.ok();
@@ -51,6 +54,17 @@ pub async fn join_cluster(
         shared.spawn("upgrade", upgrade(shared.clone()))?;
     }
     Ok(Identity { cluster_id: own.unwrap_or(cluster_id), node_id: shared.settings.node_id.0 })
+}
+
+/// After a loss of its folder, its settings are all that a broker knows of its cluster.
+fn warn_of_stale_voters(shared: &Shared) {
+    let voters = shared.quorum.voters();
+    if !shared.settings.voters.keys().map(|id| id.0 as u64).eq(voters.keys().copied()) {
+        let all: Vec<_> = voters.iter().map(|(id, at)| format!("{id}@{at}")).collect();
+        let message =
+            format!("the voters have changed; set controller.quorum.voters={}", all.join(","));
+        shared.warn("stale-voters", json!({}), &message);
+    }
 }
 
 /// Whether the latest version has not begun, and every voter says now that it can apply it. At
@@ -165,7 +179,11 @@ pub async fn keep(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<(), ServerE
     loop {
         let metadata = shared.metadata();
         if !metadata.is(broker, epoch, |_| true) {
-            let why = "another process has registered with this node.id; give each its own";
+            let why = if metadata.brokers().contains_key(&broker) {
+                "another process has registered with this node.id; give each its own"
+            } else {
+                "this broker has been unregistered; start it again if it is to rejoin"
+            };
             return Err(ServerError::Refused(why.to_owned()));
         }
         let is_fenced = metadata.is(broker, epoch, |state| state == BrokerState::Fenced);
@@ -215,13 +233,14 @@ async fn count_sessions(shared: Arc<Shared>) -> Result<(), ServerError> {
 /// B3, at the quorum's leader only. A port that refuses connections has no process behind it, so
 /// that session need not run out. Fencing a broker that does run costs no record.
 async fn fence_silent(shared: &Shared) {
-    for (voter, heard) in shared.quorum.heard().unwrap_or_default() {
-        let why = match heard.silence > shared.settings.session_timeout {
-            true => "its session has expired",
-            false if heard.is_refused => "its port refuses connections",
-            false => continue,
+    let Some(heard) = shared.quorum.heard() else { return };
+    for &broker in shared.metadata().brokers().keys() {
+        let why = match heard.get(&(broker.0 as u64)) {
+            Some(it) if it.silence > shared.settings.session_timeout => "its session has expired",
+            Some(it) if it.is_refused => "its port refuses connections",
+            Some(_) => continue,
+            None => "the quorum sends it no metadata",
         };
-        let broker = BrokerId(voter as i32);
         let image = shared.metadata().brokers().get(&broker).copied();
         if let Some(image) = image.filter(|image| image.state != BrokerState::Fenced) {
             if shared.propose(&Command::Fence { broker, epoch: image.epoch }).await.is_ok() {

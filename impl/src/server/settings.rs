@@ -109,6 +109,7 @@ struct Draft {
     settings: Settings,
     listeners: Written,
     metadata_dir: Option<PathBuf>,
+    is_observer: bool,
 }
 
 macro_rules! set {
@@ -120,9 +121,13 @@ macro_rules! set {
 /// Every setting of a broker, but for [`TopicConfig::INHERITED`] and its [`Credentials`].
 const SETTINGS: &[(&str, Setter)] = &[
     ("node.id", set!(settings.node_id = |it| number(it, 0..=INT).map(|id| BrokerId(id as i32)))),
-    ("process.roles", |_, value| match list(value).collect::<Vec<_>>()[..] {
+    ("process.roles", |draft, value| match list(value).collect::<Vec<_>>()[..] {
         ["broker", "controller"] | ["controller", "broker"] => Ok(()),
-        _ => only_value(value, "broker,controller"),
+        ["broker"] => {
+            draft.is_observer = true;
+            Ok(())
+        }
+        _ => Err("write broker,controller, or broker for one that does not vote".into()),
     }),
     ("listeners", set!(listeners.bound = listeners)),
     ("advertised.listeners", set!(listeners.advertised = listeners)),
@@ -224,6 +229,17 @@ const SETTINGS: &[(&str, Setter)] = &[
 ];
 
 impl Settings {
+    /// Where the other brokers reach this one's quorum port. A listener on every interface has the
+    /// host that followers use.
+    pub(super) fn quorum_address(&self) -> Endpoint {
+        let mut own =
+            self.voters.get(&self.node_id).unwrap_or(&self.controller_listener.advertised).clone();
+        if own.is_wildcard() {
+            own.host.clone_from(&self.listeners[0].advertised.host);
+        }
+        own
+    }
+
     /// Reads a file of Java properties, such as Kafka's `server.properties`.
     pub fn read(file: &Path) -> Result<Self, SettingsError> {
         let text = properties::read(file).map_err(|why| SettingsError(vec![why]))?;
@@ -324,14 +340,14 @@ impl Default for Draft {
             log: LogStyle { is_json: false, has_partitions: true },
             fast_clock: None,
         };
-        Self { settings, listeners: Written::default(), metadata_dir: None }
+        Self { settings, listeners: Written::default(), metadata_dir: None, is_observer: false }
     }
 }
 
 impl Draft {
     /// Completes the settings, and returns those that do not fit the others.
     fn finish(&mut self) -> Vec<(&'static str, String)> {
-        let Self { settings: it, listeners, metadata_dir } = self;
+        let Self { settings: it, listeners, metadata_dir, .. } = self;
         (it.listeners, it.controller_listener) = match listeners.resolve() {
             Ok(resolved) => resolved,
             Err(misfit) => return vec![misfit],
@@ -357,12 +373,17 @@ impl Draft {
             ),
             (
                 "controller.quorum.voters",
-                !it.voters.contains_key(&it.node_id),
-                "every broker is a voter; add this node.id",
+                !self.is_observer && !it.voters.contains_key(&it.node_id),
+                "this node.id is missing; add it, or join a cluster with process.roles=broker",
+            ),
+            (
+                "process.roles",
+                self.is_observer && it.voters.contains_key(&it.node_id),
+                "this node.id is in controller.quorum.voters; write broker,controller",
             ),
             (
                 "default.replication.factor",
-                it.replication_factor as usize > it.voters.len(),
+                !self.is_observer && it.replication_factor as usize > it.voters.len(),
                 "there are fewer voters, and so fewer brokers; lower it",
             ),
             (

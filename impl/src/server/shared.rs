@@ -81,6 +81,8 @@ pub struct Shared {
 struct Published {
     metadata: watch::Sender<Arc<Metadata>>,
     shards: Vec<UnboundedSender<Mail>>,
+    /// Whether the quorum has committed what this release cannot read.
+    is_too_new: AtomicBool,
 }
 
 /// The quorum's state machine.
@@ -90,7 +92,16 @@ impl StateMachine for Applier {
     fn apply(&mut self, index: u64, command: &[u8]) -> io::Result<Vec<u8>> {
         let mut reply = Ok(Ok(Reply::Done));
         self.0.change(|metadata| reply = metadata.apply_entry(index, command, self.1.as_deref()));
-        Ok(serde_json::to_vec(&reply?)?)
+        Ok(serde_json::to_vec(&self.0.readable(reply)?)?)
+    }
+
+    fn check(&self, command: &[u8]) -> io::Result<()> {
+        let mut draft = Metadata::clone(&self.0.metadata.borrow());
+        draft.apply_entry(draft.index + 1, command, None).map(drop)
+    }
+
+    fn version(&self) -> u32 {
+        self.0.metadata.borrow().version()
     }
 
     fn snapshot(&self) -> Vec<u8> {
@@ -99,13 +110,17 @@ impl StateMachine for Applier {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> io::Result<()> {
-        let restored = Metadata::from_snapshot(snapshot)?;
+        let restored = self.0.readable(Metadata::from_snapshot(snapshot))?;
         self.0.change(|metadata| *metadata = restored);
         Ok(())
     }
 }
 
 impl Published {
+    fn readable<T>(&self, read: io::Result<T>) -> io::Result<T> {
+        read.inspect_err(|_| self.is_too_new.store(true, Ordering::SeqCst))
+    }
+
     /// Shards hear of it under the lock, and so before any request that relies on it.
     fn change(&self, change: impl FnOnce(&mut Metadata)) {
         self.metadata.send_modify(|metadata| {
@@ -126,18 +141,23 @@ impl Shared {
         let credentials = &settings.credentials;
         let tls = settings.controller_listener.protocol.has_tls.then(|| {
             let server = credentials.server(ClientAuth::Required)?;
-            credentials.check_own(&settings.voters[&settings.node_id].host)?;
+            credentials.check_own(&settings.quorum_address().host)?;
             Ok(klog_quorum::Tls { server, client: credentials.client()? })
         });
         let tls = tls.transpose().map_err(ServerError::Refused)?;
         let (shards, inboxes) = (0..settings.shards).map(|_| mpsc::unbounded_channel()).unzip();
-        let published = Arc::new(Published { metadata: watch::Sender::default(), shards });
+        let published = Arc::new(Published {
+            metadata: watch::Sender::default(),
+            shards,
+            is_too_new: false.into(),
+        });
         let config = klog_quorum::Config {
             id: settings.node_id.0 as u64,
             voters: settings.voters.iter().map(|(id, at)| (id.0 as u64, at.to_string())).collect(),
             cluster,
             version: LATEST_VERSION,
             listen: settings.controller_listener.bound.to_string(),
+            address: settings.quorum_address().to_string(),
             folder: settings.quorum_dir.clone(),
             election_timeout: settings.election_timeout,
             tls,
@@ -269,7 +289,14 @@ impl Shared {
         // The witness ends the task whose step it cannot log, which looks like a panic.
         let unlogged = self.witness.as_ref().and_then(|it| it.failure()).map(ServerError::Disk);
         let own = unlogged.or_else(|| self.failure.get().cloned());
-        own.or_else(|| self.quorum.failure().map(ServerError::Disk))
+        let kind = |why| {
+            if self.published.is_too_new.load(Ordering::SeqCst) {
+                ServerError::Refused(why)
+            } else {
+                ServerError::Disk(why)
+            }
+        };
+        own.or_else(|| self.quorum.failure().map(kind))
     }
 
     /// Stops the voter, the timers and the shards.

@@ -77,7 +77,7 @@ fn no_mistyped_secret_is_printed() {
 #[test]
 fn settings_that_do_not_fit_each_other_are_refused() {
     for (from, to, expected) in [
-        ("node.id=2", "node.id=3", "s:5: controller.quorum.voters: every broker is a voter"),
+        ("node.id=2", "node.id=3", "s:5: controller.quorum.voters: this node.id is missing"),
         ("advertised.", "#", "s: advertised.listeners: clients need a host"),
         ("PLAINTEXT://:", "INSIDE://:", "s:3: listeners: a name has no protocol"),
         ("PLAINTEXT://", "SSL://", "s: listener.security.protocol.map: whoever reaches"),

@@ -1,11 +1,11 @@
-//! Voters with an empty folder, or with that of another cluster.
+//! Voters with an empty or a restored folder, or with that of another cluster.
 
 use std::fs;
 use std::time::Duration;
 
 use klog_host::os::block_on;
 
-use crate::cluster::{Cluster, List, Voter, until};
+use crate::cluster::{Cluster, LONG, List, NEVER, Voter, until};
 use crate::sessions::DEFAULT;
 
 /// This voter says what it waits for, and for four election timeouts nobody leads.
@@ -95,4 +95,66 @@ fn the_folder_of_another_cluster_is_kept_out() {
     ours.configs.get_mut(&3).unwrap().cluster = Some("ours".into());
     let why = Voter::start(&ours.configs[&3], &List::default(), Duration::ZERO).unwrap_err();
     assert!(why.to_string().contains("it belongs to cluster \"theirs\""), "{why}");
+}
+
+/// Waits until one voter has stored that another has so many folders, the last with such an entry.
+fn await_mark(cluster: &Cluster, [id, of]: [u64; 2], folders: usize, index: u64) {
+    until("the mark", || {
+        let file = fs::read(cluster.file(id, "folder-ids")).ok()?;
+        let stored: serde_json::Value = serde_json::from_slice(&file[30..]).unwrap();
+        (stored["others"][of.to_string()][folders - 1]["entries"].as_u64()? > index).then_some(())
+    });
+}
+
+#[test]
+fn a_voter_whose_disk_was_rolled_back_does_not_elect_a_stale_one() {
+    let mut cluster = with_a_command(3);
+    let [whole, restored, stale] = cluster.roles();
+    let earlier = fs::read(cluster.file(restored, "log")).unwrap();
+    let index = cluster.voter(whole).propose("b".into(), LONG).unwrap().index;
+    await_mark(&cluster, [stale, restored], 1, index);
+    cluster.kill(stale);
+    cluster.propose(whole, "c");
+    cluster.running.clear();
+    fs::write(cluster.file(restored, "log"), earlier).unwrap();
+    cluster.start(restored);
+    cluster.start(stale);
+    assert_waits(&cluster, restored, "restored folder; it waits until all");
+    cluster.start(whole);
+    cluster.assert_all_have(&["a", "b", "c"]);
+    cluster.await_admissions();
+}
+
+#[test]
+fn the_leader_recognises_a_follower_that_lacks_what_it_has_acknowledged() {
+    // No marks are stored in this time.
+    let mut cluster = Cluster::started(3, NEVER);
+    let [leader, restored, other] = cluster.roles();
+    let earlier = fs::read(cluster.file(restored, "log")).unwrap();
+    cluster.kill(other);
+    cluster.propose(leader, "a");
+    cluster.kill(restored);
+    fs::write(cluster.file(restored, "log"), earlier).unwrap();
+    cluster.start(restored);
+    assert!(cluster.voter(leader).propose("b".into(), DEFAULT).is_err());
+    until("the doubt", || cluster.voter(restored).quorum.awaited());
+    cluster.start(other);
+    cluster.assert_all_have(&["a", "b"]);
+}
+
+#[test]
+fn a_folder_that_returns_after_its_replacement_is_recognised() {
+    let mut cluster = with_a_command(3);
+    let [whole, replaced, other] = cluster.roles();
+    await_mark(&cluster, [other, replaced], 1, 0);
+    cluster.kill(replaced);
+    let first = cluster.configs[&replaced].clone();
+    cluster.configs.get_mut(&replaced).unwrap().folder.set_file_name("second");
+    cluster.start(replaced);
+    await_mark(&cluster, [other, replaced], 2, 0);
+    cluster.running.clear();
+    cluster.configs.insert(replaced, first);
+    cluster.start(replaced);
+    cluster.start(other);
+    assert_waits(&cluster, replaced, &format!("voter {whole} at "));
 }

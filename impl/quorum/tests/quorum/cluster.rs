@@ -39,6 +39,15 @@ impl StateMachine for List {
         Ok(commands.len().to_string().into())
     }
 
+    fn check(&self, command: &[u8]) -> io::Result<()> {
+        assert_ne!(command, b"foreseen panic");
+        if command == b"unknown" { Err(io::Error::other("no such command")) } else { Ok(()) }
+    }
+
+    fn version(&self) -> u32 {
+        if self.commands.lock().unwrap().last().is_some_and(|it| it == "version 1") { 1 } else { 2 }
+    }
+
     fn snapshot(&self) -> Vec<u8> {
         self.commands.lock().unwrap().join("\n").into()
     }
@@ -124,6 +133,7 @@ impl Cluster {
             cluster: None,
             version: 2,
             listen: voters[&id].clone(),
+            address: voters[&id].clone(),
             folder: folder.path().join(format!("{id}/quorum")),
             election_timeout,
             tls: None,
@@ -149,6 +159,16 @@ impl Cluster {
     pub fn await_admissions(&self) {
         let is_admitted = |(voter, _): &(Voter, List)| voter.quorum.awaited().is_none();
         until("all to catch up", || self.running.values().all(is_admitted).then_some(()));
+    }
+
+    /// The settings of a further member, behind a relay.
+    pub fn add_observer(&mut self, id: u64) {
+        let (listen, width) = (free_address(), Arc::new(AtomicUsize::new(usize::MAX)));
+        self.widths.insert(id, width.clone());
+        let address = relay(listen.clone(), Arc::new(move |bytes| bytes > width.load(SeqCst)));
+        let first = self.configs[&1].clone();
+        let folder = first.folder.with_file_name(id.to_string());
+        self.configs.insert(id, Config { id, listen, address, folder, ..first });
     }
 
     /// Kills it, and removes its folder.

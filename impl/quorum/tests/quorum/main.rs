@@ -3,6 +3,7 @@
 mod admission;
 mod agreement;
 mod cluster;
+mod members;
 mod port;
 mod sessions;
 mod slow;

@@ -89,12 +89,12 @@ fn a_large_command_is_replaced_by_a_snapshot_that_must_stay_whole() {
 #[test]
 fn a_wrong_start_is_refused() {
     let mut cluster = Cluster::started(1, NEVER);
-    let config = cluster.configs[&1].clone();
+    let config = cluster.configs[&cluster.leader()].clone();
     assert!(refusal(&config).contains("another process uses this folder"));
     let folder = config.folder.with_file_name("other");
     assert!(refusal(&Config { folder, ..config.clone() }).contains("cannot listen on"));
     cluster.kill(1);
-    assert!(refusal(&Config { id: 2, ..config.clone() }).contains("none of the voters [1]"));
+    assert!(refusal(&Config { id: 2, ..config.clone() }).contains("not to voter 2 of {1}"));
     let hasty = Config { election_timeout: Duration::ZERO, ..config.clone() };
     assert!(refusal(&hasty).contains("election timeout"));
     let voters = [1, 2].map(|id| (id, free_address())).into();
@@ -121,4 +121,15 @@ fn an_error_of_the_disk_or_the_machine_stops_the_voter() {
         assert!(cluster.commands(1).is_empty());
         until("its port", || std::net::TcpListener::bind(&cluster.configs[&1].listen).ok());
     }
+}
+
+#[test]
+fn a_command_that_fails_its_check_stops_nobody() {
+    let cluster = Cluster::started(1, NEVER);
+    for (command, expected) in [("unknown", "no such command"), ("foreseen panic", "it panics")] {
+        let why = cluster.voter(1).propose(command.into(), LONG).unwrap_err().0;
+        assert!(why.contains(expected), "{why}");
+    }
+    cluster.propose(1, "a");
+    cluster.assert_all_have(&["a"]);
 }

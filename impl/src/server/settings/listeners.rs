@@ -68,7 +68,7 @@ impl Written {
         let missing =
             || ("listeners", format!("name one for clients, and {quorum} for the quorum"));
         let controller = all.remove(at.ok_or_else(missing)?);
-        let is_nowhere = |it: &Listener| ["", "0.0.0.0", "::"].contains(&&*it.advertised.host);
+        let is_nowhere = |it: &Listener| it.advertised.is_wildcard();
         if !self.advertised.iter().all(is_known) || all.iter().any(is_nowhere) {
             let remedy = "write NAME://HOST:PORT for each of listeners";
             let why = format!("clients need a host to reach this broker at; {remedy}");
@@ -98,6 +98,10 @@ impl Written {
 }
 
 impl Endpoint {
+    pub(super) fn is_wildcard(&self) -> bool {
+        ["", "0.0.0.0", "::"].contains(&&*self.host)
+    }
+
     /// Reads `host:port`.
     pub fn parse(text: &str) -> Option<Self> {
         let (host, port) = text.rsplit_once(':')?;

@@ -1,0 +1,176 @@
+//! The tasks by which a member finds its place: as an observer, and after a loss of its folder.
+//!
+//! One that may have forgotten its promises asks every other voter for its term and its last entry.
+//! Whoever relies on one of its promises is among them, so it has promised no more than the highest
+//! of each. A majority of responses would not do: a candidate outside it may still be counting a
+//! forgotten vote. The voters are those of the log that has come furthest.
+//!
+//! If no voter has voted or has an entry, the quorum is new. If one has, and a majority has empty
+//! folders, a committed entry may have no copy left, and they wait for the operator.
+//!
+//! An observer need not ask all. Nobody relies on it after an entry that names it as one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+
+use openraft::LogIdOptionExt as _;
+use openraft::raft::VoteRequest;
+
+use crate::admission::Doubt;
+use crate::folder::{CATCHING_UP, IDS};
+use crate::lock;
+use crate::log::Position;
+use crate::members::Change;
+use crate::memory::Mark;
+use crate::peer::{Peer, RETRY};
+use crate::runtime::{Instant, sleep, timeout};
+use crate::types::{Node, Vote};
+use crate::voter::Voter;
+use crate::wire::{Request, Response, Status};
+use crate::writer::Write;
+
+/// The candidate of a vote that only raises the term.
+const NOBODY: u64 = u64::MAX;
+
+type Reports = BTreeMap<u64, (Position, Status)>;
+
+/// Asks to be an observer, for as long as no leader has been in touch.
+pub async fn join(voter: Arc<Voter>) {
+    let (peers, period) = (&voter.network.peers, voter.network.election_timeout);
+    let request = Request::Change(voter.id, Change::Observe(peers.caller.config.address.clone()));
+    if voter.members().membership().get_node(&voter.id).is_some() {
+        sleep(period * 2).await;
+    }
+    while !voter.is_in_touch() {
+        for peer in peers.all().into_values() {
+            let reported = ask(voter.id, &peer).await.and_then(|it| it.1.voters);
+            let unknown = reported.iter().flatten().filter(|it| peers.get(*it.0).is_none());
+            unknown.for_each(|(&id, node)| peers.learn(id, node));
+            match timeout(period * 10, peer.call(&request, &[])).await {
+                Ok(Ok((Response::Changed(Ok(entry)), _))) => {
+                    *lock(&voter.rejection) = None;
+                    let most = Position { term: entry.leader_id.term, last: Some(entry) };
+                    return voter.network.admission.bound(most);
+                }
+                Ok(Ok((Response::Changed(Err(why)), _))) => *lock(&voter.rejection) = Some(why),
+                _ => {}
+            }
+        }
+        sleep(period).await;
+    }
+    *lock(&voter.rejection) = None;
+}
+
+/// Has this member catch up whenever its folder is in doubt.
+pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
+    let (admission, log) = (&voter.network.admission, &voter.network.admission.log);
+    loop {
+        while admission.is_complete() {
+            admission.doubted.notified().await;
+        }
+        let most = ask_all(&voter).await;
+        // A new quorum does not wait here, so a majority is admitted before the first vote.
+        while log.position().term < most.term || log.position().last < most.last {
+            admission.bound(most);
+            if log.position().last >= most.last {
+                // It may be the only one that can be elected.
+                let vote = VoteRequest::new(Vote::new(most.term, NOBODY), log.position().last);
+                drop(voter.raft.vote(vote).await);
+            }
+            sleep(RETRY).await;
+        }
+        admission.complete().await?;
+    }
+}
+
+/// The most that it may have promised.
+async fn ask_all(voter: &Voter) -> Position {
+    let (admission, peers) = (&voter.network.admission, &voter.network.peers);
+    let mut reports = Reports::from([(voter.id, (admission.log.position(), voter.report()))]);
+    loop {
+        for (other, peer) in peers.all() {
+            reports.extend(ask(voter.id, &peer).await.map(|report| (other, report)));
+        }
+        if let Some(most) = admission.most() {
+            return most;
+        }
+        let named = reports.values().filter_map(|(at, it)| Some((at.last, it.voters.clone()?)));
+        let voters = named.max_by_key(|it| it.0).map_or_else(|| voter.voting_nodes(), |it| it.1);
+        for (&id, node) in &voters {
+            peers.learn(id, node);
+        }
+        match most_promised(voter, &voters, &reports) {
+            Ok(most) => return most,
+            Err(what) => admission.wait_for(what),
+        }
+        sleep(RETRY).await;
+    }
+}
+
+/// Every release rejects a pre-vote of a candidate without entries, and tells its position.
+async fn ask(id: u64, peer: &Peer) -> Option<(Position, Status)> {
+    let request = Request::PreVote(VoteRequest::new(Vote::new(0, id), None));
+    let (Response::Vote(it), status) = peer.call_briefly(&request).await? else { return None };
+    Some((Position { term: it.vote.leader_id.term, last: it.last_log_id }, Status::read(&status)?))
+}
+
+/// Fails with what it waits for.
+fn most_promised(
+    voter: &Voter,
+    voters: &BTreeMap<u64, Node>,
+    reports: &Reports,
+) -> Result<Position, String> {
+    let peers = &voter.network.peers;
+    let problem =
+        |&id| peers.get(id).and_then(|it| it.problem()).unwrap_or(format!("voter {id} is silent"));
+    let silent: Vec<_> =
+        voters.keys().filter(|id| !reports.contains_key(id)).map(problem).collect();
+    if !silent.is_empty() {
+        return Err(format!(
+            "it waits until all other voters have responded; {}",
+            silent.join("; ")
+        ));
+    }
+    let clusters: BTreeSet<_> = voters.keys().filter_map(|&id| peers.get(id)?.cluster()).collect();
+    if clusters.len() > 1 {
+        return Err(format!("the others belong to the clusters {clusters:?}; check their folders"));
+    }
+    let most = voters.keys().map(|id| reports[id].0).fold(Position::default(), |most, it| {
+        Position { term: most.term.max(it.term), last: most.last.max(it.last) }
+    });
+    let is_new = most.term == 0 && most.last.next_index() <= 1;
+    let empty: Vec<_> =
+        voters.keys().filter(|id| reports[id].1.doubt == Some(Doubt::Empty)).collect();
+    if !is_new && empty.len() * 2 > voters.len() {
+        return Err(format!(
+            "voters {empty:?} are empty and a majority, so metadata and records may be lost; \
+             start them on their folders. To accept that loss, restart only one of them without \
+             its file {}",
+            peers.caller.config.folder.join(CATCHING_UP).display()
+        ));
+    }
+    Ok(most)
+}
+
+/// Stores the others' marks. That write also makes its own durable, which it may then tell.
+pub async fn keep_marks(voter: Arc<Voter>) -> io::Result<()> {
+    let (admission, period) = (&voter.network.admission, voter.network.election_timeout * 2);
+    let mut stored = None;
+    loop {
+        sleep(period).await;
+        let committed = voter.progress(voter.id).committed;
+        let Some(mark) = admission.mark().filter(|_| voter.is_in_touch()) else { continue };
+        // Other entries may yet be truncated.
+        let mark = Mark { entries: mark.entries.min(committed), ..mark };
+        let (bytes, began) = (admission.memory.to_bytes(), Instant::now());
+        let now = Some((mark, bytes.clone()));
+        if now != stored && !voter.network.peers.all().is_empty() {
+            admission.log.writer.write(Write::Replace(IDS, bytes)).await?;
+            admission.memory.set_durable(mark);
+            stored = now;
+            // A slow disk is left to the log.
+            sleep(began.elapsed() * 50).await;
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Folder ids, and how an older copy of a folder is recognised.
+//!
+//! A folder gets a random id when it is created, and a new one when it is found to be a copy. Now
+//! and then each member tells the others how far its folder has durably come, and they store that.
+//! A folder that is behind what another member remembers of it has been restored. So has one that
+//! returns after another folder has taken its place.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Mutex;
+
+use serde::{Deserialize, Serialize};
+
+use crate::folder::{Folder, IDS};
+use crate::{lock, scope};
+
+/// So many folders of each member are remembered.
+const FOLDERS: usize = 8;
+
+/// How far a folder has come. Neither number ever falls below one that was told.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mark {
+    pub folder: u128,
+    pub term: u64,
+    pub entries: u64,
+}
+
+impl Mark {
+    /// By the marks of a member's folders, oldest first.
+    pub fn is_outdated(self, known: &[Self]) -> bool {
+        known.split_last().is_some_and(|(last, replaced)| {
+            let is_behind = self.term < last.term || self.entries < last.entries;
+            (last.folder == self.folder && is_behind)
+                || replaced.iter().any(|it| it.folder == self.folder)
+        })
+    }
+}
+
+pub struct Memory(Mutex<State>);
+
+#[derive(Default, Serialize, Deserialize)]
+struct State {
+    folder: u128,
+    others: BTreeMap<u64, Vec<Mark>>,
+    /// What it tells the others.
+    #[serde(skip)]
+    durable: Option<Mark>,
+}
+
+impl Memory {
+    pub fn recover(folder: &Folder) -> io::Result<Self> {
+        let mut state = State::default();
+        let exists = folder.recover(IDS, |body| {
+            state = serde_json::from_slice(body)?;
+            Ok(())
+        })?;
+        let memory = Self(Mutex::new(state));
+        if !exists {
+            memory.renew()?;
+            folder.replace(IDS, &memory.to_bytes())?;
+        }
+        Ok(memory)
+    }
+
+    /// Takes a new id.
+    pub fn renew(&self) -> io::Result<()> {
+        let mut id = [0; 16];
+        scope::current(|scope| scope.host.random(&mut id))?;
+        let mut state = lock(&self.0);
+        // As Kafka prints it, it then never begins with a dash.
+        (state.folder, state.durable) = (u128::from_be_bytes(id) >> 1, None);
+        Ok(())
+    }
+
+    pub fn to_bytes(&self) -> Vec<u8> {
+        serde_json::to_vec(&*lock(&self.0)).expect("plain data")
+    }
+
+    pub fn folder(&self) -> u128 {
+        lock(&self.0).folder
+    }
+
+    pub fn durable(&self) -> Option<Mark> {
+        let state = lock(&self.0);
+        state.durable.filter(|it| it.folder == state.folder)
+    }
+
+    pub fn set_durable(&self, mark: Mark) {
+        lock(&self.0).durable = Some(mark);
+    }
+
+    /// The marks of a member's folders, oldest first.
+    pub fn of(&self, id: u64) -> Vec<Mark> {
+        lock(&self.0).others.get(&id).cloned().unwrap_or_default()
+    }
+
+    pub fn remember(&self, id: u64, mark: Mark) {
+        let mut state = lock(&self.0);
+        let known = state.others.entry(id).or_default();
+        if !mark.is_outdated(known) {
+            known.retain(|it| it.folder != mark.folder);
+            known.push(mark);
+            known.drain(..known.len().saturating_sub(FOLDERS));
+        }
+    }
+}

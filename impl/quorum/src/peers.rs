@@ -1,0 +1,62 @@
+//! The other members, as they come, move and go.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::Notify;
+
+use crate::lock;
+use crate::peer::{Caller, Peer};
+use crate::runtime::spawn;
+use crate::scope::Handle;
+use crate::types::Node;
+
+/// With the task that watches it.
+type Watched = (Arc<Peer>, Handle<()>);
+
+pub struct Peers {
+    pub caller: Arc<Caller>,
+    /// Told when the port of one refuses.
+    pub refusal: Arc<Notify>,
+    all: Mutex<BTreeMap<u64, Watched>>,
+}
+
+impl Peers {
+    /// It begins with the voters of the settings.
+    pub fn new(caller: Caller) -> Self {
+        let peers = Self { caller: caller.into(), refusal: Arc::default(), all: Mutex::default() };
+        peers.caller.config.voters.keys().for_each(|&id| peers.learn(id, &Node::default()));
+        peers
+    }
+
+    pub fn get(&self, id: u64) -> Option<Arc<Peer>> {
+        lock(&self.all).get(&id).map(|it| it.0.clone())
+    }
+
+    pub fn all(&self) -> BTreeMap<u64, Arc<Peer>> {
+        lock(&self.all).iter().map(|(&id, it)| (id, it.0.clone())).collect()
+    }
+
+    /// Empty if neither the membership nor the settings have one.
+    pub fn address(&self, id: u64, node: &Node) -> String {
+        let configured = self.caller.config.voters.get(&id).filter(|_| !node.has_joined);
+        configured.unwrap_or(&node.address).clone()
+    }
+
+    /// From now on this member is called at its address.
+    pub fn learn(&self, id: u64, node: &Node) {
+        let address = self.address(id, node);
+        if let Some(peer) = self.get(id).filter(|_| !address.is_empty()) {
+            peer.move_to(address);
+        } else if id != self.caller.config.id && !address.is_empty() {
+            let peer = Arc::new(Peer::new(id, address, self.caller.clone()));
+            let watch = spawn(peer.clone().watch(self.refusal.clone()));
+            lock(&self.all).insert(id, (peer, watch));
+        }
+    }
+
+    pub fn forget(&self, id: u64) {
+        let gone = lock(&self.all).remove(&id);
+        gone.inspect(|(_, watch)| watch.abort());
+    }
+}

@@ -1,0 +1,136 @@
+//! Observers, and changes of the voters.
+
+use std::sync::atomic::Ordering::SeqCst;
+
+use klog_host::os::block_on;
+use klog_quorum::Change::{self, Demote, Forget, Promote};
+
+use crate::cluster::{Cluster, LONG, SHORT, until};
+use crate::sessions::DEFAULT;
+
+fn change(cluster: &Cluster, id: u64, change: Change) -> Result<(), String> {
+    block_on(cluster.voter(cluster.leader()).quorum.change(id, change, LONG)).unwrap()
+}
+
+fn assert_voters(cluster: &Cluster, ids: &[u64]) {
+    let agree = || cluster.running.values().all(|it| it.0.quorum.voters().keys().eq(ids));
+    until("the voters", || agree().then_some(()));
+}
+
+fn join(cluster: &mut Cluster, id: u64) {
+    cluster.add_observer(id);
+    cluster.start(id);
+    cluster.await_admissions();
+    cluster.voter(id).heartbeat(LONG).unwrap();
+}
+
+#[test]
+fn an_observer_joins_while_a_voter_is_down_and_makes_no_majority() {
+    let mut cluster = Cluster::started(3, DEFAULT);
+    let [leader, one, other] = cluster.roles();
+    cluster.kill(one);
+    join(&mut cluster, 4);
+    cluster.propose(4, "a");
+    cluster.assert_all_have(&["a"]);
+    cluster.kill(other);
+    assert!(cluster.voter(leader).propose("b".into(), DEFAULT).is_err());
+}
+
+#[test]
+fn the_heartbeats_of_an_observer_that_gets_no_entries_do_not_count() {
+    let mut cluster = Cluster::started(1, DEFAULT);
+    join(&mut cluster, 2);
+    cluster.widths[&2].store(0, SeqCst);
+    let is_refused =
+        || cluster.voter(2).heartbeat(SHORT).err().filter(|it| it.0.contains("do not count"));
+    until("the refusal", is_refused);
+    until("its silence", || cluster.voter(1).heard().filter(|it| it[&2].silence > DEFAULT));
+    assert!(change(&cluster, 2, Promote).unwrap_err().contains("has not caught up"));
+}
+
+#[test]
+fn the_voters_are_all_exchanged_and_survive_a_snapshot_and_an_outage_with_a_lost_folder() {
+    let mut cluster = Cluster::started(1, DEFAULT);
+    assert!(change(&cluster, 1, Demote).unwrap_err().contains("the last voter"));
+    for id in 2..=4 {
+        join(&mut cluster, id);
+        change(&cluster, id, Promote).unwrap();
+    }
+    assert!(change(&cluster, 1, Forget).unwrap_err().contains("is a voter"));
+    change(&cluster, 1, Demote).unwrap();
+    assert_ne!(cluster.leader(), 1);
+    cluster.kill(1);
+    change(&cluster, 1, Forget).unwrap();
+    std::thread::scope(|scope| {
+        for _ in 0..25 {
+            scope.spawn(|| (0..80).for_each(|_| cluster.propose(2, "a")));
+        }
+    });
+    let is_purged = |id| cluster.file(id, "log").metadata().unwrap().len() < 40_000;
+    until("the purge", || (2..=4).all(is_purged).then_some(()));
+    cluster.wipe(4);
+    cluster.running.clear();
+    // Its settings name one voter that is gone, and lack another.
+    let second = cluster.configs[&2].address.clone();
+    cluster.configs.get_mut(&4).unwrap().voters.insert(2, second);
+    cluster.start(4);
+    cluster.start(2);
+    until("voter 3", || cluster.voter(4).quorum.awaited().filter(|it| it.contains("voter 3 at")));
+    cluster.start(3);
+    cluster.await_admissions();
+    cluster.assert_all_have(&["a"; 2000]);
+    assert_voters(&cluster, &[2, 3, 4]);
+}
+
+#[test]
+fn a_voter_that_has_missed_the_changes_follows_a_leader_that_it_never_knew() {
+    let mut cluster = Cluster::started(3, DEFAULT);
+    cluster.kill(3);
+    for (new, old) in [(4, 1), (5, 2)] {
+        join(&mut cluster, new);
+        change(&cluster, new, Promote).unwrap();
+        change(&cluster, old, Demote).unwrap();
+    }
+    cluster.running.retain(|id, _| *id > 3);
+    cluster.start(3);
+    cluster.propose(3, "a");
+    assert_voters(&cluster, &[3, 4, 5]);
+}
+
+#[test]
+fn a_change_that_was_cut_short_is_completed_after_a_restart() {
+    let mut cluster = Cluster::started(1, DEFAULT);
+    cluster.flushes.insert(2, SHORT);
+    join(&mut cluster, 2);
+    until("the joint entry", || {
+        block_on(cluster.voter(1).quorum.change(2, Promote, SHORT / 2)).ok();
+        (cluster.voter(1).quorum.voters().len() == 2).then_some(())
+    });
+    cluster.running.clear();
+    cluster.flushes.clear();
+    (1..=2).for_each(|id| cluster.start(id));
+    change(&cluster, 1, Demote).unwrap();
+    assert_voters(&cluster, &[2]);
+}
+
+#[test]
+fn nobody_joins_at_version_1_or_in_the_place_of_one_that_runs() {
+    let mut cluster = Cluster::started(1, DEFAULT);
+    let says = |cluster: &Cluster, words| {
+        until(words, || cluster.voter(2).quorum.awaited().filter(|it| it.contains(words)))
+    };
+    cluster.propose(1, "version 1");
+    cluster.add_observer(2);
+    cluster.start(2);
+    says(&cluster, "fixed until metadata version 2");
+    cluster.propose(1, "version 2");
+    cluster.await_admissions();
+
+    let first = cluster.running.remove(&2);
+    cluster.add_observer(2);
+    cluster.configs.get_mut(&2).unwrap().folder.set_file_name("twin");
+    cluster.start(2);
+    says(&cluster, "a broker 2 runs at");
+    drop(first);
+    cluster.assert_all_have(&["version 1", "version 2"]);
+}

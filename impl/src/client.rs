@@ -122,18 +122,38 @@ impl Connection {
         request: &Q,
     ) -> Result<R, ClientError> {
         assert_eq!(Q::API, R::API, "the response belongs to another API");
-        let deadline = Instant::now() + self.timeout;
         self.last_id.0 = self.last_id.0.wrapping_add(1);
         self.frame.clear();
         let client_id = Some("klog");
         wire::encode_versioned_request(&mut self.frame, version, self.last_id, client_id, request);
-        despite_reset(self.stream.socket.set_write_timeout(Some(self.timeout)))?;
-        (&self.stream).write_all(&self.frame).map_err(|error| self.failure(error))?;
-        self.receive(deadline)?;
+        self.exchange()?;
         match wire::decode_versioned_response(&self.frame, version)? {
             (id, response) if id == self.last_id => Ok(response),
             (id, _) => Err(ClientError::Unasked(id)),
         }
+    }
+
+    /// The same for a request about the quorum.
+    pub(crate) fn call_quorum<'q, Q: wire::quorum::Call<'q>>(
+        &mut self,
+        version: i16,
+        request: &Q,
+    ) -> Result<Q::Response<'_>, ClientError> {
+        self.last_id.0 = self.last_id.0.wrapping_add(1);
+        self.frame = wire::quorum::encode_request(version, self.last_id, request);
+        self.exchange()?;
+        match wire::quorum::decode_response::<Q>(&self.frame, version)? {
+            (id, response) if id == self.last_id => Ok(response),
+            (id, _) => Err(ClientError::Unasked(id)),
+        }
+    }
+
+    /// Sends the frame, and puts the response in its place.
+    fn exchange(&mut self) -> Result<(), ClientError> {
+        let deadline = Instant::now() + self.timeout;
+        despite_reset(self.stream.socket.set_write_timeout(Some(self.timeout)))?;
+        (&self.stream).write_all(&self.frame).map_err(|error| self.failure(error))?;
+        self.receive(deadline)
     }
 
     /// Memory grows with the bytes that arrive, not with the length that they claim.

@@ -18,7 +18,7 @@ use klog::demo::{self, DemoError, Settings};
 use klog::disk::{Disk as _, FsDisk, raise_file_limit};
 use klog::dump::Printer;
 use klog::log::{LogError, checkpoint, holds_records};
-use klog::operator::{OperatorError, describe, elect, may_stop, topic};
+use klog::operator::{OperatorError, describe, elect, may_stop, quorum, topic};
 use klog::security::scram;
 use klog::server::{ServerError, command};
 
@@ -67,6 +67,9 @@ enum Command {
     /// Ask whether a broker may stop now, and every partition still take acks=all; 1 is no
     #[command(after_help = "Example: klog may-stop 2 --wait 600")]
     MayStop(may_stop::Arguments),
+    /// Show who votes on the metadata; add or remove a voter, or unregister a broker
+    #[command(after_help = "Example: klog quorum add-voter 4")]
+    Quorum(quorum::Arguments),
     /// Print a user's line for klog.sasl.users.file; the password is read from standard input
     #[command(after_help = "Example: klog scram-user alice < password >> users")]
     ScramUser {
@@ -173,6 +176,7 @@ fn main() -> ExitCode {
         Command::Topic(arguments) => operated(arguments.run().map(|text| (true, text)), out),
         Command::Describe(arguments) => operated(arguments.run().map(|text| (true, text)), out),
         Command::Elect(arguments) => operated(arguments.run(), out),
+        Command::Quorum(arguments) => operated(arguments.run().map(|text| (true, text)), out),
         Command::MayStop(arguments) => operated(arguments.run(), out),
         Command::ScramUser { name } => match scram::user_line(&name, &password()) {
             Ok(line) => writeln!(out, "{line}").map(|()| 0),

@@ -18,6 +18,7 @@ mod error;
 mod messages;
 pub(crate) mod metadata_log;
 pub(crate) mod offsets_log;
+pub(crate) mod quorum;
 mod schema;
 #[cfg(test)]
 mod tests;
@@ -130,9 +131,25 @@ pub fn encode_versioned_request<'a, M: RequestMessage<'a>>(
     client_id: Option<&str>,
     message: &M,
 ) {
-    let version = M::API.encoding(version);
+    write_request(
+        out,
+        (M::API.key(), M::API.encoding(version)),
+        correlation_id,
+        client_id,
+        message,
+    );
+}
+
+#[inline]
+fn write_request<'a, M: Codec<'a>>(
+    out: &mut Vec<u8>,
+    (key, version): (i16, Version),
+    correlation_id: CorrelationId,
+    client_id: Option<&str>,
+    message: &M,
+) {
     write_frame(out, |out| {
-        i16::write(&M::API.key(), out, HEADER_FIELDS);
+        i16::write(&key, out, HEADER_FIELDS);
         i16::write(&version.number, out, HEADER_FIELDS);
         i32::write(&correlation_id.0, out, HEADER_FIELDS);
         Option::<&str>::write(&client_id, out, HEADER_FIELDS);
@@ -164,13 +181,23 @@ fn read_request_header<'a>(reader: &mut Reader<'a>) -> Decoded<(RequestHeader<'a
     let Some(api) = Api::find(key, version) else {
         return Err(reader.error("api version", Reason::UnsupportedApi { key, version }));
     };
-    let correlation_id = CorrelationId(i32::read(reader, "correlation id", HEADER_FIELDS)?);
-    let client_id = Option::<&str>::read(reader, "client id", HEADER_FIELDS)?;
-    reader.skip_tagged_fields(api.spec().version(version))?;
-    reader.memory_limit = REQUEST_MEMORY_BYTES;
+    let (correlation_id, client_id) = read_requester(reader, api.spec().version(version))?;
     // librdkafka asks for all topics with three bytes too many, which Kafka overlooks.
     reader.is_padded = api == Api::Metadata;
     Ok((RequestHeader { api, correlation_id, client_id }, version))
+}
+
+/// The rest of a request's header, after its key and version.
+#[inline]
+fn read_requester<'a>(
+    reader: &mut Reader<'a>,
+    version: Version,
+) -> Decoded<(CorrelationId, Option<&'a str>)> {
+    let correlation_id = CorrelationId(i32::read(reader, "correlation id", HEADER_FIELDS)?);
+    let client_id = Option::<&str>::read(reader, "client id", HEADER_FIELDS)?;
+    reader.skip_tagged_fields(version)?;
+    reader.memory_limit = REQUEST_MEMORY_BYTES;
+    Ok((correlation_id, client_id))
 }
 
 /// Appends one response frame to `out`, in the version of [`Api::version`].
@@ -190,9 +217,19 @@ pub fn encode_versioned_response<'a, M: ResponseMessage<'a>>(
     message: &M,
 ) {
     let version = M::API.encoding(version);
+    write_response(out, [M::API.response_header(version), version], correlation_id, message);
+}
+
+#[inline]
+fn write_response<'a, M: Codec<'a>>(
+    out: &mut Vec<u8>,
+    [header, version]: [Version; 2],
+    correlation_id: CorrelationId,
+    message: &M,
+) {
     write_frame(out, |out| {
         i32::write(&correlation_id.0, out, HEADER_FIELDS);
-        if M::API.response_header(version).flexible {
+        if header.flexible {
             write_varint(out, 0);
         }
         M::write(message, out, version);

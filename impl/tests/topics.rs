@@ -239,7 +239,7 @@ fn a_client_is_told_what_is_served_and_what_is_not() {
     let range =
         |api: Api| served.apis.iter().find(|it| it.key == api.key()).map(|it| it.min..=it.max);
     assert_eq!((range(Api::Produce), range(Api::Fetch)), (Some(0..=12), Some(4..=18)));
-    assert_eq!((range(Api::AlterPartition), served.apis.len()), (None, Api::ALL.len() - 2));
+    assert_eq!((range(Api::AlterPartition), served.apis.len()), (None, Api::ALL.len() - 2 + 4));
 
     let mut frame = Vec::new();
     encode_versioned_request(&mut frame, 4, CorrelationId(77), None, &hello);

@@ -5,6 +5,7 @@
 pub mod describe;
 pub mod elect;
 pub mod may_stop;
+pub mod quorum;
 pub mod topic;
 
 use std::path::PathBuf;
@@ -142,15 +143,8 @@ impl Admin {
                 "{address} does not serve {api:?}; {remedy}"
             )));
         };
-        self.connection.call(version, request).map_err(|error| {
-            let is_stranger = self.dialer.login.is_none() && matches!(error, ClientError::Closed);
-            let remedy = if is_stranger {
-                "if its listener has SASL, add --command-config"
-            } else {
-                OUTCOME_UNKNOWN
-            };
-            OperatorError::Unavailable(format!("{address}: {error}; {remedy}"))
-        })
+        let response = self.connection.call(version, request);
+        response.map_err(|error| unanswered(address, &self.dialer, &error, OUTCOME_UNKNOWN))
     }
 
     /// Every registered broker, by id.
@@ -174,6 +168,13 @@ impl Admin {
 }
 
 const OUTCOME_UNKNOWN: &str = "see with `klog topic list` what was done, and try again";
+
+fn unanswered(address: &str, dialer: &Dialer, error: &ClientError, remedy: &str) -> OperatorError {
+    let is_stranger = dialer.login.is_none() && matches!(error, ClientError::Closed);
+    let remedy =
+        if is_stranger { "if its listener has SASL, add --command-config" } else { remedy };
+    OperatorError::Unavailable(format!("{address}: {error}; {remedy}"))
+}
 
 fn incomplete() -> OperatorError {
     OperatorError::Unavailable(format!("the broker's response is incomplete; {OUTCOME_UNKNOWN}"))

@@ -6,6 +6,7 @@
 mod cluster;
 mod configs;
 mod leaders;
+pub(super) mod quorum;
 mod topics;
 
 use std::collections::BTreeMap;
@@ -113,7 +114,7 @@ fn named<'a>(metadata: &'a Metadata, name: &str) -> Outcome<&'a Arc<Topic>> {
 // ---- What is served ----
 
 pub(super) fn api_versions(error: ErrorCode) -> wire::ApiVersionsResponse {
-    let mut apis = BTreeMap::new();
+    let mut apis: BTreeMap<_, _> = wire::quorum::RANGES.iter().map(|it| (it.key, *it)).collect();
     // AlterPartition goes through the quorum here.
     for &api in Api::ALL.iter().filter(|api| **api != Api::AlterPartition) {
         let (key, (min, max)) = (api.key(), api.versions().into_inner());

@@ -122,15 +122,20 @@ impl Connection<'_> {
     }
 
     async fn handle(&self, frame: &Arc<Frame>, arrival: Arrival) -> io::Result<()> {
-        let ready = |api: Api, response| {
-            self.responses.push(Arrival { name: api.name(), ..arrival }, Pending::Ready(response));
+        let ready = |name, response| {
+            self.responses.push(Arrival { name, ..arrival }, Pending::Ready(response));
             Ok(())
         };
         let (header, version, request) = match wire::decode_versioned_request(&frame.bytes) {
             Ok(decoded) => decoded,
             Err(error) => {
+                if let Some(decoded) = wire::quorum::Request::decode(&frame.bytes) {
+                    let (header, request) = decoded.map_err(invalid)?;
+                    let response = admin::quorum::respond(self.shared, header, &request);
+                    return ready(header.name, Box::pin(response).await);
+                }
                 let response = admin::unsupported(&frame.bytes).ok_or(invalid(error))?;
-                return ready(Api::ApiVersions, response);
+                return ready(Api::ApiVersions.name(), response);
             }
         };
         if size(&request) > MAX_PARTITIONS {
@@ -147,7 +152,7 @@ impl Connection<'_> {
             response = Box::pin(admin::respond(from, &request)).await;
         }
         let unserved = || invalid(format!("{:?} is not served like this", header.api));
-        ready(header.api, response.ok_or_else(unserved)?)
+        ready(header.api.name(), response.ok_or_else(unserved)?)
     }
 
     fn split(&self, asked: Asked, request: &Request<'_>, frame: &[u8]) -> Option<Split> {

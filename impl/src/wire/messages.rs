@@ -1,7 +1,7 @@
 //! The description of every Kafka message that this crate supports.
 //!
-//! To add a message, append its description here and add its handler to `requests.rs`,
-//! `admin.rs` or `groups.rs` in `server/`. The notation follows Kafka's JSON specs
+//! A new message here would add a variant to the public [`Api`], so describe it as `quorum.rs`
+//! does. The notation follows Kafka's JSON specs
 //! (`clients/src/main/resources/common/message`):
 //!
 //! | here | in Kafka's spec |

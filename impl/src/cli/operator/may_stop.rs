@@ -72,8 +72,8 @@ impl Arguments {
         })?;
         // Of a controller of Kafka's that is no broker nothing is known.
         let left = voters.intersection(&staying).count();
-        let is_lost =
-            voters.contains(&id) && registered.is_subset(&voters) && left * 2 <= voters.len();
+        let are_known = registered.is_subset(&voters) || voters.is_subset(&registered);
+        let is_lost = voters.contains(&id) && are_known && left * 2 <= voters.len();
         let quorum = is_lost.then(|| {
             format!("the quorum has {left} of {} voters, which is no majority", voters.len())
         });
@@ -102,7 +102,7 @@ fn endangered(
 }
 
 impl Admin {
-    /// Those in this broker's `controller.quorum.voters`.
+    /// Those in this broker's `controller.quorum.voters`, where klog names the current ones.
     fn voters(&mut self, own: BrokerId) -> Result<BTreeSet<BrokerId>, OperatorError> {
         let (name, keys) = (&own.to_string(), Some(vec!["controller.quorum.voters"]));
         let resources =

@@ -72,9 +72,11 @@ pub fn topic_settings(settings: &Settings, config: TopicConfig) -> Vec<Setting> 
     entries.map(setting).collect()
 }
 
-/// Those of a broker's settings that say what a new topic gets, and who votes.
-fn broker_settings(it: &Settings) -> Vec<Setting> {
-    let voters: Vec<_> = it.voters.iter().map(|(id, at)| format!("{id}@{at}")).collect();
+/// Those of a broker's settings that say what a new topic gets, and who votes now.
+fn broker_settings(shared: &Shared) -> Vec<Setting> {
+    let it = &shared.settings;
+    let voters: Vec<_> =
+        shared.quorum.voters().iter().map(|(id, at)| format!("{id}@{at}")).collect();
     let mut entries = vec![
         ("auto.create.topics.enable", it.auto_create_topics.to_string()),
         ("controller.quorum.voters", voters.join(",")),
@@ -118,7 +120,7 @@ pub fn describe_configs(
         // The defaults of all brokers, of which there are none.
         (wire::BROKER_RESOURCE, "") => Ok(Vec::new()),
         (wire::BROKER_RESOURCE, id) if id.parse() == Ok(settings.node_id.0) => {
-            Ok(broker_settings(settings))
+            Ok(broker_settings(shared))
         }
         _ => refuse(ErrorCode::InvalidRequest, "ask for a topic's settings, or for this broker's"),
     };

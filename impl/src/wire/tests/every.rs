@@ -55,6 +55,7 @@ leaves! {
     bool: |n| n % 2 == 0, |it| it;
     i8: |n| (n % 100) as i8 + 10, |it| it;
     i16: |n| n as i16, |it| it;
+    u16: |n| n, |it| it;
     i32: i32::from, |it| it;
     i64: i64::from, |it| it;
     Offset: |n| Offset(u64::from(n)), |Offset(n)| n;
@@ -246,4 +247,33 @@ fn every_message_agrees_with_the_oracle_in_every_version() {
 fn the_default_versions_are_those_of_earlier_releases() {
     let defaults = Api::ALL[..5].iter().map(|api| api.version());
     assert_eq!(defaults.collect::<Vec<_>>(), [9, 15, 7, 4, 3]);
+}
+
+#[test]
+fn the_messages_about_the_quorum_agree_with_the_oracle() {
+    use crate::wire::quorum::{self, Call};
+    macro_rules! compare {
+        ($api:ident, $request:ident, $response:ident) => {
+            for version in 0..=quorum::$request::RANGE.max {
+                let source = &mut Source { count: 100, is_sparse: false };
+                let sent = quorum::$request::sample(source);
+                let frame = quorum::encode_request(version, ID, &sent);
+                let (header, read) = quorum::Request::decode(&frame).unwrap().unwrap();
+                assert!(matches!(read, quorum::Request::$api(read) if read == sent));
+                assert_eq!(quorum::$request::RANGE.key, kp::ApiKey::$api as i16);
+                let theirs = by_oracle::<kp::RequestHeader, kp::$request>(&frame, version);
+                assert_eq!(&common_leaves(&sent, &sent) - &theirs.unwrap(), Leaves::new());
+
+                let sent = <quorum::$request as Call>::Response::sample(source);
+                let frame = header.response(&sent);
+                let read = quorum::decode_response::<quorum::$request>(&frame, version).unwrap().1;
+                let theirs = by_oracle::<kp::ResponseHeader, kp::$response>(&frame, version);
+                assert_eq!(&common_leaves(&sent, &read) - &theirs.unwrap(), Leaves::new());
+            }
+        };
+    }
+    compare!(DescribeQuorum, DescribeQuorumRequest, DescribeQuorumResponse);
+    compare!(UnregisterBroker, UnregisterBrokerRequest, UnregisterBrokerResponse);
+    compare!(AddRaftVoter, AddRaftVoterRequest, AddRaftVoterResponse);
+    compare!(RemoveRaftVoter, RemoveRaftVoterRequest, RemoveRaftVoterResponse);
 }

@@ -1,0 +1,186 @@
+//! The command `klog quorum`: who votes, and changes of that.
+
+use serde::Serialize;
+use serde_json::json;
+
+use super::{Access, Admin, OperatorError, TIMEOUT_MS, cell, shown, table};
+use crate::server::settings::Endpoint;
+use crate::types::{BrokerId, ErrorCode};
+use crate::wire::TopicId;
+use crate::wire::quorum::{self as wire, Call, METADATA_TOPIC};
+
+const REMEDY: &str = "see with `klog quorum describe` what was done, once a majority runs";
+
+/// The arguments of `klog quorum`.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Arguments {
+    #[command(subcommand)]
+    action: Action,
+    #[command(flatten)]
+    access: Access,
+}
+
+#[derive(Clone, Copy, Debug, clap::Subcommand)]
+enum Action {
+    /// The leader, the voters and the observers, with their folders and lags
+    #[command(after_help = "Example: klog quorum describe")]
+    Describe,
+    /// Let a broker vote that runs as an observer
+    #[command(after_help = "Example: klog quorum add-voter 4")]
+    AddVoter(Target),
+    /// Make a voter an observer, whether it runs or not; it keeps its partitions
+    #[command(after_help = "Example: klog quorum remove-voter 4")]
+    RemoveVoter(Target),
+    /// Forget a stopped observer that has no replicas
+    #[command(after_help = "Example: klog quorum unregister 4")]
+    Unregister(Target),
+}
+
+#[derive(Clone, Copy, Debug, clap::Args)]
+struct Target {
+    /// The broker's node.id
+    #[arg(value_parser = clap::value_parser!(i32).range(0..))]
+    broker: i32,
+}
+
+#[derive(Serialize)]
+struct Quorum {
+    leader: i32,
+    epoch: i32,
+    high_watermark: i64,
+    voters: Vec<Member>,
+    observers: Vec<Member>,
+}
+
+#[derive(Serialize)]
+struct Member {
+    id: BrokerId,
+    address: Option<String>,
+    folder: Option<TopicId>,
+    log_end: i64,
+    lag: i64,
+    /// Since it has last answered the leader.
+    silent_ms: Option<i64>,
+}
+
+impl Arguments {
+    /// Returns what to print.
+    pub fn run(&self) -> Result<String, OperatorError> {
+        let (mut admin, cluster_id, folder) = (self.access.connect()?, None, TopicId::default());
+        let (response, id, role) = match self.action {
+            Action::Describe => {
+                let quorum = admin.quorum()?;
+                return Ok(self.access.printed(quorum.text(), &json!(quorum)));
+            }
+            Action::AddVoter(Target { broker }) => {
+                let (voter, timeout_ms, listeners) = (BrokerId(broker), TIMEOUT_MS, Vec::new());
+                let request =
+                    wire::AddRaftVoterRequest { cluster_id, timeout_ms, voter, folder, listeners };
+                (admin.ask(&request)?, broker, "a voter")
+            }
+            Action::RemoveVoter(Target { broker }) => {
+                let request =
+                    wire::RemoveRaftVoterRequest { cluster_id, voter: BrokerId(broker), folder };
+                (admin.ask(&request)?, broker, "an observer")
+            }
+            Action::Unregister(Target { broker }) => (
+                admin.ask(&wire::UnregisterBrokerRequest { broker: BrokerId(broker) })?,
+                broker,
+                "unregistered",
+            ),
+        };
+        check(response.error, response.error_message)?;
+        let quorum = admin.quorum()?;
+        let advice = match self.action {
+            Action::Unregister(_) => String::new(),
+            _ => quorum.advice(id),
+        };
+        Ok(self.access.printed(format!("Broker {id} is {role} now.\n{advice}"), &json!(quorum)))
+    }
+}
+
+fn check(error: ErrorCode, message: Option<&str>) -> Result<(), OperatorError> {
+    let why = message.map_or_else(|| format!("{error:?}"), shown);
+    match error {
+        ErrorCode::None => Ok(()),
+        ErrorCode::RequestTimedOut => Err(OperatorError::Unavailable(format!("{why}; {REMEDY}"))),
+        _ => Err(OperatorError::Refused(why)),
+    }
+}
+
+impl Admin {
+    fn ask<'q, Q: Call<'q>>(&mut self, request: &Q) -> Result<Q::Response<'_>, OperatorError> {
+        let Some(theirs) = self.apis.iter().find(|it| it.key == Q::RANGE.key) else {
+            let why = format!("{} does not serve {}; upgrade it", self.address, Q::NAME);
+            return Err(OperatorError::Refused(why));
+        };
+        let response = self.connection.call_quorum(theirs.max.clamp(0, Q::RANGE.max), request);
+        response.map_err(|error| super::unanswered(&self.address, &self.dialer, &error, REMEDY))
+    }
+
+    fn quorum(&mut self) -> Result<Quorum, OperatorError> {
+        let partitions = vec![wire::AskedPartition { partition: 0 }];
+        let topics = vec![wire::AskedTopic { name: METADATA_TOPIC, partitions }];
+        let response = self.ask(&wire::DescribeQuorumRequest { topics })?;
+        check(response.error, response.error_message)?;
+        let log = response.topics.first().and_then(|it| it.partitions.first());
+        let log = log.ok_or_else(super::incomplete)?;
+        check(log.error, log.error_message)?;
+        let now = log.voters.iter().map(|it| it.last_fetch_timestamp).max().unwrap_or(0);
+        let member = |it: &wire::ReplicaState| {
+            let node = response.nodes.iter().find(|node| node.id == it.id);
+            let at = node.and_then(|node| node.listeners.first());
+            Member {
+                id: it.id,
+                address: at.map(|at| Endpoint { host: shown(at.host), port: at.port }.to_string()),
+                folder: Some(it.folder).filter(|id| *id != TopicId::default()),
+                log_end: it.log_end_offset,
+                lag: log.high_watermark.saturating_sub(it.log_end_offset).max(0),
+                silent_ms: (it.last_fetch_timestamp >= 0)
+                    .then(|| now.saturating_sub(it.last_fetch_timestamp)),
+            }
+        };
+        Ok(Quorum {
+            leader: log.leader,
+            epoch: log.leader_epoch,
+            high_watermark: log.high_watermark,
+            voters: log.voters.iter().map(member).collect(),
+            observers: log.observers.iter().map(member).collect(),
+        })
+    }
+}
+
+impl Quorum {
+    fn text(&self) -> String {
+        let Self { leader, epoch, high_watermark, voters, observers } = self;
+        let all = voters
+            .iter()
+            .map(|it| (it, "voter"))
+            .chain(observers.iter().map(|it| (it, "observer")));
+        let rows = all.map(|(it, role)| {
+            [
+                it.id.to_string(),
+                role.to_owned(),
+                cell(it.address.as_slice()),
+                cell(it.folder.as_slice()),
+                it.lag.to_string(),
+                cell(it.silent_ms.as_slice()),
+            ]
+        });
+        format!("Broker {leader} leads in epoch {epoch}; {high_watermark} entries are committed.\n")
+            + &table(["broker", "role", "address", "folder", "lag", "silent ms"], rows)
+    }
+
+    /// A broker that has lost its folder has only its settings to find the cluster by.
+    fn advice(&self, id: i32) -> String {
+        let named = |it: &Member| format!("{}@{}", it.id, cell(it.address.as_slice()));
+        let voters = cell(&self.voters.iter().map(named).collect::<Vec<_>>());
+        let is_voter = self.voters.iter().any(|it| it.id.0 == id);
+        let roles = if is_voter { "broker,controller" } else { "broker" };
+        format!(
+            "Update the settings for later starts; no restart is needed:\n  \
+             every broker: controller.quorum.voters={voters}\n  \
+             broker {id}: process.roles={roles}\n"
+        )
+    }
+}

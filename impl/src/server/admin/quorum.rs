@@ -1,0 +1,158 @@
+//! Requests about the quorum's members. Each goes to the quorum's leader.
+
+use std::time::Duration;
+
+use klog_quorum::{Change, Description, Member, Unconfirmed};
+use serde_json::json;
+
+use super::{NO_ID, Outcome, status};
+use crate::server::metadata::{CommandV2, Refusal, refuse};
+use crate::server::settings::Endpoint;
+use crate::server::shared::Shared;
+use crate::types::{BrokerId, ErrorCode};
+use crate::wire::TopicId;
+use crate::wire::quorum::{self as wire, Header, METADATA_TOPIC, Request};
+
+/// For each request to the leader.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+pub async fn respond(shared: &Shared, header: Header, request: &Request<'_>) -> Vec<u8> {
+    let outcome = match request {
+        Request::DescribeQuorum(it) => return describe(shared, header, it).await,
+        Request::AddRaftVoter(it) => add_voter(shared, it).await,
+        Request::RemoveRaftVoter(it) => remove_voter(shared, it).await,
+        Request::UnregisterBroker(it) => unregister(shared, it.broker).await,
+    };
+    let (error, error_message) = status(&outcome);
+    header.response(&wire::ChangeResponse { throttle_time_ms: 0, error, error_message })
+}
+
+fn timed_out(Unconfirmed(message): Unconfirmed) -> Refusal {
+    Refusal { error: ErrorCode::RequestTimedOut, message }
+}
+
+/// A leader of the first release does not know the request.
+async fn description(shared: &Shared) -> Outcome<Description> {
+    shared.metadata().require(2)?;
+    shared.quorum.describe(PATIENCE).await.map_err(timed_out)
+}
+
+async fn describe(
+    shared: &Shared,
+    header: Header,
+    request: &wire::DescribeQuorumRequest<'_>,
+) -> Vec<u8> {
+    let partitions = vec![wire::AskedPartition { partition: 0 }];
+    let outcome = if request.topics == [wire::AskedTopic { name: METADATA_TOPIC, partitions }] {
+        description(shared).await
+    } else {
+        refuse(ErrorCode::UnknownTopicOrPartition, format!("ask for {METADATA_TOPIC}-0"))
+    };
+    let members = outcome.iter().flat_map(|it| &it.members);
+    let endpoints: Vec<_> =
+        members.filter_map(|(id, it)| Some((*id, Endpoint::parse(&it.address)?))).collect();
+    let name = &shared.settings.controller_listener.name;
+    let nodes = endpoints.iter().map(|(id, at)| wire::Node {
+        id: BrokerId(*id as i32),
+        listeners: vec![wire::Listener { name, host: &at.host, port: at.port }],
+    });
+    let topic = |it| wire::QuorumTopic {
+        name: METADATA_TOPIC,
+        partitions: vec![partition(it, shared.host.wall_ms())],
+    };
+    let (error, error_message) = status(&outcome);
+    let (topics, nodes) = (outcome.iter().map(topic).collect(), nodes.collect());
+    header.response(&wire::DescribeQuorumResponse { error, error_message, topics, nodes })
+}
+
+fn partition(quorum: &Description, now_ms: i64) -> wire::QuorumPartition<'static> {
+    let state = |(id, it): (&u64, &Member)| {
+        let heard = it.silence.map_or(-1, |time| now_ms - time.as_millis() as i64);
+        wire::ReplicaState {
+            id: BrokerId(*id as i32),
+            folder: TopicId(it.folder.to_be_bytes()),
+            log_end_offset: it.entries as i64,
+            last_fetch_timestamp: heard,
+            last_caught_up_timestamp: if it.entries >= quorum.committed { heard } else { -1 },
+        }
+    };
+    let those = |is_voter| {
+        quorum.members.iter().filter(|it| it.1.is_voter == is_voter).map(state).collect()
+    };
+    wire::QuorumPartition {
+        partition: 0,
+        error: ErrorCode::None,
+        error_message: None,
+        leader: quorum.leader as i32,
+        leader_epoch: quorum.term as i32,
+        high_watermark: quorum.committed as i64,
+        voters: those(true),
+        observers: those(false),
+    }
+}
+
+/// The member with this id. The cluster and the folder must be the right ones, if they are named.
+async fn member(
+    shared: &Shared,
+    id: BrokerId,
+    cluster: Option<&str>,
+    folder: TopicId,
+) -> Outcome<Option<Member>> {
+    let own = shared.metadata().cluster_id.clone();
+    if cluster.is_some_and(|it| it != own) {
+        let message = format!("this is cluster {own}; ask a broker of the other");
+        return refuse(ErrorCode::InconsistentClusterId, message);
+    }
+    let member = description(shared).await?.members.remove(&(id.0 as u64));
+    let known = member.as_ref().map_or(NO_ID, |it| TopicId(it.folder.to_be_bytes()));
+    if folder != known && folder != NO_ID && known != NO_ID {
+        let message = format!("broker {id} has the folder {known}, not {folder}; name that");
+        return refuse(ErrorCode::VoterNotFound, message);
+    }
+    Ok(member)
+}
+
+async fn change(shared: &Shared, id: BrokerId, change: Change, done: &str) -> Outcome<()> {
+    let outcome = shared.quorum.change(id.0 as u64, change, PATIENCE).await.map_err(timed_out)?;
+    outcome.or_else(|why| refuse(ErrorCode::InvalidRequest, why))?;
+    shared.info("quorum-changed", json!({"member": id}), &format!("broker {id} {done}"));
+    Ok(())
+}
+
+/// The voter keeps the address at which it has joined.
+async fn add_voter(shared: &Shared, request: &wire::AddRaftVoterRequest<'_>) -> Outcome<()> {
+    let id = request.voter;
+    if member(shared, id, request.cluster_id, request.folder).await?.is_some_and(|it| it.is_voter) {
+        let message = format!("broker {id} is a voter already; see `klog quorum describe`");
+        return refuse(ErrorCode::DuplicateVoter, message);
+    }
+    change(shared, id, Change::Promote, "has become a voter").await
+}
+
+async fn remove_voter(shared: &Shared, request: &wire::RemoveRaftVoterRequest<'_>) -> Outcome<()> {
+    let id = request.voter;
+    if member(shared, id, request.cluster_id, request.folder).await?.is_none_or(|it| !it.is_voter) {
+        let message = format!("broker {id} is no voter; see `klog quorum describe`");
+        return refuse(ErrorCode::VoterNotFound, message);
+    }
+    change(shared, id, Change::Demote, "is no longer a voter").await
+}
+
+async fn unregister(shared: &Shared, broker: BrokerId) -> Outcome<()> {
+    match member(shared, broker, None, NO_ID).await? {
+        Some(Member { is_voter: true, .. }) => {
+            let message = format!(
+                "broker {broker} is a voter; run `klog quorum remove-voter {broker}` first"
+            );
+            refuse(ErrorCode::InvalidRequest, message)
+        }
+        None if !shared.metadata().brokers().contains_key(&broker) => {
+            let message = format!("there is no broker {broker}; see `klog describe brokers`");
+            refuse(ErrorCode::BrokerIdNotRegistered, message)
+        }
+        _ => {
+            shared.propose(&CommandV2::Unregister { broker }).await?;
+            change(shared, broker, Change::Forget, "has been unregistered").await
+        }
+    }
+}

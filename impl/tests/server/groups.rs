@@ -45,7 +45,7 @@ pub fn commit(
     (response.topics[0].partitions[0].error == ErrorCode::None).then_some(())
 }
 
-fn committed(address: &str, group_id: &str) -> i64 {
+pub fn committed(address: &str, group_id: &str) -> i64 {
     let topics = Some(vec![wire::OffsetFetchTopic { name: TOPIC, partitions: vec![0] }]);
     let request =
         wire::OffsetFetchRequest { group_id, topics, groups: Vec::new(), require_stable: false };

@@ -65,7 +65,11 @@ impl Process {
     }
 
     pub fn logging(dir: &Path, arguments: &[&str], stderr: Stdio) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_klog"));
+        Self::of(env!("CARGO_BIN_EXE_klog").as_ref(), dir, arguments, stderr)
+    }
+
+    pub fn of(program: &Path, dir: &Path, arguments: &[&str], stderr: Stdio) -> Self {
+        let mut command = Command::new(program);
         command.args(arguments).current_dir(dir).stdout(Stdio::piped()).stderr(stderr);
         let mut child = command.spawn().unwrap();
         Self { stdout: BufReader::new(child.stdout.take().unwrap()), child }

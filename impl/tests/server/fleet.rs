@@ -1,0 +1,185 @@
+//! Processes of `klog serve` that come and go, and a load that remembers what was acknowledged.
+
+use std::collections::BTreeMap;
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::sync::atomic::{AtomicU16, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::{fs, thread};
+
+use klog::client::Connection;
+use klog::log::batch::{self, NewRecord};
+use klog::wire;
+use serde_json::Value;
+use tempfile::{TempDir, tempdir};
+
+use crate::groups::{commit, committed, connect};
+use crate::support::{Client, PATIENCE, Process, TOPIC, eventually, klog};
+
+pub const CURRENT: &str = env!("CARGO_BIN_EXE_klog");
+
+/// Below the ports that the system hands out, so it stays free while its broker is down.
+pub fn free_address() -> String {
+    static TAKEN: AtomicU16 = AtomicU16::new(0);
+    let first = 30_000 + (std::process::id() % 40) as u16 * 60;
+    let next = || format!("127.0.0.1:{}", first + TAKEN.fetch_add(1, SeqCst));
+    std::iter::repeat_with(next).find(|address| TcpListener::bind(address).is_ok()).unwrap()
+}
+
+pub struct Fleet {
+    pub running: BTreeMap<u64, Process>,
+    /// For clients and for the quorum, of the brokers 1 to 5.
+    pub addresses: BTreeMap<u64, [String; 2]>,
+    /// For the settings of later starts.
+    pub voters: Vec<u64>,
+    pub program: PathBuf,
+    pub dir: TempDir,
+}
+
+impl Fleet {
+    pub fn new(program: &str) -> Self {
+        let addresses = (1..=5).map(|id| (id, [free_address(), free_address()])).collect();
+        let (running, dir) = (BTreeMap::new(), tempdir().unwrap());
+        Self { running, addresses, voters: vec![1, 2, 3], program: program.into(), dir }
+    }
+
+    /// Three voters with [`TOPIC`].
+    pub fn started(program: &str) -> Self {
+        let mut fleet = Self::new(program);
+        fleet.start(&[1, 2, 3]);
+        fleet.succeed(&format!("topic create {TOPIC}"));
+        fleet
+    }
+
+    /// Writes a broker's settings, and returns the file's name.
+    pub fn configure(&self, id: u64) -> String {
+        let [clients, quorum] = &self.addresses[&id];
+        let voters: Vec<_> =
+            self.voters.iter().map(|id| format!("{id}@{}", self.addresses[id][1])).collect();
+        let roles = if self.voters.contains(&id) { "broker,controller" } else { "broker" };
+        let settings = format!(
+            "node.id={id}\nprocess.roles={roles}\nlog.dirs=data-{id}\n\
+             listeners=PLAINTEXT://{clients},CONTROLLER://{quorum}\ncontroller.quorum.voters={}\n\
+             default.replication.factor=3\nmin.insync.replicas=2\noffsets.topic.num.partitions=1\n\
+             klog.log.partitions=false\n",
+            voters.join(",")
+        );
+        let name = format!("{id}.properties");
+        fs::write(self.dir.path().join(&name), settings).unwrap();
+        name
+    }
+
+    pub fn start(&mut self, ids: &[u64]) {
+        for &id in ids {
+            let arguments = ["serve", "--config", &self.configure(id)];
+            let process = Process::of(&self.program, self.dir.path(), &arguments, Stdio::inherit());
+            self.running.insert(id, process);
+        }
+        for id in ids {
+            self.running.get_mut(id).unwrap().line("serves");
+        }
+    }
+
+    pub fn stop(&mut self, id: u64) {
+        self.succeed(&format!("may-stop {id} --wait 60"));
+        assert_eq!(self.running.remove(&id).unwrap().interrupt(), Some(0));
+    }
+
+    fn serving(&self) -> Vec<&str> {
+        self.running.keys().map(|id| &*self.addresses[id][0]).collect()
+    }
+
+    pub fn run(&self, command: &str) -> (i32, String, String) {
+        let line = format!("{command} --bootstrap-server {}", self.serving().join(","));
+        klog(self.dir.path(), &line.split(' ').collect::<Vec<_>>())
+    }
+
+    pub fn succeed(&self, command: &str) -> String {
+        let (code, out, error) = self.run(command);
+        assert_eq!(code, 0, "{command}: {out}{error}");
+        out
+    }
+
+    pub fn refuse(&self, command: &str, words: &str) {
+        let (code, _, error) = self.run(command);
+        assert!(code == 2 && error.contains(words), "{command}: {code}: {error}");
+    }
+
+    pub fn json(&self, command: &str) -> Value {
+        serde_json::from_str(&self.succeed(&format!("{command} --format json"))).unwrap()
+    }
+
+    /// The voters and the observers.
+    pub fn members(&self) -> [Vec<u64>; 2] {
+        let (quorum, id) = (self.json("quorum describe"), |it: &Value| it["id"].as_u64().unwrap());
+        ["voters", "observers"]
+            .map(|role| quorum[role].as_array().unwrap().iter().map(id).collect())
+    }
+}
+
+/// Produces with acks=all, and commits the offset of each record for a group.
+pub struct Load {
+    /// The thread ends when this is dropped.
+    values: Arc<Mutex<Vec<(u64, String)>>>,
+    thread: thread::JoinHandle<()>,
+}
+
+fn produce(address: &str, value: &str) -> Option<u64> {
+    let record = NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() };
+    let batch = batch::build(&[record]).unwrap();
+    let partitions = vec![wire::ProducePartition { partition: 0, records: Some(&batch) }];
+    let topics = vec![wire::ProduceTopic { name: TOPIC, partitions }];
+    let request =
+        wire::ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 5000, topics };
+    let mut at = Connection::open(address, PATIENCE).ok()?;
+    let response: wire::ProduceResponse<'_> = at.call(9, &request).ok()?;
+    Some(response.topics[0].partitions[0].base_offset?.0)
+}
+
+impl Load {
+    pub fn on(fleet: &Fleet) -> Self {
+        let all: Vec<_> = fleet.addresses.values().map(|it| it[0].clone()).collect();
+        let values = Arc::new(Mutex::new(Vec::new()));
+        let shared = Arc::downgrade(&values);
+        let thread = thread::spawn(move || {
+            for (number, values) in std::iter::from_fn(|| shared.upgrade()).enumerate() {
+                let value = number.to_string();
+                let offset =
+                    eventually("a leader", || all.iter().find_map(|at| produce(at, &value)));
+                // No later commit makes up for the loss of an earlier one.
+                let (group, offsets) = (format!("g{}", number / 50), offset as i64..=offset as i64);
+                let by = |at: &String| commit(&mut connect(at, &group)?, &group, offsets.clone());
+                eventually("a coordinator", || all.iter().find_map(by));
+                values.lock().unwrap().push((offset, value));
+            }
+        });
+        let load = Self { values, thread };
+        load.goes_on();
+        load
+    }
+
+    pub fn goes_on(&self) {
+        let count = || self.values.lock().unwrap().len();
+        let goal = count() + 50;
+        eventually("more is acknowledged", || (count() >= goal).then_some(()));
+    }
+
+    /// Ends it. Each acknowledged record is at its offset, and each group has its last commit.
+    pub fn verify(self, fleet: &Fleet) {
+        self.goes_on();
+        let values = self.values.lock().unwrap().clone();
+        drop(self.values);
+        self.thread.join().unwrap();
+        let (serving, last) = (fleet.serving(), values.last().unwrap().0 as usize);
+        let whole = |at: &&str| Client::to(at).consume().ok().filter(|log| log.len() > last);
+        let log = eventually("a leader serves all", || serving.iter().find_map(whole));
+        for (offset, value) in &values {
+            assert_eq!(log[*offset as usize], *value, "at {offset}");
+        }
+        for (group, (offset, _)) in values.iter().skip(49).step_by(50).enumerate() {
+            assert_eq!(committed(serving[0], &format!("g{group}")), *offset as i64);
+        }
+        println!("{} records and {} groups are whole", values.len(), values.len() / 50);
+    }
+}

@@ -1,0 +1,71 @@
+//! `klog quorum`: a cluster grows, shrinks and replaces a voter under load.
+
+use std::fs;
+
+use serde_json::json;
+
+use crate::fleet::{CURRENT, Fleet, Load, free_address};
+use crate::support::{TOPIC, eventually};
+
+#[test]
+fn three_brokers_grow_to_five_and_shrink_to_three() {
+    let mut fleet = Fleet::started(CURRENT);
+    let load = Load::on(&fleet);
+    fleet.refuse("quorum add-voter 4", "has not joined");
+    fleet.start(&[4, 5]);
+    assert_eq!(fleet.members(), [vec![1, 2, 3], vec![4, 5]]);
+    for id in [4, 5] {
+        let said = fleet.succeed(&format!("quorum add-voter {id}"));
+        assert!(said.starts_with(&format!("Broker {id} is a voter now.\n")), "{said}");
+        load.goes_on();
+    }
+    assert_eq!(fleet.members(), [vec![1, 2, 3, 4, 5], vec![]]);
+    fleet.refuse("quorum add-voter 4", "is a voter already");
+    fleet.refuse("quorum unregister 1", "remove-voter 1");
+
+    for id in [1, 2] {
+        fleet.succeed(&format!("quorum remove-voter {id}"));
+        load.goes_on();
+    }
+    fleet.refuse("quorum unregister 1", "reassign them");
+    for topic in [TOPIC, "__consumer_offsets"] {
+        fleet.succeed(&format!("topic reassign {topic} --partition 0 --replicas 4,5,3"));
+        eventually("the partition has moved", || {
+            let described = fleet.json(&format!("describe partitions {topic}"));
+            (described["partitions"][0]["replicas"] == json!([4, 5, 3])).then_some(())
+        });
+    }
+    fleet.refuse("quorum unregister 1", "stop it first");
+    for id in [1, 2] {
+        fleet.stop(id);
+        eventually("its session ends", || {
+            (fleet.run(&format!("quorum unregister {id}")).0 == 0).then_some(())
+        });
+        load.goes_on();
+    }
+    assert_eq!(fleet.members(), [vec![3, 4, 5], vec![]]);
+    fleet.refuse("topic create wide --replication-factor 4", "with 3 brokers");
+    fleet.refuse("topic reassign orders --partition 0 --replicas 1,4,5", "not registered");
+
+    // The last of the first three dies, and so the new ones must have it all.
+    fleet.succeed("may-stop 3 --wait 60");
+    fleet.running.remove(&3);
+    assert!(fleet.run("may-stop 4").1.contains("1 of 3 voters"));
+    load.verify(&fleet);
+}
+
+#[test]
+fn a_dead_voter_is_replaced_at_another_address() {
+    let mut fleet = Fleet::started(CURRENT);
+    let load = Load::on(&fleet);
+    fleet.running.remove(&3);
+    fs::remove_dir_all(fleet.dir.path().join("data-3")).unwrap();
+    fleet.refuse("quorum remove-voter 2", "would have no majority");
+    fleet.succeed("quorum remove-voter 3");
+    fleet.addresses.get_mut(&3).unwrap()[1] = free_address();
+    fleet.start(&[3]);
+    fleet.succeed("quorum add-voter 3");
+    fleet.stop(1);
+    assert_eq!(fleet.members(), [vec![1, 2, 3], vec![]]);
+    load.verify(&fleet);
+}

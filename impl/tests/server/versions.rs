@@ -1,0 +1,116 @@
+//! Brokers of an earlier and of a later release.
+
+use std::io;
+use std::process::Command;
+use std::time::Duration;
+
+use klog::server::sync_file;
+use klog_host::os::block_on;
+use klog_quorum::{Config, Quorum, StateMachine, os_host};
+
+use crate::fleet::{CURRENT, Fleet, Load};
+use crate::support::{PATIENCE, broker, eventually, klog};
+
+#[test]
+fn a_new_cluster_is_at_version_2_when_it_serves() {
+    let dir = tempfile::tempdir().unwrap();
+    let (broker, _) = broker(dir.path(), "", sync_file);
+    assert_eq!(broker.metadata().version(), 2);
+    broker.shut_down().unwrap();
+}
+
+#[test]
+#[ignore = "it builds the last release from git's history"]
+fn the_last_release_is_upgraded_one_broker_at_a_time() {
+    let mut build =
+        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/server/build-release"));
+    let built = build.args(["159bd1e", env!("CARGO_TARGET_TMPDIR")]).output().unwrap();
+    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+    let old = str::from_utf8(&built.stdout).unwrap().trim();
+    let mut fleet = Fleet::started(old);
+    let load = Load::on(&fleet);
+    // Until the last one is upgraded, a broker can go back.
+    for (id, program) in [(1, CURRENT), (2, CURRENT), (2, old), (3, CURRENT), (2, CURRENT)] {
+        fleet.refuse("quorum remove-voter 3", "upgrade");
+        fleet.stop(id);
+        load.goes_on();
+        fleet.program = program.into();
+        fleet.start(&[id]);
+        load.goes_on();
+    }
+    eventually("version 2 begins", || (fleet.run("quorum describe").0 == 0).then_some(()));
+
+    // Now the last release stops alone, and leaves the folders as they were.
+    fleet.stop(3);
+    let mut serve = Command::new(old);
+    let ended = serve.args(["serve", "--config", "3.properties"]).current_dir(&fleet.dir).output();
+    assert!(String::from_utf8_lossy(&ended.unwrap().stderr).contains("metadata-version-2"));
+    load.goes_on();
+    fleet.start(&[3, 4]);
+    fleet.succeed("quorum add-voter 4");
+    load.verify(&fleet);
+}
+
+/// It applies everything.
+struct Later;
+
+impl StateMachine for Later {
+    fn apply(&mut self, _: u64, _: &[u8]) -> io::Result<Vec<u8>> {
+        Ok(Vec::new())
+    }
+
+    fn check(&self, _: &[u8]) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn version(&self) -> u32 {
+        3
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn restore(&mut self, _: &[u8]) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+const OF_VERSION_3: &str = r#"{"metadata-version-3":"begin"}"#;
+
+fn later_release(fleet: &Fleet, id: u64) -> Quorum {
+    let address = |id: u64| fleet.addresses[&id][1].clone();
+    let config = Config {
+        id,
+        voters: fleet.voters.iter().map(|&id| (id, address(id))).collect(),
+        cluster: None,
+        version: 3,
+        listen: address(id),
+        address: address(id),
+        folder: fleet.dir.path().join("later"),
+        election_timeout: Duration::from_millis(500),
+        tls: None,
+    };
+    block_on(Quorum::start(config, Box::new(Later), os_host().unwrap())).unwrap()
+}
+
+#[test]
+fn a_command_that_cannot_be_applied_is_not_appended() {
+    let fleet = Fleet::started(CURRENT);
+    let observer = later_release(&fleet, 4);
+    for command in [OF_VERSION_3, r#"{"metadata-version-2":"other"}"#, "\"other\"", "{"] {
+        let why = block_on(observer.propose(command.into(), PATIENCE)).unwrap_err().0;
+        assert!(why.contains("has refused the command"), "{why}");
+    }
+    fleet.succeed("topic create after");
+}
+
+#[test]
+fn a_broker_that_meets_a_later_version_stops_alone() {
+    let fleet = Fleet { voters: vec![1], ..Fleet::new(CURRENT) };
+    let voter = later_release(&fleet, 1);
+    block_on(voter.propose(OF_VERSION_3.into(), PATIENCE)).unwrap();
+    let (code, _, error) = klog(fleet.dir.path(), &["serve", "--config", &fleet.configure(2)]);
+    assert!(code == 2 && error.contains("applies up to 2; upgrade this broker"), "{error}");
+    block_on(voter.propose(OF_VERSION_3.into(), PATIENCE)).unwrap();
+}

@@ -11,15 +11,12 @@ use openraft::LogIdOptionExt as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::folder::{CATCHING_UP, Folder, IDS};
+use crate::folder::{CATCHING_UP, Folder, IDS, RESTORED};
 use crate::lock;
 use crate::log::{LogStore, Position};
 use crate::memory::{Mark, Memory};
 use crate::wire::{Failed, Request};
 use crate::writer::Write;
-
-/// What the file `catching-up` holds, unless the folder began empty.
-pub const RESTORED: &[u8] = b"restored";
 
 /// Why a folder may lack what its member has promised.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -23,6 +23,10 @@ pub const CLUSTER: &str = "cluster";
 pub const CATCHING_UP: &str = "catching-up";
 /// The id of this folder, and what it remembers of the other members' folders.
 pub const IDS: &str = "folder-ids";
+/// It is empty and never replaced, so its birth is the folder's.
+const ORIGIN: &str = "origin";
+/// What `catching-up` holds, unless the folder began empty.
+pub const RESTORED: &[u8] = b"restored";
 const MAGIC: &str = "klog-quorum ";
 const FORMAT: &str = "klog-quorum 1\n";
 const HEADER: usize = 16;
@@ -117,6 +121,15 @@ impl Folder {
             self.files.sync_directory(&self.path)
         });
         replaced.map_err(at(&path))
+    }
+
+    /// A copy of this folder has another. A new name or owner does not change it.
+    pub fn origin(&self) -> io::Result<u128> {
+        if !self.has(ORIGIN)? {
+            self.replace(ORIGIN, &[])?;
+        }
+        let stamp = self.files.stamp(&self.path.join(ORIGIN)).map_err(at(&self.path))?;
+        Ok(stamp.born.map_or(stamp.inode.into(), |it| it.as_nanos()))
     }
 
     pub fn has(&self, name: &str) -> io::Result<bool> {

@@ -3,7 +3,7 @@
 //! A folder gets a random id when it is created, and a new one when it is found to be a copy. Now
 //! and then each member tells the others how far its folder has durably come, and they store that.
 //! A folder that is behind what another member remembers of it has been restored. So has one that
-//! returns after another folder has taken its place.
+//! returns after another folder has taken its place, and one whose files were created anew.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,7 +11,7 @@ use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
 
-use crate::folder::{Folder, IDS};
+use crate::folder::{CATCHING_UP, Folder, IDS, RESTORED};
 use crate::{lock, scope};
 
 /// So many folders of each member are remembered.
@@ -41,6 +41,7 @@ pub struct Memory(Mutex<State>);
 #[derive(Default, Serialize, Deserialize)]
 struct State {
     folder: u128,
+    origin: u128,
     others: BTreeMap<u64, Vec<Mark>>,
     /// What it tells the others.
     #[serde(skip)]
@@ -54,8 +55,13 @@ impl Memory {
             state = serde_json::from_slice(body)?;
             Ok(())
         })?;
-        let memory = Self(Mutex::new(state));
-        if !exists {
+        let origin = folder.origin()?;
+        let is_copy = exists && origin != state.origin;
+        if is_copy && !folder.has(CATCHING_UP)? {
+            folder.replace(CATCHING_UP, RESTORED)?;
+        }
+        let memory = Self(Mutex::new(State { origin, ..state }));
+        if is_copy || !exists {
             memory.renew()?;
             folder.replace(IDS, &memory.to_bytes())?;
         }

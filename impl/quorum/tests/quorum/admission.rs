@@ -158,3 +158,29 @@ fn a_folder_that_returns_after_its_replacement_is_recognised() {
     cluster.start(other);
     assert_waits(&cluster, replaced, &format!("voter {whole} at "));
 }
+
+#[test]
+fn copied_folders_wait_for_each_other_and_go_on_with_the_latest() {
+    let mut cluster = with_a_command(3);
+    let copy = |cluster: &mut Cluster, id| {
+        let folder = &mut cluster.configs.get_mut(&id).unwrap().folder;
+        let files = fs::read_dir(&folder).unwrap();
+        folder.set_file_name("copy");
+        fs::create_dir(&folder).unwrap();
+        files.flatten().for_each(|it| _ = fs::copy(it.path(), folder.join(it.file_name())));
+    };
+    let [whole, restored, stale] = cluster.roles();
+    cluster.kill(stale);
+    copy(&mut cluster, restored);
+    cluster.propose(whole, "b");
+    cluster.running.clear();
+    cluster.start(restored);
+    cluster.start(stale);
+    assert_waits(&cluster, restored, "copied or restored");
+    cluster.kill(stale);
+    for id in [stale, whole] {
+        copy(&mut cluster, id);
+        cluster.start(id);
+    }
+    cluster.assert_all_have(&["a", "b"]);
+}

@@ -172,8 +172,17 @@ impl Load {
         drop(self.values);
         self.thread.join().unwrap();
         let (serving, last) = (fleet.serving(), values.last().unwrap().0 as usize);
-        let whole = |at: &&str| Client::to(at).consume().ok().filter(|log| log.len() > last);
-        let log = eventually("a leader serves all", || serving.iter().find_map(whole));
+        let mut log = Vec::new();
+        // A response ends with its segment.
+        while log.len() <= last {
+            let more = |at: &&str| {
+                let mut client = Client::to(at);
+                client.send_fetch(&[log.len() as u64], 0, i32::MAX, 0);
+                client.fetched().remove(0).ok().filter(|it| !it.is_empty())
+            };
+            let what = format!("a leader serves offset {} of {last}", log.len());
+            log.extend(eventually(&what, || serving.iter().find_map(more)));
+        }
         for (offset, value) in &values {
             assert_eq!(log[*offset as usize], *value, "at {offset}");
         }

@@ -22,9 +22,9 @@ fn a_new_cluster_is_at_version_2_when_it_serves() {
 #[test]
 #[ignore = "it builds the last release from git's history"]
 fn the_last_release_is_upgraded_one_broker_at_a_time() {
-    let mut build =
+    let mut script =
         Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/server/build-release"));
-    let built = build.args(["159bd1e", env!("CARGO_TARGET_TMPDIR")]).output().unwrap();
+    let built = script.args(["159bd1e", env!("CARGO_TARGET_TMPDIR")]).output().unwrap();
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     let old = str::from_utf8(&built.stdout).unwrap().trim();
     let mut fleet = Fleet::started(old);

@@ -78,7 +78,7 @@ fn the_voters_are_all_exchanged_and_survive_a_snapshot_and_an_outage_with_a_lost
     until("voter 3", || cluster.voter(4).quorum.awaited().filter(|it| it.contains("voter 3 at")));
     cluster.start(3);
     cluster.await_admissions();
-    cluster.assert_all_have(&["a"; 2000]);
+    cluster.assert_all_have(&vec!["a"; 2000]);
     assert_voters(&cluster, &[2, 3, 4]);
 }
 

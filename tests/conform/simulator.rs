@@ -5,12 +5,14 @@
 //! | `plan.rs`, `swarm.rs` | what happens in a run, and how a seed chooses it |
 //! | `run.rs` | starts the brokers, brings the failures about, heals, and asks the judges |
 //! | `clients.rs` | the work, and the anomalies in what clients were told |
+//! | `copies.rs` | which committed records the failures have left a copy of |
 //! | `shrink.rs`, `story.rs` | a failed run, made small and put into words |
 //! | `world.rs`, `machine.rs` | the machines, and one of them as a broker's `Host` |
 //! | `executor.rs`, `network.rs`, `disk.rs` | tasks and time, connections, and files |
 
 mod chance;
 mod clients;
+mod copies;
 mod disk;
 mod executor;
 mod machine;
@@ -24,6 +26,7 @@ mod swarm;
 mod tests;
 mod world;
 
+pub use copies::Survival;
 pub use plan::Plan;
 pub use run::{Outcome, run};
 pub use shrink::shrink;

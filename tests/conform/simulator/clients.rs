@@ -34,6 +34,7 @@ use std::time::Duration;
 use klog_host::Host;
 use tokio::sync::oneshot;
 
+use super::copies::Losses;
 use super::lock;
 use crate::chaos::{Counts, Finding, Kind};
 use crate::rng::SplitMix64;
@@ -60,8 +61,14 @@ pub struct Clients {
 impl Clients {
     /// Creates the topics, and starts the clients, which go on through all failures. The address
     /// of broker 1 comes first.
-    pub async fn start(host: Arc<dyn Host>, brokers: Vec<String>, work: &Work, seed: u64) -> Self {
-        let scene = Arc::new(Scene::new(host, brokers, work));
+    pub async fn start(
+        host: Arc<dyn Host>,
+        brokers: Vec<String>,
+        work: &Work,
+        seed: u64,
+        losses: Losses,
+    ) -> Self {
+        let scene = Arc::new(Scene::new(host, brokers, work, losses));
         // Each kind has seeds of its own, so a client is the same in a simpler work.
         let mut kinds = SplitMix64::new(seed);
         let [mut probes, mut producers, mut consumers, mut groups, chores] =
@@ -119,9 +126,16 @@ impl Clients {
     }
 
     /// While only the brokers of `core` are healthy, each partition and group for which they are
-    /// enough must take a write with acks=all, and serve it. A finding is also kept for the end.
-    pub async fn serves(&self, core: &[u8], patience: Duration) -> Result<(), Finding> {
-        self.relenting(Box::pin(self.probe(patience, |it| it.served_by(core.to_vec())))).await
+    /// enough must take a write with acks=all, and serve it, unless its leader is `excused`. A
+    /// finding is also kept for the end.
+    pub async fn serves(
+        &self,
+        core: &[u8],
+        excused: &[u8],
+        patience: Duration,
+    ) -> Result<(), Finding> {
+        let probes = self.probe(patience, |it| it.served_by(core.to_vec(), excused.to_vec()));
+        self.relenting(Box::pin(probes)).await
     }
 
     /// [`Self::serves`] for a whole cluster on slow disks, which may first commit a backlog.

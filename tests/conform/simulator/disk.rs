@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
@@ -148,13 +147,8 @@ impl Mount {
             });
             let fails = disk.good_flushes == Some(0);
             disk.good_flushes = disk.good_flushes.and_then(|count| count.checked_sub(1));
-            if fails { self.fail(io::Error::other(FAILED_FLUSH)) } else { work(&mut disk.store) }
+            if fails { Err(io::Error::other(FAILED_FLUSH)) } else { work(&mut disk.store) }
         })
-    }
-
-    fn fail(&self, error: io::Error) -> io::Result<()> {
-        self.life.disk_failed_at.store(self.executor.now().max(1), Relaxed);
-        Err(error)
     }
 }
 
@@ -302,7 +296,7 @@ impl File for Handle {
             disk.store.files[self.file].bytes.extend_from_slice(written);
             disk.store.files[self.file].changed = self.mount.executor.now();
             let full = || io::Error::new(ErrorKind::StorageFull, NO_SPACE);
-            if written.len() < bytes.len() { self.mount.fail(full()) } else { Ok(()) }
+            if written.len() < bytes.len() { Err(full()) } else { Ok(()) }
         })
     }
 
@@ -311,7 +305,7 @@ impl File for Handle {
             let content = &mut disk.store.files[self.file];
             let more = (position + bytes.len() as u64).saturating_sub(content.bytes.len() as u64);
             if disk.room.is_some_and(|room| room < more) {
-                return self.mount.fail(io::Error::new(ErrorKind::StorageFull, NO_SPACE));
+                return Err(io::Error::new(ErrorKind::StorageFull, NO_SPACE));
             }
             if !self.mount.life.is_over() || disk.rng.ratio(1, 2) {
                 disk.room = disk.room.map(|room| room - more);

@@ -41,8 +41,6 @@ pub struct Life {
     pub is_paused: AtomicBool,
     /// The longest time for which one of its threads waits for a core now and then.
     pub stall: AtomicU64,
-    /// When its disk last failed a write or a flush; 0 if it has not.
-    pub disk_failed_at: AtomicU64,
 }
 
 impl Life {

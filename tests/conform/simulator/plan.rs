@@ -134,11 +134,9 @@ pub(super) enum What {
         at_call: Option<Call>,
     },
     ShutDown,
-    /// It is killed, and starts with an empty disk. If that `is_reckless`, it does so whatever has
-    /// happened to the other processes.
-    ReplaceDisk {
-        is_reckless: bool,
-    },
+    /// It is killed, and starts with an empty disk, unless a majority of the voters would then be
+    /// without the quorum's folder.
+    ReplaceDisk,
     FillDisk {
         room: u32,
     },
@@ -167,12 +165,9 @@ pub(super) enum What {
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Death {
     Kill,
-    /// A kill instead, if records could otherwise be lost.
     PowerLoss,
-    /// The same, and later pages of a file may survive without earlier ones.
+    /// Later pages of a file may survive without earlier ones.
     PowerLossWithHoles,
-    /// A power loss even if records are lost.
-    Blackout,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

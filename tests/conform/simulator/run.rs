@@ -1,6 +1,5 @@
-//! One run: the failures of a plan while the clients work, then the healing and the three judges.
+//! One run: the failures of a plan while the clients work, then the healing and the judges.
 
-mod claim;
 mod cluster;
 mod failures;
 
@@ -13,9 +12,11 @@ use klog::witness::{Event, file_name};
 
 use super::chance::{MS, Nanos};
 use super::clients::Clients;
+use super::copies::{Loss, Survival};
 use super::disk::{FAILED_FLUSH, NO_SPACE};
 use super::executor::{Fate, quietly};
 use super::lock;
+use super::network::Lane;
 use super::plan::{Failure, LastingCut, Plan, SlowDisks, millis};
 use super::story::Story;
 use super::world::{Said, World, address};
@@ -36,6 +37,8 @@ pub struct Outcome {
     pub digest: u64,
     /// How often the clients did and saw what, by name.
     pub tally: BTreeMap<&'static str, u64>,
+    /// How many records the failures have left one copy of, or none.
+    pub survival: Survival,
     pub(super) plan: Plan,
     pub(super) story: Story,
     pub(super) logs: Vec<ProcessLog>,
@@ -85,15 +88,23 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
         refusal: None,
     };
     report.findings.extend(story.journal.iter().find_map(given_up));
-    let judged = quietly(|| judge(&logs, &mut report)).map_err(|why| format!("the judge {why}"))?;
-    if let Some((log, event)) = judged {
-        let name = |(topic, index)| Some(format!("{}-{index}", state.names.get(&topic)?));
-        story.refusal =
-            Some((times[log][event], logs[log].events[event].partition().and_then(name)));
-    }
+    let copies = lock(&world.copies);
+    let name = |(topic, index)| Some(format!("{}-{index}", state.names.get(&topic)?));
+    story.notes.extend(lock(&copies.losses).iter().map(note));
+    report.findings.splice(..0, copies.finding(name));
+    let judged = quietly(|| judge(&logs, copies.offsets_destroyed(), &mut report));
+    story.refusal = judged.map_err(|why| format!("the judge {why}"))?.map(|(log, event)| {
+        (times[log][event], logs[log].events[event].partition().and_then(name))
+    });
     report.findings.sort_by_key(|it| it.kind);
     let tally = clients.get().map(Clients::tally).unwrap_or_default();
-    Ok(Outcome { report, simulated, digest, tally, plan: plan.clone(), story, logs })
+    let survival = copies.survival();
+    Ok(Outcome { report, simulated, digest, tally, survival, plan: plan.clone(), story, logs })
+}
+
+fn note(Loss { at, topic, of: (_, index), offsets, .. }: &Loss) -> (Duration, String) {
+    let (first, last) = (offsets.start, offsets.end - 1);
+    (*at, format!("no copy is left of offsets {first} to {last} of {topic}-{index}"))
 }
 
 /// A broker may stop compacting a partition only because its disk has failed.
@@ -107,12 +118,13 @@ fn given_up(Said { place, line, .. }: &Said) -> Option<Finding> {
     })
 }
 
-/// Adds the model's verdict. Returns the log and the event that it refuses.
-fn judge(logs: &[ProcessLog], report: &mut Report) -> Option<(usize, usize)> {
+/// Adds the model's verdict, which may count no more records as lost than were `destroyed`.
+/// Returns the log and the event that it refuses.
+fn judge(logs: &[ProcessLog], destroyed: u64, report: &mut Report) -> Option<(usize, usize)> {
     report.counts.records_cut = records_cut(logs);
     match judge_in_memory(logs) {
         Ok(allowed) => {
-            report.note_losses(allowed.lost);
+            report.note_losses(allowed.lost.saturating_sub(destroyed));
             (report.counts.events, report.counts.elections) = (allowed.events, allowed.elections);
             None
         }
@@ -164,8 +176,8 @@ impl Run {
             return None;
         }
         let addresses = cluster.brokers().map(address).collect();
-        let clients =
-            Clients::start(cluster.host.clone(), addresses, &stage.work, stage.seed).await;
+        let (host, losses) = (cluster.host.clone(), lock(&cluster.world.copies).losses.clone());
+        let clients = Clients::start(host, addresses, &stage.work, stage.seed, losses).await;
         let clients = self.clients.get_or_init(|| clients);
         cluster.state().began = cluster.host.now();
         self.slow_down(stage.slow_disks.filter(|it| !it.from_the_start));
@@ -209,7 +221,8 @@ impl Run {
             drop(host.spawn("failure", Box::pin(task)));
         }
         while host.now() <= origin + time {
-            cluster.renew_claim();
+            // This keeps the newest metadata, for the time when no broker runs.
+            cluster.state().metadata();
             host.sleep(TICK * 4).await;
         }
     }
@@ -219,14 +232,18 @@ impl Run {
         let cluster = &self.cluster;
         let minority = cluster.resolve(*who, Scene::default());
         let core: Vec<_> = cluster.brokers().filter(|it| !minority.contains(it)).collect();
-        cluster.renew_claim();
         let cut = cluster.cut(&minority, links, Scene::default(), "from now on");
         // The harm of a cut may show only when a session has ended.
         let times = meanwhile.iter().map(|it| millis(it.at_ms) + TICK);
         self.suffer(clients, meanwhile.clone(), times.fold(self.session * 5 / 4, Duration::max))
             .await;
         // The clients keep the finding.
-        drop(clients.serves(&core, self.patience).await);
+        if links.lanes.contains(&Lane::Quorum) {
+            drop(clients.serves(&core, &[], self.patience).await);
+        } else if clients.serves(&core, &minority, self.patience).await.is_ok() {
+            // A leader that no follower reaches keeps its session, so it takes an operator.
+            drop(cluster.without(&minority, clients.serves(&core, &[], self.patience)).await);
+        }
         cluster.world.network().heal(cut);
         cluster.note("the cut is healed".to_owned());
     }

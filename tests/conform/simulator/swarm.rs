@@ -14,7 +14,7 @@ use crate::rng::SplitMix64;
 /// How long failures go on.
 const RUN_MS: u32 = 30_000;
 
-/// Makes a seed choose among all kinds.
+/// Makes a seed choose among all kinds, besides those that are named.
 const EVERYTHING: &str = "everything";
 
 #[derive(Clone, Copy)]
@@ -23,6 +23,8 @@ enum Kind {
     Passing(fn(&mut Dice) -> What),
     /// Hits all of them at once.
     Total(fn(&mut Dice) -> What),
+    /// All go down at once, and some come back with an empty disk.
+    OutageWithNewDisks,
     /// See [`SlowDisks`].
     SlowDisks,
     /// See [`LastingCut`]. It has one of these sets of lanes.
@@ -32,8 +34,8 @@ enum Kind {
 const ALL_LANES: &[Lane] = &[Lane::Quorum, Lane::Brokers, Lane::Clients];
 const INNER_LANES: &[Lane] = &[Lane::Quorum, Lane::Brokers];
 
-/// The kinds that the broker must survive, each with its weight.
-const KINDS: [(&str, u64, Kind); 21] = [
+/// Each with its weight.
+const KINDS: [(&str, u64, Kind); 24] = [
     ("kill", 3, Kind::Passing(|_| What::Die { how: Death::Kill, at_call: None })),
     ("crash-at-write", 2, Kind::Passing(|it| What::Die { how: Death::Kill, at_call: it.call() })),
     ("power-loss", 3, Kind::Passing(|it| it.death(Death::PowerLoss))),
@@ -52,24 +54,17 @@ const KINDS: [(&str, u64, Kind); 21] = [
     ("slow-flush", 2, Kind::Passing(|it| What::SlowFlushes { ms: it.spread(10, 2000) })),
     ("failed-flush", 1, Kind::Passing(|it| What::FailFlush { after: it.spread(1, 32) - 1 })),
     ("full-disk", 1, Kind::Passing(|it| What::FillDisk { room: it.spread(1, 16_384) })),
-    ("replaced-disk", 1, Kind::Passing(|_| What::ReplaceDisk { is_reckless: false })),
+    ("replaced-disk", 1, Kind::Passing(|_| What::ReplaceDisk)),
     ("lasting-slow-flush", 0, Kind::SlowDisks),
     ("lasting-cut", 0, Kind::LastingCut(&[&[Lane::Quorum], INNER_LANES, ALL_LANES])),
-];
-
-/// The kinds that the broker is known not to survive. They are off unless they are asked for.
-const KINDS_THAT_ARE_OFF: [(&str, u64, Kind); 3] = [
-    // It elects an empty replica if all others have crashed.
-    ("reckless-replacement", 3, Kind::Passing(|_| What::ReplaceDisk { is_reckless: true })),
-    // It elects the last known leader, whatever that has lost.
-    ("blackout", 1, Kind::Total(|_| What::Die { how: Death::Blackout, at_call: None })),
-    // A leader that its followers cannot reach stays the leader as long as it has a session.
+    ("reckless-replacement", 1, Kind::OutageWithNewDisks),
+    ("blackout", 1, Kind::Total(|_| What::Die { how: Death::PowerLoss, at_call: None })),
     ("lasting-cut-of-followers", 0, Kind::LastingCut(&[&[Lane::Brokers]])),
 ];
 
 impl Plan {
-    /// The plan of a seed, with these kinds of failure. Without any the seed chooses among those
-    /// that are on, and with `everything` among all. Fails in one line if a name is unknown.
+    /// The plan of a seed, with these kinds of failure. Without any, or with `everything`, the seed
+    /// chooses among all. Fails in one line if a name is unknown.
     pub fn of_seed(seed: u64, names: &[String]) -> Result<Self, String> {
         let kinds = kinds(seed, names)?;
         let dice = |part| Dice { rng: stream(seed, part, 0), brokers: 0, timers: [0; 3] };
@@ -98,27 +93,24 @@ impl Plan {
 
 /// Each with its rate.
 fn kinds(seed: u64, names: &[String]) -> Result<Vec<(u64, Kind)>, String> {
-    let all = || KINDS.iter().chain(&KINDS_THAT_ARE_OFF);
+    let all = || KINDS.iter();
     let is_named = |name: &str| names.iter().any(|it| it == name);
     if let Some(name) = names.iter().find(|it| *it != EVERYTHING && all().all(|k| k.0 != *it)) {
         let known: Vec<_> = all().map(|it| it.0).chain([EVERYTHING]).collect();
         let (name, known) = (name.escape_debug(), known.join(", "));
         return Err(format!("there is no kind of failure `{name}`; take one of {known}"));
     }
-    let offered = match () {
-        () if is_named(EVERYTHING) => all().count(),
-        () if names.is_empty() => KINDS.len(),
-        () => 0,
-    };
+    let chooses = names.is_empty() || is_named(EVERYTHING);
     let quarters = stream(seed, "share of kinds", 0).one_of(&[1, 2, 2, 3]);
-    let chosen = all().enumerate().filter_map(|(index, (name, weight, kind))| {
+    let chosen = all().filter_map(|(name, weight, kind)| {
         let mut rng = stream(seed, name, 0);
         let is_drawn = match kind {
             Kind::SlowDisks => rng.ratio(1, 8),
+            Kind::LastingCut([[Lane::Brokers]]) => rng.ratio(1, 8),
             Kind::LastingCut(_) => rng.ratio(1, 3),
-            Kind::Passing(_) | Kind::Total(_) => rng.ratio(quarters, 4),
+            _ => rng.ratio(quarters, 4),
         };
-        (is_named(name) || index < offered && is_drawn).then(|| (weight * rng.spread(1, 8), *kind))
+        (is_named(name) || chooses && is_drawn).then(|| (weight * rng.spread(1, 8), *kind))
     });
     Ok(chosen.collect())
 }
@@ -174,9 +166,11 @@ impl Dice {
             let mut at_ms = self.rng.between(0, RUN_MS.into()) as u32;
             let (partition, pace) = (self.rng.next_u64() as u8, self.span());
             for _ in 0..self.spread(1, 8) {
-                let (what, who) = match self.rng.weighted(kinds, |it| it.0 as usize) {
+                let kind = self.rng.weighted(kinds, |it| it.0 as usize);
+                let (what, who) = match kind {
                     Some((_, Kind::Passing(what))) => (what(self), self.who()),
                     Some((_, Kind::Total(what))) => (what(self), Who::All),
+                    Some((_, Kind::OutageWithNewDisks)) => (self.outage(), Who::All),
                     _ => continue,
                 };
                 let mut cue =
@@ -184,6 +178,10 @@ impl Dice {
                 let (cue, last_cue) = (cue(), cue());
                 let for_ms = self.span();
                 failures.push(Failure { at_ms, cue, what, who, partition, for_ms, last_cue });
+                if let Some((_, Kind::OutageWithNewDisks)) = kind {
+                    let (what, who, for_ms) = (What::ReplaceDisk, self.who(), self.span());
+                    failures.push(Failure { at_ms, cue, what, who, partition, for_ms, last_cue });
+                }
                 at_ms += self.spread(1 + pace / 32, 1 + pace);
             }
         }

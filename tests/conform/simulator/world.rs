@@ -8,7 +8,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::chance::stream;
-use super::disk::Disk;
+use super::copies::{Copies, logs};
+use super::disk::{Disk, Mount};
 use super::executor::{Executor, Fate, Life, Place};
 use super::lock;
 use super::machine::Machine;
@@ -36,6 +37,7 @@ pub struct World {
     /// By how many milliseconds each wall clock is ahead.
     pub clock_errors: [AtomicI64; PLACES],
     pub journal: Mutex<Vec<Said>>,
+    pub copies: Mutex<Copies>,
     /// Told when a process has ended.
     pub ended: Notify,
     network: Mutex<Network>,
@@ -53,6 +55,7 @@ impl World {
             disks: std::array::from_fn(disk),
             clock_errors: Default::default(),
             journal: Mutex::default(),
+            copies: Mutex::default(),
             ended: Notify::new(),
             network: Mutex::new(Network::new(executor.clone(), stream(seed, "network", 0))),
             lives: Mutex::default(),
@@ -107,7 +110,18 @@ impl World {
     /// Switches off a machine on which no process runs.
     pub fn power_off(&self, place: Place) {
         self.network().power_off(place);
-        self.disk(place).lose_power();
+        self.damage(place, Disk::lose_power);
+    }
+
+    /// Every failure that destroys bytes does so by this, so that the copies are counted.
+    pub fn damage(&self, place: Place, failure: impl FnOnce(&mut Disk)) {
+        let read = |disk: &Arc<Mutex<Disk>>| {
+            let (disk, executor) = (disk.clone(), self.executor.clone());
+            logs::read(&Mount { disk, life: Arc::default(), executor })
+        };
+        let before = read(&self.disks[usize::from(place)]);
+        failure(&mut self.disk(place));
+        lock(&self.copies).hit(self.now(), (place, &before), &self.disks.each_ref().map(read));
     }
 
     /// Runs all tasks until `work`, a task of `process`, has ended. Fails if it never can.

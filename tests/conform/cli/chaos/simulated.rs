@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use klog_conform::chaos::{Counts, Finding, Report, SCHEDULE_FILE};
-use klog_conform::simulator::{self, Outcome, Plan};
+use klog_conform::simulator::{self, Outcome, Plan, Survival};
 use serde::Serialize;
 use serde_json::json;
 
@@ -35,6 +35,8 @@ pub struct Simulated {
     #[serde(rename = "simulated_seconds")]
     duration: f64,
     digest: String,
+    #[serde(flatten)]
+    survival: Survival,
     #[serde(skip)]
     tally: BTreeMap<&'static str, u64>,
     /// Of its thread.
@@ -114,6 +116,7 @@ impl<'a> Simulation<'a> {
             ran: Ran { seed, brokers, report: outcome.report.clone(), folder },
             duration: outcome.simulated.as_secs_f64(),
             digest: format!("{:016x}", outcome.digest),
+            survival: outcome.survival,
             tally: outcome.tally.clone(),
             seconds,
         };
@@ -138,6 +141,9 @@ impl<'a> Simulation<'a> {
         let exit = if all.iter().all(|it| it.ran.report.findings.is_empty()) { 0 } else { DIFFERS };
         let simulated: f64 = all.iter().map(|it| it.duration).sum();
         let speed = simulated / all.iter().map(|it| it.seconds).sum::<f64>();
+        let runs =
+            |count: fn(Survival) -> u64| all.iter().filter(|it| count(it.survival) > 0).count();
+        let (one, none) = (runs(|it| it.records_with_one_copy), runs(|it| it.records_with_no_copy));
         let written = match self.args.format {
             Format::Human => {
                 let failures = match self.tell(all, first) {
@@ -147,12 +153,17 @@ impl<'a> Simulation<'a> {
                 let ran: Vec<_> = all.iter().map(|it| &it.ran).collect();
                 let pace = format!("{speed:.0} times as fast as real time on each core");
                 let time = format!("time     {simulated:.0} s simulated, {pace}\n");
-                print_text(&[time, summary(&ran, &total, seconds), failures].concat())
+                let copies = format!(
+                    "copies   runs in which failures left a record one copy: {one}, none: {none}\n"
+                );
+                print_text(&[time, copies, summary(&ran, &total, seconds), failures].concat())
             }
             Format::Json => print_document(&json!({
                 "schema": "klog-conform-chaos/1",
                 "total": total,
                 "work": tally,
+                "runs_with_one_copy": one,
+                "runs_with_no_copy": none,
                 "runs": all,
                 "seconds": seconds,
                 "simulated_seconds": simulated,

@@ -144,6 +144,6 @@ impl Client {
             let (asked, verdict) = judge.asked(place);
             asked.deleted(number, (error, low), verdict);
         });
-        Some((error, low.filter(|_| self.incarnation(&reply, place.topic).is_some())))
+        Some((error, low.filter(|_| self.incarnation(&reply, place).is_some())))
     }
 }

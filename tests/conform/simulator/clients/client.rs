@@ -201,10 +201,16 @@ impl Client {
     }
 
     /// The incarnation that a response is about, if its request has named the topic. It is known
-    /// if the broker had it before, and no later one can exist yet.
-    pub fn incarnation(&self, reply: &Reply, topic: usize) -> Option<usize> {
-        let latest = self.scene.judge(|it| it.latest(topic));
-        (reply.incarnations.get(&topic) == Some(&latest)).then_some(latest)
+    /// if the broker had it before, no later one can exist yet, and the response is not outdated.
+    pub fn incarnation(&self, reply: &Reply, place: Place) -> Option<usize> {
+        let latest = self.scene.judge(|it| it.latest(place.topic));
+        let is_known = reply.incarnations.get(&place.topic) == Some(&latest);
+        (is_known && !self.is_outdated(reply, place)).then_some(latest)
+    }
+
+    /// Whether this partition has lost the last copy of a record since the request was sent.
+    pub fn is_outdated(&self, reply: &Reply, place: Place) -> bool {
+        self.scene.judge(|it| it.is_outdated(place, reply.sent))
     }
 
     // ---- Requests ----

@@ -9,6 +9,7 @@
 //! | `compaction.rs` | what the cleaner may remove |
 //! | `fetches.rs` | the size of a fetch response |
 //! | `groups.rs` | assignments and committed offsets |
+//! | `losses.rs` | what is excused because no copy of it has survived |
 //!
 //! A topic that is deleted and created again has several *incarnations*, numbered from 0.
 
@@ -18,6 +19,7 @@ mod compaction;
 mod fetches;
 mod groups;
 mod ledger;
+mod losses;
 mod producers;
 #[cfg(test)]
 mod tests;
@@ -45,6 +47,9 @@ pub struct Judge {
     incarnations: BTreeMap<usize, (usize, Vec<TopicId>)>,
     groups: groups::Groups,
     producer_ids: BTreeSet<i64>,
+    /// How many it has excused, and when the last one of each partition was.
+    losses: usize,
+    lost_at: BTreeMap<Place, Duration>,
 }
 
 /// The time, and what has been found until then.
@@ -112,6 +117,8 @@ impl Judge {
             incarnations,
             groups,
             producer_ids: BTreeSet::new(),
+            losses: 0,
+            lost_at: BTreeMap::new(),
         }
     }
 
@@ -165,10 +172,7 @@ impl Judge {
     pub fn close(&mut self) {
         for (asked, logs) in self.partitions.values_mut() {
             for log in logs {
-                let mut ledger = Ledger { asked, log, verdict: &mut self.verdict };
-                ledger.check_rejected();
-                ledger.check_producers();
-                ledger.check_gaps();
+                Ledger { asked, log, verdict: &mut self.verdict }.check_history();
             }
         }
     }

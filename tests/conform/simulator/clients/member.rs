@@ -16,7 +16,11 @@ pub fn group_name(number: usize) -> String {
 
 /// The partition of `__consumer_offsets` that has the group with this number.
 pub fn partition_of(number: usize, partitions: u8) -> i32 {
-    let hash = group_name(number).bytes().fold(0, |hash, it| hash * 31 + i32::from(it));
+    partition_of_name(&group_name(number), partitions)
+}
+
+pub fn partition_of_name(group: &str, partitions: u8) -> i32 {
+    let hash = group.bytes().fold(0, |hash, it| hash * 31 + i32::from(it));
     hash % i32::from(partitions)
 }
 
@@ -195,7 +199,10 @@ impl Member {
         let request = Request::new(self.client.rng.version(Api::SyncGroup.versions()), &message);
         let reply = self.client.call(broker, request.waiting(session_ms)).await?;
         let synced: wire::SyncGroupResponse<'_> = self.client.decode(&reply)?;
-        if synced.error == ErrorCode::None {
+        let partition = partition_of(self.group, self.client.scene.work.offsets_partitions);
+        let is_outdated =
+            self.client.is_outdated(&reply, Place { topic: Place::OFFSETS, partition });
+        if synced.error == ErrorCode::None && !is_outdated {
             let assignment = String::from_utf8_lossy(synced.assignment);
             let who = (group_id.as_str(), generation_id);
             self.client.scene.judge(|it| it.assigned(who, &self.id, &assignment));

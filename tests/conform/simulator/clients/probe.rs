@@ -74,9 +74,9 @@ impl Probe {
 
     // ---- While a part of the cluster is cut off ----
 
-    /// It takes a write and serves that, if these brokers are enough.
-    pub async fn served_by(mut self, core: Vec<u8>) -> Result<(), Finding> {
-        while let Err(why) = self.try_core(&core).await {
+    /// It takes a write and serves that, if these brokers are enough and its leader is not excused.
+    pub async fn served_by(mut self, core: Vec<u8>, excused: Vec<u8>) -> Result<(), Finding> {
+        while let Err(why) = self.try_core(&core, &excused).await {
             self.bear("not-served", &format!("with {core:?} healthy, {why}")).await?;
         }
         Ok(())
@@ -87,7 +87,7 @@ impl Probe {
     /// because the other clients pause.
     pub async fn served_after_backlog(mut self, all: Vec<u8>) -> Result<(), Finding> {
         let (mut seen, mut attempts) = (None, 0);
-        while let Err(why) = self.try_core(&all).await {
+        while let Err(why) = self.try_core(&all, &[]).await {
             attempts += 1;
             if let Some(committed) = self.high_watermark().await {
                 // Its own writes are no progress.
@@ -108,7 +108,7 @@ impl Probe {
         self.client.list_offset(layout.leader?, (self.place, &layout), wire::LATEST_TIMESTAMP).await
     }
 
-    async fn try_core(&mut self, core: &[u8]) -> Attempt {
+    async fn try_core(&mut self, core: &[u8], excused: &[u8]) -> Attempt {
         let (broker, work) = (self.client.rng.one_of(core), &self.client.scene.work);
         let min_isr = match work.topics.get(self.place.topic) {
             Some(_) if work.does(Chore::ChangeMinIsr) => 3,
@@ -120,6 +120,7 @@ impl Probe {
         // Only a member of the ISR or the ELR is known to have all records.
         if healthy(&layout.replicas) < layout.replicas.len().min(min_isr.into())
             || healthy(&layout.isr) + healthy(&layout.elr) == 0
+            || layout.leader.is_some_and(|it| excused.contains(&it))
         {
             self.client.scene.note("probes excused");
             return Ok(());

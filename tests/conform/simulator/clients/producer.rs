@@ -105,7 +105,7 @@ impl Client {
             let Batch { place, number, .. } = *batch;
             let base = told.base_offset.filter(|_| told.error == ErrorCode::None);
             let outcome = base.map(|it| it.0).ok_or(told.error);
-            let incarnation = self.incarnation(reply, place.topic);
+            let incarnation = self.incarnation(reply, place);
             self.scene.judge(|judge| match (outcome, incarnation) {
                 (Err(ErrorCode::None), _) => {
                     let text =

@@ -135,7 +135,9 @@ impl Client {
     fn fetched(&self, reply: &Reply, version: i16, wanted: &Wanted, it: Fetched) -> Fetched {
         let Layout { incarnation, epoch, .. } = wanted.layout;
         // From version 13 on a fetch has the topic's id, and from 9 on the leader epoch.
-        if version < 13 && self.incarnation(reply, wanted.place.topic) != Some(incarnation) {
+        if version < 13 && self.incarnation(reply, wanted.place) != Some(incarnation)
+            || self.is_outdated(reply, wanted.place)
+        {
             return Fetched { error: ErrorCode::UnknownTopicId, ..it };
         }
         let epoch = (version >= 9).then_some(epoch);
@@ -171,7 +173,7 @@ impl Client {
         let told = response.topics.into_iter().flat_map(|it| it.partitions);
         let told = self.parts(&reply, [place].into_iter(), told, |it| it.partition)?[0];
         if told.error != ErrorCode::None
-            || self.incarnation(&reply, place.topic) != Some(layout.incarnation)
+            || self.incarnation(&reply, place) != Some(layout.incarnation)
         {
             self.doubt();
             return None;
@@ -210,8 +212,7 @@ impl Client {
         let response: wire::OffsetForLeaderEpochResponse<'_> = self.decode(&reply)?;
         let told = response.topics.into_iter().flat_map(|it| it.partitions);
         let told = self.parts(&reply, [place].into_iter(), told, |it| it.partition)?[0];
-        let incarnation =
-            self.incarnation(&reply, place.topic).filter(|it| *it == layout.incarnation)?;
+        let incarnation = self.incarnation(&reply, place).filter(|it| *it == layout.incarnation)?;
         let end = told.end.filter(|_| told.error == ErrorCode::None)?.end_offset.0;
         self.scene.judge(|it| it.ledger(place, incarnation).epoch_ends(epoch, end, reply.sent));
         Some(end)

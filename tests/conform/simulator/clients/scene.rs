@@ -11,6 +11,7 @@ use klog_host::Host;
 use super::judge::Judge;
 use super::producer::Batch;
 use super::work::Work;
+use crate::simulator::copies::Losses;
 use crate::simulator::lock;
 
 /// A partition, by the number of its topic in the work.
@@ -58,6 +59,7 @@ pub struct Scene {
     /// The partitions of the work's topics.
     pub places: Vec<Place>,
     judge: Mutex<Judge>,
+    losses: Losses,
     /// The last acknowledged batch of each idempotent producer, by its number.
     last_batches: Mutex<BTreeMap<(Place, usize), Batch>>,
     /// When the probe of a core began, while it lasts.
@@ -66,7 +68,7 @@ pub struct Scene {
 }
 
 impl Scene {
-    pub fn new(host: Arc<dyn Host>, brokers: Vec<String>, work: &Work) -> Self {
+    pub fn new(host: Arc<dyn Host>, brokers: Vec<String>, work: &Work, losses: Losses) -> Self {
         let places = work.topics.iter().enumerate().flat_map(|(topic, it)| {
             (0..it.partitions.into()).map(move |partition| Place { topic, partition })
         });
@@ -76,6 +78,7 @@ impl Scene {
             work: work.clone(),
             places: places.collect(),
             judge: Mutex::new(Judge::new(&work.topics)),
+            losses,
             last_batches: Mutex::default(),
             probed_since: Mutex::default(),
             is_over: AtomicBool::new(false),
@@ -86,6 +89,7 @@ impl Scene {
     pub fn judge<T>(&self, call: impl FnOnce(&mut Judge) -> T) -> T {
         let mut judge = lock(&self.judge);
         (judge.verdict.now, judge.verdict.wall_ms) = (self.host.now(), self.host.wall_ms());
+        judge.excuse(&lock(&self.losses), self.work.offsets_partitions);
         call(&mut judge)
     }
 

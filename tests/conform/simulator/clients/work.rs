@@ -210,24 +210,12 @@ impl Work {
         self.chores.iter().any(|it| it.0 == chore)
     }
 
-    /// The fewest replicas that may be eligible as leaders. A reassignment that is cancelled can
-    /// leave one, and so can a change of the min ISR, which empties the ELR.
-    pub fn lowest_min_isr(&self) -> u8 {
-        if self.does(Chore::Cancel) || self.does(Chore::ChangeMinIsr) {
-            1
-        } else if self.does(Chore::Reassign) {
-            2
-        } else {
-            self.offsets_min_isr()
-        }
-    }
-
     pub(super) fn offsets_min_isr(&self) -> u8 {
         self.topics.iter().map(|it| it.min_isr.min(it.replicas)).min().unwrap_or(2)
     }
 
     /// Whether every record and offset is flushed before it is acknowledged.
-    pub fn flushes(&self) -> bool {
+    fn flushes(&self) -> bool {
         self.topics.iter().all(|it| it.flush_messages == Some(1))
     }
 

@@ -17,7 +17,6 @@ use klog::witness::{Event, PartitionId, Witness};
 use klog_host::{Host, race};
 use tokio::sync::Notify;
 
-use super::claim::Claim;
 use crate::chaos::{Counts, Finding, Kind};
 use crate::judge::ProcessLog;
 use crate::simulator::disk::{FAILED_FLUSH, NO_SPACE};
@@ -48,7 +47,6 @@ pub struct Cluster {
 pub struct State {
     /// That of broker 1 is the first.
     pub seats: Vec<Seat>,
-    pub claim: Claim,
     pub counts: Counts,
     pub findings: Vec<Finding>,
     /// The failures, as they came about.
@@ -71,12 +69,30 @@ pub struct Seat {
     /// How many failures keep it from being started again.
     pub holds: u32,
     pub gets_new_disk: bool,
+    /// So many of its processes ran on earlier disks.
+    on_former_disks: usize,
+}
+
+impl Seat {
+    /// A broker that has got as far as serving has copied the quorum's log.
+    pub fn is_empty_voter(&self) -> bool {
+        let mut since = self.incarnations[self.on_former_disks..].iter();
+        self.gets_new_disk || !since.any(|it| it.has_started.load(Relaxed))
+    }
+
+    fn takes_new_disk(&mut self) -> bool {
+        if self.gets_new_disk {
+            self.on_former_disks = self.incarnations.len();
+        }
+        std::mem::take(&mut self.gets_new_disk)
+    }
 }
 
 pub struct Incarnation {
     pub machine: Arc<Machine>,
     /// Its machine has lost power after its end.
     pub has_lost_power: AtomicBool,
+    has_started: AtomicBool,
     is_leaving: AtomicBool,
     orders: Notify,
     /// From the time at which it is active until it shuts down.
@@ -137,6 +153,7 @@ impl Incarnation {
         let host: Arc<dyn Host> = self.machine.clone();
         let process = Process::start(settings, host.clone(), host.clone(), Some(witness)).await?;
         let mut process = Arc::new(process);
+        self.has_started.store(true, Relaxed);
         *lock(&self.process) = Some(process.clone());
         loop {
             process.failure().map_or(Ok(()), Err)?;
@@ -199,7 +216,6 @@ impl Cluster {
     pub fn new(world: Arc<World>, host: Arc<dyn Host>, stage: Stage) -> Arc<Self> {
         let first = State {
             seats: (0..stage.brokers).map(|_| Seat::default()).collect(),
-            claim: Claim::new(stage.work.lowest_min_isr()),
             counts: Counts::default(),
             findings: Vec::new(),
             notes: Vec::new(),
@@ -270,6 +286,7 @@ impl Cluster {
         let incarnation = Arc::new(Incarnation {
             machine: self.world.boot(broker),
             has_lost_power: AtomicBool::new(false),
+            has_started: AtomicBool::new(false),
             is_leaving: AtomicBool::new(false),
             orders: Notify::new(),
             process: Mutex::default(),
@@ -285,6 +302,7 @@ impl Cluster {
                     *lock(&cues[cue as usize].0) = Some((broker, partition));
                     cues[cue as usize].1.notify_waiters();
                 }
+                lock(&world.copies).see(world.now(), broker, &event);
                 lock(&witnessed).add(world.now(), event);
             }
         });
@@ -314,8 +332,8 @@ impl Cluster {
             while self.state().seat(broker).holds > 0 {
                 self.released.notified().await;
             }
-            if std::mem::take(&mut self.state().seat(broker).gets_new_disk) {
-                self.world.disk(broker).replace(DATA.as_ref());
+            if self.state().seat(broker).takes_new_disk() {
+                self.world.damage(broker, |disk| disk.replace(DATA.as_ref()));
                 lock(&incarnation.witnessed).add(self.world.now(), Event::DiskReplaced);
                 self.note(format!("b{broker} starts with an empty disk"));
             } else {

@@ -1,4 +1,4 @@
-//! Brings a failure about: finds whom it hits, asks the claim, and undoes it in time.
+//! Brings a failure about: finds whom it hits, and undoes it in time.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -8,7 +8,6 @@ use klog::replica::io::BrokerState;
 use klog::server::metadata::Command;
 use klog::witness::PartitionId;
 
-use super::claim::Hurt;
 use super::cluster::{Cluster, id};
 use crate::simulator::chance::{MS, Nanos};
 use crate::simulator::clients::Clients;
@@ -16,12 +15,10 @@ use crate::simulator::disk::Fuse;
 use crate::simulator::executor::{Fate, Place};
 use crate::simulator::lock;
 use crate::simulator::network::{CALLED, CALLER, Cut, Harm, Lane, Route, Side};
-use crate::simulator::plan::{Call, Cue, Death, Failure, Links, Stage, Way, What, Who, millis};
+use crate::simulator::plan::{Call, Cue, Death, Failure, Links, Way, What, Who, millis};
 
 /// A failure whose cue has not come after this time begins, or ends, without it.
 const CUE_PATIENCE: Duration = Duration::from_secs(4);
-/// A broker exits within this time of a failed write or flush, if it does. A flush can be slow.
-const EXIT_TIME: Nanos = 4000 * MS;
 
 /// What the roles of a [`Who`] refer to.
 #[derive(Clone, Copy, Default)]
@@ -41,14 +38,16 @@ pub async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, 
     }
     let brokers = cluster.resolve(failure.who, scene);
     let time = millis(failure.for_ms).min(heals_at.saturating_sub(host.now()));
-    let Some((what, hurt)) = cluster.afford(&failure.what, &brokers) else { return };
+    let what = match failure.what {
+        What::ReplaceDisk if !cluster.keeps_quorum_without(&brokers) => {
+            What::Die { how: Death::Kill, at_call: None }
+        }
+        what => what,
+    };
     if let What::StepClock { ms: ahead @ 1.. } = what {
         clients.clock_is_ahead(millis(ahead.unsigned_abs()));
     }
     cluster.state().last_hit = brokers[0];
-    for (broker, hurt) in brokers.iter().filter_map(|broker| Some(*broker).zip(hurt)) {
-        cluster.state().claim.hold(broker, hurt);
-    }
     let blow = Blow { cluster: &cluster, what, time };
     let lasts = async {
         host.sleep(time).await;
@@ -76,8 +75,6 @@ pub async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, 
         let began = (end.saturating_sub(time)).as_secs_f64();
         cluster.note(format!("the failure of {began:.3} s has lasted until now"));
     }
-    let claim = &mut cluster.state().claim;
-    brokers.iter().filter(|_| hurt.is_some()).for_each(|broker| claim.release(*broker));
 }
 
 impl Cluster {
@@ -117,45 +114,26 @@ impl Cluster {
         if found.is_empty() { vec![self.state().last_hit] } else { found }
     }
 
-    /// Forgives the brokers that have recovered.
-    pub fn renew_claim(&self) {
-        let mut state = self.state();
-        for broker in state.claim.recovering() {
-            let failed_at = state.incarnation(broker).machine.life.disk_failed_at.load(Relaxed);
-            let may_exit = failed_at > 0 && self.world.executor.now() < failed_at + EXIT_TIME;
-            if !may_exit && state.ailment(broker).is_none() {
-                state.claim.has_recovered(broker);
-            }
-        }
+    /// Whether at most half of the voters are empty if these lose their disks too. More would wait
+    /// for an operator, who may then lose metadata.
+    fn keeps_quorum_without(&self, brokers: &[Place]) -> bool {
+        let is_empty = |it: &Place| brokers.contains(it) || self.state().seat(*it).is_empty_voter();
+        self.stage.has_quorum_disk
+            || self.brokers().filter(is_empty).count() * 2 <= self.stage.brokers.into()
     }
 
-    /// This failure or a milder one, with its hurt. `None` if the claim covers neither.
-    fn afford(&self, what: &What, brokers: &[Place]) -> Option<(What, Option<Hurt>)> {
-        self.renew_claim();
-        let claim = &mut self.state().claim;
-        let power = if self.stage.work.flushes() { Hurt::Crash } else { Hurt::Loss };
-        let kill = |at_call| What::Die { how: Death::Kill, at_call };
-        let (what, hurt) = match *what {
-            What::Die { how: Death::Blackout, .. } => return Some((what.clone(), Some(power))),
-            What::ReplaceDisk { is_reckless } => {
-                let Stage { has_quorum_disk, brokers: voters, .. } = self.stage;
-                let may = claim.covers(brokers, Hurt::Loss)
-                    || is_reckless && claim.leaves_a_copy(brokers);
-                if may && (has_quorum_disk || claim.empties_voters(brokers, voters)) {
-                    return Some((what.clone(), Some(Hurt::Loss)));
-                }
-                (kill(None), Hurt::Crash)
-            }
-            What::Die { how, .. } if how != Death::Kill && claim.covers(brokers, power) => {
-                (what.clone(), power)
-            }
-            What::Die { at_call, .. } => (kill(at_call), Hurt::Crash),
-            What::ShutDown | What::FillDisk { .. } | What::FailFlush { .. } => {
-                (what.clone(), Hurt::Crash)
-            }
-            _ => return Some((what.clone(), None)),
-        };
-        claim.covers(brokers, hurt).then_some((what, Some(hurt)))
+    /// The operator shuts these brokers down, and starts them again after `work`.
+    pub async fn without<T>(&self, brokers: &[Place], work: impl Future<Output = T>) -> T {
+        self.note(format!("the operator stops {}", names(brokers)));
+        let blow = Blow { cluster: self, what: What::ShutDown, time: Duration::ZERO };
+        for broker in brokers {
+            blow.strike(*broker);
+        }
+        let result = work.await;
+        for broker in brokers {
+            blow.undo(*broker);
+        }
+        result
     }
 
     /// Returns the number by which it is healed.
@@ -197,10 +175,7 @@ struct Blow<'a> {
 
 impl Blow<'_> {
     fn keeps_down(&self) -> bool {
-        matches!(
-            self.what,
-            What::Die { at_call: None, .. } | What::ShutDown | What::ReplaceDisk { .. }
-        )
+        matches!(self.what, What::Die { at_call: None, .. } | What::ShutDown | What::ReplaceDisk)
     }
 
     fn strike(&self, broker: Place) {
@@ -211,7 +186,7 @@ impl Blow<'_> {
         match self.what {
             What::Die { how, at_call } => self.die(broker, how, at_call),
             What::ShutDown => incarnation.shut_down(),
-            What::ReplaceDisk { .. } => {
+            What::ReplaceDisk => {
                 cluster.state().seat(broker).gets_new_disk = true;
                 self.die(broker, Death::Kill, None);
             }
@@ -291,7 +266,7 @@ impl Blow<'_> {
                 let calls = if skips_appends { "flushes and the like" } else { "writes" };
                 format!("is to die after {after} {calls}, if they come within {time}")
             }
-            What::Die { .. } | What::ReplaceDisk { .. } | What::Cut(_) => return None,
+            What::Die { .. } | What::ReplaceDisk | What::Cut(_) => return None,
             What::ShutDown => "is told to shut down".to_owned(),
             What::FillDisk { room } => format!("its disk has room for {room} bytes, for {time}"),
             What::FailFlush { after } => format!("a flush is to fail after {after} good ones"),

@@ -23,6 +23,10 @@ impl Marks {
         }
     }
 
+    pub(super) fn lower_to(&mut self, offset: u64) {
+        self.0.values_mut().flatten().for_each(|it| it.0 = it.0.min(offset));
+    }
+
     /// The highest that binds the response to a request that was sent at this time.
     fn floor(&self, epoch: i32, sent: Duration) -> Option<(u64, Duration)> {
         let epochs = self.0.range(..=epoch).map(|it| it.1);

@@ -65,8 +65,17 @@ impl Ledger<'_> {
             let mut others = by_key.get(&key).into_iter().flatten();
             let may_be_deleted =
                 is_tombstone || others.any(|it| it.is_tombstone && it.may_follow(offset));
+            // The record that it was compacted for may be destroyed.
+            let is_excused = self.lost_after(offset).is_some_and(|at| {
+                by_key
+                    .get(&key)
+                    .into_iter()
+                    .flatten()
+                    .any(|it| it.since <= at && it.may_follow(offset))
+            });
             let (class, what) = match read.get(&key) {
                 Some(&(at, _)) if at == offset => continue,
+                _ if is_excused => continue,
                 None | Some((_, true)) if may_be_deleted && expires => continue,
                 Some((at, false)) if is_tombstone => (
                     "deleted-key-back",

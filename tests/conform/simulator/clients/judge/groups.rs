@@ -2,7 +2,7 @@
 //!
 //! Each commit has an offset of its own, its number, so a fetched offset names its commit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use klog::types::ErrorCode;
@@ -26,6 +26,19 @@ struct Commit {
     sent: Duration,
     acknowledged: Option<Duration>,
     is_rejected: bool,
+    /// Failures have left no copy of it.
+    is_destroyed: bool,
+}
+
+impl Groups {
+    /// The log of these groups has lost its end, and only these commits are `left` in it. Their
+    /// generations may be given out again.
+    pub(super) fn forget(&mut self, is_hit: impl Fn(&str) -> bool, left: &BTreeSet<usize>) {
+        self.generations.retain(|(group, _), _| !is_hit(group));
+        for (offset, it) in self.commits.iter_mut().enumerate() {
+            it.is_destroyed |= is_hit(&it.group) && !left.contains(&offset);
+        }
+    }
 }
 
 impl Judge {
@@ -50,8 +63,15 @@ impl Judge {
     /// Returns the offset to commit for this partition of the first topic.
     pub fn commits(&mut self, (group, generation): (&str, i32), partition: i32) -> usize {
         let (group, sent, acknowledged) = (group.to_owned(), self.verdict.now, None);
-        let commit =
-            Commit { group, partition, generation, sent, acknowledged, is_rejected: false };
+        let commit = Commit {
+            group,
+            partition,
+            generation,
+            sent,
+            acknowledged,
+            is_rejected: false,
+            is_destroyed: false,
+        };
         self.groups.commits.push(commit);
         self.groups.commits.len() - 1
     }
@@ -94,6 +114,7 @@ impl Judge {
         let replaces =
             |it: &Commit| told.is_none_or(|told| told.acknowledged.is_some_and(|at| at < it.sent));
         let newer = commits.iter().enumerate().rev().filter(|it| is_here(&it.1) && replaces(it.1));
+        let newer = newer.filter(|it| !it.1.is_destroyed);
         let mut newer = newer.filter_map(|(offset, it)| Some((offset, it.acknowledged?)));
         if let Some((newer, when)) = newer.find(|it| it.1 < as_of) {
             let text = format!(

@@ -27,6 +27,8 @@ pub struct Log {
     /// The log starts that DeleteRecords has acknowledged.
     pub deleted: Marks,
     pub high_watermarks: Marks,
+    /// Where the log ended after each excused loss, and when that was.
+    pub losses: Vec<(u64, Duration)>,
     /// The offsets whose acknowledged records have been counted as lost.
     lost: BTreeSet<u64>,
 }
@@ -207,7 +209,13 @@ impl Ledger<'_> {
         Some(self.asked.batches[known.batch].records[(offset - known.base) as usize])
     }
 
-    pub(super) fn check_rejected(&mut self) {
+    pub(super) fn check_history(&mut self) {
+        self.check_rejected();
+        self.check_producers();
+        self.check_gaps();
+    }
+
+    fn check_rejected(&mut self) {
         let mut all = self.log.committed.values();
         if let Some(it) = all.find(|it| self.asked.batches[it.batch].chances == 0) {
             let text = format!("{}, was rejected each time that it was sent", it.describe());

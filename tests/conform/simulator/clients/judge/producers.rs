@@ -1,7 +1,8 @@
 //! The batches of an idempotent producer are in the log once each, in order and without a gap.
 //!
 //! There is one exception, in Kafka too. A replica that began its log after all of a producer's
-//! batches does not know that producer, and takes any sequence from it.
+//! batches does not know that producer, and takes any sequence from it. Neither does one
+//! that is left after failures have destroyed them all.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,11 @@ impl Ledger<'_> {
                 continue;
             }
             let is_heir = last.is_none() && self.log.incarnation > 0;
-            if is_heir || self.may_start_at(after.max(1), it.since) {
+            // The cleaner may have removed its last batch for a later one, which is destroyed.
+            let may_be_gone = last.is_none() || self.asked.topic.keys.is_some();
+            let is_orphan = may_be_gone
+                && self.log.losses.iter().any(|loss| (after..=it.base).contains(&loss.0));
+            if is_heir || is_orphan || self.may_start_at(after.max(1), it.since) {
                 self.verdict.note("producers forgotten");
                 continue;
             }

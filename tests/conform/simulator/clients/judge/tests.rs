@@ -10,6 +10,7 @@ use super::super::records::{self, Draft, Polled};
 use super::super::work::{Retention, Topic};
 use super::{Judge, Ledger, Place, Share, Stamp};
 use crate::chaos::Kind::{self, Anomaly, Lost};
+use crate::simulator::copies::Loss;
 
 const PLACE: Place = Place { topic: 0, partition: 0 };
 
@@ -100,6 +101,12 @@ impl History {
     fn starts_at(&mut self, epoch: i32, start: u64) {
         let sent = self.now();
         self.ledger().starts_at(Some(epoch), start, sent);
+    }
+
+    /// Failures destroy the last copy of all from this offset on.
+    fn destroy(&mut self, topic: usize, from: u64, left: Vec<Vec<u8>>) {
+        let (at, topic, of) = (self.now(), Place::name(topic), (TopicId([1; 16]), 0));
+        self.judge.excuse(&[Loss { at, topic, of, offsets: from..9, start: 0, left }], 1);
     }
 
     fn commit(&mut self, generation: i32, error: ErrorCode) {
@@ -412,6 +419,43 @@ fn a_group_has_its_last_acknowledged_offset() {
     differs(PLAIN, [(-1, 1), (-1, 3)], (Lost, "commit-lost"), fetch);
     differs(PLAIN, [(0, 9), (3, 9)], (Anomaly, "commit-invented"), fetch);
     differs(PLAIN, [(1, 3), (4, 3)], (Anomaly, "commit-invented"), fetch);
+}
+
+#[test]
+fn only_the_offsets_of_destroyed_records_are_given_out_again_and_only_once() {
+    for bad in [[0, 1], [1, 1]] {
+        differs(PLAIN, [[1, 2], bad], (Lost, "two-values"), |it, bases| {
+            it.write(&[1], 0);
+            it.write(&[1], 1);
+            it.destroy(0, 1, Vec::new());
+            for base in bases {
+                it.write(&[1], base);
+            }
+        });
+    }
+}
+
+#[test]
+fn a_producer_goes_on_after_its_last_batch_that_survived() {
+    for good in [(1, 1), (0, 2)] {
+        differs(PLAIN, [good, (1, 2)], (Anomaly, "sequence-gap"), |it, (end, next)| {
+            let batches = [0, 1, 2].map(|sequence| it.sequence(0, sequence));
+            it.poll(0, &[(batches[0], 0), (batches[1], 1)]);
+            it.destroy(0, end, Vec::new());
+            it.ledger().acknowledged(batches[next], end);
+        });
+    }
+}
+
+#[test]
+fn a_group_has_its_last_offset_that_survived() {
+    differs(PLAIN, [1, 0], (Lost, "commit-lost"), |it, offset| {
+        (0..3).for_each(|_| it.commit(1, ErrorCode::None));
+        let (key, value) = (Some(&[0, 1][..]), Some(&[0, 4, 0, 0, 0, 0, 0, 0, 0, 1][..]));
+        let left = batch::build(&[batch::NewRecord { key, value, ..Default::default() }]);
+        it.destroy(Place::OFFSETS, 2, vec![left.unwrap()]);
+        it.judge.offset_fetched("g", 0, offset, Duration::MAX);
+    });
 }
 
 #[test]

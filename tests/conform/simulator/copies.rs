@@ -1,0 +1,257 @@
+//! The judge of the claim: a committed record stays as long as a replica's log has a copy of it.
+//!
+//! It learns what is committed from the leaders' high watermarks, and what survives from the bytes
+//! on the disks, right before and after each failure that destroys some. It knows nothing of ISR,
+//! ELR or elections. Whatever no such failure took from the last disk, every later leader must have.
+
+pub mod logs;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use klog::replica::io::Effect;
+use klog::types::Epoch;
+use klog::witness::event::Reassigned;
+use klog::witness::line::{Decision, Line, Role, Step};
+use klog::witness::{Event, PartitionId};
+use serde::Serialize;
+
+use super::executor::Place;
+use super::lock;
+use crate::chaos::{Finding, Kind};
+use logs::{Log, Logs};
+
+/// What the failures of a run have left of the committed records that nobody had deleted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Survival {
+    /// Those that were down to one copy, and survived.
+    pub records_with_one_copy: u64,
+    /// Those whose last copy was destroyed. Their loss is no finding.
+    pub records_with_no_copy: u64,
+}
+
+/// A failure has destroyed the last copy of the end of what a partition had committed.
+#[derive(Clone, Debug)]
+pub struct Loss {
+    pub at: Duration,
+    pub topic: String,
+    pub of: PartitionId,
+    /// All below these survives, or was deleted.
+    pub offsets: Range<u64>,
+    /// The highest log start until then.
+    pub start: u64,
+    /// The committed batches of the longest log that is left.
+    pub left: Vec<Vec<u8>>,
+}
+
+/// In the order of time.
+pub type Losses = Arc<Mutex<Vec<Loss>>>;
+
+#[derive(Default)]
+pub struct Copies {
+    partitions: BTreeMap<PartitionId, Partition>,
+    pub losses: Losses,
+    /// The first leader that lacks something: when, of which partition, and what.
+    given_up: Option<(Duration, PartitionId, String)>,
+}
+
+/// The leader epoch of the records from each offset on. An epoch and an offset name a record.
+#[derive(Clone, Default)]
+struct Epochs(BTreeMap<u64, Epoch>);
+
+impl Epochs {
+    fn at(&self, offset: u64) -> Option<Epoch> {
+        self.0.range(..=offset).next_back().map(|it| *it.1)
+    }
+
+    fn write(&mut self, offset: u64, epoch: Epoch) {
+        self.0.split_off(&offset);
+        if self.at(offset) != Some(epoch) {
+            self.0.insert(offset, epoch);
+        }
+    }
+}
+
+#[derive(Default)]
+struct Partition {
+    /// With the position in the metadata log. A deleted partition has none.
+    replicas: (u64, Vec<Place>),
+    /// What each broker has appended.
+    written: BTreeMap<Place, Epochs>,
+    /// The brokers that take themselves for the leader, each in an epoch.
+    leaders: BTreeMap<Place, Epoch>,
+    /// What is committed and has survived, up to `end`.
+    committed: Epochs,
+    end: u64,
+    /// The latest leader epoch in which anything was committed.
+    committed_in: Epoch,
+    start: u64,
+    /// The offsets that have been down to one copy.
+    lone: BTreeSet<u64>,
+}
+
+impl Copies {
+    /// Takes each event of each broker, as it happens.
+    pub fn see(&mut self, now: Duration, broker: Place, event: &Event) {
+        let Some(of) = event.partition() else { return };
+        let partition = self.partitions.entry(of).or_default();
+        match event {
+            Event::Reassigned(Reassigned { index, shows, .. })
+            | Event::Line(
+                Line::Created { index, shows, .. } | Line::Decided(Decision { index, shows, .. }),
+            ) if *index >= partition.replicas.0 => {
+                let replicas = shows.image.partition.replicas.iter().map(|it| it.0 as Place);
+                partition.replicas = (*index, replicas.collect());
+            }
+            Event::Line(Line::Deleted { .. }) => partition.replicas = (u64::MAX, Vec::new()),
+            Event::Line(Line::Restored(_)) => drop(partition.leaders.remove(&broker)),
+            Event::Line(Line::Step(step)) => {
+                if let Err(text) = partition.step(broker, step) {
+                    self.given_up.get_or_insert((now, of, text));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// A failure has just hit the disk of `victim`, which had these logs `before`.
+    pub fn hit(&mut self, at: Duration, (victim, before): (Place, &Logs), disks: &[Logs]) {
+        for (&of, partition) in &mut self.partitions {
+            let key = (of.0.to_string(), of.1);
+            let replicas = &partition.replicas.1;
+            let Some(log) = before.get(&key).filter(|_| replicas.contains(&victim)) else {
+                continue;
+            };
+            let log_of = |broker: &Place| disks[usize::from(*broker)].get(&key);
+            let logs: Vec<_> = replicas.iter().filter_map(log_of).collect();
+            let taken = log_of(&victim).map_or(0, |it| partition.reach(it))..partition.reach(log);
+            let start = partition.start;
+            if let Some(offsets) = partition.lose(taken, &logs) {
+                let (topic, left) = (log.topic.clone(), partition.left(&logs));
+                lock(&self.losses).push(Loss { at, topic, of, offsets, start, left });
+            }
+        }
+    }
+
+    pub fn survival(&self) -> Survival {
+        let undeleted = |it: &Loss| it.offsets.end.saturating_sub(it.offsets.start.max(it.start));
+        Survival {
+            records_with_one_copy: self.partitions.values().map(|it| it.lone.len() as u64).sum(),
+            records_with_no_copy: lock(&self.losses).iter().map(undeleted).sum(),
+        }
+    }
+
+    /// How many committed offsets the failures have taken, with those of deleted records.
+    pub fn offsets_destroyed(&self) -> u64 {
+        lock(&self.losses).iter().map(|it| it.offsets.end - it.offsets.start).sum()
+    }
+
+    pub fn finding(&self, name: impl Fn(PartitionId) -> Option<String>) -> Option<Finding> {
+        let (at, of, text) = self.given_up.as_ref()?;
+        let name = name(*of).unwrap_or_else(|| format!("{}-{}", of.0, of.1));
+        let text = format!("copy-given-up: at {:.3} s, in {name}, {text}", at.as_secs_f64());
+        Some(Finding { kind: Kind::Lost, text })
+    }
+}
+
+impl Partition {
+    fn step(&mut self, broker: Place, step: &Step) -> Result<(), String> {
+        let written = self.written.entry(broker).or_default();
+        for effect in &step.did {
+            match effect {
+                Effect::Append { base, epoch, .. } => written.write(base.0, *epoch),
+                Effect::AppendReplicated { batches } => {
+                    batches.iter().for_each(|it| written.write(it.base.0, it.epoch));
+                }
+                _ => {}
+            }
+        }
+        let mut verdict = Ok(());
+        match step.standing.as_ref().map(|it| &it.role) {
+            Some(Role::Leader(it)) => {
+                if self.leaders.insert(broker, it.epoch) != Some(it.epoch) {
+                    verdict = self.check_leader(broker, it.epoch, step.log.start.0..step.log.leo.0);
+                }
+            }
+            Some(_) => drop(self.leaders.remove(&broker)),
+            None => {}
+        }
+        if let Some(&epoch) = self.leaders.get(&broker) {
+            self.start = self.start.max(step.log.start.0);
+            self.commit(broker, epoch, step.log.hw.0);
+        }
+        verdict
+    }
+
+    fn commit(&mut self, leader: Place, epoch: Epoch, high_watermark: u64) {
+        if high_watermark > self.end {
+            let written = &self.written[&leader];
+            let first = written.at(self.end).map(|it| (self.end, it));
+            let later = written.0.range(self.end..high_watermark).map(|it| (*it.0, *it.1));
+            first.into_iter().chain(later).for_each(|it| self.committed.write(it.0, it.1));
+            (self.end, self.committed_in) = (high_watermark, epoch.max(self.committed_in));
+        }
+    }
+
+    /// A leader takes office with this log. One that hears of it only after its successor has
+    /// committed something can do no harm.
+    fn check_leader(&self, broker: Place, epoch: Epoch, log: Range<u64>) -> Result<(), String> {
+        let Some(last) = self.end.checked_sub(1) else { return Ok(()) };
+        let is_same = self.written[&broker].at(last) == self.committed.at(last);
+        let has_it = last < log.start || last < log.end && is_same;
+        if has_it || epoch < self.committed_in || self.replicas.1.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "b{broker} leads in epoch {epoch} without the committed offset {last}, whose last copy \
+             no failure has destroyed; its log ends at {}",
+            log.end
+        ))
+    }
+
+    /// Up to which offset this log has what is committed, or has deleted or compacted it.
+    fn reach(&self, log: &Log) -> u64 {
+        let mut reach = 0;
+        'log: for segment in &log.segments {
+            reach = segment.base.max(reach);
+            for (header, _) in &segment.batches {
+                if header.leader_epoch != self.committed.at(header.base_offset.0) {
+                    break 'log;
+                }
+                reach = header.next_offset().0.max(reach);
+            }
+        }
+        reach.min(self.end)
+    }
+
+    /// One replica has lost the offsets that were `taken`, and all now have these logs. Returns the
+    /// offsets of which that was the last copy.
+    fn lose(&mut self, taken: Range<u64>, logs: &[&Log]) -> Option<Range<u64>> {
+        let mut reaches: Vec<_> = logs.iter().map(|it| self.reach(it)).collect();
+        reaches.sort_unstable();
+        let [best, second] = [(); 2].map(|()| reaches.pop().unwrap_or(0));
+        self.lone.extend(second.max(taken.start).max(self.start)..best.min(taken.end));
+        // If no log had the end even before, a broker has dropped it, and nothing is excused.
+        if best >= taken.end || taken.end < self.end {
+            return None;
+        }
+        self.lone.split_off(&best);
+        (self.start, self.end) = (self.start.min(best), best);
+        Some(best..taken.end)
+    }
+
+    /// The committed batches of the longest log. Of several, that which is compacted the most.
+    fn left(&self, logs: &[&Log]) -> Vec<Vec<u8>> {
+        let committed = |log: &&Log| {
+            let batches = log.segments.iter().flat_map(|it| &it.batches);
+            batches.filter(|it| it.0.next_offset().0 <= self.end).map(|it| it.1.clone()).collect()
+        };
+        let longest = logs.iter().filter(|it| self.reach(it) == self.end);
+        longest.map(committed).min_by_key(Vec::len).unwrap_or_default()
+    }
+}

@@ -1,0 +1,69 @@
+//! A loss is excused only if a failure has taken the last copy.
+
+use klog::log::batch::{self, NewRecord};
+use klog::types::Offset;
+use klog::wire::TopicId;
+
+use super::logs::Segment;
+use super::*;
+
+const OF: PartitionId = (TopicId([1; 16]), 0);
+
+/// A log has a digit for each record, which is its leader epoch, or a dash if that was deleted.
+fn records(log: &str) -> impl Iterator<Item = (u64, Epoch)> {
+    (0..).zip(log.chars()).filter_map(|it| Some((it.0, Epoch(it.1.to_digit(10)? as i32))))
+}
+
+fn disk(log: &str) -> Logs {
+    let batches = records(log).map(|(offset, epoch)| {
+        let mut bytes = batch::build(&[NewRecord::default()]).unwrap();
+        batch::stamp(&mut bytes, Offset(offset), epoch);
+        (batch::verify(&bytes).unwrap(), bytes)
+    });
+    let segment = Segment { base: log.matches('-').count() as u64, batches: batches.collect() };
+    [((OF.0.to_string(), 0), Log { topic: "t0".to_owned(), segments: vec![segment] })].into()
+}
+
+fn epochs(log: &str) -> Epochs {
+    let mut epochs = Epochs::default();
+    records(log).for_each(|it| epochs.write(it.0, it.1));
+    epochs
+}
+
+/// Brokers 1 to 3 have committed `1133`, and a failure hits broker 1. Broker 4 is no replica.
+fn after(before: &str, [a, b, c, d]: [&str; 4]) -> Copies {
+    let mut partition = Partition { replicas: (0, vec![1, 2, 3]), ..Partition::default() };
+    partition.written.insert(1, epochs("11333"));
+    partition.commit(1, Epoch(3), 4);
+    let mut copies = Copies { partitions: [(OF, partition)].into(), ..Copies::default() };
+    copies.hit(Duration::ZERO, (1, &disk(before)), &["", a, b, c, d].map(disk));
+    copies
+}
+
+#[test]
+fn records_with_one_copy_and_with_none_are_counted() {
+    for (before, logs, expected) in [
+        ("11333", ["", "1133", "1133", ""], (0, 0)),
+        ("11333", ["1133", "", "", ""], (0, 0)),
+        ("11333", ["", "1133", "1", ""], (3, 0)),
+        ("11333", ["1", "113", "", ""], (2, 1)),
+        ("11333", ["", "11222", "11", "1133"], (0, 2)),
+        ("11333", ["", "----", "--33", ""], (0, 0)),
+        ("113", ["", "", "", ""], (0, 0)),
+    ] {
+        let it = after(before, logs).survival();
+        assert_eq!((it.records_with_one_copy, it.records_with_no_copy), expected, "{logs:?}");
+    }
+}
+
+#[test]
+fn a_leader_has_all_that_survived() {
+    let mut partition = after("1133", ["", "113", "", ""]).partitions.remove(&OF).unwrap();
+    let mut may_lead = |log: &str| {
+        partition.written.insert(2, epochs(log));
+        let offsets = log.matches('-').count() as u64..log.len() as u64;
+        partition.check_leader(2, Epoch(5), offsets).is_ok()
+    };
+    assert_eq!(["113", "1134", "---"].map(&mut may_lead), [true; 3]);
+    assert_eq!(["", "11", "11444", "--"].map(&mut may_lead), [false; 4]);
+}

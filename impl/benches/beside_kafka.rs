@@ -1,7 +1,8 @@
 //! klog beside stock Apache Kafka, three brokers each: `cargo bench -p klog --bench beside_kafka`.
 //!
 //! It needs Linux, a JDK 17, Maven and 5 GB of memory. `klog.bench` in `tests/conform/java`
-//! measures, and prints how below its table. `-- --help` shows how to run less.
+//! measures, and prints how below its table. `-- --help` shows how to run less. `-- --outage` shows
+//! what each keeps when all brokers are killed and one disk is replaced.
 
 use std::fs;
 use std::path::PathBuf;
@@ -39,6 +40,9 @@ struct Options {
     /// Only sees that it works: one cold round of a hundredth of the records.
     #[arg(long, conflicts_with_all = ["scale", "warm", "rounds"])]
     quick: bool,
+    /// Measures no speed, but what is left after kill -9 of all brokers and one replaced disk.
+    #[arg(long, conflicts_with_all = ["before", "parts", "scale", "warm", "rounds", "quick"])]
+    outage: bool,
     /// Cargo passes this.
     #[arg(long = "bench", hide = true)]
     _bench: bool,
@@ -48,7 +52,8 @@ const PARTS: [&str; 3] = ["throughput", "latency", "failover"];
 const SYSTEMS: [&str; 2] = ["klog", "kafka"];
 
 fn main() -> ExitCode {
-    let Options { klog, before, parts, systems, scale, warm, rounds, quick, .. } = Options::parse();
+    let Options { klog, before, parts, systems, scale, warm, rounds, quick, outage, .. } =
+        Options::parse();
     let (scale, warm, rounds) = if quick { (0.01, 0, 1) } else { (scale, warm, rounds) };
     let klog = klog.unwrap_or_else(|| env!("CARGO_BIN_EXE_klog").into());
     if let Some(missing) = before.iter().chain([&klog]).find(|it| !it.is_file()) {
@@ -63,9 +68,14 @@ fn main() -> ExitCode {
     java.args(["-Xms512m", "-Xmx512m", "-XX:+UseParallelGC", "-Dfile.encoding=UTF-8"]);
     java.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=off");
     java.arg(format!("-Djava.io.tmpdir={}", env!("CARGO_TARGET_TMPDIR")));
-    java.arg("-cp").arg(maven::class_path(maven::LATEST)).arg("klog.bench.Bench").arg(klog);
-    java.args([scale.to_string(), warm.to_string(), rounds.to_string()]);
-    java.args([systems.join(","), parts.join(",")]).args(before);
+    java.arg("-cp").arg(maven::class_path(maven::LATEST));
+    if outage {
+        java.arg("klog.bench.Outage").arg(klog).arg(systems.join(","));
+    } else {
+        java.arg("klog.bench.Bench").arg(klog);
+        java.args([scale.to_string(), warm.to_string(), rounds.to_string()]);
+        java.args([systems.join(","), parts.join(",")]).args(before);
+    }
     if !java.status().is_ok_and(|it| it.success()) {
         return ExitCode::FAILURE;
     }

@@ -90,9 +90,7 @@ public final class Bench {
     // A cluster that is thrown away loads the client's classes, for which neither system is to pay.
     Brokers spare = Brokers.klog("klog", janitor, binary);
     secondsToFirstRecord(spare);
-    for (int id : Brokers.IDS) {
-      spare.signal(id, "KILL");
-    }
+    spare.killAll();
     for (String name : names.split(",")) {
       start(name.equals("klog") ? Brokers.klog(name, janitor, binary) : Brokers.kafka(janitor));
     }

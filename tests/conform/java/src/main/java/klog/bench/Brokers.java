@@ -16,6 +16,7 @@ import kafka.tools.StorageTool;
 import klog.lose.Janitor;
 import klog.lose.Wire;
 import org.apache.kafka.common.Uuid;
+import org.apache.kafka.common.utils.Utils;
 
 /** The three processes of Kafka or of klog, each of them broker and controller. */
 final class Brokers {
@@ -49,6 +50,7 @@ final class Brokers {
   private final Janitor janitor;
   private final List<String> command;
   private final Path folder;
+  private final Uuid cluster = Uuid.randomUuid();
   private final Map<Integer, String> addresses = new TreeMap<>();
   private final Map<Integer, Process> processes = new TreeMap<>();
   private final List<ServerSocket> reservations = new ArrayList<>();
@@ -85,14 +87,47 @@ final class Brokers {
     command.addAll(List.of("-cp", System.getProperty("java.class.path"), "kafka.Kafka"));
     // Or the files of a deleted topic would stay for a minute.
     Brokers kafka = new Brokers("Kafka", janitor, command, "log.segment.delete.delay.ms=0\n");
-    String cluster = "--cluster-id=" + Uuid.randomUuid();
     for (int id : IDS) {
-      String[] format = {"format", cluster, "--config=" + kafka.file(id, ".properties")};
-      try (PrintStream log = new PrintStream(kafka.log().toFile(), UTF_8)) {
-        StorageTool.execute(format, log);
-      }
+      kafka.format(id);
     }
     return kafka;
+  }
+
+  private void format(int id) throws IOException {
+    String[] format = {"format", "--cluster-id=" + cluster, "--config=" + file(id, ".properties")};
+    try (PrintStream log = new PrintStream(file(id, ".formatted").toFile(), UTF_8)) {
+      StorageTool.execute(format, log);
+    }
+  }
+
+  /** Copies the folders of the dead brokers. */
+  void saveDisks() throws IOException {
+    for (int id : IDS) {
+      copy(file(id, ""), file(id, ".saved"));
+    }
+  }
+
+  void restoreDisks() throws IOException {
+    for (int id : IDS) {
+      Utils.delete(file(id, "").toFile());
+      copy(file(id, ".saved"), file(id, ""));
+    }
+  }
+
+  /** Gives a dead broker an empty folder. Kafka's is formatted, or it would not start. */
+  void replaceDisk(int id) throws IOException {
+    Utils.delete(file(id, "").toFile());
+    if (name.equals("Kafka")) {
+      format(id);
+    }
+  }
+
+  private static void copy(Path from, Path to) throws IOException {
+    try (var all = Files.walk(from)) {
+      for (Path it : all.toList()) {
+        Files.copy(it, to.resolve(from.relativize(it)));
+      }
+    }
   }
 
   private String reserve() throws IOException {
@@ -101,13 +136,17 @@ final class Brokers {
     return Wire.HOST + ":" + socket.getLocalPort();
   }
 
-  private Path file(int id, String suffix) {
+  Path file(int id, String suffix) {
     return folder.resolve("broker-" + id + suffix);
   }
 
   /** One for all three, so that their lines are in order. */
   private Path log() {
     return folder.resolve("brokers.log");
+  }
+
+  String address(int id) {
+    return addresses.get(id);
   }
 
   String servers() {
@@ -132,8 +171,17 @@ final class Brokers {
     if (new ProcessBuilder("sh", "-c", kill).start().waitFor() != 0) {
       throw new IllegalStateException("`" + kill + "` failed");
     }
-    if (signal.equals("KILL")) {
+    if (signal.equals("KILL") || signal.equals("TERM")) {
       processes.remove(id).waitFor();
+    }
+  }
+
+  /** All are paused first, so that none sees another one die. */
+  void killAll() throws Exception {
+    for (String signal : List.of("STOP", "KILL")) {
+      for (int id : IDS) {
+        signal(id, signal);
+      }
     }
   }
 

@@ -29,7 +29,7 @@ record Clients(Brokers brokers) {
     return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
   }
 
-  private Admin admin() {
+  Admin admin() {
     return Admin.create(Map.of("bootstrap.servers", brokers.servers(), "request.timeout.ms", 5000));
   }
 

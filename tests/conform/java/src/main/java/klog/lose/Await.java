@@ -28,7 +28,7 @@ public final class Await {
     }
   }
 
-  static boolean within(Duration limit, Callable<Boolean> condition) throws Exception {
+  public static boolean within(Duration limit, Callable<Boolean> condition) throws Exception {
     long start = System.nanoTime();
     while (!condition.call()) {
       if (System.nanoTime() - start > limit.toNanos()) {

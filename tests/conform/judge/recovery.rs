@@ -48,13 +48,15 @@ impl Disk {
         }
         let earlier = if ending == Ending::Stop { &[][..] } else { &self.before_writes };
         let written = earlier.iter().fold(last.offsets.leo, |leo, it| leo.min(it.offsets.leo));
+        // A power loss can also take the last step's records after they were acknowledged.
+        let held = if ending == Ending::PowerLoss { last.offsets.leo } else { written };
         let recover = |log: &Log| {
             let Offsets { leo, flushed, .. } = log.offsets;
             let flushed = flushed.min(last.offsets.flushed);
             let floor = if ending == Ending::PowerLoss { flushed } else { written };
             let keep = restored.log.leo.max(floor).min(leo);
             let checkpoint = restored.log.hw.min(self.highest_hw);
-            (recovered(id, log.clone(), ending, keep, checkpoint), keep < written)
+            (recovered(id, log.clone(), ending, keep, checkpoint), keep < held)
         };
         let mut all = [last].into_iter().chain(earlier).map(recover);
         let found = all.find(|it| shown(&it.0) == logged).unwrap_or_else(|| recover(last));

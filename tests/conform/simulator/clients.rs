@@ -144,6 +144,13 @@ impl Clients {
         self.relenting(Box::pin(probes)).await
     }
 
+    /// Asks once for an unclean election, as `klog elect` does.
+    pub async fn force_election(&self, topic: &str, partition: i32) {
+        let mut client = Client::new(&self.scene, lock(&self.seeds).next_u64(), Habits::PATIENT);
+        let broker = client.any_broker();
+        client.elect(broker, (topic, partition), 1).await;
+    }
+
     /// If this takes long, the clients pause until it ends: overload is no stall.
     pub async fn relenting<T>(&self, wait: impl Future<Output = T>) -> T {
         *lock(&self.scene.probed_since) = Some(self.scene.host.now());

@@ -2,7 +2,8 @@
 //!
 //! It learns what is committed from the leaders' high watermarks, and what survives from the bytes
 //! on the disks, right before and after each failure that destroys some. It knows nothing of ISR,
-//! ELR or elections. Whatever no such failure took from the last disk, every later leader must have.
+//! ELR or the election's rule. Every later leader must have all that no such failure took from the
+//! last disk, unless the operator has forced its election.
 
 pub mod logs;
 #[cfg(test)]
@@ -13,6 +14,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use klog::controller::RecoveryInput;
 use klog::replica::io::Effect;
 use klog::types::Epoch;
 use klog::witness::event::Reassigned;
@@ -33,19 +35,25 @@ pub struct Survival {
     pub records_with_one_copy: u64,
     /// Those whose last copy was destroyed. Their loss is no finding.
     pub records_with_no_copy: u64,
+    /// How often the operator had to elect among logs that diverge.
+    pub forced_elections: u64,
+    /// The records that those elections gave up, although a copy had survived.
+    pub records_given_up: u64,
 }
 
-/// A failure has destroyed the last copy of the end of what a partition had committed.
+/// The end of what a partition had committed is gone, and no broker is to blame.
 #[derive(Clone, Debug)]
 pub struct Loss {
     pub at: Duration,
+    /// By the operator's election. Otherwise a failure has destroyed the last copy.
+    pub is_forced: bool,
     pub topic: String,
     pub of: PartitionId,
     /// All below these survives, or was deleted.
     pub offsets: Range<u64>,
     /// The highest log start until then.
     pub start: u64,
-    /// The committed batches of the longest log that is left.
+    /// The committed batches of the longest log that a failure has left.
     pub left: Vec<Vec<u8>>,
 }
 
@@ -81,8 +89,13 @@ impl Epochs {
 struct Partition {
     /// With the position in the metadata log. A deleted partition has none.
     replicas: (u64, Vec<Place>),
-    /// What each broker has appended.
+    /// Its topic's name, once a failure has hit it.
+    topic: String,
+    /// What each broker has appended, and where its log ends.
     written: BTreeMap<Place, Epochs>,
+    ends: BTreeMap<Place, u64>,
+    /// The leader epochs that the operator has forced.
+    forced: BTreeSet<Epoch>,
     /// The brokers that take themselves for the leader, each in an epoch.
     leaders: BTreeMap<Place, Epoch>,
     /// What is committed and has survived, up to `end`.
@@ -91,6 +104,9 @@ struct Partition {
     /// The latest leader epoch in which anything was committed.
     committed_in: Epoch,
     start: u64,
+    /// Since a failure, only logs that have deleted everything reach `end`. Those with records
+    /// reach this far, and one of them may lead.
+    records_end: Option<u64>,
     /// The offsets that have been down to one copy.
     lone: BTreeSet<u64>,
 }
@@ -110,9 +126,26 @@ impl Copies {
             }
             Event::Line(Line::Deleted { .. }) => partition.replicas = (u64::MAX, Vec::new()),
             Event::Line(Line::Restored(_)) => drop(partition.leaders.remove(&broker)),
+            Event::Recovering(it) if it.took == RecoveryInput::ElectAnyway => {
+                partition.forced.insert(it.shows.image.partition.leader_epoch);
+            }
             Event::Line(Line::Step(step)) => {
-                if let Err(text) = partition.step(broker, step) {
-                    self.given_up.get_or_insert((now, of, text));
+                if let Some(epoch) = partition.follow(broker, step)
+                    && let Err(text) =
+                        partition.check_leader(broker, epoch, step.log.start.0..step.log.leo.0)
+                {
+                    let (end, is_forced) =
+                        (partition.common_end(broker), partition.forced.contains(&epoch));
+                    if is_forced || partition.records_end.is_some_and(|it| it <= end) {
+                        lock(&self.losses)
+                            .push(Loss { is_forced, ..partition.cut((now, of), end) });
+                    } else {
+                        self.given_up.get_or_insert((now, of, text));
+                    }
+                }
+                if let Some(&epoch) = partition.leaders.get(&broker) {
+                    partition.start = partition.start.max(step.log.start.0);
+                    partition.commit(broker, epoch, step.log.hw.0);
                 }
             }
             _ => {}
@@ -130,24 +163,42 @@ impl Copies {
             let log_of = |broker: &Place| disks[usize::from(*broker)].get(&key);
             let logs: Vec<_> = replicas.iter().filter_map(log_of).collect();
             let taken = log_of(&victim).map_or(0, |it| partition.reach(it))..partition.reach(log);
-            let start = partition.start;
-            if let Some(offsets) = partition.lose(taken, &logs) {
-                let (topic, left) = (log.topic.clone(), partition.left(&logs));
-                lock(&self.losses).push(Loss { at, topic, of, offsets, start, left });
+            partition.topic.clone_from(&log.topic);
+            if let Some(end) = partition.count(taken, &logs) {
+                let loss = partition.cut((at, of), end);
+                lock(&self.losses).push(Loss { left: partition.left(&logs), ..loss });
             }
         }
     }
 
+    /// Whether two of its replicas have different records at one offset.
+    pub fn diverge(&self, of: PartitionId) -> bool {
+        let Some(Partition { replicas, written, ends, .. }) = self.partitions.get(&of) else {
+            return false;
+        };
+        let logs = || ends.iter().filter(|it| replicas.1.contains(it.0) && *it.1 > 0);
+        logs().any(|(one, end)| {
+            logs().any(|other| {
+                other.1 >= end && written[other.0].at(end - 1) != written[one].at(end - 1)
+            })
+        })
+    }
+
     pub fn survival(&self) -> Survival {
         let undeleted = |it: &Loss| it.offsets.end.saturating_sub(it.offsets.start.max(it.start));
+        let lost = |is_forced| {
+            lock(&self.losses).iter().filter(|it| it.is_forced == is_forced).map(undeleted).sum()
+        };
         Survival {
             records_with_one_copy: self.partitions.values().map(|it| it.lone.len() as u64).sum(),
-            records_with_no_copy: lock(&self.losses).iter().map(undeleted).sum(),
+            records_with_no_copy: lost(false),
+            forced_elections: self.partitions.values().map(|it| it.forced.len() as u64).sum(),
+            records_given_up: lost(true),
         }
     }
 
-    /// How many committed offsets the failures have taken, with those of deleted records.
-    pub fn offsets_destroyed(&self) -> u64 {
+    /// How many committed offsets are excused, with those of deleted records.
+    pub fn offsets_excused(&self) -> u64 {
         lock(&self.losses).iter().map(|it| it.offsets.end - it.offsets.start).sum()
     }
 
@@ -160,7 +211,9 @@ impl Copies {
 }
 
 impl Partition {
-    fn step(&mut self, broker: Place, step: &Step) -> Result<(), String> {
+    /// Returns the leader epoch, if this broker takes office in this step.
+    fn follow(&mut self, broker: Place, step: &Step) -> Option<Epoch> {
+        self.ends.insert(broker, step.log.leo.0);
         let written = self.written.entry(broker).or_default();
         for effect in &step.did {
             match effect {
@@ -171,25 +224,22 @@ impl Partition {
                 _ => {}
             }
         }
-        let mut verdict = Ok(());
-        match step.standing.as_ref().map(|it| &it.role) {
-            Some(Role::Leader(it)) => {
-                if self.leaders.insert(broker, it.epoch) != Some(it.epoch) {
-                    verdict = self.check_leader(broker, it.epoch, step.log.start.0..step.log.leo.0);
-                }
-            }
-            Some(_) => drop(self.leaders.remove(&broker)),
-            None => {}
-        }
-        if let Some(&epoch) = self.leaders.get(&broker) {
-            self.start = self.start.max(step.log.start.0);
-            self.commit(broker, epoch, step.log.hw.0);
-        }
-        verdict
+        let Role::Leader(it) = &step.standing.as_ref()?.role else {
+            self.leaders.remove(&broker);
+            return None;
+        };
+        (self.leaders.insert(broker, it.epoch) != Some(it.epoch)).then_some(it.epoch)
+    }
+
+    /// Up to which offset this broker has appended what is committed.
+    fn common_end(&self, broker: Place) -> u64 {
+        let is_same = |it: &u64| self.written[&broker].at(*it) == self.committed.at(*it);
+        (0..self.end.min(self.ends[&broker])).rfind(is_same).map_or(0, |it| it + 1)
     }
 
     fn commit(&mut self, leader: Place, epoch: Epoch, high_watermark: u64) {
         if high_watermark > self.end {
+            self.records_end = None;
             let written = &self.written[&leader];
             let first = written.at(self.end).map(|it| (self.end, it));
             let later = written.0.range(self.end..high_watermark).map(|it| (*it.0, *it.1));
@@ -229,20 +279,28 @@ impl Partition {
         reach.min(self.end)
     }
 
-    /// One replica has lost the offsets that were `taken`, and all now have these logs. Returns the
-    /// offsets of which that was the last copy.
-    fn lose(&mut self, taken: Range<u64>, logs: &[&Log]) -> Option<Range<u64>> {
+    /// One replica has lost the offsets that were `taken`, and all now have these logs. If that was
+    /// the last copy of any, returns the first of them.
+    fn count(&mut self, taken: Range<u64>, logs: &[&Log]) -> Option<u64> {
         let mut reaches: Vec<_> = logs.iter().map(|it| self.reach(it)).collect();
         reaches.sort_unstable();
         let [best, second] = [(); 2].map(|()| reaches.pop().unwrap_or(0));
         self.lone.extend(second.max(taken.start).max(self.start)..best.min(taken.end));
-        // If no log had the end even before, a broker has dropped it, and nothing is excused.
-        if best >= taken.end || taken.end < self.end {
-            return None;
+        if !taken.is_empty() && best.max(taken.end) == self.end {
+            let filled =
+                logs.iter().filter(|it| it.segments.iter().any(|it| !it.batches.is_empty()));
+            self.records_end = filled.map(|it| self.reach(it)).max().filter(|it| *it < best);
         }
-        self.lone.split_off(&best);
-        (self.start, self.end) = (self.start.min(best), best);
-        Some(best..taken.end)
+        // If no log had the end even before, a broker has dropped it, and nothing is excused.
+        (best < taken.end && taken.end == self.end).then_some(best)
+    }
+
+    /// Forgets what was committed from `end` on.
+    fn cut(&mut self, (at, of): (Duration, PartitionId), end: u64) -> Loss {
+        let (topic, offsets, start) = (self.topic.clone(), end..self.end, self.start);
+        self.lone.split_off(&end);
+        (self.start, self.end) = (start.min(end), end);
+        Loss { at, is_forced: false, topic, of, offsets, start, left: Vec::new() }
     }
 
     /// The committed batches of the longest log. Of several, that which is compacted the most.

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod failures;
+mod operator;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -92,7 +93,7 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
     let name = |(topic, index)| Some(format!("{}-{index}", state.names.get(&topic)?));
     story.notes.extend(lock(&copies.losses).iter().map(note));
     report.findings.splice(..0, copies.finding(name));
-    let judged = quietly(|| judge(&logs, copies.offsets_destroyed(), &mut report));
+    let judged = quietly(|| judge(&logs, copies.offsets_excused(), &mut report));
     story.refusal = judged.map_err(|why| format!("the judge {why}"))?.map(|(log, event)| {
         (times[log][event], logs[log].events[event].partition().and_then(name))
     });
@@ -102,9 +103,10 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
     Ok(Outcome { report, simulated, digest, tally, survival, plan: plan.clone(), story, logs })
 }
 
-fn note(Loss { at, topic, of: (_, index), offsets, .. }: &Loss) -> (Duration, String) {
+fn note(Loss { at, is_forced, topic, of: (_, index), offsets, .. }: &Loss) -> (Duration, String) {
     let (first, last) = (offsets.start, offsets.end - 1);
-    (*at, format!("no copy is left of offsets {first} to {last} of {topic}-{index}"))
+    let how = if *is_forced { "the operator has given up" } else { "no copy is left of" };
+    (*at, format!("{how} offsets {first} to {last} of {topic}-{index}"))
 }
 
 /// A broker may stop compacting a partition only because its disk has failed.
@@ -118,13 +120,13 @@ fn given_up(Said { place, line, .. }: &Said) -> Option<Finding> {
     })
 }
 
-/// Adds the model's verdict, which may count no more records as lost than were `destroyed`.
+/// Adds the model's verdict, which may count no more records as lost than are `excused`.
 /// Returns the log and the event that it refuses.
-fn judge(logs: &[ProcessLog], destroyed: u64, report: &mut Report) -> Option<(usize, usize)> {
+fn judge(logs: &[ProcessLog], excused: u64, report: &mut Report) -> Option<(usize, usize)> {
     report.counts.records_cut = records_cut(logs);
     match judge_in_memory(logs) {
         Ok(allowed) => {
-            report.note_losses(allowed.lost.saturating_sub(destroyed));
+            report.note_losses(allowed.lost.saturating_sub(excused));
             (report.counts.events, report.counts.elections) = (allowed.events, allowed.elections);
             None
         }
@@ -183,6 +185,8 @@ impl Run {
         self.slow_down(stage.slow_disks.filter(|it| !it.from_the_start));
         self.suffer(clients, failures, millis(stage.ms)).await;
         cluster.note("the failures end".to_owned());
+        let operator = operator::attend(cluster.clone(), clients.clone());
+        drop(cluster.host.spawn("operator", Box::pin(operator)));
         let mut is_live = true;
         if let Some(SlowDisks { flush_ms, .. }) = stage.slow_disks {
             // The producers may have outrun a follower, which keeps no place in the ISR meanwhile.

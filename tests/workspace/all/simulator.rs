@@ -1,11 +1,12 @@
-//! `conform chaos --simulated`: seeds pass, repeat to the byte, and a real loss is told and shrunk.
+//! `conform chaos --simulated`: seeds pass, repeat to the byte, and a failure is told and shrunk.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
-use klog_conform::simulator::Plan;
-use serde_json::Value;
+use klog_conform::simulator::{self, Plan};
+use serde_json::{Value, json};
 
 use crate::support::{CommandResult, files, root, run};
 
@@ -62,13 +63,18 @@ fn the_seeds_that_found_a_fault_pass() {
     }
 }
 
+/// The header of a plan in which a flush takes minutes.
+fn stuck_disks() -> String {
+    let plan = root().join("tests/workspace/seeds/overload-on-slow-disks.jsonl");
+    let plan = fs::read_to_string(plan).expect("a plan");
+    plan.lines().next().expect("a header").replace(":215,", ":600000,")
+}
+
 /// The bounds there restart while a backlog is committed, and these disks commit none.
 #[test]
 fn a_stall_on_slow_disks_is_noticed() {
     let out = tempfile::tempdir().expect("a folder");
-    let plan = root().join("tests/workspace/seeds/overload-on-slow-disks.jsonl");
-    let plan = fs::read_to_string(plan).expect("a plan");
-    let header = plan.lines().next().expect("a header").replace(":215,", ":600000,");
+    let header = stuck_disks();
     let kill = r#"{"at_ms":0,"what":{"die":{"how":"kill","at_call":null}},"who":{"broker":3},"#;
     let with_kill = format!(r#"{header}{}{kill}"partition":0,"for_ms":1}}"#, '\n');
     for (plan, class) in [(header, "not-served"), (with_kill, "not-healed")] {
@@ -90,38 +96,95 @@ fn a_plan_is_read_as_it_was_written() {
     }
 }
 
-#[test]
-fn a_kind_that_is_off_comes_only_if_it_is_asked_for() {
-    let has_blackout = |names: &[String]| {
-        let text = |seed| Plan::of_seed(seed, names).expect("a plan").to_text();
-        (0..200).any(|seed| text(seed).contains("blackout"))
-    };
-    assert!(!has_blackout(&[]) && !has_blackout(&["power-loss".to_owned()]));
-    assert!(has_blackout(&["everything".to_owned()]) && has_blackout(&["blackout".to_owned()]));
+/// Runs one partition with a replica on each broker, and a group. A failure has its time, what it
+/// is, its broker and how long it lasts. The run must pass.
+fn survive(brokers: u8, failures: &[(u32, &Value, u8, u32)]) -> Value {
+    let habits = json!({"pause_ms": 100, "timeout_ms": 400, "stubbornness": 1, "is_bursty": false});
+    let work = json!({
+        "topics": [{
+            "partitions": 1, "replicas": brokers, "min_isr": 2, "segment_bytes": 4096,
+            "retention": "forever",
+        }],
+        "producers": [{
+            "habits": habits, "mode": "acks-all", "pipeline": 1, "records": 3, "value_bits": 3,
+            "compresses": false,
+        }],
+        "consumers": [], "groups": [{"habits": habits, "members": 1, "churns": false}],
+        "chores": [], "offsets_partitions": 1, "upkeep_ms": 700,
+    });
+    let settings = json!({
+        "num.io.threads": 1, "broker.session.timeout.ms": 1000, "broker.heartbeat.interval.ms": 250,
+    });
+    let header = json!({
+        "format": "klog-simulation", "version": 1, "seed": 1, "brokers": brokers, "ms": 15_000,
+        "settings": settings, "has_quorum_disk": true, "work": work,
+    });
+    let failures = failures.iter().map(|(at, what, broker, time)| {
+        let who = json!({"broker": broker});
+        json!({"at_ms": at, "what": what, "who": who, "partition": 0, "for_ms": time})
+    });
+    let lines: Vec<_> = [header].into_iter().chain(failures).map(|it| it.to_string()).collect();
+    let out = tempfile::tempdir().expect("a folder");
+    let file = out.path().join("plan");
+    fs::write(&file, lines.join("\n")).expect("a file");
+    report(out.path(), &format!("--schedule {}", file.display()), 0)
 }
 
-/// Outside the claim, correct brokers do lose records.
 #[test]
-fn a_blackout_is_noticed_shrunk_and_told_on_one_screen() {
+fn an_outage_with_new_disks_is_counted_by_the_copies_that_it_leaves() {
+    let (kill, replace) = (json!({"die": {"how": "kill"}}), json!("replace-disk"));
+    for (new_disks, expected) in [(1, [0, 0]), (2, [1, 0]), (3, [0, 1])] {
+        let hit =
+            |it| if it <= new_disks { (3000, &replace, it, 3000) } else { (3000, &kill, it, 100) };
+        let report = survive(3, &[1, 2, 3].map(hit));
+        assert_eq!(
+            [&report["runs_with_one_copy"], &report["runs_with_no_copy"]].map(Value::as_u64),
+            expected.map(Some)
+        );
+    }
+}
+
+/// Broker 1 keeps records that were never committed, and broker 2 those that took their place.
+#[test]
+fn the_operator_elects_where_only_diverging_logs_are_left() {
+    let (kill, replace) = (json!({"die": {"how": "kill"}}), json!("replace-disk"));
+    let cut = json!({"cut": {"peers": "all", "lanes": ["brokers"], "way": "both", "harm": "drop"}});
+    let lead = json!("lead");
+    let first = [
+        (500, &lead, 1, 0),
+        (2000, &cut, 1, 900),
+        (2800, &kill, 1, 11_000),
+        (8000, &kill, 2, 6000),
+    ];
+    let report =
+        survive(5, &[&first[..], &[3, 4, 5].map(|it| (12_000, &replace, it, 100))].concat());
+    assert_eq!(report["runs_with_forced_election"], 1, "{report}");
+}
+
+/// On disks that never end a flush, a broker that was killed does not come back.
+#[test]
+fn a_failed_run_is_told_on_one_screen_and_shrunk_to_its_cause() {
     let out = tempfile::tempdir().expect("a folder");
-    // Which seeds lose one changes with the broker.
-    let tried = tempfile::tempdir().expect("a folder");
-    let some = report(tried.path(), "--episode blackout --runs 6", 17);
-    let mut runs = some["runs"].as_array().expect("a list").iter();
-    let seed = &runs.find(|it| it["findings"][0]["kind"] == "lost").expect("a loss")["seed"];
-    let command = format!("--episode blackout --seed {seed} --runs 1");
-    let ran = simulate(out.path(), &command);
+    let mut plan = stuck_disks();
+    for what in [json!("lead"), json!({"die": {"how": "kill"}}), json!("pause")] {
+        let who = json!({"broker": 3});
+        let failure = json!({"at_ms": 0, "what": what, "who": who, "partition": 0, "for_ms": 1});
+        plan = format!("{plan}\n{failure}");
+    }
+    let file = out.path().join("plan");
+    fs::write(&file, plan).expect("a file");
+    let ran = simulate(out.path(), &format!("--patience 1 --schedule {}", file.display()));
     assert_eq!(ran.code, Some(17), "{}{}", ran.out, ran.err);
     assert!(ran.out.lines().count() <= 50, "{}", ran.out);
-    for words in ["* b1 loses power", &format!("{command}\n")] {
+    for words in ["* b3 is killed", "* b3: is paused", "--patience 1 --schedule"] {
         assert!(ran.out.contains(words), "{}", ran.out);
     }
-    let shrunk = Path::new(ran.out.split("--schedule ").nth(1).expect("a command").trim());
-    let whole = shrunk.ancestors().nth(2).expect("a folder").join("schedule.jsonl");
-    let lines = |file: &Path| fs::read_to_string(file).expect("a plan").lines().count();
-    assert!(lines(shrunk) < lines(&whole));
-    let again = report(out.path(), &format!("--schedule {}", shrunk.display()), 17);
-    assert_eq!(again["runs"][0]["findings"][0]["kind"], "lost");
+    let patience = Duration::from_secs(1);
+    let whole = simulator::run(&Plan::read(&file).expect("a plan"), patience).expect("a run");
+    let shrunk = simulator::shrink(&whole, patience).expect("a smaller run");
+    let story = shrunk.story();
+    assert!(story.contains("* b3 is killed") && !story.contains("paused"), "{story}");
+    assert!(shrunk.report.findings[0].text.starts_with("not-healed"));
 }
 
 #[test]

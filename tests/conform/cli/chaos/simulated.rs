@@ -144,6 +144,7 @@ impl<'a> Simulation<'a> {
         let runs =
             |count: fn(Survival) -> u64| all.iter().filter(|it| count(it.survival) > 0).count();
         let (one, none) = (runs(|it| it.records_with_one_copy), runs(|it| it.records_with_no_copy));
+        let (forced, given_up) = (runs(|it| it.forced_elections), runs(|it| it.records_given_up));
         let written = match self.args.format {
             Format::Human => {
                 let failures = match self.tell(all, first) {
@@ -154,7 +155,8 @@ impl<'a> Simulation<'a> {
                 let pace = format!("{speed:.0} times as fast as real time on each core");
                 let time = format!("time     {simulated:.0} s simulated, {pace}\n");
                 let copies = format!(
-                    "copies   runs in which failures left a record one copy: {one}, none: {none}\n"
+                    "copies   runs with a record down to one copy: {one}, to none: {none}\n\
+                     operator runs with a forced election: {forced}, with a loss by it: {given_up}\n"
                 );
                 print_text(&[time, copies, summary(&ran, &total, seconds), failures].concat())
             }
@@ -164,6 +166,8 @@ impl<'a> Simulation<'a> {
                 "work": tally,
                 "runs_with_one_copy": one,
                 "runs_with_no_copy": none,
+                "runs_with_forced_election": forced,
+                "runs_with_records_given_up": given_up,
                 "runs": all,
                 "seconds": seconds,
                 "simulated_seconds": simulated,

@@ -108,10 +108,18 @@ impl Client {
                 return Some(error);
             }
         }
-        let name = &Place::name(place.topic);
-        let topics = Some(vec![wire::TopicPartitions { name, partitions: vec![place.partition] }]);
-        let message =
-            wire::ElectLeadersRequest { election_type: 0, topics, timeout_ms: TIMEOUT_MS };
+        self.elect(broker, (&Place::name(place.topic), place.partition), 0).await
+    }
+
+    /// An election is preferred (0) or unclean (1).
+    pub async fn elect(
+        &mut self,
+        broker: u8,
+        (name, partition): (&str, i32),
+        election_type: i8,
+    ) -> Option<ErrorCode> {
+        let topics = Some(vec![wire::TopicPartitions { name, partitions: vec![partition] }]);
+        let message = wire::ElectLeadersRequest { election_type, topics, timeout_ms: TIMEOUT_MS };
         let request = Request::new(self.rng.version(Api::ElectLeaders.versions()), &message);
         let reply = self.call(broker, request).await?;
         let response: wire::ElectLeadersResponse<'_> = self.decode(&reply)?;

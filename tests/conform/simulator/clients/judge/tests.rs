@@ -106,7 +106,8 @@ impl History {
     /// Failures destroy the last copy of all from this offset on.
     fn destroy(&mut self, topic: usize, from: u64, left: Vec<Vec<u8>>) {
         let (at, topic, of) = (self.now(), Place::name(topic), (TopicId([1; 16]), 0));
-        self.judge.excuse(&[Loss { at, topic, of, offsets: from..9, start: 0, left }], 1);
+        let loss = Loss { at, is_forced: false, topic, of, offsets: from..9, start: 0, left };
+        self.judge.excuse(&[loss], 1);
     }
 
     fn commit(&mut self, generation: i32, error: ErrorCode) {

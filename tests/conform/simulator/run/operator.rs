@@ -1,0 +1,43 @@
+//! The operator who forces an election where the brokers ask for one, once the failures are over.
+
+use std::sync::Arc;
+
+use klog_host::Host as _;
+
+use super::cluster::{Cluster, TICK};
+use crate::simulator::clients::Clients;
+use crate::simulator::lock;
+
+/// A partition that waits although no two of its logs diverge gets no help, and so stalls.
+pub async fn attend(cluster: Arc<Cluster>, clients: Clients) {
+    loop {
+        cluster.host.sleep(TICK * 100).await;
+        let metadata = cluster.state().metadata();
+        for topic in metadata.topics() {
+            for (of, it) in topic.partition_ids().zip(&topic.partitions) {
+                let name = format!("{}-{}", topic.name, of.1);
+                if it.partition().leader.is_none()
+                    && is_asked(&cluster, &name)
+                    && lock(&cluster.world.copies).diverge(of)
+                {
+                    cluster.note(format!("the operator forces an election in {name}"));
+                    clients.force_election(&topic.name, of.1).await;
+                }
+            }
+        }
+    }
+}
+
+/// Whether the last that each broker's present process has said of this partition's wait is that it
+/// needs an operator.
+fn is_asked(cluster: &Cluster, name: &str) -> bool {
+    let quoted = format!("\"{name}\"");
+    cluster.brokers().all(|broker| {
+        let age = cluster.state().incarnation(broker).machine.now();
+        let journal = lock(&cluster.world.journal);
+        let mut own =
+            journal.iter().filter(|it| it.place == broker && it.at + age >= cluster.world.now());
+        let last = own.rfind(|it| it.line.contains("partition-waits") && it.line.contains(&quoted));
+        last.is_some_and(|it| it.line.contains("for an operator"))
+    })
+}

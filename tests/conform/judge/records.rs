@@ -182,7 +182,7 @@ impl Records {
                 };
                 count.all += batch.next.0 - batch.base.0;
                 if let Some(later) = loser {
-                    count.lost += batch.next.0 - batch.base.0;
+                    count.lost += batch.next.0 - batch.base.max(later.start).0;
                     count.first_loss.get_or_insert((later.place, *epoch, batch.base));
                 }
             }

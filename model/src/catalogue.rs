@@ -121,7 +121,7 @@ pub fn catalogue() -> Vec<Entry> {
             row: AcksGoal::OneCopySuffices.id(),
         });
     }
-    for (name, protocol, row, bounds, script) in scripts::scripts() {
+    for (name, protocol, row, bounds, script) in [scripts::scripts(), scripts::corners()].concat() {
         let (name, path) = (name.to_owned(), PathSource::Script(bounds, script));
         entries.push(Entry { name, scenario: "script", path, protocol, row });
     }

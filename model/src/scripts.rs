@@ -1,8 +1,9 @@
 //! Well-known public bug reports, transcribed step by step into the model's actions.
 //!
-//! A search finds shorter paths to the same violations.
+//! A search finds shorter paths to the same violations. The corners of recovery are here too.
 
-use klog_trace::property::Property;
+use klog_trace::acks::AcksGoal;
+use klog_trace::property::{Property, Witness};
 use klog_trace::trace::{Bounds, Interleaving};
 use klog_trace::{Acks, Action, Connection};
 
@@ -46,6 +47,59 @@ pub fn scripts() -> Vec<Script> {
             bounds(),
             kip279(),
         ),
+    ]
+}
+
+/// What no rule of recovery can prevent, under `klog`.
+pub(crate) fn corners() -> Vec<Script> {
+    let one_loss = Bounds { records: 2, acks: vec![Acks::All], power_losses: 1, ..Bounds::NOTHING };
+    let three = || Bounds { brokers: 3, fences: 2, ..one_loss.clone() };
+    let moving = Bounds { min_isr: 2, reassignments: 1, ..one_loss.clone() };
+    let (cut, loss) = (Witness::RecordsLost.id(), AcksGoal::DataLoss.id());
+    vec![
+        ("undecidable-older-committed", Protocol::klog(), cut, three(), undecidable(1)),
+        ("undecidable-newer-committed", Protocol::klog(), cut, three(), undecidable(2)),
+        ("reassigned-to-lost-copy", Protocol::klog(), loss, moving, reassigned_to_lost_copy()),
+    ]
+}
+
+/// Y7: b1 and b2 each write a record and leave the ISR. b3 has that of `copied`, commits it alone,
+/// and loses it. The controller sees the same in either case.
+fn undecidable(copied: u8) -> Vec<Action> {
+    let mut steps = Vec::new();
+    for broker in [1, 2] {
+        steps.push(produce(broker, Acks::All));
+        if broker == copied {
+            steps.extend([fetch(3, broker), response(broker, 3)]);
+        }
+        steps.extend([Action::FenceRunning { broker }, apply(1, 1), apply(2, 1), apply(3, 1)]);
+    }
+    steps.extend([
+        Action::PowerLoss { broker: 3, keep: 0 },
+        Action::Fence { broker: 3 },
+        Action::Restart { broker: 3 },
+    ]);
+    steps.extend((1..=3).flat_map(|broker| [apply(broker, 1), Action::Unfence { broker }]));
+    steps.push(Action::RECOVER);
+    steps
+}
+
+/// The whole target of a reassignment has lost power, and nobody can know that yet.
+fn reassigned_to_lost_copy() -> Vec<Action> {
+    vec![
+        produce(1, Acks::All),
+        fetch(2, 1),
+        response(1, 2),
+        fetch(2, 1),
+        Action::PowerLoss { broker: 1, keep: 0 },
+        Action::Reassign { to: [1].into_iter().collect() },
+        apply(2, 1),
+        Action::Fence { broker: 1 },
+        Action::Restart { broker: 1 },
+        apply(1, 1),
+        Action::Unfence { broker: 1 },
+        Action::RECOVER,
+        apply(1, 1),
     ]
 }
 

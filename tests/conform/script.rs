@@ -40,6 +40,7 @@ impl<'a> TraceBuilder<'a> {
             row = outcome.row;
         }
         trace.header.steps = trace.steps.len();
+        trace.header.version = trace.needed_version();
         trace
     }
 }

@@ -163,7 +163,7 @@ pub struct Image {
 
 impl Image {
     /// Whether this broker has a replica, and is not still being added.
-    pub(crate) fn is_settled_replica(&self, n: Node) -> bool {
+    pub fn is_settled_replica(&self, n: Node) -> bool {
         self.assignment
             .as_ref()
             .is_none_or(|it| it.replicas.contains(&n) && !it.adding.contains(&n))

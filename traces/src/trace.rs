@@ -218,8 +218,8 @@ impl Trace {
         Ok(trace)
     }
 
-    /// The version to record it in. The rules of recovery play a part if ISR and ELR are ever empty,
-    /// or if a member of the ELR restarts after a crash.
+    /// The version to record it in. The rules of recovery play a part if ISR and ELR are ever
+    /// empty, or if a member of the ELR restarts after a crash.
     pub fn needed_version(&self) -> u32 {
         let (mut image, mut lives) = (&self.start.controller.image, BTreeMap::new());
         let meets_recovery = self.steps.iter().any(|step| {
@@ -434,6 +434,9 @@ pub fn check_header(trace: &Trace) -> Result<(), TraceError> {
             "the fingerprint of this text is {fingerprint}, so it was changed after it was recorded"
         ));
     }
+    if header.version > trace.needed_version() {
+        return fail(format!("these steps are of version {VERSION}, not {}", header.version));
+    }
     let id = header.property.as_str();
     let verdict = match (Property::by_id(id), Witness::by_id(id)) {
         (Some(property), _) if violated(trace, property) => "violated",
@@ -598,9 +601,9 @@ mod tests {
         let unknown = text.replacen("\"step\":1", "\"colour\":1,\"step\":1", 1);
         let message = error(&unknown);
         assert!(message.starts_with("line 3, column 9: unknown field `colour`"), "{message}");
-        let version = error(&text.replace("\"version\":1", "\"version\":2"));
+        let version = error(&text.replace("\"version\":1", "\"version\":3"));
         assert!(
-            version.starts_with("line 1: version 2, this program reads version 1"),
+            version.starts_with("line 1: version 3, this program reads versions 1 and 2"),
             "{version}"
         );
         let format = error(&text.replace("klog-trace", "other"));

@@ -384,7 +384,8 @@ pub trait World {
     fn hw(&self, broker: Node) -> u8 {
         self.broker(broker).hw
     }
-    /// Whether the partition must settle after any failures, because logs always decide on a leader.
+    /// Whether the partition must settle after any failures, because logs always decide on a
+    /// leader.
     fn always_recovers(&self) -> bool {
         false
     }

@@ -37,7 +37,10 @@ fn is_decided(state: &State<'_>) -> bool {
     let has = |(offset, value): (u8, u8)| {
         log.get(usize::from(offset)).is_some_and(|it| it.value == value)
     };
-    let is_earlier = |message: &Message| matches!(*message, Message::FetchAnswer { of_epoch, error: 0, .. } if of_epoch < image.leader_epoch);
+    let is_earlier = |message: &Message| match *message {
+        Message::FetchAnswer { of_epoch, error: 0, .. } => of_epoch < image.leader_epoch,
+        _ => false,
+    };
     !FAILURES.iter().any(|it| state.budgets().has(*it))
         && state.ghost().surviving().all(has)
         && !network::messages(state).any(|it| is_earlier(&it.envelope.message))

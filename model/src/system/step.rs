@@ -274,13 +274,7 @@ impl Partition {
                 self.die(step, broker, Event::PowerLoss { keep });
             }
             Action::Stop { broker } => self.die(step, broker, Event::Stop),
-            Action::Restart { broker } => {
-                let registered = step.before.controller().image.registered(broker);
-                // B1: otherwise the registration is rejected (101), and the broker retries.
-                if (self.actor.rules.may_register)(registered.state) {
-                    self.react(step, broker, broker, Event::Restart);
-                }
-            }
+            Action::Restart { broker } => self.restart(step, broker),
             Action::Resend { broker } => self.react(step, broker, broker, Event::Resend),
             Action::TimeOut { broker } => self.react(step, broker, broker, Event::TimeOut),
             Action::Truncate { broker } => self.react(step, broker, broker, Event::Truncate),
@@ -341,6 +335,14 @@ impl Partition {
             network::freeze_responses(step, broker);
         }
         self.react(step, broker, broker, event);
+    }
+
+    fn restart(&self, step: &mut PartitionStep<'_, '_>, broker: Node) {
+        let registered = step.before.controller().image.registered(broker);
+        // B1: otherwise the registration is rejected (101), and the broker retries.
+        if (self.actor.rules.may_register)(registered.state) {
+            self.react(step, broker, broker, Event::Restart);
+        }
     }
 
     fn reset(&self, step: &mut PartitionStep<'_, '_>, one: Node, other: Node) {

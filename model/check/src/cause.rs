@@ -20,6 +20,7 @@ pub enum Cause {
     UncleanElection,
     /// The unclean election that no setting turns off.
     LastKnownLeader,
+    Reassigned,
     NoElr,
 }
 
@@ -27,16 +28,18 @@ impl Cause {
     /// The cause of a loss in this state. `None` if the guarantee covers it: then a rule is wrong.
     pub fn of(loss: Loss, fate: &Fate, view: &ClusterView) -> Option<Self> {
         let lost_power = |copy: &Replica| matches!(copy.gone, Some((_, Removal::PowerLoss)));
+        let was_moved = |copy: &Replica| !view.controller.image.is_settled_replica(copy.broker);
+        let is_by_power = view.ghost.lost_too_much()
+            || view.ghost.unclean && view.policy.unclean == Unclean::Forbidden;
         Some(match loss.acks {
             Acks::None if !loss.readable => Self::Acks0,
             Acks::Leader if !loss.readable => Self::Acks1,
-            _ if view.ghost.outside_claim() && fate.copies.iter().all(lost_power) => {
-                Self::EveryCopyLostPower
-            }
+            _ if is_by_power && fate.copies.iter().all(lost_power) => Self::EveryCopyLostPower,
             _ if view.ghost.lost_too_much() => Self::MinIsrCopiesLostPower,
             _ if view.ghost.unclean && view.policy.unclean == Unclean::Allowed => {
                 Self::UncleanElection
             }
+            _ if view.ghost.unclean && fate.copies.iter().any(was_moved) => Self::Reassigned,
             _ if view.ghost.unclean => Self::LastKnownLeader,
             _ if view.policy.elr == Elr::Off && fate.copies.iter().any(lost_power) => Self::NoElr,
             _ => return None,
@@ -52,6 +55,7 @@ impl Cause {
             Self::MinIsrCopiesLostPower => "min ISR copies lost power",
             Self::UncleanElection => "unclean election",
             Self::LastKnownLeader => "unclean election of the last known leader",
+            Self::Reassigned => "reassigned to lost copies",
             Self::NoElr => "power loss without eligible leader replicas",
         }
     }
@@ -76,6 +80,7 @@ impl Cause {
                 "Every member of the ISR and ELR had crashed, so the controller elected the last \
                  known leader without looking at its log."
             }
+            Self::Reassigned => "A reassignment left only replicas that lost it to power failure.",
             Self::NoElr => {
                 "Without an ELR, the last member of the ISR leads again whatever its log has lost."
             }
@@ -93,7 +98,9 @@ impl Cause {
             Self::UncleanElection => {
                 "With unclean.leader.election.enable=false the controller waits longer."
             }
-            Self::LastKnownLeader => "It takes more replicas, or flush.messages=1.",
+            Self::LastKnownLeader | Self::Reassigned => {
+                "It takes more replicas, or flush.messages=1."
+            }
             Self::NoElr => "It takes eligible leader replicas (KIP-966).",
         }
     }

@@ -183,6 +183,7 @@ impl Question {
         };
         let harsher =
             earlier.iter().find(|row| row.failures == set.harsher() && row.lost.is_safe());
+        let harsher = harsher.filter(|_| !self.protocol.recovery().crash_is_clean);
         let lost =
             harsher.map_or_else(|| search(&system, AcksGoal::DataLoss), |row| row.lost.clone());
         let mut lost = lost.or(orderly.clone());

@@ -83,12 +83,10 @@ pub fn decides(rule: &str) -> &'static str {
 /// A fault, by its name or by its report: KAFKA-6361, KIP-279, X1, B03.
 pub fn fault(typed: &str) -> Result<Fault, String> {
     let name = |fault: &Fault| fault.info().name;
+    let of_recovery = RecoveryFault::ALL.iter().map(|it| it.info().name);
     let name = match only("fault", typed, reported(typed).iter().map(name).collect())? {
         Some(name) => name,
-        None => {
-            let of_recovery = RecoveryFault::ALL.iter().map(|it| it.info().name);
-            pick("fault", typed, Fault::ALL.iter().map(name).chain(of_recovery), "faults")?
-        }
+        None => pick("fault", typed, Fault::ALL.iter().map(name).chain(of_recovery), "faults")?,
     };
     Fault::by_name(name)
         .ok_or_else(|| format!("`{name}` cannot be used here; try `check run --fault {name}`"))

@@ -77,6 +77,9 @@ fn violation(run: &Report, row: &Row) -> Vec<String> {
     if culprits.is_empty() && row.id == CommittedSurvives.id() {
         lines.extend(cause_of(run, row).map(explain));
     }
+    if culprits.is_empty() && row.id == AcksGoal::OneCopySuffices.id() {
+        lines.push("klog's rules do this too. docs/recovery.md has the known corners.".into());
+    }
     lines.extend(blame(&culprits));
     let changed = changes(run);
     if !changed.is_empty()
@@ -210,6 +213,10 @@ fn loss(run: &Report, row: &Row) -> Vec<String> {
         lines.push(format!("A record that consumers could read is LOST in {steps} steps{by}."));
     }
     lines.extend(cause.map(|_| GUARANTEE.to_owned()));
+    let keeps = |it: &Row| it.id == AcksGoal::OneCopySuffices.id() && it.result == Outcome::Holds;
+    if cause == Some(Cause::EveryCopyLostPower) && run.properties.iter().any(keeps) {
+        lines.push("Beyond that, one surviving copy was always enough.".into());
+    }
     lines
 }
 

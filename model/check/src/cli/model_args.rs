@@ -192,7 +192,7 @@ choice! {
 choice! {
     /// See [`trace::Unclean`].
     Unclean = trace::Unclean {
-        /// Only the last known leader.
+        /// The logs decide, or in Kafka the last known leader leads.
         #[value(alias = "false")]
         Forbidden,
         /// Any active replica.

@@ -71,7 +71,8 @@ impl Failures {
         self.0.iter().all(|it| *it == Failure::PowerLoss)
     }
 
-    /// With a power loss for each crash. That may lose nothing, so it has all runs of this set.
+    /// With a power loss for each crash. That may lose nothing, so it has all runs of this set
+    /// unless a broker can tell the two apart.
     pub(super) fn harsher(&self) -> Self {
         let harsher = |it: &Failure| if *it == Failure::Crash { Failure::PowerLoss } else { *it };
         Self(self.0.iter().map(harsher).collect())

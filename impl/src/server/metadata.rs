@@ -441,7 +441,10 @@ impl Metadata {
         if let Some(witness) = witness {
             witness.of(id).decided(index, input, &effects, controller);
         }
-        self.note_election(id, &eligible);
+        // A proposal elects only from its own ISR, which may be new.
+        if !matches!(input, ControllerInput::AlterPartition { .. }) {
+            self.note_election(id, &eligible);
+        }
         effects.pop()
     }
 

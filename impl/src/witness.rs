@@ -184,6 +184,11 @@ impl Watch<'_> {
         self.record(Event::Removed(self.partition));
     }
 
+    /// The log is about to be set aside, since the start has found it damaged.
+    pub fn damaged(self) {
+        self.record(Event::Damaged(self.partition));
+    }
+
     /// The command at this index of the metadata log created the partition.
     pub fn created(self, index: u64, controller: &Controller) {
         let shows = ControllerState::of(controller);

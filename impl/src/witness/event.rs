@@ -38,6 +38,8 @@ pub enum Event {
     Compacted(Compacted),
     /// The broker is about to delete its log of this partition.
     Removed(PartitionId),
+    /// The broker is about to set its damaged log of this partition aside.
+    Damaged(PartitionId),
     /// After the end of this process, the broker got an empty disk. It is the last event.
     DiskReplaced,
     /// What version 2 has too.
@@ -103,6 +105,7 @@ impl Event {
             | Self::Recovering(Recovering { of, .. })
             | Self::Compactable(Compactable { of, .. })
             | Self::Compacted(Compacted { of, .. })
+            | Self::Damaged(of)
             | Self::Removed(of) => Some(*of),
             Self::DiskReplaced => None,
             Self::Line(line) => line.partition(),
@@ -151,6 +154,7 @@ impl<'de> Visitor<'de> for ByKind {
             "compactable" => content.newtype_variant().map(Event::Compactable),
             "compacted" => content.newtype_variant().map(Event::Compacted),
             "removed" => content.newtype_variant().map(Event::Removed),
+            "damaged" => content.newtype_variant().map(Event::Damaged),
             "disk-replaced" => content.unit_variant().map(|()| Event::DiskReplaced),
             _ => Line::deserialize(EnumAccessDeserializer::new(Begun::<A> { kind, content }))
                 .map(Event::Line),

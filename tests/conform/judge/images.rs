@@ -37,7 +37,7 @@ impl Images {
             leader_epoch: it.leader_epoch,
             replicas: it.replicas.as_slice().into(),
             in_progress: in_progress.clone(),
-            catching_up: in_progress.adding.iter().copied().filter(is_behind).collect(),
+            catching_up: it.replicas.iter().copied().filter(is_behind).collect(),
         });
     }
 
@@ -64,7 +64,16 @@ impl Images {
     /// The first place, from `from` on, at which nothing counts on this broker's log: it is being
     /// added, is in neither ISR nor ELR, and the leader's epoch is not the one that it `acts_in`.
     pub fn sparing(&self, from: usize, broker: BrokerId, acts_in: Option<Epoch>) -> Option<usize> {
-        self.first(from, |it| it.catching_up.contains(&broker) && Some(it.leader_epoch) != acts_in)
+        self.first(from, |it| {
+            it.catching_up.contains(&broker)
+                && it.in_progress.adding.contains(&broker)
+                && Some(it.leader_epoch) != acts_in
+        })
+    }
+
+    /// The first place, from `from` on, at which another leads and it is in neither ISR nor ELR.
+    pub fn catching_up(&self, from: usize, broker: BrokerId) -> Option<usize> {
+        self.first(from, |it| it.catching_up.contains(&broker))
     }
 
     fn first(&self, from: usize, is_it: impl Fn(&Published) -> bool) -> Option<usize> {

@@ -64,7 +64,8 @@ impl Partition {
             }
             (Event::Line(Line::Restored(restored)), _) => self.restore(broker, restored),
             (Event::Compacted(compacted), _) => self.compact(broker, compacted.upto),
-            (Event::Removed(_), _) => self.remove(broker),
+            (Event::Removed(_), _) => self.remove(broker, false),
+            (Event::Damaged(_), _) => self.remove(broker, true),
             (Event::Compactable(_), _) => {
                 self.is_compactable = true;
                 Ok(())
@@ -110,17 +111,21 @@ impl Partition {
     }
 
     /// J9. A compacted log may also go while it is being added: it may have missed a tombstone.
-    fn remove(&mut self, broker: BrokerId) -> Result<(), Objection> {
+    /// A damaged one goes before it is restored, once another replica leads.
+    fn remove(&mut self, broker: BrokerId, is_damaged: bool) -> Result<(), Objection> {
         let known = self.replicas.get(&broker);
         let from = known.map_or(0, |it| it.newest_image);
         let acts_in = known.filter(|it| it.runs()).and_then(|it| it.state.standing.role.epoch());
         let spared = self.images.sparing(from, broker, acts_in).filter(|_| self.is_compactable);
-        let at = spared.into_iter().chain(self.images.dropping(from, broker)).min();
+        let heals = is_damaged && !known.is_some_and(Replica::runs);
+        let healed = self.images.catching_up(from, broker).filter(|_| heals);
+        let at = spared.into_iter().chain(healed).chain(self.images.dropping(from, broker)).min();
         let at = at.or(self.is_deleted.then_some(from));
         let at = at.ok_or(Objection::NotYet("it deletes a log that the partition counts on"))?;
         let replica = self.replicas.entry(broker).or_insert_with(|| Replica::new(broker));
         (replica.newest_image, replica.images_read) = (at, replica.images_read.max(at));
         replica.remove();
+        self.have_lost_records.extend(heals.then_some(broker));
         self.to_read.remove(&broker);
         Ok(())
     }

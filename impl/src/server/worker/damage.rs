@@ -53,7 +53,7 @@ impl Worker {
             if is_needed && it.replicas.contains(&me) {
                 return Ok(true);
             }
-            round.witness.iter().for_each(|witness| witness.of(id).removed());
+            round.witness.iter().for_each(|witness| witness.of(id).damaged());
         }
         storage.damaged.remove(&name);
         drop_damaged(shared, storage.dirs(), &name, damaged).map(|()| false)

@@ -1,6 +1,6 @@
 //! Correct cores under a shell that stretches what the judge allows beyond the model.
 
-use klog::controller::{ControllerInput, UncleanElection};
+use klog::controller::{ControllerInput, LogReport, UncleanElection};
 use klog::replica::io::{AlterPartitionResponse, Effect, FetchRequest, Input};
 use klog::types::{BrokerId, ErrorCode, Offset};
 use klog::witness::End;
@@ -261,7 +261,7 @@ fn a_crash_may_come_between_the_writes_of_one_step() {
 }
 
 #[test]
-fn only_a_broker_that_has_resigned_stops_or_has_a_marker() {
+fn only_a_broker_that_has_resigned_stops() {
     let resign = |shell: &mut Shell, does: bool| {
         if does {
             shell.announce(ControllerInput::SessionExpired { broker: LEADER });
@@ -271,16 +271,48 @@ fn only_a_broker_that_has_resigned_stops_or_has_a_marker() {
         resign(shell, is_honest);
         shell.stop(LEADER);
     });
-    only_honestly("has a marker, but did not stop", |shell, is_honest| {
-        resign(shell, is_honest);
-        shell.kill(LEADER, End::Crash);
-        shell.restart(LEADER, 0, Offset(2), true);
-    });
-    only_honestly("recovers", |shell, is_honest| {
-        resign(shell, true);
+}
+
+#[test]
+fn a_replica_stays_eligible_only_with_all_that_was_acknowledged() {
+    only_honestly("registered as intact", |shell, is_honest| {
+        shell.announce(ControllerInput::SessionExpired { broker: THIRD });
         shell.kill(LEADER, End::PowerLoss);
-        shell.restart(LEADER, usize::from(!is_honest), Offset(2), true);
+        shell.restart(LEADER, if is_honest { 2 } else { 3 }, Offset(0), true);
     });
+}
+
+#[test]
+fn a_damaged_log_goes_only_while_its_replica_does_not_run() {
+    only_honestly("counts on", |shell, is_honest| {
+        shell.announce(ControllerInput::SessionExpired { broker: THIRD });
+        if is_honest {
+            shell.kill(THIRD, End::Crash);
+            shell.start(THIRD);
+        }
+        shell.broker(THIRD).watch().damaged();
+    });
+}
+
+#[test]
+fn a_report_is_true_and_the_logs_decide() {
+    for (words, lies) in [("reports", true), ("has the controller", false)] {
+        only_honestly(words, |shell, is_honest| {
+            shell.recover_by_logs(is_honest || lies);
+            for broker in BROKERS {
+                shell.kill(broker, End::PowerLoss);
+                shell.restart(broker, 1, Offset(0), false);
+            }
+            for broker in BROKERS {
+                shell.announce(ControllerInput::Unfence { broker, epoch: shell.epoch(broker) });
+                if let Some(mut report) = LogReport::of(&shell.broker(broker).replica) {
+                    report.leo.0 += u64::from(lies && !is_honest);
+                    shell.report(report);
+                }
+            }
+            shell.spread_metadata();
+        });
+    }
 }
 
 #[test]

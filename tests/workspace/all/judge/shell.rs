@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::mpsc::{self, Receiver};
 
-use klog::controller::{Controller, ControllerEffect, ControllerInput, Elr};
+use klog::controller::{
+    Controller, ControllerEffect, ControllerInput, Elr, LogReport, RecoveryInput,
+};
 use klog::log::batch::{self, NewRecord};
 use klog::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BatchShape, BrokerState, Effect, FetchRequest,
@@ -149,9 +151,14 @@ impl Shell {
         self.logs.iter_mut().rfind(|it| it.broker == id).unwrap()
     }
 
+    /// A process that has not registered yet.
+    pub fn start(&mut self, id: BrokerId) {
+        self.broker(id).process = Some(process());
+    }
+
     /// Starts a broker without its last `lost` batches. It is still fenced.
     pub fn restart(&mut self, id: BrokerId, lost: usize, hw: Offset, has_marker: bool) {
-        self.broker(id).process = Some(process());
+        self.start(id);
         let old = self.controller.brokers()[&id];
         if old.state != BrokerState::Fenced {
             self.decide(ControllerInput::SessionExpired { broker: id });
@@ -203,6 +210,22 @@ impl Shell {
         self.controller.step(input, &mut effects);
         self.watches().for_each(|it| it.decided(index, &logged, &effects, &self.controller));
         effects
+    }
+
+    /// Says that logs decide from now on, whether or not they do.
+    pub fn recover_by_logs(&mut self, does: bool) {
+        let index = self.request().0;
+        self.watches().for_each(|it| it.recovers_by_logs(index));
+        if does {
+            self.controller = self.controller.clone().with_recovery_by_logs();
+        }
+    }
+
+    pub fn report(&mut self, report: LogReport) {
+        let (index, input, mut did) = (self.request().0, RecoveryInput::Report(report), Vec::new());
+        if self.controller.recover(input.clone(), &mut did) {
+            self.watches().for_each(|it| it.recovering(index, &input, &did, &self.controller));
+        }
     }
 
     fn watches(&self) -> impl Iterator<Item = Watch<'_>> {

@@ -45,7 +45,9 @@ pub fn activate(faults: &[Fault]) -> Result<(), String> {
 /// mutant and an entry in [`reasons::NO_MUTANT`].
 pub fn inconsistencies() -> Vec<String> {
     let has_reason = |name: &str| reasons::NO_MUTANT.iter().any(|row| row.0 == name);
-    let unknown = NAMES.iter().filter(|name| **name != UNWATCHED && Fault::by_name(name).is_none());
+    let unknown = NAMES
+        .iter()
+        .filter(|name| **name != UNWATCHED && klog_check::names::described(name).is_none());
     let unknown = unknown.map(|name| format!("{name} is not a fault of the model"));
     let faults = Fault::ALL.iter().map(|fault| fault.info().name);
     let unaccounted = faults.filter(|name| has_reason(name) == NAMES.contains(name));

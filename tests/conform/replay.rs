@@ -6,10 +6,11 @@
 
 mod report;
 
+use klog_trace::acks::{AcksGoal, given_up};
 use klog_trace::action::Node as Id;
 use klog_trace::diff::{Difference, diff};
-use klog_trace::property::{PROPERTIES, Property, Reason};
-use klog_trace::trace::{CommittedRecord, Divergence};
+use klog_trace::property::violations;
+use klog_trace::trace::{CommittedRecord, Divergence, Elr};
 use klog_trace::{
     Action, BrokerView, ClusterView, ControllerView, Envelope, Expect, Ghost, Step, Trace,
     TraceError,
@@ -66,7 +67,7 @@ pub fn replay_with_differences<D: Storage>(
         let diverged_at = check_divergence(trace, step, &differences)?;
         let committed = run.advance_ghost(step, &output, &before);
         if let Some((property, reason)) = run.violations().next() {
-            let why = FailureKind::Broken { property: property.id(), reason: reason.to_string() };
+            let why = FailureKind::Broken { property, reason };
             return Err(Failure::at(step.step, Some(step.action), why));
         }
         if diverged_at.is_some() {
@@ -114,7 +115,7 @@ pub fn follow<D: Storage>(
         check_divergence(&trace, step, &run.compare(step, &output))?;
         let committed = run.advance_ghost(step, &output, &before);
         run.compare_committed(step, &committed)?;
-        let new = run.violations().map(|(property, _)| (property.id(), step.step));
+        let new = run.violations().map(|(property, _)| (property, step.step));
         let new: Vec<_> = new.filter(|(id, _)| broken.iter().all(|(old, _)| old != id)).collect();
         broken.extend(new);
         let discarded = run.cluster.discard(&step.discarded);
@@ -270,10 +271,14 @@ impl<'t, D: Storage> Run<'t, D> {
     }
 
     /// The properties that the observed state violates.
-    fn violations(&self) -> impl Iterator<Item = (Property, Reason)> {
-        let violation =
-            |&(property, ..): &(Property, _, _)| Some((property, property.check(&self.observed)?));
-        PROPERTIES.iter().filter_map(violation)
+    fn violations(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let is_claimed = || self.observed.policy.elr == Elr::On && !self.trace.has_former_rules();
+        let last_copy = given_up(&self.observed).filter(|_| is_claimed()).map(|(offset, value)| {
+            let reason =
+                format!("value {value} at offset {offset} is given up, although a copy survived");
+            (AcksGoal::OneCopySuffices.id(), reason)
+        });
+        violations(&self.observed).map(|(id, reason)| (id, reason.to_string())).chain(last_copy)
     }
 
     fn compare_committed(

@@ -594,6 +594,28 @@ rows! {
     "elect-inactive-last-leader" "controller.rs"
         "!self.waits_for_logs()" => "true";
 
+    "elect-last-known-leader" "controller/recovery.rs"
+        "self.recovery.is_some() &&" => "!$on && self.recovery.is_some() &&";
+
+    "await-only-last-known-elr" "controller/recovery.rs"
+        "self.unreported().is_empty()" =>
+        "self.recovery.iter().all(|it| it.members.iter().all(|id| it.reports.contains_key(id)))";
+
+    "elect-highest-epoch" "controller/recovery.rs"
+        "let last_leader =" =>
+        "if $on {
+            return Some((logs.min_by_key(|it| Reverse((it.last_epoch(), it.leo)))?.broker, true));
+        }
+        $was";
+
+    "elect-longest-log" "controller/recovery.rs"
+        "let (known, mut longer)" =>
+        "if $on { return Some((logs.min_by_key(|it| Reverse(it.leo))?.broker, true)); }
+        $was";
+
+    "elect-within-last-known-elr" "controller/recovery.rs"
+        "it.leo > base.leo" => "false";
+
     "elr-kept-on-min-isr-change" "controller.rs"
         "self.partition.elr.clear();" => "if !$on { $was }";
 

@@ -45,7 +45,7 @@ impl Bug {
     /// Whether the mutant followed the whole trace and violated its property. A trace does not
     /// record loss of progress, so for a progress property following is enough.
     pub fn is_reproduced(&self) -> bool {
-        let is_safety = klog_trace::property::Property::by_id(&self.property).is_some();
+        let is_safety = klog_trace::progress::Progress::by_id(&self.property).is_none();
         let violates = |followed: &FollowSummary| {
             !is_safety || followed.broken.iter().any(|(id, _)| *id == self.property)
         };
@@ -63,7 +63,7 @@ fn bug(NamedTrace { name, trace }: &NamedTrace) -> Bug {
     let header = &trace.header;
     let faults = header.faults.iter().filter_map(|name| Fault::by_name(name));
     let faults: Vec<Fault> = faults.collect();
-    let names = faults.iter().map(|fault| fault.info().name);
+    let names = header.faults.iter().map(String::as_str);
     let mut active: Vec<&str> = names.filter(|name| NAMES.contains(name)).collect();
     let with = |active: &[&str]| {
         let result = catch_panic(|| follow::<MemDisk>(trace, || drop(mutant::enable(active))));

@@ -126,6 +126,9 @@ final class Cluster {
   }
 
   private Broker running(int id) {
+    if (id == Wire.CONTROLLER) {
+      throw new Refused("the controller does not elect by logs");
+    }
     if (!isUp(id)) {
       throw new Refused("b" + id + " does not run");
     }

@@ -10,6 +10,7 @@ mod hostile;
 mod logins;
 mod members;
 mod operating;
+mod outage;
 mod producers;
 mod records;
 mod retention;

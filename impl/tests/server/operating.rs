@@ -48,7 +48,7 @@ pub fn sums(listeners: &[String], expected: &[(&str, u64)]) {
     });
 }
 
-fn metrics_listeners(cluster: &mut Process) -> Vec<String> {
+pub fn metrics_listeners(cluster: &mut Process) -> Vec<String> {
     let line = cluster.line("metrics at ");
     line.split(' ').filter_map(|it| Some(it.split('/').nth(2)?.to_owned())).collect()
 }

@@ -494,7 +494,7 @@ fn one_property_alone_is_checked_as_among_all() {
 #[test]
 fn the_lists_name_what_there_is() {
     for (what, count) in [
-        ("faults", Fault::ALL.len()),
+        ("faults", Fault::ALL.len() + klog_model::recovery::RecoveryFault::ALL.len()),
         ("properties", PROPERTIES.len() + PROGRESS.len() + WITNESSES.len() + AcksGoal::ALL.len()),
         ("cases", klog_model::cases::cases().count()),
         ("scenarios", scenarios().len()),

@@ -170,7 +170,7 @@ fn an_unreadable_trace_is_one_line_with_place_and_remedy() {
     let unknown = text.replacen("{\"step\":1,", "{\"step\":1,\"colour\":1,", 1);
     let begins = "x.jsonl: line 3, column 18: unknown field `colour`";
     refused(&replay_text(&unknown), 2, begins, &["; fix the line"]);
-    let version = text.replacen("\"version\":1", "\"version\":9", 1);
+    let version = text.replacen("\"version\":", "\"version\":9", 1);
     refused(&replay_text(&version), 2, "x.jsonl: line 1: version 9", &["; use the program"]);
     let cut = &text[..text.len() - 20];
     let last = format!("x.jsonl: line {}, column ", text.lines().count());
@@ -208,7 +208,7 @@ fn a_step_that_is_not_enabled_names_step_and_reason() {
     ];
     for (action, why) in disabled {
         let mut trace = sample();
-        trace.header.bounds.power_losses = 1;
+        (trace.header.bounds.power_losses, trace.header.bounds.moves) = (1, 1);
         trace.steps[0].action = action;
         trace.steps[0].published_to.clear();
         trace.steps[0].idle = None;

@@ -17,7 +17,7 @@ const LOSS: [&str; 5] = ["run", "--scenario", "one-crash", "--protocol", "kafka-
 const CUT: [&str; 5] = ["run", "--scenario", "one-crash", "--max-states", "500"];
 const TWIN: [&str; 5] = ["twin", "--module", "kip101", "--replicas", "2"];
 const ENDLESS: [&str; 5] =
-    ["run", "--scenario", "last-replica", "--fault", "elect-inactive-last-leader"];
+    ["run", "--scenario", "both-lose-power", "--fault", "elect-inactive-last-leader"];
 
 /// One schema for the document, and for the lines.
 fn schema() -> Value {

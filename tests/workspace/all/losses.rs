@@ -37,7 +37,7 @@ fn assert_near_end(out: &str, text: &str) {
 #[test]
 fn a_loss_within_bounds_of_ones_own_ends_with_14_and_is_said_last() {
     for (flags, steps, cause) in [
-        ("--lag-checks 1 --power-losses 1 --crashes 0", 10, "every copy lost power"),
+        ("--lag-checks 1 --power-losses 1 --crashes 0", 12, "every copy lost power"),
         ("--lag-checks 1 --unclean allowed", 7, "unclean election"),
         ("--lag-checks 1 --unclean allowed --property committed-survives", 7, "unclean election"),
         ("--acks 1", 4, "acks=1"),
@@ -80,7 +80,7 @@ fn a_suite_row_says_its_loss_and_can_forbid_it() {
         }]});
         fs::write(folder.path().join("suite.json"), suite.to_string()).unwrap();
         let out = output_in(&folder, "check suite suite.json", code);
-        assert_eq!(out.contains("LOST in 10 (every copy lost power)"), min_isr == 1, "{out}");
+        assert_eq!(out.contains("LOST in 12 (every copy lost power)"), min_isr == 1, "{out}");
     }
 }
 
@@ -137,7 +137,11 @@ fn a_release_is_not_blamed_for_an_unclean_election() {
 fn a_loss_that_no_fault_causes_is_named_by_its_setting() {
     for (flags, code, cause) in [
         ("last-replica --elr off", 12, "power loss without eligible leader replicas"),
-        ("last-replica", 0, "unclean election of the last known leader"),
+        (
+            "last-replica --protocol kafka --property data-loss",
+            0,
+            "unclean election of the last known leader",
+        ),
         ("checkpoint --moves 1 --crashes 1 --records 1 --acks all", 14, "lost power"),
     ] {
         assert_near_end(

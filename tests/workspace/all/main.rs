@@ -30,6 +30,7 @@ mod losses;
 mod mutated;
 mod own_rules;
 mod reassignment;
+mod recovery;
 mod replay;
 mod results;
 mod retries;

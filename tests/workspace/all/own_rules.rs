@@ -159,7 +159,7 @@ fn a_panic_of_a_rule_in_rust_is_an_internal_error() {
 #[test]
 fn the_probe_tells_an_endless_search_from_a_finite_one() {
     for (protocol, scenario, expected) in [
-        ("klog+elect-inactive-last-leader", "last-replica", true),
+        ("klog+elect-inactive-last-leader", "both-lose-power", true),
         ("klog+alter-partition-unchecked-partition-epoch", "min-isr", true),
         ("klog+elect-inactive-last-leader", "fast-failover", false),
     ] {
@@ -173,7 +173,7 @@ fn the_probe_tells_an_endless_search_from_a_finite_one() {
 fn an_endless_search_is_refused_and_keeps_what_it_found() {
     let rule = "member_is_active: false";
     assert!(refused(&["run", "--crashes=1", "--records=0", "--rule", rule]).contains("endless"));
-    let flags = ["--scenario", "last-replica", "--fault", "elect-inactive-last-leader"];
+    let flags = ["--scenario", "both-lose-power", "--fault", "elect-inactive-last-leader"];
     for (program, command, code) in [("check", "run", 12), ("conform", "edges", 2)] {
         let ran = run(program, &[&[command], &flags[..]].concat());
         assert_eq!((ran.code, ran.err.lines().count()), (Some(code), 1), "{}", ran.err);

@@ -37,9 +37,9 @@ fn the_textbook_bug_loses_a_record_as_a_fault_and_as_a_rule() {
         let ran = run_in(folder.path(), "check", &["run", flag, change, "--record", "out"]);
         assert_eq!((ran.code, ran.err.as_str()), (Some(12), ""), "{}", ran.out);
         let out = unwrapped(&ran.out);
-        assert!(out.starts_with("shutdown under klog+") && out.contains(cause), "{}", ran.out);
-        assert!(out.contains("VIOLATED committed-survives in 13 steps"), "{}", ran.out);
-        assert!(out.contains("replay conform replay out/shutdown-klog+"), "{}", ran.out);
+        assert!(out.starts_with("elr under klog+") && out.contains(cause), "{}", ran.out);
+        assert!(out.contains("VIOLATED committed-survives in 11 steps"), "{}", ran.out);
+        assert!(out.contains("replay conform replay out/elr-klog+"), "{}", ran.out);
         assert_eq!(run_in(folder.path(), "conform", &["replay", "out"]).code, Some(0));
     }
 }
@@ -86,20 +86,23 @@ fn a_bounded_sweep_says_so_and_keeps_a_violation_that_loses_nothing() {
 /// Without an ELR the rule forces an unclean election, after which no invariant looks at a loss.
 #[test]
 fn a_rule_cannot_pass_by_leaving_the_claim() {
-    for flags in [&["--property", "data-loss"][..], &[]] {
-        let rule = ["run", "--rule", "eligible_after: false", "--max-states", "60000"];
-        let ran = run("check", &[&rule[..], flags].concat());
+    // The election by logs would make up for this rule.
+    let rule = ["run", "--rule=eligible_after: false", "--fault=elect-last-known-leader"];
+    for (flags, code, words) in [
+        (&["--property", "data-loss"][..], 14, "Unchanged, klog has no such loss here."),
+        (&[], 12, "VIOLATED one-copy-suffices"),
+    ] {
+        let ran = run("check", &[&rule[..], &["--max-states", "60000"], flags].concat());
         let out = unwrapped(&ran.out);
-        assert_eq!(ran.code, Some(14), "{}", ran.out);
-        assert!(out.contains("Cause: your rule `eligible_after: false`"), "{}", ran.out);
-        assert!(out.contains("Unchanged, klog has no such loss here."), "{}", ran.out);
+        assert_eq!(ran.code, Some(code), "{}", ran.out);
+        assert!(out.contains("your rule `eligible_after: false`") && out.contains(words), "{out}");
     }
 }
 
 #[test]
 fn a_loss_that_every_protocol_has_does_not_end_the_sweep() {
     let (code, scenarios) = tried(&["--fault=KIP-101", "--property=data-loss"]);
-    assert_eq!((code, scenarios.last().map(String::as_str)), (Some(14), Some("shutdown")));
+    assert_eq!((code, scenarios.last().map(String::as_str)), (Some(14), Some("elr")));
     assert!(scenarios.contains(&"lag".to_owned()), "it loses by acks=1");
 }
 

@@ -1,0 +1,92 @@
+//! Every broker dies at once, and some come back with less than they had.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use rustix::process::Signal;
+use serde_json::json;
+use tempfile::tempdir;
+
+use crate::cluster::{consume, produce, start};
+use crate::operating::{metrics_listeners, run, sums, until};
+use crate::strays::{await_line, member, partition, serve};
+use crate::support::{Process, eventually, signal, stop};
+
+/// Kills three brokers that have two records. Returns them, and their metrics' addresses.
+fn outage(dir: &Path) -> (Vec<(String, u32)>, Vec<String>) {
+    let (mut cluster, brokers) =
+        start(dir, &["replica.high.watermark.checkpoint.interval.ms=900000"]);
+    let metrics = metrics_listeners(&mut cluster);
+    let leader = produce(&brokers, "first");
+    fs::copy(dir.join(segment(leader)), dir.join("shorter")).unwrap();
+    produce(&brokers, "second");
+    until(&brokers[0], &json!({"lags": [0, 0, 0]}));
+    for (_, pid) in &brokers {
+        stop(*pid);
+    }
+    for (_, pid) in &brokers {
+        signal(*pid, Signal::KILL);
+    }
+    cluster.child.wait().unwrap();
+    (brokers, metrics)
+}
+
+fn segment(index: usize) -> String {
+    format!("{}/{:020}.log", partition(index), 0)
+}
+
+/// As after a power loss, the broker cannot vouch for its log: its folder is a copy.
+fn doubt(dir: &Path, index: usize) {
+    let script = format!("mv {0} old; cp -a old {0}; rm -r old", partition(index));
+    assert!(Command::new("sh").args(["-ec", &script]).current_dir(dir).status().unwrap().success());
+}
+
+fn started<const N: usize>(dir: &Path, indexes: [usize; N]) -> [Process; N] {
+    indexes.map(|index| serve(dir, &member(index))).map(|mut it| (it.line("serves"), it).1)
+}
+
+#[test]
+fn one_copy_is_enough_wherever_it_is() {
+    for survivor in 0..3 {
+        let folder = tempdir().unwrap();
+        let (dir, brokers) = (folder.path(), outage(folder.path()).0);
+        doubt(dir, survivor);
+        fs::copy(dir.join("shorter"), dir.join(segment((survivor + 1) % 3))).unwrap();
+        fs::remove_dir_all(dir.join(partition((survivor + 2) % 3)).parent().unwrap()).unwrap();
+        let _all = started(dir, [0, 1, 2]);
+        assert_eq!(consume(&brokers, 2), ["first", "second"]);
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn two_that_only_crashed_do_not_wait_for_the_third() {
+    let folder = tempdir().unwrap();
+    let brokers = outage(folder.path()).0;
+    let _two = started(folder.path(), [0, 1]);
+    assert_eq!(consume(&brokers[..2], 2), ["first", "second"]);
+}
+
+#[test]
+fn a_partition_says_whom_it_waits_for_and_the_operator_elects_the_best_log_that_is_there() {
+    let folder = tempdir().unwrap();
+    let (dir, (brokers, metrics)) = (folder.path(), outage(folder.path()));
+    fs::remove_dir_all(dir.join(partition(0))).unwrap();
+    fs::copy(dir.join("shorter"), dir.join(segment(1))).unwrap();
+    let _two = started(dir, [0, 1]);
+    await_line(dir, &member(0), "orders-0 has no leader, and waits for");
+    until(&brokers[0], &json!({"leader": null, "awaited": [3], "log_ends": [0, 1, null]}));
+    sums(&metrics[..2], &[("waiting_partitions{for=\"3\"}", 1)]);
+    let (code, said) = run(&brokers[0], "elect");
+    let holdings = "broker 1 nothing, broker 2 up to offset 1, broker 3 unknown";
+    assert!(code == 1 && said.contains(holdings) && said.contains("Nothing was changed"), "{said}");
+    assert_eq!(run(&brokers[0], "elect orders --partition 1").0, 2);
+
+    let (code, said) = run(&brokers[0], "elect orders --accept-loss");
+    assert!(code == 0 && said.ends_with("orders-0: broker 2 leads\n"), "{said}");
+    assert_eq!(consume(&brokers[..2], 1), ["first"]);
+    eventually("nothing waits", || (run(&brokers[1], "elect").0 == 0).then_some(()));
+    let _third = started(dir, [2]);
+    await_line(dir, &member(2), "orders-0.1-stray");
+}

@@ -1,0 +1,212 @@
+//! One surviving copy is enough: the election by logs, its faults and corners, and former rules.
+
+use std::collections::BTreeSet;
+
+use klog::controller::{Controller, ControllerInput, Elr, RecoveryInput};
+use klog::types::BrokerId;
+use klog_conform::rng::XorShift;
+use klog_model::protocol::Protocol;
+use klog_model::recovery::{Holding, RecoveryFault, Standing, elects};
+use klog_model::state::StateExt as _;
+use klog_model::system::System;
+use klog_trace::acks::AcksGoal::OneCopySuffices;
+use klog_trace::trace::{Bounds, Budget};
+use klog_trace::{Acks, Action, ClusterView, Trace};
+use serde_json::{Value, json};
+
+use crate::reassignment::replayed;
+use crate::support::{files, read, run};
+
+fn trace(name: &str) -> Trace {
+    Trace::parse(&read(name)).expect(name)
+}
+
+/// Other tests keep the committed traces shortest, and replay them.
+#[test]
+fn each_fault_loses_a_record_in_as_many_steps_as_it_says_and_is_blamed() {
+    for info in RecoveryFault::ALL.iter().map(|it| it.info()) {
+        let Some(steps) = info.steps else {
+            let result = run("check", &["run", "--fault", info.name, "--scenario", info.scenario]);
+            assert_eq!(result.code, Some(0), "{}", result.out);
+            continue;
+        };
+        let lost = trace(&format!("traces/diverge/{}.jsonl", info.name));
+        assert_eq!((lost.steps.len(), OneCopySuffices.verdict(&lost)), (steps, "violated"));
+    }
+    let result = run("check", &["run", "--fault", "elect-longest-log"]);
+    assert!(
+        result.code == Some(12) && result.out.contains("Cause: the fault elect-longest-log"),
+        "{}",
+        result.out
+    );
+}
+
+#[test]
+fn kafka_is_held_to_the_claim_only_on_request() {
+    let kafka = ["run", "--protocol", "kafka", "--scenario", "last-replica", "--format", "json"];
+    assert!(!run("check", &kafka).out.contains(OneCopySuffices.id()));
+    assert_eq!(
+        run("check", &[&kafka[..], &["--property", OneCopySuffices.id()]].concat()).code,
+        Some(12)
+    );
+}
+
+#[test]
+fn traces_of_the_former_rules_replay_and_are_explained() {
+    let names: Vec<_> =
+        files(".jsonl").into_iter().filter(|it| it.contains("former-traces")).collect();
+    assert_eq!(names.len(), 4);
+    for name in &names {
+        assert!(trace(name).has_former_rules(), "{name}");
+        for (program, command) in [("conform", "replay"), ("check", "explain")] {
+            let result = run(program, &[command, name]);
+            assert_eq!(result.code, Some(0), "{name}: {}{}", result.out, result.err);
+        }
+    }
+}
+
+#[test]
+fn no_rule_can_tell_which_of_two_diverged_logs_outside_the_isr_is_committed() {
+    let [one, other] = ["older", "newer"].map(|which| {
+        let trace = trace(&format!("traces/conform/undecidable-{which}-committed.jsonl"));
+        let start = ClusterView::at(&trace.start, trace.header.bounds.policy());
+        trace.steps.iter().fold(start, |view, step| view.after(step))
+    });
+    assert_eq!((&one.brokers, &one.controller), (&other.brokers, &other.controller));
+    assert_eq!(one.controller.image.leader, None);
+    assert_eq!(
+        [one, other].map(|it| it.ghost.surviving().collect::<Vec<_>>()),
+        [[(0, 1)], [(0, 2)]]
+    );
+}
+
+#[test]
+fn a_stale_truncation_is_reported_as_a_corner() {
+    let page = read("docs/recovery.md");
+    let command = page.lines().find(|it| it.contains("--fences 2")).expect("its command");
+    let result = run("check", &command.split(' ').skip(1).collect::<Vec<_>>());
+    assert!(result.code == Some(12) && result.out.contains("is truncated to []"), "{}", result.out);
+}
+
+// ---- The real controller against the model ----
+
+/// Every broker has lost power and is back, and the last has led last.
+fn waiting(brokers: i32, min_isr: u32) -> Controller {
+    let all: Vec<_> = (1..=brokers).map(BrokerId).collect();
+    let mut controller = Controller::new(all.clone(), min_isr, Elr::On).with_recovery_by_logs();
+    for &broker in &all {
+        controller.step(ControllerInput::SessionExpired { broker }, &mut Vec::new());
+    }
+    for &broker in &all {
+        controller
+            .step(ControllerInput::Register { broker, clean_shutdown: None }, &mut Vec::new());
+        let epoch = controller.brokers()[&broker].epoch;
+        controller.step(ControllerInput::Unfence { broker, epoch }, &mut Vec::new());
+    }
+    controller
+}
+
+fn report(controller: &Controller, broker: i32, log: &[Option<i32>]) -> Value {
+    let mut epochs: Vec<_> = (0..).zip(log).filter_map(|(at, it)| Some(((*it)?, at))).collect();
+    epochs.dedup_by_key(|it| it.0);
+    json!({
+        "broker": broker, "broker_epoch": controller.brokers()[&BrokerId(broker)].epoch,
+        "leader_epoch": controller.partition().leader_epoch, "leo": log.len(), "epochs": epochs,
+    })
+}
+
+fn tell(controller: &mut Controller, report: Value) -> bool {
+    controller
+        .recover(RecoveryInput::Report(serde_json::from_value(report).unwrap()), &mut Vec::new())
+}
+
+/// Each prefix of four leaders' logs, with each log start.
+fn logs() -> BTreeSet<Vec<Option<i32>>> {
+    let mut all = BTreeSet::new();
+    for branch in [[0, 0, 0], [0, 1, 1], [0, 0, 2], [3, 3, 3]] {
+        for (start, end) in (0..=3).flat_map(|end| (0..=end).map(move |start| (start, end))) {
+            all.insert((0..end).map(|at| (at >= start).then_some(branch[at])).collect());
+        }
+    }
+    all
+}
+
+#[test]
+fn the_controller_elects_as_the_model_does_for_all_logs_of_three_replicas() {
+    let (logs, mut outcomes) = (logs(), BTreeSet::new());
+    let pairs = logs.iter().flat_map(|one| logs.iter().map(move |other| (one, other)));
+    for three in pairs.flat_map(|(one, other)| logs.iter().map(move |it| [one, other, it])) {
+        for min_isr in 1..=3 {
+            let (mut controller, mut holdings) = (waiting(3, min_isr.into()), Vec::new());
+            for (n, log) in (1_u8..).zip(three) {
+                let known =
+                    if n + min_isr > 3 { Standing::LastKnownElr } else { Standing::Outside };
+                holdings.push(Holding::new(
+                    n,
+                    if n == 3 { Standing::LastLeader } else { known },
+                    log.clone(),
+                ));
+                let report = report(&controller, n.into(), log);
+                assert!(tell(&mut controller, report), "nobody leads before all have reported");
+            }
+            let leader = controller.partition().leader.map(|it| it.0 as u8);
+            assert_eq!(leader, elects(&holdings), "{holdings:?}");
+            assert!(leader.is_some() || min_isr == 1_u8);
+            outcomes.insert(leader);
+        }
+    }
+    assert_eq!(outcomes.len(), 4);
+}
+
+#[test]
+fn a_report_counts_only_in_its_epochs_and_while_its_session_lasts() {
+    let mut controller = waiting(2, 2);
+    let [one, other] = [1, 2].map(|broker| report(&controller, broker, &[Some(0)]));
+    for field in ["broker_epoch", "leader_epoch"] {
+        let mut stale = one.clone();
+        stale[field] = json!(1);
+        assert!(!tell(&mut controller, stale), "{field}");
+    }
+    assert!(!controller.recover(RecoveryInput::ElectAnyway, &mut Vec::new()), "no log is known");
+    assert!(tell(&mut controller, one.clone()));
+    controller.step(ControllerInput::SessionExpired { broker: BrokerId(1) }, &mut Vec::new());
+    assert!(tell(&mut controller, other) && !tell(&mut controller, one));
+    assert_eq!(controller.partition().leader, None);
+}
+
+/// Larger bounds than a search exhausts. The replay checks every property in every step.
+#[test]
+#[ignore = "slow"]
+fn through_many_outages_one_copy_suffices_and_the_code_agrees() {
+    let (mut rng, mut elections) = (XorShift(0x9e37_79b9_7f4a_7c15), 0);
+    for (brokers, min_isr, more) in [(3, 1, 0), (3, 2, 0), (3, 2, 1), (3, 3, 0), (4, 2, 1)] {
+        let failures =
+            Bounds { crashes: 3, power_losses: 15, fences: 2, lag_checks: 2, ..Bounds::NOTHING };
+        let operations = Bounds { moves: 2, deletions: more, min_isr_changes: more, ..failures };
+        let bounds = Bounds { brokers, min_isr, records: 8, acks: vec![Acks::All], ..operations };
+        let system = System::new(Protocol::klog(), bounds);
+        for _ in 0..100 {
+            let (mut state, mut path) = (system.initial(), Vec::new());
+            for step in 0..250 {
+                let mut enabled = Vec::new();
+                system.enabled(&state, &mut enabled);
+                let weight = |action| match action {
+                    Action::PowerLoss { .. } => usize::from(step % 60 > 55) * 100,
+                    Action::Produce { .. } => 4,
+                    _ if Budget::of(action).is_some() => 1,
+                    _ => 30,
+                };
+                let lots: Vec<_> =
+                    enabled.into_iter().flat_map(|it| vec![it; weight(it)]).collect();
+                let Some(&action) = lots.get(rng.below(lots.len().max(1))) else { break };
+                state = system.step(&state, action).row;
+                elections += u32::from(
+                    action == Action::RECOVER && state.controller().image.leader.is_some(),
+                );
+                path.push(action);
+            }
+            replayed(&system, &path);
+        }
+    }
+    assert!(elections > 500, "{elections}");
+}

@@ -540,8 +540,8 @@ impl Controller {
     }
 
     /// O1, O2: the current leader if it is eligible, else the first eligible replica. If ISR and
-    /// ELR are both empty, the last known leader, unless logs decide. Failing that, the first active
-    /// replica, if unclean elections are allowed (O6).
+    /// ELR are both empty, the last known leader, unless logs decide. Failing that, the first
+    /// active replica, if unclean elections are allowed (O6).
     fn elect(&self, isr: &BTreeSet<BrokerId>, elr: &BTreeSet<BrokerId>) -> ElectionResult {
         let current = &self.partition;
         let candidates = if isr.is_empty() { elr } else { isr };

@@ -20,6 +20,7 @@
 //! | `process.rs` | the start and the shutdown |
 //! | `adoption.rs` | the first start on Kafka's folders |
 //! | `session.rs` | registration, heartbeats, fencing, ISR proposals |
+//! | `recovery.rs` | reports of logs for partitions without a leader |
 //! | `ports.rs` | who is let in |
 //! | `exporter.rs` | the port of the metrics |
 //! | `connection.rs` | requests in, within bounded memory |

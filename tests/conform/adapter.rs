@@ -115,8 +115,8 @@ impl<D: Storage> Cluster<D> {
         Self::with_rules(bounds, false)
     }
 
-    /// The cluster that a trace is replayed on. For one of the former rules, that is klog at metadata
-    /// version 1, on machines that cannot tell a crash from a power loss.
+    /// The cluster that a trace is replayed on. For one of the former rules, that is klog at
+    /// metadata version 1, on machines that cannot tell a crash from a power loss.
     pub fn for_trace(trace: &Trace) -> Result<Self, AdapterError> {
         Self::with_rules(&trace.header.bounds, trace.has_former_rules())
     }

@@ -73,8 +73,8 @@ impl LogReport {
         self.epochs.last().map(|it| it.0)
     }
 
-    /// Logs that have a record of the same epoch at an offset are equal up to there. If this one has
-    /// deleted the other's last record, only the order of the epochs can tell them apart.
+    /// Logs that have a record of the same epoch at an offset are equal up to there. If this one
+    /// has deleted the other's last record, only the order of the epochs can tell them apart.
     fn continues(&self, other: &Self) -> bool {
         let before = self.epochs.iter().rfind(|it| it.1 < other.leo);
         self.leo >= other.leo
@@ -143,7 +143,8 @@ impl Controller {
         self.partition.replicas.iter().copied().filter(|id| !reports.contains_key(id)).collect()
     }
 
-    /// Y5 to Y7: the best of the reported logs, and whether it has every committed record of theirs.
+    /// Y5 to Y7: the best of the reported logs, and whether it has every committed record of
+    /// theirs.
     fn best_log(&self) -> Option<(BrokerId, bool)> {
         let Recovery { members, reports } = self.recovery.as_ref()?;
         let logs = self.partition.replicas.iter().filter_map(|id| reports.get(id));

@@ -435,7 +435,8 @@ impl Folder {
 impl Damaged {
     /// A sector that cannot be read is damage. A lack of permissions or of descriptors is not.
     fn of(disk: FsDisk, known: Checkpoints, error: LogError) -> Result<Self, LogError> {
-        if matches!(&error, LogError::Disk(it) if Errno::from_io_error(&it.source) != Some(Errno::IO))
+        if let LogError::Disk(it) = &error
+            && Errno::from_io_error(&it.source) != Some(Errno::IO)
         {
             return Err(error);
         }

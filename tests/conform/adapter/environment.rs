@@ -122,7 +122,8 @@ impl<D: Storage> Cluster<D> {
         };
         let broker = BrokerId(id.into());
         let marker = disk.with_copy(|mut copy| Ok(take_clean_shutdown(&mut copy)?))?;
-        // Y1. A broker asks its machine whether the boot is the same, and the adapter is the machine.
+        // Y1. A broker asks its machine whether the boot is the same, and the adapter is the
+        // machine.
         let is_same_boot = view.life == ProcessState::Crashed && !self.has_former_rules;
         let clean_shutdown =
             marker.or(is_same_boot.then_some(BrokerEpoch(view.broker_epoch.into())));

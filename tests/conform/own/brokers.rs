@@ -336,8 +336,9 @@ fn inputs<'a>(
         }
         Action::Verdict { broker } => one(broker, Input::AnswerProduces),
         Action::TimeOut { broker } => one(broker, Input::TimeOut),
-        Action::RECOVER => Some(Vec::new()),
-        Action::LagCheck { broker } | Action::Tick { broker } => one(broker, Input::CheckLag),
+        Action::LagCheck { broker } | Action::Tick { broker: broker @ 1.. } => {
+            one(broker, Input::CheckLag)
+        }
         Action::Resend { broker } => one(broker, Input::Resend),
         Action::Reset { one, other } => {
             let ends = [(one, other), (other, one)].into_iter().filter(|(me, _)| *me != CONTROLLER);
@@ -368,6 +369,7 @@ fn inputs<'a>(
         | Action::Send { .. }
         | Action::ControllerFailover
         | Action::AskOldController { .. }
+        | Action::RECOVER
         | Action::StepDown => Some(Vec::new()),
     }
 }

@@ -161,12 +161,12 @@ impl Copies {
                 continue;
             };
             let log_of = |broker: &Place| disks[usize::from(*broker)].get(&key);
-            let logs: Vec<_> = replicas.iter().filter_map(log_of).collect();
+            let copies: Vec<_> = replicas.iter().filter_map(log_of).collect();
             let taken = log_of(&victim).map_or(0, |it| partition.reach(it))..partition.reach(log);
             partition.topic.clone_from(&log.topic);
-            if let Some(end) = partition.count(taken, &logs) {
+            if let Some(end) = partition.count(taken, &copies) {
                 let loss = partition.cut((at, of), end);
-                lock(&self.losses).push(Loss { left: partition.left(&logs), ..loss });
+                lock(&self.losses).push(Loss { left: partition.left(&copies), ..loss });
             }
         }
     }
@@ -219,7 +219,9 @@ impl Partition {
             match effect {
                 Effect::Append { base, epoch, .. } => written.write(base.0, *epoch),
                 Effect::AppendReplicated { batches } => {
-                    batches.iter().for_each(|it| written.write(it.base.0, it.epoch));
+                    for it in batches {
+                        written.write(it.base.0, it.epoch);
+                    }
                 }
                 _ => {}
             }

@@ -105,8 +105,7 @@ fn kinds(seed: u64, names: &[String]) -> Result<Vec<(u64, Kind)>, String> {
     let chosen = all().filter_map(|(name, weight, kind)| {
         let mut rng = stream(seed, name, 0);
         let is_drawn = match kind {
-            Kind::SlowDisks => rng.ratio(1, 8),
-            Kind::LastingCut([[Lane::Brokers]]) => rng.ratio(1, 8),
+            Kind::SlowDisks | Kind::LastingCut([[Lane::Brokers]]) => rng.ratio(1, 8),
             Kind::LastingCut(_) => rng.ratio(1, 3),
             _ => rng.ratio(quarters, 4),
         };

@@ -10,6 +10,12 @@ use super::{Access, Admin, OperatorError, cell, shown};
 use crate::types::ErrorCode;
 use crate::wire;
 
+const CHOICE: &str = "
+Nothing was changed. Start what is awaited, and every surviving record is kept. Or add
+--accept-loss, and the most complete running replica leads. What it lacks is given up, even if it
+was committed; a replica that has such records sets them aside when it follows.
+";
+
 /// The arguments of `klog elect`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Arguments {
@@ -40,9 +46,7 @@ impl Arguments {
             ));
         }
         if !self.accept_loss {
-            text += "\nNothing was changed. Start what is awaited, and nothing is lost. Or add --accept-loss,\n\
-                     and the most complete running replica leads: what it lacks is given up, even if it was\n\
-                     committed. A replica that has such records sets them aside when it follows.\n";
+            text += CHOICE;
             return Ok((false, self.access.printed(text, &json)));
         }
         let (refusals, mut after) = (admin.elect(&rows)?, self.rows(&mut admin)?);

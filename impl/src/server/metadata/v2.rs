@@ -68,7 +68,9 @@ impl Metadata {
         for id in ids.into_iter().filter(|_| version >= 2) {
             let controller = self.controller(id).expect("it exists");
             *controller = controller.clone().with_recovery_by_logs();
-            witness.iter().for_each(|witness| witness.of(id).recovers_by_logs(index));
+            if let Some(witness) = witness {
+                witness.of(id).recovers_by_logs(index);
+            }
         }
     }
 
@@ -76,7 +78,9 @@ impl Metadata {
         let (index, mut effects) = (self.index, Vec::new());
         let Some(controller) = self.controller(id) else { return };
         if controller.recover(input.clone(), &mut effects) {
-            witness.iter().for_each(|it| it.of(id).recovering(index, input, &effects, controller));
+            if let Some(witness) = witness {
+                witness.of(id).recovering(index, input, &effects, controller);
+            }
             self.note_election(id, &[]);
         }
     }

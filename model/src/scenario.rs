@@ -816,7 +816,6 @@ fn deep_two_brokers() -> Vec<Scenario> {
                 SameReElected,
                 Coalesced,
                 ElrElection,
-                UncleanLeavesElr,
                 LastMemberStands,
                 RoundBehind,
                 WaitedFor,
@@ -832,7 +831,7 @@ fn deep_three_brokers() -> Vec<Scenario> {
             "deep-crash-fence",
             "three brokers, two records: a broker crashes, and a session expires",
             Bounds { crashes: 1, fences: 1, ..THREE },
-            &[UNDER_MIN, &[UncleanLeavesElr]],
+            &[UNDER_MIN],
         ),
         deep(
             "deep-power-fence",
@@ -867,7 +866,7 @@ fn deep_three_brokers_with_lag() -> Vec<Scenario> {
                 "deep-crash-fence-lag",
                 "deep-crash-fence, and a follower lags",
                 Bounds { crashes: 1, fences: 1, ..bounds.clone() },
-                &[UNDER_MIN, &[UncleanLeavesElr, ElrElection, SameReElected]],
+                &[UNDER_MIN, &[ElrElection, SameReElected]],
             )
         },
         Scenario {

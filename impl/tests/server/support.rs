@@ -32,6 +32,12 @@ pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     }
 }
 
+/// Whether this system can tell a crash from a power loss, as Linux can from 6.8 on.
+pub fn tells_crashes() -> bool {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    release.split('.').map_while(|it| it.parse::<u32>().ok()).ge([6, 8])
+}
+
 /// The settings of a broker that is its own quorum.
 pub fn alone(dir: &Path, more: &str) -> String {
     let bound = [0; 2].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());

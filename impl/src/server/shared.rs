@@ -29,7 +29,7 @@ use crate::disk::FsDisk;
 use crate::groups;
 use crate::replica::io::AlterPartitionResponse;
 use crate::security::ClientAuth;
-use crate::types::{BrokerId, ErrorCode, Offset};
+use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
 use crate::witness::{PartitionId, Witness};
 
 /// What a shard's task is sent.
@@ -48,6 +48,8 @@ pub enum Mail {
     Cleaned(PartitionId),
     /// How far all replicas of these partitions have compacted.
     Compacted(BTreeMap<PartitionId, Offset>),
+    /// The leaders of these offline replicas have responded, in these epochs.
+    Serving(BTreeMap<PartitionId, Epoch>),
     Report(oneshot::Sender<Vec<Report>>),
     /// It gives up its partitions, and refuses what comes later. If the broker has resigned, it
     /// does so only while its metadata says that, and else replies `None`.

@@ -6,6 +6,7 @@
 
 mod chores;
 mod damage;
+mod peers;
 mod replicas;
 mod strays;
 mod tombstones;
@@ -95,6 +96,7 @@ pub struct Worker {
     callers: BTreeMap<u64, oneshot::Sender<groups::Outcome>>,
     cleaner: Option<Cleaner>,
     is_inquiring: bool,
+    offline: damage::Offline,
     checkpoint_at: i64,
     /// Each log's start, recovery point and high watermark at the last checkpoint.
     checkpointed: Vec<[Offset; 3]>,
@@ -132,6 +134,7 @@ impl Worker {
             callers: BTreeMap::new(),
             cleaner: None,
             is_inquiring: false,
+            offline: damage::Offline::default(),
             checkpoint_at: 0,
             checkpointed: Vec::new(),
             has_stopped: false,
@@ -186,6 +189,7 @@ impl Worker {
         self.shard.run_timers(&self.metadata, round);
         self.clean_if_due(round.wall_ms)?;
         self.inquire_if_due()?;
+        self.probe_if_due()?;
         self.end_round(round).await?;
         self.checkpoint_if_due()?;
         self.common.shared.host.settle().await;
@@ -241,6 +245,7 @@ impl Worker {
                     self.shard.touch(id).into_iter().for_each(|it| it.compacted_everywhere(upto));
                 }
             }
+            Mail::Serving(leaders) => self.heal(leaders, round).await?,
             Mail::Report(reply) => {
                 drop(reply.send(self.shard.all().map(|it| it.report()).collect()));
             }

@@ -52,7 +52,7 @@ impl Worker {
         Ok(())
     }
 
-    async fn apply_topic(
+    pub(super) async fn apply_topic(
         &mut self,
         before: Option<&Arc<Topic>>,
         topic: &Topic,

@@ -5,18 +5,17 @@
 //! replica with expired tombstones asks all the others.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
 
 use super::Worker;
+use super::peers::list_offsets;
+use crate::replica::io::PartitionImage;
 use crate::server::error::ServerError;
-use crate::server::frames::{Reader, invalid};
 use crate::server::link;
 use crate::server::metadata::Metadata;
 use crate::server::shared::{Mail, Shared};
 use crate::server::steps::requests::COMPACTED_TIMESTAMP;
 use crate::types::{BrokerId, Epoch, Offset};
-use crate::wire::{self, Api, CorrelationId, MAX_FRAME_BYTES};
 use crate::witness::PartitionId;
 
 impl Worker {
@@ -66,7 +65,10 @@ impl Inquiry {
             for (reader, ids) in &mut connected {
                 let mut told = None;
                 if let Some(reader) = reader {
-                    told = host.within(settings.fetch_timeout, self.ask(reader, ids)).await;
+                    let known =
+                        |it: &PartitionImage| (Epoch(it.partition_epoch.0), COMPACTED_TIMESTAMP);
+                    let asked = list_offsets(&self.shared, &self.metadata, reader, ids, known);
+                    told = host.within(settings.fetch_timeout, asked).await;
                 }
                 let told = told.and_then(Result::ok);
                 reader.take_if(|_| told.is_none()).iter().for_each(|it| it.socket.close());
@@ -78,41 +80,5 @@ impl Inquiry {
         }
         connected.into_iter().filter_map(|it| it.0).for_each(|it| it.socket.close());
         least
-    }
-
-    async fn ask(
-        &self,
-        reader: &mut Reader,
-        ids: &[PartitionId],
-    ) -> io::Result<BTreeMap<PartitionId, Offset>> {
-        let topics = ids.chunk_by(|one, other| one.0 == other.0).filter_map(|ids| {
-            let topic = self.metadata.topic(ids[0].0)?;
-            let asked = |&(_, partition): &PartitionId| {
-                let known = topic.partition(partition)?.partition().partition_epoch;
-                let (current_leader_epoch, timestamp) = (Some(Epoch(known.0)), COMPACTED_TIMESTAMP);
-                Some(wire::ListPartition { partition, current_leader_epoch, timestamp })
-            };
-            let partitions = ids.iter().filter_map(asked).collect();
-            Some(wire::ListTopic { name: &topic.name, partitions })
-        });
-        let request = wire::ListOffsetsRequest {
-            replica_id: Some(self.shared.settings.node_id),
-            isolation_level: wire::IsolationLevel::ReadUncommitted,
-            topics: topics.collect(),
-        };
-        let mut bytes = Vec::new();
-        wire::encode_request(&mut bytes, CorrelationId(0), None, &request);
-        reader.socket.write_all(&bytes).await?;
-        let deadline = self.shared.host.now() + self.shared.settings.fetch_timeout;
-        let frame = reader.frame(MAX_FRAME_BYTES, deadline).await?;
-        let (_, response): (_, wire::ListOffsetsResponse<'_>) =
-            wire::decode_versioned_response(&frame, Api::ListOffsets.version()).map_err(invalid)?;
-        let mut told = BTreeMap::new();
-        for topic in &response.topics {
-            let Some(known) = self.metadata.topic_named(topic.name) else { continue };
-            let offset = |it: &wire::ListedPartition| Some(((known.id, it.partition), it.offset?));
-            told.extend(topic.partitions.iter().filter_map(offset));
-        }
-        Ok(told)
     }
 }

@@ -1,0 +1,50 @@
+//! A question to another broker about its replicas.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use crate::replica::io::PartitionImage;
+use crate::server::frames::{Reader, invalid};
+use crate::server::metadata::Metadata;
+use crate::server::shared::Shared;
+use crate::types::{Epoch, Offset};
+use crate::wire::{self, Api, CorrelationId, MAX_FRAME_BYTES};
+use crate::witness::PartitionId;
+
+/// `question` gives the epoch and the timestamp to ask with. Partitions with an error are left out.
+pub async fn list_offsets(
+    shared: &Shared,
+    metadata: &Metadata,
+    reader: &mut Reader,
+    ids: &[PartitionId],
+    question: fn(&PartitionImage) -> (Epoch, i64),
+) -> io::Result<BTreeMap<PartitionId, Offset>> {
+    let topics = ids.chunk_by(|one, other| one.0 == other.0).filter_map(|ids| {
+        let topic = metadata.topic(ids[0].0)?;
+        let asked = |&(_, partition): &PartitionId| {
+            let (epoch, timestamp) = question(topic.partition(partition)?.partition());
+            Some(wire::ListPartition { partition, current_leader_epoch: Some(epoch), timestamp })
+        };
+        let partitions = ids.iter().filter_map(asked).collect();
+        Some(wire::ListTopic { name: &topic.name, partitions })
+    });
+    let request = wire::ListOffsetsRequest {
+        replica_id: Some(shared.settings.node_id),
+        isolation_level: wire::IsolationLevel::ReadUncommitted,
+        topics: topics.collect(),
+    };
+    let mut bytes = Vec::new();
+    wire::encode_request(&mut bytes, CorrelationId(0), None, &request);
+    reader.socket.write_all(&bytes).await?;
+    let deadline = shared.host.now() + shared.settings.fetch_timeout;
+    let frame = reader.frame(MAX_FRAME_BYTES, deadline).await?;
+    let (_, response): (_, wire::ListOffsetsResponse<'_>) =
+        wire::decode_versioned_response(&frame, Api::ListOffsets.version()).map_err(invalid)?;
+    let mut told = BTreeMap::new();
+    for topic in &response.topics {
+        let Some(known) = metadata.topic_named(topic.name) else { continue };
+        let offset = |it: &wire::ListedPartition| Some(((known.id, it.partition), it.offset?));
+        told.extend(topic.partitions.iter().filter_map(offset));
+    }
+    Ok(told)
+}

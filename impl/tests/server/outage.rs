@@ -92,3 +92,32 @@ fn a_partition_says_whom_it_waits_for_and_the_operator_elects_the_best_log_that_
     let _third = started(dir, [2]);
     await_line(dir, &member(2), "orders-0.1-stray");
 }
+
+/// The metadata names a dead leader for a while: its port is open, so its session must run out.
+#[test]
+fn a_damaged_last_copy_is_not_given_up_for_a_leader_that_is_dead() {
+    let folder = tempdir().unwrap();
+    let dir = folder.path();
+    let (mut cluster, brokers) = start(dir, &[]);
+    produce(&brokers, "first");
+    stop(brokers[2].1);
+    let checkpoint = |index| dir.join(partition(index)).join("leader-epoch-checkpoint");
+    for index in [0, 1] {
+        signal(brokers[index].1, Signal::KILL);
+        cluster.line("has ended");
+        fs::write(checkpoint(index), "junk").unwrap();
+    }
+    let two = started(dir, [0, 1]);
+    signal(brokers[2].1, Signal::KILL);
+    cluster.child.wait().unwrap();
+    fs::remove_dir_all(dir.join(partition(2))).unwrap();
+    let _third = started(dir, [2]);
+    until(&brokers[2], &json!({"leader": null, "awaited": [1, 2]}));
+    assert!(run(&brokers[2], "elect").1.contains("broker 1 a damaged log"));
+    drop(two);
+    for index in [0, 1] {
+        fs::remove_file(checkpoint(index)).unwrap();
+    }
+    let _two = started(dir, [0, 1]);
+    assert_eq!(consume(&brokers, 1), ["first"]);
+}

@@ -68,6 +68,9 @@ pub(super) struct PartitionRow {
     /// Without a leader: the ELR, of which one is enough, or else all whose logs are missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     awaited: Option<Vec<BrokerId>>,
+    /// The replicas whose brokers respond, but not about this log.
+    #[serde(skip)]
+    unopened: Vec<BrokerId>,
 }
 
 #[derive(Serialize)]
@@ -213,9 +216,13 @@ impl PartitionRow {
             let end = |id: &BrokerId| ends.get(id)?.get(&key).copied();
             let lag = |id| Some(end(&it.leader?)?.saturating_sub(end(id)?));
             let silent = it.replicas.iter().copied().filter(|id| end(id).is_none());
+            let responds =
+                |id: &BrokerId| brokers.iter().any(|it| it.id == *id && it.admin.is_some());
+            let unopened = silent.clone().filter(responds).collect();
             let awaited = if it.elr.is_empty() { silent.collect() } else { it.elr.clone() };
             Self {
                 awaited: it.leader.is_none().then_some(awaited),
+                unopened,
                 topic: topic.name.clone(),
                 partition: it.clone(),
                 log_start: starts.get(&key).copied(),
@@ -246,6 +253,9 @@ impl PartitionRow {
                 row.partition.replicas.iter().zip(&row.log_ends).map(|(id, end)| match end {
                     Some(0) => format!("broker {id} nothing"),
                     Some(end) => format!("broker {id} up to offset {end}"),
+                    None if row.unopened.contains(id) => {
+                        format!("broker {id} a damaged log, or none yet")
+                    }
                     None => format!("broker {id} unknown"),
                 });
             let line = [row.name(), holds.collect::<Vec<_>>().join(", ")];
@@ -306,6 +316,10 @@ impl GroupRow {
             notes.extend(
                 (!is_whole).then(|| format!("broker {} cannot tell all its groups now", broker.id)),
             );
+        }
+        let of_offsets = topics.iter().filter(|it| it.name == "__consumer_offsets");
+        if of_offsets.flat_map(|it| &it.partitions).any(|it| it.leader.is_none()) {
+            notes.push("some groups have no coordinator now; see `klog elect`".to_owned());
         }
         if let Some(group) = wanted.filter(|_| rows.is_empty() && notes.is_empty()) {
             let why = format!("there is no group {}; see `klog describe groups`", shown(group));

@@ -11,9 +11,9 @@ use crate::types::ErrorCode;
 use crate::wire;
 
 const CHOICE: &str = "
-Nothing was changed. Start what is awaited, and every surviving record is kept. Or add
---accept-loss, and the most complete running replica leads. What it lacks is given up, even if it
-was committed; a replica that has such records sets them aside when it follows.
+Nothing was changed. Start what is awaited, or repair a damaged log as its broker's messages say,
+and every surviving record is kept. Or add --accept-loss, and the most complete log that is open
+leads. What it lacks is given up, even if it was committed, and is set aside wherever it is.
 ";
 
 /// The arguments of `klog elect`.

@@ -34,8 +34,6 @@ pub enum Entry {
 pub struct Stamp {
     /// Its number in its file system.
     pub inode: u64,
-    /// When it was created, if its file system keeps that.
-    pub born: Option<Duration>,
     /// When it was last changed in any way, by [`Files::time`]. No program can set this.
     pub changed: Duration,
     /// Whether that change was a write, and not one of its times, its name or its owner.

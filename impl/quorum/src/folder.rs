@@ -23,7 +23,7 @@ pub const CLUSTER: &str = "cluster";
 pub const CATCHING_UP: &str = "catching-up";
 /// The id of this folder, and what it remembers of the other members' folders.
 pub const IDS: &str = "folder-ids";
-/// It is empty and never replaced, so its birth is the folder's.
+/// It is empty and never replaced, so its last change is the folder's birth.
 const ORIGIN: &str = "origin";
 /// What `catching-up` holds, unless the folder began empty.
 pub const RESTORED: &[u8] = b"restored";
@@ -102,8 +102,8 @@ impl Folder {
     /// The refusal of a file that cannot be recovered.
     pub fn unusable(&self, name: &str, why: &str) -> io::Error {
         at(&self.path.join(name))(invalid(format!(
-            "{why}; move this voter's folder away and start it while all other voters run, to \
-             copy their state"
+            "{why}; move this file's folder away and start the voter while all other voters run, \
+             to copy their state"
         )))
     }
 
@@ -123,13 +123,14 @@ impl Folder {
         replaced.map_err(at(&path))
     }
 
-    /// A copy of this folder has another. A new name or owner does not change it.
+    /// A copy of this folder has another, also one that is written over it. So has the folder with
+    /// a new owner, which cannot be told from that.
     pub fn origin(&self) -> io::Result<u128> {
         if !self.has(ORIGIN)? {
             self.replace(ORIGIN, &[])?;
         }
         let stamp = self.files.stamp(&self.path.join(ORIGIN)).map_err(at(&self.path))?;
-        Ok(stamp.born.map_or(stamp.inode.into(), |it| it.as_nanos()))
+        Ok(stamp.changed.as_nanos())
     }
 
     pub fn has(&self, name: &str) -> io::Result<bool> {

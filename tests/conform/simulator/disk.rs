@@ -236,7 +236,7 @@ impl Files for Mount {
             Node::Directory(directory) => (2 * directory + 1, 0),
         };
         let (inode, changed) = (inode as u64, Duration::from_nanos(changed));
-        Ok(Stamp { inode, born: None, changed, is_written: true, mount: Some([1; 2]) })
+        Ok(Stamp { inode, changed, is_written: true, mount: Some([1; 2]) })
     }
 
     fn time(&self) -> Duration {

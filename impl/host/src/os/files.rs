@@ -103,7 +103,6 @@ impl Files for OsFiles {
         let it = path.metadata()?;
         Ok(Stamp {
             inode: it.ino(),
-            born: it.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok()),
             changed: Duration::new(it.ctime().max(0) as u64, it.ctime_nsec() as u32),
             is_written: (it.mtime(), it.mtime_nsec()) == (it.ctime(), it.ctime_nsec()),
             mount: boot::mount_of(path).map(|mount| [it.dev(), mount]),

@@ -184,3 +184,28 @@ fn copied_folders_wait_for_each_other_and_go_on_with_the_latest() {
     }
     cluster.assert_all_have(&["a", "b"]);
 }
+
+#[test]
+fn a_majority_that_is_restored_in_place_waits_for_the_voter_that_knows_more() {
+    let mut cluster = with_a_command(3);
+    let [whole, one, other] = cluster.roles();
+    cluster.running.clear();
+    let files =
+        [one, other].into_iter().flat_map(|id| fs::read_dir(&cluster.configs[&id].folder).unwrap());
+    let backup: Vec<_> =
+        files.flatten().map(|it| (it.path(), fs::read(it.path()).unwrap())).collect();
+    for id in [whole, one, other] {
+        cluster.start(id);
+    }
+    cluster.propose(whole, "b");
+    cluster.assert_all_have(&["a", "b"]);
+    cluster.running.clear();
+    for (path, bytes) in backup {
+        fs::write(path, bytes).unwrap();
+    }
+    cluster.start(one);
+    cluster.start(other);
+    assert_waits(&cluster, one, "copied or restored");
+    cluster.start(whole);
+    cluster.assert_all_have(&["a", "b"]);
+}

@@ -55,7 +55,7 @@ fn damage_to_any_byte_before_the_last_record_is_refused() {
         let expected = match byte {
             12 | 13 => "its format is not version 1".into(),
             _ if byte < a => "damaged at byte ".into(),
-            _ => format!("damaged at byte {a} (wrong checksum); move this voter's folder away"),
+            _ => format!("damaged at byte {a} (wrong checksum); move this file's folder away"),
         };
         assert!(why.starts_with(&format!("{}: {expected}", path.display())), "{byte}: {why}");
         assert_eq!(fs::read(&path).unwrap(), damaged);

@@ -340,8 +340,15 @@ impl Partition {
                 let old = before.image.brokers.get(&broker);
                 let old = old.filter(|it| it.state == BrokerState::Fenced).map(|it| it.epoch);
                 let life = old.and_then(|old| lives.get(&(broker, old)));
+                if life.is_some_and(|&(_, has_ended)| !has_ended) {
+                    return Err(Objection::NotYet("the broker's previous process has not ended"));
+                }
                 let stays = clean_shutdown == old && before.image.partition.elr.contains(&broker);
-                life.map_or(Ok(()), |life| self.succeed(broker, *life, stays))
+                // Y1: its log must bear that out when it is restored.
+                if let Some(replica) = self.replicas.get_mut(&broker).filter(|_| old.is_some()) {
+                    replica.is_vouched_for = stays && replica.ending != Some(Ending::Stop);
+                }
+                Ok(())
             }
             _ => Ok(()),
         }
@@ -366,23 +373,6 @@ impl Partition {
             self.elections += 1;
             let is_clean = before.isr.contains(&leader) || before.elr.contains(&leader);
             self.has_elected_uncleanly |= !is_clean;
-        }
-        Ok(())
-    }
-
-    /// B1, D3, Y1: a broker registers after its last process's end. After a power loss its replica
-    /// may stay eligible only if the log bears that out when it is restored.
-    fn succeed(
-        &mut self,
-        broker: BrokerId,
-        (ending, has_ended): (Ending, bool),
-        stays_eligible: bool,
-    ) -> Result<(), Objection> {
-        if !has_ended {
-            return Err(Objection::NotYet("the broker's previous process has not ended"));
-        }
-        if let Some(replica) = self.replicas.get_mut(&broker) {
-            replica.is_vouched_for = stays_eligible && ending != Ending::Stop;
         }
         Ok(())
     }

@@ -156,7 +156,8 @@ impl<'a> Simulation<'a> {
                 let time = format!("time     {simulated:.0} s simulated, {pace}\n");
                 let copies = format!(
                     "copies   runs with a record down to one copy: {one}, to none: {none}\n\
-                     operator runs with a forced election: {forced}, with a loss by it: {given_up}\n"
+                     operator runs with a forced election: {forced}, with a loss by it: \
+                     {given_up}\n"
                 );
                 print_text(&[time, copies, summary(&ran, &total, seconds), failures].concat())
             }

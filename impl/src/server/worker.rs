@@ -6,6 +6,7 @@
 
 mod chores;
 mod damage;
+mod offline;
 mod peers;
 mod replicas;
 mod strays;
@@ -96,7 +97,7 @@ pub struct Worker {
     callers: BTreeMap<u64, oneshot::Sender<groups::Outcome>>,
     cleaner: Option<Cleaner>,
     is_inquiring: bool,
-    offline: damage::Offline,
+    offline: offline::Offline,
     checkpoint_at: i64,
     /// Each log's start, recovery point and high watermark at the last checkpoint.
     checkpointed: Vec<[Offset; 3]>,
@@ -134,7 +135,7 @@ impl Worker {
             callers: BTreeMap::new(),
             cleaner: None,
             is_inquiring: false,
-            offline: damage::Offline::default(),
+            offline: offline::Offline::default(),
             checkpoint_at: 0,
             checkpointed: Vec::new(),
             has_stopped: false,
@@ -263,6 +264,7 @@ impl Worker {
 
     async fn stop(&mut self, round: &mut Round<'_>) -> Result<Vec<Hosted<FsDisk>>, ServerError> {
         self.cancel_cleaning(|_| true).await;
+        self.tell_offline_of_stop(round);
         self.end_round(round).await?;
         self.links.clear();
         self.has_stopped = true;

@@ -5,26 +5,20 @@
 //! is found later makes the broker restart, since the ISR, the ELR and fetches in flight count on
 //! it for as long as the broker epoch lasts.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::json;
 
 use super::Worker;
-use super::peers::list_offsets;
 use crate::controller::Controller;
 use crate::data::layout::TopicPartition;
 use crate::data::{Damaged, LogDirs};
-use crate::replica::io::PartitionImage;
 use crate::server::error::ServerError;
 use crate::server::frames::lock;
-use crate::server::link;
 use crate::server::metadata::Topic;
-use crate::server::shared::{Mail, Shared};
+use crate::server::shared::Shared;
 use crate::server::steps::parts::Round;
-use crate::types::{BrokerId, Epoch};
-use crate::wire::LATEST_TIMESTAMP;
 use crate::witness::PartitionId;
 
 /// What the start and the shards have found.
@@ -43,70 +37,7 @@ impl Damage {
     }
 }
 
-/// A shard's replicas that are offline since the start.
-#[derive(Default)]
-pub(super) struct Offline {
-    ids: BTreeSet<PartitionId>,
-    is_probing: bool,
-    /// The epochs in which their leaders have just responded.
-    serving: BTreeMap<PartitionId, Epoch>,
-}
-
 impl Worker {
-    /// Asks the leaders of the offline replicas. The shard gets [`Mail::Serving`] at the end.
-    pub(super) fn probe_if_due(&mut self) -> Result<(), ServerError> {
-        if self.offline.ids.is_empty() || self.offline.is_probing || self.has_stopped {
-            return Ok(());
-        }
-        let (shared, metadata, number) =
-            (self.common.shared.clone(), self.metadata.clone(), self.number);
-        let mut leaders = BTreeMap::<BrokerId, BTreeMap<PartitionId, Epoch>>::new();
-        for &id in &self.offline.ids {
-            if let Some(it) = metadata.topic(id.0).and_then(|it| it.partition(id.1))
-                && let PartitionImage { leader: Some(leader), leader_epoch, .. } = *it.partition()
-            {
-                leaders.entry(leader).or_default().insert(id, leader_epoch);
-            }
-        }
-        if leaders.is_empty() {
-            return Ok(());
-        }
-        self.offline.is_probing = true;
-        self.common.shared.spawn("healer", async move {
-            let (mut serving, settings) = (BTreeMap::new(), &shared.settings);
-            shared.host.sleep(settings.fetch_backoff).await;
-            for (leader, epochs) in leaders {
-                let Ok(mut reader) = link::connect(&shared, leader).await else { continue };
-                let ids: Vec<_> = epochs.keys().copied().collect();
-                let end = |it: &PartitionImage| (it.leader_epoch, LATEST_TIMESTAMP);
-                let asked = list_offsets(&shared, &metadata, &mut reader, &ids, end);
-                if let Some(Ok(told)) = shared.host.within(settings.fetch_timeout, asked).await {
-                    serving.extend(epochs.into_iter().filter(|it| told.contains_key(&it.0)));
-                }
-                reader.socket.close();
-            }
-            shared.send(number, Mail::Serving(serving));
-            Ok(())
-        })
-    }
-
-    /// Replaces the damaged logs whose leaders serve.
-    pub(super) async fn heal(
-        &mut self,
-        serving: BTreeMap<PartitionId, Epoch>,
-        round: &mut Round<'_>,
-    ) -> Result<(), ServerError> {
-        let topics: BTreeSet<_> =
-            serving.keys().map(|id| id.0).filter(|_| !self.has_stopped).collect();
-        (self.offline.serving, self.offline.is_probing) = (serving, false);
-        let metadata = self.metadata.clone();
-        for topic in topics.into_iter().filter_map(|id| metadata.topic(id)) {
-            self.apply_topic(Some(topic), topic, round).await?;
-        }
-        self.offline.serving.clear();
-        Ok(())
-    }
-
     /// Whether this replica must not be opened yet. Otherwise its damaged log, if any, has gone.
     pub(super) fn stays_offline(
         &mut self,
@@ -119,7 +50,7 @@ impl Worker {
         let mut storage = lock(&self.common.storage);
         let Some(damaged) = storage.damaged.get(&name).cloned() else { return Ok(false) };
         if damaged.topic_id.is_none_or(|own| own == id.0) {
-            let is_served = self.offline.serving.get(&id) == Some(&it.leader_epoch);
+            let is_served = self.offline.is_served(id, controller);
             let is_needed = !is_served || it.isr.contains(&me) || it.elr.contains(&me);
             if is_needed && it.replicas.contains(&me) {
                 self.offline.ids.insert(id);
@@ -127,7 +58,6 @@ impl Worker {
             }
             round.witness.iter().for_each(|witness| witness.of(id).damaged());
         }
-        self.offline.ids.remove(&id);
         storage.damaged.remove(&name);
         drop_damaged(shared, storage.dirs(), &name, damaged).map(|()| false)
     }

@@ -65,7 +65,8 @@ impl Worker {
                 continue;
             }
             let has_replica = |it: &Controller| it.partition().replicas.contains(&me);
-            let known = before.and_then(|before| before.partition(id.1));
+            let was_offline = self.offline.ids.remove(&id);
+            let known = before.and_then(|before| before.partition(id.1)).filter(|_| !was_offline);
             let may_have_log = has_replica(controller) || known.is_none_or(has_replica);
             if may_have_log
                 && self.shard.get(id).is_none()
@@ -76,6 +77,10 @@ impl Worker {
             let keeping = self.keeping(id, known, controller);
             if topic.config.cleanup != Cleanup::Delete && may_have_been_away(me, known, controller)
             {
+                if self.has_log(id, topic) && !self.offline.is_served(id, controller) {
+                    self.offline.ids.insert(id);
+                    continue;
+                }
                 let why = "is being added, and copies the whole log again";
                 self.unhost((id, topic), keeping, why, round).await?;
             }
@@ -101,6 +106,11 @@ impl Worker {
             }
         }
         Ok(())
+    }
+
+    fn has_log(&self, id: PartitionId, topic: &Topic) -> bool {
+        let name = (topic.name.to_string(), id.1);
+        self.shard.get(id).is_some() || lock(&self.common.storage).recovered.contains_key(&name)
     }
 
     /// A replica that was in the ISR after an unclean election has already dropped what that cost.

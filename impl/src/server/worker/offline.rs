@@ -1,0 +1,102 @@
+//! A log that is to be copied again is dropped only once its leader responds. One that the metadata
+//! merely names may be dead and return empty, and this log would then be the last copy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Worker;
+use super::peers::list_offsets;
+use crate::controller::Controller;
+use crate::replica::io::{Input, PartitionImage};
+use crate::server::error::ServerError;
+use crate::server::link;
+use crate::server::shared::Mail;
+use crate::server::steps::parts::Round;
+use crate::types::{BrokerId, Epoch};
+use crate::wire::LATEST_TIMESTAMP;
+use crate::witness::PartitionId;
+
+/// The replicas that wait for that. They take no metadata meanwhile.
+#[derive(Default)]
+pub(super) struct Offline {
+    pub ids: BTreeSet<PartitionId>,
+    is_probing: bool,
+    /// The epochs in which their leaders have just responded.
+    serving: BTreeMap<PartitionId, Epoch>,
+}
+
+impl Offline {
+    pub fn is_served(&self, id: PartitionId, now: &Controller) -> bool {
+        self.serving.get(&id) == Some(&now.partition().leader_epoch)
+    }
+}
+
+impl Worker {
+    /// Asks the leaders of the offline replicas. The shard gets [`Mail::Serving`] at the end.
+    pub(super) fn probe_if_due(&mut self) -> Result<(), ServerError> {
+        if self.offline.ids.is_empty() || self.offline.is_probing || self.has_stopped {
+            return Ok(());
+        }
+        let (shared, metadata, number) =
+            (self.common.shared.clone(), self.metadata.clone(), self.number);
+        let mut leaders = BTreeMap::<BrokerId, BTreeMap<PartitionId, Epoch>>::new();
+        for &id in &self.offline.ids {
+            if let Some(it) = metadata.topic(id.0).and_then(|it| it.partition(id.1))
+                && let PartitionImage { leader: Some(leader), leader_epoch, .. } = *it.partition()
+            {
+                leaders.entry(leader).or_default().insert(id, leader_epoch);
+            }
+        }
+        if leaders.is_empty() {
+            return Ok(());
+        }
+        self.offline.is_probing = true;
+        self.common.shared.spawn("healer", async move {
+            let (mut serving, settings) = (BTreeMap::new(), &shared.settings);
+            for (leader, epochs) in leaders {
+                let Ok(mut reader) = link::connect(&shared, leader).await else { continue };
+                let ids: Vec<_> = epochs.keys().copied().collect();
+                let end = |it: &PartitionImage| (it.leader_epoch, LATEST_TIMESTAMP);
+                let asked = list_offsets(&shared, &metadata, &mut reader, &ids, end);
+                if let Some(Ok(told)) = shared.host.within(settings.fetch_timeout, asked).await {
+                    serving.extend(epochs.into_iter().filter(|it| told.contains_key(&it.0)));
+                }
+                reader.socket.close();
+            }
+            if serving.is_empty() {
+                shared.host.sleep(settings.fetch_backoff).await;
+            }
+            shared.send(number, Mail::Serving(serving));
+            Ok(())
+        })
+    }
+
+    /// Replaces the logs whose leaders serve.
+    pub(super) async fn heal(
+        &mut self,
+        serving: BTreeMap<PartitionId, Epoch>,
+        round: &mut Round<'_>,
+    ) -> Result<(), ServerError> {
+        let topics: BTreeSet<_> =
+            serving.keys().map(|id| id.0).filter(|_| !self.has_stopped).collect();
+        (self.offline.serving, self.offline.is_probing) = (serving, false);
+        let metadata = self.metadata.clone();
+        for topic in topics.into_iter().filter_map(|id| metadata.topic(id)) {
+            self.apply_topic(Some(topic), topic, round).await?;
+        }
+        self.offline.serving.clear();
+        Ok(())
+    }
+
+    /// B5: a replica stops only with the metadata in which its broker has resigned.
+    pub(super) fn tell_offline_of_stop(&mut self, round: &mut Round<'_>) {
+        for id in std::mem::take(&mut self.offline.ids) {
+            let controller = self.metadata.topic(id.0).and_then(|it| it.partition(id.1));
+            if let Some((hosted, controller)) = self.shard.touch(id).zip(controller) {
+                hosted.step(
+                    Input::Metadata { now_ms: round.now_ms, image: controller.image() },
+                    round,
+                );
+            }
+        }
+    }
+}

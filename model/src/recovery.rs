@@ -125,15 +125,16 @@ pub fn awaits(_: Standing) -> bool {
 /// Y5: the base is the longest log of the last known ELR that continues the last leader's. A log
 /// that diverges from the base has no committed record that the base lacks.
 ///
-/// Y6: the longest log that continues the base leads, but no empty one in place of records.
+/// Y6: the longest log that continues the base leads. One that has deleted all its records lacks
+/// none below its end, so no offset is given out twice.
 ///
 /// Y7: if two such logs diverge, either may be the committed one, and nobody leads.
 pub fn elects(logs: &[Holding]) -> Option<Node> {
     let last = logs.iter().find(|it| it.standing == Standing::LastLeader)?;
     let known = logs.iter().filter(|it| it.standing == Standing::LastKnownElr);
     let base = longest(last, known.filter(|it| it.continues(last)));
-    let others = logs.iter().filter(|it| it.standing == Standing::Outside && it.continues(base));
-    let mut others = others.filter(|it| it.last_epoch().is_some() || base.last_epoch().is_none());
+    let mut others =
+        logs.iter().filter(|it| it.standing == Standing::Outside && it.continues(base));
     let best = longest(base, others.clone());
     let is_covered = |it: &Holding| it.epochs.len() == base.epochs.len() || best.continues(it);
     others.all(is_covered).then_some(best.replica)

@@ -51,6 +51,9 @@ pub(super) struct Recovery {
     /// Y2: whoever has been in the ISR since that last had its minimum size.
     members: BTreeSet<BrokerId>,
     reports: BTreeMap<BrokerId, LogReport>,
+    /// Y6: since an unclean election, some replica has not been in sync. Its log may start past
+    /// records that were committed afterwards.
+    has_forked: bool,
 }
 
 impl LogReport {
@@ -146,7 +149,7 @@ impl Controller {
     /// Y5 to Y7: the best of the reported logs, and whether it has every committed record of
     /// theirs.
     fn best_log(&self) -> Option<(BrokerId, bool)> {
-        let Recovery { members, reports } = self.recovery.as_ref()?;
+        let Recovery { members, reports, has_forked } = self.recovery.as_ref()?;
         let logs = self.partition.replicas.iter().filter_map(|id| reports.get(id));
         let last_leader = self.partition.last_leader.and_then(|id| reports.get(&id));
         let (known, mut longer): (Vec<_>, Vec<_>) =
@@ -155,8 +158,8 @@ impl Controller {
             known.into_iter().filter(|it| last_leader.is_none_or(|last| it.continues(last)));
         let base = last_leader.into_iter().chain(known).min_by_key(|it| Reverse(it.leo));
         if let Some(base) = base {
-            let empties = |it: &LogReport| it.epochs.is_empty() && !base.epochs.is_empty();
-            longer.retain(|it| it.leo > base.leo && it.continues(base) && !empties(it));
+            let is_unknown = |it: &LogReport| *has_forked && it.epochs.is_empty();
+            longer.retain(|it| it.leo > base.leo && it.continues(base) && !is_unknown(it));
         }
         let best = longer.iter().copied().min_by_key(|it| Reverse(it.leo)).or(base)?;
         if longer.iter().all(|it| best.continues(it)) {
@@ -180,13 +183,16 @@ impl Controller {
         }
         recovery.members.extend(partition.isr.iter().chain(&partition.elr));
         recovery.members.retain(|id| partition.replicas.contains(id));
+        recovery.has_forked &= partition.isr.len() < partition.replicas.len();
         recovery.reports.retain(|id, _| partition.leader.is_none() && self.is_active(*id));
         self.recovery = Some(recovery);
     }
 
     /// Y2: the former members may diverge from a leader that was elected uncleanly.
     pub(super) fn forget_members(&mut self) {
-        self.recovery.iter_mut().for_each(|it| it.members.clear());
+        if let Some(it) = &mut self.recovery {
+            (it.members, it.has_forked) = (BTreeSet::new(), true);
+        }
     }
 
     /// `None` if it has a leader.

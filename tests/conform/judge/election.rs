@@ -15,6 +15,8 @@ use super::window::Window;
 pub struct Election {
     last_known_elr: BTreeSet<BrokerId>,
     reports: BTreeMap<BrokerId, LogReport>,
+    /// The model never has both unclean elections and those by logs, so Y6's exception is here.
+    has_forked: bool,
 }
 
 impl Election {
@@ -23,6 +25,8 @@ impl Election {
         let known = window.nodes(&self.last_known_elr);
         let known = recovery::last_known_elr(known, before, after).filter(|_| !is_unclean);
         self.last_known_elr = known.map(|node| window.broker(node)).collect();
+        self.has_forked =
+            (self.has_forked || is_unclean) && after.isr.len() < after.replica_count().into();
         self.reports.retain(|id, _| after.leader.is_none() && after.is_active(window.node(*id)));
     }
 
@@ -49,6 +53,10 @@ impl Election {
                 () => Standing::Outside,
             };
             match self.reports.get(id) {
+                Some(log)
+                    if self.has_forked
+                        && standing == Standing::Outside
+                        && log.epochs.is_empty() => {}
                 Some(log) => holdings.push(Holding::new(node, standing, self.epochs_of(log))),
                 None if recovery::awaits(standing) => return Ok(None),
                 None => {}

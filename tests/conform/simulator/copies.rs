@@ -96,6 +96,8 @@ struct Partition {
     ends: BTreeMap<Place, u64>,
     /// The leader epochs that the operator has forced.
     forced: BTreeSet<Epoch>,
+    /// The last epoch that began by reported logs, and whether no leader has taken office since.
+    recovered: (Epoch, bool),
     /// The brokers that take themselves for the leader, each in an epoch.
     leaders: BTreeMap<Place, Epoch>,
     /// What is committed and has survived, up to `end`.
@@ -104,9 +106,6 @@ struct Partition {
     /// The latest leader epoch in which anything was committed.
     committed_in: Epoch,
     start: u64,
-    /// Since a failure, only logs that have deleted everything reach `end`. Those with records
-    /// reach this far, and one of them may lead.
-    records_end: Option<u64>,
     /// The offsets that have been down to one copy.
     lone: BTreeSet<u64>,
 }
@@ -126,21 +125,34 @@ impl Copies {
             }
             Event::Line(Line::Deleted { .. }) => partition.replicas = (u64::MAX, Vec::new()),
             Event::Line(Line::Restored(_)) => drop(partition.leaders.remove(&broker)),
-            Event::Recovering(it) if it.took == RecoveryInput::ElectAnyway => {
-                partition.forced.insert(it.shows.image.partition.leader_epoch);
+            Event::Recovering(it) => {
+                let epoch = it.shows.image.partition.leader_epoch;
+                partition.forced.extend((it.took == RecoveryInput::ElectAnyway).then_some(epoch));
+                if !it.did.is_empty() && epoch > partition.recovered.0 {
+                    partition.recovered = (epoch, true);
+                }
             }
             Event::Line(Line::Step(step)) => {
-                if let Some(epoch) = partition.follow(broker, step)
+                let begun = partition.follow(broker, step);
+                if let Some(epoch) = begun
                     && let Err(text) =
                         partition.check_leader(broker, epoch, step.log.start.0..step.log.leo.0)
                 {
                     let (end, is_forced) =
                         (partition.common_end(broker), partition.forced.contains(&epoch));
-                    if is_forced || partition.records_end.is_some_and(|it| it <= end) {
+                    if is_forced {
                         lock(&self.losses)
                             .push(Loss { is_forced, ..partition.cut((now, of), end) });
                     } else {
                         self.given_up.get_or_insert((now, of, text));
+                    }
+                }
+                if begun.is_some_and(|it| partition.recovered.1 && it >= partition.recovered.0) {
+                    partition.recovered.1 = false;
+                    if step.log.start.0 < partition.start && !partition.topic.is_empty() {
+                        // The best log has missed a deletion. No record is excused.
+                        lock(&self.losses).push(partition.cut((now, of), partition.end));
+                        partition.start = step.log.start.0;
                     }
                 }
                 if let Some(&epoch) = partition.leaders.get(&broker) {
@@ -241,7 +253,6 @@ impl Partition {
 
     fn commit(&mut self, leader: Place, epoch: Epoch, high_watermark: u64) {
         if high_watermark > self.end {
-            self.records_end = None;
             let written = &self.written[&leader];
             let first = written.at(self.end).map(|it| (self.end, it));
             let later = written.0.range(self.end..high_watermark).map(|it| (*it.0, *it.1));
@@ -288,11 +299,6 @@ impl Partition {
         reaches.sort_unstable();
         let [best, second] = [(); 2].map(|()| reaches.pop().unwrap_or(0));
         self.lone.extend(second.max(taken.start).max(self.start)..best.min(taken.end));
-        if !taken.is_empty() && best.max(taken.end) == self.end {
-            let filled =
-                logs.iter().filter(|it| it.segments.iter().any(|it| !it.batches.is_empty()));
-            self.records_end = filled.map(|it| self.reach(it)).max().filter(|it| *it < best);
-        }
         // If no log had the end even before, a broker has dropped it, and nothing is excused.
         (best < taken.end && taken.end == self.end).then_some(best)
     }

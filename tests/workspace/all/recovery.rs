@@ -174,6 +174,24 @@ fn a_report_counts_only_in_its_epochs_and_while_its_session_lasts() {
     assert_eq!(controller.partition().leader, None);
 }
 
+#[test]
+fn a_log_that_was_emptied_before_a_forced_election_does_not_displace_later_records() {
+    let (mut controller, broker) = (waiting(2, 1), BrokerId(2));
+    let empty = report(&controller, 2, &[]);
+    assert!(
+        tell(&mut controller, empty)
+            && controller.recover(RecoveryInput::ElectAnyway, &mut Vec::new())
+    );
+    controller.step(ControllerInput::SessionExpired { broker }, &mut Vec::new());
+    controller.step(ControllerInput::Register { broker, clean_shutdown: None }, &mut Vec::new());
+    let epoch = controller.brokers()[&broker].epoch;
+    controller.step(ControllerInput::Unfence { broker, epoch }, &mut Vec::new());
+    for report in [report(&controller, 1, &[None, None]), report(&controller, 2, &[Some(3)])] {
+        assert!(tell(&mut controller, report));
+    }
+    assert_eq!(controller.partition().leader, Some(broker));
+}
+
 /// Larger bounds than a search exhausts. The replay checks every property in every step.
 #[test]
 #[ignore = "slow"]

@@ -57,14 +57,6 @@ fn records_with_one_copy_and_with_none_are_counted() {
 }
 
 #[test]
-fn a_shorter_log_may_lead_only_if_the_longer_ones_have_no_record() {
-    let floor = |logs| after("1133", logs).partitions[&OF].records_end;
-    assert_eq!(floor(["", "----", "113", ""]), Some(3));
-    assert_eq!(floor(["", "---3", "113", ""]), None);
-    assert_eq!(floor(["", "----", "", ""]), None);
-}
-
-#[test]
 fn a_leader_has_all_that_survived() {
     let mut partition = after("1133", ["", "113", "", ""]).partitions.remove(&OF).unwrap();
     let mut may_lead = |log: &str| {

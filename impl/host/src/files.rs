@@ -142,12 +142,33 @@ impl dyn Files + '_ {
 
     /// Like [`Files::create_directory`], but flushes the parent of each new directory. A power loss
     /// could otherwise remove it with all its flushed files.
+    ///
+    /// A process may have died between the two. Since directories are made one at a time, that can
+    /// only concern the innermost one that exists, so its parent is flushed too.
     pub fn create_directory_durably(&self, path: &Path) -> io::Result<()> {
-        let missing = path.ancestors().take_while(|it| !self.exists(it));
-        // The parent of a bare name is the empty path, which means the current directory.
-        let named = |it: &Path| if it.as_os_str().is_empty() { ".".into() } else { it.to_owned() };
-        let parents: Vec<PathBuf> = missing.filter_map(Path::parent).map(named).collect();
-        self.create_directory(path)?;
-        parents.iter().try_for_each(|parent| self.sync_directory(parent))
+        let mut named = path.ancestors().filter(|it| !it.as_os_str().is_empty());
+        let missing: Vec<&Path> = named.clone().take_while(|it| !self.exists(it)).collect();
+        match named.nth(missing.len()).map_or(Ok(()), |innermost| self.sync_parent(innermost)) {
+            Err(error) if !is_foreign(&error) => return Err(error),
+            _ if missing.is_empty() => return self.create_directory(path),
+            _ => {}
+        }
+        let create = |it: &&Path| self.create_directory(it).and_then(|()| self.sync_parent(it));
+        missing.iter().rev().try_for_each(create)
     }
+
+    fn sync_parent(&self, path: &Path) -> io::Result<()> {
+        match path.parent() {
+            // The parent of a bare name is the empty path, which means the current directory.
+            Some(parent) if parent.as_os_str().is_empty() => self.sync_directory(Path::new(".")),
+            Some(parent) => self.sync_directory(parent),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Whether a directory cannot be flushed because it is not ours to write, as above a mount point.
+fn is_foreign(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
+    matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | InvalidInput)
 }

@@ -63,6 +63,24 @@ fn a_crash_keeps_all_and_a_power_loss_only_what_was_flushed() {
 }
 
 #[test]
+fn a_directory_that_a_dead_process_did_not_flush_is_flushed_by_the_next() {
+    let survives = |seed, again: Option<&str>| {
+        let world = World::new(seed);
+        let process = world.boot(1);
+        process.files().create_directory(path("/data")).expect("it is made");
+        if let Some(name) = again {
+            process.files().create_directory_durably(path(name)).expect("it is made");
+        }
+        world.end(&process, Fate::PowerLoss);
+        world.boot(1).files().exists(path(again.unwrap_or("/data")))
+    };
+    assert!(!(0..50).all(|seed| survives(seed, None)));
+    for name in ["/data", "/data/logs/t-0"] {
+        assert!((0..50).all(|seed| survives(seed, Some(name))), "{name}");
+    }
+}
+
+#[test]
 fn a_power_loss_leaves_holes_if_it_is_asked_to() {
     let all = outcomes(&Fate::PowerLoss, |world, _, file| {
         world.disk(1).makes_holes = true;

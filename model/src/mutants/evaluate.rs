@@ -1,6 +1,7 @@
 //! Evaluates a mutant: runs the suite's scenarios, smallest first, until one kills it.
 
 use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use klog_trace::property::Witness;
@@ -151,9 +152,8 @@ fn outcome(mutant: &Mutant, scenarios: &[&'static str], limits: &Limits) -> Outc
             continue;
         }
         let scenario = by_name(name).expect("a scenario");
-        let probe = explore(&mutant.with(Mode::Probe), &scenario, Checks::Safety, limits);
-        match &probe.figures.panic {
-            Some(panic) => differs = differs.or(Some((*name, panic.path.len()))),
+        match first_difference(mutant, &scenario, limits) {
+            Some(steps) => differs = differs.or(Some((*name, steps))),
             // The mutant never differs from the rule in this scenario.
             None => continue,
         }
@@ -164,6 +164,14 @@ fn outcome(mutant: &Mutant, scenarios: &[&'static str], limits: &Limits) -> Outc
         }
     }
     differs.map_or(Outcome::NeverAsked, |differs| Outcome::Survives { differs, cut: bounded })
+}
+
+/// After how many steps the mutant first decides otherwise than its rule.
+fn first_difference(mutant: &Mutant, scenario: &Scenario, limits: &Limits) -> Option<usize> {
+    let probe = || explore(&mutant.with(Mode::Probe), scenario, Checks::Safety, limits);
+    // Building the system asks a rule too, before the search catches panics.
+    let probed = catch_unwind(AssertUnwindSafe(probe));
+    probed.map_or(Some(0), |found| found.figures.panic.map(|panic| panic.path.len()))
 }
 
 fn explore(rules: &Rules, scenario: &Scenario, checks: Checks, limits: &Limits) -> SearchResult {

@@ -71,6 +71,15 @@ fn with_old_controllers() -> Vec<Bounds> {
     all_bounds().into_iter().map(with).collect()
 }
 
+/// Steps that the other bounds lack.
+fn with_retries_or_reassignments() -> Vec<Bounds> {
+    let usual = || Bounds { deletions: 0, ..bounds(3, 2, Interleaving::Merged) };
+    vec![
+        Bounds { sends: 30, acks: vec![Acks::All], ..usual() },
+        Bounds { reassignments: 4, ..usual() },
+    ]
+}
+
 /// A walk that both protocols can take: up to the first step in which they can be told apart, or
 /// for one protocol to the end.
 fn walk(system: &System, stream: &mut XorShift) -> Vec<Action> {
@@ -184,7 +193,7 @@ fn the_code_diverges_from_every_fault_exactly_as_predicted() {
         let shows = |all| replayed(&protocol, all, 25, StaleCheck::Once).1 > 0;
         // Deletions make what some faults need rarer.
         let undeleted = all_bounds().into_iter().map(|bounds| Bounds { deletions: 0, ..bounds });
-        shows(all_bounds()) || shows(undeleted.collect())
+        shows(all_bounds()) || shows(with_retries_or_reassignments()) || shows(undeleted.collect())
     };
     // No other test takes as long, so it has a thread for each core.
     let cores = available_parallelism().map_or(1, NonZero::get);

@@ -142,7 +142,7 @@ enum Operand {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Operator {
+pub enum Operator {
     Eq,
     Ne,
     Lt,

@@ -23,16 +23,35 @@ pub struct Scope<'a> {
 pub struct Formula(Term);
 
 #[derive(Clone, Debug)]
-enum Term {
+pub enum Term {
     Value(Value),
     /// By its position in [`Scope::facts`].
     Fact(usize),
     /// Also `and`, `or` and `not`.
     If(Box<[Term; 3]>),
     Compare(Operator, Box<[Term; 2]>),
-    Compute(fn(i64, i64) -> i64, Box<[Term; 2]>),
+    Compute(Arithmetic, Box<[Term; 2]>),
     Pair(Box<[Term; 2]>),
     Set(Vec<Term>),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Arithmetic {
+    Add,
+    Subtract,
+    Min,
+    Max,
+}
+
+impl Arithmetic {
+    fn of(self, left: i64, right: i64) -> i64 {
+        match self {
+            Self::Add => left.saturating_add(right),
+            Self::Subtract => left.saturating_sub(right),
+            Self::Min => left.min(right),
+            Self::Max => left.max(right),
+        }
+    }
 }
 
 const TRUE: Term = Term::Value(Value::Bool(true));
@@ -46,6 +65,10 @@ impl Formula {
         let whole = reader.or()?;
         reader.tokens.end("expected an operator or the end")?;
         reader.of_type(whole, &scope.result).map(Self)
+    }
+
+    pub fn term(&self) -> &Term {
+        &self.0
     }
 
     /// `fact` gives the value of a fact, by its position in [`Scope::facts`].
@@ -67,7 +90,9 @@ impl Term {
                 Value::Bool(operator.holds(&terms[0].value(fact), &terms[1].value(fact)))
             }
             Self::Compute(function, terms) => match (terms[0].value(fact), terms[1].value(fact)) {
-                (Value::Number(left), Value::Number(right)) => Value::Number(function(left, right)),
+                (Value::Number(left), Value::Number(right)) => {
+                    Value::Number(function.of(left, right))
+                }
                 _ => Value::None,
             },
             Self::Pair(terms) => Value::List(vec![terms[0].value(fact), terms[1].value(fact)]),
@@ -186,14 +211,14 @@ impl Reader<'_> {
         let mut left = self.atom()?;
         while let token @ Token::Symbol(sign @ ("+" | "-")) = self.tokens.peek().1 {
             self.tokens.take(token);
-            let function = if sign == "+" { i64::saturating_add } else { i64::saturating_sub };
+            let function = if sign == "+" { Arithmetic::Add } else { Arithmetic::Subtract };
             let right = self.atom()?;
             left = self.compute(function, left, right)?;
         }
         Ok(left)
     }
 
-    fn compute(&self, function: fn(i64, i64) -> i64, left: Typed, right: Typed) -> Parsed {
+    fn compute(&self, function: Arithmetic, left: Typed, right: Typed) -> Parsed {
         let at = left.at;
         let term = Term::Compute(function, self.both(left, right, &Type::Number)?.into());
         Ok(Typed { at, term, ty: Type::Number })
@@ -212,8 +237,8 @@ impl Reader<'_> {
             Token::Symbol("(") => self.parenthesis()?,
             Token::Symbol("{") => self.set()?,
             Token::Word("if") => self.conditional()?,
-            Token::Word("min") => (self.call(i64::min)?, Type::Number),
-            Token::Word("max") => (self.call(i64::max)?, Type::Number),
+            Token::Word("min") => (self.call(Arithmetic::Min)?, Type::Number),
+            Token::Word("max") => (self.call(Arithmetic::Max)?, Type::Number),
             Token::Word(word) => self.scope.resolve(word).ok_or_else(|| self.unknown(at, word))?,
             _ => return Err(self.tokens.error(at, "expected a fact or a value")),
         };
@@ -265,7 +290,7 @@ impl Reader<'_> {
         Ok((Term::If([condition, yes, no].into()), ty))
     }
 
-    fn call(&mut self, function: fn(i64, i64) -> i64) -> Result<Term, ParseError> {
+    fn call(&mut self, function: Arithmetic) -> Result<Term, ParseError> {
         self.tokens.expect(Token::Symbol("("), "expected `(`")?;
         let mut left = self.or()?;
         while self.tokens.take(Token::Symbol(",")) {

@@ -55,7 +55,7 @@ fn kafka_is_held_to_the_claim_only_on_request() {
 fn traces_of_the_former_rules_replay_and_are_explained() {
     let names: Vec<_> =
         files(".jsonl").into_iter().filter(|it| it.contains("former-traces")).collect();
-    assert_eq!(names.len(), 4);
+    assert_eq!(names.len(), 5);
     for name in &names {
         assert!(trace(name).has_former_rules(), "{name}");
         for (program, command) in [("conform", "replay"), ("check", "explain")] {

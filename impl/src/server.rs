@@ -29,6 +29,7 @@
 //! | `groups.rs` | requests about groups |
 //! | `requester.rs` | their sender |
 //! | `worker.rs` | a shard's task: its mail, flushes, logs, cleaner and checkpoints |
+//! | `peers.rs` | questions to other brokers about their replicas |
 //! | `link.rs` | a shard's connection to a leader |
 //! | `journal.rs` | what the operator reads |
 //! | `shared.rs` | what all tasks share |
@@ -54,6 +55,7 @@ mod link;
 mod login;
 pub mod metadata;
 mod metrics;
+mod peers;
 mod ports;
 mod process;
 mod recovery;

@@ -7,7 +7,6 @@
 mod chores;
 mod damage;
 mod offline;
-mod peers;
 mod replicas;
 mod strays;
 mod tombstones;

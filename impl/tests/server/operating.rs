@@ -105,6 +105,23 @@ fn describe_may_stop_and_the_metrics_follow_a_broker_that_lags_dies_and_returns(
 }
 
 #[test]
+fn no_replica_is_removed_in_favour_of_one_that_is_silent() {
+    let dir = tempdir().unwrap();
+    let (cluster, brokers) = start(dir.path(), &["broker.session.timeout.ms=600000"]);
+    produce(&brokers, "precious");
+    until(&brokers[0], &json!({"isr": [1, 2, 3], "log_ends": [1, 1, 1]}));
+    let reassign =
+        || run(&brokers[0], &format!("topic reassign {TOPIC} --partition 0 --replicas 3"));
+    stop(brokers[2].1);
+    eventually("it is refused", || reassign().1.contains("broker 3, which keeps").then_some(()));
+    assert!(dir.path().join("klog-data/broker-1/orders-0").exists());
+    signal(brokers[2].1, Signal::CONT);
+    eventually("it is done", || (reassign().0 == 0).then_some(()));
+    until(&brokers[0], &json!({"leader": 3, "replicas": [3]}));
+    cluster.interrupt();
+}
+
+#[test]
 fn a_partition_moves_with_its_records_and_a_move_can_be_cancelled() {
     let dir = tempdir().unwrap();
     let settings = ["default.replication.factor=1", "min.insync.replicas=1"];

@@ -1,13 +1,15 @@
 //! Requests that move leaders and replicas.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::{Changes, Outcome, broker_ids, named, status};
 use crate::controller::{MoveOutcome, Reassignment, RecoveryInput};
 use crate::server::metadata::{Command, CommandV2, Metadata, Reply, refuse};
+use crate::server::peers::serves;
 use crate::server::requester::Requester;
 use crate::server::shared::Shared;
-use crate::types::ErrorCode;
+use crate::types::{BrokerId, ErrorCode};
 use crate::wire;
 use crate::witness::PartitionId;
 
@@ -136,7 +138,29 @@ async fn reassign(
             "name as many brokers as it has replicas",
         );
     }
-    changes.make(Command::Reassign { partition: (topic.id, asked.partition), target }).await
+    let partition = (topic.id, asked.partition);
+    let command = Command::Reassign { partition, target };
+    for broker in relied_on(changes.draft()?, partition, &command).unwrap_or_default() {
+        if !serves(changes.shared, broker, partition, Duration::from_secs(2)).await {
+            let message = format!(
+                "not done, since it would delete a replica while broker {broker}, which keeps \
+                 one, does not respond; try again"
+            );
+            return refuse(ErrorCode::RequestTimedOut, message);
+        }
+    }
+    changes.make(command).await
+}
+
+/// The ISR after a reassignment that removes a replica at once. A member may be dead and have lost
+/// its disk for as long as a session lasts, and the removed replica would then be the last copy.
+fn relied_on(metadata: &Metadata, id: PartitionId, command: &Command) -> Option<Vec<BrokerId>> {
+    let mut after = metadata.clone();
+    after.apply(metadata.index + 1, command.clone(), None).ok()?;
+    let [old, new] = [metadata, &after].map(|it| it.topic(id.0)?.partition(id.1));
+    let (old, new) = (old?.partition(), new?.partition());
+    let removes = old.replicas.iter().any(|it| !new.replicas.contains(it));
+    removes.then(|| new.isr.iter().copied().collect())
 }
 
 pub fn list_reassignments(

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Worker;
-use super::peers::list_offsets;
 use crate::controller::Controller;
 use crate::replica::io::{Input, PartitionImage};
 use crate::server::error::ServerError;
 use crate::server::link;
+use crate::server::peers::list_offsets;
 use crate::server::shared::Mail;
 use crate::server::steps::parts::Round;
 use crate::types::{BrokerId, Epoch};

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Worker;
-use super::peers::list_offsets;
 use crate::replica::io::PartitionImage;
 use crate::server::error::ServerError;
 use crate::server::link;
 use crate::server::metadata::Metadata;
+use crate::server::peers::list_offsets;
 use crate::server::shared::{Mail, Shared};
 use crate::server::steps::requests::COMPACTED_TIMESTAMP;
 use crate::types::{BrokerId, Epoch, Offset};

@@ -2,17 +2,52 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::time::Duration;
 
 use crate::replica::io::PartitionImage;
 use crate::server::frames::{Reader, invalid};
+use crate::server::link;
 use crate::server::metadata::Metadata;
 use crate::server::shared::Shared;
-use crate::types::{Epoch, Offset};
+use crate::types::{BrokerId, Epoch, Offset};
 use crate::wire::{self, Api, CorrelationId, MAX_FRAME_BYTES};
 use crate::witness::PartitionId;
 
 /// `question` gives the epoch and the timestamp to ask with. Partitions with an error are left out.
 pub async fn list_offsets(
+    shared: &Shared,
+    metadata: &Metadata,
+    reader: &mut Reader,
+    ids: &[PartitionId],
+    question: fn(&PartitionImage) -> (Epoch, i64),
+) -> io::Result<BTreeMap<PartitionId, Offset>> {
+    ask_as(shared.settings.node_id, shared, metadata, reader, ids, question).await
+}
+
+/// Whether this broker shows within that time that it has the partition's log open.
+pub async fn serves(shared: &Shared, broker: BrokerId, id: PartitionId, time: Duration) -> bool {
+    let Some(Ok(mut reader)) = shared.host.within(time, link::connect(shared, broker)).await else {
+        return false;
+    };
+    let (metadata, ids) = (shared.metadata(), [id]);
+    let end = |it: &PartitionImage| (it.leader_epoch, wire::LATEST_TIMESTAMP);
+    let asked = async {
+        // It may be about to open the log of a new topic.
+        while ask_as(BrokerId::DEBUGGER, shared, &metadata, &mut reader, &ids, end)
+            .await?
+            .is_empty()
+        {
+            shared.host.sleep(time / 20).await;
+        }
+        io::Result::Ok(())
+    };
+    let told = shared.host.within(time, asked).await;
+    reader.socket.close();
+    matches!(told, Some(Ok(())))
+}
+
+async fn ask_as(
+    sender: BrokerId,
     shared: &Shared,
     metadata: &Metadata,
     reader: &mut Reader,
@@ -29,7 +64,7 @@ pub async fn list_offsets(
         Some(wire::ListTopic { name: &topic.name, partitions })
     });
     let request = wire::ListOffsetsRequest {
-        replica_id: Some(shared.settings.node_id),
+        replica_id: Some(sender),
         isolation_level: wire::IsolationLevel::ReadUncommitted,
         topics: topics.collect(),
     };

@@ -1,0 +1,357 @@
+# The steps of brokers and of the network. Clocks, lag and what a leader believes of sessions are
+# free choices, so the theorems hold whatever these are.
+
+action set_log(n, x, e)
+  set log(n) := x
+  set held(n, each d, each y) := if d >= e then prefix(y, x) else held(n, d, y)
+
+# `kept` is the log of n, truncated at an offset.
+action cut(n, offset)
+  choose kept: Log
+  require truncated: has(n, kept) and length(kept) = max(0, min(offset, leo(n)))
+  set hw(n) := min(hw(n), length(kept))
+
+# What the epoch cache of n has for an epoch. `upto` is its log without the records of newer ones.
+action look_up(n, asked)
+  choose upto: Log
+  require looked-up: has(n, upto) and (upto = empty or last(upto) <= asked)
+    and all x: has(n, x) and last(x) <= asked => prefix(x, upto)
+  let floor = if latest(n) <= asked then latest(n) else last(upto)
+
+action close_proposal(m)
+  set pending(m) := false
+  set proposed(m, each n) := false
+
+action forget_leadership(m)
+  do close_proposal(m)
+  set leads(m) := false
+  set epoch_start(m) := 0
+  set own_isr(m, each n) := false
+  set heard(m, each n) := false
+  set ack(m, each n) := 0
+  set ack_life(m, each n) := 0
+  set known_life(m, each n) := 0
+
+# Metadata
+
+action read_record(n)
+  choose v
+  let e = epoch_of(v)
+  let is_new_epoch = e > epoch(n) or not leads(n) and not follows(n)
+  require running: up(n)
+  assume one-metadata-log: version(n) <= v and v <= newest
+  set version(n) := v
+  set epoch(n) := e
+
+action fail_delayed(m, condition)
+  set delayed(m, each d, each x) := delayed(m, d, x)
+    and not (condition and rule ends_with_reign(offset: length(x) - 1, record_epoch: d))
+
+action resign(n)
+  do forget_leadership(n)
+  do fail_delayed(n, true)
+  set follows(n) := true
+
+step become_leader "A broker learns that it leads in a new epoch."
+  choose m
+  do read_record(m)
+  require elected: is_new_epoch and elected(e, m)
+  let keeps(n) = leads(m) and heard(m, n)
+    and rule progress_at_start(before: ack(m, n), in_isr: isr(v, n))
+  do close_proposal(m)
+  do fail_delayed(m, leads(m) => rule resets_on_re_election())
+  set leads(m) := true
+  set follows(m) := false
+  set latest(m) := e
+  set epoch_start(m) := leo(m)
+  set hw(m) := rule hw_at_start(hw: hw(m), leo: leo(m))
+  set own_isr(m, each n) := isr(v, n)
+  set heard(m, each n) := keeps(n)
+  set ack(m, each n) := if keeps(n) then ack(m, n) else 0
+  set ack_life(m, each n) := if keeps(n) then ack_life(m, n) else 0
+  set known_life(m, each n) := 0
+  set begun(e) := true
+  set led(e, each x) := has(m, x)
+
+step become_follower "A broker learns of a new epoch in which it does not lead."
+  choose n, has_leader: Bool
+  do read_record(n)
+  require not-elected: is_new_epoch and not elected(e, n)
+  do resign(n)
+  do cut(n, if has_leader then rule cut_on_following(leo: leo(n), hw: hw(n)) else leo(n))
+  do set_log(n, kept, e)
+  set latest(n) := if kept = log(n) then latest(n) else last(kept)
+
+step keep_following "A follower applies metadata of its leader epoch."
+  choose n, v
+  require same-epoch: follows(n) and epoch_of(v) = epoch(n)
+  assume one-metadata-log: version(n) <= v and v <= newest
+  set version(n) := v
+
+step delete_replica "A broker learns that it is no replica, and deletes its log."
+  choose n
+  do read_record(n)
+  require removed: not replica(v, n)
+  do resign(n)
+  do set_log(n, empty, e)
+  set latest(n) := no_epoch
+  set hw(n) := 0
+
+action as_leader
+  choose m
+  require leads: leads(m)
+
+step settle "A leader applies metadata of its leader epoch, which may be older than its ISR."
+  do as_leader
+  choose v, is_changed: Bool
+  require same-epoch: v <= newest and epoch_of(v) = epoch(m) and (v > version(m) => is_changed)
+  let settles = rule settles(image: v, mine: version(m))
+    and (is_changed or rule reads_whole_image())
+  set own_isr(m, each n) := if settles then isr(v, n) else own_isr(m, n)
+  set pending(m) := pending(m) and not settles
+  set proposed(m, each n) := proposed(m, n) and not settles
+  set version(m) := if v > version(m) then v else version(m)
+
+step learn_lives "A leader learns of newer broker epochs."
+  do as_leader
+  choose lives(Node): Int
+  assume one-metadata-log: all n: lives(n) >= known_life(m, n)
+  set known_life(m, each n) := lives(n)
+
+# Producers
+
+action acknowledge_or_delay(x, is_all, waits)
+  set delayed(m, epoch(m), x) := delayed(m, epoch(m), x) or is_all and waits
+  set acknowledged(x) := acknowledged(x) or is_all and not waits
+
+step append "A leader appends a record."
+  do as_leader
+  choose x, acks_all: Bool
+  let admission = rule admits(isr: size(version(m)), min_isr: min_isr(version(m)))
+  require admitted: acks_all => admission != 'refuse'
+  require one-more: prefix(log(m), x) and length(x) = leo(m) + 1 and last(x) = epoch(m)
+  do set_log(m, x, epoch(m))
+  set led(epoch(m), x) := true
+  do acknowledge_or_delay(x, acks_all and admission = 'append', rule waits(acks: 0 - 1))
+
+step retry "A producer sends a record again that the leader has."
+  do as_leader
+  choose x
+  require in-log: has(m, x)
+  do acknowledge_or_delay(x, true, rule retry_waits())
+
+step complete_produce "A delayed produce succeeds, fails or times out."
+  choose m, e, x, succeeds: Bool, maximal: Int, minimum: Int
+  require delayed: delayed(m, e, x)
+  require ready: succeeds => (leads(m) => rule verdict(maximal: maximal, min_isr: minimum) = 0)
+    and rule decides(
+      offset: length(x) - 1, record_epoch: e, leads: epoch(m) when leads(m), hw: hw(m))
+  set delayed(m, e, x) := false
+  set acknowledged(x) := acknowledged(x) or succeeds
+
+# Fetches
+
+step send_fetch "A follower sends a fetch."
+  choose f, after: Int, was_fenced: Bool
+  let n = f_from(f)
+  let last_epoch = rule last_epoch(latest: latest(n) when latest(n) != no_epoch, after: after)
+  require fetching: follows(n) and replica(version(n), n)
+    and (was_fenced => rule fetches_when_fenced())
+  require own-state: f_epoch(f) = epoch(n) and f_log(f) = log(n) and f_life(f) = life(n)
+    and number(f_last(f)) = if given(last_epoch) then last_epoch else 0 - 1
+  set fetch(f) := true
+  set took_part(epoch(n), n) := true
+
+action check_fetch
+  do as_leader
+  choose f, state: Int, is_unknown: Bool
+  require in-flight: fetch(f)
+  let n = f_from(f)
+  let offset = length(f_log(f))
+  do look_up(m, f_last(f))
+  let end = rule epoch_end(
+    asked: f_last(f), leo: leo(m), latest: latest(m), floor: floor when floor != no_epoch,
+    next_start: length(upto) when latest(m) > f_last(f))
+  let diverges = f_last(f) != no_epoch and rule diverging(
+    offset: offset, last_epoch: f_last(f), end_epoch: first(end), end_offset: second(end),
+    leader_leo: leo(m))
+  let is_stale = rule from_older_life(broker_epoch: f_life(f), registered: known_life(m, n))
+    and rule checks_broker_epoch(state: state)
+  let checked =
+    if is_unknown or rule fence(asked: f_epoch(f), epoch: epoch(m)) != 0 then 'refused'
+    else if diverges and given(end) then 'diverging'
+    else if diverges or offset > leo(m) then 'out-of-range'
+    else if is_stale then 'refused'
+    else 'good'
+
+step count_fetch "A leader takes a fetch offset for its follower's log end."
+  do check_fetch
+  require counts: rule counts_as_progress(checked: checked)
+  set heard(m, n) := true
+  set ack(m, n) := offset
+  set ack_life(m, n) := f_life(f)
+
+step fail_fetch "A fetch fails at a leader."
+  do as_leader
+  choose n
+  let left = rule after_failed_fetch(before: ack(m, n) when heard(m, n))
+  set heard(m, n) := given(left)
+  set ack(m, n) := if given(left) then left else 0
+
+step respond_to_fetch "A leader responds with its records, or with a diverging epoch."
+  do check_fetch
+  choose r
+  assume own-connection: f_epoch(f) = epoch(n) => follows(n) and f_log(f) = log(n)
+  require addressed: r_to(r) = n and r_epoch(r) = f_epoch(f) and r_offset(r) = offset
+  require content:
+    if r_diverges(r)
+    then checked = 'diverging' and r_end_epoch(r) = first(end) and r_end(r) = second(end)
+    else checked = 'good' and r_log(r) = log(m) and 0 <= r_hw(r) and r_hw(r) <= hw(m)
+      and (rule responds_with_new_hw() => r_hw(r) = hw(m))
+  set response(r) := true
+
+action take_response
+  choose r
+  let n = r_to(r)
+  require in-flight: response(r) and follows(n)
+  set response(each r_other) :=
+    response(r_other) and (r_to(r_other) != n or r_epoch(r_other) != r_epoch(r))
+
+# Records that do not continue the follower's log may make any longer log of it.
+step replicate "A follower appends some of the records of a response."
+  do take_response
+  choose x
+  require current: not r_diverges(r) and rule answer_is_mine(
+    asked: r_epoch(r), offset: r_offset(r), epoch: epoch(n), leo: leo(n))
+  require appends: prefix(log(n), x)
+    and (prefix(log(n), r_log(r)) and r_offset(r) = leo(n) => prefix(x, r_log(r)))
+    and (x != log(n) => rule takes(record_epoch: last(x), epoch: epoch(n)))
+  do set_log(n, x, epoch(n))
+  set latest(n) := if x = log(n) then latest(n) else last(x)
+  set hw(n) := rule follower_hw(hw: hw(n), answered: r_hw(r), leo: length(x))
+
+step truncate "A follower truncates what a response shows to diverge."
+  do take_response
+  require current: r_diverges(r) and rule diverging_is_mine(
+    asked: r_epoch(r), offset: r_offset(r), epoch: epoch(n), leo: leo(n))
+  let asked = r_end_epoch(r)
+  do look_up(n, asked)
+  let is_cached = asked <= latest(n) and latest(n) != no_epoch
+  do cut(n, rule cut_on_diverging(
+    leo: leo(n), end_epoch: asked, end_offset: r_end(r),
+    own_epoch: (if floor = no_epoch then asked else number(floor)) when is_cached,
+    own_end: (if asked < latest(n) then length(upto) else leo(n)) when is_cached))
+  do set_log(n, kept, epoch(n))
+  set latest(n) := last(kept)
+
+# The ISR and the high watermark
+
+action judge_followers
+  do as_leader
+  choose states(Node): Int, recent(Node): Bool, set_back: Bool
+  let eligible(n) = states(n) = 'active' and heard(m, n) and ack_life(m, n) = known_life(m, n)
+  let caught_up(n, end) = rule caught_up(leo: end, leader_leo: leo(m),
+    recent: if set_back then rule recent_after_setback(recent: recent(n)) else recent(n))
+
+step propose "A leader proposes an ISR. Any members may leave, and any number may join."
+  do judge_followers
+  choose p, is_under_way: Bool, before: Int, is_same_life: Bool
+  let end(n) = rule joins_at(
+    before: before when before >= 0, offset: ack(m, n), is_same_life: is_same_life)
+  require allowed: rule may_propose(is_open: pending(m), is_under_way: is_under_way)
+  require own-epochs: p_epoch(p) = epoch(m) and p_version(p) = version(m)
+  require joins: all n: p_member(p, n) and not own_isr(m, n) =>
+    heard(m, n) and p_life(p, n) = ack_life(m, n) and rule joins(
+      leo: end(n), hw: hw(m), epoch_start: epoch_start(m), caught_up: caught_up(n, end(n)),
+      eligible: eligible(n), state: states(n), broker_epoch: ack_life(m, n),
+      registered: known_life(m, n))
+  set proposal(p) := true
+  set pending(m) := true
+  set proposed(m, each n) := p_member(p, n)
+
+define is_own_response(m, w) = pending(m)
+  and rule reply_is_mine(asked: epoch_of(w), made: w, epoch: epoch(m), mine: version(m))
+
+step confirm "A leader learns from a response that a proposal was accepted."
+  do as_leader
+  choose v, w
+  require accepted: number(v) = number(w) + 1 and v <= newest and epoch_of(v) = epoch_of(w)
+  require own: is_own_response(m, w)
+  do close_proposal(m)
+  set own_isr(m, each n) := isr(v, n)
+  set version(m) := v
+
+step revert "A leader gives up a proposal that it takes for rejected."
+  do as_leader
+  choose w
+  require void: refused(w) and is_own_response(m, w) or rule answer_lost() = 'void'
+  do close_proposal(m)
+
+step advance_hw "A leader commits up to an offset that all who count have reached."
+  do judge_followers
+  choose to: Int, cause: Int, shrinks: Bool, maximal: Int, minimum: Int
+  let end(n) = ack(m, n) when heard(m, n)
+  let in_maximal(n) = (own_isr(m, n) or proposed(m, n)) and rule maximal_isr(
+    in_isr: own_isr(m, n), proposed: proposed(m, n), is_open: pending(m),
+    shrinks: pending(m) and shrinks)
+  let counts(n) = n != m and replica(version(m), n) and rule counts_for_hw(
+    in_maximal: in_maximal(n), caught_up: caught_up(n, end(n)), eligible: eligible(n),
+    state: states(n), leo: end(n))
+  require tries: (cause = 'accepted' => rule tries_hw_after_accept())
+    and (cause = 'refused' => rule tries_hw_after_refusal())
+    and (cause = 'brokers' => rule tries_hw_on_brokers())
+    and (cause = 'tick' => rule tries_hw_on_tick())
+  require known-minimum: (rule heeds_higher_min_isr() => minimum >= min_isr(version(m)))
+    and (rule heeds_lower_min_isr() => minimum <= min_isr(version(m)))
+  require may-move: rule hw_may_move(isr: size(version(m)), maximal: maximal, min_isr: minimum)
+  require reached: 0 <= to and to <= leo(m) and all n: counts(n) => heard(m, n) and to <= ack(m, n)
+  set hw(m) := rule raised(hw: hw(m), candidate: to)
+  set committed(epoch(m), each x) := committed(epoch(m), x) or has(m, x) and length(x) <= to
+
+# Failures
+
+step save_hw "A broker writes its high watermark checkpoint."
+  choose n, x
+  require below-hw: up(n) and has(n, x) and length(x) = max(0, min(hw(n), leo(n)))
+  set checkpoint(n) := hw(n)
+  set saved(n) := x
+
+step crash "A broker stops, crashes or loses power. It can also lose power while it is down."
+  choose n, kept: Log, loses_power: Bool
+  assume honest-disks: has(n, kept) and (kept = log(n) or loses_power)
+  do forget_leadership(n)
+  set up(n) := false
+  set follows(n) := false
+  set lossy(n) := lossy(n) or loses_power
+  set log(n) := kept
+  set latest(n) := last(kept)
+  set hw(n) := 0
+  set delayed(n, each e, each x) := false
+  set response(each r) := response(r) and r_to(r) != n
+
+# If the registration changes the ELR, a step of the controller comes first.
+step restart "A broker starts again, and registers."
+  choose n, next_life: Int, is_intact: Bool, was_in_isr: Bool, was_in_elr: Bool
+  choose count: Int, minimum: Int
+  let is_clean = rule is_clean(marker: life(n) when is_intact, registered: life(n))
+  require may-register: not up(n) and next_life > life(n) and rule may_register(state: session(n))
+  assume honest-disks: is_intact => not lossy(n)
+  assume elr-is-on: session(n) = 'fenced' and lossy(n) => not isr(newest, n)
+  require still-eligible: session(n) = 'fenced' and elr(newest, n) => rule eligible_after(
+    in_isr: was_in_isr, in_elr: was_in_elr, in_target: false, unclean: not is_clean,
+    target: count, min_isr: minimum)
+  set up(n) := true
+  set life(n) := next_life
+  set lossy(n) := false
+  set version(n) := newest
+  set epoch(n) := now
+  set hw(n) := rule hw_at_restart(checkpoint: checkpoint(n), leo: leo(n))
+  set held(n, each d, each y) := if d >= now then has(n, y) else held(n, d, y)
+  set since(now, n) := if lossy(n) then next_life else since(now, n)
+
+# Until it is lost, a request may arrive at any time, in any order, and more than once.
+step lose_messages "The network loses any of its messages."
+  choose fetches(Fetch): Bool, responses(Response): Bool, proposals(Proposal): Bool
+  set fetch(each f) := fetch(f) and fetches(f)
+  set response(each r) := response(r) and responses(r)
+  set proposal(each p) := proposal(p) and proposals(p)

@@ -1,0 +1,178 @@
+# The controller's steps. Where the controller has a policy that safety does not depend on, such as
+# whom it fences or which replicas it assigns, a step allows every choice.
+
+# The next metadata record, in leader epoch e.
+action publish
+  choose v, known(Node): Bool
+  let stays(n) = next_isr(n) or next_elr(n) or known(n)
+  require next-version: number(v) = number(newest) + 1
+  require only-replicas: all n: stays(n) => assigned(n)
+  require last-known-elr: all n: known(n) => remembered(newest, n) and next_size < minimum
+  set newest := v
+  set epoch_of(v) := e
+  set replica(v, each n) := assigned(n)
+  set isr(v, each n) := next_isr(n)
+  set elr(v, each n) := next_elr(n)
+  set last_known_elr(v, each n) := known(n)
+  set size(v) := next_size
+  set min_isr(v) := minimum
+  set candidate(e, each n) := next_isr(n) or next_elr(n)
+  set witness(e, each n) := stays(n)
+  set took_part(e, each n) := took_part(e, n) or stays(n)
+
+# The ISR becomes `target`, of `count` members. A leader from outside it is the only member instead.
+action change
+  choose m, has_leader: Bool, count: Int, minimum: Int, assigned(Node): Bool
+  choose states(Node): Int, eligible(Node): Bool, unclean(Node): Bool
+  require elr: all n: eligible(n) => listed(newest, n) and rule eligible_after(
+    in_isr: isr(newest, n), in_elr: elr(newest, n), in_target: target(n), unclean: unclean(n),
+    target: count, min_isr: minimum)
+  let is_active = states(m) = 'active'
+  let operator_may_move = is_active and target(m)
+  require leader: has_leader => operator_may_move or rule may_lead(
+    in_isr: target(m), in_elr: eligible(m), isr_is_empty: count = 0, is_active: is_active)
+  let alone = has_leader and not target(m)
+  let next_isr(n) = if alone then n = m else target(n)
+  let next_elr(n) = eligible(n) and (alone => eligible(m) and n != m and minimum > 1)
+  let next_size = if alone then 1 else count
+  set session(each n) := states(n)
+  do publish
+
+action change_within_epoch
+  let e = now
+  do change
+  require same-leader: all n: elected(now, n) = (has_leader and n = m)
+  require none-removed: rule removal_bumps_epoch() => all n: replica(newest, n) => assigned(n)
+
+action begin_epoch
+  choose e, old_id: Int, last_id: Int, new_id: Int
+  require next-epoch: number(e) = number(now) + 1
+  check new-leader-new-epoch "Every change of the leader begins a leader epoch."
+    old_id != new_id and (old_id > 0 or new_id > 0) => rule begins_epoch(
+      was: old_id when old_id > 0, last: last_id when last_id > 0, now: new_id when new_id > 0)
+
+action change_with_epoch
+  do begin_epoch
+  do change
+  set elected(e, each n) := has_leader and n = m
+
+action target_within_isr
+  choose target(Node): Bool
+  require no-new-member: all n: target(n) => isr(newest, n)
+
+step shrink "The controller fences a broker, registers one or reassigns, and the leader stays."
+  do target_within_isr
+  do change_within_epoch
+
+step elect "The controller begins a leader epoch, with a leader or without one."
+  do target_within_isr
+  do change_with_epoch
+
+step change_session "A session begins or ends, and the partition stays as it is."
+  choose n, state: Int
+  require leader-stays-active: elected(now, n) => state = 'active'
+  set session(n) := state
+
+action publish_same_isr
+  let e = now
+  let assigned(n) = replica(newest, n)
+  let next_isr(n) = isr(newest, n)
+  let next_size = size(newest)
+  do publish
+
+step change_min_isr "An operator changes the min ISR."
+  choose minimum: Int, clears: Bool
+  check min-isr-is-versioned "A change of the min ISR bumps the partition epoch."
+    rule min_isr_is_versioned() or clears and rule clears_last_leader()
+  let next_elr(n) = elr(newest, n) and rule elr_after_min_isr()
+  do publish_same_isr
+
+# The error for a proposal at a controller whose newest record is w, or 0.
+action validate
+  choose p, sender_lives: Bool, sender_leads: Bool, sender_is_member: Bool
+  choose all_active: Bool, all_live: Bool
+  require in-flight: proposal(p)
+  let error = rule refuse_proposal(
+    sender_lives: sender_lives, sender_leads: sender_leads, sender_is_member: sender_is_member,
+    epochs_are_known: p_epoch(p) <= epoch_of(w) and p_version(p) <= w,
+    epoch_is_current: p_epoch(p) >= epoch_of(w),
+    version_is_current: rule version_is_current(made: p_version(p), mine: w),
+    members_are_active: all_active, members_live: all_live)
+  let is_versioned = rule refusal_is_versioned(error: error)
+
+# A proposal that completes a reassignment loses the members that are removed.
+action approve
+  let w = newest
+  do validate
+  choose target(Node): Bool
+  require valid: error = 0
+  require members: all n: target(n) => p_member(p, n)
+  require active: all n: all_active and p_member(p, n) => rule member_is_active(state: session(n))
+  require live: all n: all_live and p_member(p, n) => rule member_lives(
+    broker_epoch: p_life(p, n) when p_life(p, n) >= 0, registered: life(n))
+
+action respond_with(code)
+  set refused(p_version(p)) := refused(p_version(p)) or rule refused(error: code) = 'void'
+
+step accept "The controller accepts a proposal."
+  do approve
+  do change_within_epoch
+
+step complete_reassignment "The controller accepts a proposal, and that ends the leader epoch."
+  do approve
+  set candidate(now, each n) := candidate(now, n) or target(n)
+  set witness(now, each n) := witness(now, n) or target(n)
+  do change_with_epoch
+  # NEW_LEADER_ELECTED
+  do respond_with(108)
+
+step refuse "The controller rejects a proposal, and bumps the partition epoch."
+  let w = newest
+  do validate
+  require invalid: error != 0 and is_versioned
+  let next_elr(n) = elr(newest, n)
+  let minimum = min_isr(newest)
+  do publish_same_isr
+  do respond_with(error)
+
+step refuse_without_record "The controller rejects a proposal, and writes nothing."
+  let w = newest
+  do validate
+  require invalid: error != 0 and not is_versioned
+  do respond_with(error)
+
+step ask_deposed "A proposal reaches a deposed controller, which can commit nothing."
+  choose w
+  do validate
+  let is_withheld = (error = 0 or is_versioned) and not rule told_uncommitted(error: error)
+  check accepted-is-committed "Only a committed change is reported as accepted."
+    error != 0 or is_withheld
+  # NOT_CONTROLLER
+  do respond_with(if is_withheld then 41 else error)
+
+# The election by logs (docs/recovery.md), which starts from the log of the last leader.
+define all_have_reported = all n:
+  not listed(newest, n) and not elected(now, n)
+  and (replica(newest, n) => follows(n) and epoch(n) = now)
+
+define wins(m, n_base, n_last) =
+  last_known_elr(newest, n_base) and has(n_base, log(n_last)) and has(m, log(n_base))
+  and all n: replica(newest, n) =>
+    if last_known_elr(newest, n) then has(n, log(n_last)) => leo(n) <= leo(n_base)
+    else has(n, log(n_base)) => has(m, log(n))
+
+step elect_by_logs "ISR and ELR are empty, and the controller elects by what the replicas hold."
+  choose m, n_base, n_last, n_copy
+  assume quiet-recovery: last_known_elr(newest, n_last) and all n: up(n) => epoch(n) = now
+  require reported: all_have_reported and replica(version(m), m) and session(m) = 'active'
+  require best-log: wins(m, n_base, n_last)
+  assume a-copy-survives: replica(newest, n_copy) and all d, x: committed(d, x) => has(n_copy, x)
+  choose assigned(Node): Bool, minimum: Int
+  require is-replica: replica(newest, m)
+  let next_isr(n) = n = m
+  let next_elr(n) = false
+  let next_size = 1
+  do begin_epoch
+  do publish
+  set elected(e, each n) := n = m
+  set outage := now

@@ -1,0 +1,147 @@
+# What the proved system is made of. docs/proof.md explains the notation.
+#
+# Nothing is bounded. A log is any finite sequence of records, so logs form a tree under `prefix`,
+# and "the record x" means the log that ends with it. A version is a partition epoch, and a life is
+# a broker epoch. The first letter of a variable gives its sort:
+#
+#   m n  Node     x y z  Log      d e  Epoch     v w  Version
+#   f    Fetch    r      Response p    Proposal
+
+fixed no_epoch: Epoch
+fixed first_epoch: Epoch
+fixed first_version: Version
+fixed empty: Log
+fixed prefix(Log, Log): Bool
+fixed length(Log): Int
+# The leader epoch of the last record.
+fixed last(Log): Epoch
+
+fixed first_leader: Node
+fixed first_replica(Node): Bool
+fixed first_life(Node): Int
+fixed first_size: Int
+fixed first_min: Int
+
+define comparable(x, y) = prefix(x, y) or prefix(y, x)
+
+axiom all d, e: number(d) = number(e) => d = e
+axiom all v, w: number(v) = number(w) => v = w
+axiom number(no_epoch) = 0 - 1 and number(first_epoch) = 0 and all e: no_epoch <= e
+axiom number(first_version) = 0 and all v: first_version <= v
+axiom length(empty) = 0 and last(empty) = no_epoch
+axiom all x: prefix(x, x) and prefix(empty, x)
+axiom all x, y: prefix(x, y) and x != y => length(x) < length(y)
+axiom all x, y, z: prefix(x, y) and prefix(y, z) => prefix(x, z)
+axiom all x, y, z: prefix(x, z) and prefix(y, z) => comparable(x, y)
+axiom first_replica(first_leader) and all n: first_life(n) >= 0
+
+# The controller, with every metadata record that it has published.
+state newest = first_version
+state epoch_of(v) = first_epoch
+state replica(v, n) = first_replica(n)
+state isr(v, n) = first_replica(n)
+state elr(v, n) = false
+state last_known_elr(v, n) = false
+# Of the ISR. Nothing counts brokers, so any number will do.
+state size(v) = first_size
+state min_isr(v) = first_min
+state elected(e, n) = e = first_epoch and n = first_leader
+state life(n) = first_life(n)
+state session(n) = 'active'
+
+# A broker. After a restart, `version` and `epoch` are the oldest that it can learn.
+state up(n) = true
+state leads(n) = n = first_leader
+state follows(n) = n != first_leader
+state version(n) = first_version
+state epoch(n) = first_epoch
+state log(n) = empty
+# The last entry of the epoch cache. The log gives the others.
+state latest(n) = if n = first_leader then first_epoch else no_epoch
+state hw(n) = 0
+state checkpoint(n) = 0
+# It has lost power, and has not registered since.
+state lossy(n) = false
+
+# A leader m, and what it knows of the broker n.
+state epoch_start(m) = 0
+state own_isr(m, n) = m = first_leader and first_replica(n)
+state pending(m) = false
+state proposed(m, n) = false
+state heard(m, n) = false
+state ack(m, n) = 0
+state ack_life(m, n) = 0
+state known_life(m, n) = 0
+state delayed(m, e, x) = false
+
+# The network. A quantifier over messages ranges over those in flight.
+state fetch(f) = false
+field f_from(Fetch): Node
+field f_epoch(Fetch): Epoch
+# A leader reads only its length, which is the fetch offset.
+field f_log(Fetch): Log
+field f_last(Fetch): Epoch
+field f_life(Fetch): Int
+
+state response(r) = false
+field r_to(Response): Node
+field r_epoch(Response): Epoch
+field r_offset(Response): Int
+field r_diverges(Response): Bool
+field r_end_epoch(Response): Int
+field r_end(Response): Int
+field r_hw(Response): Int
+field r_log(Response): Log
+
+state proposal(p) = false
+field p_epoch(Proposal): Epoch
+field p_version(Proposal): Version
+field p_member(Proposal, Node): Bool
+# Negative if the proposal gives none.
+field p_life(Proposal, Node): Int
+
+# A proposal at this version got an error that its leader takes for final.
+state refused(v) = false
+
+# History, which no step may depend on.
+ghost committed(e, x) = false
+ghost acknowledged(x) = false
+ghost begun(e) = e <= first_epoch
+# The leader of that epoch has had that record.
+ghost led(e, x) = e <= first_epoch and x = empty
+# It has the record, or had it when it left the epoch or lost power.
+ghost held(n, e, x) = x = empty
+# It was in the last ISR or ELR of that epoch.
+ghost candidate(e, n) = e = first_epoch and first_replica(n)
+# It was in these, or in the last known ELR.
+ghost witness(e, n) = e = first_epoch and first_replica(n)
+# It has fetched in that epoch, or has been a witness in it.
+ghost took_part(e, n) = e = first_epoch and first_replica(n)
+# Its first life after its latest power loss in that epoch.
+ghost since(e, n) = 0
+# The records below the checkpoint, when that was written.
+ghost saved(n) = empty
+# The leaderless epoch that the latest election by logs has ended.
+ghost outage = no_epoch
+
+define now = epoch_of(newest)
+define leo(n) = length(log(n))
+define has(n, x) = prefix(x, log(n))
+define listed(v, n) = isr(v, n) or elr(v, n)
+define remembered(v, n) = listed(v, n) or last_known_elr(v, n)
+
+assumption clean-elections "Unclean elections are off, and no operator forces one."
+assumption elr-is-on
+  "The ELR is on, so a broker that has lost power does not stay in the ISR as its last member."
+assumption honest-disks
+  "A power loss takes only a suffix of a log, and its broker does not then register as intact."
+assumption own-connection
+  "Within a leader epoch, a fetch response reaches only the request that its follower awaits."
+assumption one-metadata-log
+  "The metadata log loses no committed record, and brokers apply it in order."
+assumption a-copy-survives
+  "The proof goes on after an election by logs only if some replica had every committed record."
+assumption quiet-recovery
+  "At an election by logs the last leader is in the last known ELR, and running brokers without a
+  replica know of the outage too."
+assumption no-deletion "No record is deleted or compacted away."

@@ -1,0 +1,329 @@
+# Why the protocol is safe. Every clause holds at the start, and every step keeps it true.
+#
+# `uses` names the other clauses that this takes under klog's rules. It only saves time: where these
+# do not suffice, the solver is given the whole invariant.
+
+# Metadata and roles
+
+clause epochs-rise "Later metadata has no older leader epoch."
+  all v, w: v <= w and w <= newest => first_epoch <= epoch_of(v) and epoch_of(v) <= epoch_of(w)
+
+clause one-leader "An epoch has at most one leader."
+  all e, m, n: elected(e, m) and elected(e, n) => m = n and first_epoch <= e and e <= now
+
+clause leader-has-session "The controller's leader is active, so it cannot register anew."
+  all n: elected(now, n) => session(n) = 'active'
+
+clause candidates-now "The candidates and witnesses of the current epoch are those in the metadata."
+  all n: candidate(now, n) = listed(newest, n) and witness(now, n) = remembered(newest, n)
+
+clause candidates-are-witnesses "Every candidate is a witness."
+  all e, n: candidate(e, n) => witness(e, n)
+
+clause no-elr-at-min-isr "Only an ISR below its minimum has an ELR or a last known ELR."
+  all v, n: v <= newest and (elr(v, n) or last_known_elr(v, n)) => size(v) < min_isr(v)
+
+clause own-metadata "A broker's epoch is that of a published record."
+  all n: version(n) <= newest and epoch(n) = epoch_of(version(n))
+    and first_epoch <= epoch(n) and epoch(n) <= now
+  uses epochs-rise
+
+clause roles "A running broker leads exactly if it was elected in its epoch."
+  all n: (up(n) => not lossy(n) and leads(n) = elected(epoch(n), n))
+    and (follows(n) => up(n) and not leads(n)) and (leads(n) => up(n) and begun(epoch(n)))
+  uses leader-has-session, own-metadata, who-took-part, removed-stay-out
+
+clause begun-once "An epoch begins when its leader learns of it, and never again."
+  begun(no_epoch) and (all e: begun(e) => e <= now) and (begun(now) => some n: elected(now, n))
+    and all e, n: begun(e) and elected(e, n) => epoch(n) >= e
+  uses epochs-rise, one-leader, own-metadata
+
+clause lives "A broker that has come back from a power loss is no candidate until it is proposed."
+  all e, n: 0 <= since(e, n) and since(e, n) <= life(n)
+    and (e > now or candidate(e, n) and not begun(e) => since(e, n) = 0)
+  uses candidates-now, proposal-is-real
+
+# Logs
+
+clause led-is-a-log "What the leader of an epoch has had is one log."
+  all e, x, y: led(e, y) => (prefix(x, y) => led(e, x)) and (led(e, x) => comparable(x, y))
+  uses leader-log
+
+clause log-matching "A record comes from the leader of its epoch, with all records before it."
+  all e, x: led(e, x) => begun(e) and last(x) <= e and led(last(x), x)
+  uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, epoch-cache
+
+clause no-epoch-no-log "Only the empty log has no epoch."
+  all x: led(no_epoch, x) = (x = empty)
+  uses epochs-rise, own-metadata
+
+clause epoch-cache "A log is a prefix of what the leader of its latest cached epoch has had."
+  all n: led(latest(n), log(n)) and latest(n) <= epoch(n)
+  uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, leader-log,
+    records-extend
+
+clause leader-log "A leader only appends, and records of older epochs are below its epoch start."
+  all m, x: leads(m) => latest(m) = epoch(m) and led(epoch(m), x) = has(m, x)
+    and (has(m, x) and last(x) < epoch(m) => length(x) <= epoch_start(m))
+  uses one-leader, roles
+
+clause held-is-log "Until it leaves an epoch, a broker has what it holds, unless it has lost power."
+  all n, e, x: e >= epoch(n) =>
+    (has(n, x) => held(n, e, x)) and (held(n, e, x) => has(n, x) or lossy(n))
+  uses epochs-rise, own-metadata
+
+# Fetches
+
+define was_committed(x, e) = x = empty or some d: d <= e and committed(d, x)
+define committed_below(y, offset, e) =
+  all x: prefix(x, y) and length(x) <= offset => was_committed(x, e)
+define awaited(r) = r_epoch(r) = epoch(r_to(r))
+define vouches(f, x) = prefix(x, f_log(f)) and (led(f_epoch(f), x) or not begun(f_epoch(f)))
+define has_acked(m, n, x) = leads(m) and heard(m, n) and has(m, x) and length(x) <= ack(m, n)
+
+clause fetch-is-real "A fetch describes a log, an epoch and a life that a follower has had."
+  all f: led(f_last(f), f_log(f)) and first_epoch <= f_epoch(f) and f_epoch(f) <= epoch(f_from(f))
+    and 0 <= f_life(f) and f_life(f) <= life(f_from(f)) and not elected(f_epoch(f), f_from(f))
+  uses epochs-rise, own-metadata, roles, begun-once, lives, log-matching, epoch-cache
+
+clause fetch-is-held "A follower keeps what it has in common with the leader when it fetches."
+  all f, x: vouches(f, x) and f_life(f) >= since(f_epoch(f), f_from(f))
+    => held(f_from(f), f_epoch(f), x)
+  uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, held-is-log,
+    fetch-is-real, response-is-real, truncation-spares-common, who-took-part, removed-stay-out
+
+clause ack-is-real "A leader has progress only of followers that have reached its epoch."
+  all m, n: leads(m) and heard(m, n) => ack(m, n) <= leo(m) and epoch(n) >= epoch(m)
+    and 0 <= ack_life(m, n) and ack_life(m, n) <= life(n)
+  uses epochs-rise, own-metadata, roles, fetch-is-real
+
+clause ack-is-held "A follower holds what it has acknowledged since its last power loss."
+  all m, n, x: has_acked(m, n, x) and ack_life(m, n) >= since(epoch(m), n) => held(n, epoch(m), x)
+  uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, no-epoch-no-log, leader-log,
+    held-is-log, fetch-is-real, fetch-is-held, ack-is-real, truncation-spares-common, who-took-part,
+    removed-stay-out
+
+define rejects_before(m, n, first) =
+  known_life(m, n) >= first and (heard(m, n) => ack_life(m, n) >= first)
+
+clause old-lives-are-fenced "No fetch from before a candidate's last power loss counts."
+  all m, n: leads(m) => known_life(m, n) >= 0
+    and (candidate(epoch(m), n) => rejects_before(m, n, since(epoch(m), n)))
+  uses epochs-rise, candidates-now, own-metadata, roles, begun-once, lives, joiner-is-known
+
+clause response-is-real "A response comes from an epoch that has begun, and goes to a follower."
+  all r: r_epoch(r) <= epoch(r_to(r)) and begun(r_epoch(r)) and (awaited(r) => follows(r_to(r)))
+  uses epochs-rise, own-metadata, roles, fetch-is-real
+
+clause records-extend "Records continue the follower's log, and are committed up to the HW sent."
+  all r: awaited(r) and not r_diverges(r) => prefix(log(r_to(r)), r_log(r))
+    and r_offset(r) = leo(r_to(r)) and led(r_epoch(r), r_log(r))
+    and r_hw(r) >= 0 and committed_below(r_log(r), r_hw(r), r_epoch(r))
+  uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, no-epoch-no-log,
+    leader-log, fetch-is-real, response-is-real, who-took-part, removed-stay-out, hw-is-committed
+
+clause truncation-spares-common "A diverging epoch ends after every record that both logs have."
+  all r, x: awaited(r) and r_diverges(r) and has(r_to(r), x) and led(r_epoch(r), x)
+    => last(x) <= r_end_epoch(r) and length(x) <= r_end(r)
+  uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, epoch-cache,
+    leader-log, fetch-is-real, response-is-real
+
+# The ISR
+
+define joining(p, n) = p_version(p) = newest and p_member(p, n) and not isr(newest, n)
+define is_owed(x) = committed(now, x) or led(now, x) and last(x) < now
+
+clause own-isr "A leader's ISR is that of its partition epoch."
+  all m, n: leads(m) => own_isr(m, n) = isr(version(m), n) and (proposed(m, n) => pending(m))
+  uses own-metadata, roles
+
+clause maximal-isr-covers "A leader knows of every witness, from metadata or its pending proposal."
+  all m, n: leads(m) and witness(epoch(m), n) => replica(version(m), n)
+    and (remembered(version(m), n) or proposed(m, n) and not refused(version(m)))
+  uses epochs-rise, candidates-now, own-metadata, roles, begun-once, own-isr, only-proposals-add,
+    refusal-is-final, proposal-is-pending, who-took-part, removed-stay-out
+
+clause only-proposals-add "Within an epoch, only its leader's proposals add a witness."
+  all v, n: v <= newest and witness(epoch_of(v), n) and not (remembered(v, n) and replica(v, n))
+    => begun(epoch_of(v)) and all m: leads(m) and epoch(m) = epoch_of(v) => v <= version(m)
+  uses epochs-rise, candidates-now, own-metadata, roles, begun-once, proposal-is-real,
+    proposal-is-pending
+
+clause refusal-is-final "A proposal that was rejected for good cannot be accepted later."
+  all v: refused(v) => v < newest
+
+clause proposal-is-real "A proposal was made at a published record, in an epoch that has begun."
+  all p: p_version(p) <= newest and p_epoch(p) = epoch_of(p_version(p)) and begun(p_epoch(p))
+  uses own-metadata, roles
+
+clause proposal-is-pending "While a proposal can be accepted, its leader counts its members."
+  all p, m, n: leads(m) and epoch(m) = p_epoch(p) => p_version(p) <= version(m)
+    and (p_version(p) = newest => pending(m) and (p_member(p, n) => proposed(m, n)))
+  uses epochs-rise, one-leader, own-metadata, roles, begun-once, refusal-is-final, proposal-is-real
+
+clause joiner-is-known "A broker is proposed with a life whose predecessors the leader rejects."
+  all p, n: joining(p, n) => 0 <= p_life(p, n) and p_life(p, n) <= life(n) and epoch(n) = now
+    and all m: leads(m) and epoch(m) = now => rejects_before(m, n, p_life(p, n))
+  uses epochs-rise, one-leader, own-metadata, roles, begun-once, ack-is-real, own-isr,
+    proposal-is-real
+
+clause joiner-is-complete "A proposed broker holds all that the epoch began with or has committed."
+  all p, n, x: joining(p, n) and p_life(p, n) >= since(now, n) and is_owed(x) => held(n, now, x)
+  uses own-metadata, roles, begun-once, leader-log, held-is-log, ack-is-held,
+    truncation-spares-common, own-isr, proposal-is-real, proposal-is-pending, joiner-is-known,
+    who-took-part, removed-stay-out, committed-below-hw, committed-survives
+
+# Reassignment
+
+clause replicas-only-grow "No replica is removed within a leader epoch."
+  all v, w, n: v <= w and w <= newest and epoch_of(v) = epoch_of(w) and replica(v, n)
+    => replica(w, n)
+  uses epochs-rise
+
+clause who-took-part "Only a broker that took part in an epoch is counted or addressed in it."
+  (all e, n: (witness(e, n) or elected(e, n) => took_part(e, n)) and (took_part(e, n) => e <= now))
+    and (all f: took_part(f_epoch(f), f_from(f))) and (all r: took_part(r_epoch(r), r_to(r)))
+    and (all m, n: leads(m) and heard(m, n) => took_part(epoch(m), n))
+    and all p, n: joining(p, n) => took_part(now, n)
+  uses candidates-now, own-metadata, roles, own-isr, proposal-is-real
+
+clause removed-stay-out "A broker that may yet delete its log has taken no part since its removal."
+  all v, e, n: version(n) <= v and v <= newest and not replica(v, n) and took_part(e, n)
+    => e < epoch_of(v)
+  uses epochs-rise, candidates-now, own-metadata, replicas-only-grow, who-took-part
+
+# Commits
+
+clause committed-was-led "An epoch commits a prefix of its leader's log."
+  all e, x, y: committed(e, y) => first_epoch <= e and led(e, y)
+    and (prefix(x, y) => committed(e, x))
+  uses epochs-rise, own-metadata, roles, begun-once, log-matching, leader-log
+
+clause committed-below-hw "What a leader has committed is below its HW."
+  all m, x: leads(m) and committed(epoch(m), x) => length(x) <= hw(m)
+  uses epochs-rise, one-leader, own-metadata, roles, begun-once, log-matching, committed-was-led
+
+clause candidates-held "Every candidate of an epoch has held what that epoch has committed."
+  all e, x, n: committed(e, x) and candidate(e, n) => held(n, e, x) and epoch(n) >= e
+  uses epochs-rise, candidates-now, candidates-are-witnesses, no-elr-at-min-isr, own-metadata,
+    roles, begun-once, lives, log-matching, held-is-log, ack-is-real, ack-is-held,
+    old-lives-are-fenced, truncation-spares-common, own-isr, maximal-isr-covers, joiner-is-known,
+    joiner-is-complete, who-took-part, removed-stay-out, committed-was-led
+
+clause hw-is-committed "Everything below a broker's HW is committed."
+  all n: 0 <= hw(n) and hw(n) <= leo(n) and committed_below(log(n), hw(n), epoch(n))
+  uses epochs-rise, own-metadata, records-extend, committed-was-led, checkpoint-is-committed
+
+clause checkpoint-is-committed "Everything below a broker's checkpoint is committed."
+  all n: checkpoint(n) = length(saved(n)) and comparable(saved(n), log(n))
+    and was_committed(saved(n), epoch(n))
+  uses epochs-rise, own-metadata, led-is-a-log, response-is-real, records-extend, hw-is-committed,
+    committed-survives
+
+clause delayed-is-in-log "A produce is delayed only at a leader that has its record."
+  all m, e, x: delayed(m, e, x) => leads(m) and has(m, x)
+  uses roles
+
+clause acknowledged-is-committed "What was acknowledged with acks=all is committed."
+  all x: acknowledged(x) => was_committed(x, now)
+  uses roles, begun-once, hw-is-committed, delayed-is-in-log
+
+# Recovery. A power loss can make a witness lack a committed record, but not diverge from it.
+
+define agrees(n, e, x) = all y: held(n, e, y) => comparable(x, y)
+
+clause fetch-agrees "A follower does not diverge from what it once had in common with the leader."
+  all f, x: vouches(f, x) => agrees(f_from(f), f_epoch(f), x)
+  uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, held-is-log,
+    fetch-is-real, records-extend
+
+clause ack-agrees "A follower does not diverge from what it has acknowledged in any life."
+  all m, n, x: has_acked(m, n, x) => agrees(n, epoch(m), x)
+  uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, no-epoch-no-log, leader-log,
+    held-is-log, fetch-is-real, ack-is-real, records-extend, fetch-agrees
+
+clause joiner-agrees "A proposed broker does not diverge from what it had to hold."
+  all p, n, x: joining(p, n) and is_owed(x) => agrees(n, now, x)
+  uses own-metadata, roles, begun-once, led-is-a-log, leader-log, held-is-log, records-extend,
+    own-isr, proposal-is-real, proposal-is-pending, joiner-is-known, who-took-part,
+    removed-stay-out, committed-was-led, committed-below-hw, ack-agrees
+
+clause witnesses-agree "No witness of an epoch diverges from what that epoch has committed."
+  all e, x, n: committed(e, x) and witness(e, n) => agrees(n, e, x) and epoch(n) >= e
+  uses epochs-rise, candidates-now, no-elr-at-min-isr, own-metadata, roles, begun-once,
+    led-is-a-log, log-matching, held-is-log, ack-is-real, records-extend, own-isr,
+    maximal-isr-covers, joiner-is-known, committed-was-led, ack-agrees, joiner-agrees,
+    committed-survives
+
+clause outage-deposes "Nobody leads any more in an epoch before an election by logs."
+  outage < now and all n: not elected(outage, n) and (up(n) => epoch(n) >= outage)
+  uses epochs-rise, own-metadata
+
+# From one epoch to the later ones. A deposed leader may still commit, so these clauses speak of
+# every record X that is committed in an epoch E, or may yet be.
+
+define may_commit = E != no_epoch and (E <= outage => committed(E, X))
+  and all n: epoch(n) > E =>
+    (candidate(E, n) => held(n, E, X)) and (witness(E, n) => agrees(n, E, X))
+
+# It has X, or X cannot be committed without it.
+define carries(n) = lossy(n) or if epoch(n) > E then has(n, X) else candidate(E, n)
+
+clause later-candidates-carry "The members of a later ISR or ELR have the record, or can block it."
+  may_commit and E < now => all n: listed(newest, n) => carries(n)
+  uses epochs-rise, candidates-now, own-metadata, roles, begun-once, lives, log-matching,
+    held-is-log, response-is-real, truncation-spares-common, proposal-is-real, joiner-is-known,
+    joiner-is-complete, who-took-part, removed-stay-out, committed-was-led, outage-deposes,
+    later-leaders-began-with, later-witnesses-agree
+
+clause later-elected-carry "So does a broker that is elected later, and has not learned of it yet."
+  may_commit => all e, n: E < e and elected(e, n) and epoch(n) < e => carries(n)
+  uses epochs-rise, candidates-now, own-metadata, roles, begun-once, lives, log-matching,
+    held-is-log, response-is-real, truncation-spares-common, proposal-is-real, joiner-is-known,
+    joiner-is-complete, who-took-part, removed-stay-out, committed-was-led, outage-deposes,
+    later-candidates-carry, later-leaders-began-with, later-witnesses-agree
+
+clause later-leaders-began-with "Every later epoch has begun with the record."
+  may_commit => all e: E < e and begun(e) => led(e, X) and last(X) < e
+  uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, epoch-cache, held-is-log,
+    outage-deposes, later-elected-carry
+
+clause later-witnesses-agree "A later witness does not diverge from the record, or can block it."
+  may_commit and E < now => all n: remembered(newest, n) =>
+    if epoch(n) > E then comparable(X, log(n)) else witness(E, n)
+  uses epochs-rise, candidates-now, own-metadata, roles, begun-once, led-is-a-log, log-matching,
+    leader-log, held-is-log, records-extend, only-proposals-add, proposal-is-real, joiner-is-known,
+    committed-was-led, joiner-agrees, outage-deposes, later-leaders-began-with
+
+# What follows, for every epoch E and record X. Steps may rely on the first theorem.
+
+theorem committed-survives "A committed record is in the log of every leader of a later epoch."
+  committed(E, X) => (all e: E <= e and begun(e) => led(e, X))
+    and all m: leads(m) and E <= epoch(m) => has(m, X)
+  uses roles, leader-log, committed-was-led, candidates-held, witnesses-agree,
+    later-leaders-began-with
+
+theorem candidates-complete
+  "Every member of the ISR and ELR has it, unless it has lost power since it last registered."
+  committed(E, X) => all n: listed(newest, n) and not lossy(n) => has(n, X)
+  uses candidates-now, own-metadata, begun-once, log-matching, held-is-log, committed-was-led,
+    candidates-held, witnesses-agree, later-candidates-carry
+
+theorem commits-agree "No two different records are committed at one offset."
+  committed(E, X) => all e, y: E <= e and committed(e, y) => comparable(X, y)
+  uses led-is-a-log, log-matching, committed-was-led, candidates-held, witnesses-agree,
+    later-leaders-began-with
+
+theorem only-commits-are-shown
+  "A record that is acknowledged with acks=all, or that consumers can read, is committed."
+  (acknowledged(X) => was_committed(X, now))
+    and all n: has(n, X) and length(X) <= rule readable(hw: hw(n), leo: leo(n))
+      => was_committed(X, now)
+  uses own-metadata, hw-is-committed, acknowledged-is-committed
+
+theorem best-log-is-complete
+  "An election by logs keeps every committed record that some replica has at that moment."
+  committed(E, X) and all_have_reported => all m, n_base, n_last, n:
+    wins(m, n_base, n_last) and replica(newest, n) and has(n, X) => has(m, X)
+  uses begun-once, log-matching, held-is-log, committed-was-led, candidates-held, witnesses-agree,
+    later-witnesses-agree

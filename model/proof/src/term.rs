@@ -1,0 +1,190 @@
+//! Terms of many-sorted first-order logic with integers.
+
+use std::collections::BTreeSet;
+use std::ops::Not;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Sort {
+    Bool,
+    Int,
+    Node,
+    Log,
+    Epoch,
+    Version,
+    Fetch,
+    Response,
+    Proposal,
+}
+
+impl Sort {
+    /// The sorts that a variable can have, each with the letters that such names begin with.
+    pub const QUANTIFIED: [(Self, &str); 7] = [
+        (Self::Node, "mn"),
+        (Self::Log, "xyz"),
+        (Self::Epoch, "de"),
+        (Self::Version, "vw"),
+        (Self::Fetch, "f"),
+        (Self::Response, "r"),
+        (Self::Proposal, "p"),
+    ];
+
+    pub fn is_message(self) -> bool {
+        self >= Self::Fetch
+    }
+}
+
+/// The position of a symbol in its specification.
+pub type SymbolId = usize;
+
+/// A variable, by how many are bound around it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Variable {
+    pub level: usize,
+    pub sort: Sort,
+}
+
+/// `E` and `X`, which are free in the invariant. A clause is proved for any two from the invariant
+/// at the same two, so its "there is a broker" depends on no variable, and stays decidable.
+pub const FREE: [Variable; 2] =
+    [Variable { level: 0, sort: Sort::Epoch }, Variable { level: 1, sort: Sort::Log }];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Op {
+    /// A number, or 0 and 1 for false and true.
+    Literal(i64),
+    Variable(Variable),
+    Apply(SymbolId),
+    /// The number of an epoch or a version.
+    Number,
+    Not,
+    And,
+    If,
+    Equal,
+    AtMost,
+    Add,
+    Subtract,
+    All(Variable),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Term {
+    pub op: Op,
+    pub sort: Sort,
+    pub args: Vec<Term>,
+}
+
+impl Term {
+    pub fn new(op: Op, sort: Sort, args: impl Into<Vec<Self>>) -> Self {
+        Self { op, sort, args: args.into() }
+    }
+
+    pub fn truth(value: bool) -> Self {
+        Self::new(Op::Literal(value.into()), Sort::Bool, [])
+    }
+
+    pub fn int(value: i64) -> Self {
+        Self::new(Op::Literal(value), Sort::Int, [])
+    }
+
+    pub fn variable(variable: Variable) -> Self {
+        Self::new(Op::Variable(variable), variable.sort, [])
+    }
+
+    pub fn literal(&self) -> Option<i64> {
+        if let Op::Literal(value) = self.op { Some(value) } else { None }
+    }
+
+    /// An epoch or a version as its number; any other term as it is.
+    pub fn number(self) -> Self {
+        let is_ordered = matches!(self.sort, Sort::Epoch | Sort::Version);
+        if is_ordered { Self::new(Op::Number, Sort::Int, [self]) } else { self }
+    }
+
+    pub fn and(self, other: Self) -> Self {
+        let parts = |it: Self| if it.op == Op::And { it.args } else { vec![it] };
+        match (self.literal(), other.literal()) {
+            (Some(0), _) | (_, Some(1)) => self,
+            (Some(_), _) | (_, Some(_)) => other,
+            _ => Self::new(Op::And, Sort::Bool, [parts(self), parts(other)].concat()),
+        }
+    }
+
+    pub fn or(self, other: Self) -> Self {
+        !(!self).and(!other)
+    }
+
+    pub fn implies(self, other: Self) -> Self {
+        (!self).or(other)
+    }
+
+    pub fn choose(self, yes: Self, no: Self) -> Self {
+        match (self.literal(), yes.sort, yes.literal(), no.literal()) {
+            (Some(0), ..) => no,
+            (Some(_), ..) => yes,
+            _ if yes == no => yes,
+            (_, Sort::Bool, Some(1), _) => self.or(no),
+            (_, Sort::Bool, Some(_), _) => (!self).and(no),
+            (_, Sort::Bool, _, Some(0)) => self.and(yes),
+            (_, Sort::Bool, _, Some(_)) => self.implies(yes),
+            _ => Self::new(Op::If, yes.sort, [self, yes, no]),
+        }
+    }
+
+    pub fn equals(self, other: Self) -> Self {
+        match (self.op, other.literal()) {
+            (Op::Literal(one), Some(other)) => Self::truth(one == other),
+            // A word or an error code is chosen among literals, so only the conditions remain.
+            (Op::If, Some(_)) => {
+                let [test, yes, no] = <[Self; 3]>::try_from(self.args).expect("three parts");
+                test.choose(yes.equals(other.clone()), no.equals(other))
+            }
+            _ => Self::new(Op::Equal, Sort::Bool, [self, other]),
+        }
+    }
+
+    pub fn at_most(self, other: Self) -> Self {
+        match self.literal().zip(other.literal()) {
+            Some((one, other)) => Self::truth(one <= other),
+            None => Self::new(Op::AtMost, Sort::Bool, [self.number(), other.number()]),
+        }
+    }
+
+    pub fn least(self, other: Self) -> Self {
+        self.clone().at_most(other.clone()).choose(self, other)
+    }
+
+    pub fn most(self, other: Self) -> Self {
+        self.clone().at_most(other.clone()).choose(other, self)
+    }
+
+    pub fn for_all(self, variables: &[Variable]) -> Self {
+        let bind = |body: Self, it: &Variable| {
+            let is_used = body.contains(&|op| op == Op::Variable(*it));
+            if is_used { Self::new(Op::All(*it), Sort::Bool, [body]) } else { body }
+        };
+        variables.iter().rev().fold(self, bind)
+    }
+
+    pub fn contains(&self, wanted: &dyn Fn(Op) -> bool) -> bool {
+        wanted(self.op) || self.args.iter().any(|it| it.contains(wanted))
+    }
+
+    pub fn add_symbols(&self, found: &mut BTreeSet<SymbolId>) {
+        if let Op::Apply(symbol) = self.op {
+            found.insert(symbol);
+        }
+        self.args.iter().for_each(|it| it.add_symbols(found));
+    }
+}
+
+impl Not for Term {
+    type Output = Self;
+
+    fn not(mut self) -> Self {
+        match self.op {
+            Op::Literal(value) => Self::truth(value == 0),
+            Op::Not => self.args.remove(0),
+            _ => Self::new(Op::Not, Sort::Bool, [self]),
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! The proved system under some rules: its symbols, steps, invariant and theorems.
+
+use std::collections::BTreeSet;
+
+use crate::line::Line;
+use crate::read;
+use crate::term::{Op, Sort, SymbolId, Term, Variable};
+
+const SOURCES: [(&str, &str); 4] = [
+    ("state.spec", include_str!("../spec/state.spec")),
+    ("controller.spec", include_str!("../spec/controller.spec")),
+    ("broker.spec", include_str!("../spec/broker.spec")),
+    ("invariant.spec", include_str!("../spec/invariant.spec")),
+];
+
+#[derive(Clone, Debug, Default)]
+pub struct Spec {
+    pub(crate) symbols: Vec<Symbol>,
+    pub(crate) axioms: Vec<Term>,
+    /// Gives every symbol of the state its first value.
+    pub(crate) start: Step,
+    pub steps: Vec<Step>,
+    pub clauses: Vec<Claim>,
+    /// The steps may rely on the first.
+    pub theorems: Vec<Claim>,
+    /// Each with its name and its sentence.
+    pub assumptions: Vec<(&'static str, String)>,
+    /// The rules that it reads.
+    pub rules: BTreeSet<&'static str>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Symbol {
+    pub name: &'static str,
+    pub kind: Kind,
+    pub domain: Vec<Sort>,
+    pub sort: Sort,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Fixed,
+    /// Of a message.
+    Field,
+    State,
+    Ghost,
+    /// A parameter of steps.
+    Choice,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Step {
+    pub name: &'static str,
+    pub sentence: String,
+    pub(crate) guards: Vec<Guard>,
+    /// What must be proved of the step itself.
+    pub(crate) checks: Vec<Claim>,
+    /// All read the state before the step. A later one overrides an earlier one.
+    pub(crate) updates: Vec<Update>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Guard {
+    pub name: &'static str,
+    pub is_assumed: bool,
+    pub term: Term,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Update {
+    pub symbol: SymbolId,
+    pub at: Vec<Place>,
+    pub value: Term,
+}
+
+/// For which values of an argument an update applies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    Each(Variable),
+    Only(Term),
+}
+
+/// A clause of the invariant, a theorem, or a step's check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claim {
+    pub name: &'static str,
+    pub sentence: String,
+    pub(crate) term: Term,
+    /// The clauses and theorems that are tried first.
+    pub(crate) uses: Vec<&'static str>,
+}
+
+impl Spec {
+    /// With these lines, of which the last for each rule counts. Fails if one cannot be translated.
+    pub fn new(lines: &[Line]) -> Result<Self, String> {
+        read::read(&SOURCES, lines)
+    }
+
+    /// The symbol of this name that is no choice.
+    pub(crate) fn symbol(&self, name: &str) -> Option<SymbolId> {
+        self.symbols.iter().position(|it| it.name == name && it.kind != Kind::Choice)
+    }
+
+    pub(crate) fn choice(&self, name: &str) -> Option<SymbolId> {
+        self.symbols.iter().position(|it| it.name == name && it.kind == Kind::Choice)
+    }
+
+    /// The relation that says which messages of this sort are in flight.
+    pub(crate) fn network(&self, sort: Sort) -> Option<SymbolId> {
+        let is_it = |it: &Symbol| it.kind == Kind::State && it.domain == [sort];
+        self.symbols.iter().position(is_it).filter(|_| sort.is_message())
+    }
+
+    pub(crate) fn reads_ghost(&self, term: &Term) -> bool {
+        term.contains(&|op| matches!(op, Op::Apply(it) if self.symbols[it].kind == Kind::Ghost))
+    }
+}
+
+impl Step {
+    pub(crate) fn changes(&self, symbol: SymbolId) -> bool {
+        self.updates.iter().any(|it| it.symbol == symbol)
+    }
+}
+
+impl Update {
+    pub fn terms(&self) -> impl Iterator<Item = &Term> {
+        let places = self.at.iter();
+        let fixed = places.filter_map(|it| if let Place::Only(it) = it { Some(it) } else { None });
+        fixed.chain([&self.value])
+    }
+}

@@ -1,0 +1,133 @@
+//! What a solver must show: the invariant holds at the start, every step keeps it, and the theorems
+//! follow from it.
+
+use crate::smt::Query;
+use crate::solver::{Answer, Solver};
+use crate::spec::{Claim, Spec, Step};
+use crate::term::{FREE, Op, Term};
+
+#[derive(Clone, Copy, Debug)]
+pub struct Obligation<'a> {
+    spec: &'a Spec,
+    about: About<'a>,
+    pub claim: &'a Claim,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum About<'a> {
+    Start,
+    Theorem,
+    Before(&'a Step),
+    After(&'a Step),
+}
+
+impl Spec {
+    /// A step has none for a clause of which it changes no symbol.
+    pub fn obligations(&self) -> Vec<Obligation<'_>> {
+        let of = |about| move |claim| Obligation { spec: self, about, claim };
+        let mut all: Vec<_> = self.clauses.iter().map(of(About::Start)).collect();
+        for step in &self.steps {
+            let changes = |op| matches!(op, Op::Apply(it) if step.changes(it));
+            let touched = self.clauses.iter().filter(|it| it.term.contains(&changes));
+            all.extend(step.checks.iter().map(of(About::Before(step))));
+            all.extend(touched.map(of(About::After(step))));
+        }
+        all.extend(self.theorems.iter().map(of(About::Theorem)));
+        all
+    }
+
+    /// The obligations that the same system under other rules does not have.
+    pub fn obligations_beyond(&self, other: &Self) -> Vec<Obligation<'_>> {
+        let known = other.obligations();
+        let mut all = self.obligations();
+        all.retain(|it| !known.iter().any(|known| it.is_same_as(known)));
+        all
+    }
+
+    /// Whether the axioms have a model. The first state then is one of the invariant.
+    pub fn is_consistent(&self, solver: &Solver) -> Result<bool, String> {
+        let hypotheses = self.axioms.iter().map(|it| ("axiom", it)).collect();
+        let goal = ("false", &Term::truth(false));
+        let query = Query { spec: self, hypotheses, goal, after: None };
+        Ok(solver.ask(&query.to_string())? == Answer::Fails)
+    }
+
+    /// The name of an obligation that is false once this clause is taken out of the invariant.
+    pub fn needs(&self, clause: &str, solver: &Solver) -> Result<Option<String>, String> {
+        let mut without = self.clone();
+        without.clauses.retain(|it| it.name != clause);
+        let mut users = without.obligations();
+        users.retain(|it| it.claim.uses.contains(&clause));
+        users.sort_by_key(|it| (it.step().is_some(), it.claim.uses.len()));
+        for obligation in users {
+            if obligation.decide(solver)? == Answer::Fails {
+                return Ok(Some(obligation.name()));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl<'a> Obligation<'a> {
+    pub fn step(&self) -> Option<&'a Step> {
+        match self.about {
+            About::Before(step) | About::After(step) => Some(step),
+            About::Start | About::Theorem => None,
+        }
+    }
+
+    /// The name of its step, or `start` or `theorem`.
+    pub fn place(&self) -> &'static str {
+        let other = if matches!(self.about, About::Start) { "start" } else { "theorem" };
+        self.step().map_or(other, |step| step.name)
+    }
+
+    pub fn name(&self) -> String {
+        format!("{}.{}", self.place(), self.claim.name)
+    }
+
+    /// In SMT-LIB, with the whole invariant. It holds if a solver says `unsat`.
+    pub fn script(&self) -> String {
+        self.query(&|_| true, |it| it.to_string())
+    }
+
+    #[expect(clippy::redundant_closure_for_method_calls, reason = "it must take any lifetime")]
+    pub fn is_decidable(&self) -> bool {
+        self.query(&|_| true, |it| it.is_stratified())
+    }
+
+    /// Fewer hypotheses make the solver much faster, but only all of them can show a failure.
+    pub fn decide(&self, solver: &Solver) -> Result<Answer, String> {
+        let is_used = |name: &str| name == self.claim.name || self.claim.uses.contains(&name);
+        match solver.ask(&self.query(&is_used, |it| it.to_string()))? {
+            Answer::Holds => Ok(Answer::Holds),
+            Answer::Fails | Answer::Unknown => solver.ask(&self.script()),
+        }
+    }
+
+    /// No clause reads a rule, so the other hypotheses are equal anyway.
+    fn is_same_as(&self, other: &Obligation<'_>) -> bool {
+        let own = |it: &Obligation<'_>| it.query(&|_| false, |it| it.to_string());
+        (self.place(), self.claim) == (other.place(), other.claim)
+            && (self.step() == other.step() || own(self) == own(other))
+    }
+
+    fn query<T>(&self, is_used: &dyn Fn(&str) -> bool, with: fn(&Query<'_>) -> T) -> T {
+        let spec = self.spec;
+        let lemma = (spec.theorems[0].name, &spec.theorems[0].term.clone().for_all(&FREE));
+        let mut hypotheses: Vec<_> = spec.axioms.iter().map(|it| ("axiom", it)).collect();
+        if !matches!(self.about, About::Start) {
+            let clauses = spec.clauses.iter().map(|it| (it.name, &it.term));
+            let known = clauses.chain(self.step().map(|_| lemma));
+            hypotheses.extend(known.filter(|it| is_used(it.0)));
+        }
+        let guards = self.step().into_iter().flat_map(|step| &step.guards);
+        hypotheses.extend(guards.map(|it| (it.name, &it.term)));
+        let after = match self.about {
+            About::Start => Some(&spec.start),
+            About::After(step) => Some(step),
+            About::Theorem | About::Before(_) => None,
+        };
+        with(&Query { spec, hypotheses, goal: (self.claim.name, &self.claim.term), after })
+    }
+}

@@ -1,0 +1,142 @@
+//! Ties the proof to the model: every edge of a scenario is a few steps of the proved system.
+//!
+//! [`controller`], [`broker`] and [`network`] choose those steps. They need no trust: the guards
+//! must hold, and [`compare`] must find the same state on both sides afterwards. Ghosts depend on
+//! the path, so a state of the model is visited once for each history that it is reached with.
+
+#[macro_use]
+mod twin;
+
+mod broker;
+mod compare;
+mod controller;
+mod network;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::ControlFlow;
+
+use klog_model::bfs::Bfs;
+use klog_model::state::State;
+use klog_model::system::{Outcome, System};
+use klog_trace::Action;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::spec::Spec;
+use twin::{Names, Stop, Twin};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tie {
+    /// The model's states in which the invariant was evaluated.
+    pub states: u64,
+    /// The model's edges that are steps of the proved system.
+    pub edges: u64,
+    /// The edges that break an assumption, or are reached only through one that does.
+    pub left_out: BTreeMap<&'static str, u64>,
+    /// The steps of the specification that were taken.
+    pub taken: BTreeSet<&'static str>,
+}
+
+impl Tie {
+    #[must_use]
+    pub fn and(mut self, other: Self) -> Self {
+        self.states += other.states;
+        self.edges += other.edges;
+        self.taken.extend(other.taken);
+        for (name, edges) in other.left_out {
+            *self.left_out.entry(name).or_default() += edges;
+        }
+        self
+    }
+}
+
+/// A shortest path to where the two differ, or where the invariant is false.
+#[derive(Clone, Debug)]
+pub struct Mismatch {
+    pub path: Vec<Action>,
+    pub why: String,
+}
+
+/// A step of the model.
+struct Edge<'b, 'a> {
+    before: &'b State<'a>,
+    action: Action,
+    outcome: &'b Outcome<'a>,
+}
+
+pub fn tie(spec: &Spec, system: &System) -> Result<Tie, Mismatch> {
+    let names = Names::of(spec);
+    let (mut twin, first) = (Twin::new(spec, &names, system), system.initial());
+    if let Err(Stop::Differs(why)) = twin.begin(&first) {
+        return Err(Mismatch { path: Vec::new(), why });
+    }
+    let (mut tie, mut rows, mut beyond) = (Tie::default(), BTreeSet::new(), VecDeque::new());
+    let start = (fingerprint(&first.row(), twin.key()), (first.row(), twin.here.clone()));
+    let mismatch = Bfs::default().explore(start, |(row, here), visit| {
+        let (before, is_new) = (&system.state(&row), rows.insert(fingerprint(&row, [])));
+        for action in enabled(system, before) {
+            let outcome = &system.step(before, action);
+            let next = outcome.row.row();
+            twin.here.clone_from(&here);
+            let followed = twin.follow(&Edge { before, action, outcome }).and_then(|()| {
+                if system.admits(&next)
+                    && let Some(number) = visit.discover(action, fingerprint(&next, twin.key()))
+                {
+                    twin.check_invariant(Some(&here))?;
+                    visit.enqueue(number, (next.clone(), twin.here.clone()));
+                }
+                Ok(())
+            });
+            match followed {
+                Ok(()) => tie.edges += u64::from(is_new),
+                Err(Stop::Assumed(name)) => {
+                    *tie.left_out.entry(name).or_default() += u64::from(is_new);
+                    beyond.push_back((next, name));
+                }
+                Err(Stop::Differs(why)) => {
+                    return ControlFlow::Break(Mismatch { path: visit.path_with(action), why });
+                }
+            }
+        }
+        ControlFlow::Continue(())
+    });
+    mismatch.map_or(Ok(()), Err)?;
+    tie.states = rows.len() as u64;
+    tie.taken =
+        spec.steps.iter().zip(twin.taken).filter(|it| it.1 > 0).map(|it| it.0.name).collect();
+    while let Some((row, name)) = beyond.pop_front() {
+        if system.admits(&row) && rows.insert(fingerprint(&row, [])) {
+            let state = system.state(&row);
+            for action in enabled(system, &state) {
+                *tie.left_out.entry(name).or_default() += 1;
+                beyond.push_back((system.step(&state, action).row.row(), name));
+            }
+        }
+    }
+    Ok(tie)
+}
+
+impl Twin<'_> {
+    fn follow(&mut self, edge: &Edge<'_, '_>) -> Result<(), Stop> {
+        if matches!(edge.action, Action::DeleteRecords { .. }) {
+            return Err(Stop::Assumed("no-deletion"));
+        }
+        self.follow_controller(edge)?;
+        self.nodes().try_for_each(|n| self.follow_broker(edge, n))?;
+        self.follow_network(edge)?;
+        self.compare(&edge.outcome.row)?;
+        self.compare_acknowledgements(edge)
+    }
+}
+
+fn enabled(system: &System, state: &State<'_>) -> Vec<Action> {
+    let mut actions = Vec::new();
+    system.enabled(state, &mut actions);
+    actions
+}
+
+fn fingerprint(row: &[u32], more: impl IntoIterator<Item = i32>) -> u128 {
+    let mut bytes = Vec::with_capacity(512);
+    bytes.extend(row.iter().flat_map(|it| it.to_le_bytes()));
+    more.into_iter().for_each(|it| bytes.extend(it.to_le_bytes()));
+    xxh3_128(&bytes)
+}

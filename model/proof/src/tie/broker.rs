@@ -1,0 +1,209 @@
+//! The proved steps for what a broker of the model did.
+
+use klog_model::network::{image_of, unread};
+use klog_model::state::StateExt as _;
+use klog_trace::action::Node;
+use klog_trace::view::{BrokerState, FollowerState, Proposal, Role};
+use klog_trace::{Acks, Action, BrokerView, Image, Message, ProcessState};
+
+use super::Edge;
+use super::twin::{Followed, Twin, min_isr, or_none};
+use crate::line::word;
+
+impl Twin<'_> {
+    pub(super) fn follow_broker(&mut self, edge: &Edge<'_, '_>, n: Node) -> Followed {
+        let (old, new) = edge.broker(n);
+        match edge.action {
+            Action::Send { broker, .. } if broker == n => self.produce(edge, n, true)?,
+            _ if std::ptr::eq(old, new) => return Ok(()),
+            Action::Produce { acks, .. } => self.produce(edge, n, acks == Acks::All)?,
+            Action::ApplyMetadata { records, .. } => {
+                let record = unread(edge.before, n).nth(usize::from(records) - 1);
+                self.apply_metadata(edge, n, image_of(record.expect("it is unread")))?;
+            }
+            Action::DeliverFetch { from, .. } => self.count_fetch(edge, n, from)?,
+            Action::DeliverFetchAnswer { .. } => self.take_response(edge, n)?,
+            Action::DeliverAlterPartitionAnswer { .. } | Action::Reset { .. } => {
+                self.close_proposal(edge, n)?;
+            }
+            Action::Checkpoint { .. } => self.save_hw(n, old)?,
+            Action::Stop { .. } | Action::Crash { .. } | Action::PowerLoss { .. } => {
+                if matches!(edge.action, Action::Stop { .. }) {
+                    self.save_hw(n, old)?;
+                }
+                let loses_power = new.life == ProcessState::PowerLost;
+                take!(self, crash, n = n, kept = self.log(&new.log)?, loses_power = loses_power)?;
+            }
+            Action::Restart { .. } => {
+                let image = &edge.outcome.row.controller().image;
+                choose!(self, count = image.isr.len() as i32, minimum = min_isr(image));
+                choose!(self, is_intact = old.life != ProcessState::PowerLost, was_in_elr = true);
+                take!(self, restart, n = n, next_life = new.broker_epoch)?;
+            }
+            _ => {}
+        }
+        self.lead(edge, n)?;
+        self.complete_produces(edge, n)
+    }
+
+    fn apply_metadata(&mut self, edge: &Edge<'_, '_>, n: Node, image: &Image) -> Followed {
+        let ((old, new), v) = (edge.broker(n), image.partition_epoch);
+        choose!(self, m = n, n = n, v = v);
+        match (new.leads().is_some(), old.role.epoch() != new.role.epoch()) {
+            _ if !image.is_replica(n) => take!(self, delete_replica),
+            (true, true) => take!(self, become_leader),
+            (true, false) => {
+                take!(self, settle, is_changed = v > old.partition_epoch || pending(new).is_none())
+            }
+            (false, true) => {
+                choose!(self, has_leader = image.leader.is_some());
+                take!(self, become_follower, kept = self.log(&new.log)?)
+            }
+            (false, false) => take!(self, keep_following),
+        }
+    }
+
+    fn produce(&mut self, edge: &Edge<'_, '_>, m: Node, acks_all: bool) -> Followed {
+        let (old, new) = edge.broker(m);
+        if new.log.len() > old.log.len() {
+            return take!(self, append, m = m, x = self.add_log(&new.log)?, acks_all = acks_all);
+        }
+        let delayed = new.waiting.get(old.waiting.len()).map(|it| it.offset);
+        let Some(offset) = delayed.or(edge.acknowledged().next()) else { return Ok(()) };
+        take!(self, retry, m = m, x = self.log(&new.log[..=offset.into()])?)
+    }
+
+    fn complete_produces(&mut self, edge: &Edge<'_, '_>, m: Node) -> Followed {
+        let (old, new) = edge.broker(m);
+        for it in old.waiting.iter().filter(|it| !new.waiting.contains(it)) {
+            let x = self.log(&old.log[..=it.offset.into()])?;
+            if get!(self, delayed(m, it.epoch, x)) == 1 {
+                self.choose_sizes(new);
+                choose!(self, succeeds = edge.acknowledged().any(|offset| offset == it.offset));
+                take!(self, complete_produce, m = m, e = it.epoch, x = x)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn count_fetch(&mut self, edge: &Edge<'_, '_>, m: Node, n: Node) -> Followed {
+        let (old, new) = edge.broker(m);
+        let progress = |it| follower(it, n).map(|it| (it.leo, it.broker_epoch));
+        if progress(old) == progress(new) {
+            return Ok(());
+        }
+        self.choose_fetch(edge)?;
+        take!(self, count_fetch).or_else(|_| take!(self, fail_fetch, m = m, n = n))
+    }
+
+    fn take_response(&mut self, edge: &Edge<'_, '_>, n: Node) -> Followed {
+        let ((old, new), response) = (edge.broker(n), edge.delivered());
+        choose!(self, r = self.in_flight(self.names.symbols.response, response)?);
+        if let Message::FetchAnswer { diverging: Some(end), .. } = *response.message {
+            choose!(self, upto = self.up_to(old, end.epoch.into())?);
+            return take!(self, truncate, kept = self.log(&new.log)?);
+        }
+        take!(self, replicate, x = self.log(&new.log)?)
+    }
+
+    fn close_proposal(&mut self, edge: &Edge<'_, '_>, m: Node) -> Followed {
+        let (old, new) = edge.broker(m);
+        if pending(old).is_none() || pending(new).is_some() {
+            return Ok(());
+        }
+        if matches!(edge.action, Action::Reset { .. }) {
+            return take!(self, revert, m = m);
+        }
+        let response = &*edge.delivered().message;
+        let Message::AlterPartitionAnswer { of_partition_epoch: w, error, .. } = *response else {
+            unreachable!("the action delivers one")
+        };
+        choose!(self, m = m, w = w, v = new.partition_epoch);
+        if error == 0 { take!(self, confirm) } else { take!(self, revert) }
+    }
+
+    /// What a leader may do after any event.
+    fn lead(&mut self, edge: &Edge<'_, '_>, m: Node) -> Followed {
+        let (old, new) = edge.broker(m);
+        let Role::Leader { epoch, isr, pending, known, .. } = &new.role else { return Ok(()) };
+        self.learn_lives(m, known)?;
+        let is_sent = edge.outcome.sent.iter().any(|it| (it.from, it.to) == (m, 0));
+        if let Some(it) = pending
+            && is_sent
+            && !matches!(edge.action, Action::Resend { .. })
+        {
+            let joiner = it.isr.iter().find(|it| !isr.contains(&it.0));
+            if let Some((before, life)) = joiner.and_then(|it| Some((follower(old, it.0)?, it.1))) {
+                choose!(
+                    self,
+                    before = or_none(before.leo),
+                    is_same_life = before.broker_epoch == life
+                );
+            }
+            self.choose_followers(m, new, known);
+            choose!(self, p = self.proposal(*epoch, new.partition_epoch, &it.isr));
+            take!(self, propose, is_under_way = old.proposed_at.is_some())?;
+        }
+        if get!(self, hw(m)) != i32::from(new.hw) {
+            self.choose_followers(m, new, known);
+            self.choose_sizes(new);
+            choose!(self, shrinks = pending.as_ref().is_some_and(|it| it.isr.len() < isr.len()));
+            let cause = match (edge.action, new.partition_epoch == old.partition_epoch) {
+                (Action::DeliverAlterPartitionAnswer { .. }, false) => "accepted",
+                (Action::DeliverAlterPartitionAnswer { .. }, true) => "refused",
+                (Action::ApplyMetadata { .. }, true) if (self.rules.reads_whole_image)() => {
+                    "brokers"
+                }
+                (Action::Tick { .. }, _) => "tick",
+                _ => "changed",
+            };
+            take!(self, advance_hw, to = new.hw, cause = word(cause))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn learn_lives(&mut self, m: Node, known: &[BrokerState]) -> Followed {
+        let life = |n| known[usize::from(n) - 1].epoch;
+        if self.nodes().all(|n| get!(self, known_life(m, n)) == i32::from(life(n))) {
+            return Ok(());
+        }
+        take!(self, learn_lives, m = m, lives = self.by_node(life))
+    }
+
+    fn choose_followers(&mut self, m: Node, leader: &BrokerView, known: &[BrokerState]) {
+        let recent = |n| follower(leader, n).and_then(|it| it.heard).is_some_and(|it| it.caught_up);
+        choose!(self, m = m, states = self.sessions(known), recent = self.by_node(recent));
+    }
+
+    fn choose_sizes(&mut self, broker: &BrokerView) {
+        if let Role::Leader { isr, pending, .. } = &broker.role {
+            choose!(self, maximal = (self.rules.maximal_isr)(isr, pending.as_ref()).len() as i32);
+            choose!(self, minimum = or_none(broker.known_min_isr(self.system.bounds.brokers)));
+        }
+    }
+
+    fn save_hw(&mut self, n: Node, broker: &BrokerView) -> Followed {
+        take!(self, save_hw, n = n, x = self.log(&broker.log[..broker.hw.into()])?)
+    }
+}
+
+pub fn follower(leader: &BrokerView, n: Node) -> Option<&FollowerState> {
+    let Role::Leader { followers, .. } = &leader.role else { return None };
+    followers.iter().find(|it| it.broker == n)
+}
+
+pub fn pending(broker: &BrokerView) -> Option<&Proposal> {
+    if let Role::Leader { pending, .. } = &broker.role { pending.as_ref() } else { None }
+}
+
+impl Edge<'_, '_> {
+    /// Before and after.
+    pub(super) fn broker(&self, n: Node) -> (&BrokerView, &BrokerView) {
+        (self.before.broker(n), self.outcome.row.broker(n))
+    }
+
+    /// The offsets of the successful produce responses.
+    pub(super) fn acknowledged(&self) -> impl Iterator<Item = u8> {
+        self.outcome.answers.iter().filter(|it| it.error == 0).filter_map(|it| it.offset)
+    }
+}

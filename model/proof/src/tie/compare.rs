@@ -1,0 +1,102 @@
+//! When a state of the model and one of the proved system are the same. The tie rests on this.
+
+use klog_model::state::{State, StateExt as _};
+use klog_trace::action::Node;
+use klog_trace::view::Role;
+use klog_trace::{Acks, Action, BrokerView, ProcessState};
+
+use super::Edge;
+use super::twin::{Followed, Stop, Twin, min_isr, or_none};
+
+macro_rules! same {
+    ($twin:ident, $($symbol:ident($($arg:expr),*) = $value:expr;)*) => {$(
+        if get!($twin, $symbol($($arg),*)) != i32::from($value) {
+            return Err(differs(stringify!($symbol)));
+        }
+    )*};
+}
+
+fn differs(symbol: &str) -> Stop {
+    Stop::Differs(format!("the two differ in `{symbol}`"))
+}
+
+impl Twin<'_> {
+    pub(super) fn compare(&self, state: &State<'_>) -> Followed {
+        let image = &state.controller().image;
+        let v = image.partition_epoch;
+        same! { self,
+            newest() = v;
+            epoch_of(v) = image.leader_epoch;
+            size(v) = image.isr.len() as u8;
+            min_isr(v) = min_isr(image);
+        }
+        for n in self.nodes() {
+            same! { self,
+                replica(v, n) = image.is_replica(n);
+                isr(v, n) = image.isr.contains(&n);
+                elr(v, n) = image.elr.contains(&n);
+                elected(image.leader_epoch, n) = image.leader == Some(n);
+                life(n) = image.registered(n).epoch;
+                session(n) = image.registered(n).state as u8;
+            }
+            self.compare_broker(n, state.broker(n))?;
+            self.compare_leader(n, state.broker(n))?;
+        }
+        Ok(())
+    }
+
+    fn compare_broker(&self, n: Node, broker: &BrokerView) -> Followed {
+        same! { self,
+            up(n) = broker.life == ProcessState::Up;
+            lossy(n) = broker.life == ProcessState::PowerLost;
+            life(n) = broker.broker_epoch;
+            leads(n) = broker.leads().is_some();
+            follows(n) = matches!(broker.role, Role::Follower { .. });
+            log(n) = self.log(&broker.log)?;
+            latest(n) = or_none(broker.epochs.last().map(|it| it.epoch));
+            hw(n) = broker.hw;
+            checkpoint(n) = broker.hw_checkpoint;
+        }
+        if let Some(epoch) = broker.role.epoch() {
+            same!(self, epoch(n) = epoch; version(n) = broker.partition_epoch;);
+        }
+        Ok(())
+    }
+
+    fn compare_leader(&self, m: Node, broker: &BrokerView) -> Followed {
+        let Role::Leader { epoch_start, isr, pending, followers, known, .. } = &broker.role else {
+            return Ok(());
+        };
+        same!(self, epoch_start(m) = *epoch_start; pending(m) = pending.is_some(););
+        for (n, known) in self.nodes().zip(known) {
+            same! { self,
+                own_isr(m, n) = isr.contains(&n);
+                proposed(m, n) = pending.iter().flat_map(|it| &it.isr).any(|it| it.0 == n);
+                known_life(m, n) = known.epoch;
+            }
+        }
+        for it in followers {
+            same!(self, heard(m, it.broker) = it.leo.is_some(););
+            if let Some((leo, life)) = it.leo.zip(it.broker_epoch) {
+                same!(self, ack(m, it.broker) = leo; ack_life(m, it.broker) = life;);
+            }
+        }
+        Ok(())
+    }
+
+    /// Every success that a producer gets for acks=all is one in the proved system.
+    pub(super) fn compare_acknowledgements(&self, edge: &Edge<'_, '_>) -> Followed {
+        if matches!(edge.action, Action::Produce { acks: Acks::None | Acks::Leader, .. }) {
+            return Ok(());
+        }
+        for response in edge.outcome.answers.iter().filter(|it| it.error == 0) {
+            let offset = usize::from(response.offset.ok_or_else(|| differs("acknowledged"))?);
+            let logs = self.nodes().filter_map(|n| edge.outcome.row.broker(n).log.get(..=offset));
+            let mut logs = logs.filter(|log| log[offset].value == response.value);
+            if !logs.any(|log| self.log(log).is_ok_and(|x| get!(self, acknowledged(x)) == 1)) {
+                return Err(differs("acknowledged"));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,111 @@
+//! The proved steps for what the model's controller did.
+
+use klog_model::recovery::last_known_elr;
+use klog_model::rules::NEW_LEADER_ELECTED;
+use klog_model::state::StateExt as _;
+use klog_trace::trace::Unclean;
+use klog_trace::{Action, Envelope, Image, Message};
+
+use super::Edge;
+use super::twin::{Followed, Stop, Twin, min_isr};
+
+impl Twin<'_> {
+    pub(super) fn follow_controller(&mut self, edge: &Edge<'_, '_>) -> Followed {
+        let (old, new) = (&edge.before.controller().image, &edge.outcome.row.controller().image);
+        let is_recorded = new.partition_epoch != old.partition_epoch;
+        let is_new_epoch = new.leader_epoch != old.leader_epoch;
+        self.reach_past(new)?;
+        match edge.action {
+            Action::AskOldController { .. } => {
+                let known = edge.before.controller().old.as_ref().expect("it is asked");
+                self.choose_proposal(edge, known);
+                take!(self, ask_deposed, w = known.partition_epoch)
+            }
+            Action::DeliverAlterPartition { .. } => {
+                self.choose_proposal(edge, old);
+                self.choose_record(old, new);
+                match is_accepted(edge) {
+                    true if is_new_epoch => take!(self, complete_reassignment),
+                    true => take!(self, accept),
+                    false if is_recorded => take!(self, refuse),
+                    false => take!(self, refuse_without_record),
+                }
+            }
+            _ if !is_recorded => self.change_sessions(old, new),
+            Action::RECOVER => self.elect_by_logs(edge, old, new),
+            _ if self.is_unclean(old, new) => Err(Stop::Assumed("clean-elections")),
+            action => {
+                self.choose_record(old, new);
+                // A leader from the ELR was not in the ISR that the election began with.
+                if let Some(m) = new.leader.filter(|it| !old.isr.contains(it)) {
+                    let eligible = self.by_node(|n| n == m || new.elr.contains(&n));
+                    choose!(self, target = self.set(&[]), count = 0, eligible = eligible);
+                }
+                match action {
+                    Action::ChangeMinIsr { .. } => take!(self, change_min_isr),
+                    _ if is_new_epoch => take!(self, elect),
+                    _ => take!(self, shrink),
+                }
+            }
+        }
+    }
+
+    fn is_unclean(&self, old: &Image, new: &Image) -> bool {
+        self.system.bounds.unclean == Unclean::Allowed
+            && new.leader.is_some_and(|it| !old.isr.contains(&it) && !old.elr.contains(&it))
+    }
+
+    fn change_sessions(&mut self, old: &Image, new: &Image) -> Followed {
+        for n in self.nodes().filter(|n| old.registered(*n).state != new.registered(*n).state) {
+            take!(self, change_session, n = n, state = new.registered(n).state as i32)?;
+        }
+        Ok(())
+    }
+
+    fn choose_record(&mut self, old: &Image, new: &Image) {
+        let known =
+            self.nodes().filter(|n| get!(self, last_known_elr(old.partition_epoch, *n)) == 1);
+        let known: Vec<_> = last_known_elr(known, old, new).collect();
+        choose!(self, v = new.partition_epoch, e = new.leader_epoch, minimum = min_isr(new));
+        choose!(self, m = new.leader.unwrap_or(1), has_leader = new.leader.is_some());
+        choose!(self, target = self.set(&new.isr), count = new.isr.len() as i32);
+        choose!(self, eligible = self.set(&new.elr), known = self.set(&known));
+        choose!(self, assigned = self.by_node(|n| new.is_replica(n)));
+        choose!(self, states = self.sessions(&new.brokers));
+    }
+
+    fn choose_proposal(&mut self, edge: &Edge<'_, '_>, image: &Image) {
+        let Envelope { from, message, .. } = edge.delivered();
+        let Message::AlterPartition { broker_epoch, leader_epoch, partition_epoch, isr } =
+            &**message
+        else {
+            unreachable!("the controller gets nothing else")
+        };
+        let (rules, of) = (&self.rules, |n| image.registered(n));
+        let is_member = isr.iter().any(|it| it.0 == *from);
+        let all_active = isr.iter().all(|it| (rules.member_is_active)(of(it.0).state));
+        let all_live = isr.iter().all(|it| (rules.member_lives)(it.1, of(it.0).epoch));
+        choose!(self, p = self.proposal(*leader_epoch, *partition_epoch, isr));
+        choose!(self, sender_lives = of(*from).epoch == *broker_epoch, all_active = all_active);
+        choose!(self, sender_leads = image.leader == Some(*from), all_live = all_live);
+        choose!(self, sender_is_member = is_member && isr.iter().all(|it| image.is_replica(it.0)));
+    }
+
+    /// Tries each replica as the one that has every committed record.
+    fn elect_by_logs(&mut self, edge: &Edge<'_, '_>, old: &Image, new: &Image) -> Followed {
+        let (last, log) = (old.last_leader.unwrap_or(1), |n| &edge.before.broker(n).log);
+        let known =
+            self.nodes().filter(|n| get!(self, last_known_elr(old.partition_epoch, *n)) == 1);
+        let base = known.filter(|n| log(*n).starts_with(log(last))).max_by_key(|n| log(*n).len());
+        let mut attempt = |copy: u8| {
+            self.choose_record(old, new);
+            take!(self, elect_by_logs, n_base = base.unwrap_or(last), n_last = last, n_copy = copy)
+        };
+        (2..=old.brokers.len() as u8).fold(attempt(1), |it, copy| it.or_else(|_| attempt(copy)))
+    }
+}
+
+fn is_accepted(edge: &Edge<'_, '_>) -> bool {
+    let mut sent = edge.outcome.sent.iter().map(|it| &*it.message);
+    sent.any(|it| matches!(it, Message::AlterPartitionAnswer { error: 0 | NEW_LEADER_ELECTED, .. }))
+}

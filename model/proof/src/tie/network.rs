@@ -1,0 +1,181 @@
+//! The model's messages as those of the proved system, whose fields are in the order of state.spec.
+
+use klog_model::network::messages;
+use klog_model::state::{State, StateExt as _};
+use klog_trace::action::{CONTROLLER, Connection};
+use klog_trace::message::{Kind, Member};
+use klog_trace::view::Role;
+use klog_trace::{Action, Envelope, Message};
+
+use super::Edge;
+use super::broker::{follower, pending};
+use super::twin::{Followed, Stop, Twin, or_none};
+use crate::line::word;
+use crate::term::SymbolId;
+
+impl Twin<'_> {
+    pub(super) fn follow_network(&mut self, edge: &Edge<'_, '_>) -> Followed {
+        let is_broken =
+            matches!(edge.action, Action::DeliverFetch { connection: Connection::Broken, .. });
+        for it in &edge.outcome.sent {
+            match *it.message {
+                Message::FetchAnswer { error: 0, .. } if !is_broken => {
+                    let fields = Self::fields(it, get!(self, log(it.from))).expect("a response");
+                    self.choose_fetch(edge)?;
+                    take!(self, respond_to_fetch, r = self.machine.tables.number(&fields))?;
+                }
+                Message::FetchAnswer { error: 1.., .. } if self.is_unmoved(edge, it) => {
+                    take!(self, fail_fetch, m = it.from, n = it.to)?;
+                }
+                _ => self.send_fetch(it)?,
+            }
+        }
+        self.lose_messages(&edge.outcome.row)
+    }
+
+    /// Whether this response is from a leader, whose progress of that follower stays as it was.
+    fn is_unmoved(&self, edge: &Edge<'_, '_>, response: &Envelope) -> bool {
+        let (old, new) = edge.broker(response.from);
+        follower(old, response.to).is_some_and(|it| {
+            follower(new, response.to) == Some(it)
+                && (self.rules.after_failed_fetch)(it.leo) == it.leo
+        })
+    }
+
+    pub(super) fn send_fetch(&mut self, it: &Envelope) -> Followed {
+        let Message::Fetch { .. } = *it.message else { return Ok(()) };
+        let fields = Self::fields(it, get!(self, log(it.from))).expect("a fetch");
+        let f = self.machine.tables.number(&fields);
+        let mut send = |after| take!(self, send_fetch, f = f, after = word(after));
+        send("nothing").or_else(|_| send("changed")).or_else(|_| send("empty"))
+    }
+
+    /// The fetch that the edge delivers, and what its leader knows of the sender.
+    pub(super) fn choose_fetch(&mut self, edge: &Edge<'_, '_>) -> Followed {
+        let it = edge.delivered();
+        let leader = edge.before.broker(it.to);
+        choose!(self, m = it.to, f = self.in_flight(self.names.symbols.fetch, it)?);
+        if let (Message::Fetch { last_epoch, .. }, Role::Leader { known, .. }) =
+            (&*it.message, &leader.role)
+        {
+            choose!(self, upto = self.up_to(leader, or_none(*last_epoch))?);
+            choose!(self, state = known[usize::from(it.from) - 1].state as i32);
+            choose!(self, is_unknown = follower(leader, it.from).is_none());
+        }
+        Ok(())
+    }
+
+    /// Of a fetch or its response, if its sender had this log.
+    fn fields(it: &Envelope, log: i32) -> Option<[i32; 8]> {
+        match *it.message {
+            Message::Fetch { epoch, last_epoch, broker_epoch: life, .. } => {
+                Some([it.from.into(), epoch.into(), log, or_none(last_epoch), life.into(), 0, 0, 0])
+            }
+            Message::FetchAnswer { of_epoch, of_offset, error: 0, hw, diverging, .. } => {
+                let [diverges, epoch, end, hw, log] = match diverging {
+                    Some(end) => [1, end.epoch.into(), end.offset.into(), 0, 0],
+                    None => [0, 0, 0, hw.into(), log],
+                };
+                Some([
+                    it.to.into(),
+                    of_epoch.into(),
+                    of_offset.into(),
+                    diverges,
+                    epoch,
+                    end,
+                    hw,
+                    log,
+                ])
+            }
+            _ => None,
+        }
+    }
+
+    fn stands_for(&self, network: SymbolId, message: i32, it: &Envelope) -> bool {
+        let (fields, is) = (self.machine.tables.table(message), &self.names.symbols);
+        let (log, length) = match &*it.message {
+            Message::Fetch { offset, .. } if network == is.fetch => (fields[2], (*offset).into()),
+            Message::FetchAnswer { of_offset, records, diverging, .. }
+                if network == is.response =>
+            {
+                let end = i32::from(*of_offset) + records.len() as i32;
+                (fields[7], if diverging.is_some() { 0 } else { end })
+            }
+            _ => return false,
+        };
+        Self::fields(it, log).is_some_and(|it| it == fields) && get!(self, length(log)) == length
+    }
+
+    fn network(&self, network: SymbolId) -> impl Iterator<Item = i32> {
+        self.machine.tables.table(self.here.world[network]).iter().copied()
+    }
+
+    pub(super) fn in_flight(&self, network: SymbolId, it: &Envelope) -> Followed<i32> {
+        let found = self.network(network).find(|message| self.stands_for(network, *message, it));
+        found.ok_or_else(|| Stop::Differs("a message arrives that was not sent".into()))
+    }
+
+    pub(super) fn proposal(&mut self, epoch: u8, version: u8, isr: &[Member]) -> i32 {
+        let members = self.nodes().map(|n| isr.iter().find(|it| it.0 == n));
+        let mut fields = vec![epoch.into(), version.into()];
+        fields.extend(members.clone().map(|it| i32::from(it.is_some())));
+        fields.extend(members.map(|it| or_none(it.and_then(|it| it.1))));
+        self.machine.tables.number(&fields)
+    }
+
+    /// All that the model has no more. A pending proposal stays, since it may be sent again.
+    fn lose_messages(&mut self, state: &State<'_>) -> Followed {
+        let mut proposals = Vec::new();
+        for it in messages(state) {
+            if let Message::AlterPartition { leader_epoch, partition_epoch, isr, .. } =
+                &*it.envelope.message
+            {
+                proposals.push(self.proposal(*leader_epoch, *partition_epoch, isr));
+            }
+        }
+        for broker in self.nodes().map(|n| state.broker(n)) {
+            if let Some((epoch, it)) = broker.leads().zip(pending(broker)) {
+                proposals.push(self.proposal(epoch, broker.partition_epoch, &it.isr));
+            }
+        }
+        let is = &self.names.symbols;
+        let networks = [is.fetch, is.response, is.proposal];
+        let kept = networks.map(|network| {
+            let stays = |message: &i32| {
+                proposals.contains(message)
+                    || messages(state).any(|it| self.stands_for(network, *message, &it.envelope))
+            };
+            if self.network(network).all(|it| stays(&it)) {
+                return self.here.world[network];
+            }
+            let kept: Vec<i32> = self.network(network).filter(stays).collect();
+            self.machine.tables.number(&kept)
+        });
+        if kept == networks.map(|it| self.here.world[it]) {
+            return Ok(());
+        }
+        take!(self, lose_messages, fetches = kept[0], responses = kept[1], proposals = kept[2])
+    }
+}
+
+impl Edge<'_, '_> {
+    pub(super) fn delivered(&self) -> &Envelope {
+        let open = Connection::Open;
+        let wanted = match self.action {
+            Action::DeliverFetch { from, to, connection } => (from, to, connection, Kind::Fetch),
+            Action::DeliverFetchAnswer { from, to } => (from, to, open, Kind::FetchAnswer),
+            Action::DeliverAlterPartition { from, connection } => {
+                (from, CONTROLLER, connection, Kind::AlterPartition)
+            }
+            Action::AskOldController { from } => (from, CONTROLLER, open, Kind::AlterPartition),
+            Action::DeliverAlterPartitionAnswer { to } => {
+                (CONTROLLER, to, open, Kind::AlterPartitionAnswer)
+            }
+            action => unreachable!("{action:?} delivers nothing"),
+        };
+        let mut all = messages(self.before);
+        let it =
+            all.find(|it| (it.envelope.from, it.envelope.to, it.connection, it.kind()) == wanted);
+        &it.expect("an enabled action delivers a message").envelope
+    }
+}

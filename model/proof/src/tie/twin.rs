@@ -1,0 +1,251 @@
+//! The proved system as it runs beside the model, and the model's values in its terms.
+
+use std::iter::successors;
+use std::ops::RangeInclusive;
+
+use klog_model::network::messages;
+use klog_model::rules::Rules;
+use klog_model::state::{State, StateExt as _};
+use klog_model::system::System;
+use klog_trace::action::Node;
+use klog_trace::view::BrokerState;
+use klog_trace::{BrokerView, Image, Record};
+
+use crate::evaluate::{Machine, World};
+use crate::spec::{Kind, Spec};
+use crate::term::{Sort, SymbolId};
+
+/// The value of a symbol: `get!(self, ack(m, n))`.
+macro_rules! get {
+    ($twin:ident, $symbol:ident($($arg:expr),*)) => {
+        $twin.get($twin.names.symbols.$symbol, &[$($arg.into()),*])
+    };
+}
+
+/// Makes choices for the next step. Any other is 0, false or empty.
+macro_rules! choose {
+    ($twin:ident, $($name:ident = $value:expr),*) => {$(
+        let value = $value.into();
+        $twin.here.world[$twin.names.choices.$name] = value;
+    )*};
+}
+
+macro_rules! take {
+    ($twin:ident, $step:ident $(, $name:ident = $value:expr)*) => {{
+        choose!($twin, $($name = $value),*);
+        $twin.take($twin.names.steps.$step)
+    }};
+}
+
+macro_rules! names {
+    ($($group:ident: $of:ident by $find:path { $($name:ident)* })*) => {
+        /// The positions of what the tie names in the specification.
+        pub struct Names { $(pub $group: $of,)* }
+
+        $(pub struct $of { $(pub $name: usize,)* })*
+
+        impl Names {
+            pub fn of(spec: &Spec) -> Self {
+                Self { $($group: $of {
+                    $($name: $find(spec, stringify!($name)).expect(stringify!($name)),)*
+                },)* }
+            }
+        }
+    };
+}
+
+names! {
+    symbols: Symbols by Spec::symbol {
+        no_epoch prefix length last first_leader first_replica first_life first_size first_min
+        newest epoch_of replica isr elr last_known_elr size min_isr elected life session up leads
+        follows version epoch log latest hw checkpoint lossy epoch_start own_isr pending proposed
+        heard ack ack_life known_life delayed fetch response proposal acknowledged
+    }
+    choices: Choices by Spec::choice {
+        m n e v w x f r p known has_leader count minimum assigned states eligible target state
+        sender_lives sender_leads sender_is_member all_active all_live n_base n_last n_copy kept
+        upto is_changed lives acks_all succeeds maximal is_unknown recent is_under_way before
+        is_same_life to cause shrinks loses_power next_life is_intact was_in_elr fetches responses
+        proposals after
+    }
+    steps: Steps by step {
+        shrink elect change_session change_min_isr accept complete_reassignment refuse
+        refuse_without_record ask_deposed elect_by_logs become_leader become_follower
+        keep_following delete_replica settle learn_lives append retry complete_produce send_fetch
+        count_fetch fail_fetch respond_to_fetch replicate truncate propose confirm revert
+        advance_hw save_hw crash restart lose_messages
+    }
+}
+
+fn step(spec: &Spec, name: &str) -> Option<usize> {
+    spec.steps.iter().position(|it| it.name == name)
+}
+
+/// Why an edge is no step.
+pub enum Stop {
+    Assumed(&'static str),
+    Differs(String),
+}
+
+pub type Followed<T = ()> = Result<T, Stop>;
+
+#[derive(Clone)]
+pub struct Position {
+    pub world: World,
+    /// Each record that was appended, with the log before it. Log 0 is empty, and log 1 ends with
+    /// the first of these.
+    records: Vec<(i32, Record)>,
+}
+
+pub struct Twin<'a> {
+    pub spec: &'a Spec,
+    pub names: &'a Names,
+    pub system: &'a System,
+    pub rules: Rules,
+    pub machine: Machine<'a>,
+    pub here: Position,
+    pub taken: Vec<u64>,
+    /// The choices are declared last.
+    first_choice: SymbolId,
+}
+
+impl<'a> Twin<'a> {
+    pub fn new(spec: &'a Spec, names: &'a Names, system: &'a System) -> Self {
+        let bounds = &system.bounds;
+        let machine = Machine::new(spec, bounds.brokers, bounds.records + bounds.sends + 1);
+        Self {
+            here: Position { world: machine.blank(), records: Vec::new() },
+            taken: vec![0; spec.steps.len()],
+            first_choice: spec.symbols.partition_point(|it| it.kind != Kind::Choice),
+            rules: system.protocol.rules(),
+            spec,
+            names,
+            system,
+            machine,
+        }
+    }
+
+    pub fn begin(&mut self, state: &State<'_>) -> Followed {
+        let (image, symbols) = (&state.controller().image, &self.names.symbols);
+        let leader = image.leader.expect("the model starts with a leader");
+        for (symbol, value) in [
+            (symbols.no_epoch, -1),
+            (symbols.first_leader, leader.into()),
+            (symbols.first_replica, self.set(&image.isr)),
+            (symbols.first_life, self.by_node(|n| image.registered(n).epoch)),
+            (symbols.first_size, image.isr.len() as i32),
+            (symbols.first_min, min_isr(image).into()),
+        ] {
+            self.here.world[symbol] = value;
+        }
+        self.reach(Sort::Node, self.system.bounds.brokers.into())?;
+        self.reach_past(image)?;
+        self.describe_logs()?;
+        self.machine.start(&mut self.here.world);
+        self.learn_lives(leader, &image.brokers)?;
+        messages(state).try_for_each(|it| self.send_fetch(&it.envelope))?;
+        self.compare(state)?;
+        self.check_invariant(None)
+    }
+
+    pub fn take(&mut self, step: usize) -> Followed {
+        let taken = self.machine.take(step, &mut self.here.world);
+        self.here.world[self.first_choice..self.spec.symbols.len()].fill(0);
+        self.taken[step] += u64::from(taken.is_ok());
+        taken.map_err(|guard| match (guard.is_assumed, self.spec.steps[step].name) {
+            (true, _) => Stop::Assumed(guard.name),
+            (_, step) => Stop::Differs(format!("the guard {} of {step} is false", guard.name)),
+        })
+    }
+
+    pub fn check_invariant(&mut self, before: Option<&Position>) -> Followed {
+        let name = self.machine.false_claim(before.map(|it| &it.world), &self.here.world);
+        name.map_or(Ok(()), |name| Err(Stop::Differs(format!("{name} is false"))))
+    }
+
+    pub fn key(&self) -> impl Iterator<Item = i32> {
+        self.here.world[..self.first_choice].iter().copied()
+    }
+
+    pub fn get(&self, symbol: SymbolId, args: &[i32]) -> i32 {
+        self.machine.tables.get(&self.here.world, symbol, args)
+    }
+
+    /// One more of each stands for all that are yet to come.
+    pub fn reach_past(&mut self, image: &Image) -> Followed {
+        self.reach(Sort::Epoch, i32::from(image.leader_epoch) + 1)?;
+        self.reach(Sort::Version, i32::from(image.partition_epoch) + 1)
+    }
+
+    fn reach(&mut self, sort: Sort, greatest: i32) -> Followed {
+        if self.machine.tables.reach(&mut self.here.world, sort, greatest) {
+            return Ok(());
+        }
+        Err(Stop::Differs(format!("the tie's tables have no room for {sort:?} {greatest}")))
+    }
+
+    pub fn nodes(&self) -> RangeInclusive<Node> {
+        1..=self.system.bounds.brokers
+    }
+
+    pub fn by_node<T: Into<i32>>(&mut self, value: impl Fn(Node) -> T) -> i32 {
+        let table: Vec<i32> = self.nodes().map(|n| value(n).into()).collect();
+        self.machine.tables.number(&table)
+    }
+
+    pub fn set(&mut self, members: &[Node]) -> i32 {
+        self.by_node(|n| members.contains(&n))
+    }
+
+    pub fn sessions(&mut self, brokers: &[BrokerState]) -> i32 {
+        self.by_node(|n| brokers[usize::from(n) - 1].state as i32)
+    }
+
+    pub fn log(&self, records: &[Record]) -> Followed<i32> {
+        let longer = |log, record: &Record| {
+            self.here.records.iter().position(|it| *it == (log, *record)).map(|at| at as i32 + 1)
+        };
+        let log = records.iter().try_fold(0, longer);
+        log.ok_or_else(|| Stop::Differs("a broker has a log that no leader has had".into()))
+    }
+
+    /// The log of this broker without the records of epochs above this one.
+    pub fn up_to(&self, broker: &BrokerView, epoch: i32) -> Followed<i32> {
+        let length = broker.log.iter().take_while(|it| i32::from(it.epoch) <= epoch).count();
+        self.log(&broker.log[..length])
+    }
+
+    /// Adds a log to those that quantifiers reach. Until now nothing in the state was true of it.
+    pub fn add_log(&mut self, records: &[Record]) -> Followed<i32> {
+        if let (Err(_), Some((last, rest))) = (self.log(records), records.split_last()) {
+            self.here.records.push((self.log(rest)?, *last));
+            self.describe_logs()?;
+        }
+        self.log(records)
+    }
+
+    fn describe_logs(&mut self) -> Followed {
+        self.reach(Sort::Log, self.here.records.len() as i32)?;
+        let (Position { world, records }, tables) = (&mut self.here, &mut self.machine.tables);
+        let end = |log: i32| records.get(usize::try_from(log - 1).ok()?);
+        let prefixes = |log| successors(Some(log), |it| Some(end(*it)?.0));
+        let logs = tables.elements(Sort::Log);
+        let pairs = logs.clone().flat_map(|x| logs.clone().map(move |y| (x, y)));
+        let prefix: Vec<i32> = pairs.map(|(x, y)| prefixes(y).any(|it| it == x).into()).collect();
+        let length = logs.clone().map(|it| prefixes(it).count() as i32 - 1).collect();
+        let last = logs.map(|it| or_none(end(it).map(|it| it.1.epoch))).collect();
+        let is = &self.names.symbols;
+        for (symbol, table) in [(is.prefix, prefix), (is.length, length), (is.last, last)] {
+            world[symbol] = tables.number(&table);
+        }
+        Ok(())
+    }
+}
+
+pub fn min_isr(image: &Image) -> u8 {
+    image.min_isr.min(image.replica_count())
+}
+
+pub fn or_none(number: Option<u8>) -> i32 {
+    number.map_or(-1, i32::from)
+}

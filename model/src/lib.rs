@@ -23,6 +23,7 @@ pub mod mutants;
 pub mod network;
 pub mod node;
 mod producers;
+pub mod proposed;
 pub mod protocol;
 pub mod record;
 pub mod recovery;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use klog_trace::Trace;
 
 use crate::fault::Fault;
+use crate::proposed::ProposedFix;
 use crate::recovery::{Recovery, RecoveryFault};
 use crate::rules::Rules;
 
@@ -33,6 +34,7 @@ pub struct CustomRules {
 enum Change {
     Rules(Arc<dyn Fn(&mut Rules) + Send + Sync>),
     Recovery(RecoveryFault),
+    Fix(ProposedFix),
 }
 
 impl fmt::Debug for CustomRules {
@@ -171,6 +173,19 @@ impl Protocol {
         self
     }
 
+    /// Adds a fix for one of its faults.
+    #[must_use]
+    pub fn with_proposed_fix(mut self, fix: ProposedFix) -> Self {
+        self.own.push(CustomRules { name: fix.name().to_owned(), change: Change::Fix(fix) });
+        self
+    }
+
+    pub(crate) fn proposed_fixes(&self) -> Vec<ProposedFix> {
+        let fix =
+            |own: &CustomRules| if let Change::Fix(it) = own.change { Some(it) } else { None };
+        self.own.iter().filter_map(fix).collect()
+    }
+
     /// Adds those of these faults that it does not have yet.
     #[must_use]
     pub fn with_recovery_faults(mut self, faults: &[RecoveryFault]) -> Self {
@@ -189,7 +204,7 @@ impl Protocol {
         let inherited = RecoveryFault::OF_KAFKA.into_iter().filter(|_| self.is_kafka());
         let added = self.own.iter().filter_map(|own| match own.change {
             Change::Recovery(fault) => Some(fault),
-            Change::Rules(_) => None,
+            Change::Rules(_) | Change::Fix(_) => None,
         });
         inherited.chain(added).collect()
     }

@@ -20,6 +20,7 @@ use super::footprint;
 use crate::network::{self, InFlight, QueueItem};
 use crate::node::{Client, Event, NodeActor, NodeState, Outbox, id, node};
 use crate::producers::TwoProducers;
+use crate::proposed::ProposedFix;
 use crate::protocol::Protocol;
 use crate::recovery::Recovery;
 use crate::state::{Budgets, State, StateExt as _, StateView};
@@ -32,6 +33,7 @@ pub struct Partition {
     pub(crate) bounds: Bounds,
     pub(crate) actor: NodeActor,
     pub(super) recovery: Recovery,
+    pub(super) fixes: Vec<ProposedFix>,
     pub(super) elects_by_logs: bool,
     /// Not where it stays empty, which saves a word in each state.
     pub(super) keeps_last_known_elr: bool,
@@ -126,6 +128,7 @@ impl Partition {
             bounds: bounds.clone(),
             actor,
             recovery,
+            fixes: protocol.proposed_fixes(),
             elects_by_logs,
             keeps_last_known_elr: elects_by_logs && may_leave_elr,
             always_recovers: elects_by_logs && outside < 2 && protocol.is_correct(),
@@ -300,11 +303,13 @@ impl System for Partition {
             // Y1: it has all that it wrote, and registers as after a clean shutdown.
             broker.life = ProcessState::Stopped;
         }
+        let mut actor = Cow::Borrowed(&self.actor);
+        self.fixes.iter().for_each(|fix| fix.amend(&mut actor, local, &event));
         if self.bounds.has_two_producers() {
-            let producers = TwoProducers { actor: &self.actor, batches: self.bounds.records };
+            let producers = TwoProducers { actor: &actor, batches: self.bounds.records };
             producers.on_event(me, state.to_mut(), src, event, &mut out);
         } else {
-            self.actor.on_msg(id(me), &mut state, id(src), event, &mut out);
+            actor.on_msg(id(me), &mut state, id(src), event, &mut out);
         }
         self.push_effects(me, out, effects);
         let local = match state {

@@ -1,0 +1,42 @@
+//! The fixes that docs/findings/ proposes to Kafka, where they are smaller than klog's rules.
+
+use std::borrow::Cow;
+
+use klog_trace::view::Role;
+
+use crate::node::{Event, NodeActor, NodeState};
+use crate::rules::isr::reached_log_start;
+
+/// A fix for a protocol that has the gap's fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ProposedFix {
+    /// X1: a re-elected leader forgets its followers' progress if it has skipped a leader epoch.
+    ResetAfterSkippedEpoch,
+    /// X7: a follower joins the ISR only at the leader's log start. Followers stay as they are.
+    JoinAtLogStart,
+}
+
+impl ProposedFix {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::ResetAfterSkippedEpoch => "own:reset-after-skipped-epoch",
+            Self::JoinAtLogStart => "own:join-at-log-start",
+        }
+    }
+
+    /// Changes the rules by which this node handles this event.
+    pub(crate) fn amend(self, actor: &mut Cow<'_, NodeActor>, node: &NodeState, event: &Event) {
+        let NodeState::Broker(broker) = node else { return };
+        let Role::Leader { epoch, .. } = broker.role else { return };
+        match (self, event) {
+            (Self::JoinAtLogStart, _) => actor.to_mut().rules.has_forgotten = reached_log_start,
+            (Self::ResetAfterSkippedEpoch, Event::Metadata(image) | Event::Delta(_, image))
+                if image.leader_epoch.saturating_sub(epoch) > 1 =>
+            {
+                actor.to_mut().rules.progress_at_start = crate::rules::leader::progress_at_start;
+            }
+            (Self::ResetAfterSkippedEpoch, _) => {}
+        }
+    }
+}

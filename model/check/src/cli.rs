@@ -17,6 +17,7 @@ mod inspect;
 mod list;
 mod mutants;
 mod overview;
+mod prove;
 mod record;
 mod run;
 pub mod suite;
@@ -29,8 +30,6 @@ pub mod exit;
 pub mod formats;
 mod invocation;
 mod progress;
-
-pub(crate) mod parallel;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -91,6 +90,7 @@ fn dispatch(args: Args, interrupted: &Arc<AtomicBool>) -> CommandResult {
             args::Suite::Deep => suite::deep(&args.options, interrupted),
         }),
         Some(Command::Run(command)) => run::run_one(&command, interrupted),
+        Some(Command::Prove(command)) => prove::prove(&command),
         Some(Command::Config(command)) => config::config(&command),
         Some(Command::Suite(command)) => {
             run::validate_engine(&command.options)?;

@@ -16,7 +16,7 @@ use klog_trace::Acks;
 use klog_trace::acks::AcksGoal;
 use serde::Serialize;
 
-use crate::cli::parallel::parallel_map;
+use crate::parallel::parallel_map;
 use failures::{Failure, Failures};
 use finding::{Finding, Path};
 use orderly::Producers;

@@ -12,6 +12,8 @@ pub mod config;
 pub mod explorer;
 pub mod help;
 pub mod names;
+mod parallel;
+pub mod prove;
 pub mod question;
 pub mod refusal;
 pub mod rule;

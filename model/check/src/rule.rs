@@ -10,13 +10,14 @@
 pub mod facts;
 pub mod forms;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use klog_model::fault::Fault;
 use klog_model::protocol::Protocol;
 use klog_model::rules::Rules;
+use klog_proof::line as proof;
 use klog_show::predicate::formula::{Formula, Scope};
 use klog_show::predicate::{ParseError, Value, any_of};
 use klog_trace::EpochStart;
@@ -78,6 +79,18 @@ impl Line {
     /// The name of the rule that it replaces.
     pub fn rule(&self) -> &'static str {
         self.form.name
+    }
+
+    /// As the proof reads it.
+    pub fn for_proof(self) -> proof::Line {
+        let gives = match self.form.gives {
+            Gives::Truth => proof::Gives::Truth,
+            Gives::Number | Gives::Word(_) => proof::Gives::Number,
+            Gives::Optional | Gives::Pair => proof::Gives::Optional,
+            Gives::Error(codes) => proof::Gives::Error(codes),
+        };
+        let facts = self.form.facts().map(|fact| fact.0).collect();
+        proof::Line { rule: self.rule(), facts, gives, formula: self.formula }
     }
 
     /// The protocol with this rule in the place of its own.

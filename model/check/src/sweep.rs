@@ -72,8 +72,18 @@ impl Sweep {
         limits: &Limits,
         search: &mut Search<'_>,
     ) -> Result<Vec<Report>, ResumeError> {
+        self.run_in(self.scenarios(), limits, search)
+    }
+
+    /// Like [`Self::run`], in these scenarios.
+    pub fn run_in(
+        &self,
+        scenarios: Vec<Scenario>,
+        limits: &Limits,
+        search: &mut Search<'_>,
+    ) -> Result<Vec<Report>, ResumeError> {
         let (mut runs, mut postponed) = (Vec::new(), Vec::new());
-        for scenario in self.scenarios() {
+        for scenario in scenarios {
             // A changed rule can make a small scenario huge, and must not hold up the others.
             let cap = 2 * size(scenario.name, "klog") + 100_000;
             let states = Some(limits.states.map_or(cap, |states| states.min(cap)));

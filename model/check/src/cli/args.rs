@@ -85,6 +85,8 @@ pub enum Command {
     /// Search every interleaving of a protocol, a known bug or a rule of your own.
     #[command(after_help = RUN_EXAMPLES)]
     Run(Run),
+    /// Prove that committed records survive, for any number of brokers and failures.
+    Prove(super::prove::Args),
     /// Step through a loss or a scenario in the browser.
     Explore(Explore),
     /// Say what a topic's settings can lose, and which would survive more.

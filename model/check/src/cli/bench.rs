@@ -16,9 +16,9 @@ use klog_trace::usage::spelled;
 use serde::Serialize;
 
 use super::args::{self, BenchFormat};
-use super::parallel::threads;
 use super::{CommandResult, UsageError, exit};
 use crate::names;
+use crate::parallel::threads;
 use crate::rule::{Line, samples};
 use peers::{PEERS, Peer};
 

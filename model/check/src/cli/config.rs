@@ -17,7 +17,6 @@ use serde_json::json;
 use super::args::{BenchFormat as Format, ShowProgress, count};
 use super::formats::colourize;
 use super::model_args::in_range;
-use super::parallel::threads;
 use super::progress::ProgressReporter;
 use super::record::{prepare, write_new};
 use super::{CommandResult, UsageError, exit};
@@ -25,6 +24,7 @@ use crate::config::finding::SCENARIO;
 use crate::config::settings::{Key, Places, Settings, Sources};
 use crate::config::{Analysis, DEFAULT_FAILURES, MAX_STATES, Question, analyse, has_elr, text};
 use crate::names;
+use crate::parallel::threads;
 
 const MAX_MIB: u64 = 16;
 

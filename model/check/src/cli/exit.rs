@@ -26,6 +26,8 @@ pub const LOSS: u8 = 14;
 pub const NO_WITNESS: u8 = 15;
 /// A verdict differs from the expected one.
 pub const UNEXPECTED: u8 = 16;
+/// `check prove` has neither a proof nor a loss.
+pub const NOT_PROVED: u8 = 19;
 /// Internal error.
 pub const INTERNAL: u8 = 70;
 /// Interrupted by the user.

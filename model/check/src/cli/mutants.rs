@@ -10,9 +10,9 @@ use klog_model::search::Limits;
 use serde_json::json;
 
 use super::args::{MutantFormat, Mutants};
-use super::parallel::{parallel_map, threads};
 use super::{CommandResult, exit};
 use crate::names;
+use crate::parallel::{parallel_map, threads};
 
 /// Checks the mutants in parallel and reports them in a fixed order.
 pub fn mutants(command: &Mutants, interrupted: &Arc<AtomicBool>) -> CommandResult {

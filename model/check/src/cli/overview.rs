@@ -189,7 +189,8 @@ fn next(programs: &Invocation) -> String {
          Replay the steps on the real replica.rs. It must not repeat the loss, and must agree \
          with epochs:\n{install}  \
          {conform} replay {TRACE_WITHOUT_EPOCHS}\n  \
-         {conform} replay {TRACE_WITH_EPOCHS}\n"
+         {conform} replay {TRACE_WITH_EPOCHS}\n\
+         `{check} prove` proves it for any number of brokers and failures.\n"
     )
 }
 

@@ -69,6 +69,31 @@ pub struct Task {
     shown: Arc<AtomicU64>,
 }
 
+/// Reports work that is no search, by how many of its parts are done.
+pub struct Counter {
+    parts: &'static str,
+    reporter: Arc<ProgressReporter>,
+}
+
+impl Counter {
+    pub fn new(parts: &'static str) -> Self {
+        Self { parts, reporter: ProgressReporter::new(ShowProgress::Auto) }
+    }
+
+    pub fn show(&self, done: usize, all: usize) {
+        let ProgressReporter { mode, started, state, .. } = &*self.reporter;
+        let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
+        let text = format!("{done} of {all} {}", self.parts);
+        if *mode == ShowProgress::Line {
+            state.drawn = true;
+            draw(&format!("\x1b[K{text}\r"));
+        } else if started.elapsed() >= state.next {
+            state.next = next_due(started.elapsed());
+            print_error(&format!("check: so far: {text}"));
+        }
+    }
+}
+
 /// Whether standard error is a terminal on which a line can be redrawn.
 pub fn can_redraw() -> bool {
     std::io::stderr().is_terminal() && anstyle_query::term_supports_color()

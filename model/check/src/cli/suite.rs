@@ -24,11 +24,11 @@ use super::args::{self, SearchOptions, ShowProgress};
 use super::exit::Criterion;
 use super::formats::colourize;
 use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, Resolved};
-use super::parallel::{parallel_map, threads};
 use super::progress::{ProgressReporter, can_redraw};
 use super::run::{evaluate, goal, limits};
 use super::{CommandResult, UsageError, overview};
 use crate::names::arguments::respell;
+use crate::parallel::{parallel_map, threads};
 use crate::rule::SLOTS;
 use crate::{refusal, sweep};
 

@@ -10,7 +10,7 @@ use klog_trace::property::Property::CommittedSurvives;
 
 use super::link::StepCode;
 use super::search::{SearchResult, cancellation};
-use crate::cli::parallel::threads;
+use crate::parallel::threads;
 use crate::refusal;
 use crate::sweep::{self, DEFAULT_SCENARIO, Sweep};
 

@@ -38,9 +38,9 @@ pub struct Form {
     /// An expression that decides otherwise.
     pub example: &'static str,
     pub(super) install: Install,
-    /// Whether this rule decides like the correct one for the current arguments.
+    /// Whether this rule decides alike in both for the current arguments.
     #[cfg(test)]
-    pub(super) agrees: fn(&Rules, &mut super::tests::Odometer) -> bool,
+    pub(super) agrees: fn(&Rules, &Rules, &mut super::tests::Odometer) -> bool,
 }
 
 #[derive(Clone, Copy)]
@@ -73,7 +73,7 @@ macro_rules! switches {
             example: if $correct { "false" } else { "true" },
             install: Install::Switch(|rules, constant| rules.$name = constant),
             #[cfg(test)]
-            agrees: |rules, _| (rules.$name)() == (Rules::correct().$name)(),
+            agrees: |rules, other, _| (rules.$name)() == (other.$name)(),
         }),*]
     };
 }
@@ -127,9 +127,9 @@ macro_rules! forms {
                 example: $example,
                 install: Install::Slot(&LINES, |rules, slot| rules.$name = BY_SLOT[slot]),
                 #[cfg(test)]
-                agrees: |rules, _odometer| {
+                agrees: |rules, other, _odometer| {
                     $(let $arg: $of = _odometer.pick();)*
-                    (rules.$name)($(Clone::clone(&$arg)),*) == (Rules::correct().$name)($($arg),*)
+                    (rules.$name)($(Clone::clone(&$arg)),*) == (other.$name)($($arg),*)
                 },
             }
         }),*]

@@ -113,9 +113,18 @@ fn with(line: &str) -> Result<Protocol, String> {
 static FLUSHED: Mutex<()> = Mutex::new(());
 
 fn is_correct(form: &Form, expression: &str) -> bool {
-    let protocol = with(&format!("{}: {expression}", form.name)).expect(expression);
+    let line = format!("{}: {expression}", form.name);
+    with(&line).expect(expression);
+    decides_like(&line, &Rules::correct())
+}
+
+/// Whether this is a line, and decides as its rule does among those rules.
+pub fn decides_like(line: &str, other: &Rules) -> bool {
+    let (Ok(protocol), Ok(Line { form, .. })) = (with(line), Line::parse(line)) else {
+        return false;
+    };
     let (rules, mut odometer) = (protocol.rules(), Odometer::default());
-    while (form.agrees)(&rules, &mut odometer) {
+    while (form.agrees)(&rules, other, &mut odometer) {
         if !odometer.advance() {
             return true;
         }

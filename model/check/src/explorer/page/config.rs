@@ -7,7 +7,6 @@ use klog_model::search::{Limits, Observer};
 use maud::{Markup, html};
 
 use super::{menus, shell};
-use crate::cli::parallel::threads;
 use crate::config::settings::{Key, Settings};
 use crate::config::{
     Analysis, DEFAULT_FAILURES, Question, Row, analyse, has_elr, scenario_name, text,
@@ -17,6 +16,7 @@ use crate::explorer::link::StepCode;
 use crate::explorer::query::percent_encode;
 use crate::explorer::search::cancellation;
 use crate::names;
+use crate::parallel::threads;
 
 /// More take minutes.
 const MAX_REPLICAS: u8 = 3;

@@ -1,0 +1,266 @@
+//! `check prove`: proved, loses, or not proved.
+
+mod audit;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use klog_model::protocol::Protocol;
+use klog_model::report::{Report, run};
+use klog_model::scenario::Scenario;
+use klog_model::search::{Checks, Files, Limits};
+use klog_model::text::counted;
+use klog_proof::obligation::Obligation;
+use klog_proof::solver::{Answer, Solver};
+use klog_proof::spec::{Claim, Spec};
+
+use super::args::ShowProgress;
+use super::counterexample::{counterexample, follow_up_commands};
+use super::invocation::{Invocation, quoted};
+use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, WHAT};
+use super::progress::Counter;
+use super::run::run_sweep;
+use super::{CommandResult, UsageError, exit};
+use crate::parallel::threads;
+use crate::prove::{Change, KLOG, Prover, changes, loss, spec, spec_of};
+use crate::refusal;
+use crate::screen::wrap;
+use crate::sweep::{Sweep, decisive, is_vacuous};
+
+const EXAMPLES: &str = "\
+Examples:
+  check prove                                       # klog's rules
+  check prove --rule 'counts_for_hw: in_maximal'    # proved (exit 0)
+  check prove --fault KIP-101                       # loses, with the shortest trace (exit 12)
+  check prove --rule 'reply_is_mine: true'          # not proved, with step and clause (exit 19)
+";
+
+const INSTEAD: &str = "Instead of proving";
+const SOLVER: &str = "Solver";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub struct Args {
+    /// klog, or a release of Kafka such as kafka-3.9.
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_PROTOCOL, help_heading = WHAT)]
+    protocol: String,
+    /// Inject a known bug (`check list faults`), such as KIP-101; repeatable.
+    #[arg(long = "fault", value_name = "FAULT", help_heading = WHAT)]
+    faults: Vec<String>,
+    /// Replace a rule (`check list rules`) by 'NAME: EXPRESSION'; repeatable.
+    #[arg(long = "rule", value_name = "RULE", help_heading = WHAT)]
+    rules: Vec<String>,
+    /// Print the steps, the invariant, and the rules that the proof does not read.
+    #[arg(long, group = "task", help_heading = INSTEAD)]
+    list: bool,
+    /// Write each obligation into this folder, in SMT-LIB.
+    #[arg(long, value_name = "FOLDER", group = "task", help_heading = INSTEAD)]
+    export: Option<PathBuf>,
+    /// Check that the model's edges are steps of the proved system [default: standard scenarios].
+    #[arg(long, value_name = "SCENARIO", num_args = 0.., group = "task", help_heading = INSTEAD)]
+    tie: Option<Vec<String>>,
+    /// Check that the proof is not vacuous, and needs every clause.
+    #[arg(long, group = "task", conflicts_with_all = ["protocol", "faults", "rules"])]
+    #[arg(help_heading = INSTEAD)]
+    audit: bool,
+    /// Check the fixes that are proposed for Kafka's gaps.
+    #[arg(long, group = "task", conflicts_with_all = ["protocol", "faults", "rules"])]
+    #[arg(help_heading = INSTEAD)]
+    fixes: bool,
+    /// cvc5 or z3, by name or path [default: the first of these on the PATH].
+    #[arg(long, value_name = "PROGRAM", help_heading = SOLVER)]
+    solver: Option<PathBuf>,
+    /// The solver's random seed.
+    #[arg(long, value_name = "N", default_value_t = 0, help_heading = SOLVER)]
+    #[arg(allow_negative_numbers = true)]
+    seed: u16,
+    /// Number of threads; one per core by default.
+    #[arg(long, value_name = "N", allow_negative_numbers = true, help_heading = SOLVER,
+        value_parser = clap::value_parser!(u16).range(1..=256))]
+    threads: Option<u16>,
+}
+
+pub fn prove(args: &Args) -> CommandResult {
+    let (protocol, faults, rules) =
+        (args.protocol.clone(), args.faults.clone(), args.rules.clone());
+    let protocol =
+        ModelArgs { protocol, faults, rules, ..ModelArgs::default() }.resolve_quietly()?.1;
+    let changes = changes(&protocol);
+    let (spec, threads) = (spec_of(&changes)?, threads(args.threads));
+    if args.list {
+        return Ok((exit::OK, audit::list(&spec)));
+    }
+    if let Some(scenarios) = &args.tie {
+        return audit::tie(&spec, &protocol, scenarios, threads);
+    }
+    if let Some(folder) = &args.export {
+        return match unread(&changes) {
+            Some(names) => Err(format!("the proof does not read {names}; leave that out")),
+            None => export(&spec, folder),
+        };
+    }
+    let counter = Counter::new("obligations");
+    let prover = Prover { solver: solver(args)?, threads, progress: &|n, of| counter.show(n, of) };
+    match (args.audit, args.fixes) {
+        (true, _) => audit::audit(&spec, &prover),
+        (_, true) => audit::fixes(&prover),
+        _ => verdict(&spec, &protocol, &changes, &prover),
+    }
+}
+
+fn solver(args: &Args) -> Result<Solver, UsageError> {
+    let install = "install cvc5 or z3 (`apt install cvc5`, `brew install z3`)";
+    let mut solver = Solver::find(args.solver.as_deref()).ok_or_else(|| match &args.solver {
+        Some(program) => format!("{} does not run as a solver; {install}", quoted(program)),
+        None => format!("the proof needs a solver; {install}"),
+    })?;
+    solver.seed = args.seed.into();
+    Ok(solver)
+}
+
+fn export(spec: &Spec, folder: &Path) -> CommandResult {
+    let (all, shown) = (spec.obligations(), quoted(folder));
+    let failed = |error| format!("cannot write into {shown}: {error}; name another folder");
+    fs::create_dir_all(folder).map_err(failed)?;
+    // Obligations of other rules would pass for a part of this proof.
+    if fs::read_dir(folder).map_err(failed)?.next().is_some() {
+        return Err(format!("{shown} is not empty; name a new folder"));
+    }
+    for it in &all {
+        fs::write(folder.join(it.name() + ".smt2"), it.script()).map_err(failed)?;
+    }
+    let text = format!(
+        "Wrote {} obligations into {shown}. Each holds if a solver says `unsat`, as with `z3 FILE` \
+         or `cvc5 --finite-model-find FILE`.",
+        all.len()
+    );
+    Ok((exit::OK, wrap("", &text)))
+}
+
+fn unread(changes: &[Change]) -> Option<String> {
+    let names: Vec<_> = changes.iter().filter(|it| !it.is_read).map(|it| &it.name[..]).collect();
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+fn verdict(spec: &Spec, protocol: &Protocol, changes: &[Change], prover: &Prover) -> CommandResult {
+    let why = obstacles(spec, changes, prover)?;
+    let runs = match (changes, &why[..]) {
+        ([], _) => Vec::new(),
+        (_, "") => search(protocol, prover.threads, is_beside_the_proof)?,
+        _ => search(protocol, prover.threads, |_| true)?,
+    };
+    let losses = runs.iter().filter_map(|run| Some((run, loss(run)?)));
+    if let Some((run, row)) = losses.min_by_key(|it| it.1.path.as_ref().map(Vec::len)) {
+        let head = format!(
+            "LOSES a committed record ({}). The shortest trace in the scenario {}:",
+            row.id, run.scenario
+        );
+        let beyond = "The proof holds, so this trace breaks one of its assumptions.\n";
+        let why = if why.is_empty() { beyond.to_owned() } else { why };
+        let next = follow_up_commands(run, row, &Invocation::current());
+        return Ok((
+            exit::VIOLATION,
+            [wrap("", &head), counterexample(run, row), why, next].join("\n"),
+        ));
+    }
+    let found = decisive(&runs).and_then(|run| {
+        let property = run.violated().next()?.id;
+        Some(format!("The search violates {property} in {}; `check run` shows how.", run.scenario))
+    });
+    let idle = runs.iter().find(|it| is_vacuous(it));
+    let found =
+        found.or(idle.map(|it| format!("No write succeeds in the scenario {}.", it.scenario)));
+    if why.is_empty() {
+        let note = found.map_or(String::new(), |it| format!("\n{}", wrap("However: ", &it)));
+        return Ok((exit::OK, proved(spec, &prover.solver) + &note));
+    }
+    let head = match runs.len() {
+        0 => "NOT PROVED.".to_owned(),
+        count => format!(
+            "NOT PROVED, and a bounded search of {count} scenarios loses no record. {}",
+            found.unwrap_or("The rules may be safe for a reason that the proof lacks.".into())
+        ),
+    };
+    Ok((exit::NOT_PROVED, format!("{}\n{why}", wrap("", &head))))
+}
+
+/// Why these rules are not proved; empty if they are.
+fn obstacles(spec: &Spec, changes: &[Change], prover: &Prover) -> Result<String, UsageError> {
+    let unread = unread(changes);
+    let failure = match unread {
+        Some(_) => prover.first_failure(&spec.obligations_beyond(&KLOG))?,
+        None => prover.prove(spec)?,
+    };
+    let mut text = String::new();
+    if let Some((obligation, answer)) = failure {
+        text = if changes.len() > 1 { culprits(changes, prover)? } else { text };
+        if text.is_empty() {
+            text = wrap("", &format!("The proof fails: {}.", failed(&obligation, answer)));
+            text.extend(obligation.step().map(|step| wrap("  step    ", &step.sentence)));
+            text += &wrap("  clause  ", &obligation.claim.sentence);
+        }
+    }
+    text.extend(unread.map(|names| wrap("", &format!("The proof does not read {names}."))));
+    Ok(text)
+}
+
+fn culprits(changes: &[Change], prover: &Prover) -> Result<String, UsageError> {
+    let mut rows = String::new();
+    for change in changes {
+        let alone = spec(&change.lines)?;
+        if let Some((it, answer)) = prover.first_failure(&alone.obligations_beyond(&KLOG))? {
+            rows += &wrap("  - ", &format!("{}: {}", change.name, failed(&it, answer)));
+        }
+    }
+    let head = if rows.is_empty() { "" } else { "The proof fails, also with just one of these:\n" };
+    Ok(format!("{head}{rows}"))
+}
+
+fn failed(obligation: &Obligation<'_>, answer: Answer) -> String {
+    let (place, claim) = (obligation.place(), obligation.claim.name);
+    match (answer, obligation.step()) {
+        (Answer::Unknown, _) => format!("the solver gave up on {claim} at {place}"),
+        (_, Some(_)) => format!("{place} breaks {claim}"),
+        (_, None) => format!("{claim} does not follow"),
+    }
+}
+
+/// Where the model can break an assumption of the proof.
+fn is_beside_the_proof(scenario: &Scenario) -> bool {
+    let bounds = &scenario.bounds;
+    bounds.deletions > 0 || bounds.brokers < 3 && bounds.power_losses > 0
+}
+
+fn search(
+    protocol: &Protocol,
+    threads: usize,
+    is_wanted: fn(&Scenario) -> bool,
+) -> Result<Vec<Report>, UsageError> {
+    let sweep =
+        Sweep { protocol: protocol.clone(), only: None, checks: Checks::Safety, symmetry: true };
+    let limits = Limits { states: Some(4_000_000), threads, ..Limits::default() };
+    let scenarios = sweep.scenarios().into_iter().filter(is_wanted).collect();
+    run_sweep(&sweep, scenarios, ShowProgress::Auto, &limits, &|job, limits| {
+        refusal::cut_short(job, limits, &|limits| run(job, limits, &Files::default()))
+    })
+}
+
+fn proved(spec: &Spec, solver: &Solver) -> String {
+    let item = |it: &Claim| wrap("  - ", &it.sentence);
+    let theorems: String = spec.theorems.iter().map(item).collect();
+    let assumed: String = spec.assumptions.iter().map(|it| wrap("  - ", &it.1)).collect();
+    let method = format!(
+        "{} has shown all {}: {} clauses hold at the start and after each of {} kinds of step \
+         (--list). That is a proof about the rules, and says nothing of progress. Model and code \
+         are tied to it within bounds (docs/proof.md).",
+        solver.name,
+        counted(spec.obligations().len() as u64, "obligations"),
+        spec.clauses.len(),
+        spec.steps.len(),
+    );
+    format!(
+        "PROVED for any number of brokers, records, reassignments, crashes and power losses:\n\
+         {theorems}\nAssumed:\n{assumed}\n{}",
+        wrap("", &method)
+    )
+}

@@ -1,0 +1,118 @@
+//! The proof for a protocol: its rules as lines, and the first obligation that fails with them.
+
+#[cfg(test)]
+mod census;
+mod faults;
+pub mod fixes;
+#[cfg(test)]
+mod tests;
+
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use klog_model::protocol::Protocol;
+use klog_model::report::{Report, Row};
+use klog_model::rules::Rules;
+use klog_proof::obligation::Obligation;
+use klog_proof::solver::{Answer, Solver};
+use klog_proof::spec::Spec;
+use klog_trace::acks::AcksGoal::OneCopySuffices;
+use klog_trace::property::Property::CommittedSurvives;
+
+use crate::names;
+use crate::parallel::parallel_map;
+use crate::rule::Line;
+use crate::rule::forms::Form;
+use crate::sweep::new_loss;
+
+/// Under klog's rules.
+pub static KLOG: LazyLock<Spec> = LazyLock::new(|| spec(&[]).expect("the specification reads"));
+
+/// Small scenarios that take every step of the proved system between them.
+pub const EVERY_STEP: [&str; 6] =
+    ["both-lose-power", "old-controller", "checkpoint", "min-isr", "reassign", "retry"];
+
+/// Under klog's rules with these lines in their place.
+pub fn spec(changed: &[String]) -> Result<Spec, String> {
+    let correct = Rules::NAMES.iter().filter_map(|name| Form::of(name));
+    let all = correct.map(|it| format!("{}: {}", it.name, it.correct)).chain(changed.to_vec());
+    Spec::new(&all.map(|it| Line::parse(&it).map(Line::for_proof)).collect::<Result<Vec<_>, _>>()?)
+}
+
+/// A fault or a user's rule.
+pub struct Change {
+    pub name: String,
+    pub lines: Vec<String>,
+    /// Whether the proof reads all that it replaces.
+    pub is_read: bool,
+}
+
+/// How the protocol differs from klog, without what a later change replaces again.
+pub fn changes(protocol: &Protocol) -> Vec<Change> {
+    let (mut found, mut later) = (Vec::new(), Vec::new());
+    let protocol = protocol.based_on_klog();
+    for (at, name) in protocol.fault_names().into_iter().enumerate().rev() {
+        let typed = names::line_of(&name).and_then(|it| Some((Line::parse(it).ok()?.rule(), it)));
+        let (name, mut rules) = match (protocol.faults.get(at), typed) {
+            (Some(fault), _) => (faults::label(*fault), faults::lines(*fault)),
+            (_, Some((rule, line))) => (format!("`{line}`"), vec![(rule, Some(line.to_owned()))]),
+            _ => {
+                found.push(Change { name, lines: Vec::new(), is_read: false });
+                continue;
+            }
+        };
+        rules.retain(|it| !later.contains(&it.0));
+        later.extend(rules.iter().map(|it| it.0));
+        let read = rules.iter().filter(|it| KLOG.rules.contains(it.0));
+        let lines: Vec<String> = read.filter_map(|it| it.1.clone()).collect();
+        found.push(Change { name, is_read: lines.len() == rules.len(), lines });
+    }
+    found.reverse();
+    found
+}
+
+/// With the lines of all these.
+pub fn spec_of(changes: &[Change]) -> Result<Spec, String> {
+    spec(&changes.iter().flat_map(|it| it.lines.clone()).collect::<Vec<_>>())
+}
+
+pub struct Prover<'a> {
+    pub solver: Solver,
+    pub threads: usize,
+    /// Gets how many obligations are done, and how many there are.
+    pub progress: &'a (dyn Fn(usize, usize) + Sync),
+}
+
+/// An obligation that is false, or on which the solver gave up.
+pub type Failure<'a> = Option<(Obligation<'a>, Answer)>;
+
+impl Prover<'_> {
+    /// Checks every obligation, beginning with those that klog's rules do not have.
+    pub fn prove<'a>(&self, spec: &'a Spec) -> Result<Failure<'a>, String> {
+        let changed: Vec<_> = spec.obligations_beyond(&KLOG).iter().map(Obligation::name).collect();
+        let mut all = spec.obligations();
+        all.sort_by_cached_key(|it| !changed.contains(&it.name()));
+        self.first_failure(&all)
+    }
+
+    /// The same for any number of threads.
+    pub fn first_failure<'a>(&self, all: &[Obligation<'a>]) -> Result<Failure<'a>, String> {
+        let (first, done) = (AtomicUsize::new(usize::MAX), AtomicUsize::new(0));
+        let order: Vec<usize> = (0..all.len()).collect();
+        let failures = parallel_map(self.threads, "solver", &order, |at| {
+            let answer = (at < first.load(Relaxed)).then(|| all[at].decide(&self.solver))?;
+            (self.progress)(done.fetch_add(1, Relaxed) + 1, all.len());
+            (answer != Ok(Answer::Holds)).then(|| {
+                first.fetch_min(at, Relaxed);
+                answer.map(|it| (all[at], it))
+            })
+        });
+        failures.into_iter().next().transpose()
+    }
+}
+
+/// The result by which a run of a sweep loses a committed record through the changed rules.
+pub fn loss(run: &Report) -> Option<&Row> {
+    let violated = |id| run.violated().find(|row| row.id == id);
+    violated(CommittedSurvives.id()).or(violated(OneCopySuffices.id())).or(new_loss(run))
+}

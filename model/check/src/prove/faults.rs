@@ -1,0 +1,65 @@
+//! The faults of the catalogue as lines. A test compares each with the fault's function.
+
+use klog_model::fault::Fault;
+use klog_model::protocol::Protocol;
+
+use crate::rule::forms::Form;
+
+/// Its name, after the number of its report if it is one of Kafka's gaps.
+pub fn label(fault: Fault) -> String {
+    let info = fault.info();
+    match info.report.split_once(',').filter(|it| it.0.starts_with('X')) {
+        Some((gap, _)) => format!("{gap} ({})", info.name),
+        None => info.name.to_owned(),
+    }
+}
+
+/// Each rule that it replaces, with its line.
+pub fn lines(fault: Fault) -> Vec<(&'static str, Option<String>)> {
+    let line = |rule| Some(format!("{rule}: {}", expression(fault, Form::of(rule)?)));
+    Protocol::klog_with(&[fault]).replaced_rules().into_iter().map(|it| (it, line(it))).collect()
+}
+
+/// Most faults are the example of their rule.
+fn expression(fault: Fault, form: &Form) -> String {
+    let text = match (fault, form.name) {
+        (_, "diverging") => "false",
+        (Fault::LookupBelowFirstUndefined, _) => {
+            return format!("if floor = none then none else {}", form.correct);
+        }
+        (Fault::UnknownPartitionBeforeMetadata, _) => {
+            return format!("if epoch = none then 3 else {}", form.correct);
+        }
+        (Fault::NewerProposalIsInvalid, _) => {
+            return form.correct.replace("epochs_are_known", "true");
+        }
+        (Fault::RevertOnUnknownOutcome, _) => return form.correct.replace("unknown", "void"),
+        (Fault::RefusedFetchCountsAsAck, _) => "checked in {good, refused}",
+        (Fault::OutOfRangeCountsAsAck, _) => "checked in {good, out-of-range}",
+        (Fault::KeepProgressOfNonIsr, _) => "not in_isr",
+        (Fault::CountPendingShrink, _) => "if shrinks then proposed else in_isr or proposed",
+        (Fault::JoinByLagTimeOnly, _) => "leo >= 0 and eligible",
+        (Fault::JoinWhileFenced, "joins") => {
+            "leo >= hw and leo >= epoch_start and broker_epoch = registered"
+        }
+        (Fault::SlotFreedByMetadata, _) => "not is_open",
+        (Fault::RefusedBeforeCommitted, _) => "error != 0",
+        (Fault::AcknowledgeByFollowerHw, "decides") => "offset < hw",
+        (_, "decides") => "leads != none and offset < hw",
+        (Fault::MinIsrNotCheckedBeforeAppend, _) => {
+            "if isr < min_isr then append-and-refuse else append"
+        }
+        (Fault::LastReplicaStanding, _) => "none",
+        (
+            Fault::KeepFollowerLeoOnReElection
+            | Fault::JoinWhileFenced
+            | Fault::UncheckedPartitionEpoch
+            | Fault::ReplyMatchedByNothing
+            | Fault::HwUnderMinIsr
+            | Fault::HwOverAllReplicas,
+            _,
+        ) => "true",
+        _ => form.example,
+    };
+    text.to_owned()
+}

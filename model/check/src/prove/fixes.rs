@@ -1,0 +1,93 @@
+//! Checks the fix that each report in docs/findings/ proposes, on top of Kafka's other rules.
+
+use klog_model::fault::{Detection, Fault};
+use klog_model::proposed::ProposedFix;
+use klog_model::protocol::Protocol;
+use klog_model::report::{Job, Report, run};
+use klog_model::scenario::by_name;
+use klog_model::search::{Checks, Files, Goal, Limits};
+
+pub struct Gap {
+    pub name: &'static str,
+    pub fix: &'static str,
+    faults: &'static [Fault],
+    /// Unless the fix is klog's rule.
+    proposed: Option<ProposedFix>,
+    /// Beside those that show its faults.
+    scenarios: &'static [&'static str],
+}
+
+const fn gap(name: &'static str, fix: &'static str, faults: &'static [Fault]) -> Gap {
+    Gap { name, fix, faults, proposed: None, scenarios: &[] }
+}
+
+pub const GAPS: [Gap; 8] = [
+    Gap {
+        proposed: Some(ProposedFix::ResetAfterSkippedEpoch),
+        // Only a reassignment gives one leader two epochs in a row.
+        scenarios: &["reassign", "reassign-twice", "put-back"],
+        ..gap("X1", "reset progress after a skipped epoch", &[Fault::KeepFollowerLeoOnReElection])
+    },
+    gap("X2", "keep the proposal if no epoch changes", &[Fault::EqualPartitionEpochCancels]),
+    gap(
+        "X3",
+        "apply a raised min ISR first; version it",
+        &[Fault::MinIsrChangeWithoutEpoch, Fault::HwBeforeMinIsrRises],
+    ),
+    gap("X4", "recompute the HW after a rejection", &[Fault::NoHwAfterRevert]),
+    gap("X5", "recompute it on shrink runs and fencing", &[Fault::NoHwOnEligibilityChange]),
+    gap("X6", "bump the partition epoch on a rejection", &[Fault::RefusalWithoutEpoch]),
+    Gap {
+        proposed: Some(ProposedFix::JoinAtLogStart),
+        scenarios: &["deletion-power", "retry-deletion"],
+        ..gap("X7", "join only at the leader's log start", &[Fault::JoinBeforeForgetting])
+    },
+    gap("X8", "recompute the HW when the min ISR changes", &[Fault::NoHwOnMinIsrChange]),
+];
+
+/// Kafka's rules with klog's in the place of every gap, since those would lose records too. That
+/// includes two without a report: stale fetches of a fenced broker, and the recovery.
+pub fn kafka_without_gaps() -> Protocol {
+    let mut faults = Protocol::kafka().faults;
+    faults.retain(|it| GAPS.iter().all(|gap| !gap.faults.contains(it)));
+    faults.retain(|it| *it != Fault::StaleFetchCountsWhileFenced);
+    Protocol::klog_with(&faults)
+}
+
+impl Gap {
+    /// Whether the gap loses records, and the fix turns Kafka's rules into [`kafka_without_gaps`].
+    pub fn is_for_the_proof(&self) -> bool {
+        self.proposed.is_none() && matches!(detection(self.faults[0]).1, Goal::Violate(_))
+    }
+
+    /// The searches for the gap, with or without its fix.
+    pub fn search(&self, is_fixed: bool, limits: &Limits) -> Vec<Report> {
+        let (scenario, goal, partner) = detection(self.faults[0]);
+        let mut protocol = kafka_without_gaps();
+        protocol.faults.extend(partner);
+        if !is_fixed || self.proposed.is_some() {
+            protocol.faults.extend(self.faults);
+        }
+        if let Some(fix) = self.proposed.filter(|_| is_fixed) {
+            protocol = protocol.with_proposed_fix(fix);
+        }
+        let only = (!is_fixed || matches!(goal, Goal::Lose(_))).then(|| goal.row().0);
+        let search = |name: &str| {
+            let (bounds, protocol) = (by_name(name).expect("a scenario").bounds, protocol.clone());
+            let (scenario, asked) = (name.to_owned(), Checks::Safety);
+            let job =
+                Job { scenario, protocol, bounds, only, asked, symmetry: false, expected: None };
+            run(&job, limits, &Files::default()).expect("only files can fail")
+        };
+        let more = self.scenarios.iter().copied().filter(|_| is_fixed);
+        [scenario].into_iter().chain(more).map(search).collect()
+    }
+}
+
+fn detection(fault: Fault) -> (&'static str, Goal, Option<Fault>) {
+    match fault.info().caught {
+        Detection::By(scenario, goal, _) => (scenario, goal, None),
+        Detection::With(partner, scenario, goal, _) => (scenario, goal, Some(partner)),
+        Detection::Never(..) => unreachable!("every gap has a counterexample"),
+    }
+}

@@ -70,7 +70,7 @@ fn every_file_and_function_that_a_document_names_exists() {
 /// Faults, scenarios, properties and flags are words joined by hyphens.
 #[test]
 fn every_id_that_a_document_names_is_in_a_source() {
-    let sources = [".rs", ".java", ".toml", ".json"].into_iter().flat_map(files);
+    let sources = [".rs", ".spec", ".java", ".toml", ".json"].into_iter().flat_map(files);
     let sources = sources.map(|file| read(&file)).collect::<String>().replace('_', "-");
     let is_id = |code: &str| code.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
     for document in files(".md") {

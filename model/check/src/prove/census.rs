@@ -1,0 +1,143 @@
+//! The proof against the search, for every fault and every mutant of a rule. It needs a solver.
+//!
+//! The proof is asked first and alone, so the search cannot cover for it.
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use klog_model::fault::Fault;
+use klog_model::mutants::Mutant;
+use klog_model::mutants::evaluate::SCENARIOS;
+use klog_model::mutants::survivors::reason;
+use klog_model::recovery::RecoveryFault;
+use klog_model::report::run;
+use klog_model::scenario::{Scenario, by_name};
+use klog_model::search::{Checks, Files, Limits};
+
+use super::*;
+use crate::parallel::threads;
+use crate::rule::tests::decides_like;
+use crate::sweep::{Sweep, hits};
+
+fn is_proved(lines: &[String]) -> bool {
+    let solver = Solver::find(None).expect("install cvc5");
+    let (prover, spec) =
+        (Prover { solver, threads: 1, progress: &|_, _| () }, spec(lines).unwrap());
+    prover.first_failure(&spec.obligations_beyond(&KLOG)).unwrap().is_none()
+}
+
+fn sweep(protocol: &Protocol) -> Sweep {
+    Sweep { protocol: protocol.clone(), only: None, checks: Checks::Safety, symmetry: true }
+}
+
+/// `lines` is none if the proof does not read the change.
+fn verdict(
+    protocol: &Protocol,
+    lines: Option<&[String]>,
+    scenarios: Vec<Scenario>,
+    states: u64,
+) -> String {
+    let is_proved = lines.is_some_and(is_proved);
+    let limits = Limits { states: Some(states), ..Limits::default() };
+    let runs =
+        sweep(protocol).run_in(scenarios, &limits, &mut |job, it| run(job, it, &Files::default()));
+    let runs = runs.unwrap();
+    let against = runs.iter().find(|it| loss(it).is_some() || hits(it, "candidates-complete"));
+    match (is_proved, against) {
+        (true, Some(run)) => format!("WRONG in {}", run.scenario),
+        (true, None) => "proved".into(),
+        _ if runs.iter().any(|it| loss(it).is_some()) => "loses".into(),
+        _ if lines.is_some() => "not proved".into(),
+        _ => "not read".into(),
+    }
+}
+
+fn count<T: Sync>(all: &[T], judge: impl Fn(&T) -> (String, String) + Sync) {
+    let order: Vec<usize> = (0..all.len()).collect();
+    let verdicts = parallel_map(threads(None), "census", &order, |at| {
+        let (name, verdict) = judge(&all[at]);
+        println!("{verdict:12}{name}");
+        Some(verdict)
+    });
+    let mut counts = BTreeMap::<_, usize>::new();
+    for verdict in verdicts {
+        *counts.entry(verdict).or_default() += 1;
+    }
+    println!("of {}: {counts:?}", all.len());
+    assert!(counts.keys().all(|it| !it.starts_with("WRONG")));
+}
+
+#[test]
+#[ignore = "long"]
+fn faults() {
+    let plain = Fault::ALL.iter().map(|it| Protocol::klog_with(&[*it]));
+    let recovery =
+        RecoveryFault::ALL.iter().map(|it| Protocol::klog().with_recovery_faults(&[*it]));
+    count(&plain.chain(recovery).collect::<Vec<_>>(), |protocol| {
+        let Change { name, lines, is_read } = changes(protocol).remove(0);
+        (name, verdict(protocol, is_read.then_some(&lines), sweep(protocol).scenarios(), 4_000_000))
+    });
+}
+
+/// In the scenarios of `check mutants`, without its large one, and with a reassignment.
+#[test]
+#[ignore = "long"]
+fn killed_mutants() {
+    let names = SCENARIOS[..SCENARIOS.len() - 1].iter().chain(&["put-back"]);
+    let scenarios: Vec<_> = names.map(|it| by_name(it).unwrap()).collect();
+    mutants(false, |_| scenarios.clone(), 100_000);
+}
+
+/// In all standard scenarios, of which `check mutants` leaves out the largest, and in a deep one.
+#[test]
+#[ignore = "long"]
+fn surviving_mutants() {
+    mutants(
+        true,
+        |it| sweep(it).scenarios().into_iter().chain(by_name("deep-all")).collect(),
+        1_000_000,
+    );
+}
+
+fn mutants(survive: bool, scenarios: impl Fn(&Protocol) -> Vec<Scenario> + Sync, states: u64) {
+    let mut all = Mutant::all();
+    all.retain(|it| reason(&it.name).is_some() == survive && !it.is_equivalent());
+    count(&all, |mutant| {
+        let rules = mutant.rules();
+        let protocol = Protocol::klog().with_own("mutant", move |own| *own = rules);
+        let line = line_of(mutant).map(|it| [it]);
+        let lines = line.as_ref().map(|it| &it[..]);
+        (mutant.name.clone(), verdict(&protocol, lines, scenarios(&protocol), states))
+    });
+}
+
+/// Applies the mutant's operator to each fact of its rule's line and to the whole, and takes the
+/// line that decides like the mutant for all small arguments.
+fn line_of(mutant: &Mutant) -> Option<String> {
+    let form = Form::of(mutant.rule).filter(|it| KLOG.rules.contains(it.name))?;
+    let mutated = |it: &str| match mutant.name.rsplit('/').next().unwrap() {
+        "one-more" => format!("(({it}) + 1)"),
+        "one-less" => format!("max(({it}) - 1, 0)"),
+        "zero" => format!("min({it}, 0)"),
+        "none" => format!("(({it}) + none)"),
+        "not" => format!("(not ({it}))"),
+        "empty" => "false".to_owned(),
+        word => word.to_owned(),
+    };
+    let spelled_out =
+        form.correct.replace(" eligible", " (state = active and broker_epoch = registered)");
+    let mut candidates = vec![mutated(form.correct), "true".into(), "false".into()];
+    for (fact, ..) in form.facts() {
+        candidates.push((*fact).to_owned());
+        for line in [form.correct, &spelled_out] {
+            let ends = |it: char| !it.is_alphanumeric() && it != '_';
+            let replace = |it: &str| match it.trim_end_matches(ends) {
+                word if word == *fact => it.replacen(word, &mutated(word), 1),
+                _ => it.to_owned(),
+            };
+            candidates.push(line.split_inclusive(ends).map(replace).collect());
+        }
+    }
+    let fits = |it: &String| catch_unwind(AssertUnwindSafe(|| decides_like(it, &mutant.rules())));
+    candidates.iter().map(|it| format!("{}: {it}", form.name)).find(|it| fits(it).unwrap_or(false))
+}

@@ -1,0 +1,104 @@
+//! The proof's lines against the model's functions, and its steps against the model's edges.
+
+use klog_model::fault::{Detection, Fault};
+use klog_model::recovery::RecoveryFault;
+use klog_model::scenario::by_name;
+use klog_model::search::Goal;
+use klog_model::system::System;
+use klog_proof::tie::{Mismatch, Tie, tie};
+use klog_trace::property::Property::CandidatesComplete;
+
+use super::*;
+use crate::rule::tests::decides_like;
+
+fn tied(spec: &Spec, protocol: &Protocol, scenario: &str) -> Result<Tie, Mismatch> {
+    tie(spec, &System::new(protocol.clone(), by_name(scenario).unwrap().bounds))
+}
+
+#[test]
+fn the_lines_of_each_fault_are_its_functions() {
+    for fault in Fault::ALL {
+        let protocol = Protocol::klog_with(&[*fault]);
+        let change = &changes(&protocol)[0];
+        assert!(!change.is_read || !change.lines.is_empty(), "{fault:?}");
+        // It differs only where ISR and ELR are empty, which they never are without an ELR.
+        for line in change.lines.iter().filter(|it| *it != "eligible_after: none") {
+            assert!(decides_like(line, &protocol.rules()), "{fault:?} is not `{line}`");
+        }
+    }
+}
+
+#[test]
+fn a_rule_is_read_exactly_if_another_line_changes_an_obligation() {
+    for form in Rules::NAMES.iter().filter_map(|it| Form::of(it)) {
+        let other = spec(&[format!("{}: {}", form.name, form.example)]).unwrap();
+        let differs = (&other.steps, &other.theorems) != (&KLOG.steps, &KLOG.theorems);
+        // This one matters only once another rule is changed too.
+        let is_masked = form.name == "clears_last_leader";
+        assert_eq!(differs || is_masked, KLOG.rules.contains(form.name), "{}", form.name);
+    }
+}
+
+#[test]
+fn what_the_proof_cannot_see_is_not_read() {
+    let klog = Protocol::klog;
+    for protocol in [
+        klog().with_own("in-rust", |rules| rules.joins = |_| true),
+        klog().with_recovery_faults(&RecoveryFault::OF_KAFKA),
+        names::protocol("klog+(may_delete: true)").unwrap(),
+        Protocol::klog_with(&[Fault::TruncationBeforeFetch]),
+        Protocol { faults: Vec::new(), ..Protocol::kafka() },
+    ] {
+        assert!(changes(&protocol).iter().any(|it| !it.is_read), "{protocol:?}");
+    }
+}
+
+#[test]
+fn every_obligation_is_decidable_and_has_a_name_of_its_own() {
+    let all = KLOG.obligations();
+    assert!(all.iter().all(Obligation::is_decidable));
+    let names: std::collections::BTreeSet<_> = all.iter().map(Obligation::name).collect();
+    assert_eq!(names.len(), all.len());
+}
+
+#[test]
+fn the_models_edges_are_proved_steps_and_take_every_one() {
+    let ties = EVERY_STEP.iter().map(|it| tied(&KLOG, &Protocol::klog(), it).expect(it));
+    let total = ties.fold(Tie::default(), Tie::and);
+    assert_eq!(total.taken, KLOG.steps.iter().map(|it| it.name).collect());
+    assert_eq!(total.left_out.into_keys().collect::<Vec<_>>(), ["a-copy-survives"]);
+}
+
+/// The control of the tie: it notices other rules, and follows them once it has their lines.
+#[test]
+#[ignore = "slow"]
+fn a_fault_is_no_step_of_klogs_proof_and_breaks_the_invariant_of_its_own() {
+    let mut followed = 0;
+    for fault in Fault::ALL {
+        let protocol = Protocol::klog_with(&[*fault]);
+        let changes = changes(&protocol);
+        if let Detection::By(scenario, Goal::Violate(CandidatesComplete), _) = fault.info().caught
+            && changes[0].is_read
+        {
+            let is_clause = |it: Mismatch| KLOG.clauses.iter().any(|c| it.why.starts_with(c.name));
+            assert!(!is_clause(tied(&KLOG, &protocol, scenario).unwrap_err()), "{fault:?}");
+            let own = tied(&spec_of(&changes).unwrap(), &protocol, scenario).unwrap_err();
+            followed += usize::from(is_clause(own));
+        }
+    }
+    // Under the other five a check or a clause fails, and the tie has no step for what follows.
+    assert!(followed >= 23, "{followed}");
+}
+
+#[test]
+fn a_guard_that_is_too_strong_is_noticed() {
+    let never = spec(&["joins: false".into()]).unwrap();
+    let mismatch = tied(&never, &Protocol::klog(), "lag").unwrap_err();
+    assert_eq!(mismatch.why, "the guard joins of propose is false");
+}
+
+#[test]
+fn a_line_that_would_grow_without_end_is_refused() {
+    let line = format!("raised: max(hw{})", ", candidate".repeat(80));
+    assert!(spec(&[line]).unwrap_err().contains("too deeply nested"));
+}

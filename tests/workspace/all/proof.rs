@@ -1,0 +1,85 @@
+//! `check prove` as a user runs it. The tests that are marked need cvc5 and z3.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+
+use tempfile::tempdir;
+
+use crate::support::{CommandResult, binary, installed, run, run_in, unwrapped};
+
+fn answers(args: &[&str], code: i32, parts: &[&str]) {
+    let ran = run("check", &[&["prove"], args].concat());
+    assert_eq!(ran.code, Some(code), "{args:?}: {}{}", ran.out, ran.err);
+    let text = unwrapped(&(ran.out + &ran.err));
+    for part in parts {
+        assert!(text.contains(part), "{args:?}: no {part:?} in {text}");
+    }
+}
+
+#[test]
+fn without_a_solver_one_line_says_what_to_install_and_the_tie_still_runs() {
+    let bare = |args: &[&str]| {
+        let output = installed(binary("check")).env("PATH", "/nowhere").args(args).output();
+        CommandResult::from(output.unwrap())
+    };
+    let ran = bare(&["prove"]);
+    assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}", ran.err);
+    assert!(ran.err.contains("install cvc5"), "{}", ran.err);
+    let ran = bare(&["prove", "--tie", "deletion"]);
+    assert!(ran.out.starts_with("TIED") && ran.out.contains("No record is deleted"), "{}", ran.out);
+}
+
+#[test]
+fn only_a_plain_unsat_counts() {
+    let folder = tempdir().unwrap();
+    for (name, script, code, said) in [
+        ("unsure", "echo unknown", 19, "the solver gave up"),
+        ("confused", "echo '(error)'; echo unsat", 2, "(error)"),
+        ("dead", "exit 9", 2, "failed"),
+    ] {
+        let path = folder.path().join(name);
+        let version = "[ $1 = --version ] && echo Z3 version 4 && exit";
+        fs::write(&path, format!("#!/bin/sh\n{version}\n{script}\n")).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+        answers(&["--solver", path.to_str().unwrap()], code, &[said]);
+    }
+}
+
+#[test]
+fn an_export_is_never_mixed_with_another_or_made_of_an_unread_rule() {
+    let folder = tempdir().unwrap();
+    let path = folder.path().to_str().unwrap();
+    answers(&["--export", path, "--fault", "X7"], 2, &["does not read X7"]);
+    answers(&["--export", path], 0, &["unsat"]);
+    answers(&["--export", path], 2, &["is not empty"]);
+}
+
+#[test]
+#[ignore = "needs a solver"]
+fn an_exported_obligation_is_false_exactly_under_the_fault() {
+    let folder = tempdir().unwrap();
+    for (protocol, verdict) in [("klog", "unsat\n"), ("klog+X6", "sat\n")] {
+        run_in(folder.path(), "check", &["prove", "--protocol", protocol, "--export", protocol]);
+        let file = folder.path().join(protocol).join("refuse_without_record.refusal-is-final.smt2");
+        let said = Command::new("cvc5").arg("--finite-model-find").arg(file).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&said.stdout), verdict);
+    }
+}
+
+#[test]
+#[ignore = "needs a solver"]
+fn a_changed_rule_is_proved_loses_or_is_not_proved() {
+    answers(&["--rule", "counts_for_hw: in_maximal", "--solver", "z3"], 0, &["PROVED for any"]);
+    answers(&["--fault", "KIP-101"], 12, &["LOSES", "become_follower breaks"]);
+    answers(&["--rule", "may_lead: is_active"], 12, &["LOSES", "The proof fails"]);
+    answers(&["--rule", "may_delete: false"], 19, &["NOT PROVED", "does not read `may_delete"]);
+}
+
+#[test]
+#[ignore = "needs a solver"]
+fn the_proof_names_kafkas_gaps_and_holds_with_their_fixes() {
+    answers(&["--protocol", "kafka-4.x"], 12, &["- X1 (", "- X2 (", "- X6 ("]);
+    let verdicts = ["exhausted in re-elected", "proved X3", "proved X4", "proved X7"];
+    answers(&["--fixes"], 0, &verdicts);
+}

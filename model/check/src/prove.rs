@@ -29,8 +29,8 @@ use crate::sweep::new_loss;
 pub static KLOG: LazyLock<Spec> = LazyLock::new(|| spec(&[]).expect("the specification reads"));
 
 /// Small scenarios that take every step of the proved system between them.
-pub const EVERY_STEP: [&str; 6] =
-    ["both-lose-power", "old-controller", "checkpoint", "min-isr", "reassign", "retry"];
+pub const EVERY_STEP: [&str; 7] =
+    ["both-lose-power", "old-controller", "checkpoint", "min-isr", "reassign", "retry", "deletion"];
 
 /// Under klog's rules with these lines in their place.
 pub fn spec(changed: &[String]) -> Result<Spec, String> {

@@ -10,13 +10,18 @@ action cut(n, offset)
   choose kept: Log
   require truncated: has(n, kept) and length(kept) = max(0, min(offset, leo(n)))
   set hw(n) := min(hw(n), length(kept))
+  set log_start(n) := min(log_start(n), length(kept))
+
+# The epoch cache has nothing of deleted records.
+define last_cached(n, x) = if length(x) > log_start(n) then last(x) else no_epoch
 
 # What the epoch cache of n has for an epoch. `upto` is its log without the records of newer ones.
 action look_up(n, asked)
   choose upto: Log
   require looked-up: has(n, upto) and (upto = empty or last(upto) <= asked)
     and all x: has(n, x) and last(x) <= asked => prefix(x, upto)
-  let floor = if latest(n) <= asked then latest(n) else last(upto)
+  let floor = if latest(n) <= asked then latest(n) else last_cached(n, upto)
+  let next_start = max(length(upto), log_start(n))
 
 action close_proposal(m)
   set pending(m) := false
@@ -30,6 +35,7 @@ action forget_leadership(m)
   set heard(m, each n) := false
   set ack(m, each n) := 0
   set ack_life(m, each n) := 0
+  set at_start(m, each n) := false
   set known_life(m, each n) := 0
 
 # Metadata
@@ -70,6 +76,7 @@ step become_leader "A broker learns that it leads in a new epoch."
   set ack(m, each n) := if keeps(n) then ack(m, n) else 0
   set ack_life(m, each n) := if keeps(n) then ack_life(m, n) else 0
   set known_life(m, each n) := 0
+  set at_start(m, each n) := false
   set begun(e) := true
   set led(e, each x) := has(m, x)
 
@@ -80,7 +87,7 @@ step become_follower "A broker learns of a new epoch in which it does not lead."
   do resign(n)
   do cut(n, if has_leader then rule cut_on_following(leo: leo(n), hw: hw(n)) else leo(n))
   do set_log(n, kept, e)
-  set latest(n) := if kept = log(n) then latest(n) else last(kept)
+  set latest(n) := if kept = log(n) then latest(n) else last_cached(n, kept)
 
 step keep_following "A follower applies metadata of its leader epoch."
   choose n, v
@@ -94,6 +101,7 @@ step delete_replica "A broker learns that it is no replica, and deletes its log.
   require removed: not replica(v, n)
   do resign(n)
   do set_log(n, empty, e)
+  set log_start(n) := 0
   set latest(n) := no_epoch
   set hw(n) := 0
 
@@ -149,16 +157,25 @@ step complete_produce "A delayed produce succeeds, fails or times out."
   set delayed(m, e, x) := false
   set acknowledged(x) := acknowledged(x) or succeeds
 
+step delete_records "A leader deletes the records below an offset."
+  do as_leader
+  choose to: Int
+  require allowed: log_start(m) < to and to <= leo(m) and rule may_delete(to: to, hw: hw(m))
+  set log_start(m) := to
+
 # Fetches
+
+define or_none(value) = if given(value) then value else 0 - 1
+define sent_epoch(n, after) =
+  or_none(rule last_epoch(latest: latest(n) when latest(n) != no_epoch, after: after))
 
 step send_fetch "A follower sends a fetch."
   choose f, after: Int, was_fenced: Bool
   let n = f_from(f)
-  let last_epoch = rule last_epoch(latest: latest(n) when latest(n) != no_epoch, after: after)
   require fetching: follows(n) and replica(version(n), n)
     and (was_fenced => rule fetches_when_fenced())
   require own-state: f_epoch(f) = epoch(n) and f_log(f) = log(n) and f_life(f) = life(n)
-    and number(f_last(f)) = if given(last_epoch) then last_epoch else 0 - 1
+    and f_start(f) = log_start(n) and number(f_last(f)) = sent_epoch(n, after)
   set fetch(f) := true
   set took_part(epoch(n), n) := true
 
@@ -171,7 +188,7 @@ action check_fetch
   do look_up(m, f_last(f))
   let end = rule epoch_end(
     asked: f_last(f), leo: leo(m), latest: latest(m), floor: floor when floor != no_epoch,
-    next_start: length(upto) when latest(m) > f_last(f))
+    next_start: next_start when latest(m) > f_last(f))
   let diverges = f_last(f) != no_epoch and rule diverging(
     offset: offset, last_epoch: f_last(f), end_epoch: first(end), end_offset: second(end),
     leader_leo: leo(m))
@@ -179,6 +196,7 @@ action check_fetch
     and rule checks_broker_epoch(state: state)
   let checked =
     if is_unknown or rule fence(asked: f_epoch(f), epoch: epoch(m)) != 0 then 'refused'
+    else if offset < log_start(m) then 'out-of-range'
     else if diverges and given(end) then 'diverging'
     else if diverges or offset > leo(m) then 'out-of-range'
     else if is_stale then 'refused'
@@ -190,6 +208,7 @@ step count_fetch "A leader takes a fetch offset for its follower's log end."
   set heard(m, n) := true
   set ack(m, n) := offset
   set ack_life(m, n) := f_life(f)
+  set at_start(m, n) := rule has_forgotten(follower_start: f_start(f), leader_start: log_start(m))
 
 step fail_fetch "A fetch fails at a leader."
   do as_leader
@@ -198,51 +217,82 @@ step fail_fetch "A fetch fails at a leader."
   set heard(m, n) := given(left)
   set ack(m, n) := if given(left) then left else 0
 
-step respond_to_fetch "A leader responds with its records, or with a diverging epoch."
+step respond_to_fetch "A leader responds with its records, a diverging epoch or its log start."
   do check_fetch
-  choose r
-  assume own-connection: f_epoch(f) = epoch(n) => follows(n) and f_log(f) = log(n)
+  choose r, after: Int
+  assume own-connection: f_epoch(f) = epoch(n)
+    => follows(n) and f_log(f) = log(n) and f_start(f) = log_start(n)
+      and number(f_last(f)) = sent_epoch(n, after)
   require addressed: r_to(r) = n and r_epoch(r) = f_epoch(f) and r_offset(r) = offset
-  require content:
-    if r_diverges(r)
-    then checked = 'diverging' and r_end_epoch(r) = first(end) and r_end(r) = second(end)
-    else checked = 'good' and r_log(r) = log(m) and 0 <= r_hw(r) and r_hw(r) <= hw(m)
+  require kind: r_kind(r) = checked and checked != 'refused' and r_start(r) = log_start(m)
+  require diverging: r_kind(r) = 'diverging'
+    => r_end_epoch(r) = first(end) and r_end(r) = second(end)
+  require records:
+    if r_kind(r) = 'good'
+    then r_log(r) = log(m) and log_start(m) <= r_hw(r) and r_hw(r) <= hw(m)
       and (rule responds_with_new_hw() => r_hw(r) = hw(m))
+    else has(m, r_log(r)) and length(r_log(r)) = log_start(m)
   set response(r) := true
 
 action take_response
   choose r
   let n = r_to(r)
+  let asked_in = r_epoch(r)
   require in-flight: response(r) and follows(n)
+  let minds_log_start = not rule has_forgotten(follower_start: 0, leader_start: 1)
+  require current: if r_kind(r) = 'diverging'
+    then rule diverging_is_mine(asked: asked_in, offset: r_offset(r), epoch: epoch(n), leo: leo(n))
+    else rule answer_is_mine(asked: asked_in, offset: r_offset(r), epoch: epoch(n), leo: leo(n))
   set response(each r_other) :=
     response(r_other) and (r_to(r_other) != n or r_epoch(r_other) != r_epoch(r))
 
-# Records that do not continue the follower's log may make any longer log of it.
-step replicate "A follower appends some of the records of a response."
+# Records that do not continue the follower's log may make any longer log of it, unless it deletes
+# all that it had.
+step replicate "A follower appends some records of a response, and deletes what its leader has."
   do take_response
-  choose x
-  require current: not r_diverges(r) and rule answer_is_mine(
-    asked: r_epoch(r), offset: r_offset(r), epoch: epoch(n), leo: leo(n))
-  require appends: prefix(log(n), x)
-    and (prefix(log(n), r_log(r)) and r_offset(r) = leo(n) => prefix(x, r_log(r)))
-    and (x != log(n) => rule takes(record_epoch: last(x), epoch: epoch(n)))
+  choose x, restarts: Bool, next_hw: Int
+  require good: r_kind(r) = 'good' and (restarts => leo(n) = r_start(r))
+  let own_start = if restarts then leo(n) else log_start(n)
+  require hw: next_hw = rule follower_hw(
+    hw: if restarts then leo(n) else hw(n), answered: max(r_hw(r), own_start), leo: length(x))
+  let next_start = max(own_start, min(r_start(r), next_hw))
+  let continues = r_offset(r) = leo(n) and (prefix(log(n), r_log(r)) or next_start >= leo(n))
+  require appends: length(x) >= leo(n)
+    and (if continues then prefix(x, r_log(r)) else prefix(log(n), x))
+    and (length(x) > leo(n) => rule takes(record_epoch: last(x), epoch: epoch(n)))
   do set_log(n, x, epoch(n))
-  set latest(n) := if x = log(n) then latest(n) else last(x)
-  set hw(n) := rule follower_hw(hw: hw(n), answered: r_hw(r), leo: length(x))
+  set latest(n) := if length(x) = leo(n) then latest(n) else last(x)
+  set hw(n) := next_hw
+  set log_start(n) := next_start
 
 step truncate "A follower truncates what a response shows to diverge."
   do take_response
-  require current: r_diverges(r) and rule diverging_is_mine(
-    asked: r_epoch(r), offset: r_offset(r), epoch: epoch(n), leo: leo(n))
+  choose to: Int
   let asked = r_end_epoch(r)
   do look_up(n, asked)
   let is_cached = asked <= latest(n) and latest(n) != no_epoch
-  do cut(n, rule cut_on_diverging(
+  require diverging: r_kind(r) = 'diverging' and to = rule cut_on_diverging(
     leo: leo(n), end_epoch: asked, end_offset: r_end(r),
     own_epoch: (if floor = no_epoch then asked else number(floor)) when is_cached,
-    own_end: (if asked < latest(n) then length(upto) else leo(n)) when is_cached))
+    own_end: (if asked < latest(n) then next_start else leo(n)) when is_cached)
+  do cut(n, if minds_log_start and is_emptied(n) and latest(n) != no_epoch then leo(n) else to)
   do set_log(n, kept, epoch(n))
-  set latest(n) := last(kept)
+  set latest(n) := last_cached(n, kept)
+
+step restart_log "A follower drops its log, and goes on at its leader's log start."
+  do take_response
+  choose x
+  let by_rule = rule begins_anew(leo: leo(n), leader_start: r_start(r))
+  require offset:
+    if r_kind(r) = 'diverging'
+    then length(x) = r_start(r) and r_end(r) = r_start(r) and r_start(r) > log_start(n)
+    else r_kind(r) = 'out-of-range' and if given(by_rule) then length(x) = by_rule
+      else length(x) = r_start(r) and is_emptied(n) and r_start(r) < leo(n)
+  require deleted: length(x) <= r_start(r) => prefix(x, r_log(r))
+  do set_log(n, x, epoch(n))
+  set log_start(n) := length(x)
+  set latest(n) := no_epoch
+  set hw(n) := length(x)
 
 # The ISR and the high watermark
 
@@ -261,7 +311,7 @@ step propose "A leader proposes an ISR. Any members may leave, and any number ma
   require allowed: rule may_propose(is_open: pending(m), is_under_way: is_under_way)
   require own-epochs: p_epoch(p) = epoch(m) and p_version(p) = version(m)
   require joins: all n: p_member(p, n) and not own_isr(m, n) =>
-    heard(m, n) and p_life(p, n) = ack_life(m, n) and rule joins(
+    heard(m, n) and at_start(m, n) and p_life(p, n) = ack_life(m, n) and rule joins(
       leo: end(n), hw: hw(m), epoch_start: epoch_start(m), caught_up: caught_up(n, end(n)),
       eligible: eligible(n), state: states(n), broker_epoch: ack_life(m, n),
       registered: known_life(m, n))
@@ -306,7 +356,8 @@ step advance_hw "A leader commits up to an offset that all who count have reache
   require may-move: rule hw_may_move(isr: size(version(m)), maximal: maximal, min_isr: minimum)
   require reached: 0 <= to and to <= leo(m) and all n: counts(n) => heard(m, n) and to <= ack(m, n)
   set hw(m) := rule raised(hw: hw(m), candidate: to)
-  set committed(epoch(m), each x) := committed(epoch(m), x) or has(m, x) and length(x) <= to
+  set committed(epoch(m), each x) := committed(epoch(m), x)
+    or has(m, x) and length(x) <= to and log_start(m) < to
 
 # Failures
 
@@ -318,13 +369,14 @@ step save_hw "A broker writes its high watermark checkpoint."
 
 step crash "A broker stops, crashes or loses power. It can also lose power while it is down."
   choose n, kept: Log, loses_power: Bool
-  assume honest-disks: has(n, kept) and (kept = log(n) or loses_power)
+  assume honest-disks: has(n, kept) and length(kept) >= log_start(n)
+    and (kept = log(n) or loses_power)
   do forget_leadership(n)
   set up(n) := false
   set follows(n) := false
   set lossy(n) := lossy(n) or loses_power
   set log(n) := kept
-  set latest(n) := last(kept)
+  set latest(n) := last_cached(n, kept)
   set hw(n) := 0
   set delayed(n, each e, each x) := false
   set response(each r) := response(r) and r_to(r) != n
@@ -345,7 +397,7 @@ step restart "A broker starts again, and registers."
   set lossy(n) := false
   set version(n) := newest
   set epoch(n) := now
-  set hw(n) := rule hw_at_restart(checkpoint: checkpoint(n), leo: leo(n))
+  set hw(n) := max(log_start(n), rule hw_at_restart(checkpoint: checkpoint(n), leo: leo(n)))
   set held(n, each d, each y) := if d >= now then has(n, y) else held(n, d, y)
   set since(now, n) := if lossy(n) then next_life else since(now, n)
 

@@ -164,6 +164,7 @@ define wins(m, n_base, n_last) =
 step elect_by_logs "ISR and ELR are empty, and the controller elects by what the replicas hold."
   choose m, n_base, n_last, n_copy
   assume quiet-recovery: last_known_elr(newest, n_last) and all n: up(n) => epoch(n) = now
+  assume whole-logs: all n: replica(newest, n) => log_start(n) = 0
   require reported: all_have_reported and replica(version(m), m) and session(m) = 'active'
   require best-log: wins(m, n_base, n_last)
   assume a-copy-survives: replica(newest, n_copy) and all d, x: committed(d, x) => has(n_copy, x)

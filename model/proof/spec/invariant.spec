@@ -58,9 +58,10 @@ clause no-epoch-no-log "Only the empty log has no epoch."
   uses epochs-rise, own-metadata
 
 clause epoch-cache "A log is a prefix of what the leader of its latest cached epoch has had."
-  all n: led(latest(n), log(n)) and latest(n) <= epoch(n)
+  all n: (led(latest(n), log(n)) or is_emptied(n)) and latest(n) <= epoch(n)
+    and led(last(log(n)), log(n)) and last(log(n)) <= epoch(n)
   uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, leader-log,
-    records-extend
+    records-extend, hw-is-committed, deleted-is-committed, response-is-committed
 
 clause leader-log "A leader only appends, and records of older epochs are below its epoch start."
   all m, x: leads(m) => latest(m) = epoch(m) and led(epoch(m), x) = has(m, x)
@@ -79,10 +80,14 @@ define committed_below(y, offset, e) =
   all x: prefix(x, y) and length(x) <= offset => was_committed(x, e)
 define awaited(r) = r_epoch(r) = epoch(r_to(r))
 define vouches(f, x) = prefix(x, f_log(f)) and (led(f_epoch(f), x) or not begun(f_epoch(f)))
+# At the leader's log start no epochs are compared, so a fetch there may be of a diverged log.
 define has_acked(m, n, x) = leads(m) and heard(m, n) and has(m, x) and length(x) <= ack(m, n)
+  and (ack(m, n) > log_start(m) or at_start(m, n))
 
 clause fetch-is-real "A fetch describes a log, an epoch and a life that a follower has had."
-  all f: led(f_last(f), f_log(f)) and first_epoch <= f_epoch(f) and f_epoch(f) <= epoch(f_from(f))
+  all f: (led(f_last(f), f_log(f)) or f_start(f) = length(f_log(f)))
+    and led(last(f_log(f)), f_log(f)) and f_last(f) <= f_epoch(f)
+    and first_epoch <= f_epoch(f) and f_epoch(f) <= epoch(f_from(f))
     and 0 <= f_life(f) and f_life(f) <= life(f_from(f)) and not elected(f_epoch(f), f_from(f))
   uses epochs-rise, own-metadata, roles, begun-once, lives, log-matching, epoch-cache
 
@@ -90,7 +95,8 @@ clause fetch-is-held "A follower keeps what it has in common with the leader whe
   all f, x: vouches(f, x) and f_life(f) >= since(f_epoch(f), f_from(f))
     => held(f_from(f), f_epoch(f), x)
   uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, held-is-log,
-    fetch-is-real, response-is-real, truncation-spares-common, who-took-part, removed-stay-out
+    fetch-is-real, truncation-spares-common, out-of-range-is-behind, who-took-part,
+    removed-stay-out, response-is-committed
 
 clause ack-is-real "A leader has progress only of followers that have reached its epoch."
   all m, n: leads(m) and heard(m, n) => ack(m, n) <= leo(m) and epoch(n) >= epoch(m)
@@ -100,8 +106,9 @@ clause ack-is-real "A leader has progress only of followers that have reached it
 clause ack-is-held "A follower holds what it has acknowledged since its last power loss."
   all m, n, x: has_acked(m, n, x) and ack_life(m, n) >= since(epoch(m), n) => held(n, epoch(m), x)
   uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, no-epoch-no-log, leader-log,
-    held-is-log, fetch-is-real, fetch-is-held, ack-is-real, truncation-spares-common, who-took-part,
-    removed-stay-out
+    held-is-log, fetch-is-real, fetch-is-held, ack-is-real, truncation-spares-common,
+    out-of-range-is-behind, who-took-part, removed-stay-out, fetch-start-is-committed,
+    response-is-committed, committed-survives
 
 define rejects_before(m, n, first) =
   known_life(m, n) >= first and (heard(m, n) => ack_life(m, n) >= first)
@@ -115,18 +122,24 @@ clause response-is-real "A response comes from an epoch that has begun, and goes
   all r: r_epoch(r) <= epoch(r_to(r)) and begun(r_epoch(r)) and (awaited(r) => follows(r_to(r)))
   uses epochs-rise, own-metadata, roles, fetch-is-real
 
-clause records-extend "Records continue the follower's log, and are committed up to the HW sent."
-  all r: awaited(r) and not r_diverges(r) => prefix(log(r_to(r)), r_log(r))
-    and r_offset(r) = leo(r_to(r)) and led(r_epoch(r), r_log(r))
-    and r_hw(r) >= 0 and committed_below(r_log(r), r_hw(r), r_epoch(r))
-  uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, no-epoch-no-log,
-    leader-log, fetch-is-real, response-is-real, who-took-part, removed-stay-out, hw-is-committed
+clause records-extend "Records continue the follower's log, or begin at the leader's log start."
+  all r: awaited(r) and r_kind(r) = 'good' => r_offset(r) = leo(r_to(r))
+    and (prefix(log(r_to(r)), r_log(r)) or r_offset(r) = r_start(r))
+  uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, no-epoch-no-log, leader-log,
+    fetch-is-real, response-is-real, who-took-part, removed-stay-out, deleted-is-committed,
+    committed-survives
 
 clause truncation-spares-common "A diverging epoch ends after every record that both logs have."
-  all r, x: awaited(r) and r_diverges(r) and has(r_to(r), x) and led(r_epoch(r), x)
-    => last(x) <= r_end_epoch(r) and length(x) <= r_end(r)
+  all r, x: awaited(r) and r_kind(r) = 'diverging' and has(r_to(r), x) and led(r_epoch(r), x)
+    => if is_emptied(r_to(r)) then latest(r_to(r)) != no_epoch
+      else last(x) <= r_end_epoch(r) and length(x) <= r_end(r)
   uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, epoch-cache,
-    leader-log, fetch-is-real, response-is-real
+    leader-log, response-is-real, who-took-part, removed-stay-out
+
+clause out-of-range-is-behind "Only a log that ends below the leader's log start is out of range."
+  all r: awaited(r) and r_kind(r) = 'out-of-range' => leo(r_to(r)) < r_start(r)
+  uses epochs-rise, own-metadata, roles, no-epoch-no-log, epoch-cache, leader-log, response-is-real,
+    deleted-is-committed, committed-survives
 
 # The ISR
 
@@ -169,9 +182,10 @@ clause joiner-is-known "A broker is proposed with a life whose predecessors the 
 
 clause joiner-is-complete "A proposed broker holds all that the epoch began with or has committed."
   all p, n, x: joining(p, n) and p_life(p, n) >= since(now, n) and is_owed(x) => held(n, now, x)
-  uses own-metadata, roles, begun-once, leader-log, held-is-log, ack-is-held,
-    truncation-spares-common, own-isr, proposal-is-real, proposal-is-pending, joiner-is-known,
-    who-took-part, removed-stay-out, committed-below-hw, committed-survives
+  uses own-metadata, roles, begun-once, led-is-a-log, leader-log, held-is-log, ack-is-held,
+    truncation-spares-common, out-of-range-is-behind, own-isr, proposal-is-real,
+    proposal-is-pending, joiner-is-known, who-took-part, removed-stay-out, committed-below-hw,
+    response-is-committed, committed-survives
 
 # Reassignment
 
@@ -206,19 +220,36 @@ clause committed-below-hw "What a leader has committed is below its HW."
 clause candidates-held "Every candidate of an epoch has held what that epoch has committed."
   all e, x, n: committed(e, x) and candidate(e, n) => held(n, e, x) and epoch(n) >= e
   uses epochs-rise, candidates-now, candidates-are-witnesses, no-elr-at-min-isr, own-metadata,
-    roles, begun-once, lives, log-matching, held-is-log, ack-is-real, ack-is-held,
-    old-lives-are-fenced, truncation-spares-common, own-isr, maximal-isr-covers, joiner-is-known,
-    joiner-is-complete, who-took-part, removed-stay-out, committed-was-led
+    roles, begun-once, lives, led-is-a-log, log-matching, held-is-log, ack-is-real, ack-is-held,
+    old-lives-are-fenced, truncation-spares-common, out-of-range-is-behind, own-isr,
+    maximal-isr-covers, joiner-is-known, joiner-is-complete, who-took-part, removed-stay-out,
+    committed-was-led, response-is-committed
 
 clause hw-is-committed "Everything below a broker's HW is committed."
   all n: 0 <= hw(n) and hw(n) <= leo(n) and committed_below(log(n), hw(n), epoch(n))
-  uses epochs-rise, own-metadata, records-extend, committed-was-led, checkpoint-is-committed
+  uses epochs-rise, own-metadata, records-extend, committed-was-led, deleted-is-committed,
+    response-is-committed, checkpoint-is-committed
+
+clause deleted-is-committed "Everything below a broker's log start is committed."
+  all n: 0 <= log_start(n) and log_start(n) <= leo(n) and (up(n) => log_start(n) <= hw(n))
+    and committed_below(log(n), log_start(n), epoch(n))
+  uses epochs-rise, own-metadata, records-extend, hw-is-committed, response-is-committed
+
+clause fetch-start-is-committed "So is everything below the log start in a fetch."
+  all f: committed_below(f_log(f), f_start(f), f_epoch(f))
+  uses deleted-is-committed
+
+clause response-is-committed "So is everything below the HW or the log start in a response."
+  all r: awaited(r) => led(r_epoch(r), r_log(r)) and (r_kind(r) = 'good' => r_start(r) <= r_hw(r))
+    and committed_below(r_log(r), if r_kind(r) = 'good' then r_hw(r) else r_start(r), r_epoch(r))
+  uses epochs-rise, own-metadata, roles, begun-once, leader-log, response-is-real, hw-is-committed,
+    deleted-is-committed
 
 clause checkpoint-is-committed "Everything below a broker's checkpoint is committed."
   all n: checkpoint(n) = length(saved(n)) and comparable(saved(n), log(n))
     and was_committed(saved(n), epoch(n))
   uses epochs-rise, own-metadata, led-is-a-log, response-is-real, records-extend, hw-is-committed,
-    committed-survives
+    response-is-committed, committed-survives
 
 clause delayed-is-in-log "A produce is delayed only at a leader that has its record."
   all m, e, x: delayed(m, e, x) => leads(m) and has(m, x)
@@ -235,25 +266,26 @@ define agrees(n, e, x) = all y: held(n, e, y) => comparable(x, y)
 clause fetch-agrees "A follower does not diverge from what it once had in common with the leader."
   all f, x: vouches(f, x) => agrees(f_from(f), f_epoch(f), x)
   uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, held-is-log,
-    fetch-is-real, records-extend
+    fetch-is-real, records-extend, response-is-committed
 
 clause ack-agrees "A follower does not diverge from what it has acknowledged in any life."
   all m, n, x: has_acked(m, n, x) => agrees(n, epoch(m), x)
   uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, no-epoch-no-log, leader-log,
-    held-is-log, fetch-is-real, ack-is-real, records-extend, fetch-agrees
+    held-is-log, fetch-is-real, ack-is-real, records-extend, fetch-start-is-committed,
+    response-is-committed, fetch-agrees, committed-survives
 
 clause joiner-agrees "A proposed broker does not diverge from what it had to hold."
   all p, n, x: joining(p, n) and is_owed(x) => agrees(n, now, x)
   uses own-metadata, roles, begun-once, led-is-a-log, leader-log, held-is-log, records-extend,
     own-isr, proposal-is-real, proposal-is-pending, joiner-is-known, who-took-part,
-    removed-stay-out, committed-was-led, committed-below-hw, ack-agrees
+    removed-stay-out, committed-was-led, committed-below-hw, response-is-committed, ack-agrees
 
 clause witnesses-agree "No witness of an epoch diverges from what that epoch has committed."
   all e, x, n: committed(e, x) and witness(e, n) => agrees(n, e, x) and epoch(n) >= e
   uses epochs-rise, candidates-now, no-elr-at-min-isr, own-metadata, roles, begun-once,
     led-is-a-log, log-matching, held-is-log, ack-is-real, records-extend, own-isr,
-    maximal-isr-covers, joiner-is-known, committed-was-led, ack-agrees, joiner-agrees,
-    committed-survives
+    maximal-isr-covers, joiner-is-known, committed-was-led, response-is-committed, ack-agrees,
+    joiner-agrees, committed-survives
 
 clause outage-deposes "Nobody leads any more in an epoch before an election by logs."
   outage < now and all n: not elected(outage, n) and (up(n) => epoch(n) >= outage)
@@ -271,17 +303,18 @@ define carries(n) = lossy(n) or if epoch(n) > E then has(n, X) else candidate(E,
 
 clause later-candidates-carry "The members of a later ISR or ELR have the record, or can block it."
   may_commit and E < now => all n: listed(newest, n) => carries(n)
-  uses epochs-rise, candidates-now, own-metadata, roles, begun-once, lives, log-matching,
-    held-is-log, response-is-real, truncation-spares-common, proposal-is-real, joiner-is-known,
-    joiner-is-complete, who-took-part, removed-stay-out, committed-was-led, outage-deposes,
-    later-leaders-began-with, later-witnesses-agree
+  uses epochs-rise, candidates-now, own-metadata, roles, begun-once, lives, led-is-a-log,
+    log-matching, held-is-log, truncation-spares-common, out-of-range-is-behind, proposal-is-real,
+    joiner-is-known, joiner-is-complete, who-took-part, removed-stay-out, committed-was-led,
+    response-is-committed, outage-deposes, later-leaders-began-with, later-witnesses-agree
 
 clause later-elected-carry "So does a broker that is elected later, and has not learned of it yet."
   may_commit => all e, n: E < e and elected(e, n) and epoch(n) < e => carries(n)
-  uses epochs-rise, candidates-now, own-metadata, roles, begun-once, lives, log-matching,
-    held-is-log, response-is-real, truncation-spares-common, proposal-is-real, joiner-is-known,
-    joiner-is-complete, who-took-part, removed-stay-out, committed-was-led, outage-deposes,
-    later-candidates-carry, later-leaders-began-with, later-witnesses-agree
+  uses epochs-rise, candidates-now, own-metadata, roles, begun-once, lives, led-is-a-log,
+    log-matching, held-is-log, truncation-spares-common, out-of-range-is-behind, proposal-is-real,
+    joiner-is-known, joiner-is-complete, who-took-part, removed-stay-out, committed-was-led,
+    response-is-committed, outage-deposes, later-candidates-carry, later-leaders-began-with,
+    later-witnesses-agree
 
 clause later-leaders-began-with "Every later epoch has begun with the record."
   may_commit => all e: E < e and begun(e) => led(e, X) and last(X) < e
@@ -293,18 +326,20 @@ clause later-witnesses-agree "A later witness does not diverge from the record, 
     if epoch(n) > E then comparable(X, log(n)) else witness(E, n)
   uses epochs-rise, candidates-now, own-metadata, roles, begun-once, led-is-a-log, log-matching,
     leader-log, held-is-log, records-extend, only-proposals-add, proposal-is-real, joiner-is-known,
-    committed-was-led, joiner-agrees, outage-deposes, later-leaders-began-with
+    committed-was-led, response-is-committed, joiner-agrees, outage-deposes,
+    later-leaders-began-with
 
 # What follows, for every epoch E and record X. Steps may rely on the first theorem.
 
-theorem committed-survives "A committed record is in the log of every leader of a later epoch."
+theorem committed-survives
+  "Every leader of a later epoch has a committed record, unless it has deleted it."
   committed(E, X) => (all e: E <= e and begun(e) => led(e, X))
     and all m: leads(m) and E <= epoch(m) => has(m, X)
   uses roles, leader-log, committed-was-led, candidates-held, witnesses-agree,
     later-leaders-began-with
 
 theorem candidates-complete
-  "Every member of the ISR and ELR has it, unless it has lost power since it last registered."
+  "So has every member of the ISR and ELR, unless it has lost power since it last registered."
   committed(E, X) => all n: listed(newest, n) and not lossy(n) => has(n, X)
   uses candidates-now, own-metadata, begun-once, log-matching, held-is-log, committed-was-led,
     candidates-held, witnesses-agree, later-candidates-carry
@@ -315,11 +350,11 @@ theorem commits-agree "No two different records are committed at one offset."
     later-leaders-began-with
 
 theorem only-commits-are-shown
-  "A record that is acknowledged with acks=all, or that consumers can read, is committed."
+  "A record that is acknowledged with acks=all, can be read or is deleted, is committed."
   (acknowledged(X) => was_committed(X, now))
-    and all n: has(n, X) and length(X) <= rule readable(hw: hw(n), leo: leo(n))
+    and all n: has(n, X) and length(X) <= max(log_start(n), rule readable(hw: hw(n), leo: leo(n)))
       => was_committed(X, now)
-  uses own-metadata, hw-is-committed, acknowledged-is-committed
+  uses own-metadata, hw-is-committed, deleted-is-committed, acknowledged-is-committed
 
 theorem best-log-is-complete
   "An election by logs keeps every committed record that some replica has at that moment."

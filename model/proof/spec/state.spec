@@ -55,7 +55,9 @@ state leads(n) = n = first_leader
 state follows(n) = n != first_leader
 state version(n) = first_version
 state epoch(n) = first_epoch
+# Nothing shows what a broker had below its log start. The proof takes it for what was committed.
 state log(n) = empty
+state log_start(n) = 0
 # The last entry of the epoch cache. The log gives the others.
 state latest(n) = if n = first_leader then first_epoch else no_epoch
 state hw(n) = 0
@@ -71,6 +73,8 @@ state proposed(m, n) = false
 state heard(m, n) = false
 state ack(m, n) = 0
 state ack_life(m, n) = 0
+# Its last fetch showed a log start with which it may join the ISR.
+state at_start(m, n) = false
 state known_life(m, n) = 0
 state delayed(m, e, x) = false
 
@@ -82,16 +86,19 @@ field f_epoch(Fetch): Epoch
 field f_log(Fetch): Log
 field f_last(Fetch): Epoch
 field f_life(Fetch): Int
+field f_start(Fetch): Int
 
 state response(r) = false
 field r_to(Response): Node
 field r_epoch(Response): Epoch
 field r_offset(Response): Int
-field r_diverges(Response): Bool
+field r_kind(Response): Int
 field r_end_epoch(Response): Int
 field r_end(Response): Int
 field r_hw(Response): Int
+# The leader's log. Without records, only its part below the log start.
 field r_log(Response): Log
+field r_start(Response): Int
 
 state proposal(p) = false
 field p_epoch(Proposal): Epoch
@@ -127,6 +134,7 @@ ghost outage = no_epoch
 define now = epoch_of(newest)
 define leo(n) = length(log(n))
 define has(n, x) = prefix(x, log(n))
+define is_emptied(n) = log_start(n) = leo(n)
 define listed(v, n) = isr(v, n) or elr(v, n)
 define remembered(v, n) = listed(v, n) or last_known_elr(v, n)
 
@@ -144,4 +152,5 @@ assumption a-copy-survives
 assumption quiet-recovery
   "At an election by logs the last leader is in the last known ELR, and running brokers without a
   replica know of the outage too."
-assumption no-deletion "No record is deleted or compacted away."
+assumption whole-logs "At an election by logs no replica has deleted records."
+assumption no-compaction "Records are deleted only from the start of a log, and not by compaction."

@@ -27,11 +27,30 @@ pub enum Gives {
 }
 
 /// The words of rules and steps, which the proof takes for their positions.
-const WORDS: &str = "active fenced shutting-down nothing changed empty good diverging \
-    out-of-range refused append refuse append-and-refuse void unknown again accepted brokers tick";
+const WORDS: &[&str] = &[
+    "active",
+    "fenced",
+    "shutting-down",
+    "nothing",
+    "changed",
+    "empty",
+    "good",
+    "diverging",
+    "out-of-range",
+    "refused",
+    "append",
+    "refuse",
+    "append-and-refuse",
+    "void",
+    "unknown",
+    "again",
+    "accepted",
+    "brokers",
+    "tick",
+];
 
 pub(crate) fn word(word: &str) -> i32 {
-    let position = WORDS.split(' ').position(|it| it == word);
+    let position = WORDS.iter().position(|it| *it == word);
     position.unwrap_or_else(|| panic!("`{word}` is not among the proof's words")) as i32
 }
 

@@ -117,9 +117,6 @@ pub fn tie(spec: &Spec, system: &System) -> Result<Tie, Mismatch> {
 
 impl Twin<'_> {
     fn follow(&mut self, edge: &Edge<'_, '_>) -> Result<(), Stop> {
-        if matches!(edge.action, Action::DeleteRecords { .. }) {
-            return Err(Stop::Assumed("no-deletion"));
-        }
         self.follow_controller(edge)?;
         self.nodes().try_for_each(|n| self.follow_broker(edge, n))?;
         self.follow_network(edge)?;

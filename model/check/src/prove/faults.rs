@@ -36,6 +36,7 @@ fn expression(fault: Fault, form: &Form) -> String {
         (Fault::RevertOnUnknownOutcome, _) => return form.correct.replace("unknown", "void"),
         (Fault::RefusedFetchCountsAsAck, _) => "checked in {good, refused}",
         (Fault::OutOfRangeCountsAsAck, _) => "checked in {good, out-of-range}",
+        (Fault::StartOverOutOfRange, _) => "leader_start",
         (Fault::KeepProgressOfNonIsr, _) => "not in_isr",
         (Fault::CountPendingShrink, _) => "if shrinks then proposed else in_isr or proposed",
         (Fault::JoinByLagTimeOnly, _) => "leo >= 0 and eligible",

@@ -45,7 +45,7 @@ fn what_the_proof_cannot_see_is_not_read() {
     for protocol in [
         klog().with_own("in-rust", |rules| rules.joins = |_| true),
         klog().with_recovery_faults(&RecoveryFault::OF_KAFKA),
-        names::protocol("klog+(may_delete: true)").unwrap(),
+        names::protocol("klog+(flushed: upto)").unwrap(),
         Protocol::klog_with(&[Fault::TruncationBeforeFetch]),
         Protocol { faults: Vec::new(), ..Protocol::kafka() },
     ] {

@@ -1,6 +1,9 @@
 //! The proved steps for what a broker of the model did.
 
+use klog_model::broker::follower::restarts_at;
+use klog_model::broker::leo;
 use klog_model::network::{image_of, unread};
+use klog_model::node::Event;
 use klog_model::state::StateExt as _;
 use klog_trace::action::Node;
 use klog_trace::view::{BrokerState, FollowerState, Proposal, Role};
@@ -26,13 +29,19 @@ impl Twin<'_> {
             Action::DeliverAlterPartitionAnswer { .. } | Action::Reset { .. } => {
                 self.close_proposal(edge, n)?;
             }
+            Action::DeleteRecords { to, .. } => {
+                if i32::from(to) > get!(self, length(self.here.deleted)) {
+                    self.here.deleted = self.log_below(old, to)?;
+                }
+                take!(self, delete_records, m = n, to = to)?;
+            }
             Action::Checkpoint { .. } => self.save_hw(n, old)?,
             Action::Stop { .. } | Action::Crash { .. } | Action::PowerLoss { .. } => {
                 if matches!(edge.action, Action::Stop { .. }) {
                     self.save_hw(n, old)?;
                 }
                 let loses_power = new.life == ProcessState::PowerLost;
-                take!(self, crash, n = n, kept = self.log(&new.log)?, loses_power = loses_power)?;
+                take!(self, crash, n = n, kept = self.log(new)?, loses_power = loses_power)?;
             }
             Action::Restart { .. } => {
                 let image = &edge.outcome.row.controller().image;
@@ -57,7 +66,7 @@ impl Twin<'_> {
             }
             (false, true) => {
                 choose!(self, has_leader = image.leader.is_some());
-                take!(self, become_follower, kept = self.log(&new.log)?)
+                take!(self, become_follower, kept = self.log(new)?)
             }
             (false, false) => take!(self, keep_following),
         }
@@ -66,17 +75,17 @@ impl Twin<'_> {
     fn produce(&mut self, edge: &Edge<'_, '_>, m: Node, acks_all: bool) -> Followed {
         let (old, new) = edge.broker(m);
         if new.log.len() > old.log.len() {
-            return take!(self, append, m = m, x = self.add_log(&new.log)?, acks_all = acks_all);
+            return take!(self, append, m = m, x = self.add_log(old, new)?, acks_all = acks_all);
         }
         let delayed = new.waiting.get(old.waiting.len()).map(|it| it.offset);
         let Some(offset) = delayed.or(edge.acknowledged().next()) else { return Ok(()) };
-        take!(self, retry, m = m, x = self.log(&new.log[..=offset.into()])?)
+        take!(self, retry, m = m, x = self.log_below(new, offset + 1)?)
     }
 
     fn complete_produces(&mut self, edge: &Edge<'_, '_>, m: Node) -> Followed {
         let (old, new) = edge.broker(m);
         for it in old.waiting.iter().filter(|it| !new.waiting.contains(it)) {
-            let x = self.log(&old.log[..=it.offset.into()])?;
+            let x = self.log_below(old, it.offset + 1)?;
             if get!(self, delayed(m, it.epoch, x)) == 1 {
                 self.choose_sizes(new);
                 choose!(self, succeeds = edge.acknowledged().any(|offset| offset == it.offset));
@@ -87,11 +96,6 @@ impl Twin<'_> {
     }
 
     fn count_fetch(&mut self, edge: &Edge<'_, '_>, m: Node, n: Node) -> Followed {
-        let (old, new) = edge.broker(m);
-        let progress = |it| follower(it, n).map(|it| (it.leo, it.broker_epoch));
-        if progress(old) == progress(new) {
-            return Ok(());
-        }
         self.choose_fetch(edge)?;
         take!(self, count_fetch).or_else(|_| take!(self, fail_fetch, m = m, n = n))
     }
@@ -99,11 +103,19 @@ impl Twin<'_> {
     fn take_response(&mut self, edge: &Edge<'_, '_>, n: Node) -> Followed {
         let ((old, new), response) = (edge.broker(n), edge.delivered());
         choose!(self, r = self.in_flight(self.names.symbols.response, response)?);
-        if let Message::FetchAnswer { diverging: Some(end), .. } = *response.message {
-            choose!(self, upto = self.up_to(old, end.epoch.into())?);
-            return take!(self, truncate, kept = self.log(&new.log)?);
+        choose!(self, x = self.log(new)?, kept = self.log(new)?);
+        match *response.message {
+            Message::FetchAnswer { error: 0, diverging: None, .. } => {
+                let event = Event::Peer(response.message.clone());
+                let restarts = restarts_at(&self.actor, old, &event).is_some();
+                take!(self, replicate, restarts = restarts, next_hw = new.hw)
+            }
+            Message::FetchAnswer { diverging: Some(end), .. } if new.log_start <= old.log_start => {
+                let to = (self.actor.rules.cut_on_diverging)(&old.epochs, leo(old), end);
+                take!(self, truncate, upto = self.up_to(n, end.epoch.into()), to = to)
+            }
+            _ => take!(self, restart_log),
         }
-        take!(self, replicate, x = self.log(&new.log)?)
     }
 
     fn close_proposal(&mut self, edge: &Edge<'_, '_>, m: Node) -> Followed {
@@ -151,7 +163,7 @@ impl Twin<'_> {
             let cause = match (edge.action, new.partition_epoch == old.partition_epoch) {
                 (Action::DeliverAlterPartitionAnswer { .. }, false) => "accepted",
                 (Action::DeliverAlterPartitionAnswer { .. }, true) => "refused",
-                (Action::ApplyMetadata { .. }, true) if (self.rules.reads_whole_image)() => {
+                (Action::ApplyMetadata { .. }, true) if (self.actor.rules.reads_whole_image)() => {
                     "brokers"
                 }
                 (Action::Tick { .. }, _) => "tick",
@@ -177,13 +189,16 @@ impl Twin<'_> {
 
     fn choose_sizes(&mut self, broker: &BrokerView) {
         if let Role::Leader { isr, pending, .. } = &broker.role {
-            choose!(self, maximal = (self.rules.maximal_isr)(isr, pending.as_ref()).len() as i32);
+            choose!(
+                self,
+                maximal = (self.actor.rules.maximal_isr)(isr, pending.as_ref()).len() as i32
+            );
             choose!(self, minimum = or_none(broker.known_min_isr(self.system.bounds.brokers)));
         }
     }
 
     fn save_hw(&mut self, n: Node, broker: &BrokerView) -> Followed {
-        take!(self, save_hw, n = n, x = self.log(&broker.log[..broker.hw.into()])?)
+        take!(self, save_hw, n = n, x = self.log_below(broker, broker.hw)?)
     }
 }
 

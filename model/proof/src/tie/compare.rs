@@ -52,7 +52,8 @@ impl Twin<'_> {
             life(n) = broker.broker_epoch;
             leads(n) = broker.leads().is_some();
             follows(n) = matches!(broker.role, Role::Follower { .. });
-            log(n) = self.log(&broker.log)?;
+            log(n) = self.log(broker)?;
+            log_start(n) = broker.log_start;
             latest(n) = or_none(broker.epochs.last().map(|it| it.epoch));
             hw(n) = broker.hw;
             checkpoint(n) = broker.hw_checkpoint;
@@ -90,10 +91,10 @@ impl Twin<'_> {
             return Ok(());
         }
         for response in edge.outcome.answers.iter().filter(|it| it.error == 0) {
-            let offset = usize::from(response.offset.ok_or_else(|| differs("acknowledged"))?);
-            let logs = self.nodes().filter_map(|n| edge.outcome.row.broker(n).log.get(..=offset));
-            let mut logs = logs.filter(|log| log[offset].value == response.value);
-            if !logs.any(|log| self.log(log).is_ok_and(|x| get!(self, acknowledged(x)) == 1)) {
+            let records = (1..).map_while(|x| Some((x, self.end(x)?.1)));
+            let mut own = records.filter(|it| it.1.value == response.value).map(|it| it.0);
+            let length = or_none(response.offset) + 1;
+            if !own.any(|x| get!(self, length(x)) == length && get!(self, acknowledged(x)) == 1) {
                 return Err(differs("acknowledged"));
             }
         }

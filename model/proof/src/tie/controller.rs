@@ -81,7 +81,7 @@ impl Twin<'_> {
         else {
             unreachable!("the controller gets nothing else")
         };
-        let (rules, of) = (&self.rules, |n| image.registered(n));
+        let (rules, of) = (&self.actor.rules, |n| image.registered(n));
         let is_member = isr.iter().any(|it| it.0 == *from);
         let all_active = isr.iter().all(|it| (rules.member_is_active)(of(it.0).state));
         let all_live = isr.iter().all(|it| (rules.member_lives)(it.1, of(it.0).epoch));

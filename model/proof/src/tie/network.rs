@@ -1,6 +1,7 @@
 //! The model's messages as those of the proved system, whose fields are in the order of state.spec.
 
 use klog_model::network::messages;
+use klog_model::rules::OFFSET_OUT_OF_RANGE;
 use klog_model::state::{State, StateExt as _};
 use klog_trace::action::{CONTROLLER, Connection};
 use klog_trace::message::{Kind, Member};
@@ -19,10 +20,8 @@ impl Twin<'_> {
             matches!(edge.action, Action::DeliverFetch { connection: Connection::Broken, .. });
         for it in &edge.outcome.sent {
             match *it.message {
-                Message::FetchAnswer { error: 0, .. } if !is_broken => {
-                    let fields = Self::fields(it, get!(self, log(it.from))).expect("a response");
-                    self.choose_fetch(edge)?;
-                    take!(self, respond_to_fetch, r = self.machine.tables.number(&fields))?;
+                Message::FetchAnswer { error: 0 | OFFSET_OUT_OF_RANGE, .. } if !is_broken => {
+                    self.respond(edge, it)?
                 }
                 Message::FetchAnswer { error: 1.., .. } if self.is_unmoved(edge, it) => {
                     take!(self, fail_fetch, m = it.from, n = it.to)?;
@@ -38,16 +37,22 @@ impl Twin<'_> {
         let (old, new) = edge.broker(response.from);
         follower(old, response.to).is_some_and(|it| {
             follower(new, response.to) == Some(it)
-                && (self.rules.after_failed_fetch)(it.leo) == it.leo
+                && (self.actor.rules.after_failed_fetch)(it.leo) == it.leo
         })
     }
 
     pub(super) fn send_fetch(&mut self, it: &Envelope) -> Followed {
         let Message::Fetch { .. } = *it.message else { return Ok(()) };
-        let fields = Self::fields(it, get!(self, log(it.from))).expect("a fetch");
-        let f = self.machine.tables.number(&fields);
-        let mut send = |after| take!(self, send_fetch, f = f, after = word(after));
-        send("nothing").or_else(|_| send("changed")).or_else(|_| send("empty"))
+        let f = self.message(it, get!(self, log(it.from)));
+        after_any_response(|after| take!(self, send_fetch, f = f, after = after))
+    }
+
+    fn respond(&mut self, edge: &Edge<'_, '_>, it: &Envelope) -> Followed {
+        let r = self.message(it, self.log_below(edge.before.broker(it.from), length(it))?);
+        after_any_response(|after| {
+            self.choose_fetch(edge)?;
+            take!(self, respond_to_fetch, r = r, after = after)
+        })
     }
 
     /// The fetch that the edge delivers, and what its leader knows of the sender.
@@ -58,52 +63,26 @@ impl Twin<'_> {
         if let (Message::Fetch { last_epoch, .. }, Role::Leader { known, .. }) =
             (&*it.message, &leader.role)
         {
-            choose!(self, upto = self.up_to(leader, or_none(*last_epoch))?);
+            choose!(self, upto = self.up_to(it.to, or_none(*last_epoch)));
             choose!(self, state = known[usize::from(it.from) - 1].state as i32);
             choose!(self, is_unknown = follower(leader, it.from).is_none());
         }
         Ok(())
     }
 
-    /// Of a fetch or its response, if its sender had this log.
-    fn fields(it: &Envelope, log: i32) -> Option<[i32; 8]> {
-        match *it.message {
-            Message::Fetch { epoch, last_epoch, broker_epoch: life, .. } => {
-                Some([it.from.into(), epoch.into(), log, or_none(last_epoch), life.into(), 0, 0, 0])
-            }
-            Message::FetchAnswer { of_epoch, of_offset, error: 0, hw, diverging, .. } => {
-                let [diverges, epoch, end, hw, log] = match diverging {
-                    Some(end) => [1, end.epoch.into(), end.offset.into(), 0, 0],
-                    None => [0, 0, 0, hw.into(), log],
-                };
-                Some([
-                    it.to.into(),
-                    of_epoch.into(),
-                    of_offset.into(),
-                    diverges,
-                    epoch,
-                    end,
-                    hw,
-                    log,
-                ])
-            }
-            _ => None,
-        }
+    fn message(&mut self, it: &Envelope, log: i32) -> i32 {
+        self.machine.tables.number(&fields(it, log).expect("a fetch or its response"))
     }
 
     fn stands_for(&self, network: SymbolId, message: i32, it: &Envelope) -> bool {
-        let (fields, is) = (self.machine.tables.table(message), &self.names.symbols);
-        let (log, length) = match &*it.message {
-            Message::Fetch { offset, .. } if network == is.fetch => (fields[2], (*offset).into()),
-            Message::FetchAnswer { of_offset, records, diverging, .. }
-                if network == is.response =>
-            {
-                let end = i32::from(*of_offset) + records.len() as i32;
-                (fields[7], if diverging.is_some() { 0 } else { end })
-            }
+        let (own, is) = (self.machine.tables.table(message), &self.names.symbols);
+        let log = match *it.message {
+            Message::Fetch { .. } if network == is.fetch => get!(self, f_log(message)),
+            Message::FetchAnswer { .. } if network == is.response => get!(self, r_log(message)),
             _ => return false,
         };
-        Self::fields(it, log).is_some_and(|it| it == fields) && get!(self, length(log)) == length
+        get!(self, length(log)) == i32::from(length(it))
+            && fields(it, log).is_some_and(|it| it == own)
     }
 
     fn network(&self, network: SymbolId) -> impl Iterator<Item = i32> {
@@ -155,6 +134,47 @@ impl Twin<'_> {
             return Ok(());
         }
         take!(self, lose_messages, fetches = kept[0], responses = kept[1], proposals = kept[2])
+    }
+}
+
+/// No state says what the follower's last response brought.
+fn after_any_response(mut attempt: impl FnMut(i32) -> Followed) -> Followed {
+    let first = attempt(word("nothing"));
+    first.or_else(|_| attempt(word("changed"))).or_else(|_| attempt(word("empty")))
+}
+
+/// Of the log that a fetch or its response has in the proved system.
+fn length(it: &Envelope) -> u8 {
+    match *it.message {
+        Message::Fetch { offset, .. } => offset,
+        Message::FetchAnswer { error: 0, diverging: None, of_offset, ref records, .. } => {
+            of_offset + records.len() as u8
+        }
+        Message::FetchAnswer { log_start, .. } => log_start,
+        _ => 0,
+    }
+}
+
+/// Of a fetch or its response, with this log.
+fn fields(it: &Envelope, log: i32) -> Option<[i32; 9]> {
+    match *it.message {
+        Message::Fetch { epoch, last_epoch, broker_epoch, log_start, .. } => {
+            let [from, epoch, life, start] =
+                [it.from, epoch, broker_epoch, log_start].map(i32::from);
+            Some([from, epoch, log, or_none(last_epoch), life, start, 0, 0, 0])
+        }
+        Message::FetchAnswer { of_epoch, of_offset, error, hw, log_start, diverging, .. } => {
+            let (kind, content) = match (error, diverging) {
+                (0, None) => ("good", [0, 0, hw]),
+                (0, Some(end)) => ("diverging", [end.epoch, end.offset, 0]),
+                (OFFSET_OUT_OF_RANGE, _) => ("out-of-range", [0; 3]),
+                _ => return None,
+            };
+            let [to, epoch, offset, start] = [it.to, of_epoch, of_offset, log_start].map(i32::from);
+            let [end_epoch, end, hw] = content.map(i32::from);
+            Some([to, epoch, offset, word(kind), end_epoch, end, hw, log, start])
+        }
+        _ => None,
     }
 }
 

@@ -4,10 +4,11 @@ use std::iter::successors;
 use std::ops::RangeInclusive;
 
 use klog_model::network::messages;
-use klog_model::rules::Rules;
+use klog_model::node::NodeActor;
 use klog_model::state::{State, StateExt as _};
 use klog_model::system::System;
 use klog_trace::action::Node;
+use klog_trace::trace::Bounds;
 use klog_trace::view::BrokerState;
 use klog_trace::{BrokerView, Image, Record};
 
@@ -59,21 +60,22 @@ names! {
         no_epoch prefix length last first_leader first_replica first_life first_size first_min
         newest epoch_of replica isr elr last_known_elr size min_isr elected life session up leads
         follows version epoch log latest hw checkpoint lossy epoch_start own_isr pending proposed
-        heard ack ack_life known_life delayed fetch response proposal acknowledged
+        heard ack ack_life known_life delayed fetch response proposal acknowledged log_start f_log
+        r_log
     }
     choices: Choices by Spec::choice {
         m n e v w x f r p known has_leader count minimum assigned states eligible target state
         sender_lives sender_leads sender_is_member all_active all_live n_base n_last n_copy kept
         upto is_changed lives acks_all succeeds maximal is_unknown recent is_under_way before
         is_same_life to cause shrinks loses_power next_life is_intact was_in_elr fetches responses
-        proposals after
+        proposals after restarts next_hw
     }
     steps: Steps by step {
         shrink elect change_session change_min_isr accept complete_reassignment refuse
         refuse_without_record ask_deposed elect_by_logs become_leader become_follower
         keep_following delete_replica settle learn_lives append retry complete_produce send_fetch
         count_fetch fail_fetch respond_to_fetch replicate truncate propose confirm revert
-        advance_hw save_hw crash restart lose_messages
+        advance_hw save_hw crash restart lose_messages delete_records restart_log
     }
 }
 
@@ -95,13 +97,15 @@ pub struct Position {
     /// Each record that was appended, with the log before it. Log 0 is empty, and log 1 ends with
     /// the first of these.
     records: Vec<(i32, Record)>,
+    /// The longest log that a leader has deleted.
+    pub deleted: i32,
 }
 
 pub struct Twin<'a> {
     pub spec: &'a Spec,
     pub names: &'a Names,
     pub system: &'a System,
-    pub rules: Rules,
+    pub actor: NodeActor,
     pub machine: Machine<'a>,
     pub here: Position,
     pub taken: Vec<u64>,
@@ -111,13 +115,14 @@ pub struct Twin<'a> {
 
 impl<'a> Twin<'a> {
     pub fn new(spec: &'a Spec, names: &'a Names, system: &'a System) -> Self {
-        let bounds = &system.bounds;
-        let machine = Machine::new(spec, bounds.brokers, bounds.records + bounds.sends + 1);
+        let (bounds, rules) = (&system.bounds, system.protocol.rules());
+        let Bounds { brokers, min_isr, clock, records, sends, .. } = *bounds;
+        let machine = Machine::new(spec, brokers, records + sends + 1);
         Self {
-            here: Position { world: machine.blank(), records: Vec::new() },
+            here: Position { world: machine.blank(), records: Vec::new(), deleted: 0 },
             taken: vec![0; spec.steps.len()],
             first_choice: spec.symbols.partition_point(|it| it.kind != Kind::Choice),
-            rules: system.protocol.rules(),
+            actor: NodeActor { rules, min_isr, policy: bounds.policy(), clock, brokers },
             spec,
             names,
             system,
@@ -201,42 +206,58 @@ impl<'a> Twin<'a> {
         self.by_node(|n| brokers[usize::from(n) - 1].state as i32)
     }
 
-    pub fn log(&self, records: &[Record]) -> Followed<i32> {
+    pub fn log(&self, broker: &BrokerView) -> Followed<i32> {
+        self.log_below(broker, broker.log.len() as u8)
+    }
+
+    /// A broker's log up to an offset, with what leaders have deleted below its log start.
+    pub fn log_below(&self, broker: &BrokerView, end: u8) -> Followed<i32> {
         let longer = |log, record: &Record| {
             self.here.records.iter().position(|it| *it == (log, *record)).map(|at| at as i32 + 1)
         };
-        let log = records.iter().try_fold(0, longer);
+        let start = broker.log_start.min(end);
+        let mut deleted = self.prefixes(self.here.deleted);
+        let deleted = deleted.find(|it| get!(self, length(*it)) == i32::from(start));
+        let kept = deleted.zip(broker.log.get(start.into()..end.into()));
+        let log = kept.and_then(|(deleted, kept)| kept.iter().try_fold(deleted, longer));
         log.ok_or_else(|| Stop::Differs("a broker has a log that no leader has had".into()))
     }
 
     /// The log of this broker without the records of epochs above this one.
-    pub fn up_to(&self, broker: &BrokerView, epoch: i32) -> Followed<i32> {
-        let length = broker.log.iter().take_while(|it| i32::from(it.epoch) <= epoch).count();
-        self.log(&broker.log[..length])
+    pub fn up_to(&self, n: Node, epoch: i32) -> i32 {
+        self.prefixes(get!(self, log(n))).find(|it| get!(self, last(*it)) <= epoch).unwrap_or(0)
+    }
+
+    /// The longest first.
+    fn prefixes(&self, log: i32) -> impl Iterator<Item = i32> {
+        successors(Some(log), |it| Some(self.end(*it)?.0))
+    }
+
+    /// The log without its last record, and that record.
+    pub fn end(&self, log: i32) -> Option<(i32, Record)> {
+        self.here.records.get(usize::try_from(log - 1).ok()?).copied()
     }
 
     /// Adds a log to those that quantifiers reach. Until now nothing in the state was true of it.
-    pub fn add_log(&mut self, records: &[Record]) -> Followed<i32> {
-        if let (Err(_), Some((last, rest))) = (self.log(records), records.split_last()) {
-            self.here.records.push((self.log(rest)?, *last));
+    pub fn add_log(&mut self, old: &BrokerView, new: &BrokerView) -> Followed<i32> {
+        if let (Err(_), Some(last)) = (self.log(new), new.log.last()) {
+            self.here.records.push((self.log(old)?, *last));
             self.describe_logs()?;
         }
-        self.log(records)
+        self.log(new)
     }
 
     fn describe_logs(&mut self) -> Followed {
         self.reach(Sort::Log, self.here.records.len() as i32)?;
-        let (Position { world, records }, tables) = (&mut self.here, &mut self.machine.tables);
-        let end = |log: i32| records.get(usize::try_from(log - 1).ok()?);
-        let prefixes = |log| successors(Some(log), |it| Some(end(*it)?.0));
-        let logs = tables.elements(Sort::Log);
+        let logs = self.machine.tables.elements(Sort::Log);
         let pairs = logs.clone().flat_map(|x| logs.clone().map(move |y| (x, y)));
-        let prefix: Vec<i32> = pairs.map(|(x, y)| prefixes(y).any(|it| it == x).into()).collect();
-        let length = logs.clone().map(|it| prefixes(it).count() as i32 - 1).collect();
-        let last = logs.map(|it| or_none(end(it).map(|it| it.1.epoch))).collect();
+        let prefix: Vec<i32> =
+            pairs.map(|(x, y)| self.prefixes(y).any(|it| it == x).into()).collect();
+        let length = logs.clone().map(|it| self.prefixes(it).count() as i32 - 1).collect();
+        let last = logs.map(|it| or_none(self.end(it).map(|it| it.1.epoch))).collect();
         let is = &self.names.symbols;
         for (symbol, table) in [(is.prefix, prefix), (is.length, length), (is.last, last)] {
-            world[symbol] = tables.number(&table);
+            self.here.world[symbol] = self.machine.tables.number(&table);
         }
         Ok(())
     }

@@ -34,7 +34,7 @@ action forget_leadership(m)
   set own_isr(m, each n) := false
   set heard(m, each n) := false
   set ack(m, each n) := 0
-  set ack_life(m, each n) := 0
+  set ack_life(m, each n) := 0 - 1
   set at_start(m, each n) := false
   set known_life(m, each n) := 0
 
@@ -62,8 +62,8 @@ step become_leader "A broker learns that it leads in a new epoch."
   choose m
   do read_record(m)
   require elected: is_new_epoch and elected(e, m)
-  let keeps(n) = leads(m) and heard(m, n)
-    and rule progress_at_start(before: ack(m, n), in_isr: isr(v, n))
+  let keeps(n) = leads(m) and replica(v, n)
+    and rule progress_at_start(before: ack(m, n) when heard(m, n), in_isr: isr(v, n))
   do close_proposal(m)
   do fail_delayed(m, leads(m) => rule resets_on_re_election())
   set leads(m) := true
@@ -72,9 +72,9 @@ step become_leader "A broker learns that it leads in a new epoch."
   set epoch_start(m) := leo(m)
   set hw(m) := rule hw_at_start(hw: hw(m), leo: leo(m))
   set own_isr(m, each n) := isr(v, n)
-  set heard(m, each n) := keeps(n)
+  set heard(m, each n) := keeps(n) and heard(m, n)
   set ack(m, each n) := if keeps(n) then ack(m, n) else 0
-  set ack_life(m, each n) := if keeps(n) then ack_life(m, n) else 0
+  set ack_life(m, each n) := if keeps(n) then ack_life(m, n) else 0 - 1
   set known_life(m, each n) := 0
   set at_start(m, each n) := false
   set begun(e) := true
@@ -145,7 +145,7 @@ step append "A leader appends a record."
 step retry "A producer sends a record again that the leader has."
   do as_leader
   choose x
-  require in-log: has(m, x)
+  assume true-retries: has(m, x)
   do acknowledge_or_delay(x, true, rule retry_waits())
 
 step complete_produce "A delayed produce succeeds, fails or times out."
@@ -212,7 +212,9 @@ step count_fetch "A leader takes a fetch offset for its follower's log end."
 
 step fail_fetch "A fetch fails at a leader."
   do as_leader
-  choose n
+  choose n, asked: Int, own: Int
+  check fenced-is-in-range "A fetch that is fenced is not told that it is out of range."
+    asked >= 0 => rule fence(asked: asked, epoch: own when own >= 0) != 1
   let left = rule after_failed_fetch(before: ack(m, n) when heard(m, n))
   set heard(m, n) := given(left)
   set ack(m, n) := if given(left) then left else 0
@@ -299,7 +301,7 @@ step restart_log "A follower drops its log, and goes on at its leader's log star
 action judge_followers
   do as_leader
   choose states(Node): Int, recent(Node): Bool, set_back: Bool
-  let eligible(n) = states(n) = 'active' and heard(m, n) and ack_life(m, n) = known_life(m, n)
+  let eligible(n) = states(n) = 'active' and ack_life(m, n) = known_life(m, n)
   let caught_up(n, end) = rule caught_up(leo: end, leader_leo: leo(m),
     recent: if set_back then rule recent_after_setback(recent: recent(n)) else recent(n))
 

@@ -144,7 +144,9 @@ step refuse_without_record "The controller rejects a proposal, and writes nothin
 step ask_deposed "A proposal reaches a deposed controller, which can commit nothing."
   choose w
   do validate
-  let is_withheld = (error = 0 or is_versioned) and not rule told_uncommitted(error: error)
+  # A proposal differs from the ISR that it was made at, but may equal that of another version.
+  let needs_record = if error = 0 then p_version(p) = w else is_versioned
+  let is_withheld = needs_record and not rule told_uncommitted(error: error)
   check accepted-is-committed "Only a committed change is reported as accepted."
     error != 0 or is_withheld
   # NOT_CONTROLLER
@@ -163,8 +165,9 @@ define wins(m, n_base, n_last) =
 
 step elect_by_logs "ISR and ELR are empty, and the controller elects by what the replicas hold."
   choose m, n_base, n_last, n_copy
-  assume quiet-recovery: last_known_elr(newest, n_last) and all n: up(n) => epoch(n) = now
-  assume whole-logs: all n: replica(newest, n) => log_start(n) = 0
+  assume quiet-recovery: last_known_elr(newest, n_last)
+    and all d, n: up(n) and elected(d, n) => d < epoch(n)
+  assume whole-logs: wins(m, n_base, n_last) or all n: replica(newest, n) => log_start(n) = 0
   require reported: all_have_reported and replica(version(m), m) and session(m) = 'active'
   require best-log: wins(m, n_base, n_last)
   assume a-copy-survives: replica(newest, n_copy) and all d, x: committed(d, x) => has(n_copy, x)

@@ -288,7 +288,7 @@ clause witnesses-agree "No witness of an epoch diverges from what that epoch has
     joiner-agrees, committed-survives
 
 clause outage-deposes "Nobody leads any more in an epoch before an election by logs."
-  outage < now and all n: not elected(outage, n) and (up(n) => epoch(n) >= outage)
+  outage < now and all e, n: e <= outage and elected(e, n) and up(n) => e < epoch(n)
   uses epochs-rise, own-metadata
 
 # From one epoch to the later ones. A deposed leader may still commit, so these clauses speak of
@@ -350,7 +350,7 @@ theorem commits-agree "No two different records are committed at one offset."
     later-leaders-began-with
 
 theorem only-commits-are-shown
-  "A record that is acknowledged with acks=all, can be read or is deleted, is committed."
+  "A record that is acknowledged with acks=all, readable or deleted has been committed."
   (acknowledged(X) => was_committed(X, now))
     and all n: has(n, X) and length(X) <= max(log_start(n), rule readable(hw: hw(n), leo: leo(n)))
       => was_committed(X, now)

@@ -72,7 +72,8 @@ state pending(m) = false
 state proposed(m, n) = false
 state heard(m, n) = false
 state ack(m, n) = 0
-state ack_life(m, n) = 0
+# Negative until a fetch has counted.
+state ack_life(m, n) = 0 - 1
 # Its last fetch showed a log start with which it may join the ISR.
 state at_start(m, n) = false
 state known_life(m, n) = 0
@@ -145,12 +146,15 @@ assumption honest-disks
   "A power loss takes only a suffix of a log, and its broker does not then register as intact."
 assumption own-connection
   "Within a leader epoch, a fetch response reaches only the request that its follower awaits."
+assumption broker-epochs "Every fetch of a follower carries its broker epoch (KIP-903)."
+assumption true-retries "A leader takes a batch for a retry only if it has it, or it is committed."
 assumption one-metadata-log
   "The metadata log loses no committed record, and brokers apply it in order."
 assumption a-copy-survives
-  "The proof goes on after an election by logs only if some replica had every committed record."
+  "At each election by logs, one replica has every committed record. Power losses can break this,
+  also together with a stale truncation or a reassignment (docs/recovery.md)."
 assumption quiet-recovery
-  "At an election by logs the last leader is in the last known ELR, and running brokers without a
-  replica know of the outage too."
-assumption whole-logs "At an election by logs no replica has deleted records."
+  "At each election by logs, the last leader is in the last known ELR, and no broker that was
+  reassigned away can still act as a leader."
+assumption whole-logs "At each election by logs, deleted records hide no divergence between logs."
 assumption no-compaction "Records are deleted only from the start of a log, and not by compaction."

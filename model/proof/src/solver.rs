@@ -62,8 +62,8 @@ impl Solver {
         let (seed, ms) = (self.seed, u64::from(self.seconds) * 1000);
         let flags = if self.is_cvc5 {
             format!(
-                "--lang=smt2 --finite-model-find --seed={seed} --sat-random-seed={seed} \
-                 --tlimit-per={ms}"
+                "--lang=smt2 --finite-model-find --e-matching --seed={seed} \
+                 --sat-random-seed={seed} --tlimit-per={ms}"
             )
         } else {
             format!("-in smt.random_seed={seed} sat.random_seed={seed} -T:{}", self.seconds)

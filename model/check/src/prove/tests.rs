@@ -94,7 +94,18 @@ fn a_fault_is_no_step_of_klogs_proof_and_breaks_the_invariant_of_its_own() {
 fn a_guard_that_is_too_strong_is_noticed() {
     let never = spec(&["joins: false".into()]).unwrap();
     let mismatch = tied(&never, &Protocol::klog(), "lag").unwrap_err();
-    assert_eq!(mismatch.why, "the guard joins of propose is false");
+    assert_eq!(mismatch.why, "the guard `joins` of `propose` is false");
+}
+
+/// Only these two together make a follower eligible whose log end the leader does not know.
+#[test]
+fn a_failed_fetch_leaves_the_broker_epoch_known() {
+    let rules = "klog+(after_failed_fetch: none)+(counts_for_hw: in_maximal and not (eligible and \
+                 leo = none))";
+    let protocol = names::protocol(rules).unwrap();
+    let mismatch =
+        tied(&spec_of(&changes(&protocol)).unwrap(), &protocol, "power-loss").unwrap_err();
+    assert!(KLOG.clauses.iter().any(|it| mismatch.why.starts_with(it.name)), "{mismatch:?}");
 }
 
 #[test]

@@ -77,9 +77,10 @@ impl Twin<'_> {
             }
         }
         for it in followers {
-            same!(self, heard(m, it.broker) = it.leo.is_some(););
-            if let Some((leo, life)) = it.leo.zip(it.broker_epoch) {
-                same!(self, ack(m, it.broker) = leo; ack_life(m, it.broker) = life;);
+            same! { self,
+                heard(m, it.broker) = it.leo.is_some();
+                ack(m, it.broker) = it.leo.unwrap_or(0);
+                ack_life(m, it.broker) = or_none(it.broker_epoch);
             }
         }
         Ok(())

@@ -32,7 +32,7 @@ impl Twin<'_> {
                 }
             }
             _ if !is_recorded => self.change_sessions(old, new),
-            Action::RECOVER => self.elect_by_logs(edge, old, new),
+            Action::RECOVER => self.elect_by_logs(old, new),
             _ if self.is_unclean(old, new) => Err(Stop::Assumed("clean-elections")),
             action => {
                 self.choose_record(old, new);
@@ -92,11 +92,13 @@ impl Twin<'_> {
     }
 
     /// Tries each replica as the one that has every committed record.
-    fn elect_by_logs(&mut self, edge: &Edge<'_, '_>, old: &Image, new: &Image) -> Followed {
-        let (last, log) = (old.last_leader.unwrap_or(1), |n| &edge.before.broker(n).log);
+    fn elect_by_logs(&mut self, old: &Image, new: &Image) -> Followed {
+        let (last, log) = (old.last_leader.unwrap_or(1), |n: u8| get!(self, log(n)));
         let known =
             self.nodes().filter(|n| get!(self, last_known_elr(old.partition_epoch, *n)) == 1);
-        let base = known.filter(|n| log(*n).starts_with(log(last))).max_by_key(|n| log(*n).len());
+        let base = known
+            .filter(|n| get!(self, prefix(log(last), log(*n))) == 1)
+            .max_by_key(|n| get!(self, length(log(*n))));
         let mut attempt = |copy: u8| {
             self.choose_record(old, new);
             take!(self, elect_by_logs, n_base = base.unwrap_or(last), n_last = last, n_copy = copy)

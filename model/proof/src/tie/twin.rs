@@ -159,7 +159,7 @@ impl<'a> Twin<'a> {
         self.taken[step] += u64::from(taken.is_ok());
         taken.map_err(|guard| match (guard.is_assumed, self.spec.steps[step].name) {
             (true, _) => Stop::Assumed(guard.name),
-            (_, step) => Stop::Differs(format!("the guard {} of {step} is false", guard.name)),
+            (_, step) => Stop::Differs(format!("the guard `{}` of `{step}` is false", guard.name)),
         })
     }
 

@@ -34,9 +34,12 @@ pub const EVERY_STEP: [&str; 7] =
 
 /// Under klog's rules with these lines in their place.
 pub fn spec(changed: &[String]) -> Result<Spec, String> {
-    let correct = Rules::NAMES.iter().filter_map(|name| Form::of(name));
-    let all = correct.map(|it| format!("{}: {}", it.name, it.correct)).chain(changed.to_vec());
+    let all = Rules::NAMES.iter().filter_map(|it| correct(it)).chain(changed.to_vec());
     Spec::new(&all.map(|it| Line::parse(&it).map(Line::for_proof)).collect::<Result<Vec<_>, _>>()?)
+}
+
+fn correct(rule: &str) -> Option<String> {
+    Form::of(rule).map(|it| format!("{rule}: {}", it.correct))
 }
 
 /// A fault or a user's rule.
@@ -63,6 +66,7 @@ pub fn changes(protocol: &Protocol) -> Vec<Change> {
         };
         rules.retain(|it| !later.contains(&it.0));
         later.extend(rules.iter().map(|it| it.0));
+        rules.retain(|it| it.1.is_none() || it.1 != correct(it.0));
         let read = rules.iter().filter(|it| KLOG.rules.contains(it.0));
         let lines: Vec<String> = read.filter_map(|it| it.1.clone()).collect();
         found.push(Change { name, is_read: lines.len() == rules.len(), lines });

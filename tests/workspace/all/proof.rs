@@ -26,8 +26,8 @@ fn without_a_solver_one_line_says_what_to_install_and_the_tie_still_runs() {
     let ran = bare(&["prove"]);
     assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}", ran.err);
     assert!(ran.err.contains("install cvc5"), "{}", ran.err);
-    let ran = bare(&["prove", "--tie", "deletion"]);
-    assert!(ran.out.starts_with("TIED") && ran.out.contains("No record is deleted"), "{}", ran.out);
+    let ran = bare(&["prove", "--tie", "unclean"]);
+    assert!(ran.out.starts_with("TIED") && ran.out.contains("Unclean elections"), "{}", ran.out);
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn only_a_plain_unsat_counts() {
 fn an_export_is_never_mixed_with_another_or_made_of_an_unread_rule() {
     let folder = tempdir().unwrap();
     let path = folder.path().to_str().unwrap();
-    answers(&["--export", path, "--fault", "X7"], 2, &["does not read X7"]);
+    answers(&["--export", path, "--rule", "resent: now"], 2, &["does not read `resent"]);
     answers(&["--export", path], 0, &["unsat"]);
     answers(&["--export", path], 2, &["is not empty"]);
 }
@@ -73,13 +73,14 @@ fn a_changed_rule_is_proved_loses_or_is_not_proved() {
     answers(&["--rule", "counts_for_hw: in_maximal", "--solver", "z3"], 0, &["PROVED for any"]);
     answers(&["--fault", "KIP-101"], 12, &["LOSES", "become_follower breaks"]);
     answers(&["--rule", "may_lead: is_active"], 12, &["LOSES", "The proof fails"]);
-    answers(&["--rule", "may_delete: false"], 19, &["NOT PROVED", "does not read `may_delete"]);
+    answers(&["--rule", "flushed: 0"], 19, &["NOT PROVED", "does not read `flushed"]);
 }
 
 #[test]
 #[ignore = "needs a solver"]
 fn the_proof_names_kafkas_gaps_and_holds_with_their_fixes() {
-    answers(&["--protocol", "kafka-4.x"], 12, &["- X1 (", "- X2 (", "- X6 ("]);
-    let verdicts = ["exhausted in re-elected", "proved X3", "proved X4", "proved X7"];
+    answers(&["--protocol", "kafka-4.x"], 12, &["- X1 (", "- X2 (", "- X6 (", "- X7 ("]);
+    let verdicts =
+        ["exhausted in re-elected", "proved X3", "proved X4", "proved X7", "start refuted"];
     answers(&["--fixes"], 0, &verdicts);
 }

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 use klog_model::protocol::Protocol;
 use klog_model::report::{Report, run};
-use klog_model::scenario::Scenario;
 use klog_model::search::{Checks, Files, Limits};
 use klog_model::text::counted;
 use klog_proof::obligation::Obligation;
@@ -90,14 +89,14 @@ pub fn prove(args: &Args) -> CommandResult {
     if args.list {
         return Ok((exit::OK, audit::list(&spec)));
     }
+    if let Some(names) = unread(&changes).filter(|_| args.tie.is_some() || args.export.is_some()) {
+        return Err(format!("the proof does not read {names}; see `check prove --list`"));
+    }
     if let Some(scenarios) = &args.tie {
         return audit::tie(&spec, &protocol, scenarios, threads);
     }
     if let Some(folder) = &args.export {
-        return match unread(&changes) {
-            Some(names) => Err(format!("the proof does not read {names}; leave that out")),
-            None => export(&spec, folder),
-        };
+        return export(&spec, folder);
     }
     let counter = Counter::new("obligations");
     let prover = Prover { solver: solver(args)?, threads, progress: &|n, of| counter.show(n, of) };
@@ -144,19 +143,16 @@ fn unread(changes: &[Change]) -> Option<String> {
 
 fn verdict(spec: &Spec, protocol: &Protocol, changes: &[Change], prover: &Prover) -> CommandResult {
     let why = obstacles(spec, changes, prover)?;
-    let runs = match (changes, &why[..]) {
-        ([], _) => Vec::new(),
-        (_, "") => search(protocol, prover.threads, is_beside_the_proof)?,
-        _ => search(protocol, prover.threads, |_| true)?,
-    };
+    let runs = if changes.is_empty() { Vec::new() } else { search(protocol, prover.threads)? };
     let losses = runs.iter().filter_map(|run| Some((run, loss(run)?)));
     if let Some((run, row)) = losses.min_by_key(|it| it.1.path.as_ref().map(Vec::len)) {
         let head = format!(
             "LOSES a committed record ({}). The shortest trace in the scenario {}:",
             row.id, run.scenario
         );
-        let beyond = "The proof holds, so this trace breaks one of its assumptions.\n";
-        let why = if why.is_empty() { beyond.to_owned() } else { why };
+        let beyond = "Every obligation holds, so either this trace breaks an assumption, or the \
+                      proof lacks a step. --tie with this scenario tells which.";
+        let why = if why.is_empty() { wrap("", beyond) } else { why };
         let next = follow_up_commands(run, row, &Invocation::current());
         return Ok((
             exit::VIOLATION,
@@ -171,8 +167,8 @@ fn verdict(spec: &Spec, protocol: &Protocol, changes: &[Change], prover: &Prover
     let found =
         found.or(idle.map(|it| format!("No write succeeds in the scenario {}.", it.scenario)));
     if why.is_empty() {
-        let note = found.map_or(String::new(), |it| format!("\n{}", wrap("However: ", &it)));
-        return Ok((exit::OK, proved(spec, &prover.solver) + &note));
+        let note = found.map_or(String::new(), |it| wrap("Beware: ", &it) + "\n");
+        return Ok((exit::OK, note + &proved(spec, &prover.solver)));
     }
     let head = match runs.len() {
         0 => "NOT PROVED.".to_owned(),
@@ -212,7 +208,7 @@ fn culprits(changes: &[Change], prover: &Prover) -> Result<String, UsageError> {
             rows += &wrap("  - ", &format!("{}: {}", change.name, failed(&it, answer)));
         }
     }
-    let head = if rows.is_empty() { "" } else { "The proof fails, also with just one of these:\n" };
+    let head = if rows.is_empty() { "" } else { "Each of these alone breaks the proof:\n" };
     Ok(format!("{head}{rows}"))
 }
 
@@ -225,22 +221,11 @@ fn failed(obligation: &Obligation<'_>, answer: Answer) -> String {
     }
 }
 
-/// Where the model can break an assumption of the proof.
-fn is_beside_the_proof(scenario: &Scenario) -> bool {
-    let bounds = &scenario.bounds;
-    bounds.deletions > 0 || bounds.brokers < 3 && bounds.power_losses > 0
-}
-
-fn search(
-    protocol: &Protocol,
-    threads: usize,
-    is_wanted: fn(&Scenario) -> bool,
-) -> Result<Vec<Report>, UsageError> {
+fn search(protocol: &Protocol, threads: usize) -> Result<Vec<Report>, UsageError> {
     let sweep =
         Sweep { protocol: protocol.clone(), only: None, checks: Checks::Safety, symmetry: true };
     let limits = Limits { states: Some(4_000_000), threads, ..Limits::default() };
-    let scenarios = sweep.scenarios().into_iter().filter(is_wanted).collect();
-    run_sweep(&sweep, scenarios, ShowProgress::Auto, &limits, &|job, limits| {
+    run_sweep(&sweep, ShowProgress::Auto, &limits, &|job, limits| {
         refusal::cut_short(job, limits, &|limits| run(job, limits, &Files::default()))
     })
 }
@@ -251,15 +236,15 @@ fn proved(spec: &Spec, solver: &Solver) -> String {
     let assumed: String = spec.assumptions.iter().map(|it| wrap("  - ", &it.1)).collect();
     let method = format!(
         "{} has shown all {}: {} clauses hold at the start and after each of {} kinds of step \
-         (--list). That is a proof about the rules, and says nothing of progress. Model and code \
-         are tied to it within bounds (docs/proof.md).",
+         (--list). That is a proof about the rules, and says nothing of progress. docs/proof.md \
+         says how model and code are checked against it.",
         solver.name,
         counted(spec.obligations().len() as u64, "obligations"),
         spec.clauses.len(),
         spec.steps.len(),
     );
     format!(
-        "PROVED for any number of brokers, records, reassignments, crashes and power losses:\n\
+        "PROVED for any number of brokers, records, deletions, reassignments and failures:\n\
          {theorems}\nAssumed:\n{assumed}\n{}",
         wrap("", &method)
     )

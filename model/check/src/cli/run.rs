@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use klog_model::protocol::Protocol;
 use klog_model::report::{Job, Report, run, run_twice};
-use klog_model::scenario::Scenario;
 use klog_model::search::across::Peers;
 use klog_model::search::{
     CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer,
@@ -51,8 +50,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         refusal::cut_short(job, limits, &|limits| run(job, limits, &files))
     };
     if let Some(sweep) = sweep_of(command, &job) {
-        let runs =
-            run_sweep(&sweep, sweep.scenarios(), command.options.show_progress, &limits, &search)?;
+        let runs = run_sweep(&sweep, command.options.show_progress, &limits, &search)?;
         return Ok(conclude(command, &job.protocol, runs));
     }
     connect_hosts(&command.hosts, &command.options, &identity, &mut limits)?;
@@ -83,14 +81,13 @@ fn sweep_of(command: &args::Run, job: &Job) -> Option<Sweep> {
 /// Refuses a sweep that the rules cut short, unless it has found a violation.
 pub fn run_sweep(
     sweep: &Sweep,
-    scenarios: Vec<Scenario>,
     mode: args::ShowProgress,
     limits: &Limits,
     search: &dyn Fn(&Job, &Limits) -> Result<Report, ResumeError>,
 ) -> Result<Vec<Report>, UsageError> {
-    let sizes: Vec<u64> = scenarios.iter().map(|it| size(it.name, "klog")).collect();
+    let sizes: Vec<u64> = sweep.scenarios().iter().map(|it| size(it.name, "klog")).collect();
     let reporter = ProgressReporter::of_searches(mode, &sizes);
-    let runs = sweep.run_in(scenarios, limits, &mut |job, limits| {
+    let runs = sweep.run(limits, &mut |job, limits| {
         let task = reporter.start(&job.scenario, size(&job.scenario, "klog"));
         let report = search(job, &Limits { watch: task.watch(), ..limits.clone() })?;
         if report.violated().next().is_some() {

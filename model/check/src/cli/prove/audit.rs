@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use klog_model::protocol::Protocol;
-use klog_model::report::Report;
+use klog_model::report::{Report, Row};
 use klog_model::rules::Rules;
 use klog_model::scenario::{Scenario, Suite, scenarios};
 use klog_model::search::Limits;
@@ -14,6 +14,7 @@ use klog_proof::obligation::Obligation;
 use klog_proof::spec::Spec;
 use klog_proof::tie::{self, Tie};
 
+use crate::cli::counterexample::counterexample;
 use crate::cli::progress::Counter;
 use crate::cli::{CommandResult, UsageError, exit};
 use crate::names;
@@ -37,6 +38,8 @@ pub fn list(spec: &Spec) -> String {
 
 pub fn tie(spec: &Spec, protocol: &Protocol, named: &[String], threads: usize) -> CommandResult {
     let mut all = named.iter().map(|it| names::scenario(it)).collect::<Result<Vec<_>, _>>()?;
+    all.sort_by_key(|it| it.name);
+    all.dedup_by_key(|it| it.name);
     if all.is_empty() {
         all.extend(scenarios().into_iter().filter(|it| it.suite == Suite::Ci));
     }
@@ -133,12 +136,15 @@ pub fn fixes(prover: &Prover) -> CommandResult {
     let is_proved =
         changes.iter().all(|it| it.is_read) && prover.prove(&spec_of(&changes)?)?.is_none();
     let limits = Limits { threads: prover.threads, ..Limits::default() };
-    let (mut code, mut text) = (exit::OK, String::new());
+    let (mut code, mut text, mut traces) = (exit::OK, String::new(), String::new());
     for gap in &GAPS {
         let (before, after) = (gap.search(false, &limits), gap.search(true, &limits));
         let verdict = match (violation(&before), violation(&after)) {
             (None, _) => Err("UNKNOWN: the gap does not show".to_owned()),
-            (_, Some(violation)) => Err(format!("REFUTED: {violation}")),
+            (_, Some((run, row))) => {
+                traces += &format!("\nWith the fix of {}:\n{}", gap.name, counterexample(run, row));
+                Ok(format!("refuted: {} in {}", row.id, run.scenario))
+            }
             _ if is_proved && gap.is_for_the_proof() => Ok("proved".to_owned()),
             _ if after.iter().all(Report::exhausted) => {
                 let names: Vec<_> = after.iter().map(|it| &it.scenario[..]).collect();
@@ -152,10 +158,9 @@ pub fn fixes(prover: &Prover) -> CommandResult {
     let method = "Each fix is put on the rules of Kafka 4.4, whose other gaps and recovery are \
         fixed as in klog. Without the fix, the gap shows there. X4 shows only beside X6, so it \
         is checked with that gap open.";
-    Ok((code, format!("{text}\n{}", wrap("", method))))
+    Ok((code, format!("{text}\n{}{traces}", wrap("", method))))
 }
 
-fn violation(runs: &[Report]) -> Option<String> {
-    let of = |run: &Report| Some(format!("{} in {}", run.violated().next()?.id, run.scenario));
-    runs.iter().find_map(of)
+fn violation(runs: &[Report]) -> Option<(&Report, &Row)> {
+    runs.iter().find_map(|run| Some((run, run.violated().next()?)))
 }

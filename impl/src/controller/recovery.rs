@@ -20,7 +20,7 @@ pub struct LogReport {
     /// The epoch without a leader.
     pub leader_epoch: Epoch,
     pub leo: Offset,
-    /// Where each epoch that has records begins. The first does at the log start.
+    /// Where each epoch that has records begins. Nothing is known below the first.
     pub epochs: Vec<(Epoch, Offset)>,
 }
 
@@ -70,6 +70,16 @@ impl LogReport {
             leo,
             epochs,
         })
+    }
+
+    /// Without the epochs below the log's first batch. A follower counts a gap of compaction at its
+    /// log start to the next epoch (T1), so a log that ends in that gap would seem to diverge.
+    pub(crate) fn since(mut self, base: Offset) -> Self {
+        if let Some(covering) = self.epochs.iter().rposition(|it| it.1 <= base) {
+            self.epochs.drain(..covering);
+            self.epochs[0].1 = base;
+        }
+        self
     }
 
     fn last_epoch(&self) -> Option<Epoch> {

@@ -710,6 +710,16 @@ impl<D: Disk> Log<D> {
         })
     }
 
+    /// Where the first batch begins that ends above the log start.
+    pub(crate) fn first_base(&self) -> Result<Option<Offset>, LogError> {
+        for (at, segment) in self.segments.iter().enumerate() {
+            if let (_, Some(header)) = self.locate(at, self.start().max(segment.base))? {
+                return Ok(Some(header.base_offset));
+            }
+        }
+        Ok(None)
+    }
+
     /// The base of the segment that contains `offset`, or would.
     pub(crate) fn segment_base(&self, offset: Offset) -> Offset {
         self.segments[self.segment_of(offset)].base

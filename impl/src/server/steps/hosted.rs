@@ -229,7 +229,10 @@ impl<D: Disk> Hosted<D> {
             bytes: log.bytes(),
             lags: followers.map(|(id, it)| (*id, lag(it.leo))).collect(),
             is_uncleanable: self.retention.is_uncleanable,
-            holding: LogReport::of(self.replica()).map(|it| (self.id, it)),
+            holding: LogReport::of(self.replica()).map(|it| match log.first_base() {
+                Ok(Some(base)) => (self.id, it.since(base)),
+                _ => (self.id, it),
+            }),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::controller::{Controller, Elr};
-use crate::disk::FsDisk;
+use crate::disk::{FsDisk, MemDisk};
 use crate::log::LogConfig;
 use crate::log::batch::{self, NewRecord};
 use crate::replica::Config;
@@ -48,6 +48,28 @@ fn drops(response: Option<FetchResponse>, unclean: Option<Epoch>, is_damaged: bo
 fn response(error: ErrorCode, start: u64, end: Option<u64>) -> FetchResponse {
     let (log_start, diverging) = (Some(Offset(start)), end.map(|it| (Epoch(0), Offset(it))));
     FetchResponse { error, hw: log_start, log_start, diverging, batches: Vec::new() }
+}
+
+#[test]
+fn a_report_claims_no_epoch_for_a_gap_at_the_log_start() {
+    let open = || Log::open(MemDisk::default(), LogConfig::default()).unwrap().0;
+    let (mut leader, mut log) = (open(), open());
+    leader.truncate_fully(Offset(93)).unwrap();
+    let batch = batch::build(&[NewRecord::default()]).unwrap();
+    leader.append_leader(&batch, Offset(93), Epoch(1)).unwrap();
+    log.truncate_fully(Offset(74)).unwrap();
+    log.assign_epoch(Epoch(1), Offset(74)).unwrap();
+    log.append_follower(&leader.read(Offset(93), Offset(94), 999).unwrap()).unwrap();
+
+    let round = &mut Round { now_ms: 0, wall_ms: 0, witness: None, out: Vec::new() };
+    let config = Config { broker_epoch: BrokerEpoch(1), lag_max_ms: 1, fetch_max_bytes: 1 };
+    let partition = Partition::new(LEADER, config, log, None);
+    let mut hosted = Hosted::new(((TopicId([1; 16]), 0), ("t".to_owned(), 0)), partition, round);
+    let mut image = Controller::new(vec![LEADER], 1, Elr::On).image();
+    (image.partition.leader, image.partition.leader_epoch) = (None, Epoch(2));
+    hosted.step(Input::Metadata { now_ms: 0, image }, round);
+    assert_eq!(LogReport::of(hosted.replica()).unwrap().epochs, [(Epoch(1), Offset(74))]);
+    assert_eq!(hosted.report().holding.unwrap().1.epochs, [(Epoch(1), Offset(93))]);
 }
 
 #[test]

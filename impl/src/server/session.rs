@@ -136,8 +136,14 @@ pub async fn register(
         }
         let (listeners, not_intact) = (listeners.clone(), not_intact.clone());
         let outcome = if shared.metadata().version() >= 2 {
-            let register =
-                CommandV2::Register { broker, incarnation, listeners, clean_shutdown, not_intact };
+            let register = CommandV2::Register {
+                broker,
+                incarnation,
+                listeners,
+                clean_shutdown,
+                not_intact,
+                replaces: old.map(|it| it.epoch),
+            };
             insist(shared, &register).await?
         } else {
             let clean_shutdown = clean_shutdown.filter(|_| not_intact.is_empty());

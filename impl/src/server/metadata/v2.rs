@@ -24,6 +24,8 @@ pub enum CommandV2 {
         clean_shutdown: Option<BrokerEpoch>,
         /// The partitions for which `clean_shutdown` does not hold.
         not_intact: BTreeSet<PartitionId>,
+        /// The registration that its sender knows of. The command of a dead process may come late.
+        replaces: Option<BrokerEpoch>,
     },
     /// Forgets a fenced broker without replicas, so that nothing is placed on it.
     Unregister { broker: BrokerId },
@@ -49,8 +51,20 @@ impl Metadata {
                     self.recover(id, &input, witness);
                 }
             }
-            CommandV2::Register { broker, incarnation, listeners, clean_shutdown, not_intact } => {
+            CommandV2::Register {
+                broker,
+                incarnation,
+                listeners,
+                clean_shutdown,
+                not_intact,
+                replaces,
+            } => {
                 let advertised = (incarnation, listeners);
+                let is_late = self.brokers().get(&broker).map(|it| it.epoch) != replaces;
+                if is_late && self.advertised.get(&broker) != Some(&advertised) {
+                    let message = "another incarnation has registered meanwhile";
+                    return refuse(ErrorCode::DuplicateBrokerRegistration, message);
+                }
                 return self.register(broker, advertised, clean_shutdown, &not_intact, witness);
             }
             CommandV2::Unregister { broker } => self.unregister(broker)?,
@@ -105,5 +119,31 @@ impl Metadata {
         self.registry.forget(broker);
         self.advertised.remove(&broker);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dead_process_cannot_register_after_its_successor() {
+        let mut metadata = Metadata::default();
+        let mut register = |incarnation, replaces: Option<_>| {
+            let command = CommandV2::Register {
+                broker: BrokerId(1),
+                incarnation,
+                listeners: BTreeMap::new(),
+                clean_shutdown: None,
+                not_intact: BTreeSet::new(),
+                replaces: replaces.map(BrokerEpoch),
+            };
+            metadata.apply_v2(command, None).ok()
+        };
+        let registered = |epoch| Some(Reply::Registered(BrokerEpoch(epoch)));
+        assert_eq!(register(8, None), registered(1));
+        assert_eq!(register(7, None), None, "its predecessor's, which was delayed");
+        assert_eq!(register(8, None), registered(1), "its own retry");
+        assert_eq!(register(9, Some(1)), registered(2));
     }
 }

@@ -1,5 +1,5 @@
-//! A log that is to be copied again is dropped only once its leader responds. One that the metadata
-//! merely names may be dead and return empty, and this log would then be the last copy.
+//! A log that is reassigned away, or to be copied again, is dropped only once its leader responds.
+//! One that the metadata merely names may be dead and return empty, and this log is then the last.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,7 +63,7 @@ impl Worker {
                 reader.socket.close();
             }
             if serving.is_empty() {
-                shared.host.sleep(settings.fetch_backoff).await;
+                shared.host.sleep(settings.fetch_backoff / 10).await;
             }
             shared.send(number, Mail::Serving(serving));
             Ok(())
@@ -92,6 +92,8 @@ impl Worker {
         for id in std::mem::take(&mut self.offline.ids) {
             let controller = self.metadata.topic(id.0).and_then(|it| it.partition(id.1));
             if let Some((hosted, controller)) = self.shard.touch(id).zip(controller) {
+                // No leader has responded, so what this drops is set aside.
+                hosted.keeping.iter_mut().for_each(|it| it.has_leader = false);
                 hosted.step(
                     Input::Metadata { now_ms: round.now_ms, image: controller.image() },
                     round,

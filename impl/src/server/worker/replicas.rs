@@ -75,12 +75,17 @@ impl Worker {
                 continue;
             }
             let keeping = self.keeping(id, known, controller);
-            if topic.config.cleanup != Cleanup::Delete && may_have_been_away(me, known, controller)
+            let copies_again = topic.config.cleanup != Cleanup::Delete
+                && may_have_been_away(me, known, controller);
+            let is_removed = may_have_log && !keeping.is_assigned && keeping.has_leader;
+            if (copies_again || is_removed)
+                && self.has_log(id, topic)
+                && !self.offline.is_served(id, controller)
             {
-                if self.has_log(id, topic) && !self.offline.is_served(id, controller) {
-                    self.offline.ids.insert(id);
-                    continue;
-                }
+                self.offline.ids.insert(id);
+                continue;
+            }
+            if copies_again {
                 let why = "is being added, and copies the whole log again";
                 self.unhost((id, topic), keeping, why, round).await?;
             }

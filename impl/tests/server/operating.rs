@@ -111,13 +111,13 @@ fn no_replica_is_removed_in_favour_of_one_that_is_silent() {
     produce(&brokers, "precious");
     until(&brokers[0], &json!({"isr": [1, 2, 3], "log_ends": [1, 1, 1]}));
     let reassign =
-        || run(&brokers[0], &format!("topic reassign {TOPIC} --partition 0 --replicas 3"));
-    stop(brokers[2].1);
-    eventually("it is refused", || reassign().1.contains("broker 3, which keeps").then_some(()));
+        || run(&brokers[0], &format!("topic reassign {TOPIC} --partition 0 --replicas 2"));
+    stop(brokers[1].1);
+    eventually("it is refused", || reassign().1.contains("broker 2, which keeps").then_some(()));
     assert!(dir.path().join("klog-data/broker-1/orders-0").exists());
-    signal(brokers[2].1, Signal::CONT);
+    signal(brokers[1].1, Signal::CONT);
     eventually("it is done", || (reassign().0 == 0).then_some(()));
-    until(&brokers[0], &json!({"leader": 3, "replicas": [3]}));
+    until(&brokers[0], &json!({"leader": 2, "replicas": [2]}));
     cluster.interrupt();
 }
 

@@ -102,10 +102,32 @@ fn a_last_copy_that_is_reassigned_away_is_kept() {
     run(via, &format!("topic reassign orders --partition 0 --replicas {one},{other}"));
     until(via, &json!({"replicas": [one, other]}));
 
-    serve(dir, &member(leader)).line("serves");
+    let _back = serve(dir, &member(leader));
+    await_line(dir, &member(leader), "orders-0.1-stray");
     let stray = format!("{}.1-stray", partition(leader));
     let (code, out, err) = klog(dir, &["dump-log", "--records", &stray]);
     assert!(code == 0 && out.contains("precious"), "{out}{err}");
+}
+
+#[test]
+fn a_removed_replica_is_kept_if_its_leader_never_responds() {
+    let folder = tempdir().unwrap();
+    let dir = folder.path();
+    let (cluster, brokers) = start(dir, &["broker.session.timeout.ms=600000"]);
+    produce(&brokers, "precious");
+    signal(brokers[0].1, Signal::KILL);
+    let reassign = || run(&brokers[2], "topic reassign orders --partition 0 --replicas 2").0;
+    eventually("it is done", || (reassign() == 0).then_some(()));
+    until(&brokers[2], &json!({"leader": 2, "replicas": [2]}));
+    stop(brokers[1].1);
+
+    let mut back = serve(dir, &member(0));
+    back.line("serves");
+    signal(brokers[1].1, Signal::KILL);
+    await_line(dir, &member(0), "orders-0.1-stray");
+    let stray = format!("{}.1-stray", partition(0));
+    assert!(klog(dir, &["dump-log", "--records", &stray]).1.contains("precious"));
+    cluster.interrupt();
 }
 
 #[test]

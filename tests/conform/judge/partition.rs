@@ -311,8 +311,15 @@ impl Partition {
             let log =
                 &sender.ok_or(Objection::NotYet("its sender does not know that nobody leads"))?.log;
             let leo = log.offsets.leo;
-            let epochs = &log.epochs[..log.epochs.partition_point(|it| it.1 < leo)];
-            same("reports", &(report.leo, &report.epochs[..]), &(leo, epochs))?;
+            let mut epochs = log.epochs[..log.epochs.partition_point(|it| it.1 < leo)].to_vec();
+            // It begins at the first batch, and no event says which ones compaction has taken.
+            if let Some(&(_, base)) = report.epochs.first().filter(|_| self.is_compactable)
+                && let Some(covering) = epochs.iter().rposition(|it| it.1 <= base && base < leo)
+            {
+                epochs.drain(..covering);
+                epochs[0].1 = base;
+            }
+            same("reports", &(report.leo, &report.epochs), &(leo, &epochs))?;
         }
         state.shows.unclean = it.shows.unclean;
         let effects = controller::recover(&mut state, &it.took, it.shows.image.partition.leader)?;

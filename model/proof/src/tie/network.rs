@@ -21,7 +21,7 @@ impl Twin<'_> {
         for it in &edge.outcome.sent {
             match *it.message {
                 Message::FetchAnswer { error: 0 | OFFSET_OUT_OF_RANGE, .. } if !is_broken => {
-                    self.respond(edge, it)?
+                    self.respond(edge, it)?;
                 }
                 Message::FetchAnswer { error: 1.., .. } if self.is_unmoved(edge, it) => {
                     take!(self, fail_fetch, m = it.from, n = it.to)?;

@@ -142,7 +142,7 @@ pub fn fixes(prover: &Prover) -> CommandResult {
         let verdict = match (violation(&before), violation(&after)) {
             (None, _) => Err("UNKNOWN: the gap does not show".to_owned()),
             (_, Some((run, row))) => {
-                traces += &format!("\nWith the fix of {}:\n{}", gap.name, counterexample(run, row));
+                traces.extend(["\nWith the fix of ", gap.name, ":\n", &counterexample(run, row)]);
                 Ok(format!("refuted: {} in {}", row.id, run.scenario))
             }
             _ if is_proved && gap.is_for_the_proof() => Ok("proved".to_owned()),

@@ -38,7 +38,7 @@ pub struct Form {
     /// An expression that decides otherwise.
     pub example: &'static str,
     pub(super) install: Install,
-    /// Whether this rule decides alike in both for the current arguments.
+    /// Whether this rule decides in the same way in both for the current arguments.
     #[cfg(test)]
     pub(super) agrees: fn(&Rules, &Rules, &mut super::tests::Odometer) -> bool,
 }

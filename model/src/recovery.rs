@@ -115,6 +115,13 @@ impl Holding {
         both.all(|(one, other)| one == other)
             && appended.iter().flatten().all(|epoch| Some(*epoch) >= other.last_epoch())
     }
+
+    /// Whether this log has a record where the other has deleted its last, so that the two cannot
+    /// be compared.
+    fn may_diverge_from(&self, other: &Self) -> bool {
+        let mut both = self.epochs.iter().zip(&other.epochs);
+        matches!(both.next_back(), Some((Some(_), None)))
+    }
 }
 
 /// Y4: for every replica, since any may have the last copy of a record.
@@ -128,7 +135,8 @@ pub fn awaits(_: Standing) -> bool {
 /// Y6: the longest log that continues the base leads. One that has deleted all its records lacks
 /// none below its end, so no offset is given out twice.
 ///
-/// Y7: if two such logs diverge, either may be the committed one, and nobody leads.
+/// Y7: if two such logs diverge, either may be the committed one, and nobody leads. Nor does
+/// a longer log that cannot be compared with the base, because that has deleted all its records.
 pub fn elects(logs: &[Holding]) -> Option<Node> {
     let last = logs.iter().find(|it| it.standing == Standing::LastLeader)?;
     let known = logs.iter().filter(|it| it.standing == Standing::LastKnownElr);
@@ -137,7 +145,7 @@ pub fn elects(logs: &[Holding]) -> Option<Node> {
         logs.iter().filter(|it| it.standing == Standing::Outside && it.continues(base));
     let best = longest(base, others.clone());
     let is_covered = |it: &Holding| it.epochs.len() == base.epochs.len() || best.continues(it);
-    others.all(is_covered).then_some(best.replica)
+    (others.all(is_covered) && !best.may_diverge_from(base)).then_some(best.replica)
 }
 
 /// Among equals the first.

@@ -42,7 +42,7 @@ pub(crate) enum Awaited {
     AnyOf(Vec<BrokerId>),
     /// The logs of all these.
     AllOf(Vec<BrokerId>),
-    /// The logs diverge, and do not tell which is committed (Y7).
+    /// The logs do not tell which is committed (Y7).
     Operator,
 }
 
@@ -173,7 +173,11 @@ impl Controller {
         }
         let best = longer.iter().copied().min_by_key(|it| Reverse(it.leo)).or(base)?;
         if longer.iter().all(|it| best.continues(it)) {
-            return Some((best.broker, true));
+            // A log that has deleted all its records no longer says of which epoch they were.
+            let emptied = base.filter(|it| it.epochs.is_empty());
+            let overlaps =
+                emptied.zip(best.epochs.first()).is_some_and(|(base, it)| it.1 < base.leo);
+            return Some((best.broker, !overlaps));
         }
         let newest = longer.iter().min_by_key(|it| Reverse((it.last_epoch(), it.leo)))?;
         Some((newest.broker, false))
@@ -237,7 +241,7 @@ impl std::fmt::Display for Awaited {
                 )
             }
             Self::Operator => f.write_str(
-                "an operator, since two logs diverge and either may be the committed one",
+                "an operator, since the logs do not tell which of them is the committed one",
             ),
         }
     }

@@ -121,9 +121,10 @@ impl Partition {
         let may_leave_elr = bounds.power_losses > 0
             || bounds.min_isr_changes > 0
             || bounds.crashes > 0 && !recovery.crash_is_clean;
-        // Y7 takes two replicas outside the last known ELR.
+        // Y7 takes two replicas outside the last known ELR, or one and a deletion.
         let is_fixed = bounds.min_isr_changes == 0 && bounds.has_fixed_replicas();
         let outside = brokers.saturating_sub(if is_fixed { min_isr } else { 1 });
+        let may_be_undecided = outside > u8::from(bounds.deletions == 0);
         Self {
             bounds: bounds.clone(),
             actor,
@@ -131,7 +132,7 @@ impl Partition {
             fixes: protocol.proposed_fixes(),
             elects_by_logs,
             keeps_last_known_elr: elects_by_logs && may_leave_elr,
-            always_recovers: elects_by_logs && outside < 2 && protocol.is_correct(),
+            always_recovers: elects_by_logs && !may_be_undecided && protocol.is_correct(),
             up_to_symmetry: false,
             memoizes_steps: brokers <= footprint::MAX_BROKERS,
         }

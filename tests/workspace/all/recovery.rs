@@ -151,11 +151,25 @@ fn the_controller_elects_as_the_model_does_for_all_logs_of_three_replicas() {
             }
             let leader = controller.partition().leader.map(|it| it.0 as u8);
             assert_eq!(leader, elects(&holdings), "{holdings:?}");
-            assert!(leader.is_some() || min_isr == 1_u8);
+            let is_one_emptied = three.iter().any(|it| it.last() == Some(&None));
+            assert!(leader.is_some() || min_isr == 1_u8 || min_isr == 2 && is_one_emptied);
             outcomes.insert(leader);
         }
     }
     assert_eq!(outcomes.len(), 4);
+}
+
+#[test]
+fn a_log_that_may_diverge_from_deleted_records_is_not_elected() {
+    let (overlapping, later) = ([Some(0); 3], [None, None, Some(0)]);
+    for (outside, leader) in [(overlapping, None), (later, Some(BrokerId(1)))] {
+        let mut controller = waiting(3, 2);
+        for (broker, log) in (1..).zip([&outside[..], &[Some(1)], &[None, None]]) {
+            let report = report(&controller, broker, log);
+            assert!(tell(&mut controller, report));
+        }
+        assert_eq!(controller.partition().leader, leader);
+    }
 }
 
 #[test]

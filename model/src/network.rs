@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use klog_trace::action::{Connection, Node};
+use klog_trace::action::{CONTROLLER, Connection, Node};
 use klog_trace::message::Kind;
-use klog_trace::{Envelope, Image, Message};
+use klog_trace::{Action, Envelope, Image, Message};
 use levelwise::system::{self, Step};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -121,6 +121,24 @@ pub fn heads<'a>(state: &State<'a>) -> impl Iterator<Item = &'a InFlight> {
     let first = |at: usize| at == 0 || flights[at - 1].key() != flights[at].key();
     let heads = flights.iter().enumerate().filter(move |(at, _)| first(*at));
     heads.filter_map(|(_, flight)| flight.message().message())
+}
+
+/// The message that this action delivers, if any.
+pub fn delivered<'a>(state: &State<'a>, action: Action) -> Option<&'a InFlight> {
+    let open = Connection::Open;
+    let wanted = match action {
+        Action::DeliverFetch { from, to, connection } => (from, to, connection, Kind::Fetch),
+        Action::DeliverFetchAnswer { from, to } => (from, to, open, Kind::FetchAnswer),
+        Action::DeliverAlterPartition { from, connection } => {
+            (from, CONTROLLER, connection, Kind::AlterPartition)
+        }
+        Action::AskOldController { from } => (from, CONTROLLER, open, Kind::AlterPartition),
+        Action::DeliverAlterPartitionAnswer { to } => {
+            (CONTROLLER, to, open, Kind::AlterPartitionAnswer)
+        }
+        _ => return None,
+    };
+    heads(state).find(|it| (it.envelope.from, it.envelope.to, it.connection, it.kind()) == wanted)
 }
 
 /// Takes the oldest message of a connection.

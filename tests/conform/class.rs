@@ -10,8 +10,7 @@ use std::fmt;
 use klog_model::network;
 use klog_model::state::{State, StateExt as _};
 use klog_model::system::Outcome;
-use klog_trace::action::{CONTROLLER, Connection, Node};
-use klog_trace::message::Kind;
+use klog_trace::action::Node;
 use klog_trace::view::Outcome as ProposalOutcome;
 use klog_trace::{Acks, Action, BrokerView, Image, Message, ProcessState, Role};
 
@@ -261,28 +260,12 @@ struct Delivery {
 
 impl Delivery {
     fn of(row: &State<'_>, action: Action) -> Self {
-        let open = Connection::Open;
-        let (from, to, on, kind) = match action {
-            Action::DeliverFetch { from, to, connection } => (from, to, connection, Kind::Fetch),
-            Action::DeliverFetchAnswer { from, to } => (from, to, open, Kind::FetchAnswer),
-            Action::DeliverAlterPartition { from, connection } => {
-                (from, CONTROLLER, connection, Kind::AlterPartition)
-            }
-            Action::AskOldController { from } => (from, CONTROLLER, open, Kind::AlterPartition),
-            Action::DeliverAlterPartitionAnswer { to } => {
-                (CONTROLLER, to, open, Kind::AlterPartitionAnswer)
-            }
-            Action::ApplyMetadata { broker, records } => {
-                let newest = network::unread(row, broker).nth(usize::from(records) - 1);
-                let epoch = newest.map(|record| network::image_of(record).leader_epoch);
-                return Self { epoch, ..Self::default() };
-            }
-            _ => return Self::default(),
-        };
-        let is_delivered = |m: &&network::InFlight| {
-            (m.envelope.from, m.envelope.to, m.connection, m.kind()) == (from, to, on, kind)
-        };
-        let message = network::heads(row).find(is_delivered).map(|m| &*m.envelope.message);
+        if let Action::ApplyMetadata { broker, records } = action {
+            let newest = network::unread(row, broker).nth(usize::from(records) - 1);
+            let epoch = newest.map(|record| network::image_of(record).leader_epoch);
+            return Self { epoch, ..Self::default() };
+        }
+        let message = network::delivered(row, action).map(|m| &*m.envelope.message);
         message.map_or_else(Self::default, Self::message)
     }
 

@@ -1,10 +1,10 @@
 //! The model's messages as those of the proved system, whose fields are in the order of state.spec.
 
-use klog_model::network::messages;
+use klog_model::network::{delivered, messages};
 use klog_model::rules::OFFSET_OUT_OF_RANGE;
 use klog_model::state::{State, StateExt as _};
-use klog_trace::action::{CONTROLLER, Connection};
-use klog_trace::message::{Kind, Member};
+use klog_trace::action::Connection;
+use klog_trace::message::Member;
 use klog_trace::view::Role;
 use klog_trace::{Action, Envelope, Message};
 
@@ -180,22 +180,7 @@ fn fields(it: &Envelope, log: i32) -> Option<[i32; 9]> {
 
 impl Edge<'_, '_> {
     pub(super) fn delivered(&self) -> &Envelope {
-        let open = Connection::Open;
-        let wanted = match self.action {
-            Action::DeliverFetch { from, to, connection } => (from, to, connection, Kind::Fetch),
-            Action::DeliverFetchAnswer { from, to } => (from, to, open, Kind::FetchAnswer),
-            Action::DeliverAlterPartition { from, connection } => {
-                (from, CONTROLLER, connection, Kind::AlterPartition)
-            }
-            Action::AskOldController { from } => (from, CONTROLLER, open, Kind::AlterPartition),
-            Action::DeliverAlterPartitionAnswer { to } => {
-                (CONTROLLER, to, open, Kind::AlterPartitionAnswer)
-            }
-            action => unreachable!("{action:?} delivers nothing"),
-        };
-        let mut all = messages(self.before);
-        let it =
-            all.find(|it| (it.envelope.from, it.envelope.to, it.connection, it.kind()) == wanted);
+        let it = delivered(self.before, self.action);
         &it.expect("an enabled action delivers a message").envelope
     }
 }

@@ -13,17 +13,6 @@ use crate::types::{BrokerId, Epoch, Offset};
 use crate::wire::{self, Api, CorrelationId, MAX_FRAME_BYTES};
 use crate::witness::PartitionId;
 
-/// `question` gives the epoch and the timestamp to ask with. Partitions with an error are left out.
-pub async fn list_offsets(
-    shared: &Shared,
-    metadata: &Metadata,
-    reader: &mut Reader,
-    ids: &[PartitionId],
-    question: fn(&PartitionImage) -> (Epoch, i64),
-) -> io::Result<BTreeMap<PartitionId, Offset>> {
-    ask_as(shared.settings.node_id, shared, metadata, reader, ids, question).await
-}
-
 /// Whether this broker shows within that time that it has the partition's log open.
 pub async fn serves(shared: &Shared, broker: BrokerId, id: PartitionId, time: Duration) -> bool {
     let Some(Ok(mut reader)) = shared.host.within(time, link::connect(shared, broker)).await else {
@@ -33,7 +22,7 @@ pub async fn serves(shared: &Shared, broker: BrokerId, id: PartitionId, time: Du
     let end = |it: &PartitionImage| (it.leader_epoch, wire::LATEST_TIMESTAMP);
     let asked = async {
         // It may be about to open the log of a new topic.
-        while ask_as(BrokerId::DEBUGGER, shared, &metadata, &mut reader, &ids, end)
+        while list_offsets(BrokerId::DEBUGGER, shared, &metadata, &mut reader, &ids, end)
             .await?
             .is_empty()
         {
@@ -46,7 +35,8 @@ pub async fn serves(shared: &Shared, broker: BrokerId, id: PartitionId, time: Du
     matches!(told, Some(Ok(())))
 }
 
-async fn ask_as(
+/// `question` gives the epoch and the timestamp to ask with. Partitions with an error are left out.
+pub async fn list_offsets(
     sender: BrokerId,
     shared: &Shared,
     metadata: &Metadata,

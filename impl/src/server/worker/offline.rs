@@ -56,7 +56,8 @@ impl Worker {
                 let Ok(mut reader) = link::connect(&shared, leader).await else { continue };
                 let ids: Vec<_> = epochs.keys().copied().collect();
                 let end = |it: &PartitionImage| (it.leader_epoch, LATEST_TIMESTAMP);
-                let asked = list_offsets(&shared, &metadata, &mut reader, &ids, end);
+                let me = shared.settings.node_id;
+                let asked = list_offsets(me, &shared, &metadata, &mut reader, &ids, end);
                 if let Some(Ok(told)) = shared.host.within(settings.fetch_timeout, asked).await {
                     serving.extend(epochs.into_iter().filter(|it| told.contains_key(&it.0)));
                 }

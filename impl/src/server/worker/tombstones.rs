@@ -67,7 +67,8 @@ impl Inquiry {
                 if let Some(reader) = reader {
                     let known =
                         |it: &PartitionImage| (Epoch(it.partition_epoch.0), COMPACTED_TIMESTAMP);
-                    let asked = list_offsets(&self.shared, &self.metadata, reader, ids, known);
+                    let me = self.shared.settings.node_id;
+                    let asked = list_offsets(me, &self.shared, &self.metadata, reader, ids, known);
                     told = host.within(settings.fetch_timeout, asked).await;
                 }
                 let told = told.and_then(Result::ok);

@@ -128,7 +128,7 @@ pub const SURVIVORS: &[Row] = &[
     (&["reply_is_mine/result/true"], Nothing, "see the fault reply-matched-by-nothing"),
     (
         &["may_propose/is_open/false"],
-        Nothing,
+        Weak,
         "it needs a third broker and a broken connection; see the fault \
          proposal-replaced-while-open",
     ),
@@ -193,7 +193,7 @@ pub const SURVIVORS: &[Row] = &[
             "told_uncommitted/result/not",
             "told_uncommitted/result/true",
         ],
-        Nothing,
+        Weak,
         "it matters only for a deposed controller, which these scenarios lack; see the three \
          faults detected in old-controller",
     ),

@@ -362,17 +362,32 @@ pub struct Unpacked<'a> {
 
 /// Decompresses exactly one batch, with the header that [`verify`] gave for it. Fails if it holds
 /// more than [`MAX_UNPACKED_BYTES`].
-pub fn unpack(batch: &[u8], mut header: BatchHeader) -> Result<Unpacked<'_>, BatchError> {
-    let mut out = Vec::new();
-    if is_legacy(batch) {
+pub fn unpack(batch: &[u8], header: BatchHeader) -> Result<Unpacked<'_>, BatchError> {
+    unpack_within(batch, header, MAX_UNPACKED_BYTES)?.ok_or(BAD_COMPRESSION)
+}
+
+const BAD_COMPRESSION: BatchError = BatchError::Record { index: 0, field: "compression" };
+
+/// `None` if a batch of magic 2 decompresses to more than `limit` bytes.
+pub(crate) fn unpack_within(
+    batch: &[u8],
+    mut header: BatchHeader,
+    limit: usize,
+) -> Result<Option<Unpacked<'_>>, BatchError> {
+    let bytes = if is_legacy(batch) {
+        let mut out = Vec::new();
         header = legacy::convert(batch, legacy::header(batch)?, &mut out)?;
+        Cow::Owned(out)
     } else if header.compression() == 0 || header.records == 0 {
-        return Ok(Unpacked { header, bytes: Cow::Borrowed(&batch[HEADER_BYTES..]) });
+        Cow::Borrowed(&batch[HEADER_BYTES..])
     } else {
-        compression::decompress(header.compression(), &batch[HEADER_BYTES..], &mut out)
-            .ok_or(BatchError::Record { index: 0, field: "compression" })?;
-    }
-    Ok(Unpacked { header, bytes: Cow::Owned(out) })
+        match compression::decompress(header.compression(), &batch[HEADER_BYTES..], limit) {
+            Ok(out) => Cow::Owned(out),
+            Err(compression::Failure::TooLarge) => return Ok(None),
+            Err(compression::Failure::Invalid) => return Err(BAD_COMPRESSION),
+        }
+    };
+    Ok(Some(Unpacked { header, bytes }))
 }
 
 impl Unpacked<'_> {
@@ -586,17 +601,22 @@ pub(super) fn thinned(
         put_record(&mut records, delta, timestamp.wrapping_sub(base_timestamp), &record);
     }
     let codec = if kept.is_empty() { 0 } else { header.compression() };
-    let mut out = batch[..HEADER_BYTES].to_vec();
-    out.extend(compression::compress(codec, records).ok_or(BatchError::Size)?);
-    let length = i32::try_from(out.len() - LENGTH_END).map_err(|_| BatchError::Size)?;
-    let flag = if horizon.is_some() { 0x40 } else { 0 };
+    let packed = compression::compress_again(codec, &records, batch.len() - HEADER_BYTES);
+    let mut head = batch[..HEADER_BYTES].to_vec();
+    head[22] = head[22] & !0x40 | if horizon.is_some() { 0x40 } else { 0 };
+    head[27..35].copy_from_slice(&base_timestamp.to_be_bytes());
+    head[57..61].copy_from_slice(&(kept.len() as i32).to_be_bytes());
+    packed.and_then(|(codec, packed)| joined(&head, codec, &packed)).ok_or(BatchError::Size)
+}
+
+/// The batch with this header, and these records in this codec.
+fn joined(head: &[u8], codec: u8, packed: &[u8]) -> Option<Vec<u8>> {
+    let mut out = [&head[..HEADER_BYTES], packed].concat();
+    let length = i32::try_from(out.len() - LENGTH_END).ok()?;
     out[8..LENGTH_END].copy_from_slice(&length.to_be_bytes());
-    out[21..23]
-        .copy_from_slice(&(header.attributes & !0x47 | flag | i16::from(codec)).to_be_bytes());
-    out[27..35].copy_from_slice(&base_timestamp.to_be_bytes());
-    out[57..61].copy_from_slice(&(kept.len() as i32).to_be_bytes());
+    out[22] = out[22] & !7 | codec;
     seal(&mut out);
-    Ok(out)
+    Some(out)
 }
 
 fn put_record(out: &mut Vec<u8>, offset_delta: i64, time_delta: i64, record: &NewRecord<'_>) {

@@ -97,9 +97,7 @@ fn compressed(mut batch: Vec<u8>, codec: u8) -> Vec<u8> {
             out.write_all(records).expect(IN_MEMORY);
             out.finish().expect(IN_MEMORY)
         }
-        _ => {
-            ruzstd::encoding::compress_to_vec(records, ruzstd::encoding::CompressionLevel::Fastest)
-        }
+        _ => zstd::bulk::compress(records, 1).expect("it writes to memory"),
     };
     batch.splice(HEADER_BYTES.., packed);
     // The length of what follows it, and the low byte of the attributes.

@@ -11,52 +11,70 @@ pub const MAX_UNPACKED_BYTES: usize = 256 << 20;
 /// How the Java library begins its stream of snappy blocks. Other clients send one bare block.
 const SNAPPY_STREAM: &[u8] = b"\x82SNAPPY\0";
 
-/// Appends the decompressed bytes. `None` if the codec is unknown, the bytes are not of that codec,
-/// or they hold too much.
-pub(super) fn decompress(codec: u8, mut bytes: &[u8], out: &mut Vec<u8>) -> Option<()> {
+const GZIP: u8 = 1;
+const ZSTD: u8 = 4;
+
+/// Why there are no records.
+pub(super) enum Failure {
+    /// The codec is unknown, or the bytes are not of that codec.
+    Invalid,
+    TooLarge,
+}
+
+/// The decompressed bytes, if they are at most `limit`.
+pub(super) fn decompress(codec: u8, mut bytes: &[u8], limit: usize) -> Result<Vec<u8>, Failure> {
+    let mut out = Vec::new();
     match codec {
-        1 => read_all(flate2::read::MultiGzDecoder::new(bytes), out),
+        GZIP => read_all(flate2::read::MultiGzDecoder::new(bytes), limit),
         2 if bytes.starts_with(SNAPPY_STREAM) => {
             // Two version numbers follow.
-            bytes = bytes.get(SNAPPY_STREAM.len() + 8..)?;
+            bytes = bytes.get(SNAPPY_STREAM.len() + 8..).ok_or(Failure::Invalid)?;
             while let Some((length, rest)) = bytes.split_first_chunk() {
-                let (block, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
-                snappy_block(block, out)?;
+                let parts = rest.split_at_checked(u32::from_be_bytes(*length) as usize);
+                let (block, rest) = parts.ok_or(Failure::Invalid)?;
+                snappy_block(block, &mut out, limit)?;
                 bytes = rest;
             }
-            bytes.is_empty().then_some(())
+            bytes.is_empty().then_some(out).ok_or(Failure::Invalid)
         }
-        2 => snappy_block(bytes, out),
-        3 => read_all(lz4_flex::frame::FrameDecoder::new(bytes), out),
-        4 => {
-            while !bytes.is_empty() {
-                read_all(ruzstd::decoding::StreamingDecoder::new(&mut bytes).ok()?, out)?;
-            }
-            Some(())
+        2 => snappy_block(bytes, &mut out, limit).map(|()| out),
+        3 => read_all(lz4_flex::frame::FrameDecoder::new(bytes), limit),
+        ZSTD => read_all(zstd::Decoder::with_buffer(bytes).or(Err(Failure::Invalid))?, limit),
+        _ => Err(Failure::Invalid),
+    }
+}
+
+/// The inverse of [`decompress`]. Only gzip and zstd have levels.
+pub(super) fn compress(codec: u8, level: Option<i32>, bytes: &[u8]) -> Option<Vec<u8>> {
+    match codec {
+        0 => Some(bytes.to_vec()),
+        GZIP => {
+            let level = level.and_then(|it| it.try_into().ok()).map(flate2::Compression::new);
+            let mut out = flate2::write::GzEncoder::new(Vec::new(), level.unwrap_or_default());
+            out.write_all(bytes).and_then(|()| out.finish()).ok()
         }
+        2 => snap::raw::Encoder::new().compress_vec(bytes).ok(),
+        3 => {
+            let mut out = lz4_flex::frame::FrameEncoder::new(Vec::new());
+            out.write_all(bytes).ok().and_then(|()| out.finish().ok())
+        }
+        ZSTD => zstd::bulk::compress(bytes, level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL)).ok(),
         _ => None,
     }
 }
 
-/// The inverse of [`decompress`].
-pub(super) fn compress(codec: u8, bytes: Vec<u8>) -> Option<Vec<u8>> {
-    match codec {
-        0 => Some(bytes),
-        1 => {
-            let mut out = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
-            out.write_all(&bytes).and_then(|()| out.finish()).ok()
-        }
-        2 => snap::raw::Encoder::new().compress_vec(&bytes).ok(),
-        3 => {
-            let mut out = lz4_flex::frame::FrameEncoder::new(Vec::new());
-            out.write_all(&bytes).ok().and_then(|()| out.finish().ok())
-        }
-        4 => {
-            let level = ruzstd::encoding::CompressionLevel::Fastest;
-            Some(ruzstd::encoding::compress_to_vec(&bytes[..], level))
-        }
-        _ => None,
-    }
+/// Compresses some of the records that took `before` bytes, and returns the codec too. Their
+/// producer may have used a high level. Where ours cannot match that, gzip does.
+pub(super) fn compress_again(codec: u8, bytes: &[u8], before: usize) -> Option<(u8, Vec<u8>)> {
+    let usual = compress(codec, None, bytes)?;
+    let (stronger, level) = match codec {
+        GZIP if usual.len() > before => (GZIP, 9),
+        ZSTD if usual.len() > before => (ZSTD, 19),
+        2 | 3 if usual.len() > before + before / 8 + 64 => (GZIP, 9),
+        _ => return Some((codec, usual)),
+    };
+    let other = compress(stronger, Some(level), bytes)?;
+    Some(if other.len() < usual.len() { (stronger, other) } else { (codec, usual) })
 }
 
 /// With magic 0, Kafka computed the checksum of an lz4 frame's header over the wrong bytes
@@ -69,16 +87,20 @@ pub(super) fn with_lz4_checksum(frame: &[u8]) -> Option<Vec<u8>> {
     Some(repaired)
 }
 
-fn read_all(reader: impl Read, out: &mut Vec<u8>) -> Option<()> {
-    let room = MAX_UNPACKED_BYTES.checked_sub(out.len())?;
-    (reader.take(room as u64 + 1).read_to_end(out).ok()? <= room).then_some(())
+fn read_all(reader: impl Read, limit: usize) -> Result<Vec<u8>, Failure> {
+    let mut out = Vec::new();
+    reader.take(limit as u64 + 1).read_to_end(&mut out).or(Err(Failure::Invalid))?;
+    if out.len() <= limit { Ok(out) } else { Err(Failure::TooLarge) }
 }
 
-fn snappy_block(block: &[u8], out: &mut Vec<u8>) -> Option<()> {
+fn snappy_block(block: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Failure> {
     // The length is the sender's word. No element of the format expands more than this.
-    let length =
-        snap::raw::decompress_len(block).ok().filter(|length| length / 32 <= block.len())?;
-    let start = out.len();
-    out.resize(Some(start + length).filter(|end| *end <= MAX_UNPACKED_BYTES)?, 0);
-    snap::raw::Decoder::new().decompress(block, &mut out[start..]).ok().map(drop)
+    let length = snap::raw::decompress_len(block).ok().filter(|length| length / 32 <= block.len());
+    let (start, end) = (out.len(), out.len() + length.ok_or(Failure::Invalid)?);
+    if end > limit {
+        return Err(Failure::TooLarge);
+    }
+    out.resize(end, 0);
+    let decoded = snap::raw::Decoder::new().decompress(block, &mut out[start..]);
+    decoded.map(drop).or(Err(Failure::Invalid))
 }

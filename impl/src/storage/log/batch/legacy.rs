@@ -65,14 +65,15 @@ pub(super) fn convert(
     out: &mut Vec<u8>,
 ) -> Result<BatchHeader, BatchError> {
     let bad = |field| BatchError::Record { index: 0, field };
-    let mut inner = Vec::new();
+    let inner;
     let mut rest = bytes;
     if outer.compression() != 0 {
         let packed = key_and_value(bytes).and_then(|it| it.1).ok_or(bad("value"))?;
         let is_misframed = (bytes[MAGIC_AT], outer.compression()) == (0, 3);
         let repaired = if is_misframed { with_lz4_checksum(packed) } else { None };
-        decompress(outer.compression(), repaired.as_deref().unwrap_or(packed), &mut inner)
-            .ok_or(bad("compression"))?;
+        let packed = repaired.as_deref().unwrap_or(packed);
+        inner = decompress(outer.compression(), packed, super::MAX_UNPACKED_BYTES)
+            .or(Err(bad("compression")))?;
         rest = &inner;
     }
     // Inner offsets are absolute with magic 0 and relative with magic 1; only their distances

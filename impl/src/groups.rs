@@ -19,9 +19,6 @@ use membership::{Assigned, Caller, Group, Join, Joined, State, Sync};
 /// The most groups of one coordinator.
 const MAX_GROUPS: usize = 10_000;
 
-/// Kafka's `offsets.retention.check.interval.ms`.
-const SWEEP_MS: i64 = 600_000;
-
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[expect(clippy::struct_field_names, reason = "the unit, as in Kafka")]
 pub struct Config {
@@ -33,6 +30,8 @@ pub struct Config {
     pub max_session_ms: i32,
     /// `offsets.retention.minutes`.
     pub retention_ms: i64,
+    /// `offsets.retention.check.interval.ms`.
+    pub sweep_ms: i64,
 }
 
 /// A topic's name and a partition's index.
@@ -124,7 +123,7 @@ impl Groups {
                 Entry::Offset(_, None) | Entry::Group(_, None) => {}
             }
         }
-        Self { config, by_id: groups, nonce, joins: 0, sweep_at: now_ms + SWEEP_MS }
+        Self { config, by_id: groups, nonce, joins: 0, sweep_at: now_ms + config.sweep_ms }
     }
 
     /// Each request gets one reply. That to a join or a sync may come in a later step.
@@ -246,7 +245,7 @@ impl Groups {
             store(id, group, step);
         }
         if step.now_ms >= self.sweep_at {
-            self.sweep_at = step.now_ms + SWEEP_MS;
+            self.sweep_at = step.now_ms + self.config.sweep_ms;
             self.sweep(is_deleted, step);
         }
     }

@@ -9,6 +9,7 @@ use ErrorCode::{
 
 const SESSION: i32 = 10_000;
 const REBALANCE: i32 = 60_000;
+const SWEEP_MS: i64 = 600_000;
 const WEEK: i64 = 7 * 24 * 3_600_000;
 
 struct World {
@@ -20,7 +21,13 @@ struct World {
 
 fn world(initial_delay_ms: i64) -> World {
     let (min_session_ms, max_session_ms) = (6000, 60_000);
-    let config = Config { initial_delay_ms, min_session_ms, max_session_ms, retention_ms: WEEK };
+    let config = Config {
+        initial_delay_ms,
+        min_session_ms,
+        max_session_ms,
+        retention_ms: WEEK,
+        sweep_ms: SWEEP_MS,
+    };
     let groups = Groups::restore(config, "0".into(), 0, std::iter::empty());
     World { groups, step: Step::default(), requests: 0, deleted: None }
 }

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::error::ServerError;
 use super::metadata::{Command, Legacy, MAX_PARTITIONS};
 use super::session;
-use super::settings::{Settings, TopicConfig};
+use super::settings::{Settings, TopicConfig, TopicSetting};
 use super::shared::Shared;
 use crate::data::Opened;
 use crate::data::layout::TopicPartition;
@@ -190,7 +190,8 @@ impl Image {
             |kind, name: &str| self.configs.get(&(kind, name.to_owned())).into_iter().flatten();
         let broker = settings.node_id.to_string();
         let inherited = of(wire::BROKER_RESOURCE, "").chain(of(wire::BROKER_RESOURCE, &broker));
-        let inherited = inherited.filter_map(|it| Some((TopicConfig::inherited(it.0)?, it.1)));
+        let inherited =
+            inherited.filter_map(|it| Some((TopicSetting::with_default(it.0)?.name, it.1)));
         let mut config = settings.topic;
         for (name, value) in
             inherited.chain(of(wire::TOPIC_RESOURCE, topic).map(|it| (&**it.0, it.1)))

@@ -17,9 +17,10 @@ use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 
 use super::broker::Broker;
 use super::error::ServerError;
-use super::settings::{Settings, SettingsError};
+use super::settings::{Settings, SettingsError, Sources};
 use super::threads::pause;
 use crate::disk::{Disk as _, FsDisk, raise_file_limit};
+use crate::properties;
 use crate::witness::{self, End};
 
 /// How often signals and failures are looked for.
@@ -31,7 +32,11 @@ pub struct Serve {
     /// Java properties with Kafka's names; it needs node.id, listeners, controller.quorum.voters
     /// and log.dirs
     #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    config: Option<PathBuf>,
+    /// A setting that counts more than a variable such as KAFKA_LOG_DIRS, which counts more than
+    /// the file
+    #[arg(long = "override", value_name = "NAME=VALUE", value_parser = pair)]
+    overrides: Vec<(String, String)>,
     /// Shut down when standard input ends, so that no broker outlives `klog cluster`
     #[arg(long, hide = true)]
     supervised: bool,
@@ -75,10 +80,30 @@ fn stop_flag() -> Result<Arc<AtomicBool>, ServerError> {
     Ok(flag)
 }
 
+fn pair(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
+    Ok((name.trim().to_owned(), value.trim().to_owned()))
+}
+
 impl Serve {
+    fn settings(&self) -> Result<Settings, ServerError> {
+        let mut sources = Sources::default();
+        if let Some(file) = &self.config {
+            let text = properties::read(file).map_err(ServerError::Refused)?;
+            sources = Sources::of_file(&file.display().to_string(), &text);
+        }
+        if !self.supervised {
+            let text = |it: std::ffi::OsString| it.to_string_lossy().into_owned();
+            sources
+                .add_environment(std::env::vars_os().map(|it| (text(it.0), text(it.1))).collect());
+        }
+        self.overrides.iter().cloned().for_each(|it| sources.add_override(it));
+        Ok(sources.settings()?)
+    }
+
     /// Serves until a signal or a failure. It prints one line when the broker is active.
     pub fn run(&self, out: &mut dyn Write) -> Result<(), ServerError> {
-        let (settings, stop) = (Settings::read(&self.config)?, stop_flag()?);
+        let (settings, stop) = (self.settings()?, stop_flag()?);
         raise_file_limit();
         if self.supervised {
             let stop = stop.clone();

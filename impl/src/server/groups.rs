@@ -15,9 +15,6 @@ use crate::groups::{Call, Committed, Outcome, Place, Reply};
 use crate::types::ErrorCode;
 use crate::wire::{self, Request};
 
-/// Kafka's `offset.metadata.max.bytes`.
-const MAX_METADATA_BYTES: usize = 4096;
-
 /// The most assignors of a member.
 const MAX_PROTOCOLS: usize = 32;
 
@@ -203,7 +200,7 @@ async fn commit(from: Requester<'_>, request: &wire::OffsetCommitRequest<'_>) ->
                 return Some(ErrorCode::UnknownTopicOrPartition);
             };
             let (metadata, topic_id) = (note.unwrap_or_default().to_owned(), known.id);
-            if metadata.len() > MAX_METADATA_BYTES {
+            if metadata.len() > shared.settings.max_note_bytes {
                 return Some(ErrorCode::OffsetMetadataTooLarge);
             }
             let committed = Committed { offset, leader_epoch, metadata, topic_id, at_wall_ms };

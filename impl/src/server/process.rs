@@ -83,6 +83,7 @@ impl Process {
         inboxes: Vec<Inbox>,
         ports: &Arc<Ports>,
     ) -> Result<Self, ServerError> {
+        shared.settings.wording.notes.iter().for_each(|it| shared.info("settings", json!({}), it));
         started.notes.iter().for_each(|note| shared.warn("recovery", json!({}), note));
         let damage = Arc::<Damage>::default();
         for (name, it) in &started.damaged {

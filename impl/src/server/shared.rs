@@ -140,7 +140,7 @@ impl Shared {
         cluster: Option<String>,
         witness: Option<Arc<Witness>>,
     ) -> Result<(Arc<Self>, Vec<Inbox>), ServerError> {
-        let credentials = &settings.credentials;
+        let credentials = settings.security_of(&settings.controller_listener).0;
         let tls = settings.controller_listener.protocol.has_tls.then(|| {
             let server = credentials.server(ClientAuth::Required)?;
             credentials.check_own(&settings.quorum_address().host)?;

@@ -17,7 +17,7 @@ use klog_host::{Files, Host, Listener, Socket, Task};
 use super::frames::{FRAME_TIME, invalid};
 use super::settings::Settings;
 use crate::client::{ClientError, Connection};
-use crate::security::{ClientAuth, Dialer, Stream};
+use crate::security::{Dialer, Stream};
 
 /// On the port of the metrics, how long a read blocks and a write may take.
 const SCRAPE_TIME: Duration = Duration::from_secs(2);
@@ -46,13 +46,13 @@ impl Threads {
     pub fn new(settings: &Settings, flush: fn(&Path) -> io::Result<()>) -> Result<Self, String> {
         let mut terms = BTreeMap::new();
         for it in &settings.listeners {
-            // As in Kafka, a client that logs in needs no certificate.
-            let auth = if it.protocol.has_sasl { ClientAuth::None } else { settings.client_auth };
-            let tls = it.protocol.has_tls.then(|| settings.credentials.server(auth)).transpose()?;
+            let (credentials, auth) = settings.security_of(it);
+            let tls = it.protocol.has_tls.then(|| credentials.server(auth)).transpose()?;
             let (read_time, write_time) = (FRAME_TIME.min(settings.max_idle), FRAME_TIME);
             terms.insert(it.bound.to_string(), Terms { tls, read_time, write_time });
         }
-        let dialer = settings.credentials.dialer(settings.listeners[0].protocol)?;
+        let followers = &settings.listeners[0];
+        let dialer = settings.security_of(followers).0.dialer(followers.protocol)?;
         let (born, files) = (Instant::now(), OsFiles::flushed_by(flush));
         Ok(Self { born, files, terms, dialer, dial_time: settings.fetch_timeout })
     }

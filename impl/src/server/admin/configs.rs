@@ -4,7 +4,7 @@ use super::topics::spare_offsets;
 use super::{Changes, Outcome, named, status};
 use crate::server::metadata::{Command, Metadata, Reply, refuse};
 use crate::server::requester::Requester;
-use crate::server::settings::{Cleanup, Settings, TopicConfig};
+use crate::server::settings::{Cleanup, Settings, TopicConfig, TopicSetting};
 use crate::server::shared::Shared;
 use crate::types::ErrorCode;
 use crate::wire::{self};
@@ -84,7 +84,7 @@ fn broker_settings(shared: &Shared) -> Vec<Setting> {
         ("num.partitions", it.partitions.to_string()),
     ];
     entries.extend(it.topic.entries().into_iter().filter_map(|(name, value)| {
-        Some((TopicConfig::INHERITED.iter().find(|it| it.1 == name)?.0, value))
+        Some((TopicSetting::all().find(|it| it.0.name == name)?.1?, value))
     }));
     entries.sort();
     let setting = |(name, value)| Setting { name, value, source: BROKER_FILE_SOURCE };

@@ -120,6 +120,12 @@ async fn delete_topic(
     changes: &mut Changes<'_>,
     asked: wire::DeletableTopic<'_>,
 ) -> Outcome<Arc<Topic>> {
+    if !changes.shared.settings.deletes_topics {
+        return refuse(
+            ErrorCode::TopicDeletionDisabled,
+            "the broker has delete.topic.enable=false",
+        );
+    }
     let draft = changes.draft()?;
     let topic = match (asked.name, asked.topic_id) {
         (Some(name), NO_ID) => named(draft, name)?.clone(),

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::list;
+use super::values::list;
 use crate::security::Protocol;
 use crate::types::BrokerId;
 
@@ -60,7 +60,10 @@ impl Written {
                     format!("add {name}:PLAINTEXT or so to listener.security.protocol.map");
                 return Err(("listeners", format!("a name has no protocol; {remedy}")));
             };
-            let advertised = named(&self.advertised, name).unwrap_or(bound).clone();
+            let mut advertised = named(&self.advertised, name).unwrap_or(bound).clone();
+            if advertised.host.is_empty() && name != quorum {
+                advertised.host = rustix::system::uname().nodename().to_string_lossy().into();
+            }
             all.push(Listener { name: name.clone(), protocol, bound: bound.clone(), advertised });
         }
         let is_known = |it: &(String, Endpoint)| named(&self.bound, &it.0).is_some();
@@ -139,6 +142,11 @@ pub(super) fn protocols(text: &str) -> Result<Vec<(String, Protocol)>, String> {
         Ok((name.to_uppercase(), Protocol::parse(protocol)?))
     };
     list(text).map(one).collect()
+}
+
+pub(super) fn endpoints(text: &str) -> Result<Vec<Endpoint>, String> {
+    let all: Option<_> = list(text).filter(|it| !it.is_empty()).map(Endpoint::parse).collect();
+    all.ok_or_else(|| "write HOST:PORT, with commas between them".to_owned())
 }
 
 pub(super) fn voters(text: &str) -> Result<BTreeMap<BrokerId, Endpoint>, String> {

@@ -1,12 +1,16 @@
 //! A topic's settings.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
-use super::{INT, NEVER, WEEK_MS, boolean, complaint, limit, list, number, only_value};
+use super::WEEK_MS;
+use super::table::{COMPRESSIONS, TopicSetting};
+use super::values::{NEVER, complaint, nearest, unknown};
 use crate::controller::UncleanElection;
 use crate::partition::records::MAX_BATCH_BYTES;
 
-/// The settings of a topic. Those that it is not given are the creating broker's.
+/// The settings that are in effect for a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicConfig {
@@ -76,34 +80,7 @@ impl Default for TopicConfig {
 }
 
 impl TopicConfig {
-    /// Settings of Kafka's that have only one value here.
-    const FIXED: [(&str, &str); 2] =
-        [("compression.type", "producer"), ("message.timestamp.type", "CreateTime")];
-
-    /// Each setting under the name by which a broker gives it to the topics that it creates.
-    pub(crate) const INHERITED: [(&str, &str); 14] = [
-        ("log.cleaner.delete.retention.ms", "delete.retention.ms"),
-        ("log.cleaner.max.compaction.lag.ms", "max.compaction.lag.ms"),
-        ("log.cleaner.min.cleanable.ratio", "min.cleanable.dirty.ratio"),
-        ("log.cleaner.min.compaction.lag.ms", "min.compaction.lag.ms"),
-        ("log.cleanup.policy", "cleanup.policy"),
-        ("log.flush.interval.messages", "flush.messages"),
-        ("log.flush.interval.ms", "flush.ms"),
-        ("log.retention.bytes", "retention.bytes"),
-        ("log.retention.ms", "retention.ms"),
-        ("log.roll.ms", "segment.ms"),
-        ("log.segment.bytes", "segment.bytes"),
-        ("message.max.bytes", "max.message.bytes"),
-        ("min.insync.replicas", "min.insync.replicas"),
-        ("unclean.leader.election.enable", "unclean.leader.election.enable"),
-    ];
-
-    /// The topic's name for this setting of a broker.
-    pub(crate) fn inherited(name: &str) -> Option<&'static str> {
-        Self::INHERITED.iter().find(|it| it.0 == name).map(|it| it.1)
-    }
-
-    /// Every setting with its value, by name.
+    /// Every setting that a topic has at metadata version 1, with its value, by name.
     pub fn entries(&self) -> Vec<(&'static str, String)> {
         let is_unclean = self.unclean == UncleanElection::Allowed;
         let show = |limit: Option<u64>| limit.map_or(-1, u64::cast_signed).to_string();
@@ -128,52 +105,151 @@ impl TopicConfig {
             ("segment.bytes", self.segment_bytes.to_string()),
             ("segment.ms", self.segment_ms.to_string()),
             ("unclean.leader.election.enable", is_unclean.to_string()),
+            ("compression.type", "producer".to_owned()),
+            ("message.timestamp.type", "CreateTime".to_owned()),
         ];
-        entries.extend(Self::FIXED.map(|(name, value)| (name, value.to_owned())));
         entries.sort();
         entries
     }
 
     /// Changes one setting, or says in one line why not.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
-        self.set_value(name, value.trim()).map_err(|why| complaint(name, value, &why))
-    }
-
-    pub(super) fn set_value(&mut self, name: &str, value: &str) -> Result<(), String> {
-        match name {
-            "cleanup.policy" => {
-                self.cleanup = match list(value).collect::<Vec<_>>()[..] {
-                    ["delete"] => Cleanup::Delete,
-                    ["compact"] => Cleanup::Compact,
-                    ["compact", "delete"] | ["delete", "compact"] => Cleanup::CompactAndDelete,
-                    _ => return Err("write delete, compact, or compact,delete".to_owned()),
-                }
-            }
-            "delete.retention.ms" => self.tombstone_ms = number(value, 0..=NEVER)?,
-            "max.compaction.lag.ms" => self.max_compaction_lag_ms = number(value, 1..=NEVER)?,
-            "max.message.bytes" => self.max_batch_bytes = number(value, 0..=32 << 20)? as u32,
-            "min.cleanable.dirty.ratio" => {
-                let ratio = value.parse::<f64>().ok().filter(|it| (0.0..=1.0).contains(it));
-                let ratio = ratio.ok_or("write a number from 0 to 1")?;
-                self.dirty_ratio = (ratio * f64::from(PER_MILLION)).round() as u32;
-            }
-            "min.compaction.lag.ms" => self.min_compaction_lag_ms = number(value, 0..=NEVER)?,
-            "flush.messages" => self.flush_messages = number(value, 1..=NEVER)?,
-            "flush.ms" => self.flush_ms = number(value, 0..=NEVER)?,
-            "min.insync.replicas" => self.min_isr = number(value, 1..=100)? as u32,
-            "retention.bytes" => self.retention_bytes = limit(value)?,
-            "retention.ms" => self.retention_ms = limit(value)?,
-            "segment.bytes" => self.segment_bytes = number(value, 1024..=INT)? as u32,
-            "segment.ms" => self.segment_ms = number(value, 1..=NEVER)?,
-            "unclean.leader.election.enable" if boolean(value)? => {
-                self.unclean = UncleanElection::Allowed;
-            }
-            "unclean.leader.election.enable" => self.unclean = UncleanElection::Forbidden,
-            _ => match Self::FIXED.iter().find(|fixed| fixed.0 == name) {
-                Some((_, only)) => only_value(value, only)?,
-                None => return Err("klog has no such setting; leave it out".to_owned()),
-            },
+        let (value, mut intake) = (checked(name, value)?, Intake::default());
+        assign((self, &mut intake), name, &value);
+        if intake != Intake::default() || name == "cleanup.policy" && value.is_empty() {
+            return Err(complaint(
+                name,
+                &value,
+                "it needs metadata version 2; upgrade all brokers",
+            ));
         }
         Ok(())
+    }
+
+    pub(crate) fn values(&self) -> Values {
+        self.entries().into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+}
+
+/// Checked values of a topic's settings, by name.
+pub type Values = BTreeMap<String, String>;
+
+/// What a leader asks of a producer's batch, and does to it. These settings stand beside
+/// [`TopicConfig`], which is public and exhaustive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Intake {
+    /// `compression.type`, unless that is the producer's.
+    pub codec: Option<u8>,
+    pub gzip_level: i32,
+    pub zstd_level: i32,
+    /// `message.timestamp.type=LogAppendTime`.
+    pub has_append_time: bool,
+    /// How far a timestamp may be from the leader's clock.
+    pub max_before_ms: i64,
+    pub max_after_ms: i64,
+    /// `max.decompressed.message.bytes`, which is for one record.
+    pub max_record_bytes: usize,
+}
+
+impl Default for Intake {
+    fn default() -> Self {
+        Self {
+            codec: None,
+            gzip_level: -1,
+            zstd_level: 3,
+            has_append_time: false,
+            max_before_ms: i64::MAX,
+            max_after_ms: 3_600_000,
+            max_record_bytes: 2_147_483_639,
+        }
+    }
+}
+
+/// The value as it is stored, or one line that says why it is refused.
+pub fn checked(name: &str, value: &str) -> Result<String, String> {
+    let near = || nearest(name, TopicSetting::all().map(|it| it.0.name));
+    let setting = TopicSetting::named(name).ok_or_else(|| unknown(near()));
+    setting.and_then(|it| it.kind.check(value)).map_err(|why| complaint(name, value, &why))
+}
+
+/// What is in effect. The first layer that has a setting decides.
+pub fn resolve(layers: &[&Values]) -> (TopicConfig, Intake) {
+    let (mut config, mut intake) = Default::default();
+    let values: BTreeMap<_, _> =
+        layers.iter().rev().copied().flatten().map(|it| (&**it.0, &**it.1)).collect();
+    for (name, value) in &values {
+        assign((&mut config, &mut intake), name, value);
+    }
+    // As in Kafka, a topic without a policy keeps everything.
+    if values.get("cleanup.policy") == Some(&"") {
+        (config.retention_ms, config.retention_bytes) = (None, None);
+    }
+    (config, intake)
+}
+
+/// The value is checked.
+fn assign((config, intake): (&mut TopicConfig, &mut Intake), name: &str, value: &str) {
+    let number: i64 = value.parse().unwrap_or_default();
+    match name {
+        "cleanup.policy" => {
+            config.cleanup = match (value.contains("compact"), value.contains("delete")) {
+                (true, true) => Cleanup::CompactAndDelete,
+                (true, false) => Cleanup::Compact,
+                (false, _) => Cleanup::Delete,
+            }
+        }
+        "compression.gzip.level" => intake.gzip_level = number as i32,
+        "compression.type" => {
+            intake.codec = (0..5).find(|it| COMPRESSIONS[usize::from(*it)] == value);
+        }
+        "compression.zstd.level" => intake.zstd_level = number as i32,
+        "delete.retention.ms" => config.tombstone_ms = number as u64,
+        "flush.messages" => config.flush_messages = number as u64,
+        "flush.ms" => config.flush_ms = number as u64,
+        "max.compaction.lag.ms" => config.max_compaction_lag_ms = number as u64,
+        "max.decompressed.message.bytes" => intake.max_record_bytes = number as usize,
+        "max.message.bytes" => config.max_batch_bytes = number as u32,
+        "message.timestamp.after.max.ms" => intake.max_after_ms = number,
+        "message.timestamp.before.max.ms" => intake.max_before_ms = number,
+        "message.timestamp.type" => intake.has_append_time = value == "LogAppendTime",
+        "min.cleanable.dirty.ratio" => {
+            let ratio: f64 = value.parse().unwrap_or_default();
+            config.dirty_ratio = (ratio * f64::from(PER_MILLION)).round() as u32;
+        }
+        "min.compaction.lag.ms" => config.min_compaction_lag_ms = number as u64,
+        "min.insync.replicas" => config.min_isr = number as u32,
+        "retention.bytes" => config.retention_bytes = number.try_into().ok(),
+        "retention.ms" => config.retention_ms = number.try_into().ok(),
+        "segment.bytes" => config.segment_bytes = number as u32,
+        "segment.ms" => config.segment_ms = number as u64,
+        "unclean.leader.election.enable" if value == "true" => {
+            config.unclean = UncleanElection::Allowed;
+        }
+        "unclean.leader.election.enable" => config.unclean = UncleanElection::Forbidden,
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Kind;
+    use super::*;
+
+    #[test]
+    fn the_table_tells_the_truth_about_each_default_and_effect() {
+        for (it, _) in TopicSetting::all() {
+            let with =
+                |value| resolve(&[&[(it.name.into(), checked(it.name, value).unwrap())].into()]);
+            let other = match it.kind {
+                Kind::Boolean => "true",
+                Kind::Ratio => "1",
+                Kind::Choice(all) => all[1],
+                Kind::List(_) => "compact",
+                Kind::Int(1024, _) => "2000",
+                _ => "7",
+            };
+            assert_eq!(with(it.default), resolve(&[]), "{}", it.name);
+            assert_eq!(with(other) != resolve(&[]), it.has_effect, "{}", it.name);
+        }
     }
 }

@@ -1,0 +1,386 @@
+//! Every setting of a broker and of a topic in Kafka 4.4, with what klog does about it.
+//!
+//! A setting is refused only where ignoring it would change what is kept or who is let in.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use Answer::{Credential, Honoured, Ignored, OfTopics, Only};
+
+use super::listeners::{Endpoint, endpoints, listeners, protocols, voters};
+use super::values::Kind::{self, Boolean, Choice, Int, List, Long, Ratio};
+use super::values::{
+    INT, at_most, boolean, client_auth, folder, list, listener_name, ms, number, pause, rack,
+    unless_unlimited,
+};
+use super::{Draft, QUEUED_BYTES};
+use crate::security::scram::Mechanism;
+use crate::types::BrokerId;
+
+pub(super) enum Answer {
+    /// Of several names, the first that is set counts.
+    Honoured(fn(&mut Draft, &str) -> Result<(), String>),
+    /// Honoured, also for one listener.
+    Credential,
+    /// A topic's setting. The names are those of the brokers' default; the first that is set counts.
+    OfTopics(TopicSetting),
+    /// Accepted without effect, which a start says once.
+    Ignored,
+    /// Any other value is refused, for this reason.
+    Only(&'static [&'static str], &'static str),
+}
+
+pub struct TopicSetting {
+    pub name: &'static str,
+    pub kind: Kind,
+    pub default: &'static str,
+    pub has_effect: bool,
+}
+
+const fn topic(name: &'static str, kind: Kind, default: &'static str) -> Answer {
+    OfTopics(TopicSetting { name, kind, default, has_effect: true })
+}
+
+/// It is stored and described, and has no effect.
+const fn stored(name: &'static str, kind: Kind, default: &'static str) -> Answer {
+    OfTopics(TopicSetting { name, kind, default, has_effect: false })
+}
+
+macro_rules! set {
+    ($($field:ident).+ = $parse:expr) => {
+        Honoured(|draft, value| $parse(value).map(|value| draft.$($field).+ = value as _))
+    };
+}
+
+const MAX: &str = "9223372036854775807";
+
+/// Each at the place of its codec's number.
+pub(super) const COMPRESSIONS: &[&str] =
+    &["uncompressed", "gzip", "snappy", "lz4", "zstd", "producer"];
+
+/// The first row with a matching name counts. `*` stands for any rest of a name.
+pub(super) const SETTINGS: &[(&str, Answer)] = &[
+    // ---- Honoured ----
+    (
+        "node.id broker.id",
+        set!(settings.node_id = |it| number(it, 0..=INT).map(|id| BrokerId(id as i32))),
+    ),
+    (
+        "process.roles",
+        Honoured(|draft, value| match list(value).collect::<Vec<_>>()[..] {
+            ["broker", "controller"] | ["controller", "broker"] => Ok(()),
+            ["broker"] => {
+                draft.is_observer = true;
+                Ok(())
+            }
+            _ => Err("every node is a broker; write broker,controller, or broker alone".into()),
+        }),
+    ),
+    ("listeners", set!(listeners.bound = listeners)),
+    ("advertised.listeners", set!(listeners.advertised = listeners)),
+    ("controller.listener.names", set!(listeners.controller = listener_name)),
+    (
+        "inter.broker.listener.name security.inter.broker.protocol",
+        set!(listeners.inter_broker = listener_name),
+    ),
+    ("listener.security.protocol.map", set!(listeners.protocols = protocols)),
+    (
+        "ssl.keystore.location ssl.keystore.type ssl.truststore.location ssl.truststore.type \
+      sasl.jaas.config sasl.username sasl.password",
+        Credential,
+    ),
+    ("ssl.client.auth", set!(settings.client_auth = client_auth)),
+    (
+        "sasl.enabled.mechanisms",
+        set!(
+            settings.mechanisms =
+                |it| list(it).map(Mechanism::parse).collect::<Result<Vec<_>, _>>()
+        ),
+    ),
+    (
+        "sasl.mechanism.inter.broker.protocol",
+        set!(settings.credentials.mechanism = Mechanism::parse),
+    ),
+    ("controller.quorum.voters", set!(settings.voters = voters)),
+    ("controller.quorum.bootstrap.servers", set!(bootstrap = endpoints)),
+    ("controller.quorum.election.timeout.ms", set!(settings.election_timeout = ms(30))),
+    ("broker.session.timeout.ms", set!(settings.session_timeout = ms(50))),
+    ("broker.heartbeat.interval.ms", set!(settings.heartbeat_interval = ms(10))),
+    (
+        "log.dirs log.dir",
+        set!(settings.log_dirs = |it| list(it).map(folder).collect::<Result<Vec<_>, _>>()),
+    ),
+    ("metadata.log.dir", set!(metadata_dir = |it| folder(it).map(Some))),
+    ("log.retention.check.interval.ms", set!(settings.retention_interval = pause)),
+    ("log.cleaner.backoff.ms", set!(settings.cleaner_backoff = pause)),
+    (
+        "log.cleaner.dedupe.buffer.size",
+        set!(settings.cleaner_map_bytes = |it| number(it, 1024..=1_u64 << 40)),
+    ),
+    ("auto.leader.rebalance.enable", set!(settings.rebalances = boolean)),
+    (
+        "leader.imbalance.check.interval.seconds",
+        set!(settings.rebalance_interval = |it| number(it, 1..=INT).map(Duration::from_secs)),
+    ),
+    (
+        "offsets.topic.segment.bytes",
+        set!(settings.offsets_segment_bytes = |it| number(it, 1024..=INT)),
+    ),
+    ("num.partitions", set!(settings.partitions = |it| number(it, 1..=10_000))),
+    ("default.replication.factor", set!(settings.replication_factor = |it| number(it, 1..=100))),
+    ("auto.create.topics.enable", set!(settings.auto_create_topics = boolean)),
+    ("num.io.threads", set!(settings.shards = |it| at_most(it, 1, 64))),
+    ("replica.lag.time.max.ms", set!(settings.lag_max = ms(10))),
+    ("replica.fetch.wait.max.ms", set!(settings.fetch_wait = pause)),
+    ("replica.fetch.backoff.ms", set!(settings.fetch_backoff = pause)),
+    ("replica.fetch.max.bytes", set!(settings.fetch_max_bytes = |it| at_most(it, 1, 1 << 30))),
+    ("replica.socket.timeout.ms", set!(settings.fetch_timeout = ms(10))),
+    ("replica.high.watermark.checkpoint.interval.ms", set!(settings.checkpoint_interval = ms(10))),
+    ("fetch.max.bytes", set!(settings.response_max_bytes = |it| at_most(it, 1024, 16 << 20))),
+    ("max.connections", set!(settings.max_connections = |it| number(it, 1..=INT))),
+    (
+        "connections.max.idle.ms",
+        set!(
+            settings.max_idle =
+                |it| unless_unlimited(it, 10, INT).map(|ms| Duration::from_millis(ms.min(INT)))
+        ),
+    ),
+    (
+        "socket.request.max.bytes",
+        set!(settings.max_request_bytes = |it| at_most(it, 1024, 100 << 20)),
+    ),
+    (
+        "queued.max.request.bytes",
+        set!(settings.max_queued_bytes = |it| unless_unlimited(it, 2048, QUEUED_BYTES)),
+    ),
+    ("offsets.topic.num.partitions", set!(settings.offsets_partitions = |it| number(it, 1..=1000))),
+    (
+        "offsets.topic.replication.factor",
+        set!(settings.offsets_replication_factor = |it| number(it, 1..=100)),
+    ),
+    (
+        "offsets.retention.minutes",
+        set!(settings.groups.retention_ms = |it| number(it, 1..=INT).map(|it| it * 60_000)),
+    ),
+    (
+        "group.initial.rebalance.delay.ms",
+        set!(settings.groups.initial_delay_ms = |it| number(it, 0..=INT)),
+    ),
+    (
+        "group.min.session.timeout.ms",
+        set!(settings.groups.min_session_ms = |it| number(it, 1..=INT)),
+    ),
+    (
+        "group.max.session.timeout.ms",
+        set!(settings.groups.max_session_ms = |it| number(it, 1..=INT)),
+    ),
+    (
+        "offsets.retention.check.interval.ms",
+        set!(settings.groups.sweep_ms = |it| at_most(it, 1, INT)),
+    ),
+    ("offset.metadata.max.bytes", set!(settings.max_note_bytes = |it| at_most(it, 0, 32_767))),
+    ("delete.topic.enable", set!(settings.deletes_topics = boolean)),
+    ("broker.rack", set!(settings.rack = rack)),
+    ("klog.process.log.dir", set!(settings.process_logs = |it| folder(it).map(Some))),
+    ("klog.sasl.users.file", set!(settings.users_file = |it: &str| Ok(Some(PathBuf::from(it))))),
+    (
+        "klog.metrics.listener",
+        Honoured(|it, value| {
+            it.settings.metrics_listener = Some(Endpoint::parse(value).ok_or("write HOST:PORT")?);
+            Ok(())
+        }),
+    ),
+    (
+        "klog.log.format",
+        Honoured(|it, value| {
+            it.settings.log.is_json = value == "json";
+            if ["text", "json"].contains(&value) {
+                Ok(())
+            } else {
+                Err("write text or json".into())
+            }
+        }),
+    ),
+    ("klog.log.partitions", set!(settings.log.has_partitions = boolean)),
+    (
+        "klog.fast.clock",
+        Honoured(|it, value| {
+            let (factor, from) = value.split_once('@').ok_or("write FACTOR@MS_SINCE_1970")?;
+            let (factor, from) = (number(factor, 1..=10_000)?, number(from, 0..=1_i64 << 44)?);
+            it.settings.fast_clock = Some((factor, from));
+            Ok(())
+        }),
+    ),
+    // ---- Of topics ----
+    ("log.cleanup.policy", topic("cleanup.policy", List(&["compact", "delete"]), "delete")),
+    ("compression.gzip.level", topic("compression.gzip.level", Int(-1, 9), "-1")),
+    ("compression.type", topic("compression.type", Choice(COMPRESSIONS), "producer")),
+    ("compression.zstd.level", topic("compression.zstd.level", Int(-131_072, 22), "3")),
+    ("log.cleaner.delete.retention.ms", topic("delete.retention.ms", Long(0), "86400000")),
+    ("log.flush.interval.messages", topic("flush.messages", Long(1), MAX)),
+    ("log.flush.interval.ms log.flush.scheduler.interval.ms", topic("flush.ms", Long(0), MAX)),
+    ("log.cleaner.max.compaction.lag.ms", topic("max.compaction.lag.ms", Long(1), MAX)),
+    (
+        "max.decompressed.message.bytes",
+        topic("max.decompressed.message.bytes", Int(1, i32::MAX), "2147483639"),
+    ),
+    ("message.max.bytes", topic("max.message.bytes", Int(0, i32::MAX), "1048588")),
+    (
+        "log.message.timestamp.after.max.ms",
+        topic("message.timestamp.after.max.ms", Long(0), "3600000"),
+    ),
+    ("log.message.timestamp.before.max.ms", topic("message.timestamp.before.max.ms", Long(0), MAX)),
+    (
+        "log.message.timestamp.type",
+        topic("message.timestamp.type", Choice(&["CreateTime", "LogAppendTime"]), "CreateTime"),
+    ),
+    ("log.cleaner.min.cleanable.ratio", topic("min.cleanable.dirty.ratio", Ratio, "0.5")),
+    ("log.cleaner.min.compaction.lag.ms", topic("min.compaction.lag.ms", Long(0), "0")),
+    ("min.insync.replicas", topic("min.insync.replicas", Int(1, 100), "1")),
+    ("log.retention.bytes", topic("retention.bytes", Long(i64::MIN), "-1")),
+    (
+        "log.retention.ms log.retention.minutes log.retention.hours",
+        topic("retention.ms", Long(-1), "604800000"),
+    ),
+    ("log.segment.bytes", topic("segment.bytes", Int(1024, i32::MAX), "1073741824")),
+    ("log.roll.ms log.roll.hours", topic("segment.ms", Long(1), "604800000")),
+    ("unclean.leader.election.enable", topic("unclean.leader.election.enable", Boolean, "false")),
+    ("compression.lz4.level", stored("compression.lz4.level", Int(1, 17), "9")),
+    ("", stored("errors.deadletterqueue.group.enable", Boolean, "false")),
+    ("log.segment.delete.delay.ms", stored("file.delete.delay.ms", Long(0), "60000")),
+    ("", stored("follower.replication.throttled.replicas", List(&[]), "")),
+    ("log.index.interval.bytes", stored("index.interval.bytes", Int(0, i32::MAX), "4096")),
+    ("", stored("leader.replication.throttled.replicas", List(&[]), "")),
+    ("log.preallocate", stored("preallocate", Boolean, "false")),
+    ("log.index.size.max.bytes", stored("segment.index.bytes", Int(4, i32::MAX), "10485760")),
+    ("log.roll.jitter.ms log.roll.jitter.hours", stored("segment.jitter.ms", Long(0), "0")),
+    // Without tiered storage all records stay on the brokers, until `retention.ms` has passed.
+    ("log.local.retention.bytes", stored("local.retention.bytes", Long(-2), "-2")),
+    ("log.local.retention.ms", stored("local.retention.ms", Long(-2), "-2")),
+    ("log.remote.copy.lag.bytes", stored("remote.copy.lag.bytes", Long(-1), "-1")),
+    ("log.remote.copy.lag.ms", stored("remote.copy.lag.ms", Long(-1), "0")),
+    ("", stored("remote.log.copy.disable", Boolean, "false")),
+    ("", stored("remote.log.delete.on.disable", Boolean, "false")),
+    ("", stored("remote.storage.enable", Boolean, "false")),
+    // Internal, or of Kafka 3. They are described only where they are set.
+    ("", stored("internal.segment.bytes", Kind::Text, "")),
+    ("log.message.downconversion.enable", stored("message.downconversion.enable", Kind::Text, "")),
+    ("log.message.format.version", stored("message.format.version", Kind::Text, "")),
+    (
+        "log.message.timestamp.difference.max.ms",
+        stored("message.timestamp.difference.max.ms", Kind::Text, ""),
+    ),
+    // ---- Refused ----
+    ("authorizer.class.name", Only(&[""], "klog has no ACLs, and would let every client do all")),
+    (
+        "alter.config.policy.class.name create.topic.policy.class.name config.providers \
+         sasl.server.callback.handler.class ssl.engine.factory.class",
+        Only(&[""], "klog loads no Java classes"),
+    ),
+    ("log.cleaner.enable", Only(&["true"], "klog would compact the topics that ask for it")),
+    ("group.max.size max.connections.per.ip", Only(&["2147483647"], "klog would let more in")),
+    ("max.connections.per.ip.overrides", Only(&[""], "klog would let more in")),
+    ("connections.max.reauth.ms", Only(&["0"], "a login lasts as long as its connection")),
+    (
+        "ssl.enabled.protocols",
+        Only(&["TLSv1.2,TLSv1.3", "TLSv1.3,TLSv1.2"], "klog lets TLS 1.2 and 1.3 in, and no other"),
+    ),
+    ("ssl.cipher.suites", Only(&[""], "klog lets the cipher suites of rustls in")),
+    (
+        "ssl.keystore.key ssl.keystore.certificate.chain ssl.truststore.certificates",
+        Only(&[""], "klog reads only ssl.keystore.location and ssl.truststore.location"),
+    ),
+    // ---- Without effect ----
+    // What klog does not have. A client that asks for it is told so.
+    (
+        "add.partitions.to.txn.* transaction.* transactional.id.expiration.ms group.consumer.* \
+         group.share.* group.streams.* share.* errors.deadletterqueue.* delegation.token.* \
+         remote.* rlmm.config.* rsm.config.* follower.fetch.last.tiered.offset.enable \
+         max.incremental.fetch.session.cache.slots replica.selector.class telemetry.max.bytes \
+         unstable.*",
+        Ignored,
+    ),
+    // Quotas and throttles.
+    (
+        "alter.log.dirs.replication.quota.* client.quota.callback.class controller.quota.* \
+         quota.window.* replication.quota.* max.connection.creation.rate \
+         leader.replication.throttled.rate follower.replication.throttled.rate \
+         replica.alter.log.dirs.io.max.bytes.per.second",
+        Ignored,
+    ),
+    // Kafka's threads, buffers, timers and metrics.
+    (
+        "background.threads num.network.threads num.recovery.threads.per.data.dir \
+         num.replica.alter.log.dirs.threads num.replica.fetchers queued.max.requests \
+         request.timeout.ms socket.connection.setup.* socket.listen.backlog.size \
+         socket.receive.buffer.bytes socket.send.buffer.bytes replica.fetch.min.bytes \
+         replica.fetch.response.max.bytes replica.socket.receive.buffer.bytes \
+         delete.records.purgatory.* fetch.purgatory.* producer.purgatory.* \
+         producer.id.expiration.* group.coordinator.* offsets.commit.* offsets.load.buffer.size \
+         offsets.topic.compression.codec log.cleaner.io.* log.cleaner.threads \
+         log.dir.failure.timeout.ms log.flush.offset.checkpoint.interval.ms \
+         log.flush.start.offset.checkpoint.interval.ms log.initial.task.delay.ms \
+         cordoned.log.dirs max.request.partition.size.limit kafka.metrics.* metric.reporters \
+         metrics.*",
+        Ignored,
+    ),
+    // Kafka's controller.
+    (
+        "controlled.shutdown.* controller.performance.* controller.quorum.append.linger.ms \
+         controller.quorum.auto.join.enable controller.quorum.election.backoff.max.ms \
+         controller.quorum.fetch.* controller.quorum.request.timeout.ms \
+         controller.quorum.retry.backoff.ms controller.socket.timeout.ms early.start.listeners \
+         initial.broker.registration.timeout.ms internal.metadata.* metadata.log.max.* \
+         metadata.log.segment.* metadata.max.* server.max.startup.time.ms \
+         unclean.leader.election.interval.ms",
+        Ignored,
+    ),
+    // They matter only with a mechanism, a store or an authorizer that is refused.
+    (
+        "allow.everyone.if.no.acl.found super.users principal.builder.class \
+         connection.failed.authentication.delay.ms sasl.client.callback.handler.class \
+         sasl.kerberos.* sasl.login.* sasl.oauthbearer.* sasl.mechanism.controller.protocol \
+         sasl.server.max.receive.size security.providers ssl.allow.* \
+         ssl.endpoint.identification.algorithm ssl.key.password ssl.keymanager.algorithm \
+         ssl.keystore.password ssl.principal.mapping.rules ssl.protocol ssl.provider \
+         ssl.secure.random.implementation ssl.trustmanager.algorithm ssl.truststore.password",
+        Ignored,
+    ),
+    // Of Kafka 3. Kafka 4 ignores them too.
+    (
+        "auto.include.jmx.reporter broker.id.generation.enable inter.broker.protocol.version \
+         leader.imbalance.per.broker.percentage password.encoder.* reserved.broker.max.id \
+         zookeeper.*",
+        Ignored,
+    ),
+];
+
+/// The row of a broker's setting.
+pub(super) fn row(name: &str) -> Option<&'static (&'static str, Answer)> {
+    let matches = |it: &str| it.strip_suffix('*').map_or(it == name, |it| name.starts_with(it));
+    SETTINGS.iter().find(|it| it.0.split_whitespace().any(matches))
+}
+
+/// Whether a broker accepts this setting without effect.
+pub fn is_ignored(name: &str) -> bool {
+    matches!(row(name), Some((_, Ignored)))
+}
+
+impl TopicSetting {
+    /// Each with the main name of the brokers' default, if there is one.
+    pub fn all() -> impl Iterator<Item = (&'static Self, Option<&'static str>)> {
+        SETTINGS.iter().filter_map(|(names, answer)| match answer {
+            OfTopics(it) => Some((it, names.split_whitespace().next())),
+            _ => None,
+        })
+    }
+
+    pub fn named(name: &str) -> Option<&'static Self> {
+        Self::all().map(|it| it.0).find(|it| it.name == name)
+    }
+
+    /// The one whose default has this main name.
+    pub fn with_default(name: &str) -> Option<&'static Self> {
+        Self::all().find(|it| it.1 == Some(name)).map(|it| it.0)
+    }
+}

@@ -1,0 +1,157 @@
+//! The values of settings. Each error says what to write instead.
+
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::time::Duration;
+
+use crate::security::ClientAuth;
+
+/// The most that most of Kafka's settings take.
+pub const INT: u64 = i32::MAX as u64;
+
+/// Kafka's way to say never.
+pub const NEVER: u64 = i64::MAX as u64;
+
+/// The longest string of Kafka's protocol.
+const MAX_BYTES: usize = i16::MAX as usize;
+
+/// What a topic's setting takes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Boolean,
+    Int(i32, i32),
+    /// At least this.
+    Long(i64),
+    Ratio,
+    Choice(&'static [&'static str]),
+    /// Of these, or of anything if there are none.
+    List(&'static [&'static str]),
+    Text,
+}
+
+impl Kind {
+    /// The value as it is stored and described.
+    pub fn check(self, text: &str) -> Result<String, String> {
+        let text = text.trim();
+        match self {
+            _ if text.len() > MAX_BYTES => Err(format!("write at most {MAX_BYTES} bytes")),
+            Self::Boolean => boolean(text).map(|it| it.to_string()),
+            Self::Int(least, most) => number(text, least..=most).map(|it| it.to_string()),
+            Self::Long(least) => match number(text, least..=i64::MAX) {
+                Err(_) if least < 0 => Err("write a whole number, or -1 for no limit".to_owned()),
+                other => other.map(|it| it.to_string()),
+            },
+            Self::Ratio => number(text, 0.0..=1.0)
+                .map(|it: f64| it.to_string())
+                .map_err(|_| "write a number from 0 to 1".to_owned()),
+            Self::Choice(all) if !all.contains(&text) => {
+                Err(format!("write one of {}", all.join(", ")))
+            }
+            Self::List(all) => {
+                let items: Vec<_> = list(text).filter(|it| !it.is_empty()).collect();
+                let are_known = all.is_empty() || items.iter().all(|it| all.contains(it));
+                let remedy = || format!("write {}, or {}", all.join(", "), all.join(","));
+                are_known.then(|| items.join(",")).ok_or_else(remedy)
+            }
+            Self::Choice(_) | Self::Text => Ok(text.to_owned()),
+        }
+    }
+
+    /// In DescribeConfigs (KIP-569).
+    pub fn code(self) -> i8 {
+        match self {
+            Self::Boolean => 1,
+            Self::Choice(_) | Self::Text => 2,
+            Self::Int(..) => 3,
+            Self::Long(_) => 5,
+            Self::Ratio => 6,
+            Self::List(_) => 7,
+        }
+    }
+}
+
+pub fn list(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim)
+}
+
+pub fn number<T: FromStr + PartialOrd + Display>(
+    text: &str,
+    range: RangeInclusive<T>,
+) -> Result<T, String> {
+    let number = text.parse().ok().filter(|number| range.contains(number));
+    number.ok_or_else(|| format!("write a whole number from {} to {}", range.start(), range.end()))
+}
+
+pub fn ms(least: u64) -> impl Fn(&str) -> Result<Duration, String> {
+    move |text| at_most(text, least, INT).map(Duration::from_millis)
+}
+
+pub fn boolean(text: &str) -> Result<bool, String> {
+    text.to_lowercase().parse().map_err(|_| "write true or false".to_owned())
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "the signature of a parser")]
+pub fn listener_name(text: &str) -> Result<Option<String>, String> {
+    Ok(list(text).next().map(str::to_uppercase))
+}
+
+pub fn client_auth(text: &str) -> Result<ClientAuth, String> {
+    match &*text.to_lowercase() {
+        "none" => Ok(ClientAuth::None),
+        "requested" => Ok(ClientAuth::Requested),
+        "required" => Ok(ClientAuth::Required),
+        _ => Err("write none, requested or required".to_owned()),
+    }
+}
+
+pub fn folder(text: &str) -> Result<PathBuf, String> {
+    if text.is_empty() || text.starts_with(['~', '"', '\'']) || text.contains(" #") {
+        return Err("name a folder, without `~`, quotes or a comment".to_owned());
+    }
+    Ok(text.into())
+}
+
+/// A larger number, which Kafka would take, counts as `most`.
+pub fn at_most(text: &str, least: u64, most: u64) -> Result<u64, String> {
+    number(text, most..=NEVER).map_or_else(|_| number(text, least..=most), |_| Ok(most))
+}
+
+/// Where Kafka would have no limit, klog has `own`.
+pub fn unless_unlimited(text: &str, least: u64, own: u64) -> Result<u64, String> {
+    if text == "-1" { Ok(own) } else { at_most(text, least, 1 << 40) }
+}
+
+/// Without any, a loop would spin.
+pub fn pause(text: &str) -> Result<Duration, String> {
+    ms(0)(text).map(|it| it.max(Duration::from_millis(1)))
+}
+
+pub fn rack(text: &str) -> Result<Option<String>, String> {
+    Kind::Text.check(text).map(|it| Some(it).filter(|it| !it.is_empty()))
+}
+
+pub fn is_secret(name: &str) -> bool {
+    let words = ["pas", "jaas", "key", "sasl", "secret", ".config."];
+    words.iter().any(|it| name.to_lowercase().contains(it))
+        && !(name.starts_with("ssl.keystore.t") || name.contains("mechanism"))
+}
+
+/// The user's text is shortened and escaped, so that it stays one line.
+pub fn complaint(name: &str, value: &str, why: &str) -> String {
+    let show =
+        |text: &str| -> String { text.chars().take(80).flat_map(char::escape_debug).collect() };
+    format!("{}={}: {why}", show(name), show(if is_secret(name) { "..." } else { value }))
+}
+
+/// The known name that this one may be a mistyping of.
+pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let name: String = name.to_lowercase().chars().take(80).collect();
+    known.map(|it| (strsim::levenshtein(it, &name), it)).min().filter(|it| it.0 <= 2).map(|it| it.1)
+}
+
+pub fn unknown(near: Option<&str>) -> String {
+    let remedy = near.map_or("leave it out".to_owned(), |it| format!("did you mean {it}?"));
+    format!("klog has no such setting; {remedy}")
+}

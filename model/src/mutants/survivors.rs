@@ -51,6 +51,24 @@ pub const SURVIVORS: &[Row] = &[
          empty",
     ),
     (
+        &["loads/hw/one-less", "loads/hw/zero", "loads/leo/one-more", "loads/result/none"],
+        Weak,
+        "a coordinator waits where it could load its log, and no property asks that it loads",
+    ),
+    (
+        &[
+            "is_retry/sequence/one-more",
+            "is_retry/next/one-less",
+            "is_retry/next/zero",
+            "is_retry/result/not",
+            "is_retry/result/false",
+            "in_sequence/next/one-less",
+            "in_sequence/next/zero",
+        ],
+        Weak,
+        "an idempotent producer's batch is refused, and no property asks that it is accepted",
+    ),
+    (
         &["epoch_end/leo/one-more", "diverging/leader.leo/one-more"],
         Nothing,
         "a leader's latest epoch is its own, and no follower has more records of it",

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use klog_model::fault::Fault;
+use klog_model::fault::{Detection, Fault};
 use klog_model::mutants::Mutant;
 use klog_model::mutants::evaluate::SCENARIOS;
 use klog_model::mutants::survivors::reason;
@@ -76,6 +76,22 @@ fn faults() {
     count(&plain.chain(recovery).collect::<Vec<_>>(), |protocol| {
         let Change { name, lines, is_read } = changes(protocol).remove(0);
         (name, verdict(protocol, is_read.then_some(&lines), sweep(protocol).scenarios(), 4_000_000))
+    });
+}
+
+/// The part that CI runs. Other tests keep it true that the search finds these violations.
+#[test]
+#[ignore = "slow"]
+fn no_fault_that_puts_a_committed_record_at_risk_is_proved() {
+    let is_risk = |it: &&Fault| {
+        matches!(it.info().caught, Detection::By(_, goal, _)
+            if ["committed-survives", "candidates-complete"].contains(&goal.id()))
+    };
+    let all: Vec<_> = Fault::ALL.iter().filter(is_risk).collect();
+    assert!(all.len() > 25, "{}", all.len());
+    count(&all, |fault| {
+        let Change { name, lines, is_read } = changes(&Protocol::klog_with(&[**fault])).remove(0);
+        (name, if is_read && is_proved(&lines) { "WRONG" } else { "not proved" }.into())
     });
 }
 

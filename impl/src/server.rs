@@ -19,6 +19,7 @@
 //! | `threads.rs` | their host: the only file with a clock, a thread or a socket of the system |
 //! | `process.rs` | the start and the shutdown |
 //! | `adoption.rs` | the first start on Kafka's folders |
+//! | `profile.rs` | what the cluster is told of this broker's settings |
 //! | `session.rs` | registration, heartbeats, fencing, ISR proposals |
 //! | `recovery.rs` | reports of logs for partitions without a leader |
 //! | `ports.rs` | who is let in |
@@ -58,6 +59,7 @@ mod metrics;
 mod peers;
 mod ports;
 mod process;
+mod profile;
 mod recovery;
 mod requester;
 mod responses;

@@ -13,12 +13,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::groups::partition_of;
-use super::metadata::{Command, MAX_PARTITIONS, Metadata, Refusal, Reply, Topic, refuse};
+use super::metadata::{
+    Command, MAX_PARTITIONS, Metadata, Refusal, Reply, Topic, Versioned, refuse,
+};
 use super::requester::Requester;
 use super::shared::Shared;
 use super::steps::exchange::Asked;
 use super::steps::parts::OFFSETS_TOPIC;
-use crate::controller::MoveOutcome;
 use crate::data::layout::is_topic;
 use crate::types::{BrokerId, ErrorCode};
 use crate::wire::{self, Api, CorrelationId, DecodeError, Reason, Request, TopicId};
@@ -223,13 +224,23 @@ impl<'a> Changes<'a> {
         Ok(&self.draft)
     }
 
-    async fn make(&mut self, command: Command) -> Outcome<Reply> {
+    /// Whether the cluster knows this broker's defaults, which takes version 2.
+    fn may_inherit(&self) -> bool {
+        self.draft.profile(self.shared.settings.node_id).is_some()
+    }
+
+    /// Changes only the draft.
+    fn try_out(&mut self, command: &impl Versioned) -> Outcome<Reply> {
         let index = self.draft()?.index + 1;
-        let reply = self.draft.apply(index, command.clone(), None)?;
-        let is_void = matches!(reply, Reply::Moved(outcome) if outcome != MoveOutcome::Moved);
-        if self.validate_only || is_void {
-            return Ok(reply);
-        }
+        self.draft.apply_entry(index, &command.to_entry(), None).expect("it is of this release")
+    }
+
+    async fn make(&mut self, command: impl Versioned + Send) -> Outcome<Reply> {
+        let reply = self.try_out(&command)?;
+        if self.validate_only { Ok(reply) } else { self.commit(command).await }
+    }
+
+    async fn commit(&mut self, command: impl Versioned + Send) -> Outcome<Reply> {
         let outcome = self.shared.propose(&command).await;
         if status(&outcome).0 == ErrorCode::RequestTimedOut {
             self.deadline_ms = i64::MIN;

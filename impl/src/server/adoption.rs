@@ -10,9 +10,9 @@ use klog_host::Files;
 use serde_json::json;
 
 use super::error::ServerError;
-use super::metadata::{Command, Legacy, MAX_PARTITIONS};
+use super::metadata::{Command, CommandV2, Edit, Edits, Legacy, MAX_PARTITIONS};
 use super::session;
-use super::settings::{Settings, TopicConfig, TopicSetting};
+use super::settings::{Settings, TopicSetting, Values, checked, resolve};
 use super::shared::Shared;
 use crate::data::Opened;
 use crate::data::layout::TopicPartition;
@@ -41,7 +41,7 @@ pub async fn adopt(
     (path, cluster_id): (&Path, &str),
     logs: &BTreeMap<TopicPartition, Opened>,
 ) -> Result<(), ServerError> {
-    let (legacy, left_out) = read(&shared.settings, (path, cluster_id), logs)?;
+    let Found { legacy, further, left_out } = read(&shared.settings, (path, cluster_id), logs)?;
     for what in left_out {
         shared.warn("not-adopted", json!({}), &format!("leaves out {what}"));
     }
@@ -51,6 +51,11 @@ pub async fn adopt(
         let remedy = format!("remove {quorum}, and give the rest to a new cluster");
         ServerError::Refused(format!("{}: {why}; {remedy}", path.display()))
     })?;
+    for command in further {
+        if let Err(why) = session::insist(shared, &command).await? {
+            shared.warn("not-adopted", json!({}), &format!("leaves out a setting: {why}"));
+        }
+    }
     let message = format!("has taken over {count} topics of Kafka's");
     shared.info("adopted", json!({"topics": count}), &message);
     Ok(())
@@ -66,12 +71,19 @@ struct Image {
     has_acls: bool,
 }
 
-/// Refuses what klog would serve wrongly. Also returns what it leaves out.
+pub struct Found {
+    legacy: Legacy,
+    /// The topics' settings for which that has no place.
+    further: Vec<CommandV2>,
+    left_out: Vec<String>,
+}
+
+/// Refuses what klog would serve wrongly.
 pub fn read(
     settings: &Settings,
     (path, cluster_id): (&Path, &str),
     logs: &BTreeMap<TopicPartition, Opened>,
-) -> Result<(Legacy, Vec<String>), ServerError> {
+) -> Result<Found, ServerError> {
     let refused = |why: String| ServerError::Refused(format!("{}: {why}", path.display()));
     let (image, broker) = (Image::read(path).map_err(refused)?, settings.node_id);
     if image.topics.values().map(|it| it.1.len()).sum::<usize>() > MAX_PARTITIONS {
@@ -79,7 +91,7 @@ pub fn read(
             "klog has {MAX_PARTITIONS} partitions at most; delete topics"
         )));
     }
-    let (mut topics, mut left_out) = (BTreeMap::new(), Vec::new());
+    let (mut topics, mut further, mut left_out) = (BTreeMap::new(), Vec::new(), Vec::new());
     for (&id, (name, partitions)) in &image.topics {
         let mut epochs = Vec::new();
         for (index, (replicas, epoch)) in (0..).zip(partitions.values()) {
@@ -96,12 +108,19 @@ pub fn read(
             }
             epochs.push(log.epochs().iter().map(|it| it.epoch).fold(Epoch(*epoch), Ord::max));
         }
-        topics.insert(id, (name.clone(), image.config_of(name, settings, &mut left_out), epochs));
+        let values = image.values_of(name, settings, &mut left_out);
+        let config = resolve(&[&values]).0;
+        let others = values.into_iter().filter(|it| config.values().get(&it.0) != Some(&it.1));
+        let edits: Edits = others.map(|(name, value)| (name, Edit::Set(value))).collect();
+        further
+            .extend((!edits.is_empty()).then_some(CommandV2::Configure { topic: Some(id), edits }));
+        topics.insert(id, (name.clone(), config, epochs));
     }
     left_out
         .extend(image.has_acls.then(|| "Kafka's ACLs: klog lets every client do all".to_owned()));
     let next_producer_id = image.next_producer_id;
-    Ok((Legacy { cluster_id: cluster_id.to_owned(), broker, next_producer_id, topics }, left_out))
+    let legacy = Legacy { cluster_id: cluster_id.to_owned(), broker, next_producer_id, topics };
+    Ok(Found { legacy, further, left_out })
 }
 
 impl Image {
@@ -180,26 +199,22 @@ impl Image {
     }
 
     /// In Kafka's order: the file, what was set for all brokers, for this one, and for the topic.
-    fn config_of(
-        &self,
-        topic: &str,
-        settings: &Settings,
-        left_out: &mut Vec<String>,
-    ) -> TopicConfig {
+    fn values_of(&self, topic: &str, settings: &Settings, left_out: &mut Vec<String>) -> Values {
         let of =
             |kind, name: &str| self.configs.get(&(kind, name.to_owned())).into_iter().flatten();
         let broker = settings.node_id.to_string();
         let inherited = of(wire::BROKER_RESOURCE, "").chain(of(wire::BROKER_RESOURCE, &broker));
         let inherited =
             inherited.filter_map(|it| Some((TopicSetting::with_default(it.0)?.name, it.1)));
-        let mut config = settings.topic;
+        let mut values = settings.defaults();
         for (name, value) in
             inherited.chain(of(wire::TOPIC_RESOURCE, topic).map(|it| (&**it.0, it.1)))
         {
-            left_out.extend(
-                config.set(name, value).err().map(|why| format!("of topic {topic}: {why}")),
-            );
+            match checked(name, value) {
+                Ok(value) => drop(values.insert(name.to_owned(), value)),
+                Err(why) => left_out.push(format!("of topic {topic}: {why}")),
+            }
         }
-        config
+        values
     }
 }

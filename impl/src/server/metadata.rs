@@ -3,6 +3,7 @@
 //! The quorum replicates [`Command`]s, and every broker applies the committed ones to its own copy.
 //! Applying is pure, so all copies agree, and nothing is told before it is committed (K1).
 
+mod configs;
 mod v2;
 mod version;
 
@@ -11,6 +12,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use self::configs::Configs;
+pub(crate) use self::configs::{Edit, Edits, Profile};
 pub(crate) use self::v2::CommandV2;
 pub(crate) use self::version::{LATEST_VERSION, Versioned};
 use super::settings::{Cleanup, Endpoint, TopicConfig};
@@ -160,6 +163,8 @@ pub struct Metadata {
     /// For each partition, the last epoch whose leader came from outside the ISR and the ELR.
     #[serde(default)]
     unclean: Arc<BTreeMap<TopicId, BTreeMap<i32, Epoch>>>,
+    #[serde(default)]
+    configs: Arc<Configs>,
 }
 
 fn first_version() -> u32 {
@@ -208,6 +213,7 @@ impl Default for Metadata {
             legacy: Arc::default(),
             deleted: Arc::default(),
             unclean: Arc::default(),
+            configs: Arc::default(),
         }
     }
 }
@@ -324,7 +330,10 @@ impl Metadata {
                 self.reassign(partition, target.as_deref(), witness)?;
             }
             Command::Adopt(legacy) => self.adopt(legacy, witness)?,
-            Command::Configure { topic, values } => self.configure(topic, &values, witness)?,
+            Command::Configure { topic, values } => {
+                let edits = values.into_iter().map(|(name, value)| (name, Edit::Set(value)));
+                self.edit_topic(topic, &edits.collect(), witness)?;
+            }
             Command::MoveLeader { partition, to } => {
                 return match self.tell(partition, &ControllerInput::MoveLeader { to }, witness) {
                     Some(ControllerEffect::AnswerMoveLeader { outcome, .. }) => {
@@ -503,6 +512,7 @@ impl Metadata {
     fn delete_topic(&mut self, id: TopicId, witness: Option<&Witness>) -> Result<(), Refusal> {
         let name = self.existing(id)?.name.clone();
         self.names.remove(&name);
+        self.forget_values(id);
         self.last_deletion = self.index;
         Arc::make_mut(&mut self.unclean).remove(&id);
         let deleted = Arc::make_mut(&mut self.deleted);
@@ -630,7 +640,8 @@ impl Metadata {
     }
 
     /// The replicas of the cluster's `nth` partition. Leaders take turns, and so do each leader's
-    /// successors, so that a failover spreads its load. Brokers that are down come last.
+    /// successors, so that a failover spreads its load. Each replica goes to a rack
+    /// that has the fewest so far. Brokers that are down come last.
     fn spread(&self, nth: usize, factor: usize) -> Vec<BrokerId> {
         let (mut up, down): (Vec<BrokerId>, Vec<BrokerId>) =
             self.brokers().keys().partition(|id| self.brokers()[id].state == ACTIVE);
@@ -638,35 +649,16 @@ impl Metadata {
             up.rotate_left(nth % count);
             up[1..].rotate_left(nth / count % (count - 1));
         }
-        up.into_iter().chain(down).take(factor).collect()
-    }
-
-    fn configure(
-        &mut self,
-        id: TopicId,
-        values: &[(String, String)],
-        witness: Option<&Witness>,
-    ) -> Result<(), Refusal> {
-        let (index, topic) = (self.index, self.existing(id)?);
-        let mut config = topic.config;
-        for (name, value) in values {
-            config.set(name, value).or_else(|why| refuse(ErrorCode::InvalidConfig, why))?;
-        }
-        let before = std::mem::replace(&mut topic.config, config);
-        for controller in &mut topic.partitions {
-            *controller = controller.clone().with_unclean_election(config.unclean);
-        }
-        let becomes_compacted =
-            before.cleanup == Cleanup::Delete && config.cleanup != before.cleanup;
-        if let Some(witness) = witness.filter(|_| becomes_compacted) {
-            topic.partition_ids().for_each(|id| witness.of(id).compactable(index));
-        }
-        if config.min_isr != before.min_isr {
-            for id in topic.partition_ids() {
-                self.tell(id, &ControllerInput::ChangeMinIsr { min_isr: config.min_isr }, witness);
+        let (mut chosen, mut counts) = (Vec::new(), BTreeMap::new());
+        for mut left in [up, down] {
+            while chosen.len() < factor
+                && let Some(at) = (0..left.len()).min_by_key(|at| counts.get(&self.rack(left[*at])))
+            {
+                *counts.entry(self.rack(left[at])).or_insert(0) += 1;
+                chosen.push(left.remove(at));
             }
         }
-        Ok(())
+        chosen
     }
 }
 

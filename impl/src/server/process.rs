@@ -16,7 +16,7 @@ use super::settings::Settings;
 use super::shared::{Inbox, Mail, Shared};
 use super::steps::hosted::Hosted;
 use super::worker::{Common, Damage, Storage, Worker, drop_logs};
-use super::{adoption, recovery, session};
+use super::{adoption, profile, recovery, session};
 use crate::data::acknowledged::Acknowledged;
 use crate::data::intact::Intact;
 use crate::data::layout::{Identity, TopicPartition};
@@ -103,6 +103,7 @@ impl Process {
         let Started { mut logs, damaged, .. } = started;
         drop_unknown(shared, &mut dirs, &mut logs)?;
         shared.host.settle().await;
+        let profile = profile::announce(shared).await?;
         let epoch = session::register(shared, intact.epoch, not_intact(shared, intact)).await?;
         acknowledged.begin(epoch).map_err(|it| ServerError::disk(&it))?;
         shared.host.settle().await;
@@ -122,6 +123,7 @@ impl Process {
         }
         shared.spawn("proposer", session::propose(shared.clone(), proposed))?;
         shared.spawn("heartbeat", session::keep(shared.clone(), epoch))?;
+        shared.spawn("profile", profile::keep(shared.clone(), profile))?;
         shared.spawn("recovery", recovery::run(shared.clone()))?;
         ports.serve(shared)?;
         session::await_active(shared, epoch).await?;

@@ -147,6 +147,13 @@ impl Settings {
         Sources::of_file(source, text).settings()
     }
 
+    /// This broker's defaults for topics, with what a caller has changed in [`Self::topic`].
+    pub(crate) fn defaults(&self) -> Values {
+        let written = resolve(&[&self.defaults]).0.values();
+        let changed = self.topic.values().into_iter().filter(|it| written[&it.0] != it.1);
+        self.defaults.clone().into_iter().chain(changed).collect()
+    }
+
     /// What a listener shows and trusts, and whether it asks for a client's certificate.
     pub(crate) fn security_of(&self, listener: &Listener) -> (&Credentials, ClientAuth) {
         let (own, protocol) = (self.of_listeners.get(&listener.name), listener.protocol);

@@ -55,7 +55,7 @@ pub fn describe_cluster(
         broker_id,
         host: &at.host,
         port: at.port.into(),
-        rack: None,
+        rack: metadata.rack(broker_id),
         is_fenced: is_fenced(metadata, broker_id),
     });
     let wants_operations = request.include_cluster_authorized_operations;
@@ -105,7 +105,7 @@ pub async fn metadata(
         broker_id,
         host,
         port: (*port).into(),
-        rack: None,
+        rack: metadata.rack(broker_id),
     });
     let wants_operations = request.include_cluster_authorized_operations;
     to.response(&wire::MetadataResponse {

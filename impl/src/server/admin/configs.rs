@@ -1,94 +1,124 @@
 //! Requests about settings.
 
+use std::collections::BTreeMap;
+
+use serde_json::json;
+
 use super::topics::spare_offsets;
 use super::{Changes, Outcome, named, status};
-use crate::server::metadata::{Command, Metadata, Reply, refuse};
+use crate::server::metadata::{Command, CommandV2, Edit, Edits, Metadata, Reply, Topic, refuse};
 use crate::server::requester::Requester;
-use crate::server::settings::{Cleanup, Settings, TopicConfig, TopicSetting};
+use crate::server::settings::{Kind, TopicConfig, TopicSetting, Values, is_ignored};
 use crate::server::shared::Shared;
 use crate::types::ErrorCode;
-use crate::wire::{self};
+use crate::wire::{self, DEFAULT_SOURCE};
 
 const TOPIC_SOURCE: i8 = 1;
+const CLUSTER_SOURCE: i8 = 3;
 const BROKER_FILE_SOURCE: i8 = 4;
 
-pub struct Setting {
-    name: &'static str,
-    value: String,
-    source: i8,
+/// The most `max.message.bytes` that a release with only version 1 applies.
+const FIRST_MAX_BATCH_BYTES: u32 = 32 << 20;
+
+pub struct Setting<'a> {
+    name: &'a str,
+    kind: Kind,
+    is_read_only: bool,
+    /// Each name, value and source, the one that counts first. A secret has no value.
+    synonyms: Vec<(&'a str, Option<String>, i8)>,
 }
 
-impl Setting {
-    pub fn created(&self) -> wire::CreatedConfig<'_> {
-        let Self { name, ref value, source } = *self;
-        let value = Some(value.as_str());
-        wire::CreatedConfig { name, value, read_only: false, source, is_sensitive: false }
+impl<'a> Setting<'a> {
+    /// `layers` are the topic's values, the cluster's, and those of the files.
+    fn of(
+        name: &'a str,
+        (it, of_brokers): (&TopicSetting, Option<&'a str>),
+        layers: [&Values; 3],
+    ) -> Option<Self> {
+        let written = layers.map(|values| values.get(it.name).map(String::as_str));
+        let values = written.into_iter().chain([(it.kind != Kind::Text).then_some(it.default)]);
+        let sources = [TOPIC_SOURCE, CLUSTER_SOURCE, BROKER_FILE_SOURCE, DEFAULT_SOURCE];
+        let synonyms = values.zip(sources).filter_map(|(value, source)| {
+            let name = of_brokers.filter(|_| source != TOPIC_SOURCE).unwrap_or(name);
+            Some((name, Some(value?.to_owned()), source))
+        });
+        let synonyms: Vec<_> = synonyms.collect();
+        (!synonyms.is_empty()).then_some(Self {
+            name,
+            kind: it.kind,
+            is_read_only: false,
+            synonyms,
+        })
     }
 
-    fn described(&self, with_synonym: bool) -> wire::DescribedConfig<'_> {
-        let wire::CreatedConfig { name, value, source, .. } = self.created();
+    pub fn created(&self) -> wire::CreatedConfig<'_> {
+        let (name, read_only, (_, value, source)) =
+            (self.name, self.is_read_only, &self.synonyms[0]);
+        let (value, source) = (value.as_deref(), *source);
+        wire::CreatedConfig { name, value, read_only, source, is_sensitive: value.is_none() }
+    }
+
+    fn described(&self, with_synonyms: bool) -> wire::DescribedConfig<'_> {
+        let wire::CreatedConfig { name, value, read_only, source, is_sensitive } = self.created();
+        let synonyms = self.synonyms.iter().filter(|_| with_synonyms);
+        let synonyms = synonyms.map(|it| wire::ConfigSynonym {
+            name: it.0,
+            value: it.1.as_deref(),
+            source: it.2,
+        });
         wire::DescribedConfig {
             name,
             value,
-            read_only: source == BROKER_FILE_SOURCE,
+            read_only,
             source,
-            is_sensitive: false,
-            synonyms: Vec::from_iter(with_synonym.then_some(wire::ConfigSynonym {
-                name,
-                value,
-                source,
-            })),
-            config_type: self.config_type(),
+            is_sensitive,
+            synonyms: synonyms.collect(),
+            config_type: self.kind.code(),
             documentation: None,
         }
     }
-
-    /// Kafka's codes for boolean, list, double, long, int and string (KIP-569).
-    fn config_type(&self) -> i8 {
-        match self.name.rsplit('.').next() {
-            Some("enable") => 1,
-            Some("policy") => 7,
-            Some("ratio") => 6,
-            Some("ms") => 5,
-            _ if self.name.contains("flush.") || self.name.contains("retention.bytes") => 5,
-            _ if self.value.parse::<i32>().is_ok() => 3,
-            _ => 2,
-        }
-    }
 }
 
-/// A topic keeps what it took from the creating broker, so that too is the topic's own setting.
-pub fn topic_settings(settings: &Settings, config: TopicConfig) -> Vec<Setting> {
-    let defaults = TopicConfig::default().entries().into_iter().zip(settings.topic.entries());
-    let entries = config.entries().into_iter().zip(defaults);
-    let setting = |((name, value), (built_in, inherited)): ((_, String), ((_, _), (_, _)))| {
-        let is_default = [built_in.1, inherited.1].iter().all(|it: &String| *it == value);
-        Setting {
-            name,
-            value,
-            source: if is_default { wire::DEFAULT_SOURCE } else { TOPIC_SOURCE },
-        }
-    };
-    entries.map(setting).collect()
+pub fn topic_settings(metadata: &Metadata, topic: &Topic) -> Vec<Setting<'static>> {
+    let (own, [dynamic, agreed]) = (metadata.own_values(topic), metadata.defaults());
+    let all =
+        TopicSetting::all().filter_map(|it| Setting::of(it.0.name, it, [&own, dynamic, agreed]));
+    let mut all: Vec<_> = all.collect();
+    all.sort_by_key(|it| it.name);
+    all
 }
 
-/// Those of a broker's settings that say what a new topic gets, and who votes now.
-fn broker_settings(shared: &Shared) -> Vec<Setting> {
-    let it = &shared.settings;
+/// The defaults for topics, on a broker with these in its file.
+fn default_settings(metadata: &Metadata, file: &Values) -> Vec<Setting<'static>> {
+    let layers = [&Values::new(), metadata.defaults()[0], file];
+    TopicSetting::all().filter_map(|it| Setting::of(it.1?, it, layers)).collect()
+}
+
+/// All that were written, those that say what a new topic gets, and who votes now.
+fn broker_settings(shared: &Shared) -> Vec<Setting<'_>> {
+    let (it, given) = (&shared.settings, &shared.settings.wording.given);
     let voters: Vec<_> =
         shared.quorum.voters().iter().map(|(id, at)| format!("{id}@{at}")).collect();
-    let mut entries = vec![
+    let always = [
         ("auto.create.topics.enable", it.auto_create_topics.to_string()),
         ("controller.quorum.voters", voters.join(",")),
         ("default.replication.factor", it.replication_factor.to_string()),
+        ("delete.topic.enable", it.deletes_topics.to_string()),
         ("num.partitions", it.partitions.to_string()),
     ];
-    entries.extend(it.topic.entries().into_iter().filter_map(|(name, value)| {
-        Some((TopicSetting::all().find(|it| it.0.name == name)?.1?, value))
-    }));
-    entries.sort();
-    let setting = |(name, value)| Setting { name, value, source: BROKER_FILE_SOURCE };
-    entries.into_iter().map(setting).collect()
+    let written = given.iter().map(|(name, value)| (&**name, value.clone()));
+    let all =
+        written.chain(always.map(|(name, value)| (name, Some(value)))).map(|(name, value)| {
+            let source = if given.contains_key(name) { BROKER_FILE_SOURCE } else { DEFAULT_SOURCE };
+            let fits = |kind: &Kind| value.as_ref().is_some_and(|it| kind.check(it).is_ok());
+            let kind = [Kind::Boolean, Kind::Int(-1, i32::MAX)]
+                .into_iter()
+                .find(fits)
+                .unwrap_or(Kind::Text);
+            Setting { name, kind, is_read_only: true, synonyms: vec![(name, value, source)] }
+        });
+    let all = all.chain(default_settings(&shared.metadata(), &it.defaults()));
+    all.map(|it| (it.name, it)).collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
 pub fn list_resources(
@@ -114,17 +144,31 @@ pub fn describe_configs(
 ) -> Vec<u8> {
     let (metadata, settings) = (shared.metadata(), &shared.settings);
     let look_up = |it: &wire::DescribeResource<'_>| match (it.resource_type, it.name) {
-        (wire::TOPIC_RESOURCE, name) => {
-            Ok(topic_settings(settings, named(&metadata, name)?.config))
+        (wire::TOPIC_RESOURCE, name) => Ok(topic_settings(&metadata, named(&metadata, name)?)),
+        (wire::BROKER_RESOURCE, "") => {
+            let all = default_settings(&metadata, &Values::new()).into_iter();
+            Ok(all.filter(|it| it.created().source == CLUSTER_SOURCE).collect())
         }
-        // The defaults of all brokers, of which there are none.
-        (wire::BROKER_RESOURCE, "") => Ok(Vec::new()),
         (wire::BROKER_RESOURCE, id) if id.parse() == Ok(settings.node_id.0) => {
             Ok(broker_settings(shared))
         }
         _ => refuse(ErrorCode::InvalidRequest, "ask for a topic's settings, or for this broker's"),
     };
-    let outcomes: Vec<_> = request.resources.iter().map(look_up).collect();
+    let mut bytes = 0;
+    let mut fitting = |all: Vec<_>| {
+        let synonyms = all.iter().flat_map(|it: &Setting<'_>| &it.synonyms);
+        bytes +=
+            synonyms.map(|it| it.0.len() + it.1.as_ref().map_or(0, String::len)).sum::<usize>();
+        if bytes > wire::MAX_FRAME_BYTES as usize / 4 {
+            return refuse(
+                ErrorCode::InvalidRequest,
+                "the response is full; ask for fewer at once",
+            );
+        }
+        Ok(all)
+    };
+    let outcomes: Vec<_> =
+        request.resources.iter().map(|it| look_up(it).and_then(&mut fitting)).collect();
     let resources = request.resources.iter().zip(&outcomes).map(|(asked, outcome)| {
         let (error, error_message) = status(outcome);
         let keys = asked.keys.as_deref().unwrap_or_default();
@@ -168,10 +212,12 @@ pub async fn replace_configs(
     to: Requester<'_>,
 ) -> Vec<u8> {
     let mut changes = Changes::up_to_date(shared, request.validate_only).await;
-    let all = shared.settings.topic.entries();
     let mut outcomes = Vec::new();
     for asked in &request.resources {
-        let deleted = all.iter().map(|it| (it.0, 1, None));
+        let is_topic = asked.resource_type == wire::TOPIC_RESOURCE;
+        let names =
+            TopicSetting::all().filter_map(|it| if is_topic { Some(it.0.name) } else { it.1 });
+        let deleted = names.map(|name| (name, 1, None));
         let configs = deleted.chain(asked.configs.iter().map(|it| (it.name, 0, it.value)));
         let configs =
             configs.map(|(name, operation, value)| wire::AlterConfig { name, operation, value });
@@ -188,43 +234,76 @@ pub async fn replace_configs(
 }
 
 async fn configure(changes: &mut Changes<'_>, asked: &wire::AlterResource<'_>) -> Outcome<Reply> {
-    if asked.resource_type != wire::TOPIC_RESOURCE {
-        // Kafka's tool deletes the brokers' throttles after each reassignment.
-        if asked.configs.iter().all(|it| {
-            it.operation == 1
-                && (it.name.contains("throttled") || it.name.starts_with("replica.alter."))
-        }) {
-            return Ok(Reply::Done);
+    let edits = asked.configs.iter().map(|it| edit(it.name, it.operation, it.value));
+    let (edits, shared) = (edits.collect::<Outcome<Edits>>()?, changes.shared);
+    let reply = if asked.resource_type == wire::TOPIC_RESOURCE {
+        let topic = named(changes.draft()?, asked.name)?.clone();
+        let after = changes.draft.edited(changes.draft.own_values(&topic), &edits)?;
+        let names_policy = edits.iter().any(|it| it.0 == "cleanup.policy");
+        if names_policy && after.get("cleanup.policy").is_none_or(|it| it != "compact") {
+            spare_offsets(asked.name)?;
         }
-        let message = "only a topic's settings change while klog runs; edit a broker's file";
-        return refuse(ErrorCode::InvalidRequest, message);
-    }
-    let topic = named(changes.draft()?, asked.name)?;
-    let (mut config, inherited) = (topic.config, changes.shared.settings.topic.entries());
-    for &wire::AlterConfig { name, operation, value } in &asked.configs {
-        match (operation, inherited.iter().find(|entry| entry.0 == name)) {
-            (0, _) => set(&mut config, name, value)?,
-            (1, Some((_, value))) => set(&mut config, name, Some(value))?,
-            // What no topic can have is deleted already.
-            (1, None) => {}
-            _ => {
-                return refuse(
-                    ErrorCode::InvalidConfig,
-                    "klog does not append or subtract; set the whole value",
-                );
-            }
+        if changes.may_inherit() {
+            changes.make(CommandV2::Configure { topic: Some(topic.id), edits: edits.clone() }).await
+        } else {
+            // Only those that were named, so that another client's change of the others is kept.
+            let values = copied(changes, &after)?.values().into_iter();
+            let values = values.filter(|it| edits.iter().any(|edit| edit.0 == it.0)).collect();
+            changes.make(Command::Configure { topic: topic.id, values }).await
         }
-    }
-    if config.cleanup != topic.config.cleanup && config.cleanup != Cleanup::Compact {
-        spare_offsets(asked.name)?;
-    }
-    // Only those that were named, so that another client's change of the others is kept.
-    let is_named = |entry: &(&str, String)| asked.configs.iter().any(|it| it.name == entry.0);
-    let values = config.entries().into_iter().filter(is_named);
-    let values = values.map(|(name, value)| (name.to_owned(), value)).collect();
-    changes.make(Command::Configure { topic: topic.id, values }).await
+    } else {
+        match of_defaults(asked, &edits)? {
+            edits if edits.is_empty() => Ok(Reply::Done),
+            edits => changes.make(CommandV2::Configure { topic: None, edits }).await,
+        }
+    };
+    reply.inspect(|_| tell_of_ignored(shared, asked.name, &edits))
 }
 
-pub fn set(config: &mut TopicConfig, name: &str, value: Option<&str>) -> Outcome<()> {
-    config.set(name, value.unwrap_or("")).or_else(|why| refuse(ErrorCode::InvalidConfig, why))
+pub fn edit(name: &str, operation: i8, value: Option<&str>) -> Outcome<(String, Edit)> {
+    let edit = match (operation, value.map(str::to_owned)) {
+        (0, Some(value)) => Edit::Set(value),
+        (1, _) => Edit::Delete,
+        (2, Some(value)) => Edit::Append(value),
+        (3, Some(value)) => Edit::Subtract(value),
+        (0..=3, None) => return refuse(ErrorCode::InvalidConfig, "a value is null; give one"),
+        _ => return refuse(ErrorCode::InvalidRequest, "set, delete, append or subtract"),
+    };
+    Ok((name.to_owned(), edit))
+}
+
+/// The edits of a broker's settings that change something, under the topics' names.
+fn of_defaults(asked: &wire::AlterResource<'_>, edits: &Edits) -> Outcome<Edits> {
+    let is_for_all = (asked.resource_type, asked.name) == (wire::BROKER_RESOURCE, "");
+    let each = edits.iter().filter_map(|(name, edit)| match TopicSetting::with_default(name) {
+        Some(it) if is_for_all => Some(Ok((it.name.to_owned(), edit.clone()))),
+        _ if *edit == Edit::Delete || is_ignored(name) => None,
+        _ => Some(refuse(
+            ErrorCode::InvalidRequest,
+            "only topics and all brokers' defaults for them change while klog runs; edit the file",
+        )),
+    });
+    each.collect()
+}
+
+/// At version 1 a topic has a copy of one broker's defaults.
+pub fn copied(changes: &Changes<'_>, own: &Values) -> Outcome<TopicConfig> {
+    let mut config = changes.shared.settings.topic;
+    for (name, value) in own {
+        config.set(name, value).or_else(|why| refuse(ErrorCode::InvalidConfig, why))?;
+    }
+    changes.draft.require(if config.max_batch_bytes > FIRST_MAX_BATCH_BYTES { 2 } else { 1 })?;
+    Ok(config)
+}
+
+pub fn tell_of_ignored(shared: &Shared, resource: &str, edits: &Edits) {
+    let is_idle =
+        |name: &&str| TopicSetting::named(name).map_or(is_ignored(name), |it| !it.has_effect);
+    let set = edits.iter().filter(|it| it.1 != Edit::Delete).map(|it| &*it.0);
+    let names = set.filter(is_idle).collect::<Vec<_>>().join(", ");
+    if !names.is_empty() {
+        let message =
+            format!("these settings of {resource:.249} have no effect in klog: {names:.999}");
+        shared.info("settings", json!({}), &message);
+    }
 }

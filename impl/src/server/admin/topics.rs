@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::configs::{Setting, set, topic_settings};
+use super::configs::{Setting, copied, edit, tell_of_ignored, topic_settings};
 use super::{Changes, NO_ID, Outcome, broker_ids, named, status};
 use crate::data::layout::is_topic;
-use crate::server::metadata::{Command, Placement, Refusal, Reply, Topic, refuse};
+use crate::server::metadata::{
+    Command, CommandV2, Edit, Edits, Placement, Refusal, Reply, Topic, refuse,
+};
 use crate::server::requester::Requester;
-use crate::server::settings::{Cleanup, Settings, TopicConfig};
+use crate::server::settings::{Settings, Values};
 use crate::server::shared::Shared;
 use crate::server::steps::parts::OFFSETS_TOPIC;
 use crate::types::ErrorCode;
@@ -43,7 +45,7 @@ struct Created {
     id: TopicId,
     partitions: i32,
     replication_factor: i16,
-    settings: Vec<Setting>,
+    settings: Vec<Setting<'static>>,
 }
 
 async fn create_topic(
@@ -51,21 +53,35 @@ async fn create_topic(
     topic: &wire::CreatableTopic<'_>,
 ) -> Outcome<Created> {
     spare_offsets(topic.name)?;
-    let settings = &changes.shared.settings;
-    let mut config = settings.topic;
-    topic.configs.iter().try_for_each(|it| set(&mut config, it.name, it.value))?;
-    let (name, placement) = (topic.name.to_owned(), placement(settings, topic)?);
-    let id = match changes.make(Command::CreateTopic { name, placement, config }).await? {
+    let edits =
+        topic.configs.iter().map(|it| edit(it.name, 0, it.value)).collect::<Outcome<_>>()?;
+    let placement = placement(&changes.shared.settings, topic)?;
+    let id = match create(changes, topic.name, (placement, edits)).await? {
         Reply::Created(id) if !changes.validate_only => id,
         _ => NO_ID,
     };
-    let partitions = &named(&changes.draft, topic.name)?.partitions;
+    let created @ Topic { partitions, .. } = &**named(&changes.draft, topic.name)?;
     Ok(Created {
         id,
         partitions: partitions.len() as i32,
         replication_factor: partitions[0].partition().replicas.len() as i16,
-        settings: topic_settings(settings, config),
+        settings: topic_settings(&changes.draft, created),
     })
+}
+
+async fn create(
+    changes: &mut Changes<'_>,
+    topic: &str,
+    (placement, edits): (Placement, Edits),
+) -> Outcome<Reply> {
+    let name = topic.to_owned();
+    let reply = if changes.may_inherit() {
+        changes.make(CommandV2::CreateTopic { name, placement, edits: edits.clone() }).await
+    } else {
+        let config = copied(changes, &changes.draft.edited(Values::new(), &edits)?)?;
+        changes.make(Command::CreateTopic { name, placement, config }).await
+    };
+    reply.inspect(|_| tell_of_ignored(changes.shared, topic, &edits))
 }
 
 fn placement(settings: &Settings, topic: &wire::CreatableTopic<'_>) -> Outcome<Placement> {
@@ -194,10 +210,8 @@ pub async fn create_on_first_use<'a>(
         if !is_topic(name) || known.topic_named(name).is_some() {
             continue;
         }
-        let (placement, config) = defaults(&shared.settings, name);
         let changes = changes.get_or_insert_with(|| Changes::new(shared, false));
-        let made =
-            changes.make(Command::CreateTopic { name: name.into(), placement, config }).await;
+        let made = create(changes, name, defaults(&shared.settings, name)).await;
         errors.extend(made.err().map(|Refusal { error, .. }| match error {
             // Clients ask again after this error.
             ErrorCode::RequestTimedOut | ErrorCode::TopicAlreadyExists => {
@@ -209,15 +223,18 @@ pub async fn create_on_first_use<'a>(
     errors
 }
 
-fn defaults(it: &Settings, name: &str) -> (Placement, TopicConfig) {
+fn defaults(it: &Settings, name: &str) -> (Placement, Edits) {
     let spread =
         |partitions, replication_factor| Placement::Spread { partitions, replication_factor };
     if name == OFFSETS_TOPIC {
-        let segment_bytes = it.offsets_segment_bytes;
-        let config = TopicConfig { cleanup: Cleanup::Compact, segment_bytes, ..it.topic };
-        (spread(it.offsets_partitions, it.offsets_replication_factor), config)
+        let own = [
+            ("cleanup.policy", "compact".to_owned()),
+            ("segment.bytes", it.offsets_segment_bytes.to_string()),
+        ];
+        let edits = own.map(|(name, value)| (name.to_owned(), Edit::Set(value)));
+        (spread(it.offsets_partitions, it.offsets_replication_factor), edits.into())
     } else {
-        (spread(it.partitions, it.replication_factor), it.topic)
+        (spread(it.partitions, it.replication_factor), Edits::new())
     }
 }
 

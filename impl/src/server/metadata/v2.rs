@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{FENCED, Metadata, Refusal, Reply, refuse};
-use crate::controller::RecoveryInput;
+use super::{Edits, FENCED, Metadata, Placement, Profile, Refusal, Reply, refuse};
+use crate::controller::{ControllerInput, RecoveryInput};
 use crate::server::settings::Endpoint;
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode};
+use crate::wire::TopicId;
 use crate::witness::{PartitionId, Witness};
 
 /// A proposer may repeat one whose outcome it does not know.
@@ -28,9 +29,28 @@ pub enum CommandV2 {
         replaces: Option<BrokerEpoch>,
     },
     /// Forgets a fenced broker without replicas, so that nothing is placed on it.
-    Unregister { broker: BrokerId },
+    Unregister {
+        broker: BrokerId,
+    },
     /// Y4, Y8. It names each partition once, and skips the inputs that no longer count.
     Recover(Vec<(PartitionId, RecoveryInput)>),
+    Announce {
+        broker: BrokerId,
+        profile: Profile,
+    },
+    /// A topic that inherits all other settings.
+    CreateTopic {
+        name: String,
+        placement: Placement,
+        edits: Edits,
+    },
+    /// Makes all edits or none. Without a topic they are of the defaults.
+    Configure {
+        topic: Option<TopicId>,
+        edits: Edits,
+    },
+    /// It skips the moves that are not possible.
+    MoveLeaders(Vec<(PartitionId, BrokerId)>),
 }
 
 impl Metadata {
@@ -67,7 +87,25 @@ impl Metadata {
                 }
                 return self.register(broker, advertised, clean_shutdown, &not_intact, witness);
             }
-            CommandV2::Unregister { broker } => self.unregister(broker)?,
+            CommandV2::Unregister { broker } => {
+                self.unregister(broker)?;
+                self.announce(broker, None, witness);
+            }
+            CommandV2::Announce { broker, profile } => {
+                self.announce(broker, Some(profile), witness)
+            }
+            CommandV2::CreateTopic { name, placement, edits } => {
+                return self.create_inheriting(&name, placement, &edits, witness);
+            }
+            CommandV2::Configure { topic: Some(id), edits } => {
+                self.edit_topic(id, &edits, witness)?
+            }
+            CommandV2::Configure { topic: None, edits } => self.edit_defaults(&edits, witness)?,
+            CommandV2::MoveLeaders(moves) => {
+                for (id, to) in moves {
+                    self.tell(id, &ControllerInput::MoveLeader { to }, witness);
+                }
+            }
         }
         Ok(Reply::Done)
     }

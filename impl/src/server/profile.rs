@@ -1,0 +1,58 @@
+//! A broker tells the cluster of its settings, and its operator where others have different ones.
+
+use std::sync::Arc;
+
+use serde_json::json;
+
+use super::error::ServerError;
+use super::metadata::{CommandV2, Metadata, Profile};
+use super::session::insist;
+use super::settings::TopicSetting;
+use super::shared::Shared;
+
+/// Before the registration, so that no log is opened under the defaults of an earlier start.
+pub async fn announce(shared: &Shared) -> Result<Profile, ServerError> {
+    let settings = &shared.settings;
+    let profile = Profile { rack: settings.rack.clone(), defaults: settings.defaults() };
+    if let Some(command) = news(shared, &profile) {
+        insist(shared, &command).await?.ok();
+    }
+    Ok(profile)
+}
+
+/// Version 2 may begin later, and the command of a dead process may come late.
+pub async fn keep(shared: Arc<Shared>, profile: Profile) -> Result<(), ServerError> {
+    let (mut said, mut seen) = (Vec::new(), 0);
+    while shared.runs_after(shared.settings.heartbeat_interval).await {
+        if let Some(command) = news(&shared, &profile) {
+            shared.propose(&command).await.ok();
+        }
+        let metadata = shared.metadata();
+        if std::mem::replace(&mut seen, metadata.index) < metadata.index {
+            let lines: Vec<_> = disagreements(&metadata).collect();
+            for line in lines.iter().filter(|it| !said.contains(*it)) {
+                shared.warn("defaults-differ", json!({}), line);
+            }
+            said = lines;
+        }
+    }
+    Ok(())
+}
+
+fn news(shared: &Shared, profile: &Profile) -> Option<CommandV2> {
+    let (metadata, broker) = (shared.metadata(), shared.settings.node_id);
+    (metadata.version() >= 2 && metadata.profile(broker) != Some(profile))
+        .then(|| CommandV2::Announce { broker, profile: profile.clone() })
+}
+
+fn disagreements(metadata: &Metadata) -> impl Iterator<Item = String> {
+    TopicSetting::all().filter(|it| it.0.has_effect).filter_map(|(setting, name)| {
+        let opinions = Some(metadata.opinions(setting)).filter(|it| it.len() > 1)?;
+        let each =
+            opinions.iter().map(|(value, brokers)| format!("{value} on broker {}", brokers[0]));
+        let (name, each) = (name?, each.collect::<Vec<_>>().join(" and "));
+        let value =
+            metadata.defaults()[1].get(setting.name).map_or(setting.default, String::as_str);
+        Some(format!("{name} is {each}; it stays {value} until all brokers have the same"))
+    })
+}

@@ -237,10 +237,9 @@ impl<'a> Changes<'a> {
 
     async fn make(&mut self, command: impl Versioned + Send) -> Outcome<Reply> {
         let reply = self.try_out(&command)?;
-        if self.validate_only { Ok(reply) } else { self.commit(command).await }
-    }
-
-    async fn commit(&mut self, command: impl Versioned + Send) -> Outcome<Reply> {
+        if self.validate_only {
+            return Ok(reply);
+        }
         let outcome = self.shared.propose(&command).await;
         if status(&outcome).0 == ErrorCode::RequestTimedOut {
             self.deadline_ms = i64::MIN;

@@ -274,15 +274,12 @@ async fn rebalance(shared: Arc<Shared>) -> Result<(), ServerError> {
 async fn restore_preferred_leaders(shared: &Shared) {
     let metadata = shared.metadata();
     let all = metadata.topics().flat_map(|it| it.partition_ids().zip(&it.partitions));
-    for (partition, controller) in all.collect::<Vec<_>>() {
+    let due = all.filter_map(|(partition, controller)| {
         let (image, to) = (controller.partition(), controller.partition().replicas[0]);
-        let is_due = image.leader != Some(to) && image.isr.contains(&to);
-        if is_due
-            && (shared.quorum.heard().is_none()
-                || shared.propose(&Command::MoveLeader { partition, to }).await.is_err())
-        {
-            return;
-        }
+        (image.leader != Some(to) && image.isr.contains(&to)).then_some((partition, to))
+    });
+    if shared.quorum.heard().is_some() {
+        shared.move_leaders(due.collect()).await.ok();
     }
 }
 

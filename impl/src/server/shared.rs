@@ -17,7 +17,9 @@ use tokio::sync::{oneshot, watch};
 
 use super::error::ServerError;
 use super::frames::{Frame, lock};
-use super::metadata::{LATEST_VERSION, Metadata, Refusal, Reply, Topic, Versioned};
+use super::metadata::{
+    Command, CommandV2, LATEST_VERSION, Metadata, Refusal, Reply, Topic, Versioned,
+};
 use super::metrics::Metrics;
 use super::responses::Responses;
 use super::settings::Settings;
@@ -236,6 +238,17 @@ impl Shared {
             return Err(unknown(&"this broker is behind"));
         }
         serde_json::from_slice(&committed.reply).map_err(|why| unknown(&why))?
+    }
+
+    /// In one command, since each command costs every broker a look at the topic's partitions.
+    pub async fn move_leaders(&self, moves: Vec<(PartitionId, BrokerId)>) -> Result<(), Refusal> {
+        if self.metadata().version() >= 2 && !moves.is_empty() {
+            return self.propose(&CommandV2::MoveLeaders(moves)).await.map(drop);
+        }
+        for (partition, to) in moves {
+            self.propose(&Command::MoveLeader { partition, to }).await?;
+        }
+        Ok(())
     }
 
     // ---- Tasks ----

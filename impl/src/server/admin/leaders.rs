@@ -37,6 +37,9 @@ pub async fn elect_leaders(
         }
         outcomes.push((name, told));
     }
+    if request.election_type == 0 {
+        commit_moves(shared, &known, &mut outcomes).await;
+    }
     let topics = outcomes.iter().map(|(name, outcomes)| {
         let partitions = outcomes.iter().map(|(partition, outcome)| {
             let (error, error_message) = status(outcome);
@@ -48,6 +51,34 @@ pub async fn elect_leaders(
     to.response(&wire::ElectLeadersResponse { throttle_time_ms: 0, error, topics })
 }
 
+/// The outcome for each partition of a topic.
+type Elected<'a> = (&'a str, Vec<(i32, Outcome<()>)>);
+
+/// Proposes the moves that have succeeded on the draft, and corrects the outcomes.
+async fn commit_moves(shared: &Shared, known: &Metadata, outcomes: &mut [Elected<'_>]) {
+    let mut moves = Vec::new();
+    for (name, told) in outcomes {
+        let Some(topic) = known.topic_named(name) else { continue };
+        for (index, outcome) in told.iter_mut().filter(|it| it.1.is_ok()) {
+            let to = topic.partitions[*index as usize].partition().replicas[0];
+            moves.push((((topic.id, *index), to), outcome));
+        }
+    }
+    let proposed = shared.move_leaders(moves.iter().map(|it| it.0).collect()).await;
+    let now = shared.metadata();
+    for (((topic, index), to), outcome) in moves {
+        if now.topic(topic).and_then(|it| it.partition(index)?.partition().leader) != Some(to) {
+            *outcome = proposed.clone().and(unavailable(to));
+        }
+    }
+}
+
+fn unavailable(preferred: BrokerId) -> Outcome<()> {
+    let message = format!("broker {preferred} is not running, or not in the ISR; wait until it is");
+    refuse(ErrorCode::PreferredLeaderNotAvailable, message)
+}
+
+/// A preferred leader is elected only on the draft.
 async fn elect(
     changes: &mut Changes<'_>,
     election_type: i8,
@@ -60,15 +91,12 @@ async fn elect(
     };
     let (partition, to) = ((topic.id, index), controller.partition().replicas[0]);
     match (election_type, controller.partition().leader) {
-        (0, _) => match changes.make(Command::MoveLeader { partition, to }).await? {
+        (0, _) => match changes.try_out(&Command::MoveLeader { partition, to })? {
             Reply::Moved(MoveOutcome::Moved) => Ok(()),
             Reply::Moved(MoveOutcome::NotNeeded) => {
                 refuse(ErrorCode::ElectionNotNeeded, "the preferred replica leads already")
             }
-            _ => refuse(
-                ErrorCode::PreferredLeaderNotAvailable,
-                format!("broker {to} is not running, or not in the ISR; wait until it is"),
-            ),
+            _ => unavailable(to),
         },
         (1, Some(_)) => refuse(ErrorCode::ElectionNotNeeded, "it has a leader"),
         (1, None) => elect_anyway(changes, partition).await,

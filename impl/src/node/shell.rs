@@ -4,7 +4,7 @@ use super::error::MAX_PARTITIONS;
 use super::{Direction, Node, NodeConfig, NodeError, Outgoing, Peer};
 use crate::disk::Disk;
 use crate::replica::io::{Input, RequestId};
-use crate::server::settings::TopicConfig;
+use crate::server::settings::{Intake, TopicConfig};
 use crate::server::steps::exchange::{Asked, Exchange};
 use crate::server::steps::fetcher::MAX_RESPONSE_BYTES;
 use crate::server::steps::hosted::Producer;
@@ -28,7 +28,9 @@ impl Catalog for Only<'_> {
             Named::Id(id) if id != own.topic_id => Err(ErrorCode::UnknownTopicId),
             Named::Name(name) if name != own.topic => Err(ErrorCode::UnknownTopicOrPartition),
             _ if index != own.partition => Err(ErrorCode::UnknownTopicOrPartition),
-            _ => Ok(Route { shard: 0, id: (own.topic_id, index), config }),
+            _ => {
+                Ok(Route { shard: 0, id: (own.topic_id, index), config, intake: Intake::default() })
+            }
         }
     }
 }
@@ -81,6 +83,7 @@ impl<D: Disk> Node<D> {
             wall_ms: Some(now_ms).filter(|now_ms| *now_ms >= WALL_CLOCK_MS),
             max_timeout_ms: i32::MAX,
             max_wait_ms: 0,
+            room: crate::log::batch::MAX_UNPACKED_BYTES,
             // A follower of Kafka's appends the response as one, so that must fit a segment.
             max_bytes: segment_bytes.min(MAX_RESPONSE_BYTES as u32) as usize,
         };

@@ -123,6 +123,13 @@ impl Producers {
         }
     }
 
+    /// The timestamp of this batch, or of its first copy if it is a retry.
+    pub fn first_time(&self, header: &BatchHeader) -> i64 {
+        let (new, known) = (Batch::of(header), self.batches.get(&header.producer_id));
+        let is_same = |it: &&Batch| (it.epoch, it.sequences) == (new.epoch, new.sequences);
+        known.into_iter().flatten().rfind(is_same).unwrap_or(&new).timestamp
+    }
+
     pub fn append(&mut self, header: &BatchHeader, hw: Offset) {
         if header.producer_id >= 0 && !header.is_control() {
             self.push(header.producer_id, Batch::of(header), hw);

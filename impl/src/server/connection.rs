@@ -1,14 +1,17 @@
 //! A connection's requests: each is read, and handed to the shards or handled here.
 //!
 //! Produces are pipelined. Any other request waits until the one before it has its response, so a
-//! connection holds one large response at most. A frame takes memory only as its bytes arrive.
+//! connection holds one large response at most.
+//!
+//! Frames have half of `queued.max.request.bytes`, and each takes all that it needs at once. The
+//! other half is always there for unpacking them, so no two requests wait for each other.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
-use super::frames::{FRAME_TIME, Frame, Reader, invalid};
+use super::frames::{Charge, FRAME_TIME, Frame, Reader, invalid, lock};
 use super::metadata::{MAX_PARTITIONS, Metadata};
 use super::requester::Requester;
 use super::responses::{Arrival, Pending, Responses};
@@ -18,6 +21,7 @@ use super::steps::exchange::Asked;
 use super::steps::parts::Ticket;
 use super::steps::requests::{Catalog, Door, Named, Route, Split};
 use super::{admin, groups, login};
+use crate::log::batch::MAX_UNPACKED_BYTES;
 use crate::types::ErrorCode;
 use crate::wire::{self, Api, Request};
 
@@ -27,7 +31,10 @@ const MAX_PLAIN_BYTES: usize = 1 << 20;
 /// So much of each frame is outside `queued.max.request.bytes`: a small request never waits.
 const FREE_BYTES: usize = 64 << 10;
 
-/// A frame beyond this gets only half of `queued.max.request.bytes`.
+/// The same for unpacking its batches.
+const FREE_ROOM: usize = 256 << 10;
+
+/// Frames beyond this leave some memory to the others.
 const ORDINARY_BYTES: usize = 2 << 20;
 
 /// The most bytes of topic names in a request. Its response repeats them, and must fit in a frame.
@@ -60,6 +67,7 @@ impl Catalog for Cluster<'_> {
             shard: shared.shard_of(topic, index),
             id: (topic.id, index),
             config: &topic.config,
+            intake: metadata.intake(topic.id),
         })
     }
 }
@@ -97,28 +105,37 @@ impl Connection<'_> {
         reader.await_bytes(host.now() + settings.max_idle).await?;
         let deadline = host.now() + FRAME_TIME;
         let (mut bytes, end) = reader.prefix(settings.max_request_bytes, deadline).await?;
-        bytes.reserve_exact(end.min(ORDINARY_BYTES) - 4);
+        bytes.reserve_exact(end.min(FREE_BYTES) - 4);
         reader.read_until(&mut bytes, end.min(6), deadline).await?;
         if end > MAX_PLAIN_BYTES && !is_produce(&bytes) {
             return Err(invalid(format!("a request of {end} bytes that is no produce")));
         }
-        let mut frame = Frame { bytes, charged: 0, queued_bytes: self.queued_bytes.clone() };
-        while frame.bytes.len() < end {
-            let upto = (frame.bytes.len() * 2).max(FREE_BYTES).min(end);
-            let limit = settings.max_queued_bytes / if upto > ORDINARY_BYTES { 2 } else { 1 };
-            let more = upto.saturating_sub(FREE_BYTES) - frame.charged;
-            let add = |queued: usize| Some(queued + more).filter(|sum| more == 0 || *sum <= limit);
-            while self.queued_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err()
-            {
-                if host.now() > deadline {
-                    return Err(invalid("queued.max.request.bytes are taken; raise it"));
-                }
-                host.sleep(Duration::from_millis(10)).await;
-            }
-            frame.charged += more;
-            reader.read_until(&mut frame.bytes, upto, deadline).await?;
+        reader.read_until(&mut bytes, end.min(FREE_BYTES), deadline).await?;
+        let (rest, half, mut charges) =
+            (end - bytes.len(), settings.max_queued_bytes / 2, Vec::new());
+        if rest > 0 {
+            let limit = if end > ORDINARY_BYTES { rest.max(half - half / 8) } else { half };
+            charges.push(self.charge(rest, limit).await?);
+            bytes.reserve_exact(rest);
         }
-        Ok(frame)
+        let deadline = host.now() + FRAME_TIME;
+        while bytes.len() < end {
+            let upto = end.min(bytes.len() + ORDINARY_BYTES);
+            reader.read_until(&mut bytes, upto, deadline).await?;
+        }
+        Ok(Frame { bytes, charges: charges.into() })
+    }
+
+    /// Waits until no more than `limit` are queued with these.
+    async fn charge(&self, bytes: usize, limit: usize) -> io::Result<Charge> {
+        let (host, deadline) = (&self.shared.host, self.shared.host.now() + FRAME_TIME);
+        while host.now() <= deadline {
+            if let Some(charge) = Charge::take(self.queued_bytes, bytes, limit) {
+                return Ok(charge);
+            }
+            host.sleep(Duration::from_millis(10)).await;
+        }
+        Err(invalid("queued.max.request.bytes are taken; raise it"))
     }
 
     async fn handle(&self, frame: &Arc<Frame>, arrival: Arrival) -> io::Result<()> {
@@ -142,7 +159,7 @@ impl Connection<'_> {
             return Err(invalid(format!("a request about more than {MAX_PARTITIONS} partitions")));
         }
         let (shared, listener, id) = (self.shared, &*self.listener.name, header.correlation_id);
-        if let Some(split) = self.split(Asked { version, id }, &request, &frame.bytes) {
+        if let Some(split) = self.split(Asked { version, id }, &request, frame).await? {
             return self.hand_on(split, frame, Arrival { name: header.api.name(), ..arrival });
         }
         let from = Requester { shared, version, id, listener };
@@ -155,7 +172,34 @@ impl Connection<'_> {
         ready(header.api.name(), response.ok_or_else(unserved)?)
     }
 
-    fn split(&self, asked: Asked, request: &Request<'_>, frame: &[u8]) -> Option<Split> {
+    /// Nothing tells beforehand what a batch unpacks to, so it is tried with more and more memory.
+    async fn split(
+        &self,
+        asked: Asked,
+        request: &Request<'_>,
+        frame: &Frame,
+    ) -> io::Result<Option<Split>> {
+        let limit = self.shared.settings.max_queued_bytes;
+        let (most, mut room, mut charge) = (MAX_UNPACKED_BYTES.min(limit / 2), FREE_ROOM, None);
+        loop {
+            let split = self.split_within(room, asked, request, &frame.bytes);
+            if room >= most || split.as_ref().is_none_or(|it| !it.0.lacks_room()) {
+                lock(&frame.charges).extend(charge);
+                return Ok(split);
+            }
+            drop((split, charge));
+            room = most.min(room * 8);
+            charge = Some(self.charge(room, limit).await?);
+        }
+    }
+
+    fn split_within(
+        &self,
+        room: usize,
+        asked: Asked,
+        request: &Request<'_>,
+        frame: &[u8],
+    ) -> Option<Split> {
         // No request waits longer than an idle connection lives.
         let (shared, max_ms) = (self.shared, self.shared.settings.max_idle.as_millis() as i32);
         let door = Door {
@@ -164,6 +208,7 @@ impl Connection<'_> {
             max_timeout_ms: max_ms,
             max_wait_ms: max_ms,
             max_bytes: shared.settings.response_max_bytes,
+            room,
         };
         door.split(asked, request, frame)
     }

@@ -2,8 +2,8 @@
 
 use std::io::{self, ErrorKind};
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use klog_host::{Host, Socket};
@@ -19,14 +19,29 @@ const BUFFER_BYTES: usize = 8 << 10;
 /// A request's bytes, which count as queued until the last shard is done with them.
 pub struct Frame {
     pub bytes: Vec<u8>,
-    pub charged: usize,
-    /// Of all connections.
-    pub queued_bytes: Arc<AtomicUsize>,
+    /// For these bytes, and for unpacking them.
+    pub charges: Mutex<Vec<Charge>>,
 }
 
-impl Drop for Frame {
+/// A part of `queued.max.request.bytes`, until it is dropped.
+pub struct Charge {
+    bytes: usize,
+    /// Of all connections.
+    queued: Arc<AtomicUsize>,
+}
+
+impl Charge {
+    /// `None` if more than `limit` would be queued.
+    pub fn take(queued: &Arc<AtomicUsize>, bytes: usize, limit: usize) -> Option<Self> {
+        let add = |before: usize| Some(before + bytes).filter(|sum| *sum <= limit);
+        queued.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
+        Some(Self { bytes, queued: queued.clone() })
+    }
+}
+
+impl Drop for Charge {
     fn drop(&mut self) {
-        self.queued_bytes.fetch_sub(self.charged, Ordering::Relaxed);
+        self.queued.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -112,6 +127,6 @@ pub fn invalid(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::
 }
 
 /// A panic ends the broker or the connection anyway, so a poisoned lock needs no second one.
-pub fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+pub fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }

@@ -4,12 +4,14 @@
 //! | file | job |
 //! |---|---|
 //! | `requests.rs` | splits a request into each shard's work |
+//! | `intake.rs` | checks a producer's batch |
 //! | `exchange.rs` | gathers the results, and encodes the response |
 //! | `shard.rs` | a round over some partitions: work, timers, flushes, responses |
 //! | `parked.rs` | fetches that wait for records |
 //! | `coordinator.rs` | the groups of a partition of `__consumer_offsets` |
 //! | `hosted.rs` | one partition, with the requests that wait for it |
 //! | `fetcher.rs` | a follower's fetches as a request, and the response as inputs |
+//! | `summary.rs` | what a start would otherwise read the whole log for |
 //! | `retention.rs` | what goes from a log |
 //! | `times.rs` | a log's time index |
 //! | `parts.rs` | what these pass to each other |
@@ -18,6 +20,7 @@ pub mod coordinator;
 pub mod exchange;
 pub mod fetcher;
 pub mod hosted;
+mod intake;
 mod parked;
 pub mod parts;
 pub mod requests;

@@ -185,6 +185,7 @@ impl Worker {
             round.now_ms = self.common.shared.now_ms();
             next =
                 if taken < ROUND && round.now_ms < ends_ms { inbox.try_recv().ok() } else { None };
+            round.wall_ms = self.common.shared.wall_ms();
         }
         self.shard.run_timers(&self.metadata, round);
         self.clean_if_due(round.wall_ms)?;

@@ -92,13 +92,13 @@ impl Metadata {
                 self.announce(broker, None, witness);
             }
             CommandV2::Announce { broker, profile } => {
-                self.announce(broker, Some(profile), witness)
+                self.announce(broker, Some(profile), witness);
             }
             CommandV2::CreateTopic { name, placement, edits } => {
                 return self.create_inheriting(&name, placement, &edits, witness);
             }
             CommandV2::Configure { topic: Some(id), edits } => {
-                self.edit_topic(id, &edits, witness)?
+                self.edit_topic(id, &edits, witness)?;
             }
             CommandV2::Configure { topic: None, edits } => self.edit_defaults(&edits, witness)?,
             CommandV2::MoveLeaders(moves) => {

@@ -1,5 +1,6 @@
 //! A request between its arrival and its response: it gathers what the shards have for it.
 
+use super::intake::NO_ROOM;
 use super::parts::{Fetched, Outcome, Piece, Share, Wait};
 use crate::types::ErrorCode;
 use crate::wire::{self, Api, CorrelationId, EpochEnd, TopicId};
@@ -119,6 +120,12 @@ impl Exchange {
         }
         it.is_urgent |= share.is_last;
         self.missing -= usize::from(share.is_first);
+    }
+
+    /// Whether a batch was refused that may pass with more memory.
+    pub fn lacks_room(&self) -> bool {
+        matches!(&self.results, Results::Outcomes(_, all)
+            if all.iter().flatten().any(|it| it.message == Some(NO_ROOM)))
     }
 
     /// `None` unless it is a fetch.
@@ -253,7 +260,7 @@ fn produced(partition: i32, outcome: &Outcome) -> wire::ProducedPartition<'stati
         partition,
         error: outcome.error,
         base_offset: outcome.offset,
-        log_append_time_ms: None,
+        log_append_time_ms: outcome.timestamp_ms,
         log_start_offset: outcome.log_start,
         record_errors: Vec::new(),
         error_message: outcome.message,

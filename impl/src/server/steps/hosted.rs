@@ -68,7 +68,8 @@ pub struct Hosted<D> {
     retention: Retention,
     held: Vec<Effect>,
     requests: u64,
-    produces: BTreeMap<RequestId, Producer>,
+    /// Each with the time of its append, under LogAppendTime.
+    produces: BTreeMap<RequestId, (Producer, Option<i64>)>,
     deletions: Vec<Deletion>,
     /// The log start in each follower's last fetch, and that fetch's leader epoch.
     follower_starts: BTreeMap<BrokerId, (Option<Epoch>, Offset)>,
@@ -257,7 +258,8 @@ impl<D: Disk> Hosted<D> {
     ) -> RequestId {
         let header = BatchHeader::decode(bytes).expect("it is checked");
         let (request, before, records) = (self.next_request(), self.log().leo(), header.records);
-        self.produces.insert(request, producer);
+        let time = header.has_append_time().then(|| self.partition.producers.first_time(&header));
+        self.produces.insert(request, (producer, time));
         match self.partition.input_for(&header, (request, acks, timeout_ms), round.now_ms) {
             Ok(input) => _ = self.step_with(input, Payload::Produced { bytes, records }, round),
             Err(rejection) => self.acknowledge(request, rejection.into(), round),
@@ -273,15 +275,18 @@ impl<D: Disk> Hosted<D> {
 
     fn acknowledge(&mut self, request: RequestId, outcome: Outcome, round: &mut Round<'_>) {
         match self.produces.remove(&request) {
-            Some(Producer::Client(slot)) => round.out.push(Output::Outcome(slot, outcome)),
-            Some(Producer::Coordinator) => self.written.push((request, outcome.error)),
+            Some((Producer::Client(slot), time)) => {
+                let timestamp_ms = outcome.offset.and(time);
+                round.out.push(Output::Outcome(slot, Outcome { timestamp_ms, ..outcome }));
+            }
+            Some((Producer::Coordinator, _)) => self.written.push((request, outcome.error)),
             None => {}
         }
     }
 
     /// Who waits for the produce that the core knows by this id.
     pub fn producer(&self, request: RequestId) -> Option<Producer> {
-        self.produces.get(&request).copied()
+        self.produces.get(&request).map(|it| it.0)
     }
 
     /// G5. The followers learn of it with their next fetch.

@@ -51,8 +51,10 @@ pub struct Terms {
 pub enum Batch {
     /// These bytes of its request.
     InFrame(Range<usize>),
-    /// A copy with a corrected header.
+    /// A copy with a corrected header, or in another codec.
     Own(Vec<u8>),
+    /// A copy that gets the time of its append.
+    Unstamped(Vec<u8>),
 }
 
 /// What a fetch waits for, and how much it takes (F9).

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use super::exchange::{Asked, Exchange, Kind, Shape};
+use super::intake::Inspector;
 use super::parts::{Batch, Lookup, OFFSETS_TOPIC, Outcome, Parts, Terms, Wait, Work};
-use crate::log::batch;
-use crate::partition::records::{Rejection, require_keys, validate_produced};
+use crate::partition::records::Rejection;
 use crate::replica::io::{FetchRequest, OffsetSpec};
-use crate::server::settings::{Cleanup, TopicConfig};
+use crate::server::settings::{Cleanup, Intake, TopicConfig};
 use crate::types::{BrokerId, Epoch, ErrorCode, PartitionEpoch};
 use crate::wire::{self, ReplicaState, Request, TopicId};
 use crate::witness::PartitionId;
@@ -32,6 +32,7 @@ pub struct Route<'a> {
     pub shard: usize,
     pub id: PartitionId,
     pub config: &'a TopicConfig,
+    pub intake: Intake,
 }
 
 /// Which partitions there are.
@@ -51,6 +52,8 @@ pub struct Door<'a> {
     pub max_wait_ms: i32,
     /// The most records in a fetch response, unless its first batch is larger.
     pub max_bytes: usize,
+    /// The memory for unpacking the batches of a produce.
+    pub room: usize,
 }
 
 /// A request that awaits its results, and the work for each shard that gives them.
@@ -87,9 +90,10 @@ impl Door<'_> {
 
     fn produce(&self, asked: Asked, request: &wire::ProduceRequest<'_>, frame: &[u8]) -> Split {
         let (mut parts, mut outcomes, mut shape) = (ByShard::new(), Vec::new(), Shape::new());
+        let mut room = self.room;
         for topic in &request.topics {
             for partition in &topic.partitions {
-                match self.check(request, topic.name, partition, frame) {
+                match self.check(request, topic.name, partition, frame, &mut room) {
                     Err(rejection) => outcomes.push(Some(rejection.into())),
                     Ok((Route { shard, id, .. }, batch)) => {
                         parts.entry(shard).or_default().push((id, outcomes.len(), batch));
@@ -111,6 +115,7 @@ impl Door<'_> {
         topic: &str,
         partition: &wire::ProducePartition<'_>,
         frame: &[u8],
+        room: &mut usize,
     ) -> Result<(Route<'_>, Batch), Rejection> {
         let found = self.catalog.find(Named::Name(topic), partition.partition);
         let route = found.map_err(|error| (error, "there is no such partition"))?;
@@ -120,18 +125,9 @@ impl Door<'_> {
         if request.transactional_id.is_some() {
             return Err((ErrorCode::InvalidRequest, "klog has no transactions"));
         }
-        let bytes = partition.records.unwrap_or_default();
-        let limits = (route.config.max_batch_bytes, route.config.segment_bytes);
-        let (header, latest) = validate_produced(bytes, limits, self.wall_ms)?;
-        if route.config.cleanup != Cleanup::Delete {
-            require_keys(bytes, header)?;
-        }
-        // Some clients leave it out, and the time index relies on it.
-        if header.max_timestamp != latest {
-            return Ok((route, Batch::Own(batch::with_max_timestamp(bytes, latest))));
-        }
-        let from = bytes.as_ptr().addr() - frame.as_ptr().addr();
-        Ok((route, Batch::InFrame(from..from + bytes.len())))
+        let inspector =
+            Inspector { config: route.config, intake: route.intake, wall_ms: self.wall_ms };
+        Ok((route, inspector.admit(partition.records.unwrap_or_default(), frame, room)?))
     }
 
     // ---- Fetch ----
@@ -226,6 +222,11 @@ impl Door<'_> {
                 let refusal = match (self.catalog.find(Named::Name(name), index), lookup) {
                     (Err(error), _) => Some(error),
                     (_, None) => Some(ErrorCode::InvalidRequest),
+                    (Ok(route), Some(Lookup::Delete { .. }))
+                        if route.config.cleanup == Cleanup::Compact =>
+                    {
+                        Some(ErrorCode::PolicyViolation)
+                    }
                     (Ok(Route { shard, id, .. }), Some(lookup)) => {
                         parts.entry(shard).or_default().push((id, outcomes.len(), lookup));
                         None

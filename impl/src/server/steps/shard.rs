@@ -17,6 +17,7 @@ use super::retention::Order;
 use crate::disk::Disk;
 use crate::groups;
 use crate::log::Flush;
+use crate::log::batch::set_append_time;
 use crate::server::metadata::Metadata;
 use crate::types::{BrokerId, ErrorCode, Offset};
 use crate::witness::PartitionId;
@@ -130,11 +131,15 @@ impl<D: Disk> Shard<D> {
     pub fn take(&mut self, ticket: Ticket, work: Work, frame: &[u8], round: &mut Round<'_>) {
         match work {
             Work::Produce(terms, parts) => {
-                for (id, place, batch) in parts {
+                for (id, place, mut batch) in parts {
                     let Some(hosted) = self.serving(id, (ticket, place), round) else { continue };
-                    let bytes = match &batch {
+                    let bytes = match &mut batch {
                         Batch::InFrame(range) => &frame[range.clone()],
                         Batch::Own(bytes) => bytes,
+                        Batch::Unstamped(bytes) => {
+                            set_append_time(bytes, round.wall_ms);
+                            bytes
+                        }
                     };
                     hosted.produce((Producer::Client((ticket, place)), terms), bytes, round);
                 }

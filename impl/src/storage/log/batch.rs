@@ -234,6 +234,15 @@ pub fn is_legacy(bytes: &[u8]) -> bool {
 /// Checks what a producer sent: exactly one batch of magic 2, with a well-formed record for each
 /// offset. Returns its header and its latest timestamp.
 pub fn verify_produced(bytes: &[u8]) -> Result<(BatchHeader, i64), BatchError> {
+    let (header, mut latest) = (verify_single(bytes)?, i64::MIN);
+    for record in unpack(bytes, header)?.records() {
+        latest = latest.max(record?.timestamp);
+    }
+    Ok((header, latest))
+}
+
+/// [`verify_produced`] without a look at the records.
+pub(crate) fn verify_single(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     let header = verify(bytes)?;
     if is_legacy(bytes) {
         return Err(BatchError::Magic(magic(bytes) as i8));
@@ -245,11 +254,7 @@ pub fn verify_produced(bytes: &[u8]) -> Result<(BatchHeader, i64), BatchError> {
     if i64::from(header.records) != offsets {
         return Err(BatchError::Count { records: header.records as i32, offsets });
     }
-    let mut latest = i64::MIN;
-    for record in unpack(bytes, header)?.records() {
-        latest = latest.max(record?.timestamp);
-    }
-    Ok((header, latest))
+    Ok(header)
 }
 
 /// Checks the checksum of a batch that is read piece by piece.
@@ -298,6 +303,13 @@ pub(crate) fn with_max_timestamp(batch: &[u8], ms: i64) -> Vec<u8> {
     out[35..43].copy_from_slice(&ms.to_be_bytes());
     seal(&mut out);
     out
+}
+
+/// Makes this time stand for the timestamps of all records of a validated batch.
+pub(crate) fn set_append_time(batch: &mut [u8], ms: i64) {
+    batch[22] |= 0x08;
+    batch[35..43].copy_from_slice(&ms.to_be_bytes());
+    seal(batch);
 }
 
 /// Writes a batch's checksum into its header.
@@ -394,6 +406,11 @@ impl Unpacked<'_> {
     /// In order.
     pub fn records(&self) -> Records<'_> {
         Records { header: self.header, index: 0, last_delta: None, bytes: &self.bytes }
+    }
+
+    /// The batch that these are of, in another codec.
+    pub(crate) fn packed(&self, batch: &[u8], codec: u8, level: i32) -> Option<Vec<u8>> {
+        joined(batch, codec, &compression::compress(codec, Some(level), &self.bytes)?)
     }
 }
 

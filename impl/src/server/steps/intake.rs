@@ -1,0 +1,121 @@
+//! What a leader asks of a producer's batch, and changes in it, before the core sees it (G1).
+
+use ErrorCode::{CorruptMessage, InvalidRecord, InvalidTimestamp, MessageTooLarge};
+
+use super::parts::Batch;
+use crate::log::batch::{self, BatchError, BatchHeader, CODECS, Record};
+use crate::partition::records::Rejection;
+use crate::server::settings::{Cleanup, Intake, TopicConfig};
+use crate::types::ErrorCode;
+
+/// A batch must fit into a response to a follower, with all that this says of other partitions.
+const MAX_BYTES: u32 = 96 << 20;
+
+/// With more memory the batch may pass.
+pub const NO_ROOM: &str = "the batch unpacks to over half of queued.max.request.bytes, or 256 MiB";
+
+pub struct Inspector<'a> {
+    pub config: &'a TopicConfig,
+    pub intake: Intake,
+    /// `None` where the time says nothing of a record's timestamp.
+    pub wall_ms: Option<i64>,
+}
+
+impl Inspector<'_> {
+    /// The batch to append, or the error that Kafka rejects it with. `bytes` are a part of `frame`.
+    /// They are unpacked within `room`, from which a copy in another codec is then taken.
+    pub fn admit(&self, bytes: &[u8], frame: &[u8], room: &mut usize) -> Result<Batch, Rejection> {
+        self.check_size(bytes)?;
+        let unreadable = |error| unreadable(bytes, error);
+        let header = batch::verify_single(bytes).map_err(unreadable)?;
+        let unpacked = batch::unpack_within(bytes, header, *room).map_err(unreadable)?;
+        let (unpacked, mut latest) = (unpacked.ok_or((MessageTooLarge, NO_ROOM))?, i64::MIN);
+        self.check_header(&header)?;
+        for record in unpacked.records() {
+            let record = record.map_err(unreadable)?;
+            self.check_record(&header, &record)?;
+            latest = latest.max(record.timestamp);
+        }
+        let (Intake { codec, gzip_level, zstd_level, has_append_time, .. }, mut own) =
+            (self.intake, None);
+        if let Some(codec) = codec.filter(|it| *it != header.compression()) {
+            let level = if CODECS[usize::from(codec)] == "gzip" { gzip_level } else { zstd_level };
+            let packed = unpacked.packed(bytes, codec, level).ok_or((MessageTooLarge, NO_ROOM))?;
+            self.check_size(&packed)?;
+            *room = room.saturating_sub(packed.len());
+            own = Some(packed);
+        }
+        let from = bytes.as_ptr().addr() - frame.as_ptr().addr();
+        Ok(match own {
+            _ if has_append_time => Batch::Unstamped(own.unwrap_or_else(|| bytes.to_vec())),
+            // Some clients leave it out, and the time index relies on it.
+            _ if header.max_timestamp != latest => {
+                Batch::Own(batch::with_max_timestamp(own.as_deref().unwrap_or(bytes), latest))
+            }
+            Some(own) => Batch::Own(own),
+            None => Batch::InFrame(from..from + bytes.len()),
+        })
+    }
+
+    fn check_size(&self, bytes: &[u8]) -> Result<(), Rejection> {
+        if bytes.len() > self.config.max_batch_bytes.min(MAX_BYTES) as usize {
+            Err((MessageTooLarge, "the batch exceeds message.max.bytes"))
+        } else if bytes.len() > self.config.segment_bytes as usize {
+            Err((ErrorCode::RecordListTooLarge, "the batch exceeds segment.bytes"))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn check_header(&self, header: &BatchHeader) -> Result<(), Rejection> {
+        if header.is_control() {
+            Err((InvalidRecord, "only a broker writes control batches"))
+        } else if header.is_transactional() {
+            Err((InvalidRecord, "klog has no transactions; leave transactional.id out"))
+        } else if header.producer_id >= 0 && (header.base_sequence < 0 || header.producer_epoch < 0)
+        {
+            Err((InvalidRecord, "a batch with a producer id needs an epoch and a sequence"))
+        } else if header.has_append_time() && !self.intake.has_append_time {
+            Err((InvalidTimestamp, "only a broker sets LogAppendTime"))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn check_record(&self, header: &BatchHeader, record: &Record<'_>) -> Result<(), Rejection> {
+        let Intake { max_before_ms, max_after_ms, max_record_bytes, has_append_time, .. } =
+            self.intake;
+        let now = self.wall_ms.filter(|_| record.timestamp != -1 && !has_append_time);
+        let age = now.map_or(0, |now| now.saturating_sub(record.timestamp));
+        let bytes = || -> usize {
+            let headers = record.headers.clone().flat_map(|it| [Some(it.key), it.value]);
+            headers.chain([record.key, record.value]).flatten().map(<[u8]>::len).sum()
+        };
+        if age < -max_after_ms {
+            Err((InvalidTimestamp, "a timestamp is more than message.timestamp.after.max.ms ahead"))
+        } else if age > max_before_ms {
+            Err((InvalidTimestamp, "a timestamp is more than message.timestamp.before.max.ms old"))
+        } else if record.key.is_none() && self.config.cleanup != Cleanup::Delete {
+            Err((InvalidRecord, "a record of a compacted topic needs a key"))
+        } else if header.compression() != 0 && bytes() > max_record_bytes {
+            Err((InvalidRecord, "a record exceeds max.decompressed.message.bytes"))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+fn unreadable(bytes: &[u8], error: BatchError) -> Rejection {
+    let codec = BatchHeader::decode(bytes).map_or(0, |header| header.compression());
+    match error {
+        _ if bytes.is_empty() => (InvalidRecord, "there is no batch"),
+        BatchError::Trailing(_) => (InvalidRecord, "there is more than one batch of records"),
+        BatchError::Count { .. } => (InvalidRecord, "the record count does not fit the offsets"),
+        BatchError::Magic(0 | 1) => (InvalidRecord, "only magic 2 can be produced"),
+        BatchError::Record { .. } if usize::from(codec) >= CODECS.len() => {
+            (InvalidRecord, "the codec is unknown")
+        }
+        BatchError::Record { .. } => (InvalidRecord, "the records cannot be read"),
+        _ => (CorruptMessage, "the batch is cut off, or its checksum is wrong"),
+    }
+}

@@ -25,6 +25,8 @@ struct Stretch {
     first_ms: i64,
     /// No record is later. After a truncation none need be as late.
     latest_ms: i64,
+    /// Whether a cleaner has taken records out of a batch.
+    is_thinned: bool,
 }
 
 /// A record's timestamp, offset and leader epoch.
@@ -35,12 +37,14 @@ impl Times {
     pub fn append(&mut self, header: &BatchHeader, segment: Offset, wall_ms: i64) {
         let ms = Some(header.max_timestamp).filter(|it| *it >= 0).unwrap_or(wall_ms);
         let (offsets, bytes) = (header.base_offset..header.next_offset(), header.bytes);
+        let is_thinned = header.records <= header.last_offset_delta;
         match self.0.last_mut() {
             Some(last) if last.bytes < STRETCH_BYTES && last.offsets.start >= segment => {
                 (last.offsets.end, last.bytes) = (offsets.end, last.bytes + bytes);
                 last.latest_ms = last.latest_ms.max(ms);
+                last.is_thinned |= is_thinned;
             }
-            _ => self.0.push(Stretch { offsets, bytes, first_ms: ms, latest_ms: ms }),
+            _ => self.0.push(Stretch { offsets, bytes, first_ms: ms, latest_ms: ms, is_thinned }),
         }
     }
 
@@ -55,6 +59,12 @@ impl Times {
     /// The log below `end` has been compacted, and has this index now.
     pub fn replace_front(&mut self, front: Self, end: Offset) {
         self.0.splice(..self.0.partition_point(|it| it.offsets.start < end), front.0);
+    }
+
+    /// Whether a batch with one of these offsets may lack records.
+    pub fn is_thinned(&self, offsets: Range<Offset>) -> bool {
+        let later = &self.0[self.0.partition_point(|it| it.offsets.end <= offsets.start)..];
+        later.iter().take_while(|it| it.offsets.start < offsets.end).any(|it| it.is_thinned)
     }
 
     /// Every record below the result is older than `ms`. `None` if all are.

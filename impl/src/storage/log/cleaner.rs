@@ -6,10 +6,10 @@
 //!
 //! Some batches stay even without records, as their header: the last of each segment, so that
 //! only segments have gaps; the first of each leader epoch, so that a follower that copies the log
-//! gets the same epochs; and those whose retry a producer may yet send.
+//! gets the same epochs; and those whose retry a producer may yet send. Consumers are spared them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -95,7 +95,7 @@ impl Cleaning {
                     let sifted = sieve.sift(header, bytes, is_last).map_err(bad(from, segment))?;
                     successor.is_changed |= sifted.as_deref() != Some(bytes);
                     if let Some(bytes) = sifted {
-                        let header = BatchHeader { bytes: bytes.len() as u64, ..*header };
+                        let header = batch::verify(&bytes).map_err(bad(from, segment))?;
                         kept(&header, group[0].base);
                         successor.append(to, &header, &bytes)?;
                     }
@@ -331,6 +331,21 @@ impl<D: Disk> Log<D> {
             self.segments.splice(at..at + old.len(), [new]);
         }
         Ok(())
+    }
+
+    /// Where a consumer at `from` goes on: in the first batch that has a record for it. If none below
+    /// `upto` has, in the last one, which takes it to the end.
+    pub(crate) fn next_records(&self, from: Offset, upto: Offset) -> Result<Offset, LogError> {
+        let mut found = from;
+        self.visit(from, upto, |header, bytes| {
+            found = header.base_offset.max(from);
+            let is_ahead = |it: Result<Record<'_>, _>| it.map_or(true, |it| it.offset >= from);
+            let has_one = header.records > 0
+                && (header.base_offset >= from
+                    || batch::unpack(bytes, *header).map_or(true, |it| it.records().any(is_ahead)));
+            if has_one { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        Ok(found)
     }
 
     /// Removes what a cleaning has left that was not swapped in.

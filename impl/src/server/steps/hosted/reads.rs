@@ -3,6 +3,7 @@
 use super::Hosted;
 use crate::disk::Disk;
 use crate::log::{Extent, LogError};
+use crate::partition::records::headers;
 use crate::replica::io::{Effect, FetchRequest, Input, OffsetSpec, ReadRange, RequestId};
 use crate::server::steps::parts::{Fetched, Handle, Lookup, Outcome, Output, Piece, Round, Slot};
 use crate::types::{Epoch, ErrorCode, Offset};
@@ -62,7 +63,14 @@ impl<D: Disk> Hosted<D> {
         let part = Fetched { hw, log_start, diverging, ..error.into() };
         let Some(ReadRange { from, upto }) = read else { return part };
         let (bytes, is_first) = (room.0.min(fetch.max_bytes as usize) as u64, room.1);
-        let read = self.log().extent(from, upto, bytes, is_first).and_then(|extent| {
+        let extent = self.log().extent(from, upto, bytes, is_first).and_then(|extent| {
+            if fetch.replica_id.is_some() || !self.retention.times.is_thinned(from..extent.next) {
+                return Ok(extent);
+            }
+            // Several clients never get past a response without a record.
+            self.log().extent(self.log().next_records(from, upto)?, upto, bytes, is_first)
+        });
+        let read = extent.and_then(|extent| {
             let is_full = extent.next < upto;
             let records = self.read(request, (from, extent), fetch.replica_id.is_some(), round)?;
             let is_oversized = records.len() as u64 > bytes;
@@ -84,14 +92,19 @@ impl<D: Disk> Hosted<D> {
         is_followers: bool,
         round: &Round<'_>,
     ) -> Result<Piece, LogError> {
+        let is_sifted = !is_followers && self.retention.times.is_thinned(from..next);
         let (length, disk) = (bytes.end - bytes.start, self.partition.log.disk_mut());
-        let shared = if is_followers || length < COPIED_BYTES { None } else { disk.share(&file)? };
+        let is_copied = is_followers || is_sifted || length < COPIED_BYTES;
+        let shared = if is_copied { None } else { disk.share(&file)? };
         let mut records = Vec::new();
         if length > 0 && (shared.is_none() || round.witness.is_some()) {
             records = disk.read_at(&file, bytes.start, length)?.into_owned();
         }
         if is_followers && self.keeping.is_some() {
             self.log().check_read(&records, from..next)?;
+        }
+        if is_sifted {
+            records = without_empty_batches(&records);
         }
         round.witness.iter().for_each(|witness| witness.of(self.id).read(request, &records));
         Ok(shared.map_or(Piece::Bytes(records), |file| Piece::InFile(Handle(file), bytes)))
@@ -161,4 +174,18 @@ impl<D: Disk> Hosted<D> {
             None => ErrorCode::KafkaStorageError.into(),
         }
     }
+}
+
+/// The first batch stays, and so does what cannot be read.
+fn without_empty_batches(mut bytes: &[u8]) -> Vec<u8> {
+    let mut kept = Vec::with_capacity(bytes.len());
+    for header in headers(bytes) {
+        let batch;
+        (batch, bytes) = bytes.split_at(header.bytes as usize);
+        if header.records > 0 || kept.is_empty() {
+            kept.extend_from_slice(batch);
+        }
+    }
+    kept.extend_from_slice(bytes);
+    kept
 }

@@ -155,6 +155,7 @@ impl<D: Disk> Hosted<D> {
 
     /// Returns whether the step has sent a fetch, which then does not wait.
     fn step_with(&mut self, input: Input, payload: Payload<'_>, round: &Round<'_>) -> bool {
+        self.prepare_append(payload.bytes());
         let (watch, before) = (round.witness.map(|it| it.of(self.id)), self.held.len());
         let (start, leo) = (self.log().start(), self.log().leo());
         let hw = self.replica().hw();

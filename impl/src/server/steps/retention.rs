@@ -49,6 +49,8 @@ pub struct Retention {
     cleaning: Option<Offset>,
     /// A cleaning has failed. The next start tries again.
     pub is_uncleanable: bool,
+    /// The base of the active segment, and when it was first seen with records.
+    active: Option<(Offset, i64)>,
 }
 
 impl Retention {
@@ -89,12 +91,22 @@ impl Retention {
         }
     }
 
-    /// Whether the active segment has taken records for so long that none would ever go.
-    pub fn must_roll(&self, log: &Log<impl Disk>, config: TopicConfig, wall_ms: i64) -> bool {
-        let lag = (config.cleanup != Cleanup::Delete).then_some(config.max_compaction_lag_ms);
-        let age = config.segment_ms.min(lag.unwrap_or(u64::MAX));
+    /// Whether a record of this time belongs in a new segment. As in Kafka it is compared with the
+    /// segment's first.
+    pub fn is_too_late(&self, log: &Log<impl Disk>, config: TopicConfig, ms: i64) -> bool {
         let first = self.times.first_from(log.segment_base(log.leo()));
-        first.is_some_and(|ms| ms < wall_ms.saturating_sub_unsigned(age))
+        first.is_some_and(|first| first < ms.saturating_sub_unsigned(segment_age(config)))
+    }
+
+    /// Whether the active segment has been open for so long that an idle log would never be
+    /// compacted. Old records that have just come are no reason.
+    pub fn must_roll(&mut self, log: &Log<impl Disk>, config: TopicConfig, wall_ms: i64) -> bool {
+        let base = log.segment_base(log.leo());
+        if self.active.is_none_or(|it| it.0 != base) {
+            self.active = (base < log.leo()).then_some((base, wall_ms));
+        }
+        let is_old = |it: (_, i64)| it.1 < wall_ms.saturating_sub_unsigned(segment_age(config));
+        self.active.is_some_and(is_old) && self.is_too_late(log, config, wall_ms)
     }
 
     /// Where the log may begin: at a segment, or at its end, and never past `hw`.
@@ -177,4 +189,9 @@ impl Retention {
             self.cleaning.take().is_some() && log.segment_base(log.start()) == base;
         self.is_uncleanable
     }
+}
+
+fn segment_age(config: TopicConfig) -> u64 {
+    let lag = (config.cleanup != Cleanup::Delete).then_some(config.max_compaction_lag_ms);
+    config.segment_ms.min(lag.unwrap_or(u64::MAX))
 }

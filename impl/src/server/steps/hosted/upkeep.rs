@@ -5,6 +5,7 @@ use crate::disk::Disk;
 use crate::log::Flush;
 use crate::log::cleaner::Policy;
 use crate::partition::Partition;
+use crate::partition::records::headers;
 use crate::replica::io::Input;
 use crate::server::steps::parts::{Event, Output, Round};
 use crate::server::steps::retention::{Order, Successors};
@@ -62,8 +63,17 @@ impl<D: Disk> Hosted<D> {
         }
     }
 
+    /// Before a step that may append these batches.
+    pub(super) fn prepare_append(&mut self, bytes: &[u8]) {
+        let Some(latest) = headers(bytes).map(|it| it.max_timestamp).max() else { return };
+        if self.retention.is_too_late(self.log(), self.config, latest) {
+            let rolled = self.partition.log.roll_now();
+            self.check(rolled);
+        }
+    }
+
     fn roll_if_due(&mut self, wall_ms: i64) {
-        if self.retention.must_roll(self.log(), self.config, wall_ms) {
+        if self.retention.must_roll(&self.partition.log, self.config, wall_ms) {
             let rolled = self.partition.log.roll_now();
             self.check(rolled);
         }

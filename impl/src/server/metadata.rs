@@ -163,6 +163,9 @@ pub struct Metadata {
     /// For each partition, the last epoch whose leader came from outside the ISR and the ELR.
     #[serde(default)]
     unclean: Arc<BTreeMap<TopicId, BTreeMap<i32, Epoch>>>,
+    /// The highest producer id at the last such election in each topic.
+    #[serde(default)]
+    forgotten: Arc<BTreeMap<TopicId, i64>>,
     #[serde(default)]
     configs: Arc<Configs>,
 }
@@ -213,6 +216,7 @@ impl Default for Metadata {
             legacy: Arc::default(),
             deleted: Arc::default(),
             unclean: Arc::default(),
+            forgotten: Arc::default(),
             configs: Arc::default(),
         }
     }
@@ -273,6 +277,12 @@ impl Metadata {
     /// The last epoch whose leader may have lacked committed records.
     pub(super) fn last_unclean_epoch(&self, (topic, index): PartitionId) -> Option<Epoch> {
         self.unclean.get(&topic)?.get(&index).copied()
+    }
+
+    /// A producer up to this id may have written what the partition no longer tells of.
+    pub(super) fn highest_forgotten_producer(&self, topic: &Topic, index: i32) -> i64 {
+        let lost = self.last_unclean_epoch((topic.id, index)).and(self.forgotten.get(&topic.id));
+        lost.copied().unwrap_or(topic.highest_earlier_producer)
     }
 
     /// The id of a topic that the current command creates.
@@ -467,6 +477,8 @@ impl Metadata {
         if now.leader.is_some_and(|leader| !eligible.contains(&leader)) {
             let epochs = Arc::make_mut(&mut self.unclean).entry(topic).or_default();
             epochs.insert(index, now.leader_epoch);
+            let highest = self.producer_id(self.index);
+            Arc::make_mut(&mut self.forgotten).insert(topic, highest);
         }
     }
 
@@ -515,6 +527,7 @@ impl Metadata {
         self.forget_values(id);
         self.last_deletion = self.index;
         Arc::make_mut(&mut self.unclean).remove(&id);
+        Arc::make_mut(&mut self.forgotten).remove(&id);
         let deleted = Arc::make_mut(&mut self.deleted);
         deleted.push_back(id);
         deleted.drain(..deleted.len().saturating_sub(DELETIONS));

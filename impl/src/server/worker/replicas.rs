@@ -97,6 +97,8 @@ impl Worker {
             if let Some(hosted) = self.shard.touch(id) {
                 let (now_ms, image) = (round.now_ms, controller.image());
                 hosted.configure(topic.config);
+                let forgotten = self.metadata.highest_forgotten_producer(topic, id.1);
+                hosted.partition.producers.may_have_forgotten(forgotten);
                 hosted.keeping = Some(keeping);
                 if is_new || known.is_none_or(|known| known.image() != image) {
                     hosted.step(Input::Metadata { now_ms, image }, round);
@@ -188,8 +190,7 @@ impl Worker {
             lag_max_ms: settings.lag_max.as_millis() as i64,
             fetch_max_bytes: settings.fetch_max_bytes,
         };
-        let mut partition = Partition::new(settings.node_id, config, log, hw);
-        partition.producers.may_have_forgotten(topic.highest_earlier_producer);
+        let partition = Partition::new(settings.node_id, config, log, hw);
         self.shard.host(id, Hosted::new((id, name), partition, round));
         Ok(())
     }

@@ -134,15 +134,15 @@ impl Connection {
     }
 
     /// The same for a request about the quorum.
-    pub(crate) fn call_quorum<'q, Q: wire::quorum::Call<'q>>(
+    pub(crate) fn call_quorum<'q, Q: wire::later::Call<'q>>(
         &mut self,
         version: i16,
         request: &Q,
     ) -> Result<Q::Response<'_>, ClientError> {
         self.last_id.0 = self.last_id.0.wrapping_add(1);
-        self.frame = wire::quorum::encode_request(version, self.last_id, request);
+        self.frame = wire::later::encode_request(version, self.last_id, request);
         self.exchange()?;
-        match wire::quorum::decode_response::<Q>(&self.frame, version)? {
+        match wire::later::decode_response::<Q>(&self.frame, version)? {
             (id, response) if id == self.last_id => Ok(response),
             (id, _) => Err(ClientError::Unasked(id)),
         }

@@ -8,7 +8,7 @@ pub mod membership;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::replica::io::RequestId;
 use crate::types::ErrorCode;
@@ -59,6 +59,7 @@ pub enum Call {
     Fetch(Option<Vec<Place>>),
     Describe,
     Delete,
+    DeleteOffsets(Vec<Place>),
     /// Of all groups.
     List,
 }
@@ -72,6 +73,8 @@ pub enum Reply {
     Assigned(Assigned),
     Left(Vec<ErrorCode>),
     Offsets(BTreeMap<Place, Committed>),
+    /// The offsets at these places stay, since the group reads their topics.
+    Spared(BTreeSet<Place>),
     Described(Group),
     /// Each group's id, protocol type and state.
     Listed(Vec<(String, String, State)>),
@@ -168,6 +171,7 @@ impl Groups {
                 step.records.push(Entry::Group(GroupKey { group: id }, None).encode());
                 Reply::Done
             }
+            Call::DeleteOffsets(places) => self.delete_offsets(id, places, step)?,
             Call::List => {
                 let all = self.by_id.iter().map(|(id, (group, _))| (id.clone(), group));
                 Reply::Listed(
@@ -237,6 +241,20 @@ impl Groups {
         Some(places.into_iter().filter_map(look_up).collect())
     }
 
+    /// KIP-496.
+    fn delete_offsets(&mut self, id: &str, places: Vec<Place>, step: &mut Step) -> Outcome {
+        let (group, known) = self.by_id.get_mut(id).ok_or(ErrorCode::GroupIdNotFound)?;
+        if group.state != State::Empty && !group.is_of_consumers() {
+            return Err(ErrorCode::NonEmptyGroup);
+        }
+        let topics = group.topics();
+        let is_read = |it: &Place| topics.as_ref().is_none_or(|all| all.contains(it.0.as_bytes()));
+        let (spared, deleted): (BTreeSet<_>, _) = places.into_iter().partition(is_read);
+        let deleted = deleted.iter().filter(|it| known.remove(*it).is_some());
+        step.records.extend(deleted.map(|place| offset_record(id, place, None)));
+        Ok(Reply::Spared(spared))
+    }
+
     /// Ends sessions and rebalances whose time is up, and now and then offsets.
     pub fn tick(&mut self, is_deleted: impl Fn(TopicId) -> bool, step: &mut Step) {
         for (id, (group, _)) in &mut self.by_id {
@@ -250,13 +268,17 @@ impl Groups {
         }
     }
 
-    /// Offsets expire only while their group is empty (KIP-211), and the group with its last.
+    /// Offsets expire while their group is empty or does not read their topic (KIP-211), and an
+    /// empty group with its last.
     fn sweep(&mut self, is_deleted: impl Fn(TopicId) -> bool, step: &mut Step) {
         let oldest = step.wall_ms - self.config.retention_ms;
         self.by_id.retain(|id, (group, offsets)| {
+            let topics = group.topics().filter(|_| group.state == State::Stable);
             offsets.retain(|place, it| {
                 let is_old = group.is_deserted() && it.at_wall_ms.max(group.stored_at_ms) < oldest;
-                let goes = is_old || is_deleted(it.topic_id);
+                let is_unread =
+                    topics.as_ref().is_some_and(|all| !all.contains(place.0.as_bytes()));
+                let goes = is_old || is_unread && it.at_wall_ms < oldest || is_deleted(it.topic_id);
                 step.records.extend(goes.then(|| offset_record(id, place, None)));
                 !goes
             });

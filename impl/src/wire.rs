@@ -15,10 +15,10 @@
 
 mod codec;
 mod error;
+pub(crate) mod later;
 mod messages;
 pub(crate) mod metadata_log;
 pub(crate) mod offsets_log;
-pub(crate) mod quorum;
 mod schema;
 #[cfg(test)]
 mod tests;

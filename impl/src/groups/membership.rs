@@ -8,7 +8,7 @@
 //! The coordinator only gathers subscriptions; the member that leads computes the assignment. A
 //! group is stored when it becomes stable or empty, so the next coordinator goes on from there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Config, Outcome, Reply, Step};
 use crate::replica::io::RequestId;
@@ -63,6 +63,8 @@ pub struct Member {
     pub heard_at: i64,
     /// Its join while the rebalance is prepared, or its sync while that is completed.
     pub waiting: Option<RequestId>,
+    /// It has joined this generation, and not yet asked for its assignment.
+    pub owes_sync: bool,
 }
 
 /// Who a request says that it is from.
@@ -137,6 +139,9 @@ impl Group {
             if is_new { ErrorCode::FencedInstanceId } else { ErrorCode::RebalanceInProgress };
         let old = before.and_then(|before| self.remove(&before, gone, step));
         let is_same = old.as_ref().map(|old| old.protocols == member.protocols);
+        let topics = |it| self.topics_of(it);
+        let has_same_topics = old.as_ref().and_then(topics) == topics(&member);
+        member.owes_sync = !is_new && old.as_ref().is_some_and(|it| it.owes_sync);
         (member.assignment, member.heard_at) = (old.unwrap_or_default().assignment, step.now_ms);
         self.invited.remove(&id);
         self.members.insert(id.clone(), member);
@@ -146,7 +151,9 @@ impl Group {
         }
         match (self.state, is_new, is_same) {
             // A static member is back, and gets its assignment again.
-            (State::Stable, true, Some(_)) if self.elect_protocol() == self.protocol => {
+            (State::Stable, true, Some(_))
+                if has_same_topics && self.elect_protocol() == self.protocol =>
+            {
                 self.must_store = true;
                 let mut joined = Joined { skips_assignment: leads && can_skip, ..self.joined(&id) };
                 if leads && !can_skip {
@@ -232,6 +239,7 @@ impl Group {
         if self.members.is_empty() {
             (self.state, self.must_store) = (State::Empty, true);
         } else {
+            self.members.values_mut().for_each(|it| it.owes_sync = it.waiting.is_some());
             self.enter(State::CompletingRebalance, step.now_ms);
             self.reply_to_waiting(step, |group, id| Ok(Reply::Joined(group.joined(id))));
         }
@@ -283,6 +291,7 @@ impl Group {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         let id = sync.caller.member_id;
+        self.members.get_mut(&id).into_iter().for_each(|it| it.owes_sync = false);
         if self.state == State::Stable {
             return Ok(Some(self.assigned(&id)));
         }
@@ -381,9 +390,11 @@ impl Group {
     /// Removes those whose session has ended, and those that have not synced in time.
     pub(super) fn expire(&mut self, step: &mut Step) {
         let (now_ms, count) = (step.now_ms, self.members.len());
-        let is_late = self.state == State::CompletingRebalance && now_ms >= self.deadline;
+        let state = Some(self.state).filter(|_| now_ms >= self.deadline);
         self.invited.retain(|_, until| now_ms < *until);
         self.members.retain(|_, it| {
+            let is_late = state == Some(State::CompletingRebalance)
+                || state == Some(State::Stable) && it.owes_sync;
             it.waiting.is_some() || !is_late && now_ms - it.heard_at <= it.session_ms.into()
         });
         if self.members.len() < count {
@@ -399,6 +410,29 @@ impl Group {
 
     pub(super) fn is_deserted(&self) -> bool {
         self.state == State::Empty && self.invited.is_empty()
+    }
+
+    // ---- What it reads ----
+
+    /// `None` unless the subscription of each member is a consumer's.
+    pub(super) fn topics(&self) -> Option<BTreeSet<&[u8]>> {
+        let each: Option<Vec<_>> = self.members.values().map(|it| self.topics_of(it)).collect();
+        Some(each?.into_iter().flatten().collect())
+    }
+
+    /// Every version of a consumer's subscription begins with its version and its topics.
+    fn topics_of<'a>(&self, member: &'a Member) -> Option<BTreeSet<&'a [u8]>> {
+        let (_, subscription) = member.protocols.first().filter(|_| self.is_of_consumers())?;
+        let (count, mut rest) = subscription.get(2..)?.split_first_chunk()?;
+        let topic = |_| {
+            let length = u16::from_be_bytes(rest.split_off(..2)?.try_into().ok()?);
+            rest.split_off(..length.into())
+        };
+        (0..u32::from_be_bytes(*count)).map(topic).collect()
+    }
+
+    pub(super) fn is_of_consumers(&self) -> bool {
+        self.protocol_type == "consumer"
     }
 
     // ---- Its record ----
@@ -444,6 +478,7 @@ impl Group {
             assignment: it.assignment.to_vec(),
             heard_at: now_ms,
             waiting: None,
+            owes_sync: false,
         };
         Self {
             state: if value.members.is_empty() { State::Empty } else { State::Stable },

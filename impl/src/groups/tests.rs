@@ -286,3 +286,57 @@ fn offsets_expire_a_week_after_the_last_member_or_with_their_topic() {
     it.wait(SWEEP_MS);
     assert_eq!(it.committed(), None);
 }
+
+#[test]
+fn a_follower_that_never_syncs_is_removed() {
+    let mut world = world(1);
+    let asked = [(); 2].map(|()| world.join(""));
+    world.wait(1);
+    let [leader, follower] = asked.map(|it| world.joined(it));
+    world.sync(&leader);
+    for _ in 0..REBALANCE / SESSION {
+        assert_eq!([world.beat(&leader), world.beat(&follower)], [None; 2]);
+        world.wait(SESSION);
+    }
+    assert_eq!(world.beat(&follower), Some(UnknownMemberId));
+    assert_eq!(world.beat(&leader), Some(RebalanceInProgress));
+}
+
+impl World {
+    /// A static member starts, with one topic and some data of its assignor.
+    fn subscribe(&mut self, topic: u8, data: u8) -> Joined {
+        let mut join = join("", Some("one"), &["range"]);
+        join.member.protocols[0].1 = vec![0, 3, 0, 0, 0, 1, 0, 1, topic, data];
+        let request = self.send(Call::Join(join));
+        let joined = self.joined(request);
+        self.sync(&joined);
+        joined
+    }
+}
+
+#[test]
+fn a_static_member_causes_a_rebalance_only_with_other_topics() {
+    let mut world = world(0);
+    let starts = [(b't', 0), (b't', 1), (b'u', 1)];
+    assert_eq!(starts.map(|it| world.subscribe(it.0, it.1).generation), [1, 1, 2]);
+}
+
+#[test]
+fn only_the_offsets_of_a_topic_that_is_not_read_expire_or_can_be_deleted() {
+    for (topic, left) in [(b't', Some(5)), (b'u', None)] {
+        let mut world = world(0);
+        let member = world.subscribe(topic, 0);
+        world.commit(caller(&member), 5);
+        world.ask(Call::DeleteOffsets(vec![("t".into(), 0)])).unwrap();
+        world.fail_over();
+        assert_eq!(world.committed(), left);
+
+        world.commit(caller(&member), 5);
+        world.step.wall_ms += WEEK;
+        for _ in 0..SWEEP_MS / i64::from(SESSION) {
+            assert_eq!((world.beat(&member), world.committed()), (None, Some(5)));
+            world.wait(SESSION);
+        }
+        assert_eq!(world.committed(), left);
+    }
+}

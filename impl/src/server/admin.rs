@@ -6,13 +6,13 @@
 mod cluster;
 mod configs;
 mod leaders;
-pub(super) mod quorum;
+mod quorum;
 mod topics;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::groups::partition_of;
+use super::groups::{delete_offsets, partition_of};
 use super::metadata::{
     Command, MAX_PARTITIONS, Metadata, Refusal, Reply, Topic, Versioned, refuse,
 };
@@ -22,7 +22,7 @@ use super::steps::exchange::Asked;
 use super::steps::parts::OFFSETS_TOPIC;
 use crate::data::layout::is_topic;
 use crate::types::{BrokerId, ErrorCode};
-use crate::wire::{self, Api, CorrelationId, DecodeError, Reason, Request, TopicId};
+use crate::wire::{self, Api, CorrelationId, DecodeError, Reason, Request, TopicId, later};
 use cluster::{describe_cluster, describe_log_dirs, describe_partitions, metadata};
 use configs::{alter_configs, describe_configs, list_resources, replace_configs};
 use leaders::{alter_reassignments, elect_leaders, list_reassignments};
@@ -64,6 +64,34 @@ pub(super) async fn respond(to: Requester<'_>, request: &Request<'_>) -> Option<
         Request::InitProducerId(it) => init_producer_id(shared, it, to).await,
         _ => return None,
     })
+}
+
+/// The same for a request that [`Request`] lacks.
+pub(super) async fn respond_later(
+    shared: &Shared,
+    header: later::Header,
+    request: &later::Request<'_>,
+) -> Vec<u8> {
+    let outcome = match request {
+        // As from a Kafka without an authorizer, which tools know how to take.
+        later::Request::DescribeAcls(_) => {
+            let (error, error_message) = (ErrorCode::SecurityDisabled, Some("klog has no ACLs"));
+            return header.response(&later::DescribeAclsResponse {
+                throttle_time_ms: 0,
+                error,
+                error_message,
+            });
+        }
+        later::Request::OffsetDelete(it) => {
+            return header.response(&delete_offsets(shared, it).await);
+        }
+        later::Request::DescribeQuorum(it) => return quorum::describe(shared, header, it).await,
+        later::Request::AddRaftVoter(it) => quorum::add_voter(shared, it).await,
+        later::Request::RemoveRaftVoter(it) => quorum::remove_voter(shared, it).await,
+        later::Request::UnregisterBroker(it) => quorum::unregister(shared, it.broker).await,
+    };
+    let (error, error_message) = status(&outcome);
+    header.response(&later::ChangeResponse { throttle_time_ms: 0, error, error_message })
 }
 
 /// The response to a frame that did not decode, if it is ApiVersions of a later version: version 0,
@@ -115,7 +143,7 @@ fn named<'a>(metadata: &'a Metadata, name: &str) -> Outcome<&'a Arc<Topic>> {
 // ---- What is served ----
 
 pub(super) fn api_versions(error: ErrorCode) -> wire::ApiVersionsResponse {
-    let mut apis: BTreeMap<_, _> = wire::quorum::RANGES.iter().map(|it| (it.key, *it)).collect();
+    let mut apis: BTreeMap<_, _> = later::RANGES.iter().map(|it| (it.key, *it)).collect();
     // AlterPartition goes through the quorum here.
     for &api in Api::ALL.iter().filter(|api| **api != Api::AlterPartition) {
         let (key, (min, max)) = (api.key(), api.versions().into_inner());
@@ -147,7 +175,9 @@ async fn find_coordinator(
             (0, Some(_)) => (ErrorCode::None, None),
             (0, None) => (ErrorCode::CoordinatorNotAvailable, Some("its log has no leader")),
             (1, _) => {
-                (NO_TRANSACTIONS, Some("klog has no transactions; leave transactional.id out"))
+                let error =
+                    if to.version < 3 { NO_TRANSACTIONS } else { ErrorCode::UnsupportedVersion };
+                (error, Some("klog has no transactions; leave transactional.id out"))
             }
             _ => (ErrorCode::UnsupportedVersion, Some("klog has no share groups")),
         };
@@ -167,7 +197,8 @@ async fn find_coordinator(
     })
 }
 
-/// The error that both Java's producer and librdkafka take as fatal.
+/// librdkafka, which asks in version 2, gives up only after this error, and shows our message.
+/// Java's producer would hide the message, and gives up after any error.
 const NO_TRANSACTIONS: ErrorCode = ErrorCode::TransactionalIdAuthorizationFailed;
 
 /// An idempotent producer gets a new id each time, also when it asks for a new epoch.

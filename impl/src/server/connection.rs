@@ -146,9 +146,9 @@ impl Connection<'_> {
         let (header, version, request) = match wire::decode_versioned_request(&frame.bytes) {
             Ok(decoded) => decoded,
             Err(error) => {
-                if let Some(decoded) = wire::quorum::Request::decode(&frame.bytes) {
+                if let Some(decoded) = wire::later::Request::decode(&frame.bytes) {
                     let (header, request) = decoded.map_err(invalid)?;
-                    let response = admin::quorum::respond(self.shared, header, &request);
+                    let response = admin::respond_later(self.shared, header, &request);
                     return ready(header.name, Box::pin(response).await);
                 }
                 let response = admin::unsupported(&frame.bytes).ok_or(invalid(error))?;

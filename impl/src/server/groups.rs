@@ -13,7 +13,7 @@ use super::steps::parts::OFFSETS_TOPIC;
 use crate::groups::membership::{Assigned, Caller, Group, Join, Joined, Member, State, Sync};
 use crate::groups::{Call, Committed, Outcome, Place, Reply};
 use crate::types::ErrorCode;
-use crate::wire::{self, Request};
+use crate::wire::{self, Request, later};
 
 /// The most assignors of a member.
 const MAX_PROTOCOLS: usize = 32;
@@ -211,8 +211,15 @@ async fn commit(from: Requester<'_>, request: &wire::OffsetCommitRequest<'_>) ->
         shape.push((topic.name.to_owned(), errors));
     }
     let caller = caller(request.member_id, request.group_instance_id, request.generation_id);
-    let asked = Asked::of(shared, request.group_id, Call::Commit(caller, offsets));
-    let error = asked.wait().await.0;
+    // Each record repeats the group's name, so a small request could write a lot.
+    let bytes =
+        offsets.iter().map(|it| request.group_id.len() + it.0.0.len() + it.1.metadata.len());
+    let limit = metadata.topic_named(OFFSETS_TOPIC).map(|it| it.config.max_batch_bytes as usize);
+    let error = if limit.is_some_and(|limit| bytes.sum::<usize>() > limit) {
+        ErrorCode::InvalidCommitOffsetSize
+    } else {
+        Asked::of(shared, request.group_id, Call::Commit(caller, offsets)).wait().await.0
+    };
     let part = |&(partition, own): &(i32, Option<ErrorCode>)| wire::CommittedPartition {
         partition,
         error: own.unwrap_or(error),
@@ -223,6 +230,39 @@ async fn commit(from: Requester<'_>, request: &wire::OffsetCommitRequest<'_>) ->
     });
     let response = wire::OffsetCommitResponse { throttle_time_ms: 0, topics: topics.collect() };
     from.response(&response)
+}
+
+pub async fn delete_offsets<'a>(
+    shared: &Shared,
+    request: &later::OffsetDeleteRequest<'a>,
+) -> later::OffsetDeleteResponse<'a> {
+    let metadata = shared.metadata();
+    let place = |name: &str, index| {
+        metadata.topic_named(name)?.partition(index).map(|_| (name.to_owned(), index))
+    };
+    let asked = request
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name, it.partition)));
+    let places = asked.collect::<BTreeSet<_>>().into_iter().filter_map(|it| place(it.0, it.1));
+    let call = Call::DeleteOffsets(places.collect());
+    let (error, reply) = Asked::of(shared, request.group_id, call).wait().await;
+    let topics = request.topics.iter().filter_map(|topic| {
+        let Reply::Spared(read) = &reply else { return None };
+        let part = |&later::AskedPartition { partition }| wire::CommittedPartition {
+            partition,
+            error: match place(topic.name, partition) {
+                None => ErrorCode::UnknownTopicOrPartition,
+                Some(it) if read.contains(&it) => ErrorCode::GroupSubscribedToTopic,
+                Some(_) => ErrorCode::None,
+            },
+        };
+        Some(wire::CommittedTopic {
+            name: topic.name,
+            partitions: topic.partitions.iter().map(part).collect(),
+        })
+    });
+    later::OffsetDeleteResponse { error, throttle_time_ms: 0, topics: topics.collect() }
 }
 
 async fn fetch(from: Requester<'_>, request: &wire::OffsetFetchRequest<'_>) -> Vec<u8> {

@@ -7,7 +7,7 @@ use super::{Access, Admin, OperatorError, TIMEOUT_MS, cell, shown, table};
 use crate::server::settings::Endpoint;
 use crate::types::{BrokerId, ErrorCode};
 use crate::wire::TopicId;
-use crate::wire::quorum::{self as wire, Call, METADATA_TOPIC};
+use crate::wire::later::{self as wire, Call, METADATA_TOPIC};
 
 const REMEDY: &str = "see with `klog quorum describe` what was done, once a majority runs";
 

@@ -11,21 +11,10 @@ use crate::server::settings::Endpoint;
 use crate::server::shared::Shared;
 use crate::types::{BrokerId, ErrorCode};
 use crate::wire::TopicId;
-use crate::wire::quorum::{self as wire, Header, METADATA_TOPIC, Request};
+use crate::wire::later::{self as wire, Header, METADATA_TOPIC};
 
 /// For each request to the leader.
 const PATIENCE: Duration = Duration::from_secs(10);
-
-pub async fn respond(shared: &Shared, header: Header, request: &Request<'_>) -> Vec<u8> {
-    let outcome = match request {
-        Request::DescribeQuorum(it) => return describe(shared, header, it).await,
-        Request::AddRaftVoter(it) => add_voter(shared, it).await,
-        Request::RemoveRaftVoter(it) => remove_voter(shared, it).await,
-        Request::UnregisterBroker(it) => unregister(shared, it.broker).await,
-    };
-    let (error, error_message) = status(&outcome);
-    header.response(&wire::ChangeResponse { throttle_time_ms: 0, error, error_message })
-}
 
 fn timed_out(Unconfirmed(message): Unconfirmed) -> Refusal {
     Refusal { error: ErrorCode::RequestTimedOut, message }
@@ -37,7 +26,7 @@ async fn description(shared: &Shared) -> Outcome<Description> {
     shared.quorum.describe(PATIENCE).await.map_err(timed_out)
 }
 
-async fn describe(
+pub async fn describe(
     shared: &Shared,
     header: Header,
     request: &wire::DescribeQuorumRequest<'_>,
@@ -120,7 +109,7 @@ async fn change(shared: &Shared, id: BrokerId, change: Change, done: &str) -> Ou
 }
 
 /// The voter keeps the address at which it has joined.
-async fn add_voter(shared: &Shared, request: &wire::AddRaftVoterRequest<'_>) -> Outcome<()> {
+pub async fn add_voter(shared: &Shared, request: &wire::AddRaftVoterRequest<'_>) -> Outcome<()> {
     let id = request.voter;
     if member(shared, id, request.cluster_id, request.folder).await?.is_some_and(|it| it.is_voter) {
         let message = format!("broker {id} is a voter already; see `klog quorum describe`");
@@ -129,7 +118,10 @@ async fn add_voter(shared: &Shared, request: &wire::AddRaftVoterRequest<'_>) -> 
     change(shared, id, Change::Promote, "has become a voter").await
 }
 
-async fn remove_voter(shared: &Shared, request: &wire::RemoveRaftVoterRequest<'_>) -> Outcome<()> {
+pub async fn remove_voter(
+    shared: &Shared,
+    request: &wire::RemoveRaftVoterRequest<'_>,
+) -> Outcome<()> {
     let id = request.voter;
     if member(shared, id, request.cluster_id, request.folder).await?.is_none_or(|it| !it.is_voter) {
         let message = format!("broker {id} is no voter; see `klog quorum describe`");
@@ -138,7 +130,7 @@ async fn remove_voter(shared: &Shared, request: &wire::RemoveRaftVoterRequest<'_
     change(shared, id, Change::Demote, "is no longer a voter").await
 }
 
-async fn unregister(shared: &Shared, broker: BrokerId) -> Outcome<()> {
+pub async fn unregister(shared: &Shared, broker: BrokerId) -> Outcome<()> {
     match member(shared, broker, None, NO_ID).await? {
         Some(Member { is_voter: true, .. }) => {
             let message = format!(

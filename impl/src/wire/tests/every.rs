@@ -250,28 +250,30 @@ fn the_default_versions_are_those_of_earlier_releases() {
 }
 
 #[test]
-fn the_messages_about_the_quorum_agree_with_the_oracle() {
-    use crate::wire::quorum::{self, Call};
+fn the_later_messages_agree_with_the_oracle() {
+    use crate::wire::later::{self, Call};
     macro_rules! compare {
         ($api:ident, $request:ident, $response:ident) => {
-            for version in 0..=quorum::$request::RANGE.max {
+            for version in later::$request::RANGE.min..=later::$request::RANGE.max {
                 let source = &mut Source { count: 100, is_sparse: false };
-                let sent = quorum::$request::sample(source);
-                let frame = quorum::encode_request(version, ID, &sent);
-                let (header, read) = quorum::Request::decode(&frame).unwrap().unwrap();
-                assert!(matches!(read, quorum::Request::$api(read) if read == sent));
-                assert_eq!(quorum::$request::RANGE.key, kp::ApiKey::$api as i16);
+                let sent = later::$request::sample(source);
+                let frame = later::encode_request(version, ID, &sent);
+                let (header, read) = later::Request::decode(&frame).unwrap().unwrap();
+                assert!(matches!(read, later::Request::$api(read) if read == sent));
+                assert_eq!(later::$request::RANGE.key, kp::ApiKey::$api as i16);
                 let theirs = by_oracle::<kp::RequestHeader, kp::$request>(&frame, version);
                 assert_eq!(&common_leaves(&sent, &sent) - &theirs.unwrap(), Leaves::new());
 
-                let sent = <quorum::$request as Call>::Response::sample(source);
+                let sent = <later::$request as Call>::Response::sample(source);
                 let frame = header.response(&sent);
-                let read = quorum::decode_response::<quorum::$request>(&frame, version).unwrap().1;
+                let read = later::decode_response::<later::$request>(&frame, version).unwrap().1;
                 let theirs = by_oracle::<kp::ResponseHeader, kp::$response>(&frame, version);
                 assert_eq!(&common_leaves(&sent, &read) - &theirs.unwrap(), Leaves::new());
             }
         };
     }
+    compare!(DescribeAcls, DescribeAclsRequest, DescribeAclsResponse);
+    compare!(OffsetDelete, OffsetDeleteRequest, OffsetDeleteResponse);
     compare!(DescribeQuorum, DescribeQuorumRequest, DescribeQuorumResponse);
     compare!(UnregisterBroker, UnregisterBrokerRequest, UnregisterBrokerResponse);
     compare!(AddRaftVoter, AddRaftVoterRequest, AddRaftVoterResponse);

@@ -5,15 +5,17 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::boot;
+use super::descriptors::{OPEN, patiently};
 use super::lock::Lock;
 use crate::{Boot, Entry, File, Files, Held, Open, Stamp};
 
 /// Flushes the bytes and the length of a file.
 pub fn sync_file(path: &Path) -> io::Result<()> {
-    fs::File::open(path)?.sync_data()
+    patiently(|| fs::File::open(path))?.sync_data()
 }
 
 /// The files of this machine.
@@ -39,7 +41,9 @@ impl Files for OsFiles {
         let mut options = fs::File::options();
         options.read(true).write(how == Open::InPlace).create_new(how == Open::Create);
         options.append(matches!(how, Open::Append | Open::Create));
-        Ok(Arc::new(OsFile(options.open(path)?)))
+        let file = patiently(|| options.open(path))?;
+        OPEN.fetch_add(1, Ordering::Relaxed);
+        Ok(Arc::new(OsFile(file)))
     }
 
     fn entry(&self, path: &Path) -> io::Result<Option<Entry>> {
@@ -54,7 +58,7 @@ impl Files for OsFiles {
     /// files, and names that are not UTF-8.
     fn list(&self, directory: &Path) -> io::Result<Vec<(String, bool)>> {
         let mut names = Vec::new();
-        for entry in fs::read_dir(directory)? {
+        for entry in patiently(|| fs::read_dir(directory))? {
             let entry = entry?;
             let kind = entry.file_type()?;
             let is_directory = kind.is_dir() || kind.is_symlink() && entry.path().is_dir();
@@ -72,7 +76,7 @@ impl Files for OsFiles {
 
     fn create_directory(&self, path: &Path) -> io::Result<()> {
         fs::create_dir_all(path)?;
-        tempfile::tempfile_in(path).map(drop)
+        patiently(|| tempfile::tempfile_in(path)).map(drop)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -84,11 +88,11 @@ impl Files for OsFiles {
     }
 
     fn remove_directory(&self, path: &Path) -> io::Result<()> {
-        fs::remove_dir_all(path)
+        patiently(|| fs::remove_dir_all(path))
     }
 
     fn sync_directory(&self, path: &Path) -> io::Result<()> {
-        fs::File::open(path)?.sync_all()
+        patiently(|| fs::File::open(path))?.sync_all()
     }
 
     fn flush(&self, path: &Path) -> io::Result<()> {
@@ -125,6 +129,12 @@ impl Files for OsFiles {
 
 #[derive(Debug)]
 struct OsFile(fs::File);
+
+impl Drop for OsFile {
+    fn drop(&mut self) {
+        OPEN.fetch_sub(1, Ordering::Relaxed);
+    }
+}
 
 impl File for OsFile {
     fn len(&self) -> io::Result<u64> {

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog_host::os::OsFiles;
+use klog_host::os::{Kept, OsFiles, may_lend};
 use klog_host::{Entry, File, Files, Held, Open};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -18,8 +18,8 @@ use super::{Disk, DiskError, DiskOp, MemDisk};
 #[derive(Debug)]
 pub struct Lock(#[expect(dead_code, reason = "it is held")] Held);
 
-/// Lets this process open as many files as the system allows. Each segment and each connection
-/// takes one, and macOS starts a process with 256.
+/// Lets this process open as many files as the system allows. Each connection takes one, and
+/// macOS starts a process with 256.
 pub fn raise_file_limit() {
     /// What macOS always grants. It reports no hard limit, but may refuse an unlimited soft one.
     const OPEN_MAX: u64 = 10_240;
@@ -42,7 +42,7 @@ pub(crate) fn named_twice<'a>(files: &dyn Files, paths: &'a [PathBuf]) -> Option
 pub struct FsDisk {
     system: Arc<dyn Files>,
     root: PathBuf,
-    files: BTreeMap<String, Arc<dyn File>>,
+    files: BTreeMap<String, Kept>,
 }
 
 /// The clone shares the directory, but has its own file handles.
@@ -135,25 +135,30 @@ impl FsDisk {
         move |e| DiskError::new(op, self.path(name), e)
     }
 
-    /// Calls `work` with the cached handle, which is opened on first use.
+    /// Calls `work` with the file, which is opened unless it still is.
     fn with<T>(
         &mut self,
         (op, name): (DiskOp, &str),
         work: impl FnOnce(&Arc<dyn File>) -> io::Result<T>,
     ) -> Result<T, DiskError> {
-        if !self.files.contains_key(name) {
-            let opened = self.system.open(&self.path(name), Open::Append);
-            self.files.insert(name.to_owned(), opened.map_err(self.fail(op, name))?);
-        }
-        work(&self.files[name]).map_err(self.fail(op, name))
+        let file = self.kept(name).map_or_else(|| self.keep(name, Open::Append), Ok);
+        file.and_then(|file| work(&file)).map_err(self.fail(op, name))
+    }
+
+    fn kept(&self, name: &str) -> Option<Arc<dyn File>> {
+        self.files.get(name)?.get()
+    }
+
+    fn keep(&mut self, name: &str, how: Open) -> io::Result<Arc<dyn File>> {
+        let file = self.system.open(&self.path(name), how)?;
+        self.files.insert(name.to_owned(), Kept::new(file.clone()));
+        Ok(file)
     }
 }
 
 impl Disk for FsDisk {
     fn create(&mut self, name: &str) -> Result<(), DiskError> {
-        let created = self.system.open(&self.path(name), Open::Create);
-        self.files.insert(name.to_owned(), created.map_err(self.fail(DiskOp::Create, name))?);
-        Ok(())
+        self.keep(name, Open::Create).map(drop).map_err(self.fail(DiskOp::Create, name))
     }
 
     fn open(&mut self, name: &str) -> Result<u64, DiskError> {
@@ -167,7 +172,7 @@ impl Disk for FsDisk {
     fn read_at(&self, name: &str, pos: u64, len: u64) -> Result<Cow<'_, [u8]>, DiskError> {
         let read = || {
             let open = || self.system.open(&self.path(name), Open::Read);
-            let file = self.files.get(name).cloned().map_or_else(open, Ok)?;
+            let file = self.kept(name).map_or_else(open, Ok)?;
             // Never allocate more than the file's size, whatever `len` is.
             let have = file.len()?;
             if pos.checked_add(len).is_none_or(|end| end > have) {
@@ -181,7 +186,7 @@ impl Disk for FsDisk {
 
     fn len(&self, name: &str) -> Result<Option<u64>, DiskError> {
         let length = |entry| if let Entry::File(length) = entry { length } else { 0 };
-        let found = match self.files.get(name) {
+        let found = match self.kept(name) {
             Some(file) => file.len().map(Some),
             None => self.system.entry(&self.path(name)).map(|entry| entry.map(length)),
         };
@@ -205,9 +210,7 @@ impl Disk for FsDisk {
         let renamed = self.system.rename(&self.path(from), &self.path(to));
         renamed.map_err(self.fail(DiskOp::Rename, from))?;
         self.files.remove(to);
-        if let Some(file) = self.files.remove(from) {
-            self.files.insert(to.to_owned(), file);
-        }
+        self.files.remove(from);
         Ok(())
     }
 
@@ -235,7 +238,7 @@ impl Disk for FsDisk {
     }
 
     fn share(&mut self, name: &str) -> Result<Option<Arc<dyn File>>, DiskError> {
-        self.with((DiskOp::Read, name), |file| Ok(Some(file.clone())))
+        self.with((DiskOp::Read, name), |file| Ok(may_lend(&**file).then(|| file.clone())))
     }
 }
 

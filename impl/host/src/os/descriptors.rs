@@ -1,0 +1,87 @@
+//! Keeps the open files of this process within its limit, however many segments there are.
+//!
+//! An eighth of the limit is kept open for the next use, and a little more may be lent out. The
+//! rest is for connections, and for files that are open only for a moment.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
+
+use crate::File;
+
+type Place = Mutex<Option<Arc<dyn File>>>;
+
+/// Oldest first.
+static KEPT: Mutex<VecDeque<Weak<Place>>> = Mutex::new(VecDeque::new());
+
+/// How many files are open.
+pub(super) static OPEN: AtomicUsize = AtomicUsize::new(0);
+
+/// How many descriptors this process may have.
+pub fn file_limit() -> usize {
+    getrlimit(Resource::Nofile).current.map_or(usize::MAX, |it| it as usize)
+}
+
+fn most_kept() -> usize {
+    (file_limit() / 8).min(8192)
+}
+
+/// A file that stays open until its descriptor is needed for another. A simulated one has none.
+#[derive(Debug)]
+pub struct Kept(Arc<Place>);
+
+impl Kept {
+    /// This may close the file that has been open for longest.
+    pub fn new(file: Arc<dyn File>) -> Self {
+        let (is_real, place) = (file.of_os().is_some(), Arc::new(Mutex::new(Some(file))));
+        if is_real {
+            lock(&KEPT).push_back(Arc::downgrade(&place));
+            close_all_but(most_kept());
+        }
+        Self(place)
+    }
+
+    /// `None` once it is closed.
+    pub fn get(&self) -> Option<Arc<dyn File>> {
+        lock(&self.0).clone()
+    }
+}
+
+/// Whether somebody may hold this file for as long as a client takes to read it.
+pub fn may_lend(file: &dyn File) -> bool {
+    file.of_os().is_none() || OPEN.load(Ordering::Relaxed) < most_kept() * 3 / 2
+}
+
+fn close_all_but(count: usize) {
+    let mut all = lock(&KEPT);
+    let surplus = all.len().saturating_sub(count);
+    let oldest: Vec<_> = all.drain(..surplus).collect();
+    drop(all);
+    oldest.iter().filter_map(Weak::upgrade).for_each(|it| *lock(&it) = None);
+}
+
+/// A lack of descriptors passes, so this frees some and tries again, for up to a minute.
+#[expect(clippy::disallowed_methods, reason = "a call of the file system blocks its thread")]
+pub(super) fn patiently<T>(attempt: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    for _ in 0..6000 {
+        match attempt() {
+            Err(error)
+                if matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE)) =>
+            {
+                close_all_but(0)
+            }
+            done => return done,
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    attempt()
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

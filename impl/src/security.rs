@@ -18,6 +18,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use sha2::{Digest as _, Sha256};
 
 use crate::properties;
 use scram::{Login, Mechanism};
@@ -58,7 +59,7 @@ pub(crate) struct Credentials {
     keystore: Option<PathBuf>,
     truststore: Option<PathBuf>,
     pub mechanism: Mechanism,
-    username: Option<String>,
+    pub username: Option<String>,
     password: Option<String>,
 }
 
@@ -141,15 +142,33 @@ impl Credentials {
     /// Whether the other voters, if they trust the same, accept this one's certificate at `host`.
     pub fn check_own(&self, host: &str) -> Result<(), String> {
         let (place, _, chain) = certificates("ssl.keystore.location", self.keystore.as_deref())?;
-        let verifier = WebPkiServerVerifier::builder_with_provider(self.roots()?, ring()).build();
-        let (Ok(verifier), Ok(name)) = (verifier, ServerName::try_from(host)) else {
-            return Ok(());
-        };
-        let outcome =
-            verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], UnixTime::now());
+        let Ok(name) = ServerName::try_from(host) else { return Ok(()) };
+        let outcome = self.host_verifier()?.verify_server_cert(
+            &chain[0],
+            &chain[1..],
+            &name,
+            &[],
+            UnixTime::now(),
+        );
         outcome.map(drop).map_err(|error| {
             format!("{place}: {error}; have the truststore's CA sign a certificate for {host}")
         })
+    }
+
+    pub fn host_verifier(&self) -> Result<Arc<WebPkiServerVerifier>, String> {
+        let verifier = WebPkiServerVerifier::builder_with_provider(self.roots()?, ring()).build();
+        verifier.map_err(|error| format!("ssl.truststore.location: {error}"))
+    }
+
+    /// Whether both believe some CA.
+    pub fn shares_a_ca_with(&self, other: &Self) -> Result<bool, String> {
+        let theirs = other.roots()?;
+        Ok(self.roots()?.roots.iter().any(|it| theirs.roots.contains(it)))
+    }
+
+    /// That of its own certificate.
+    pub fn fingerprint(&self) -> Option<String> {
+        Some(fingerprint(&certificates("", self.keystore.as_deref()).ok()?.2[0]))
     }
 
     fn with_key<T>(
@@ -170,6 +189,10 @@ impl Credentials {
         let none = || format!("{place} has no valid certificate; name that of your CA");
         (!roots.is_empty()).then(|| Arc::new(roots)).ok_or_else(none)
     }
+}
+
+pub(crate) fn fingerprint(certificate: &[u8]) -> String {
+    format!("{:x}", Sha256::digest(certificate))
 }
 
 const VERSIONS: &str = "ring has TLS 1.2 and 1.3";

@@ -51,6 +51,11 @@ pub trait Host: Send + Sync {
     /// Connects to `HOST:PORT`. The caller bounds the time.
     fn connect(&self, address: &str) -> Task<io::Result<Arc<dyn Socket>>>;
 
+    /// How many files and sockets may be open.
+    fn file_limit(&self) -> usize {
+        usize::MAX
+    }
+
     /// Its file system.
     fn files(&self) -> Arc<dyn Files>;
 

@@ -47,6 +47,11 @@ pub trait Socket: Send + Sync {
 
     /// The other end's `HOST:PORT`.
     fn peer(&self) -> String;
+
+    /// The certificate that the other end has shown, in DER.
+    fn certificate(&self) -> Option<Vec<u8>> {
+        None
+    }
 }
 
 impl dyn Listener + '_ {

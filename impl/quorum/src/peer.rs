@@ -34,7 +34,7 @@ pub struct Caller {
 
 pub struct Peer {
     id: u64,
-    address: Mutex<String>,
+    pub address: Mutex<String>,
     caller: Arc<Caller>,
     /// The id of its folder, as it last said.
     folder: Mutex<Option<u128>>,

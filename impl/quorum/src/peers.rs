@@ -37,6 +37,12 @@ impl Peers {
         lock(&self.all).iter().map(|(&id, it)| (id, it.0.clone())).collect()
     }
 
+    /// Of all members, and of the voters in the settings.
+    pub fn addresses(&self) -> Vec<String> {
+        let known = self.all().into_values().map(|it| lock(&it.address).clone());
+        known.chain(self.caller.config.voters.values().cloned()).collect()
+    }
+
     /// Empty if neither the membership nor the settings have one.
     pub fn address(&self, id: u64, node: &Node) -> String {
         let configured = self.caller.config.voters.get(&id).filter(|_| !node.has_joined);

@@ -53,7 +53,7 @@ async fn greet(
     voter: Arc<Voter>,
     place: Arc<()>,
 ) -> io::Result<()> {
-    let mut stream = stream::accept(socket, tls.as_ref()).await?;
+    let mut stream = stream::accept(socket, tls.as_ref(), &voter.network.peers.addresses()).await?;
     let (hello, cluster): (Hello, _) = wire::receive(&mut stream, wire::HELLO_BYTES).await?;
     let room = STRANGERS + CONNECTIONS * voter.network.peers.all().len().max(1);
     let welcome = if Arc::strong_count(&place) > room {

@@ -7,11 +7,13 @@ use std::task::{Context, Poll, ready};
 
 use klog_host::Socket;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::client::danger::ServerCertVerifier;
+use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
 use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use crate::scope;
+use crate::wire::{self, Hello};
 
 /// Both ends of a voter's TLS.
 #[derive(Clone, Debug)]
@@ -20,6 +22,8 @@ pub struct Tls {
     pub server: Arc<ServerConfig>,
     /// For the hosts in [`Config::voters`](crate::Config::voters).
     pub client: Arc<ClientConfig>,
+    /// Given where the CA also signs for clients: a certificate must then be for a member's host.
+    pub hosts: Option<Arc<dyn ServerCertVerifier>>,
 }
 
 pub type Stream = Box<dyn Link>;
@@ -77,17 +81,41 @@ impl AsyncWrite for Plain {
     }
 }
 
-pub async fn accept(socket: Arc<dyn Socket>, tls: Option<&Tls>) -> io::Result<Stream> {
+/// `members` are their addresses.
+pub async fn accept(
+    socket: Arc<dyn Socket>,
+    tls: Option<&Tls>,
+    members: &[String],
+) -> io::Result<Stream> {
     let socket = Plain(socket);
     let Some(tls) = tls else { return Ok(Box::new(socket)) };
-    Ok(Box::new(TlsStream::from(TlsAcceptor::from(tls.server.clone()).accept(socket).await?)))
+    let stream = TlsAcceptor::from(tls.server.clone()).accept(socket).await?;
+    let chain = stream.get_ref().1.peer_certificates().and_then(<[_]>::split_first);
+    let is_admitted = tls.hosts.as_ref().is_none_or(|verifier| {
+        members.iter().filter_map(|it| host_of(it).ok().zip(chain)).any(|(host, (own, rest))| {
+            verifier.verify_server_cert(own, rest, &host, &[], UnixTime::now()).is_ok()
+        })
+    });
+    let mut stream: Stream = Box::new(TlsStream::from(stream));
+    if !is_admitted {
+        wire::receive::<Hello>(&mut stream, wire::HELLO_BYTES).await?;
+        wire::send(&mut stream, &Err::<(), _>(NO_MEMBER), &[]).await?;
+        return Err(io::ErrorKind::PermissionDenied.into());
+    }
+    Ok(stream)
+}
+
+const NO_MEMBER: &str = "clients have certificates of this CA too, and this one is for no member's \
+    host; give the quorum a CA of its own, by listener.name.controller.ssl.truststore.location";
+
+fn host_of(address: &str) -> io::Result<ServerName<'static>> {
+    let host = address.rsplit_once(':').map_or(address, |it| it.0).trim_matches(['[', ']']);
+    ServerName::try_from(host.to_owned()).map_err(io::Error::other)
 }
 
 pub async fn connect(address: &str, tls: Option<&Tls>) -> io::Result<Stream> {
     let socket = Plain(scope::current(|scope| scope.host.connect(address)).await?);
     let Some(tls) = tls else { return Ok(Box::new(socket)) };
-    let host = address.rsplit_once(':').map_or(address, |it| it.0).trim_matches(['[', ']']);
-    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let stream = TlsConnector::from(tls.client.clone()).connect(name, socket).await?;
+    let stream = TlsConnector::from(tls.client.clone()).connect(host_of(address)?, socket).await?;
     Ok(Box::new(TlsStream::from(stream)))
 }

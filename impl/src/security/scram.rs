@@ -142,7 +142,8 @@ impl Secret {
 struct Proved;
 
 impl Validation for Proved {
-    type Value = bool;
+    /// The user.
+    type Value = Option<String>;
 }
 
 impl SessionCallback for Users {
@@ -170,7 +171,8 @@ impl SessionCallback for Users {
         validate: &mut Validate<'_>,
     ) -> Result<(), ValidationError> {
         let (user, acts_as) = (context.get_ref::<AuthId>(), context.get_ref::<AuthzId>());
-        validate.with::<Proved, _>(|| Ok(acts_as.is_none() || acts_as == user)).map(drop)
+        let proved = user.filter(|_| acts_as.is_none() || acts_as == user).map(str::to_owned);
+        validate.with::<Proved, _>(|| Ok(proved)).map(drop)
     }
 }
 
@@ -185,11 +187,11 @@ impl Challenge {
         Self(server.expect("both mechanisms are built in"))
     }
 
-    /// The next token, and whether the client is in with that. `None` if it has failed.
-    pub fn step(&mut self, token: &[u8]) -> Option<(Vec<u8>, bool)> {
+    /// The next token, and the user if the client is in with that. `None` if it has failed.
+    pub fn step(&mut self, token: &[u8]) -> Option<(Vec<u8>, Option<String>)> {
         let mut out = Vec::new();
         let is_over = self.0.step(Some(token), &mut out).ok()?.is_finished();
-        (!is_over || self.0.validation() == Some(true)).then_some((out, is_over))
+        Some((out, if is_over { Some(self.0.validation()??) } else { None }))
     }
 }
 

@@ -57,6 +57,10 @@ impl Stream {
         Self { socket, tls: state.map(tls) }
     }
 
+    pub fn peer_certificate(&self) -> Option<Vec<u8>> {
+        Some(lock(&self.tls.as_ref()?.state).peer_certificates()?.first()?.to_vec())
+    }
+
     /// The socket, if what is written to it needs no encryption.
     pub fn bare(&self) -> Option<&TcpStream> {
         self.tls.is_none().then_some(&self.socket)

@@ -8,7 +8,7 @@
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use super::frames::{Charge, FRAME_TIME, Frame, Reader, invalid, lock};
@@ -22,7 +22,8 @@ use super::steps::parts::Ticket;
 use super::steps::requests::{Catalog, Door, Named, Route, Split};
 use super::{admin, groups, login};
 use crate::log::batch::MAX_UNPACKED_BYTES;
-use crate::types::ErrorCode;
+use crate::security::{ClientAuth, fingerprint};
+use crate::types::{BrokerId, ErrorCode};
 use crate::wire::{self, Api, Request};
 
 /// The largest request other than a produce.
@@ -49,6 +50,9 @@ pub struct Connection<'a> {
     pub listener: &'a Listener,
     /// The client's.
     pub host: &'a str,
+    pub user: Option<String>,
+    /// Set while it has a place that is kept for brokers, and has not shown that it is one.
+    pub is_on_trial: &'a AtomicBool,
 }
 
 /// The partitions of the cluster, each with its shard on this broker.
@@ -72,20 +76,30 @@ impl Catalog for Cluster<'_> {
     }
 }
 
+/// What a client finds that poses as a broker.
+struct Forbidden;
+
+impl Catalog for Forbidden {
+    fn find(&self, _: Named<'_>, _: i32) -> Result<Route<'_>, ErrorCode> {
+        Err(ErrorCode::ClusterAuthorizationFailed)
+    }
+}
+
 impl Connection<'_> {
     /// Until the client has gone or has done wrong, and has the responses that it is owed.
-    pub async fn serve(&self) -> io::Result<()> {
+    pub async fn serve(mut self) -> io::Result<()> {
         let served = self.take_requests().await;
         self.responses.release(true);
         self.responses.await_all().await;
         served
     }
 
-    async fn take_requests(&self) -> io::Result<()> {
+    async fn take_requests(&mut self) -> io::Result<()> {
         let host = &self.shared.host;
         let mut reader = Reader::new(host, self.responses.socket.clone());
         if self.listener.protocol.has_sasl {
-            login::demand(self.shared, &mut reader, host.now() + FRAME_TIME).await?;
+            self.user =
+                Some(login::demand(self.shared, &mut reader, host.now() + FRAME_TIME).await?);
         }
         loop {
             let frame = Arc::new(self.read_frame(&mut reader).await?);
@@ -143,7 +157,13 @@ impl Connection<'_> {
             self.responses.push(Arrival { name, ..arrival }, Pending::Ready(response));
             Ok(())
         };
-        let (header, version, request) = match wire::decode_versioned_request(&frame.bytes) {
+        let decoded = wire::decode_versioned_request(&frame.bytes);
+        if self.is_on_trial.load(Ordering::Relaxed) {
+            let sender = decoded.as_ref().ok().and_then(|it| sender(&it.2));
+            sender.filter(|it| self.may_be(*it)).ok_or(ErrorKind::ConnectionRefused)?;
+            self.is_on_trial.store(false, Ordering::Relaxed);
+        }
+        let (header, version, request) = match decoded {
             Ok(decoded) => decoded,
             Err(error) => {
                 if let Some(decoded) = wire::later::Request::decode(&frame.bytes) {
@@ -170,6 +190,20 @@ impl Connection<'_> {
         }
         let unserved = || invalid(format!("{:?} is not served like this", header.api));
         ready(header.api.name(), response.ok_or_else(unserved)?)
+    }
+
+    /// Whether the other side is this broker, as far as the listener can tell. Before metadata
+    /// version 2 no broker has said who it is.
+    fn may_be(&self, broker: BrokerId) -> bool {
+        let (settings, metadata) = (&self.shared.settings, self.shared.metadata());
+        let Some(profile) = metadata.profile(broker) else {
+            return self.listener.name == settings.listeners[0].name;
+        };
+        let certificate = || self.responses.socket.certificate().map(|it| fingerprint(&it));
+        let has_none = settings.security_of(self.listener).1 == ClientAuth::None;
+        self.listener.name == profile.listener
+            && (self.user.is_none() || self.user == profile.user)
+            && (has_none || certificate() == profile.certificate)
     }
 
     /// Nothing tells beforehand what a batch unpacks to, so it is tried with more and more memory.
@@ -202,8 +236,12 @@ impl Connection<'_> {
     ) -> Option<Split> {
         // No request waits longer than an idle connection lives.
         let (shared, max_ms) = (self.shared, self.shared.settings.max_idle.as_millis() as i32);
+        let cluster = Cluster(shared, shared.metadata());
+        // Clients that leave a field at 0 ask for offsets as broker 0, which does no harm.
+        let is_fetch = !matches!(request, Request::ListOffsets(_));
+        let broker = sender(request).filter(|it| is_fetch && it.0 >= 0);
         let door = Door {
-            catalog: &Cluster(shared, shared.metadata()),
+            catalog: if broker.is_none_or(|it| self.may_be(it)) { &cluster } else { &Forbidden },
             wall_ms: Some(shared.wall_ms()),
             max_timeout_ms: max_ms,
             max_wait_ms: max_ms,
@@ -233,6 +271,16 @@ impl Connection<'_> {
             }
         }
         Ok(())
+    }
+}
+
+/// The replica that a request says it is from.
+fn sender(request: &Request<'_>) -> Option<BrokerId> {
+    match request {
+        Request::Fetch(it) => it.replica_state.replica_id,
+        Request::FetchByName(it) => it.replica_id,
+        Request::ListOffsets(it) => it.replica_id,
+        _ => None,
     }
 }
 

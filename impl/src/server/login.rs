@@ -17,8 +17,12 @@ use crate::wire::{self, Request};
 const MAX_BYTES: u32 = 16 << 10;
 const MAX_FRAMES: usize = 8;
 
-/// Returns once the client is in. The users are read each time, so a change needs no restart.
-pub async fn demand(shared: &Shared, reader: &mut Reader, deadline: Duration) -> io::Result<()> {
+/// Returns the user that is in. The users are read each time, so a change needs no restart.
+pub async fn demand(
+    shared: &Shared,
+    reader: &mut Reader,
+    deadline: Duration,
+) -> io::Result<String> {
     let mut login = Login { shared, challenge: None, is_bare: false };
     for _ in 0..MAX_FRAMES {
         let mut frame = Vec::new();
@@ -29,8 +33,10 @@ pub async fn demand(shared: &Shared, reader: &mut Reader, deadline: Duration) ->
         let (response, outcome) = login.take(&frame);
         let written = shared.host.until(deadline, reader.socket.write_all(&response)).await;
         written.ok_or(ErrorKind::TimedOut)??;
-        if outcome.inspect_err(|_| _ = shared.metrics.failed_logins.inc()).map_err(invalid)? {
-            return Ok(());
+        if let Some(user) =
+            outcome.inspect_err(|_| _ = shared.metrics.failed_logins.inc()).map_err(invalid)?
+        {
+            return Ok(user);
         }
     }
     Err(invalid(NOT_YET))
@@ -46,34 +52,38 @@ struct Login<'a> {
     is_bare: bool,
 }
 
-/// Whether the client is in, or why it never will be.
-type Outcome = Result<bool, &'static str>;
+/// The user once the client is in, or why it never will be.
+type Outcome = Result<Option<String>, &'static str>;
 
 impl Login<'_> {
     fn take(&mut self, frame: &[u8]) -> (Vec<u8>, Outcome) {
         if self.is_bare {
             let (token, outcome) = self.step(&frame[4..]);
             let length = (token.len() as u32).to_be_bytes();
-            return (outcome.map(|_| [&length, &token[..]].concat()).unwrap_or_default(), outcome);
+            return (
+                outcome.as_ref().map(|_| [&length, &token[..]].concat()).unwrap_or_default(),
+                outcome,
+            );
         }
         let Ok((header, version, request)) = wire::decode_versioned_request(frame) else {
             return admin::unsupported(frame)
-                .map_or((Vec::new(), Err(NOT_YET)), |it| (it, Ok(false)));
+                .map_or((Vec::new(), Err(NOT_YET)), |it| (it, Ok(None)));
         };
         let from =
             Requester { shared: self.shared, version, id: header.correlation_id, listener: "" };
         match request {
             Request::ApiVersions(_) => {
-                (from.response(&admin::api_versions(ErrorCode::None)), Ok(false))
+                (from.response(&admin::api_versions(ErrorCode::None)), Ok(None))
             }
             Request::SaslHandshake(it) if self.challenge.is_none() => {
                 self.begin(from, it.mechanism)
             }
             Request::SaslAuthenticate(it) if self.challenge.is_some() => {
                 let (token, outcome) = self.step(it.token);
-                let error =
-                    outcome.map_or(ErrorCode::SaslAuthenticationFailed, |_| ErrorCode::None);
-                let (error_message, token) = (outcome.err(), &token[..]);
+                let error = outcome
+                    .as_ref()
+                    .map_or(ErrorCode::SaslAuthenticationFailed, |_| ErrorCode::None);
+                let (error_message, token) = (outcome.clone().err(), &token[..]);
                 let response = wire::SaslAuthenticateResponse {
                     error,
                     error_message,
@@ -109,13 +119,13 @@ impl Login<'_> {
         self.is_bare = from.version == 0;
         (
             from.response(&wire::SaslHandshakeResponse { error: ErrorCode::None, mechanisms }),
-            Ok(false),
+            Ok(None),
         )
     }
 
     fn step(&mut self, token: &[u8]) -> (Vec<u8>, Outcome) {
         let next = self.challenge.as_mut().and_then(|it| it.step(token));
-        next.map_or((Vec::new(), Err(WRONG)), |(token, is_in)| (token, Ok(is_in)))
+        next.map_or((Vec::new(), Err(WRONG)), |(token, user)| (token, Ok(user)))
     }
 }
 

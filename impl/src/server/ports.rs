@@ -1,8 +1,12 @@
 //! The ports that a broker listens on, but for the quorum's, and who is let in.
+//!
+//! Some places are kept for brokers. Where these share their listener with clients, only the first
+//! request tells them apart, so a connection over the limit is on trial until then.
 
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use klog_host::{Host, Listener as Port, Socket};
@@ -17,12 +21,36 @@ use super::settings::{Endpoint, Listener, Settings};
 use super::shared::{Mail, Shared};
 use crate::security::scram::Users;
 
-/// Each port with its listener; that of the metrics has none.
-pub struct Ports(Vec<(Option<Listener>, Arc<dyn Port>)>);
+/// So many connections are on trial, each for about so long. One more closes the oldest.
+const TRIALS: usize = 32;
+const TRIAL_TIME: Duration = Duration::from_secs(1);
+
+pub struct Ports {
+    /// Each with its listener; that of the metrics has none.
+    all: Vec<(Option<Listener>, Arc<dyn Port>)>,
+    is_open: Arc<AtomicBool>,
+}
+
+struct Trial {
+    ends: Duration,
+    goes_on: Arc<AtomicBool>,
+    responses: Weak<Responses>,
+}
+
+impl Drop for Trial {
+    fn drop(&mut self) {
+        if self.goes_on.load(Ordering::Relaxed) {
+            self.responses.upgrade().inspect(|it| it.close());
+        }
+    }
+}
 
 /// What the connections of a broker have in common.
 struct Gate {
     shared: Arc<Shared>,
+    is_open: Arc<AtomicBool>,
+    /// Oldest first.
+    trials: Mutex<VecDeque<Trial>>,
     opened: AtomicU64,
     queued_bytes: Arc<AtomicUsize>,
 }
@@ -60,22 +88,32 @@ impl Ports {
         if let Some(at) = &settings.metrics_listener {
             all.push((None, bind(at, "klog.metrics.listener")?));
         }
-        Ok(Self(all))
+        Ok(Self { all, is_open: Arc::default() })
     }
 
-    pub fn serve(&self, shared: &Arc<Shared>) -> Result<(), ServerError> {
-        let (opened, queued_bytes) = Default::default();
-        let gate = Arc::new(Gate { shared: shared.clone(), opened, queued_bytes });
-        for (listener, port) in &self.0 {
+    /// Until [`Self::open`] each connection is closed at once, so that its client tries elsewhere.
+    pub fn accept(&self, shared: &Arc<Shared>) -> Result<(), ServerError> {
+        let (is_open, (trials, opened, queued_bytes)) = (self.is_open.clone(), Default::default());
+        let gate = Arc::new(Gate { shared: shared.clone(), is_open, trials, opened, queued_bytes });
+        for (listener, port) in &self.all {
             let listener = listener.clone().map(Arc::new);
             shared.spawn("accept", gate.clone().accept(listener, port.clone()))?;
         }
-        Ok(())
+        shared.spawn("trials", async move {
+            while gate.shared.runs_after(TRIAL_TIME / 2).await {
+                lock(&gate.trials).retain(|it| it.ends > gate.shared.host.now());
+            }
+            Ok(())
+        })
+    }
+
+    pub fn open(&self) {
+        self.is_open.store(true, Ordering::SeqCst);
     }
 
     /// Once the broker has ended.
     pub fn close(&self) {
-        self.0.iter().for_each(|it| it.1.close());
+        self.all.iter().for_each(|it| it.1.close());
     }
 }
 
@@ -90,6 +128,7 @@ impl Gate {
             let accepted = port.accept().await;
             let admitted = match (accepted, &listener) {
                 _ if shared.has_ended.load(Ordering::SeqCst) => return Ok(()),
+                (Ok(_), _) if !self.is_open.load(Ordering::SeqCst) => Ok(()),
                 (Ok(socket), Some(listener)) => self.admit(listener.clone(), socket),
                 (Ok(socket), None) => exporter::serve(shared, &*socket).await.or(Ok(())),
                 (Err(error), _) => Err(error),
@@ -103,21 +142,63 @@ impl Gate {
         }
     }
 
-    fn admit(self: &Arc<Self>, listener: Arc<Listener>, socket: Arc<dyn Socket>) -> io::Result<()> {
-        let Shared { settings, host, metrics, connections, .. } = &*self.shared;
-        if lock(connections).len() >= settings.max_connections {
-            return Err(io::Error::other("max.connections are open; raise it"));
+    /// Whether there is a place for a client. It fails if there is none for a broker either.
+    fn has_room(&self, listener: &Listener) -> io::Result<bool> {
+        let Shared { settings, host, connections, .. } = &*self.shared;
+        let (open, files) = (lock(connections).len(), host.file_limit());
+        let most = settings.max_connections.min((files / 8 * 5).saturating_sub(160).max(files / 4));
+        if open < most {
+            return Ok(true);
         }
+        let why = if most < settings.max_connections {
+            format!("{most} are open, and this process may have {files} files; raise that limit")
+        } else {
+            "max.connections are open; raise it".to_owned()
+        };
+        // Each shard of another broker has one, and another for a question now and then.
+        let others = self.shared.metadata().brokers().len().saturating_sub(1);
+        let kept = 2 * TRIALS + (others * 2 * settings.shards.max(8)).min(files / 8);
+        if others == 0 || listener.name != settings.listeners[0].name || open >= most + kept {
+            return Err(io::Error::other(why));
+        }
+        let message = format!("takes connections only from brokers: {why}");
+        self.shared.warn_seldom("connection-refused", json!({}), &message);
+        Ok(false)
+    }
+
+    fn admit(self: &Arc<Self>, listener: Arc<Listener>, socket: Arc<dyn Socket>) -> io::Result<()> {
+        let Shared { host, metrics, connections, .. } = &*self.shared;
+        let is_on_trial = Arc::new(AtomicBool::new(!self.has_room(&listener)?));
         let (peer, number) = (socket.peer(), self.opened.fetch_add(1, Ordering::Relaxed));
         let responses = Arc::new(Responses::new(socket, host, metrics));
         lock(connections).insert(number, responses.clone());
         metrics.connections.inc();
+        if is_on_trial.load(Ordering::Relaxed) {
+            let (mut trials, responses) = (lock(&self.trials), Arc::downgrade(&responses));
+            trials.push_back(Trial {
+                ends: host.now() + TRIAL_TIME,
+                goes_on: is_on_trial.clone(),
+                responses,
+            });
+            if trials.len() > TRIALS {
+                trials.pop_front();
+            }
+        }
         let listed = Listed { gate: self.clone(), number, responses };
         let serve = async move {
             let Listed { gate, responses, .. } = &listed;
             let (Self { shared, queued_bytes, .. }, listener) = (&**gate, &*listener);
             let host = peer.rsplit_once(':').map_or(&*peer, |it| it.0).trim_matches(['[', ']']);
-            let connection = Connection { shared, number, responses, queued_bytes, listener, host };
+            let connection = Connection {
+                shared,
+                number,
+                responses,
+                queued_bytes,
+                listener,
+                host,
+                user: None,
+                is_on_trial: &is_on_trial,
+            };
             let served = connection.serve().await;
             if let Some(error) = served.err().filter(|it| it.kind() == ErrorKind::InvalidData) {
                 let message = format!("has closed the connection of {peer}: {error}");

@@ -83,6 +83,8 @@ impl Process {
         inboxes: Vec<Inbox>,
         ports: &Arc<Ports>,
     ) -> Result<Self, ServerError> {
+        let profile = profile::of(&shared.settings);
+        ports.accept(shared)?;
         shared.settings.wording.notes.iter().for_each(|it| shared.info("settings", json!({}), it));
         started.notes.iter().for_each(|note| shared.warn("recovery", json!({}), note));
         let damage = Arc::<Damage>::default();
@@ -103,7 +105,7 @@ impl Process {
         let Started { mut logs, damaged, .. } = started;
         drop_unknown(shared, &mut dirs, &mut logs)?;
         shared.host.settle().await;
-        let profile = profile::announce(shared).await?;
+        profile::announce(shared, &profile).await?;
         let epoch = session::register(shared, intact.epoch, not_intact(shared, intact)).await?;
         acknowledged.begin(epoch).map_err(|it| ServerError::disk(&it))?;
         shared.host.settle().await;
@@ -125,7 +127,7 @@ impl Process {
         shared.spawn("heartbeat", session::keep(shared.clone(), epoch))?;
         shared.spawn("profile", profile::keep(shared.clone(), profile))?;
         shared.spawn("recovery", recovery::run(shared.clone()))?;
-        ports.serve(shared)?;
+        ports.open();
         session::await_active(shared, epoch).await?;
         Ok(Self {
             shared: shared.clone(),

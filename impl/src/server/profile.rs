@@ -7,17 +7,28 @@ use serde_json::json;
 use super::error::ServerError;
 use super::metadata::{CommandV2, Metadata, Profile};
 use super::session::insist;
-use super::settings::TopicSetting;
+use super::settings::{Settings, TopicSetting};
 use super::shared::Shared;
 
+/// Taken at once, since the file of a certificate may be renewed while a start waits.
+pub fn of(settings: &Settings) -> Profile {
+    let listener = &settings.listeners[0];
+    let credentials = settings.security_of(listener).0;
+    Profile {
+        rack: settings.rack.clone(),
+        defaults: settings.defaults(),
+        listener: listener.name.clone(),
+        user: credentials.username.clone(),
+        certificate: credentials.fingerprint(),
+    }
+}
+
 /// Before the registration, so that no log is opened under the defaults of an earlier start.
-pub async fn announce(shared: &Shared) -> Result<Profile, ServerError> {
-    let settings = &shared.settings;
-    let profile = Profile { rack: settings.rack.clone(), defaults: settings.defaults() };
-    if let Some(command) = news(shared, &profile) {
+pub async fn announce(shared: &Shared, profile: &Profile) -> Result<(), ServerError> {
+    if let Some(command) = news(shared, profile) {
         insist(shared, &command).await?.ok();
     }
-    Ok(profile)
+    Ok(())
 }
 
 /// Version 2 may begin later, and the command of a dead process may come late.

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
 
-use klog_host::Host;
+use klog_host::{Host, Task};
 use klog_quorum::{Quorum, StateMachine};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::{oneshot, watch};
@@ -134,6 +134,20 @@ impl Published {
     }
 }
 
+fn quorum_tls(settings: &Settings) -> Result<klog_quorum::Tls, String> {
+    let own = settings.security_of(&settings.controller_listener).0;
+    let (server, mut hosts) = (own.server(ClientAuth::Required)?, None);
+    own.check_own(&settings.quorum_address().host)?;
+    // A listener beside that of the followers is for clients. So is the only one.
+    for listener in &settings.listeners[usize::from(settings.listeners.len() > 1)..] {
+        let (theirs, auth) = settings.security_of(listener);
+        if auth != ClientAuth::None && own.shares_a_ca_with(theirs)? {
+            hosts = Some(own.host_verifier()? as _);
+        }
+    }
+    Ok(klog_quorum::Tls { server, client: own.client()?, hosts })
+}
+
 impl Shared {
     /// Starts this broker's voter on the second host. Also returns each shard's inbox.
     pub async fn start(
@@ -142,12 +156,7 @@ impl Shared {
         cluster: Option<String>,
         witness: Option<Arc<Witness>>,
     ) -> Result<(Arc<Self>, Vec<Inbox>), ServerError> {
-        let credentials = settings.security_of(&settings.controller_listener).0;
-        let tls = settings.controller_listener.protocol.has_tls.then(|| {
-            let server = credentials.server(ClientAuth::Required)?;
-            credentials.check_own(&settings.quorum_address().host)?;
-            Ok(klog_quorum::Tls { server, client: credentials.client()? })
-        });
+        let tls = settings.controller_listener.protocol.has_tls.then(|| quorum_tls(&settings));
         let tls = tls.transpose().map_err(ServerError::Refused)?;
         let (shards, inboxes) = (0..settings.shards).map(|_| mpsc::unbounded_channel()).unzip();
         let published = Arc::new(Published {
@@ -295,9 +304,32 @@ impl Shared {
                 shared.close_connections();
             }
         };
-        self.host.spawn_blocking(name, Box::pin(guarded)).map_err(|error| {
+        self.start_thread(name, Box::pin(guarded)).map_err(|error| {
             ServerError::Refused(format!("cannot start a thread: {error}; lower max.connections"))
         })
+    }
+
+    /// If the system has no thread left, the newest connections give up theirs.
+    fn start_thread(&self, name: &'static str, task: Task) -> io::Result<()> {
+        let task = Arc::new(Mutex::new(Some(task)));
+        let attempt = || {
+            let task = task.clone();
+            self.host.spawn_blocking(
+                name,
+                Box::pin(async move {
+                    let task = lock(&task).take();
+                    task.expect("only one attempt runs").await;
+                }),
+            )
+        };
+        for _ in 0..1000 {
+            if attempt().is_ok() {
+                return Ok(());
+            }
+            let newest = lock(&self.connections).values().next_back().cloned();
+            newest.inspect(|it| it.close());
+        }
+        attempt()
     }
 
     pub fn failure(&self) -> Option<ServerError> {

@@ -80,6 +80,11 @@ impl Host for Threads {
         thread::Builder::new().name(name.to_owned()).spawn(|| os::block_on(task)).map(drop)
     }
 
+    /// Before its caller tries again, the threads of closed connections have time to end.
+    fn spawn_blocking(&self, name: &'static str, task: Task) -> io::Result<()> {
+        self.spawn(name, task).inspect_err(|_| pause(Duration::from_millis(10)))
+    }
+
     fn random(&self, bytes: &mut [u8]) -> io::Result<()> {
         getrandom::fill(bytes).map_err(|error| io::Error::other(error.to_string()))
     }
@@ -100,6 +105,10 @@ impl Host for Threads {
                 Err(other) => Err(invalid(other.to_string())),
             }
         })
+    }
+
+    fn file_limit(&self) -> usize {
+        os::file_limit()
     }
 
     fn files(&self) -> Arc<dyn Files> {
@@ -188,6 +197,10 @@ impl Socket for Stream {
 
     fn close(&self) {
         drop(self.socket.shutdown(Shutdown::Both));
+    }
+
+    fn certificate(&self) -> Option<Vec<u8>> {
+        self.peer_certificate()
     }
 
     fn peer(&self) -> String {

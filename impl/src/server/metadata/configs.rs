@@ -23,6 +23,11 @@ use crate::witness::Witness;
 pub struct Profile {
     pub rack: Option<String>,
     pub defaults: Values,
+    /// By which a leader knows it: the listener that it fetches from, its user there, and the
+    /// SHA-256 of its certificate.
+    pub listener: String,
+    pub user: Option<String>,
+    pub certificate: Option<String>,
 }
 
 /// As in IncrementalAlterConfigs.

@@ -134,6 +134,8 @@ impl Door<'_> {
 
     fn fetch(&self, asked: Asked, mut wanted: Wanted<'_>) -> Split {
         let mut error = ErrorCode::None;
+        // As in Kafka, the debugging consumer reads only what is committed.
+        wanted.replica.replica_id.take_if(|it| *it == BrokerId::DEBUGGER);
         if wanted.session_id != 0 {
             // This broker never creates a fetch session.
             (error, wanted.topics) = (ErrorCode::FetchSessionIdNotFound, Vec::new());

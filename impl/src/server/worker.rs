@@ -97,6 +97,9 @@ pub struct Worker {
     cleaner: Option<Cleaner>,
     is_inquiring: bool,
     offline: offline::Offline,
+    /// The replicas that have no log yet, and how many logs this round may still create.
+    uncreated: BTreeSet<PartitionId>,
+    creations: usize,
     checkpoint_at: i64,
     /// Each log's start, recovery point and high watermark at the last checkpoint.
     checkpointed: Vec<[Offset; 3]>,
@@ -135,6 +138,8 @@ impl Worker {
             cleaner: None,
             is_inquiring: false,
             offline: offline::Offline::default(),
+            uncreated: BTreeSet::new(),
+            creations: replicas::CREATIONS,
             checkpoint_at: 0,
             checkpointed: Vec::new(),
             has_stopped: false,
@@ -149,7 +154,8 @@ impl Worker {
     async fn run(mut self, mut inbox: Inbox) -> Result<(), ServerError> {
         let shared = self.common.shared.clone();
         loop {
-            let due = Duration::from_millis(self.shard.due_ms() as u64);
+            let due_ms = if self.uncreated.is_empty() { self.shard.due_ms() } else { 0 };
+            let due = Duration::from_millis(due_ms as u64);
             let first = shared.host.until(due, inbox.recv()).await.flatten();
             let mut round = begin_round(&shared);
             match self.round(first, &mut inbox, &mut round).await {
@@ -187,6 +193,7 @@ impl Worker {
                 if taken < ROUND && round.now_ms < ends_ms { inbox.try_recv().ok() } else { None };
             round.wall_ms = self.common.shared.wall_ms();
         }
+        self.create_more(round).await?;
         self.shard.run_timers(&self.metadata, round);
         self.clean_if_due(round.wall_ms)?;
         self.inquire_if_due()?;
@@ -267,6 +274,7 @@ impl Worker {
         self.tell_offline_of_stop(round);
         self.end_round(round).await?;
         self.links.clear();
+        self.uncreated.clear();
         self.has_stopped = true;
         Ok(self.shard.ids().into_iter().filter_map(|id| self.shard.unhost(id, round)).collect())
     }

@@ -5,15 +5,17 @@
 //! one is not, or the leader epoch ends, they are dropped, and those who wait get NOT_COORDINATOR.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 
 use super::hosted::{Hosted, Producer};
 use super::parts::{Output, Round, Terms};
 use crate::disk::Disk;
 use crate::groups::{Call, Config, Groups, Outcome, Step};
+use crate::log::Extent;
 use crate::log::batch::{self, NewRecord};
 use crate::replica::io::RequestId;
 use crate::server::metadata::Metadata;
-use crate::types::{Epoch, ErrorCode};
+use crate::types::{Epoch, ErrorCode, Offset};
 use crate::wire::offsets_log::Entry;
 
 /// Kafka's `offsets.commit.timeout.ms`.
@@ -21,6 +23,9 @@ const TIMEOUT_MS: i32 = 5000;
 
 /// A batch ends with the record that takes it past this.
 const BATCH_BYTES: usize = 256 << 10;
+
+/// So much of a log is read in one step.
+const LOAD_BYTES: u64 = 1 << 20;
 
 /// A call on its way to the shard.
 pub struct Question {
@@ -41,30 +46,54 @@ pub struct Coordinator {
     steps: VecDeque<Unacknowledged>,
 }
 
-impl Coordinator {
-    /// `None` while a part of the log is not committed, or if it cannot be read.
-    pub fn load<D: Disk>(
+/// A log that is being read, a part in each round.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Loader {
+    /// The log's offsets and bytes. If the cleaner changes them, a tombstone may have been missed.
+    of: (Range<Offset>, u64, Epoch),
+    next: Offset,
+    live: BTreeMap<Vec<u8>, Vec<u8>>,
+}
+
+impl Loader {
+    /// Reads some more of a log that is committed up to `end`. `None` until all is read.
+    pub fn advance<D: Disk>(
+        &mut self,
         hosted: &mut Hosted<D>,
-        epoch: Epoch,
+        (epoch, end): (Epoch, Offset),
         config: Config,
         now_ms: i64,
-    ) -> Option<Self> {
-        let (log, mut live) = (hosted.log(), BTreeMap::new());
-        let read = log.for_each_record(log.start(), hosted.replica().loadable()?, |_, record| {
+    ) -> Option<Coordinator> {
+        let log = hosted.log();
+        let of = (log.start()..end, log.bytes(), epoch);
+        if self.of != of {
+            *self = Self { of, next: log.start(), live: BTreeMap::new() };
+        }
+        let (from, mut left) = (self.next, LOAD_BYTES);
+        while self.next < end && left > 0 {
+            let extent = hosted.log().extent(self.next, end, left, true);
+            let Extent { bytes, next, .. } = hosted.check(extent)?;
+            (self.next, left) = (next, left.saturating_sub(bytes.end - bytes.start));
+        }
+        let read = hosted.log().for_each_record(from, self.next, |_, record| {
             let key = record.key.unwrap_or_default();
             match record.value {
-                Some(value) => live.insert(key.to_vec(), value.to_vec()),
-                None => live.remove(key),
+                Some(value) => self.live.insert(key.to_vec(), value.to_vec()),
+                None => self.live.remove(key),
             };
         });
         hosted.check(read)?;
-        let checked = hosted.log().check(hosted.log().offsets());
+        let checked = hosted.log().check(from..self.next);
         hosted.check_read(checked);
-        let entries = live.iter().filter_map(|(key, value)| Entry::decode(key, value));
-        let groups = Groups::restore(config, format!("{epoch}.{now_ms:x}"), now_ms, entries);
-        Some(Self { epoch, groups, calls: BTreeSet::new(), steps: VecDeque::new() })
+        (self.next >= end).then(|| {
+            let entries = self.live.iter().filter_map(|(key, value)| Entry::decode(key, value));
+            let groups = Groups::restore(config, format!("{epoch}.{now_ms:x}"), now_ms, entries);
+            Coordinator { epoch, groups, calls: BTreeSet::new(), steps: VecDeque::new() }
+        })
     }
+}
 
+impl Coordinator {
     /// The reply has this number.
     pub fn ask<D: Disk>(
         &mut self,

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use super::coordinator::{Coordinator, Question};
+use super::coordinator::{Coordinator, Loader, Question};
 use super::fetcher::Answer;
 use super::hosted::{Hosted, Producer};
 use super::parked::Fetches;
@@ -44,6 +44,7 @@ pub struct Shard<D> {
     hosted: BTreeMap<PartitionId, Box<Hosted<D>>>,
     config: Config,
     coordinators: BTreeMap<PartitionId, Coordinator>,
+    loaders: BTreeMap<PartitionId, Loader>,
     fetches: Fetches,
     touched: BTreeSet<PartitionId>,
     timers: Timers,
@@ -67,9 +68,9 @@ type Coordinating<'a, D> = Result<(&'a mut Coordinator, &'a mut Hosted<D>), Erro
 impl<D: Disk> Shard<D> {
     pub fn new(config: Config) -> Self {
         let (retention_at, cleaning_at) = (config.retention_interval_ms, config.cleaner_backoff_ms);
-        let (hosted, coordinators, fetches, touched) = Default::default();
+        let (hosted, coordinators, loaders, fetches, touched) = Default::default();
         let timers = Timers { retention_at, cleaning_at, ..Timers::default() };
-        Self { hosted, config, coordinators, fetches, touched, timers }
+        Self { hosted, config, coordinators, loaders, fetches, touched, timers }
     }
 
     /// A copy of a shard of one partition on another disk, which must hold the same bytes.
@@ -78,6 +79,7 @@ impl<D: Disk> Shard<D> {
             hosted: [(id, Box::new(self.hosted[&id].over(disk)))].into(),
             config: self.config,
             coordinators: self.coordinators.clone(),
+            loaders: self.loaders.clone(),
             fetches: self.fetches.clone(),
             touched: self.touched.clone(),
             timers: self.timers.clone(),
@@ -207,6 +209,7 @@ impl<D: Disk> Shard<D> {
 
     /// The groups of a partition of `__consumer_offsets`, while this broker can write to it.
     fn coordinator(&mut self, id: PartitionId, round: &mut Round<'_>) -> Coordinating<'_, D> {
+        let loader = self.loaders.remove(&id);
         let hosted = self.hosted.get_mut(&id).ok_or(ErrorCode::NotCoordinator)?;
         let epoch = hosted.writable_epoch();
         if self.coordinators.get(&id).is_some_and(|it| Ok(it.epoch) != epoch) {
@@ -218,8 +221,16 @@ impl<D: Disk> Shard<D> {
         })?;
         self.touched.insert(id);
         if !self.coordinators.contains_key(&id) {
-            let loaded = Coordinator::load(hosted, epoch, self.config.groups, round.now_ms);
-            self.coordinators.insert(id, loaded.ok_or(ErrorCode::CoordinatorLoadInProgress)?);
+            let end = hosted.replica().loadable().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
+            let mut loader = loader.unwrap_or_default();
+            let Some(whole) =
+                loader.advance(hosted, (epoch, end), self.config.groups, round.now_ms)
+            else {
+                self.loaders.insert(id, loader);
+                self.timers.tick_at = round.now_ms;
+                return Err(ErrorCode::CoordinatorLoadInProgress);
+            };
+            self.coordinators.insert(id, whole);
         }
         Ok((self.coordinators.get_mut(&id).expect("it is loaded"), hosted))
     }

@@ -19,6 +19,10 @@ use crate::server::steps::parts::Round;
 use crate::types::BrokerId;
 use crate::witness::PartitionId;
 
+/// So many logs are created at once. Further ones get so much time in each round.
+pub const CREATIONS: usize = 8;
+const CREATION_MS: i64 = 20;
+
 impl Worker {
     /// M6: takes the newest metadata, whatever came between.
     pub(super) async fn apply_metadata(
@@ -58,59 +62,91 @@ impl Worker {
         topic: &Topic,
         round: &mut Round<'_>,
     ) -> Result<(), ServerError> {
-        let shared = self.common.shared.clone();
+        for id in topic.partition_ids() {
+            if self.common.shared.shard_of(topic, id.1) == self.number {
+                self.apply_partition(before.and_then(|it| it.partition(id.1)), (id, topic), round)
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Each new log takes several flushes, so the other partitions are served in between.
+    pub(super) async fn create_more(&mut self, round: &mut Round<'_>) -> Result<(), ServerError> {
+        let (metadata, ends_ms) = (self.metadata.clone(), round.now_ms + CREATION_MS);
+        while round.now_ms < ends_ms
+            && let Some(id) = self.uncreated.pop_first()
+        {
+            self.creations = 1;
+            if let Some(topic) = metadata.topic(id.0) {
+                self.apply_partition(None, (id, topic), round).await?;
+            }
+        }
+        self.creations = if self.uncreated.is_empty() { CREATIONS } else { 0 };
+        Ok(())
+    }
+
+    async fn apply_partition(
+        &mut self,
+        known: Option<&Controller>,
+        (id, topic): (PartitionId, &Topic),
+        round: &mut Round<'_>,
+    ) -> Result<(), ServerError> {
+        let (shared, controller) = (self.common.shared.clone(), &topic.partitions[id.1 as usize]);
         let me = shared.settings.node_id;
-        for (id, controller) in topic.partition_ids().zip(&topic.partitions) {
-            if shared.shard_of(topic, id.1) != self.number {
-                continue;
+        let has_replica = |it: &Controller| it.partition().replicas.contains(&me);
+        let was_offline = self.offline.ids.remove(&id) | self.uncreated.remove(&id);
+        let known = known.filter(|_| !was_offline);
+        let may_have_log = has_replica(controller) || known.is_none_or(has_replica);
+        if may_have_log
+            && self.shard.get(id).is_none()
+            && self.stays_offline((id, topic), controller, round)?
+        {
+            return Ok(());
+        }
+        let keeping = self.keeping(id, known, controller);
+        let copies_again =
+            topic.config.cleanup != Cleanup::Delete && may_have_been_away(me, known, controller);
+        let is_removed = may_have_log && !keeping.is_assigned && keeping.has_leader;
+        if (copies_again || is_removed)
+            && self.has_log(id, topic)
+            && !self.offline.is_served(id, controller)
+        {
+            self.offline.ids.insert(id);
+            return Ok(());
+        }
+        if copies_again {
+            let why = "is being added, and copies the whole log again";
+            self.unhost((id, topic), keeping, why, round).await?;
+        }
+        let is_new = has_replica(controller) && self.shard.get(id).is_none();
+        if is_new && !self.has_log(id, topic) {
+            if self.creations == 0 {
+                self.uncreated.insert(id);
+                return Ok(());
             }
-            let has_replica = |it: &Controller| it.partition().replicas.contains(&me);
-            let was_offline = self.offline.ids.remove(&id);
-            let known = before.and_then(|before| before.partition(id.1)).filter(|_| !was_offline);
-            let may_have_log = has_replica(controller) || known.is_none_or(has_replica);
-            if may_have_log
-                && self.shard.get(id).is_none()
-                && self.stays_offline((id, topic), controller, round)?
-            {
-                continue;
+            self.creations -= 1;
+        }
+        if is_new {
+            self.host(id, topic, round)?;
+            round.now_ms = shared.now_ms();
+        }
+        if let Some(hosted) = self.shard.touch(id) {
+            let (now_ms, image) = (round.now_ms, controller.image());
+            hosted.configure(topic.config);
+            let forgotten = self.metadata.highest_forgotten_producer(topic, id.1);
+            hosted.partition.producers.may_have_forgotten(forgotten);
+            hosted.keeping = Some(keeping);
+            if is_new || known.is_none_or(|known| known.image() != image) {
+                hosted.step(Input::Metadata { now_ms, image }, round);
             }
-            let keeping = self.keeping(id, known, controller);
-            let copies_again = topic.config.cleanup != Cleanup::Delete
-                && may_have_been_away(me, known, controller);
-            let is_removed = may_have_log && !keeping.is_assigned && keeping.has_leader;
-            if (copies_again || is_removed)
-                && self.has_log(id, topic)
-                && !self.offline.is_served(id, controller)
-            {
-                self.offline.ids.insert(id);
-                continue;
+            if let Some(known) = known {
+                shared.of_change(topic, id.1, known, controller);
             }
-            if copies_again {
-                let why = "is being added, and copies the whole log again";
-                self.unhost((id, topic), keeping, why, round).await?;
-            }
-            let is_new = has_replica(controller) && self.shard.get(id).is_none();
-            if is_new {
-                self.host(id, topic, round)?;
-                round.now_ms = shared.now_ms();
-            }
-            if let Some(hosted) = self.shard.touch(id) {
-                let (now_ms, image) = (round.now_ms, controller.image());
-                hosted.configure(topic.config);
-                let forgotten = self.metadata.highest_forgotten_producer(topic, id.1);
-                hosted.partition.producers.may_have_forgotten(forgotten);
-                hosted.keeping = Some(keeping);
-                if is_new || known.is_none_or(|known| known.image() != image) {
-                    hosted.step(Input::Metadata { now_ms, image }, round);
-                }
-                if let Some(known) = known {
-                    shared.of_change(topic, id.1, known, controller);
-                }
-            }
-            if !has_replica(controller) && may_have_log {
-                let why = "has no replica any more, and has removed its log";
-                self.unhost((id, topic), keeping, why, round).await?;
-            }
+        }
+        if !has_replica(controller) && may_have_log {
+            let why = "has no replica any more, and has removed its log";
+            self.unhost((id, topic), keeping, why, round).await?;
         }
         Ok(())
     }

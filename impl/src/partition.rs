@@ -12,7 +12,7 @@ use crate::replica::io::{BatchShape, Effect, Input, LogShape, RequestId};
 use crate::replica::{self, Replica};
 use crate::types::{BrokerId, Epoch, Offset};
 use crate::witness::Watch;
-use producers::Producers;
+pub use producers::Producers;
 use records::{BatchSpan, Rejection};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -54,14 +54,12 @@ pub enum Payload<'a> {
 
 impl<D: Disk> Partition<D> {
     /// Over a recovered log, with its checkpointed high watermark. It is idle until metadata
-    /// arrives.
+    /// arrives. Its producers are yet to be read.
     pub fn new(id: BrokerId, config: replica::Config, log: Log<D>, hw: Option<Offset>) -> Self {
         let epochs = log.epochs().iter().map(|entry| (entry.epoch, entry.start));
         let shape = LogShape { start: log.start(), leo: log.leo(), epochs: epochs.collect() };
-        let (replica, mut producers) =
-            (Replica::restore(id, config, shape, hw), Producers::new(-1));
-        let failure = producers.read(&log, replica.hw()).err().map(|error| error.to_string());
-        Self { replica, log, producers, failure }
+        let replica = Replica::restore(id, config, shape, hw);
+        Self { replica, log, producers: Producers::new(-1), failure: None }
     }
 
     /// A8, A9: the input for a checked batch, which is new or a retry. Role and min ISR come before

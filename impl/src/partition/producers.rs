@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use serde::{Deserialize, Serialize};
+
 use super::records::Rejection;
 use crate::disk::Disk;
 use crate::log::batch::BatchHeader;
@@ -18,7 +20,7 @@ const WINDOW: usize = 5;
 /// Past this many producers, the half that has been silent for longest is forgotten.
 const MAX_PRODUCERS: usize = 10_000;
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Producers {
     /// Oldest first, and never empty: a window of committed batches, and all above those. So a
     /// truncation leaves a whole window.
@@ -30,7 +32,7 @@ pub struct Producers {
     settled: Offset,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Batch {
     epoch: i16,
     /// Of its first record and of its last.
@@ -70,6 +72,12 @@ impl Producers {
 
     /// Forgets all, and reads the log's snapshot and the batches after it.
     pub fn read<D: Disk>(&mut self, log: &Log<D>, hw: Offset) -> Result<(), LogError> {
+        let from = self.read_snapshot(log, hw)?;
+        log.for_each_header(from, |header| self.append(header, hw))
+    }
+
+    /// The same without the batches. Returns where these begin.
+    pub fn read_snapshot<D: Disk>(&mut self, log: &Log<D>, hw: Offset) -> Result<Offset, LogError> {
         *self = Self::new(self.highest_forgotten);
         // A follower may never have had what is below its log start.
         self.may_have_forgotten(if log.start().0 > 0 { i64::MAX } else { -1 });
@@ -80,7 +88,7 @@ impl Producers {
             }
             self.settled = from;
         }
-        log.for_each_header(from, |header| self.append(header, hw))
+        Ok(from)
     }
 
     /// Producers up to this id may have written records that this log does not tell of.

@@ -20,7 +20,7 @@ use super::{adoption, profile, recovery, session};
 use crate::data::acknowledged::Acknowledged;
 use crate::data::intact::Intact;
 use crate::data::layout::{Identity, TopicPartition};
-use crate::data::{LogDirs, OnDamage, Opened, Options, Started};
+use crate::data::{LogDirs, Opened, Options, Started, Starter};
 use crate::disk::FsDisk;
 use crate::log::LogConfig;
 use crate::types::BrokerEpoch;
@@ -275,7 +275,7 @@ fn open_logs(settings: &Settings, host: &dyn Host) -> Result<Folders, ServerErro
     let log = LogConfig::default();
     let options =
         Options { identity: identity.clone(), log, accept_loss: false, accept_power_loss: true };
-    let (dirs, started) = LogDirs::open_on(&files, &settings.log_dirs, &options, OnDamage::Skip)?;
+    let (dirs, started) = LogDirs::open_on(&files, &settings.log_dirs, &options, Starter::Broker)?;
     Ok((dirs, started, identity))
 }
 

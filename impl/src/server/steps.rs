@@ -11,7 +11,6 @@
 //! | `coordinator.rs` | the groups of a partition of `__consumer_offsets` |
 //! | `hosted.rs` | one partition, with the requests that wait for it |
 //! | `fetcher.rs` | a follower's fetches as a request, and the response as inputs |
-//! | `summary.rs` | what a start would otherwise read the whole log for |
 //! | `retention.rs` | what goes from a log |
 //! | `times.rs` | a log's time index |
 //! | `parts.rs` | what these pass to each other |

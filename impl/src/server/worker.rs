@@ -273,6 +273,7 @@ impl Worker {
         self.cancel_cleaning(|_| true).await;
         self.tell_offline_of_stop(round);
         self.end_round(round).await?;
+        self.shard.all().for_each(Hosted::summarize);
         self.links.clear();
         self.uncreated.clear();
         self.has_stopped = true;
@@ -298,7 +299,13 @@ impl Worker {
             self.shard.end_flush((id, flush), flushed.map_err(why), round);
         }
         shared.host.settle().await;
-        self.shard.failure().map_or(Ok(()), |why| Err(ServerError::disk(&why)))?;
+        if let Some(failure) = self.shard.failure().map(|why| ServerError::disk(&why)) {
+            self.shard
+                .all()
+                .filter(|it| it.partition.failure.is_some())
+                .for_each(Hosted::summarize);
+            return Err(failure);
+        }
         self.heed_damage(&touched);
         self.note_acknowledged(&touched)?;
         shared.host.settle().await;

@@ -7,6 +7,7 @@ pub(crate) mod acknowledged;
 pub(crate) mod intact;
 pub mod layout;
 pub(crate) mod stray;
+mod trust;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -20,7 +21,7 @@ use rustix::io::Errno;
 
 use crate::disk::{Disk as _, DiskError, FsDisk, Lock, named_twice};
 use crate::log::checkpoint::{self, Offsets};
-use crate::log::{Checkpoints, Log, LogConfig, LogError, StoredBatch, Survey};
+use crate::log::{Checkpoints, Log, LogConfig, LogError, SUMMARY_FILE, StoredBatch, Survey};
 use crate::types::{BrokerEpoch, Offset};
 use crate::wire::TopicId;
 use acknowledged::Former;
@@ -97,11 +98,12 @@ pub(crate) struct Damaged {
     pub error: String,
 }
 
-/// What a start does about a damaged log.
+/// Who starts. A tool checks every batch, and refuses a damaged log. A broker checks what it has
+/// reason to doubt, and leaves a damaged log offline.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OnDamage {
-    Refuse,
-    Skip,
+pub(crate) enum Starter {
+    Tool,
+    Broker,
 }
 
 /// A recovered log.
@@ -139,14 +141,14 @@ struct Surveyed {
 impl LogDirs {
     /// Starts on these folders, and creates those that are missing. It reads every log in full.
     pub fn open(paths: &[PathBuf], options: &Options) -> Result<(Self, Started), DataError> {
-        Self::open_on(&OsFiles::shared(), paths, options, OnDamage::Refuse)
+        Self::open_on(&OsFiles::shared(), paths, options, Starter::Tool)
     }
 
     pub(crate) fn open_on(
         files: &Arc<dyn Files>,
         paths: &[PathBuf],
         options: &Options,
-        on_damage: OnDamage,
+        who: Starter,
     ) -> Result<(Self, Started), DataError> {
         let mut dirs = Self { folders: Vec::new(), config: options.log };
         let (clean_shutdown, logs, notes, damaged, evidence) = Default::default();
@@ -161,11 +163,7 @@ impl LogDirs {
         for path in paths {
             let mut folder = Folder::open(FsDisk::open_on(files, path)?, &mut identity)?;
             let former = former.get_or_insert_with(|| Former::read(&folder.root)).as_ref().ok();
-            markers.push(folder.survey(
-                (options, on_damage, former),
-                &mut surveyed,
-                &mut started,
-            )?);
+            markers.push(folder.survey((options, who, former), &mut surveyed, &mut started)?);
             dirs.folders.push(folder);
         }
         let is_whole = surveyed.values().all(|it: &Surveyed| it.survey.is_whole());
@@ -334,7 +332,7 @@ impl Folder {
     /// Surveys its logs. Returns its marker of a clean shutdown, unless a whole log is gone.
     fn survey(
         &mut self,
-        (options, on_damage, former): (&Options, OnDamage, Option<&Former>),
+        (options, who, former): (&Options, Starter, Option<&Former>),
         surveyed: &mut BTreeMap<TopicPartition, Surveyed>,
         Started { notes, damaged, .. }: &mut Started,
     ) -> Result<Option<BrokerEpoch>, DataError> {
@@ -355,9 +353,9 @@ impl Folder {
             }
             let disk = FsDisk::existing_on(self.root.system(), path);
             inner_markers.push(checkpoint::read_clean_shutdown(&disk)?);
-            match self.survey_log((&partition, &disk), options, former, notes) {
+            match self.survey_log((&partition, &disk), (options, who), former, notes) {
                 Ok(it) => drop(surveyed.insert(partition, it)),
-                Err(error) if on_damage == OnDamage::Refuse => return Err(error.into()),
+                Err(error) if who == Starter::Tool => return Err(error.into()),
                 Err(error) => {
                     let known = self.checkpoints.get(&partition).copied().unwrap_or_default();
                     damaged.insert(partition, Damaged::of(disk, known, error)?);
@@ -384,20 +382,22 @@ impl Folder {
     fn survey_log(
         &mut self,
         (partition, disk): (&TopicPartition, &FsDisk),
-        options: &Options,
+        (options, who): (&Options, Starter),
         former: Option<&Former>,
         notes: &mut Vec<String>,
     ) -> Result<Surveyed, LogError> {
         let outer = self.checkpoints.get(partition).map(|it| (partition.clone(), *it));
         let before = notes.len();
-        let surveyed = Surveyed::of(Directory::on(disk.clone(), outer)?, options, notes)?;
+        let directory = Directory::on(disk.clone(), outer)?;
+        let is_trusted = who == Starter::Broker && trust::is_trusted(&self.root, &directory);
+        let surveyed = Surveyed::of(directory, (options, is_trusted), notes)?;
         let end = former
             .filter(|_| surveyed.survey.torn.is_some())
             .and_then(|it| it.written_end(partition, disk));
         let Some(end) = end.filter(|end| *end > surveyed.survey.leo) else { return Ok(surveyed) };
         notes.truncate(before);
         self.checkpoints.entry(partition.clone()).or_default().recovery_point = end;
-        self.survey_log((partition, disk), options, None, notes)
+        self.survey_log((partition, disk), (options, Starter::Tool), None, notes)
     }
 
     fn identify(&mut self, identity: Option<&Identity>) -> Result<(), LogError> {
@@ -434,12 +434,14 @@ impl Folder {
 
 impl Damaged {
     /// A sector that cannot be read is damage. A lack of permissions or of descriptors is not.
-    fn of(disk: FsDisk, known: Checkpoints, error: LogError) -> Result<Self, LogError> {
+    fn of(mut disk: FsDisk, known: Checkpoints, error: LogError) -> Result<Self, LogError> {
         if let LogError::Disk(it) = &error
             && Errno::from_io_error(&it.source) != Some(Errno::IO)
         {
             return Err(error);
         }
+        // So that the next start finds the damage too.
+        disk.remove(SUMMARY_FILE).and_then(|()| disk.sync_dir()).ok();
         Ok(Self {
             path: disk.root().to_owned(),
             topic_id: Directory::on(disk, None).and_then(|it| it.topic_id()).ok().flatten(),
@@ -452,12 +454,20 @@ impl Damaged {
 impl Surveyed {
     fn of(
         directory: Directory,
-        options: &Options,
+        (options, is_trusted): (&Options, bool),
         notes: &mut Vec<String>,
     ) -> Result<Self, LogError> {
         let (topic_id, Directory { disk, checkpoints, .. }) = (directory.topic_id()?, directory);
         let unseen = &mut |_: &StoredBatch<'_>| ControlFlow::Continue(());
-        let mut survey = Survey::of(&disk, &options.log, checkpoints, unseen)?;
+        let mut config = options.log;
+        if is_trusted {
+            config.recovery_point = checkpoints.as_amended_in(&disk)?.recovery_point;
+        }
+        let mut survey = Survey::of(&disk, &config, checkpoints, unseen)?;
+        if is_trusted && survey.damage.is_some() && survey.torn.is_none() && !survey.is_hole {
+            // What was skipped may explain a gap, or have earlier damage.
+            survey = Survey::of(&disk, &options.log, checkpoints, unseen)?;
+        }
         let recovery_point = survey.checkpoints.recovery_point;
         let is_unflushed =
             (survey.torn.is_some() || survey.is_hole) && survey.leo >= recovery_point;

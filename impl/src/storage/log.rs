@@ -17,6 +17,7 @@ mod files;
 mod recovery;
 mod segment;
 pub(crate) mod snapshot;
+mod summary;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,7 @@ pub(crate) use files::aborted;
 pub use recovery::{Recovery, TornTail};
 pub(crate) use segment::split_name;
 pub use segment::{Batches, StoredBatch};
+pub(crate) use summary::SUMMARY_FILE;
 pub use survey::{Survey, Visitor};
 
 use std::ops::{ControlFlow, Range};
@@ -526,6 +528,11 @@ impl<D: Disk> Log<D> {
         self.fence_on_error(rolled)
     }
 
+    /// Whether an append of so many bytes begins a new segment.
+    pub(crate) fn would_roll(&self, bytes: u64) -> bool {
+        self.active().bytes + bytes > self.config.segment_bytes.into()
+    }
+
     pub(crate) fn set_segment_bytes(&mut self, bytes: u32) {
         self.config.segment_bytes = bytes;
     }
@@ -704,10 +711,18 @@ impl<D: Disk> Log<D> {
         from: Offset,
         mut each: impl FnMut(&BatchHeader),
     ) -> Result<(), LogError> {
-        self.visit(from, self.leo, |header, _| {
-            each(header);
-            ControlFlow::Continue(())
-        })
+        for segment in self.segments[self.segment_of(from)..].iter().filter(|_| from < self.leo) {
+            let mut reader = SegmentReader::seeking(&self.disk, segment);
+            let mut pos = first_byte(&mut reader, segment, from)?;
+            while pos < segment.bytes {
+                let header = self.header(&mut reader, segment, pos)?;
+                if header.next_offset() > from {
+                    each(&header);
+                }
+                pos += reader.skip(&header);
+            }
+        }
+        Ok(())
     }
 
     /// Where the first batch begins that ends above the log start.
@@ -1155,8 +1170,15 @@ pub fn is_segment(name: &str) -> bool {
 pub fn is_own_file(name: &str) -> bool {
     let (epochs, hw) = (checkpoint::EPOCHS_FILE, checkpoint::HW_FILE);
     let (truncated, compacted) = (checkpoint::TRUNCATED_FILE, checkpoint::COMPACTED_FILE);
-    let others =
-        [epochs, hw, checkpoint::INTENT_FILE, checkpoint::START_FILE, truncated, compacted];
+    let others = [
+        epochs,
+        hw,
+        checkpoint::INTENT_FILE,
+        checkpoint::START_FILE,
+        truncated,
+        compacted,
+        SUMMARY_FILE,
+    ];
     is_segment(name) || segment::base_of_index(name).is_some() || others.contains(&name)
 }
 

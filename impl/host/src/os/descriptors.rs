@@ -73,7 +73,7 @@ pub(super) fn patiently<T>(attempt: impl Fn() -> io::Result<T>) -> io::Result<T>
             Err(error)
                 if matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE)) =>
             {
-                close_all_but(0)
+                close_all_but(0);
             }
             done => return done,
         }

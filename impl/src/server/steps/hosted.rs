@@ -2,10 +2,12 @@
 //!
 //! What the core wants to send is held back until [`Hosted::release`], which comes after the
 //! round's flush. `hosted/reads.rs` has fetches and lookups, and `hosted/upkeep.rs` the flushes,
-//! retention and compaction. `hosted/keeping.rs` sets records aside before a truncation.
+//! retention and compaction. `hosted/keeping.rs` sets records aside before a truncation, and
+//! `hosted/summary.rs` spares a start the reading of the log.
 
 mod keeping;
 mod reads;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod upkeep;
@@ -66,6 +68,7 @@ pub struct Hosted<D> {
     id: PartitionId,
     config: TopicConfig,
     retention: Retention,
+    summarized: summary::Summarized,
     held: Vec<Effect>,
     requests: u64,
     /// Each with the time of its append, under LogAppendTime.
@@ -85,15 +88,11 @@ pub struct Hosted<D> {
 impl<D: Disk> Hosted<D> {
     pub fn new(
         (id, name): (PartitionId, TopicPartition),
-        mut partition: Partition<D>,
+        partition: Partition<D>,
         round: &Round<'_>,
     ) -> Self {
         round.witness.iter().for_each(|witness| witness.of(id).restored(&partition.replica));
-        let retention = Retention::read(&partition.log, round.wall_ms).unwrap_or_else(|error| {
-            partition.failure.get_or_insert(error.to_string());
-            Retention::default()
-        });
-        Self {
+        let mut this = Self {
             partition,
             name,
             was_truncated: false,
@@ -103,7 +102,8 @@ impl<D: Disk> Hosted<D> {
             strays: Vec::new(),
             id,
             config: TopicConfig::default(),
-            retention,
+            retention: Retention::default(),
+            summarized: summary::Summarized::default(),
             held: Vec::new(),
             requests: 0,
             produces: BTreeMap::new(),
@@ -113,7 +113,10 @@ impl<D: Disk> Hosted<D> {
             backed_off: None,
             unflushed_since_ms: None,
             has_deleted: false,
-        }
+        };
+        let read = this.read_log(round.wall_ms);
+        this.check(read);
+        this
     }
 
     /// A copy on another disk, which must hold the same bytes.
@@ -131,6 +134,7 @@ impl<D: Disk> Hosted<D> {
             id: self.id,
             config: self.config,
             retention: self.retention.clone(),
+            summarized: self.summarized,
             held: self.held.clone(),
             requests: self.requests,
             produces: self.produces.clone(),
@@ -197,6 +201,7 @@ impl<D: Disk> Hosted<D> {
         if let LogError::Corrupt { file, position, expected, found, .. } = error {
             let place = || format!("{file}: at byte {position} expected {expected}, found {found}");
             self.damage.get_or_insert_with(place);
+            self.summarize();
         }
     }
 

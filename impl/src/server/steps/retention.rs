@@ -3,6 +3,8 @@
 //! This file only decides. The leader deletes by a step of the core, which its followers repeat,
 //! and each replica cleans its own log ([`crate::log::cleaner`]).
 
+use serde::{Deserialize, Serialize};
+
 use super::times::Times;
 use crate::disk::Disk;
 use crate::log::batch::BatchHeader;
@@ -36,33 +38,27 @@ impl<D: Disk + Clone> Order<D> {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Retention {
     pub times: Times,
-    /// Below this offset no key is there twice. A start forgets it, and cleans all again.
+    /// Below this offset no key is there twice.
     clean: Offset,
     /// The same of every replica, as they last told it. Tombstones go only below it.
+    #[serde(skip)]
     pub clean_everywhere: Offset,
     /// When the next tombstone expires, and where its batch ends.
     next_expiry: Option<(i64, Offset)>,
     /// Where the cleaning ends that is under way, unless a truncation has spoilt it.
+    #[serde(skip)]
     cleaning: Option<Offset>,
     /// A cleaning has failed. The next start tries again.
+    #[serde(skip)]
     pub is_uncleanable: bool,
     /// The base of the active segment, and when it was first seen with records.
     active: Option<(Offset, i64)>,
 }
 
 impl Retention {
-    pub fn read(log: &Log<impl Disk>, wall_ms: i64) -> Result<Self, LogError> {
-        let mut times = Times::default();
-        log.for_each_header(log.start(), |it| {
-            times.append(it, log.segment_base(it.base_offset), wall_ms);
-        })?;
-        times.keep(log.start()..log.leo());
-        Ok(Self { times, ..Self::default() })
-    }
-
     /// After a step that has found the log with this start and end, with the batches that came
     /// with it.
     pub fn follow(

@@ -6,6 +6,8 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
+use serde::{Deserialize, Serialize};
+
 use crate::disk::Disk;
 use crate::log::batch::BatchHeader;
 use crate::log::{Log, LogError};
@@ -14,10 +16,10 @@ use crate::types::{Epoch, Offset};
 /// A stretch ends with the batch that takes it past this. A lookup reads one.
 const STRETCH_BYTES: u64 = 256 << 10;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Times(Vec<Stretch>);
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Stretch {
     offsets: Range<Offset>,
     bytes: u64,

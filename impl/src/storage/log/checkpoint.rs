@@ -126,7 +126,7 @@ pub struct Checkpoints {
 impl Checkpoints {
     /// The checkpoints of all partitions are written now and then. What a log must not forget until
     /// then, it notes in its own directory.
-    pub(super) fn as_amended_in<D: Disk>(self, disk: &D) -> Result<Self, LogError> {
+    pub(crate) fn as_amended_in<D: Disk>(self, disk: &D) -> Result<Self, LogError> {
         let mut end =
             read_offset(disk, TRUNCATED_FILE, OFFSETS_REMEDY)?.unwrap_or(Offset(u64::MAX));
         if let Some(Intent::To(offset)) = read_intent(disk)? {

@@ -286,6 +286,12 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         }
     }
 
+    /// For a pass over headers: only small batches are worth reading along. Returns this one's size.
+    pub(super) fn skip(&mut self, header: &BatchHeader) -> u64 {
+        self.window_bytes = if header.bytes < SEEKING_WINDOW { WINDOW } else { 256 };
+        header.bytes
+    }
+
     /// Exactly `len` bytes at `pos`; the caller keeps within `end`.
     pub(super) fn bytes(&mut self, pos: u64, len: u64) -> Result<&[u8], DiskError> {
         let inside =

@@ -335,10 +335,7 @@ impl<D: Disk> Scanner<'_, D> {
         let mut defect = None;
         while scans.len() < segments.len() && defect.is_none() {
             let number = scans.len();
-            let (scan, bad) = match self.trusted(number)? {
-                Some(scan) => (scan, None),
-                None => self.segment(number, visit)?,
-            };
+            let (scan, bad) = self.segment(number, visit)?;
             defect = self.boundary(number, &scan, bad)?;
             scans.push(scan);
         }
@@ -404,8 +401,7 @@ impl<D: Disk> Scanner<'_, D> {
         let segment = &self.files.segments[number];
         let end = self.files.segments.get(number + 1).map(|next| Offset(next.base.0 + 1));
         let mut reader = SegmentReader::sequential(self.disk, segment);
-        let (mut built, mut next) = (Segment::at(segment.base), segment.base);
-        let mut defect = None;
+        let ((mut built, mut next), mut defect) = (self.trusted(segment)?, None);
         while built.bytes < segment.bytes && next < self.end {
             let position = built.bytes;
             let at = |(expected, found), remedy| Defect {
@@ -487,36 +483,37 @@ impl<D: Disk> Scanner<'_, D> {
         Some((expected, format!("leader epoch {}", show(found))))
     }
 
-    /// A segment below the configured recovery point, by its index and its last headers. `None` on
-    /// any doubt, which calls for a full scan; so does an epoch checkpoint that does not cover it.
-    fn trusted(&self, number: usize) -> Result<Option<Scan>, LogError> {
-        let (segment, point) = (&self.files.segments[number], self.config.recovery_point);
+    /// The part of a segment below the configured recovery point, by its index and its last
+    /// headers, and where that ends. Nothing on any doubt, such as epochs that do not cover it.
+    fn trusted(&self, segment: &Segment) -> Result<(Segment, Offset), LogError> {
+        let (nothing, point) =
+            ((Segment::at(segment.base), segment.base), self.config.recovery_point.min(self.end));
         let is_covered = self.epochs.first().is_some_and(|first| first.start <= self.start);
-        if segment.base >= point || !is_covered {
-            return Ok(None);
-        }
-        let Some(index) = segment.read_index(self.disk)? else {
-            return Ok(None);
-        };
-        let mut reader = SegmentReader::new(self.disk, &segment.log_name, segment.bytes);
-        let mut expected = index.last().map(|entry| segment.base.0 + u64::from(entry.last) + 1);
-        let mut bytes = index.last().map_or(0, |entry| u64::from(entry.position));
-        let mut next = if bytes == 0 { Some(segment.base) } else { None };
-        while bytes < segment.bytes {
-            let Ok(header) = reader.header(bytes)? else {
-                return Ok(None);
-            };
-            let fits = next.is_none_or(|next| next == header.base_offset);
-            let indexed = expected.take().is_none_or(|end| end == header.next_offset().0);
-            if !fits || !indexed {
-                return Ok(None);
+        let index =
+            if segment.base < point && is_covered { segment.read_index(self.disk)? } else { None };
+        let Some(mut index) = index else { return Ok(nothing) };
+        let end_of = |entry: &IndexEntry| Offset(segment.base.0 + u64::from(entry.last) + 1);
+        index.retain(|entry| end_of(entry) <= point);
+        let (mut indexed, bytes) =
+            (index.last().map(end_of), index.last().map_or(0, |it| it.position.into()));
+        let (mut built, mut next) = (Segment { bytes, index, ..nothing.0.clone() }, segment.base);
+        let mut reader = SegmentReader::seeking(self.disk, segment);
+        while built.bytes < segment.bytes && next < point {
+            let Ok(header) = reader.header(built.bytes)? else { return Ok(nothing) };
+            let base = header.base_offset;
+            let follows = base == next
+                || base > next && Some(base) <= self.gaps.followed.max(self.gaps.cleaned);
+            next = header.next_offset();
+            if next > point || !indexed.take().map_or(follows, |end| end == next) {
+                return Ok(nothing);
             }
-            next = Some(header.next_offset());
-            bytes += header.bytes;
+            built.index.extend(built.entry_for(
+                built.bytes,
+                next,
+                self.config.index_interval_bytes,
+            ));
+            built.bytes += reader.skip(&header);
         }
-        let follows = self.files.segments.get(number + 1).map(|it| it.base);
-        let next = next
-            .filter(|next| *next <= point.min(self.end) && follows.is_none_or(|it| it == *next));
-        Ok(next.map(|next| Scan { next, bytes, index }))
+        Ok((built, next))
     }
 }

@@ -70,6 +70,7 @@ impl<D: Disk> Hosted<D> {
             let rolled = self.partition.log.roll_now();
             self.check(rolled);
         }
+        self.summarize_if_due(bytes.len() as u64);
     }
 
     fn roll_if_due(&mut self, wall_ms: i64) {
@@ -142,6 +143,7 @@ impl<D: Disk> Hosted<D> {
             }
         };
         if self.check(swapped) == Some(true) {
+            self.summarize();
             let bytes = self.log().bytes();
             round.out.push(Output::Event(Event::Compacted { name, bytes_before, bytes }));
         }

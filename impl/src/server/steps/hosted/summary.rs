@@ -1,0 +1,69 @@
+//! The producers and the time index of a log. They follow from its batches, and a broker stores
+//! them now and then, so that its start reads only the batches that came later.
+
+use super::Hosted;
+use crate::disk::Disk;
+use crate::log::LogError;
+use crate::partition::Partition;
+
+/// A summary is followed by at least so many times its size in batches, before the next.
+const SPACING: u64 = 16;
+
+/// Within a segment, so many bytes are worth a new summary.
+const WORTH_BYTES: u64 = 4 << 20;
+
+/// The size of the last summary, and of the batches since.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Summarized {
+    bytes: u64,
+    since: u64,
+}
+
+impl<D: Disk> Hosted<D> {
+    pub(super) fn read_log(&mut self, wall_ms: i64) -> Result<(), LogError> {
+        let Partition { log, producers, replica, .. } = &mut self.partition;
+        let (hw, retention) = (replica.hw(), &mut self.retention);
+        let (from, producers_from) = if let Some((end, known)) = log.summary() {
+            (*producers, *retention) = known;
+            producers.may_have_forgotten(if log.start().0 > 0 { i64::MAX } else { -1 });
+            (end, end)
+        } else {
+            (log.start(), producers.read_snapshot(log, hw)?)
+        };
+        log.for_each_header(from, |header| {
+            retention.times.append(header, log.segment_base(header.base_offset), wall_ms);
+            if header.next_offset() > producers_from {
+                producers.append(header, hw);
+            }
+        })?;
+        retention.times.keep(log.offsets());
+        Ok(())
+    }
+
+    /// Before an append of so many bytes. A power loss would void a summary of unflushed batches,
+    /// and a roll flushes.
+    pub(super) fn summarize_if_due(&mut self, appended: u64) {
+        if self.keeping.is_none() {
+            return;
+        }
+        let (log, Summarized { bytes, since }) = (self.log(), self.summarized);
+        let has_rolled = log.segment_base(log.leo()) == log.leo();
+        let is_flushed = log.flushed() == log.leo() && (has_rolled || since >= WORTH_BYTES);
+        if since >= bytes * SPACING && (is_flushed || log.would_roll(appended)) {
+            self.summarize();
+        }
+        self.summarized.since += appended;
+    }
+
+    /// After damage or a failure it leaves none, so that the next start checks every batch. An
+    /// error only makes that start slower.
+    pub fn summarize(&mut self) {
+        let Partition { log, producers, failure, .. } = &mut self.partition;
+        if failure.is_some() || self.damage.is_some() {
+            log.remove_summary().ok();
+        } else if self.keeping.is_some() {
+            let bytes = log.store_summary(&(producers, &self.retention)).unwrap_or(0);
+            self.summarized = Summarized { bytes, since: 0 };
+        }
+    }
+}

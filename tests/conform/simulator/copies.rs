@@ -35,7 +35,7 @@ pub struct Survival {
     pub records_with_one_copy: u64,
     /// Those whose last copy was destroyed. Their loss is no finding.
     pub records_with_no_copy: u64,
-    /// How often the operator had to elect among logs that diverge.
+    /// How often the operator had to elect among logs that diverge, or cannot be compared.
     pub forced_elections: u64,
     /// The records that those elections gave up, although a copy had survived.
     pub records_given_up: u64,
@@ -91,9 +91,10 @@ struct Partition {
     replicas: (u64, Vec<Place>),
     /// Its topic's name, once a failure has hit it.
     topic: String,
-    /// What each broker has appended, and where its log ends.
+    /// What each broker has appended, and where its log ends and starts.
     written: BTreeMap<Place, Epochs>,
     ends: BTreeMap<Place, u64>,
+    starts: BTreeMap<Place, u64>,
     /// The leader epochs that the operator has forced.
     forced: BTreeSet<Epoch>,
     /// The last epoch that began by reported logs, and whether no leader has taken office since.
@@ -196,6 +197,20 @@ impl Copies {
         })
     }
 
+    /// Whether one of its replicas has deleted all its records, and a longer log has the last offset.
+    pub fn cannot_be_compared(&self, of: PartitionId) -> bool {
+        let Some(Partition { replicas, starts, ends, .. }) = self.partitions.get(&of) else {
+            return false;
+        };
+        let logs = || replicas.1.iter().filter_map(|it| Some((*starts.get(it)?, ends[it])));
+        logs().any(|(start, end)| start == end && logs().any(|it| it.0 < end && end < it.1))
+    }
+
+    /// A loss is excused by the name of its topic.
+    pub fn name(&mut self, of: PartitionId, topic: &str) {
+        topic.clone_into(&mut self.partitions.entry(of).or_default().topic);
+    }
+
     pub fn survival(&self) -> Survival {
         let undeleted = |it: &Loss| it.offsets.end.saturating_sub(it.offsets.start.max(it.start));
         let lost = |is_forced| {
@@ -226,6 +241,7 @@ impl Partition {
     /// Returns the leader epoch, if this broker takes office in this step.
     fn follow(&mut self, broker: Place, step: &Step) -> Option<Epoch> {
         self.ends.insert(broker, step.log.leo.0);
+        self.starts.insert(broker, step.log.start.0);
         let written = self.written.entry(broker).or_default();
         for effect in &step.did {
             match effect {

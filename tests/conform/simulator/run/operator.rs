@@ -6,9 +6,10 @@ use klog_host::Host as _;
 
 use super::cluster::{Cluster, TICK};
 use crate::simulator::clients::Clients;
+use crate::simulator::copies::Copies;
 use crate::simulator::lock;
 
-/// A partition that waits although no two of its logs diverge gets no help, and so stalls.
+/// A partition that waits although its logs can be seen to agree gets no help, and so stalls.
 pub async fn attend(cluster: Arc<Cluster>, clients: Clients) {
     loop {
         cluster.host.sleep(TICK * 100).await;
@@ -16,10 +17,12 @@ pub async fn attend(cluster: Arc<Cluster>, clients: Clients) {
         for topic in metadata.topics() {
             for (of, it) in topic.partition_ids().zip(&topic.partitions) {
                 let name = format!("{}-{}", topic.name, of.1);
+                let is_undecided = |it: &Copies| it.diverge(of) || it.cannot_be_compared(of);
                 if it.partition().leader.is_none()
                     && is_asked(&cluster, &name)
-                    && lock(&cluster.world.copies).diverge(of)
+                    && is_undecided(&lock(&cluster.world.copies))
                 {
+                    lock(&cluster.world.copies).name(of, &topic.name);
                     cluster.note(format!("the operator forces an election in {name}"));
                     clients.force_election(&topic.name, of.1).await;
                 }

@@ -4,6 +4,7 @@
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
+use chrono::{DateTime, SecondsFormat};
 use serde_json::{Value, json};
 
 use super::metadata::Topic;
@@ -131,7 +132,13 @@ impl Shared {
             facts["message"] = json!(message);
             facts.to_string()
         } else {
-            format!("klog: broker {broker}: {}", message.replace(char::is_control, " "))
+            let time = DateTime::from_timestamp_millis(self.wall_ms()).unwrap_or_default();
+            let (time, level) =
+                (time.to_rfc3339_opts(SecondsFormat::Millis, true), level.to_uppercase());
+            format!(
+                "{time} {level} klog: broker {broker}: {}",
+                message.replace(char::is_control, " ")
+            )
         };
         self.host.say(&line);
     }

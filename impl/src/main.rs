@@ -1,7 +1,7 @@
 //! The binary `klog`.
 //!
-//! Exit codes: 0 done; 1 `compare` found records that the leader lacks, `may-stop` says no, or
-//! after `elect` a partition waits;
+//! Exit codes: 0 done; 1 records are gone, `compare` found some that the leader lacks, `may-stop`
+//! says no, or after `elect` a partition waits;
 //! 2 a wrong argument or setting, or a log that cannot be read; 70 a claim of the demo did not
 //! hold, or a broker met a bug; 74 a disk failed, or standard output could not be written.
 //! A command for a running cluster ends with 2 if a broker refuses, and with 69 if none answers.
@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use clap::{Parser, Subcommand, ValueEnum};
 use klog::compare::{self, CompareError, Export};
-use klog::data::{DataError, LogDirs, Options, layout};
+use klog::data::{DataError, LogDirs, Options, Started, layout};
 use klog::demo::{self, DemoError, Settings};
 use klog::disk::{Disk as _, FsDisk, raise_file_limit};
 use klog::dump::Printer;
@@ -280,10 +280,12 @@ fn replica_demo(arguments: &ReplicaDemo) -> Result<String, DemoError> {
 fn dump_log(arguments: &DumpLog, out: &mut dyn Write) -> io::Result<u8> {
     let mut printer = Printer::new(out, arguments.format == Format::Json, arguments.records);
     arguments.paths.iter().try_for_each(|path| printer.print(path))?;
-    let Printer { notes, errors, .. } = printer;
+    let Printer { notes, errors, has_losses, .. } = printer;
     despite_head(out.flush())?;
     print_notes(&notes);
-    Ok(errors.iter().fold(0, |_, error| fail(EXIT_USAGE, error)))
+    Ok(errors
+        .iter()
+        .fold(if has_losses { EXIT_LOSS } else { 0 }, |_, error| fail(EXIT_USAGE, error)))
 }
 
 fn compare(arguments: &Compare, out: &mut dyn Write) -> io::Result<u8> {
@@ -305,7 +307,7 @@ fn compare(arguments: &Compare, out: &mut dyn Write) -> io::Result<u8> {
     };
     despite_head(written.and_then(|()| out.flush()))?;
     print_notes(&comparison.notes);
-    Ok(if comparison.loses_records() { EXIT_LOSS } else { 0 })
+    Ok(if comparison.loses_records() || comparison.has_losses { EXIT_LOSS } else { 0 })
 }
 
 /// A clean shutdown that the logs bear out stays one.
@@ -332,6 +334,11 @@ fn recover(arguments: &Recover, out: &mut dyn Write) -> io::Result<u8> {
     };
     // First, so that no closed pipe hides a loss.
     print_notes(&started.notes);
+    despite_head(print_recovered(&started, out))?;
+    Ok(if started.has_losses { EXIT_LOSS } else { 0 })
+}
+
+fn print_recovered(started: &Started, out: &mut dyn Write) -> io::Result<()> {
     for ((topic, partition), it) in &started.logs {
         let (start, leo, hw) = (it.log.start(), it.log.leo(), it.high_watermark);
         writeln!(out, "{topic}-{partition}: log start {start}, LEO {leo}, high watermark {hw}")?;
@@ -339,8 +346,7 @@ fn recover(arguments: &Recover, out: &mut dyn Write) -> io::Result<u8> {
     match started.clean_shutdown {
         Some(epoch) => writeln!(out, "the shutdown was clean, in broker epoch {epoch}"),
         None => writeln!(out, "the shutdown was unclean"),
-    }?;
-    Ok(0)
+    }
 }
 
 /// A broker makes its folder wherever it is told to. A command that mends one is more careful.

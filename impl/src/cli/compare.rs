@@ -61,6 +61,9 @@ pub struct Comparison {
     pub ranges: Vec<Range>,
     /// Torn tails and evidence of loss, one line each.
     pub notes: Vec<String>,
+    /// Whether a note says that records are gone.
+    #[serde(skip)]
+    pub has_losses: bool,
 }
 
 /// One replica.
@@ -170,6 +173,7 @@ pub fn compare(paths: &[PathBuf], export: Option<&mut Export>) -> Result<Compari
         cuts: pairs.filter(|pair| pair.0 != pair.1).map(cut).collect(),
         ranges: merge.ranges,
         notes,
+        has_losses: replicas.iter().any(|it| !it.survey.losses.is_empty()),
     })
 }
 

@@ -83,6 +83,8 @@ pub struct Started {
     pub logs: BTreeMap<TopicPartition, Opened>,
     /// What was cut, is gone, or was left alone, one line each.
     pub notes: Vec<String>,
+    /// Whether one of these says that records are gone.
+    pub has_losses: bool,
     pub(crate) damaged: BTreeMap<TopicPartition, Damaged>,
     evidence: Evidence,
 }
@@ -152,7 +154,8 @@ impl LogDirs {
     ) -> Result<(Self, Started), DataError> {
         let mut dirs = Self { folders: Vec::new(), config: options.log };
         let (clean_shutdown, logs, notes, damaged, evidence) = Default::default();
-        let mut started = Started { clean_shutdown, logs, notes, damaged, evidence };
+        let mut started =
+            Started { clean_shutdown, logs, notes, has_losses: false, damaged, evidence };
         let (mut surveyed, mut markers) = (BTreeMap::new(), Vec::new());
         let mut identity = options.identity.clone();
         if let Some(path) = named_twice(&**files, paths) {
@@ -334,7 +337,7 @@ impl Folder {
         &mut self,
         (options, who, former): (&Options, Starter, Option<&Former>),
         surveyed: &mut BTreeMap<TopicPartition, Surveyed>,
-        Started { notes, damaged, .. }: &mut Started,
+        Started { notes, has_losses, damaged, .. }: &mut Started,
     ) -> Result<Option<BrokerEpoch>, DataError> {
         let (mut inner_markers, names) = (Vec::new(), self.root.directories()?);
         for name in &names {
@@ -370,6 +373,8 @@ impl Folder {
         // The copy of a running broker's folder may have been restored over that of a stopped one.
         let has_run = self.root.len(layout::ACKNOWLEDGED_FILE)?.is_some();
         let marker = marker.filter(|_| gone.is_empty() && !has_run);
+        let is_shorter = |it: &Surveyed| it.survey.damage.is_some() || !it.survey.losses.is_empty();
+        *has_losses |= !gone.is_empty() || surveyed.values().any(is_shorter);
         notes.extend(gone);
         let present: BTreeSet<_> =
             names.iter().filter_map(|it| Some(parse_directory(it)?.0)).collect();

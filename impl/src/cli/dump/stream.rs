@@ -27,6 +27,8 @@ pub struct Printer<'a> {
     pub notes: Vec<String>,
     /// What could not be shown in full. The other partitions of a data folder still are.
     pub errors: Vec<DumpError>,
+    /// Whether a note says that records are gone.
+    pub has_losses: bool,
 }
 
 /// Why printing stops.
@@ -44,7 +46,15 @@ impl<E: Into<DumpError>> From<E> for Stop {
 impl<'a> Printer<'a> {
     /// With `with_records`, each batch is followed by its records.
     pub fn new(out: &'a mut dyn Write, is_json: bool, with_records: bool) -> Self {
-        Self { out, is_json, with_records, unopened: None, notes: Vec::new(), errors: Vec::new() }
+        Self {
+            out,
+            is_json,
+            with_records,
+            unopened: None,
+            notes: Vec::new(),
+            errors: Vec::new(),
+            has_losses: false,
+        }
     }
 
     /// Fails only if the output does.
@@ -75,7 +85,9 @@ impl<'a> Printer<'a> {
             return Err(DumpError::NoSegment(path.display().to_string()).into());
         }
         // A checkpoint that cannot be read is noted with each partition.
-        self.notes.extend(gone(&root, &read_checkpoints(&root).unwrap_or_default(), &names));
+        let gone = gone(&root, &read_checkpoints(&root).unwrap_or_default(), &names);
+        self.has_losses |= !gone.is_empty();
+        self.notes.extend(gone);
         names.sort_by_key(|name| parse_directory(name).map(|it| it.0));
         if let (false, Ok(Some(Identity { cluster_id, node_id }))) =
             (self.is_json, Identity::read(&root))
@@ -104,6 +116,7 @@ impl<'a> Printer<'a> {
         });
         printed?;
         let survey = surveyed?;
+        self.has_losses |= !survey.losses.is_empty();
         let dump = Dump::of(&directory, &survey, Vec::new());
         let mut notes = notes(&directory, &survey);
         if self.is_json {

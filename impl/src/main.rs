@@ -18,7 +18,7 @@ use klog::demo::{self, DemoError, Settings};
 use klog::disk::{Disk as _, FsDisk, raise_file_limit};
 use klog::dump::Printer;
 use klog::log::{LogError, checkpoint, holds_records};
-use klog::operator::{OperatorError, describe, elect, may_stop, quorum, topic};
+use klog::operator::{OperatorError, consume, describe, elect, may_stop, produce, quorum, topic};
 use klog::security::scram;
 use klog::server::{ServerError, command};
 
@@ -58,6 +58,12 @@ enum Command {
     /// Create, list, describe, alter, reassign or delete topics, of klog or Kafka
     #[command(after_help = "Example: klog topic create orders --partitions 8")]
     Topic(topic::Arguments),
+    /// Write each line of standard input to a topic, of klog or Kafka
+    #[command(after_help = "Example: echo hello | klog produce orders")]
+    Produce(produce::Arguments),
+    /// Print the records of a topic, of klog or Kafka; as JSON, a document for each
+    #[command(after_help = "Example: klog consume orders --follow")]
+    Consume(consume::Arguments),
     /// Show brokers, partitions and groups with their offsets and lags, of klog or Kafka
     #[command(after_help = "Example: klog describe partitions orders")]
     Describe(describe::Arguments),
@@ -175,6 +181,10 @@ fn main() -> ExitCode {
         Command::Serve(broker) => Ok(served(broker.run(out))),
         Command::Topic(arguments) => operated(arguments.run().map(|text| (true, text)), out),
         Command::Describe(arguments) => operated(arguments.run().map(|text| (true, text)), out),
+        Command::Produce(it) => operated(it.run(io::stdin()).map(|text| (true, text)), out),
+        Command::Consume(it) => {
+            it.run(out).and_then(|done| operated(done.map(|()| (true, String::new())), out))
+        }
         Command::Elect(arguments) => operated(arguments.run(), out),
         Command::Quorum(arguments) => operated(arguments.run().map(|text| (true, text)), out),
         Command::MayStop(arguments) => operated(arguments.run(), out),

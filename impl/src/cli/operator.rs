@@ -2,9 +2,12 @@
 //!
 //! This file has what they share: the way to a broker, and the form of a table.
 
+pub mod consume;
 pub mod describe;
 pub mod elect;
+mod leaders;
 pub mod may_stop;
+pub mod produce;
 pub mod quorum;
 pub mod topic;
 

@@ -32,7 +32,7 @@ enum Action {
     /// Show the settings of a topic, or of all, and each partition's leader, replicas, ISR and ELR
     #[command(after_help = "Example: klog topic describe orders")]
     Describe(Name),
-    /// Change settings of a topic
+    /// Change settings of a topic, or add partitions
     #[command(after_help = "Example: klog topic alter orders --config retention.ms=86400000")]
     Alter(Alter),
     /// Move a partition to other brokers; it has both sets of replicas until the new are in sync
@@ -63,8 +63,15 @@ struct Alter {
     #[command(flatten)]
     name: Name,
     /// A setting of the topic; the others stay
-    #[arg(long, required = true, value_name = "NAME=VALUE", value_parser = setting)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
+    #[arg(required_unless_present_any = ["delete_config", "partitions"])]
     config: Vec<(String, String)>,
+    /// A setting that is to follow the brokers' default from now on
+    #[arg(long, value_name = "NAME", value_parser = topic_name)]
+    delete_config: Vec<String>,
+    /// How many partitions it is to have; keys then go to other partitions than before
+    #[arg(long, allow_negative_numbers = true, value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -84,7 +91,7 @@ struct Reassign {
 
 #[derive(Clone, Debug, clap::Args)]
 #[group(multiple = false)]
-struct Name {
+pub(super) struct Name {
     /// The topic's name
     #[arg(value_name = "TOPIC", value_parser = topic_name)]
     positional: Option<String>,
@@ -108,8 +115,8 @@ impl Name {
         self.positional.as_deref().or(self.topic.as_deref())
     }
 
-    fn required(&self, action: &str) -> Result<&str, OperatorError> {
-        let remedy = || format!("no topic is named; write `klog topic {action} TOPIC`");
+    pub fn required(&self, action: &str) -> Result<&str, OperatorError> {
+        let remedy = || format!("no topic is named; write `klog {action} TOPIC`");
         self.get().ok_or_else(|| OperatorError::Refused(remedy()))
     }
 }
@@ -120,7 +127,7 @@ impl Arguments {
         let connect = || self.access.connect();
         let (text, json) = match &self.action {
             Action::Create(create) => {
-                let name = create.name.required("create")?;
+                let name = create.name.required("topic create")?;
                 let topic_id = connect()?.create(name, create)?;
                 (format!("Created topic {name}.\n"), json!({"name": name, "topic_id": topic_id}))
             }
@@ -134,19 +141,23 @@ impl Arguments {
                 (tables.join("\n"), json!({ "topics": topics }))
             }
             Action::Alter(alter) => {
-                let name = alter.name.required("alter")?;
-                connect()?.alter(name, &alter.config)?;
+                let name = alter.name.required("topic alter")?;
+                let mut admin = connect()?;
+                // Tried first, so that a refusal of either part changes nothing.
+                admin.grow(name, alter.partitions, true)?;
+                admin.alter(name, alter)?;
+                admin.grow(name, alter.partitions, false)?;
                 (format!("Altered topic {name}.\n"), json!({ "name": name }))
             }
             Action::Reassign(it) => {
-                let (name, partition) = (it.name.required("reassign")?, it.partition);
+                let (name, partition) = (it.name.required("topic reassign")?, it.partition);
                 connect()?.reassign(name, it)?;
                 let done = if it.cancel { "Stopped" } else { "Began" };
                 let text = format!("{done} reassigning {name}-{partition}; see `klog describe`.\n");
                 (text, json!({"name": name, "partition": partition}))
             }
             Action::Delete(name) => {
-                let name = name.required("delete")?;
+                let name = name.required("topic delete")?;
                 let topic_id = connect()?.delete(name)?;
                 (format!("Deleted topic {name}.\n"), json!({"name": name, "topic_id": topic_id}))
             }
@@ -174,14 +185,31 @@ impl Admin {
         check("create", name, created.error, created.error_message).map(|()| created.topic_id)
     }
 
-    fn alter(&mut self, name: &str, settings: &[(String, String)]) -> Result<(), OperatorError> {
-        let configs = settings.iter();
+    fn grow(
+        &mut self,
+        name: &str,
+        count: Option<i32>,
+        validate_only: bool,
+    ) -> Result<(), OperatorError> {
+        let Some(count) = count else { return Ok(()) };
+        let topics = vec![wire::CreatePartitionsTopic { name, count, assignments: None }];
+        let request =
+            wire::CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only };
+        let response: wire::CreatePartitionsResponse<'_> = self.call(&request)?;
+        let grown = response.topics.first().ok_or_else(incomplete)?;
+        check("alter", name, grown.error, grown.error_message)
+    }
+
+    fn alter(&mut self, name: &str, asked: &Alter) -> Result<(), OperatorError> {
+        let deleted = asked.delete_config.iter();
+        let deleted = deleted.map(|name| wire::AlterConfig { name, operation: 1, value: None });
+        let configs = asked.config.iter();
         let configs = configs.map(|(name, value)| wire::AlterConfig {
             name,
             operation: 0,
             value: Some(value),
         });
-        let (resource_type, configs) = (wire::TOPIC_RESOURCE, configs.collect());
+        let (resource_type, configs) = (wire::TOPIC_RESOURCE, deleted.chain(configs).collect());
         let resources = vec![wire::AlterResource { resource_type, name, configs }];
         let response: wire::IncrementalAlterConfigsResponse<'_> =
             self.call(&wire::IncrementalAlterConfigsRequest { resources, validate_only: false })?;
@@ -283,7 +311,7 @@ impl Admin {
     }
 }
 
-fn check(
+pub(super) fn check(
     action: &str,
     name: &str,
     error: ErrorCode,

@@ -1,0 +1,210 @@
+//! The command `klog consume`. It is in no group, and commits nothing.
+
+use std::io::{self, IsTerminal as _, Write};
+use std::sync::LazyLock;
+
+use serde_json::json;
+
+use super::leaders::{Leaders, check, pause};
+use super::produce::separator;
+use super::topic::Name;
+use super::{Access, Format, OperatorError, incomplete, shown};
+use crate::dump::rows::RecordRow;
+use crate::log::batch::{self, BatchError, BatchHeader, Record};
+use crate::types::{ErrorCode, Offset};
+use crate::wire::{self, IsolationLevel::ReadUncommitted};
+
+const FETCH_BYTES: i32 = 1 << 20;
+
+/// The arguments of `klog consume`.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Arguments {
+    #[command(flatten)]
+    name: Name,
+    /// Only this partition
+    #[arg(long)]
+    partition: Option<i32>,
+    /// Begin at this offset of that partition [default: at the log start]
+    #[arg(long, requires = "partition", value_parser = clap::value_parser!(i64).range(0..))]
+    offset: Option<i64>,
+    /// Wait for new records, instead of stopping at the present end
+    #[arg(long)]
+    follow: bool,
+    /// Stop after so many records
+    #[arg(long, value_name = "COUNT")]
+    max_messages: Option<u64>,
+    /// Print each key and this text before the value; `\t` is a tab
+    #[arg(long, value_name = "TEXT", value_parser = separator)]
+    key_separator: Option<String>,
+    /// Kafka's console consumer needs this.
+    #[arg(long = "from-beginning", hide = true)]
+    _from_beginning: bool,
+    #[command(flatten)]
+    access: Access,
+}
+
+/// Why printing stops.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+enum Stop {
+    Cluster(#[from] OperatorError),
+    Output(#[from] io::Error),
+}
+
+impl Arguments {
+    /// Prints a line for each record. The outer error is that of `out`.
+    pub fn run(&self, out: &mut dyn Write) -> io::Result<Result<(), OperatorError>> {
+        match self.print_all(out) {
+            Ok(()) => Ok(Ok(())),
+            Err(Stop::Cluster(error)) => Ok(Err(error)),
+            Err(Stop::Output(error)) => Err(error),
+        }
+    }
+
+    fn print_all(&self, out: &mut dyn Write) -> Result<(), Stop> {
+        let leaders = &mut Leaders::of(&self.access, self.name.required("consume")?, false)?;
+        let (mut positions, mut left) = (Vec::new(), self.max_messages.unwrap_or(u64::MAX));
+        for partition in leaders.partitions(self.partition)? {
+            let from = self.offset.map(|it| Ok(Offset(it as u64)));
+            positions.push((
+                partition,
+                from.unwrap_or_else(|| list_offset(leaders, partition, wire::EARLIEST_TIMESTAMP))?,
+            ));
+        }
+        loop {
+            for (partition, next) in &mut positions {
+                // A new leader does not tell this before its high watermark has caught up.
+                let end = list_offset(leaders, *partition, wire::LATEST_TIMESTAMP)?;
+                while left > 0 && *next != end {
+                    let bytes = fetch(leaders, *partition, *next)?;
+                    self.print_batches(&bytes, (*partition, next), &mut left, out)?;
+                    if bytes.is_empty() || *next > end {
+                        break;
+                    }
+                }
+            }
+            out.flush()?;
+            if !self.follow || left == 0 {
+                return Ok(());
+            }
+            pause();
+        }
+    }
+
+    fn print_batches(
+        &self,
+        all: &[u8],
+        (partition, next): (i32, &mut Offset),
+        left: &mut u64,
+        out: &mut dyn Write,
+    ) -> Result<(), Stop> {
+        let mut rest = all;
+        while !rest.is_empty() {
+            let bad = |error| {
+                OperatorError::Refused(format!(
+                    "at offset {next} of partition {partition} expected {error}; see `klog dump-log`"
+                ))
+            };
+            let header = match batch::verify(rest) {
+                // Kafka ends a response at any byte.
+                Err(BatchError::Short { .. }) if rest.len() < all.len() => break,
+                other => other.map_err(bad)?,
+            };
+            let bytes = rest.split_off(..header.bytes as usize).expect("it is whole");
+            for record in batch::unpack(bytes, header).map_err(bad)?.records() {
+                let record = record.map_err(bad)?;
+                if *left > 0 && record.offset >= *next && !header.is_control() {
+                    self.print(partition, &header, &record, out)?;
+                    *left -= 1;
+                }
+            }
+            *next = header.next_offset();
+        }
+        Ok(())
+    }
+
+    fn print(
+        &self,
+        partition: i32,
+        header: &BatchHeader,
+        record: &Record<'_>,
+        out: &mut dyn Write,
+    ) -> io::Result<()> {
+        if self.access.format == Format::Json {
+            let mut row = json!(RecordRow::of(header, record));
+            row["partition"] = json!(partition);
+            return writeln!(out, "{row}");
+        }
+        if let Some(separator) = &self.key_separator {
+            write_bytes(record.key, out)?;
+            out.write_all(separator.as_bytes())?;
+        }
+        write_bytes(record.value, out)?;
+        writeln!(out)
+    }
+}
+
+/// As they are, but no record steers a terminal.
+fn write_bytes(bytes: Option<&[u8]>, out: &mut dyn Write) -> io::Result<()> {
+    static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
+    let bytes = bytes.unwrap_or(b"null");
+    if *IS_TERMINAL {
+        write!(out, "{}", shown(&String::from_utf8_lossy(bytes)))
+    } else {
+        out.write_all(bytes)
+    }
+}
+
+fn list_offset(
+    leaders: &mut Leaders<'_>,
+    partition: i32,
+    timestamp: i64,
+) -> Result<Offset, OperatorError> {
+    let name = leaders.topic;
+    let partitions = vec![wire::ListPartition { partition, current_leader_epoch: None, timestamp }];
+    let topics = vec![wire::ListTopic { name, partitions }];
+    let request =
+        wire::ListOffsetsRequest { replica_id: None, isolation_level: ReadUncommitted, topics };
+    leaders.ask(partition, |leader| {
+        let response: wire::ListOffsetsResponse<'_> = leader.call(&request)?;
+        let it =
+            response.topics.iter().flat_map(|it| &it.partitions).next().ok_or_else(incomplete)?;
+        check(("read", name), it.error, None).and(it.offset.ok_or_else(incomplete))
+    })
+}
+
+fn fetch(
+    leaders: &mut Leaders<'_>,
+    partition: i32,
+    offset: Offset,
+) -> Result<Vec<u8>, OperatorError> {
+    let name = leaders.topic;
+    let partitions = vec![wire::FetchPartition {
+        partition,
+        current_leader_epoch: None,
+        fetch_offset: offset,
+        last_fetched_epoch: None,
+        log_start_offset: None,
+        partition_max_bytes: FETCH_BYTES,
+    }];
+    let request = wire::FetchByNameRequest {
+        replica_id: None,
+        max_wait_ms: 0,
+        min_bytes: 0,
+        max_bytes: FETCH_BYTES,
+        isolation_level: ReadUncommitted,
+        session_id: 0,
+        session_epoch: -1,
+        topics: vec![wire::NamedFetchTopic { name, topic_id: leaders.id, partitions }],
+        forgotten_topics: Vec::new(),
+        rack_id: "",
+    };
+    leaders.ask(partition, |leader| {
+        let response: wire::FetchByNameResponse<'_> = leader.call(&request)?;
+        let it =
+            response.topics.iter().flat_map(|it| &it.partitions).next().ok_or_else(incomplete)?;
+        let why = format!("partition {partition} has no offset {offset}; see `klog describe`");
+        check(("read", name), it.error, (it.error == ErrorCode::OffsetOutOfRange).then_some(&why))?;
+        Ok(it.records.unwrap_or_default().to_vec())
+    })
+}

@@ -40,19 +40,34 @@ struct Options {
     /// Only sees that it works: one cold round of a hundredth of the records.
     #[arg(long, conflicts_with_all = ["scale", "warm", "rounds"])]
     quick: bool,
-    /// Measures no speed, but what is left after kill -9 of all brokers and one replaced disk.
-    #[arg(long, conflicts_with_all = ["before", "parts", "scale", "warm", "rounds", "quick"])]
-    outage: bool,
+    #[command(flatten)]
+    instead: Instead,
     /// Cargo passes this.
     #[arg(long = "bench", hide = true)]
     _bench: bool,
 }
 
+#[derive(clap::Args)]
+#[group(multiple = false)]
+#[group(conflicts_with_all = ["before", "parts", "scale", "warm", "rounds", "quick"])]
+struct Instead {
+    /// Measures no speed, but what is left after kill -9 of all brokers and one replaced disk.
+    #[arg(long)]
+    outage: bool,
+    /// Measures one broker's start, with up to 10 GB or 10,000 partitions.
+    #[arg(long)]
+    starts: bool,
+    /// Copies ten topics with old records from Kafka to klog, by MirrorMaker, and compares them.
+    #[arg(long)]
+    mirror: bool,
+}
+
+const MIRROR_MAKER: &str = "4.1.0";
 const PARTS: [&str; 3] = ["throughput", "latency", "failover"];
 const SYSTEMS: [&str; 2] = ["klog", "kafka"];
 
 fn main() -> ExitCode {
-    let Options { klog, before, parts, systems, scale, warm, rounds, quick, outage, .. } =
+    let Options { klog, before, parts, systems, scale, warm, rounds, quick, instead, .. } =
         Options::parse();
     let (scale, warm, rounds) = if quick { (0.01, 0, 1) } else { (scale, warm, rounds) };
     let klog = klog.unwrap_or_else(|| env!("CARGO_BIN_EXE_klog").into());
@@ -69,7 +84,11 @@ fn main() -> ExitCode {
     java.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=off");
     java.arg(format!("-Djava.io.tmpdir={}", env!("CARGO_TARGET_TMPDIR")));
     java.arg("-cp").arg(maven::class_path(maven::LATEST));
-    if outage {
+    if instead.mirror {
+        java.arg("klog.bench.Mirror").arg(klog).arg(maven::class_path_with("mirror", MIRROR_MAKER));
+    } else if instead.starts {
+        java.arg("klog.bench.Starts").arg(klog).arg(systems.join(","));
+    } else if instead.outage {
         java.arg("klog.bench.Outage").arg(klog).arg(systems.join(","));
     } else {
         java.arg("klog.bench.Bench").arg(klog);

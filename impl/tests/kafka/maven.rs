@@ -29,6 +29,11 @@ pub fn missing() -> Option<String> {
 
 /// The project's classes, and the jars of that release with its tools.
 pub fn class_path(release: &str) -> OsString {
+    class_path_with("tools", release)
+}
+
+/// The same with the jars of this profile of `pom.xml`.
+pub fn class_path_with(profile: &str, release: &str) -> OsString {
     static COMPILED: Once = Once::new();
     fs::create_dir_all(build_dir()).unwrap();
     // `conform kafka` builds in the same folder, under the same lock.
@@ -36,7 +41,7 @@ pub fn class_path(release: &str) -> OsString {
     lock.lock().unwrap();
     COMPILED.call_once(|| maven(&["compile"]));
 
-    let list = build_dir().join(format!("jars-and-tools-{release}"));
+    let list = build_dir().join(format!("jars-and-{profile}-{release}"));
     let changed = |file: &Path| fs::metadata(file).and_then(|it| it.modified()).ok();
     let jars = || env::split_paths(&fs::read_to_string(&list).unwrap()).collect::<Vec<_>>();
     let pom = checkout().join("tests/conform/java/pom.xml");
@@ -45,7 +50,7 @@ pub fn class_path(release: &str) -> OsString {
         let _ = fs::remove_file(&list);
         let to = format!("-Dmdep.outputFile={}", list.display());
         let version = format!("-Dkafka.version={release}");
-        maven(&["dependency:build-classpath", "-P-internals,tools", &to, &version]);
+        maven(&["dependency:build-classpath", &format!("-P-internals,{profile}"), &to, &version]);
     }
     env::join_paths([build_dir().join("classes")].into_iter().chain(jars())).unwrap()
 }

@@ -7,6 +7,7 @@ import java.io.PrintStream;
 import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.nio.file.StandardOpenOption;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -18,7 +19,7 @@ import klog.lose.Wire;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.utils.Utils;
 
-/** The three processes of Kafka or of klog, each of them broker and controller. */
+/** The processes of Kafka or of klog, each of them broker and controller. */
 final class Brokers {
   static final List<Integer> IDS = List.of(1, 2, 3);
 
@@ -40,6 +41,14 @@ final class Brokers {
       replica.lag.time.max.ms=30000
       """;
 
+  /** For a single broker. */
+  private static final String ALONE =
+      """
+      default.replication.factor=1
+      min.insync.replicas=1
+      offsets.topic.replication.factor=1
+      """;
+
   /** Those of Kafka's start script. */
   private static final String JVM_OPTIONS =
       "-Xms1G -Xmx1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20"
@@ -47,6 +56,7 @@ final class Brokers {
           + " -XX:MaxInlineLevel=15 -Djava.awt.headless=true";
 
   final String name;
+  private final List<Integer> members;
   private final Janitor janitor;
   private final List<String> command;
   private final Path folder;
@@ -55,39 +65,51 @@ final class Brokers {
   private final Map<Integer, Process> processes = new TreeMap<>();
   private final List<ServerSocket> reservations = new ArrayList<>();
 
-  private Brokers(String name, Janitor janitor, List<String> command, String more)
+  private Brokers(
+      String name, Janitor janitor, List<Integer> members, List<String> command, String more)
       throws IOException {
     this.name = name;
+    this.members = members;
     this.janitor = janitor;
     this.command = command;
     folder = Files.createTempDirectory(janitor.folder(), name);
     Map<Integer, String> controllers = new TreeMap<>();
-    for (int id : IDS) {
+    for (int id : members) {
       addresses.put(id, reserve());
       controllers.put(id, reserve());
     }
     String voters =
-        IDS.stream().map(id -> id + "@" + controllers.get(id)).collect(Collectors.joining(","));
-    for (int id : IDS) {
+        members.stream().map(id -> id + "@" + controllers.get(id)).collect(Collectors.joining(","));
+    for (int id : members) {
       String text =
           SETTINGS.formatted(id, addresses.get(id), controllers.get(id), voters, file(id, ""));
-      Files.writeString(file(id, ".properties"), text + more);
+      Files.writeString(file(id, ".properties"), text + (members.size() == 1 ? ALONE : "") + more);
     }
   }
 
   static Brokers klog(String name, Janitor janitor, String binary) throws IOException {
-    return new Brokers(name, janitor, List.of(binary, "serve", "--config"), "");
+    return klog(name, janitor, binary, IDS);
+  }
+
+  static Brokers klog(String name, Janitor janitor, String binary, List<Integer> members)
+      throws IOException {
+    return new Brokers(name, janitor, members, List.of(binary, "serve", "--config"), "");
   }
 
   static Brokers kafka(Janitor janitor) throws IOException {
+    return kafka(janitor, IDS);
+  }
+
+  static Brokers kafka(Janitor janitor, List<Integer> members) throws IOException {
     List<String> command = new ArrayList<>();
     command.add(Path.of(System.getProperty("java.home"), "bin", "java").toString());
     command.addAll(List.of(JVM_OPTIONS.split(" ")));
     command.add("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn");
     command.addAll(List.of("-cp", System.getProperty("java.class.path"), "kafka.Kafka"));
     // Or the files of a deleted topic would stay for a minute.
-    Brokers kafka = new Brokers("Kafka", janitor, command, "log.segment.delete.delay.ms=0\n");
-    for (int id : IDS) {
+    Brokers kafka =
+        new Brokers("Kafka", janitor, members, command, "log.segment.delete.delay.ms=0\n");
+    for (int id : members) {
       kafka.format(id);
     }
     return kafka;
@@ -102,13 +124,13 @@ final class Brokers {
 
   /** Copies the folders of the dead brokers. */
   void saveDisks() throws IOException {
-    for (int id : IDS) {
+    for (int id : members) {
       copy(file(id, ""), file(id, ".saved"));
     }
   }
 
   void restoreDisks() throws IOException {
-    for (int id : IDS) {
+    for (int id : members) {
       Utils.delete(file(id, "").toFile());
       copy(file(id, ".saved"), file(id, ""));
     }
@@ -179,7 +201,7 @@ final class Brokers {
   /** All are paused first, so that none sees another one die. */
   void killAll() throws Exception {
     for (String signal : List.of("STOP", "KILL")) {
-      for (int id : IDS) {
+      for (int id : members) {
         signal(id, signal);
       }
     }
@@ -190,23 +212,41 @@ final class Brokers {
     return (int) Table.number("broker (\\d): " + what, Files.readString(log()));
   }
 
-  /** User and system time of all three, in steps of 10 ms. */
+  /** User and system time of all, in steps of 10 ms. */
   double cpuSeconds() throws IOException {
     double seconds = 0;
-    for (int id : IDS) {
+    for (int id : members) {
       seconds += alive(id).info().totalCpuDuration().orElseThrow().toMillis() / 1e3;
     }
     return seconds;
   }
 
-  /** The proportional set size of all three: shared pages count once, the page cache not. */
+  /** The proportional set size of all: shared pages count once, the page cache not. */
   double memoryMiB() throws IOException {
     double mib = 0;
-    for (int id : IDS) {
+    for (int id : members) {
       String rollup = Files.readString(Path.of("/proc/" + alive(id).pid() + "/smaps_rollup"));
       mib += Table.number("\nPss: +(\\d+) kB", rollup) / 1024;
     }
     return mib;
+  }
+
+  long openFiles(int id) throws IOException {
+    try (var all = Files.list(Path.of("/proc/" + alive(id).pid() + "/fd"))) {
+      return all.count();
+    }
+  }
+
+  /** By system calls, and so without the files that it maps. */
+  double readMegabytes(int id) throws IOException {
+    return Table.number(
+            "rchar: (\\d+)", Files.readString(Path.of("/proc/" + alive(id).pid() + "/io")))
+        / 1e6;
+  }
+
+  /** For the next start. */
+  void set(int id, String line) throws IOException {
+    Files.writeString(file(id, ".properties"), line + "\n", StandardOpenOption.APPEND);
   }
 
   private Process alive(int id) throws IOException {

@@ -9,12 +9,15 @@ import java.util.concurrent.ExecutionException;
 import klog.lose.Await;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.Consumer;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.Producer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartitionInfo;
 import org.apache.kafka.common.errors.RetriableException;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
+import org.apache.kafka.common.serialization.StringDeserializer;
 
 /** What the benchmark does with Kafka's Java client where its tools do not serve. */
 record Clients(Brokers brokers) {
@@ -27,6 +30,30 @@ record Clients(Brokers brokers) {
     settings.put("reconnect.backoff.ms", reconnectMs);
     settings.put("reconnect.backoff.max.ms", reconnectMs);
     return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
+  }
+
+  Producer<byte[], byte[]> bulkProducer() {
+    Map<String, Object> settings =
+        Map.of(
+            "bootstrap.servers",
+            brokers.servers(),
+            "batch.size",
+            65_536,
+            "delivery.timeout.ms",
+            600_000,
+            "max.block.ms",
+            600_000);
+    return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
+  }
+
+  /** One that tries again soon. */
+  Consumer<String, String> consumer() {
+    Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", brokers.servers()));
+    settings.putAll(Map.of("retry.backoff.ms", 50, "retry.backoff.max.ms", 200));
+    settings.putAll(Map.of("reconnect.backoff.ms", 20, "reconnect.backoff.max.ms", 20));
+    settings.putAll(Map.of("default.api.timeout.ms", 600_000, "allow.auto.create.topics", false));
+    settings.putAll(Map.of("auto.offset.reset", "earliest", "fetch.max.wait.ms", 10));
+    return new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
   }
 
   Admin admin() {

@@ -185,8 +185,8 @@ fn the_command_creates_lists_describes_and_deletes() {
         ("create orders", "cannot create topic orders: it exists already; choose another"),
         ("create x --replication-factor 2", "replication factor 2 with 1 brokers; ask for"),
         (
-            "create x --config compression.type=zstd",
-            "compression.type=zstd: klog supports only producer",
+            "create x --config compression.type=zip",
+            "compression.type=zip: write one of uncompressed, gzip",
         ),
         ("create x --config flush.ms", "write NAME=VALUE"),
         ("create x --partitions -1", "-1 is not in 1.."),
@@ -239,7 +239,7 @@ fn a_client_is_told_what_is_served_and_what_is_not() {
     let range =
         |api: Api| served.apis.iter().find(|it| it.key == api.key()).map(|it| it.min..=it.max);
     assert_eq!((range(Api::Produce), range(Api::Fetch)), (Some(0..=12), Some(4..=18)));
-    assert_eq!((range(Api::AlterPartition), served.apis.len()), (None, Api::ALL.len() - 2 + 4));
+    assert_eq!((range(Api::AlterPartition), served.apis.len()), (None, Api::ALL.len() - 2 + 6));
 
     let mut frame = Vec::new();
     encode_versioned_request(&mut frame, 4, CorrelationId(77), None, &hello);
@@ -258,6 +258,7 @@ fn a_client_is_told_what_is_served_and_what_is_not() {
         let request = FindCoordinatorRequest { key: "k", key_type, keys: vec!["k"] };
         let old: FindCoordinatorResponse<'_> = at.call(2, &request).unwrap();
         assert_eq!(old.error, error);
+        let error = if error == fatal { ErrorCode::UnsupportedVersion } else { error };
         let new: FindCoordinatorResponse<'_> = at.call(6, &request).unwrap();
         assert_eq!((new.coordinators[0].key, new.coordinators[0].error), ("k", error));
     }
@@ -422,7 +423,12 @@ fn settings_change_together_or_not_at_all() {
         (vec![other(2)], false, ErrorCode::InvalidConfig, &before),
         (both.clone(), true, ErrorCode::None, &before),
         (both, false, ErrorCode::None, &after),
-        (vec![other(1), set("min.insync.replicas", "1")], false, ErrorCode::None, &before),
+        (
+            vec![other(1), AlterConfig { name: "min.insync.replicas", ..other(1) }],
+            false,
+            ErrorCode::None,
+            &before,
+        ),
     ] {
         let resources = vec![AlterResource { resource_type: TOPIC_RESOURCE, name: "t", configs }];
         let request = IncrementalAlterConfigsRequest { resources, validate_only };
@@ -443,6 +449,50 @@ fn settings_change_together_or_not_at_all() {
     let told: Vec<_> = configs.map(|it| (it.name, it.value)).collect();
     assert_eq!(told, [("flush.ms", Some("7")), ("log.flush.interval.ms", Some("7"))]);
     assert_eq!(response.resources[2].error, ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn items_are_appended_to_a_list_and_subtracted() {
+    let cluster = Cluster::start(1, "");
+    let at = &mut cluster.connect(1);
+    let names = vec![creatable("a.b", 1, 1), creatable("a_b", 1, 1)];
+    assert_eq!(create(at, names, false), [ErrorCode::None, ErrorCode::InvalidTopicException]);
+    for (operation, item, after) in [
+        (2, "compact", "delete,compact"),
+        (2, "delete", "delete,compact"),
+        (3, "delete", "compact"),
+        (3, "compact", ""),
+    ] {
+        let configs = vec![AlterConfig { name: "cleanup.policy", operation, value: Some(item) }];
+        let resources = vec![AlterResource { resource_type: TOPIC_RESOURCE, name: "a.b", configs }];
+        let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+        let _: IncrementalAlterConfigsResponse<'_> = at.call(1, &request).unwrap();
+        assert_eq!(cluster.described("a.b")["config"]["cleanup.policy"], after);
+    }
+}
+
+#[test]
+fn a_value_is_described_with_each_of_its_sources() {
+    let cluster = Cluster::start(1, "log.retention.minutes=1");
+    let at = &mut cluster.connect(1);
+    cluster.topic("create t --config retention.ms=604800000");
+    let configs = vec![AlterConfig { name: "log.retention.ms", operation: 0, value: Some("9") }];
+    let resources = vec![AlterResource { resource_type: 4, name: "", configs }];
+    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+    let _: IncrementalAlterConfigsResponse<'_> = at.call(1, &request).unwrap();
+    let keys = Some(vec!["retention.ms"]);
+    let resources = vec![DescribeResource { resource_type: TOPIC_RESOURCE, name: "t", keys }];
+    let request =
+        DescribeConfigsRequest { resources, include_synonyms: true, include_documentation: false };
+    let response: DescribeConfigsResponse<'_> = at.call(4, &request).unwrap();
+    let told =
+        response.resources[0].configs[0].synonyms.iter().map(|it| (it.source, it.value.unwrap()));
+    assert_eq!(
+        told.collect::<Vec<_>>(),
+        [(1, "604800000"), (3, "9"), (4, "60000"), (5, "604800000")]
+    );
+    cluster.topic("alter t --delete-config retention.ms");
+    assert_eq!(cluster.described("t")["config"], json!({"retention.ms": "9"}));
 }
 
 #[test]

@@ -14,7 +14,8 @@ pub fn klog(command: &str, paths: &[&Path], options: &[&str]) -> Output {
 
 /// What a command printed, or how it failed.
 pub fn printed(output: Output) -> Result<String, String> {
-    if output.status.success() {
+    let tells_of_loss = String::from_utf8_lossy(&output.stderr).contains(" gone");
+    if output.status.code() == Some(tells_of_loss.into()) {
         return Ok(String::from_utf8(output.stdout).unwrap());
     }
     Err(format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim()))

@@ -15,6 +15,7 @@ mod injury;
 mod java;
 mod maven;
 mod server;
+mod settings;
 #[path = "../server/support.rs"]
 #[expect(dead_code, reason = "the tests of the server use the rest")]
 mod support;

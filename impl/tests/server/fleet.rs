@@ -33,6 +33,7 @@ pub struct Fleet {
     pub addresses: BTreeMap<u64, [String; 2]>,
     /// For the settings of later starts.
     pub voters: Vec<u64>,
+    pub more: &'static str,
     pub program: PathBuf,
     pub dir: TempDir,
 }
@@ -41,7 +42,7 @@ impl Fleet {
     pub fn new(program: &str) -> Self {
         let addresses = (1..=5).map(|id| (id, [free_address(), free_address()])).collect();
         let (running, dir) = (BTreeMap::new(), tempdir().unwrap());
-        Self { running, addresses, voters: vec![1, 2, 3], program: program.into(), dir }
+        Self { running, addresses, voters: vec![1, 2, 3], more: "", program: program.into(), dir }
     }
 
     /// Three voters with [`TOPIC`].
@@ -62,8 +63,9 @@ impl Fleet {
             "node.id={id}\nprocess.roles={roles}\nlog.dirs=data-{id}\n\
              listeners=PLAINTEXT://{clients},CONTROLLER://{quorum}\ncontroller.quorum.voters={}\n\
              default.replication.factor=3\nmin.insync.replicas=2\noffsets.topic.num.partitions=1\n\
-             klog.log.partitions=false\n",
-            voters.join(",")
+             klog.log.partitions=false\n{}",
+            voters.join(","),
+            self.more
         );
         let name = format!("{id}.properties");
         fs::write(self.dir.path().join(&name), settings).unwrap();

@@ -1,9 +1,14 @@
 //! Files of settings: as people save them, and each wrong one in a line.
 
+use std::fs::File;
+
 use klog::server::settings::Settings;
+use klog::server::sync_file;
+use serde_json::json;
 use tempfile::tempdir;
 
-use crate::support::klog;
+use crate::fleet::{CURRENT, Fleet, free_address};
+use crate::support::{Process, broker, klog};
 
 const CLEAN: &str = "\
 # A comment
@@ -46,15 +51,15 @@ fn a_file_as_people_save_it_reads_like_the_clean_one() {
 #[test]
 fn each_wrong_setting_is_one_line() {
     let dir = tempdir().unwrap();
-    let wrong = "node.id=two\nlisteners=9092\nmin.insync.replica=2\nlog.retention.hours=1\n\
+    let wrong = "node.id=two\nlisteners=9092\nmin.insync.replica=2\nlog.cleaner.enable=false\n\
                  num.partitions=1\nnum.partitions=2\nlog.dirs=data\n";
     std::fs::write(dir.path().join("s"), wrong).unwrap();
     let expected = "\
 klog: s:1: node.id=two: write a whole number from 0 to 2147483647
 klog: s:2: listeners=9092: write NAME://HOST:PORT, with commas between them
 klog: s:3: min.insync.replica=2: klog has no such setting; did you mean min.insync.replicas?
-klog: s:4: log.retention.hours=1: write log.retention.ms
-klog: s:6: num.partitions=2: line 5 sets it too; keep one
+klog: s:4: log.cleaner.enable=false: klog would compact the topics that ask for it; leave it out \
+if that will do
 klog: s: controller.quorum.voters is missing; add it, with a value like 1@localhost:9093
 ";
     assert_eq!(klog(dir.path(), &["serve", "--config", "s"]), (2, String::new(), expected.into()));
@@ -78,7 +83,7 @@ fn no_mistyped_secret_is_printed() {
 fn settings_that_do_not_fit_each_other_are_refused() {
     for (from, to, expected) in [
         ("node.id=2", "node.id=3", "s:5: controller.quorum.voters: this node.id is missing"),
-        ("advertised.", "#", "s: advertised.listeners: clients need a host"),
+        ("b2.example:9092", "0.0.0.0:9092", "s:4: advertised.listeners: clients need a host"),
         ("PLAINTEXT://:", "INSIDE://:", "s:3: listeners: a name has no protocol"),
         ("PLAINTEXT://", "SSL://", "s: listener.security.protocol.map: whoever reaches"),
         (
@@ -94,9 +99,92 @@ fn settings_that_do_not_fit_each_other_are_refused() {
         ("/srv/b", "~/b", "s:6: log.dirs=/srv/ä,~/b: name a folder, without"),
         ("/srv/b", "/srv/b # data", "s:6: log.dirs=/srv/ä,/srv/b # data: name a folder"),
         ("/srv/b", "/srv/ä/", "s:6: log.dirs: a folder is named twice"),
+        (
+            "voters=1@b1.example:9093,2@b2",
+            "bootstrap.servers=b1",
+            "s:5: controller.quorum.bootstrap.servers: klog needs the ids",
+        ),
         ("2@b2", "1@b2", "s:5: controller.quorum.voters=1@"),
     ] {
         let said = Settings::parse("s", &CLEAN.replace(from, to)).unwrap_err().0;
         assert!(said.len() == 1 && said[0].starts_with(expected), "{said:?}");
+    }
+}
+
+#[test]
+fn of_synonyms_the_finest_counts_and_of_two_lines_the_last() {
+    for (lines, ms) in [
+        ("log.retention.hours=2", Some(7_200_000)),
+        ("log.retention.hours=-1", None),
+        ("log.retention.minutes=1\nlog.retention.hours=2", Some(60_000)),
+        ("log.retention.ms=5\nlog.retention.minutes=1\nlog.retention.ms=6", Some(6)),
+        ("log.cleanup.policy=", None),
+    ] {
+        assert_eq!(
+            Settings::parse("s", &format!("{CLEAN}{lines}")).unwrap().topic.retention_ms,
+            ms
+        );
+    }
+    let older = CLEAN.replace("node.id", "broker.id").replace("log.dirs", "log.dir");
+    assert_eq!(Settings::parse("s", &older), Settings::parse("s", CLEAN));
+}
+
+#[test]
+fn a_broker_starts_from_the_environment_and_says_once_what_has_no_effect() {
+    let (dir, port, quorum) = (tempdir().unwrap(), free_address(), free_address());
+    let variables = format!(
+        "KAFKA_NODE_ID=1 KAFKA_LISTENERS=PLAINTEXT://{port},CONTROLLER://{quorum} \
+         KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS={quorum} KAFKA_HEAP_OPTS=-Xmx1G \
+         KAFKA_TRANSACTION_STATE_LOG_MIN_ISR=1 KAFKA_LOG_ROLL_MS=1 KAFKA_CFG_LOG_RETENTION_MS=3"
+    );
+    let arguments: Vec<_> =
+        variables.split(' ').chain([CURRENT, "serve", "--override=log.roll.ms=2"]).collect();
+    let log = File::create(dir.path().join("log")).unwrap();
+    let mut broker = Process::of("env".as_ref(), dir.path(), &arguments, log.into());
+    let client = broker.client();
+    client.run("topic create t");
+    assert!(client.run("topic describe t").contains(", retention.ms=3, segment.ms=2\n"));
+    let said = std::fs::read_to_string(dir.path().join("log")).unwrap();
+    let line = "Z INFO klog: broker 1: these settings have no effect in klog: transaction.state.";
+    assert_eq!(said.matches(line).count(), 1, "{said}");
+}
+
+#[test]
+fn a_default_changes_once_all_brokers_have_it() {
+    let mut fleet = Fleet::started(CURRENT);
+    let retention =
+        |it: &Fleet| it.json("topic describe")["topics"][0]["config"]["retention.ms"].take();
+    fleet.more = "log.retention.ms=5000";
+    for id in [3, 2, 1] {
+        assert_eq!(retention(&fleet), json!(null));
+        fleet.stop(id);
+        fleet.start(&[id]);
+    }
+    assert_eq!(retention(&fleet), "5000");
+}
+
+/// [`broker`] creates its topic by the command of the last release.
+#[test]
+fn a_topic_of_the_last_release_keeps_its_values() {
+    let dir = tempdir().unwrap();
+    let (first, client) = broker(dir.path(), "", sync_file);
+    client.run("topic create new");
+    first.shut_down().unwrap();
+    let (second, client) = broker(dir.path(), "log.retention.ms=1", sync_file);
+    client.run("topic alter orders --config flush.ms=5");
+    let retention = |name| second.metadata().topic_named(name).unwrap().config.retention_ms;
+    assert_eq!(["orders", "new"].map(retention), [Some(604_800_000), Some(1)]);
+    second.shut_down().unwrap();
+}
+
+#[test]
+fn replicas_go_to_different_racks() {
+    let mut fleet = Fleet { more: "broker.rack=a", ..Fleet::new(CURRENT) };
+    fleet.start(&[1, 2, 3]);
+    fleet.more = "broker.rack=b";
+    fleet.start(&[4]);
+    fleet.succeed("topic create t --partitions 8 --replication-factor 2");
+    for it in fleet.json("topic describe t")["topics"][0]["partitions"].as_array().unwrap() {
+        assert!(it["replicas"].as_array().unwrap().contains(&json!(4)), "{it}");
     }
 }

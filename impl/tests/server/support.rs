@@ -11,7 +11,7 @@ use klog::log::batch::{self, NewRecord};
 use klog::server::Broker;
 use klog::server::metadata::{self, Placement};
 use klog::server::settings::Settings;
-use klog::types::{ErrorCode, Offset};
+use klog::types::{BrokerId, ErrorCode, Offset};
 use klog::wire::{self, CorrelationId, TopicId};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -81,6 +81,11 @@ impl Process {
         Self { stdout: BufReader::new(child.stdout.take().unwrap()), child }
     }
 
+    /// A client of this broker, once it serves.
+    pub fn client(&mut self) -> Client {
+        Client::to(self.line("serves").rsplit([' ', ',']).next().unwrap())
+    }
+
     /// The next line that contains this.
     pub fn line(&mut self, part: &str) -> String {
         let mut lines = (&mut self.stdout).lines().map(Result::unwrap);
@@ -128,6 +133,8 @@ pub fn klog(dir: &Path, arguments: &[&str]) -> (i32, String, String) {
 
 pub struct Client {
     pub stream: TcpStream,
+    /// Whom its fetches say that they are from.
+    pub replica: Option<BrokerId>,
     sent: i32,
     /// The requests that get a response.
     awaited: VecDeque<i32>,
@@ -138,11 +145,29 @@ impl Client {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream.set_nodelay(true).unwrap();
-        Self { stream, sent: 0, awaited: VecDeque::new() }
+        Self { stream, replica: None, sent: 0, awaited: VecDeque::new() }
     }
 
     pub fn another(&self) -> Self {
         Self::to(&self.stream.peer_addr().unwrap().to_string())
+    }
+
+    /// What this command of `klog` prints, with that broker and this input. It must succeed.
+    pub fn pipe(&self, command: &str, input: &str) -> String {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(input.as_bytes()).and_then(|()| io::Seek::rewind(&mut file)).unwrap();
+        let line = format!("{command} --bootstrap-server {}", self.stream.peer_addr().unwrap());
+        let output = Command::new(env!("CARGO_BIN_EXE_klog"))
+            .args(line.split(' '))
+            .stdin(file)
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    pub fn run(&self, command: &str) -> String {
+        self.pipe(command, "")
     }
 
     pub fn send<'a>(&mut self, version: i16, request: &impl wire::RequestMessage<'a>) {
@@ -160,7 +185,7 @@ impl Client {
     }
 
     /// The next response, which must be to the next request.
-    fn receive(&mut self) -> Vec<u8> {
+    pub fn receive(&mut self) -> Vec<u8> {
         let mut frame = vec![0; 4];
         self.stream.read_exact(&mut frame).unwrap();
         frame.resize(4 + u32::from_be_bytes(frame[..].try_into().unwrap()) as usize, 0);
@@ -217,6 +242,14 @@ impl Client {
         max_bytes: i32,
         max_wait_ms: i32,
     ) {
+        self.send(11, &self.fetch_of(offsets, [min_bytes, max_bytes, max_wait_ms]));
+    }
+
+    pub fn fetch_of(
+        &self,
+        offsets: &[u64],
+        [min_bytes, max_bytes, max_wait_ms]: [i32; 3],
+    ) -> wire::FetchByNameRequest<'static> {
         let part = |(partition, offset): (i32, &u64)| wire::FetchPartition {
             partition,
             current_leader_epoch: None,
@@ -226,8 +259,8 @@ impl Client {
             partition_max_bytes: i32::MAX,
         };
         let partitions = (0..).zip(offsets).map(part).collect();
-        let request = wire::FetchByNameRequest {
-            replica_id: None,
+        wire::FetchByNameRequest {
+            replica_id: self.replica,
             max_wait_ms,
             min_bytes,
             max_bytes,
@@ -241,8 +274,7 @@ impl Client {
             }],
             forgotten_topics: Vec::new(),
             rack_id: "",
-        };
-        self.send(11, &request);
+        }
     }
 
     /// Each partition's values.

@@ -29,6 +29,8 @@ fn the_last_release_is_upgraded_one_broker_at_a_time() {
     let old = str::from_utf8(&built.stdout).unwrap().trim();
     let mut fleet = Fleet::started(old);
     let load = Load::on(&fleet);
+    // The topic keeps its seven days.
+    fleet.more = "log.retention.ms=1";
     // Until the last one is upgraded, a broker can go back.
     for (id, program) in [(1, CURRENT), (2, CURRENT), (2, old), (3, CURRENT), (2, CURRENT)] {
         fleet.refuse("quorum remove-voter 3", "upgrade");
@@ -39,6 +41,8 @@ fn the_last_release_is_upgraded_one_broker_at_a_time() {
         load.goes_on();
     }
     eventually("version 2 begins", || (fleet.run("quorum describe").0 == 0).then_some(()));
+
+    assert!(fleet.succeed("topic describe orders").contains(", retention.ms=604800000"));
 
     // Now the last release stops alone, and leaves the folders as they were.
     fleet.stop(3);

@@ -54,6 +54,9 @@ public final class Beside {
       case "release" -> {
         return Release.version();
       }
+      case "settings" -> {
+        return Defaults.ofBrokerAndTopic();
+      }
       case "begin snapshots" -> snapshotted = new Snapshotted(servers);
       case "end snapshots" -> snapshotted.moveTo(Path.of(first));
       case "blank" -> Blank.write(servers, Path.of(first), second.asInt());

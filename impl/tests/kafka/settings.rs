@@ -1,0 +1,45 @@
+//! The table of settings against those that Kafka defines.
+
+use klog::server::settings::{Settings, TopicConfig};
+use serde_json::json;
+
+use crate::java::{Kafka, LATEST};
+use crate::support::alone;
+
+#[test]
+#[ignore = "needs Java"]
+fn every_setting_of_kafka_has_an_answer() {
+    let Some(mut kafka) = Kafka::start("settings", LATEST) else { return };
+    let defined = kafka.ask(&json!(["settings"]));
+    let [of_broker, of_topic] = [0, 1].map(|it| defined[it].as_object().unwrap());
+    let (required, mut refused) = (alone("data".as_ref(), ""), Vec::new());
+    for (name, default) in of_broker {
+        let text = format!("{name}={}\n{required}", default.as_str().unwrap_or_default());
+        match Settings::parse("s", &text).map_err(|it| it.to_string()) {
+            Ok(settings) => assert_eq!(settings.topic, TopicConfig::default(), "{name}"),
+            Err(why) => {
+                assert!(
+                    !why.contains("no such setting") && !why.contains("is no setting"),
+                    "{why}"
+                );
+                refused.extend(default.is_string().then_some(name));
+            }
+        }
+    }
+    // Kerberos, and Java's own format of stores.
+    assert_eq!(
+        refused,
+        [
+            "sasl.enabled.mechanisms",
+            "sasl.mechanism.inter.broker.protocol",
+            "ssl.keystore.type",
+            "ssl.truststore.type"
+        ]
+    );
+    for (name, default) in of_topic {
+        let mut config = TopicConfig::default();
+        config.set(name, default.as_str().unwrap_or_default()).unwrap();
+        assert_eq!(config, TopicConfig::default(), "{name}");
+    }
+    println!("{} settings of a broker, {} of a topic", of_broker.len(), of_topic.len());
+}

@@ -93,6 +93,7 @@ fn configure(dir: &Path) -> [u16; 9] {
     certify("broker", &format!("-CA ca.pem -CAkey ca.key {leaf}"));
     let write = |name: &str, text: String| fs::write(dir.join(name), text).unwrap();
     let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
+    certify("app", "-CA ca.pem -CAkey ca.key -addext basicConstraints=CA:false");
     write("keystore.pem", read("broker.key") + &read("broker.pem"));
     write(
         "users",
@@ -164,4 +165,15 @@ fn strangers_are_refused(dir: &Path, servers: &str, ports: [u16; 2]) {
         let accepted = [Some("broker"), Some("other"), None].map(|it| is_accepted(port, it));
         assert_eq!(accepted, [true, false, false]);
     }
+    // A client's certificate is of the same CA, and cannot vote.
+    let hello = br#"{"version":1,"from":2,"to":1,"voters":[1,2,3]}"#;
+    let (outer, inner) = (8 + hello.len() as u32, hello.len() as u64);
+    fs::write(dir.join("hello"), [&outer.to_be_bytes()[..], &inner.to_be_bytes(), hello].concat())
+        .unwrap();
+    let arguments =
+        format!("s_client -quiet -connect localhost:{} -cert app.pem -key app.key", ports[0]);
+    let mut openssl = Command::new("openssl");
+    openssl.args(arguments.split(' ')).stdin(fs::File::open(dir.join("hello")).unwrap());
+    let response = openssl.current_dir(dir).output().unwrap().stdout;
+    assert!(String::from_utf8_lossy(&response).contains("for no member's host"), "{response:?}");
 }

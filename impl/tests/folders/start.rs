@@ -101,7 +101,8 @@ fn evidence_of_a_loss_makes_a_start_unclean_in_spite_of_the_marker() {
         stopped(folder.path());
         damage(folder.path());
         let (code, out, err) = klog(folder.path(), "recover .");
-        assert!(code == 0 && out.ends_with("was unclean\n") && err.contains(note), "{note}: {err}");
+        assert_eq!(code, i32::from(err.contains(" gone")), "{err}");
+        assert!(out.ends_with("was unclean\n") && err.contains(note), "{note}: {err}");
         assert!(!folder.path().join(".kafka_cleanshutdown").exists());
     }
 }
@@ -123,7 +124,7 @@ fn a_start_refuses_to_cut_what_was_acknowledged_until_it_is_told_to() {
 
     let (code, out, err) = klog(folder.path(), "recover . --accept-loss");
     assert!(
-        code == 0 && out.contains("LEO 8,") && err.contains("from offset 8 on are lost"),
+        code == 1 && out.contains("LEO 8,") && err.contains("from offset 8 on are lost"),
         "{err}"
     );
     let kept = fs::read(last_segment(folder.path()).with_extension("log.cut")).unwrap();

@@ -4,16 +4,18 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use klog::client::Connection;
 use klog::log::batch::{self, NewRecord};
 use klog::server::sync_file;
 use klog::types::ErrorCode;
+use klog::wire;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
 use crate::cluster::{restart, start};
 use crate::operating::{run, until};
-use crate::support::{Client, Process, broker, eventually, klog, signal};
+use crate::support::{Client, PATIENCE, Process, broker, eventually, klog, signal};
 
 const COMPACTED: [&str; 4] = [
     "log.cleanup.policy=compact",
@@ -172,5 +174,50 @@ fn a_record_without_a_key_is_refused() {
     let dir = tempdir().unwrap();
     let (broker, mut client) = broker(dir.path(), COMPACTED[0], sync_file);
     assert_eq!(client.produce(0, "no key"), Err(ErrorCode::InvalidRecord));
+    broker.shut_down().unwrap();
+}
+
+/// The headers of an idempotent producer's last batches stay, so each of these does.
+#[test]
+fn a_consumer_gets_a_record_from_every_offset_and_no_empty_batch() {
+    let dir = tempdir().unwrap();
+    let settings = COMPACTED.join("\n") + "\nlog.roll.ms=1";
+    let (broker, mut client) = broker(dir.path(), &settings, sync_file);
+    for n in 0..40 {
+        let value = (2 * n).to_string();
+        let keys = [if n % 20 == 9 { &value } else { "a" }, "b"];
+        let records = keys.map(|it| NewRecord {
+            key: Some(it.as_bytes()),
+            value: Some(b"v"),
+            ..NewRecord::default()
+        });
+        let mut batch = batch::build(&records).unwrap();
+        batch::sign(&mut batch, (100 + n, 0), 0);
+        client.send_batch(-1, 30_000, &[0], &batch);
+        client.produced()[0].unwrap();
+    }
+    eventually("it is compacted", || {
+        (client.run("consume orders").lines().count() == 4).then_some(())
+    });
+    let at =
+        &mut Connection::open(&client.stream.peer_addr().unwrap().to_string(), PATIENCE).unwrap();
+    for (from, max_bytes) in (0..79).flat_map(|it| [(it, 1), (it, 9999)]) {
+        let response: wire::FetchByNameResponse<'_> =
+            at.call(11, &client.fetch_of(&[from], [0, max_bytes, 0])).unwrap();
+        let mut rest = response.topics[0].partitions[0].records.unwrap();
+        assert_eq!(
+            Some(batch::verify(rest).unwrap().base_offset.0),
+            [18, 58, 78].into_iter().find(|it| *it >= from)
+        );
+        while let Ok(header) = batch::verify(rest) {
+            assert!(header.records > 0, "from {from}");
+            rest = &rest[header.bytes as usize..];
+        }
+    }
+    let partitions = vec![wire::DeleteRecordsPartition { partition: 0, offset: -1 }];
+    let topics = vec![wire::DeleteRecordsTopic { name: "orders", partitions }];
+    let response: wire::DeleteRecordsResponse<'_> =
+        at.call(2, &wire::DeleteRecordsRequest { topics, timeout_ms: 0 }).unwrap();
+    assert_eq!(response.topics[0].partitions[0].error, ErrorCode::PolicyViolation);
     broker.shut_down().unwrap();
 }

@@ -5,12 +5,17 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use klog::client::Connection;
+use klog::security::Dialer;
 use klog::security::scram::user_line;
-use klog::server::settings::Settings;
+use klog::server::settings::{Endpoint, Listener, Settings};
 use klog::server::{Broker, sync_file};
+use klog::types::{BrokerId, ErrorCode};
+use klog::wire::FetchByNameResponse;
 use tempfile::tempdir;
 
-use crate::support::{Client, alone, klog};
+use crate::fleet::free_address;
+use crate::support::{Client, PATIENCE, alone, klog};
 
 fn settings(dir: &Path) -> Settings {
     let more = format!(
@@ -79,4 +84,37 @@ fn a_broker_does_not_start_on_a_password_in_the_file_of_users() {
     fs::write(dir.path().join("users"), "\napp=hunter2\n").unwrap();
     let said = Broker::start(settings(dir.path()), sync_file).err().unwrap().to_string();
     assert!(said.contains("users:2: this is no user") && !said.contains("hunter2"), "{said}");
+}
+
+#[test]
+fn only_a_broker_s_user_on_its_listener_may_fetch_as_that_broker() {
+    let (temporary, other) = (tempdir().unwrap(), free_address());
+    let dir = temporary.path();
+    fs::write(
+        dir.join("users"),
+        ["app", "guest"].map(|it| user_line(it, "first").unwrap()).join("\n"),
+    )
+    .unwrap();
+    let mut settings = settings(dir);
+    let (own, bound) = (settings.listeners[0].clone(), Endpoint::parse(&other).unwrap());
+    let inner = own.bound.to_string();
+    settings.listeners.push(Listener { name: "CLIENTS".into(), bound, ..own });
+    let broker = Broker::start(settings, sync_file).unwrap();
+    let mut client = Client::to(&inner);
+    client.replica = Some(BrokerId(1));
+    for (address, user, is_refused) in
+        [(&inner, "app", false), (&inner, "guest", true), (&other, "app", true)]
+    {
+        log_in(dir, address, "SCRAM-SHA-256", (user, "first"));
+        let mut at =
+            Connection::dial(address, PATIENCE, &Dialer::read(&dir.join("client")).unwrap())
+                .unwrap();
+        let response: FetchByNameResponse<'_> =
+            at.call(11, &client.fetch_of(&[0], [0; 3])).unwrap();
+        assert_eq!(
+            response.topics[0].partitions[0].error == ErrorCode::ClusterAuthorizationFailed,
+            is_refused
+        );
+    }
+    broker.shut_down().unwrap();
 }

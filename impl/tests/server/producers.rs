@@ -10,6 +10,7 @@ use rustix::process::Signal;
 use tempfile::tempdir;
 
 use crate::cluster::{consume, start};
+use crate::strays::{member, serve};
 use crate::support::{Client, PATIENCE, TOPIC, broker, eventually, signal, stop};
 
 fn producer_id(address: &str) -> i64 {
@@ -113,4 +114,24 @@ fn a_producer_goes_on_in_a_topic_that_is_created_anew_and_a_new_one_begins_at_0(
     let sent = [old, new].map(|id| send(&address, (id, 1), 30_000));
     assert_eq!(sent, [Ok(0), Err(ErrorCode::OutOfOrderSequenceNumber)]);
     broker.shut_down().unwrap();
+}
+
+#[test]
+fn after_an_unclean_election_an_unknown_producer_goes_on() {
+    let dir = tempdir().unwrap();
+    let (mut cluster, brokers) = start(dir.path(), &["min.insync.replicas=1"]);
+    let client = Client::to(&brokers[2].0);
+    client.run("topic reassign orders --partition 0 --replicas 1,2");
+    client.run("topic alter orders --config unclean.leader.election.enable=true");
+    let id = producer_id(&brokers[2].0);
+    signal(brokers[1].1, Signal::TERM);
+    cluster.line("has ended");
+    eventually("it is written", || send(&brokers[0].0, (id, 0), 30_000).ok());
+    signal(brokers[0].1, Signal::TERM);
+    cluster.line("has ended");
+    let mut back = serve(dir.path(), &member(1));
+    back.line("serves");
+    assert_eq!(eventually("it goes on", || send(&brokers[1].0, (id, 1), 30_000).ok()), 0);
+    let later = producer_id(&brokers[1].0);
+    assert_eq!(send(&brokers[1].0, (later, 1), 30_000), Err(ErrorCode::OutOfOrderSequenceNumber));
 }

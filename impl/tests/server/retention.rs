@@ -121,12 +121,20 @@ fn whole_segments_go_by_age_or_by_size() {
 }
 
 #[test]
-fn an_old_segment_is_rolled_although_it_has_room() {
+fn a_segment_is_rolled_by_the_times_of_its_records_or_when_it_is_idle() {
     let dir = tempdir().unwrap();
-    let (broker, mut client) =
-        broker(dir.path(), &format!("{SEGMENTS}\nlog.retention.ms=-1"), sync_file);
-    produce_at(&mut client, &[1]);
-    eventually("it rolls", || (segments(dir.path()) == [0, 1]).then_some(()));
+    let settings =
+        format!("{SEGMENTS}\nlog.retention.ms=-1\nlog.roll.hours=1\nlog.segment.bytes=99999");
+    let (broker, mut client) = broker(dir.path(), &settings, sync_file);
+    for ms in [1, 2, 3_600_001, 3_600_002] {
+        produce_at(&mut client, &[ms]);
+        // Retention looks at the log meanwhile.
+        client.send_fetch(&[0], i32::MAX, i32::MAX, 100);
+        client.fetched();
+    }
+    assert_eq!(segments(dir.path()), [0, 3]);
+    client.run("topic alter orders --config segment.ms=1");
+    eventually("it rolls", || (segments(dir.path()) == [0, 3, 4]).then_some(()));
     broker.shut_down().unwrap();
 }
 

@@ -174,13 +174,13 @@ fn bytes_without_a_whole_batch_are_an_error() {
 }
 
 #[test]
-fn each_version_of_a_fetch_is_served_and_the_debugger_reads_to_the_log_end() {
+fn each_version_of_a_fetch_is_served_and_the_debugger_reads_what_is_committed() {
     let ([mut leader, _], fetch) = pair();
     produce(&mut leader, 1, "x");
     for version in 15..=18 {
         for (id, partition, error, has_records) in [
             (None, 0, 0, false),
-            (Some(-2), 0, 0, true),
+            (Some(-2), 0, 0, false),
             (Some(2), 0, 0, true),
             (None, 1, 3, false),
         ] {

@@ -251,7 +251,7 @@ fn any_wrong_index_is_rebuilt() {
         bad.push(flipped);
     }
     for bad in bad {
-        for recovery_point in [0, 4, 6] {
+        for recovery_point in [0, 1, 4, 6] {
             let mut disk = disk.clone();
             disk.replace(FIRST_INDEX, &bad).unwrap();
             let recovery_point = Offset(recovery_point);
@@ -262,7 +262,7 @@ fn any_wrong_index_is_rebuilt() {
                 assert!(ALL.ends_with(&read) && read.len() as u64 >= 6 - from, "{bad:?}");
             }
             // Below the recovery point it is trusted as far as its last entry shows.
-            if recovery_point < Offset(6) {
+            if recovery_point < Offset(4) {
                 assert_eq!(recovery.indexes, [Offset(0)], "{bad:?}");
                 assert_eq!(*log.disk().read_file(FIRST_INDEX).unwrap().unwrap(), *good);
             }

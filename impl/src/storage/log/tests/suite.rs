@@ -385,8 +385,8 @@ fn recovery_skips_segments_below_the_recovery_point<D: TestDisk>() {
         disk.flip(FIRST_LOG, 67, 1);
         let config = LogConfig { recovery_point, ..SMALL };
         let opened = Log::open(&mut disk, config);
-        // The first segment ends at offset 3.
-        if recovery_point < Offset(3) {
+        // The batches end at offsets 1 and 3. A recovery point within one is not believed.
+        if [0, 2].contains(&recovery_point.0) {
             assert!(matches!(opened, Err(LogError::Corrupt { .. })), "{recovery_point}");
         } else {
             let (log, recovery) = opened.unwrap();

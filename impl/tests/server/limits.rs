@@ -1,0 +1,88 @@
+//! A broker that runs out of files, connections or memory for requests goes on.
+
+use std::io::Write as _;
+use std::process::Stdio;
+use std::sync::Barrier;
+use std::{fs, thread};
+
+use klog::log::batch::{self, NewRecord};
+use klog::server::sync_file;
+use klog::types::ErrorCode;
+use klog::wire;
+use tempfile::tempdir;
+
+use crate::fleet::{CURRENT, Fleet};
+use crate::intake::in_zstd;
+use crate::support::{Client, Process, TOPIC, alone, broker, eventually};
+
+#[test]
+fn it_has_more_partitions_and_clients_than_files() {
+    let dir = tempdir().unwrap();
+    fs::write(
+        dir.path().join("one"),
+        alone("data".as_ref(), "num.partitions=300\nklog.log.partitions=false"),
+    )
+    .unwrap();
+    let lines = (0..3000).map(|n| format!("{n}:v")).collect::<Vec<_>>().join("\n");
+    for round in 1..=2 {
+        let arguments = ["-c", "ulimit -n 100; exec \"$0\" serve --config one", CURRENT];
+        let mut broker = Process::of("sh".as_ref(), dir.path(), &arguments, Stdio::inherit());
+        let mut client = broker.client();
+        client.pipe("produce orders --key-separator :", &lines);
+        assert_eq!(client.run("consume orders").matches('v').count(), round * 3000);
+        let mut idle: Vec<_> = (0..110).map(|_| client.another()).collect();
+        assert!(idle[109].is_closed() && client.produce(0, "x").is_ok());
+        assert_eq!(broker.interrupt(), Some(0));
+    }
+}
+
+#[test]
+fn a_follower_gets_in_while_clients_have_every_connection() {
+    let mut fleet = Fleet { more: "max.connections=12", ..Fleet::new(CURRENT) };
+    fleet.start(&[1, 2, 3]);
+    fleet.succeed("topic create orders --partitions 3");
+    fleet.stop(1);
+    let mut all = Vec::new();
+    for id in [2, 3] {
+        let mut idle: Vec<_> = (0..14).map(|_| Client::to(&fleet.addresses[&id][0])).collect();
+        idle[12].send_fetch(&[0], 0, 1, 0);
+        assert!(idle[12].is_closed() && idle[13].is_closed());
+        all.push(idle);
+    }
+    fleet.start(&[1]);
+    eventually("it is in sync", || {
+        let described = fleet.json("topic describe orders");
+        (0..3)
+            .all(|it| described["topics"][0]["partitions"][it]["isr"][2].is_number())
+            .then_some(())
+    });
+}
+
+#[test]
+fn large_requests_take_turns_and_unpacking_counts() {
+    let dir = tempdir().unwrap();
+    let settings = "socket.request.max.bytes=6553600\nqueued.max.request.bytes=16777216\n\
+                    message.max.bytes=2147483647";
+    let (broker, mut client) = broker(dir.path(), settings, sync_file);
+    let value = vec![0; 5 << 20];
+    let record = NewRecord { value: Some(&value), ..NewRecord::default() };
+    let (batch, mut frame) = (batch::build(&[record]).unwrap(), Vec::new());
+    let partitions = vec![wire::ProducePartition { partition: 0, records: Some(&batch) }];
+    let topics = vec![wire::ProduceTopic { name: TOPIC, partitions }];
+    let request = wire::ProduceRequest { transactional_id: None, acks: 0, timeout_ms: 0, topics };
+    wire::encode_request(&mut frame, wire::CorrelationId(0), None, &request);
+    let halfway = Barrier::new(2);
+    let send = || {
+        let mut own = client.another();
+        own.stream.write_all(&frame[..3 << 20]).unwrap();
+        halfway.wait();
+        own.stream.write_all(&frame[3 << 20..]).unwrap();
+        own.produce(0, "after").unwrap();
+    };
+    thread::scope(|scope| (0..2).for_each(|_| drop(scope.spawn(send))));
+    for (count, outcome) in [(1, Ok(4)), (2, Err(ErrorCode::MessageTooLarge))] {
+        client.send_batch(-1, 30_000, &[0], &in_zstd(&vec![record; count], 1));
+        assert_eq!(client.produced(), [outcome]);
+    }
+    broker.shut_down().unwrap();
+}

@@ -1,0 +1,66 @@
+//! What a start reads, as Linux counts it.
+
+#![cfg(target_os = "linux")]
+
+use std::fs;
+
+use klog::log::batch::{self, NewRecord};
+use tempfile::tempdir;
+
+use crate::strays::{await_line, serve};
+use crate::support::{Client, Process, alone, eventually};
+
+const SEGMENT: u64 = 1 << 20;
+
+fn bytes_read(broker: &Process) -> u64 {
+    let io = fs::read_to_string(format!("/proc/{}/io", broker.child.id())).unwrap();
+    io.split_whitespace().nth(1).unwrap().parse().unwrap()
+}
+
+/// An idempotent producer's batch. 256 of them fill a segment.
+fn send(client: &mut Client, producer: i64, sequence: i32) -> u64 {
+    let mut batch =
+        batch::build(&[NewRecord { value: Some(&[0; 4020]), ..NewRecord::default() }]).unwrap();
+    batch::sign(&mut batch, (producer, 0), sequence);
+    client.send_batch(-1, 30_000, &[0], &batch);
+    client.produced()[0].unwrap()
+}
+
+#[test]
+fn a_start_reads_no_closed_segment_unless_it_has_reason_to() {
+    let temporary = tempdir().unwrap();
+    let (dir, log) = (temporary.path(), temporary.path().join("data/orders-0"));
+    let more =
+        format!("log.segment.bytes={SEGMENT}\nreplica.high.watermark.checkpoint.interval.ms=50");
+    fs::write(dir.join("one"), alone("data".as_ref(), &more)).unwrap();
+    let mut broker = serve(dir, "one");
+    let mut client = broker.client();
+    client.run("topic create orders");
+    send(&mut client, 77, 0);
+    (0..1040).for_each(|it| _ = send(&mut client, 78, it));
+    let checkpoint =
+        || fs::read_to_string(dir.join("data/recovery-point-offset-checkpoint")).unwrap();
+    eventually("the roll is noted", || checkpoint().contains(" 1024").then_some(()));
+    drop(broker);
+
+    let start = || {
+        let mut broker = serve(dir, "one");
+        let (mut client, read) = (broker.client(), bytes_read(&broker));
+        assert_eq!([send(&mut client, 77, 0), send(&mut client, 78, 1039)], [0, 1040]);
+        assert_eq!(broker.interrupt(), Some(0));
+        read
+    };
+    let [after_crash, after_stop] = [start(), start()];
+    assert!(after_crash < SEGMENT / 2 && after_stop < SEGMENT / 4, "{after_crash}, {after_stop}");
+    fs::write(log.join("klog-summary"), "torn").unwrap();
+    assert!(start() > 3 * SEGMENT);
+
+    let first = log.join(format!("{:020}.log", 0));
+    let mut bytes = fs::read(&first).unwrap();
+    bytes[100] = 1;
+    fs::write(first, bytes).unwrap();
+    for _ in 0..2 {
+        let _broker = serve(dir, "one");
+        await_line(dir, "one", "orders-0 is damaged");
+    }
+}

@@ -128,7 +128,8 @@ fn most_promised(
         voters.keys().filter(|id| !reports.contains_key(id)).map(problem).collect();
     if !silent.is_empty() {
         return Err(format!(
-            "it waits until all other voters have responded; {}",
+            "waiting for a majority is not enough, so it waits until all other voters have \
+             responded; {}",
             silent.join("; ")
         ));
     }

@@ -227,7 +227,11 @@ impl Partition {
             Some((fetch, response @ Effect::AnswerFetch { request, read: Some(range), .. }))
                 if request == of =>
             {
-                self.records.check_read(&self.replicas[&broker].state.log, range, batches)?;
+                self.records.check_read(
+                    &self.replicas[&broker].state.log,
+                    (range, fetch.replica_id.is_some()),
+                    batches,
+                )?;
                 self.network.respond(broker, &fetch, &response, batches);
                 Ok(())
             }

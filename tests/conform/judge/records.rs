@@ -111,13 +111,20 @@ impl Records {
     }
 
     /// What is read is the range or a prefix of it, as it was produced. Where the log is cleaned, a
-    /// batch may have other bytes, and may be missing unless it begins a leader epoch.
-    pub fn check_read(&self, log: &Log, range: ReadRange, read: &[Batch]) -> Result<(), String> {
+    /// batch may have other bytes, and may be missing. A follower needs the first of each epoch.
+    pub fn check_read(
+        &self,
+        log: &Log,
+        (range, is_followers): (ReadRange, bool),
+        read: &[Batch],
+    ) -> Result<(), String> {
         let mut offset = range.from;
         for batch in read {
             if offset < batch.base && batch.base <= log.cleaned {
                 let gap = offset.max(Offset(log.offsets.start.0 + 1))..batch.base;
-                if let Some((epoch, _)) = log.epochs.iter().find(|it| gap.contains(&it.1)) {
+                if let Some((epoch, _)) =
+                    log.epochs.iter().find(|it| is_followers && gap.contains(&it.1))
+                {
                     return Err(format!("it reads past the first batch of leader epoch {epoch}"));
                 }
                 offset = batch.base;

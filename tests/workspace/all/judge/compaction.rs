@@ -75,7 +75,7 @@ fn the_first_batch_of_a_leader_epoch_stays() {
         two_epochs(shell);
         shell.broker(FOLLOWER).watch().compacted(Offset(6));
         shell.broker(FOLLOWER).batches.remove(if is_honest { 3 } else { 4 });
-        shell.consume(FOLLOWER, Offset(0));
+        shell.replicate(THIRD);
     });
 }
 

@@ -221,3 +221,20 @@ fn a_consumer_gets_a_record_from_every_offset_and_no_empty_batch() {
     assert_eq!(response.topics[0].partitions[0].error, ErrorCode::PolicyViolation);
     broker.shut_down().unwrap();
 }
+
+#[test]
+#[ignore = "a day passes, in nine seconds"]
+fn the_tombstone_at_the_end_of_a_log_stays() {
+    let (dir, now) = (tempdir().unwrap(), std::time::UNIX_EPOCH.elapsed().unwrap().as_millis());
+    let settings = format!("{}\nklog.fast.clock=10000@{now}", COMPACTED.join("\n"));
+    let (broker, client) = broker(dir.path(), &settings, sync_file);
+    let brokers = [(client.stream.peer_addr().unwrap().to_string(), 0)];
+    for key in ["a", "b"] {
+        put(&brokers, &mut Records::new(), key, None);
+    }
+    client.run("topic alter orders --config segment.ms=1");
+    let left =
+        || Some(client.run("consume orders --key-separator =")).filter(|it| !it.contains('a'));
+    assert_eq!(eventually("the first goes", left), "b=null\n");
+    broker.shut_down().unwrap();
+}

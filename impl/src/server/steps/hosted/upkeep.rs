@@ -7,6 +7,7 @@ use crate::log::cleaner::Policy;
 use crate::partition::Partition;
 use crate::partition::records::headers;
 use crate::replica::io::Input;
+use crate::server::settings::TopicConfig;
 use crate::server::steps::parts::{Event, Output, Round};
 use crate::server::steps::retention::{Order, Successors};
 use crate::types::Offset;
@@ -92,13 +93,24 @@ impl<D: Disk> Hosted<D> {
 
     /// How far this log is compacted, if a tombstone waits for news of the other replicas.
     pub fn inquiry(&self, wall_ms: i64) -> Option<Offset> {
-        let waits = self.retention.expired(wall_ms)? > self.retention.clean_everywhere;
+        let end = self.retention.expired(wall_ms)?;
+        let waits = self.retention.clean_everywhere < end && end <= self.tombstones_end();
         waits.then(|| self.retention.clean(self.log()))
+    }
+
+    /// Tombstones go only below this. A log that ends in an empty batch sends kafka-go back to its
+    /// start, so those of the last batch stay, unless the topic asks for prompter deletion.
+    fn tombstones_end(&self) -> Offset {
+        let (own, usual) = (self.config, TopicConfig::default());
+        let is_urgent = own.tombstone_ms < usual.tombstone_ms
+            || own.max_compaction_lag_ms < usual.max_compaction_lag_ms;
+        Offset(if is_urgent { u64::MAX } else { self.replica().hw().0.saturating_sub(1) })
     }
 
     /// Every replica has compacted its log up to this offset.
     pub fn compacted_everywhere(&mut self, upto: Offset) {
-        self.retention.clean_everywhere = upto.min(self.retention.clean(self.log()));
+        self.retention.clean_everywhere =
+            upto.min(self.retention.clean(self.log())).min(self.tombstones_end());
     }
 
     pub fn plan_cleaning(&mut self, wall_ms: i64, map_bytes: usize) -> Option<Order<D>>

@@ -156,11 +156,15 @@ fn a_default_changes_once_all_brokers_have_it() {
         |it: &Fleet| it.json("topic describe")["topics"][0]["config"]["retention.ms"].take();
     fleet.more = "log.retention.ms=5000";
     for id in [3, 2, 1] {
-        assert_eq!(retention(&fleet), json!(null));
+        assert_ne!(retention(&fleet), "5000");
         fleet.stop(id);
         fleet.start(&[id]);
     }
     assert_eq!(retention(&fleet), "5000");
+    fleet.more = "log.retention.ms=-1";
+    fleet.stop(1);
+    fleet.start(&[1]);
+    assert_eq!(retention(&fleet), "-1", "a longer one counts at once");
 }
 
 /// [`broker`] creates its topic by the command of the last release.

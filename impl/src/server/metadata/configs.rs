@@ -2,7 +2,7 @@
 //! then those of the brokers' files.
 //!
 //! All replicas and the controller must go by one value. So a default in the files changes only
-//! once every broker has the new one, and a broker with a forgotten line shortens no retention.
+//! once every broker has the new one, but a longer retention counts at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -137,6 +137,12 @@ impl Metadata {
                 let written = profiles.values().find_map(|it| it.defaults.get(setting.name));
                 agreed.remove(setting.name);
                 agreed.extend(written.map(|it| (setting.name.to_owned(), it.clone())));
+            } else if setting.name.starts_with("retention.") {
+                // A negative number is no limit.
+                let length = |it: &&str| it.parse().unwrap_or(u64::MAX);
+                let longest = self.opinions(setting).into_keys().max_by_key(length);
+                let longest = longest.map(|it| (setting.name.to_owned(), it.to_owned()));
+                Arc::make_mut(&mut self.configs).agreed.extend(longest);
             }
         }
         self.pass_defaults_on(witness);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read};
+use std::ops::Range;
 use std::time::UNIX_EPOCH;
 
 use murmur2::{KAFKA_SEED, murmur2};
@@ -48,11 +49,14 @@ impl Arguments {
     /// Returns what to print, once every line is acknowledged.
     pub fn run(&self, input: impl Read) -> Result<String, OperatorError> {
         let topic = self.name.required("produce")?;
-        let mut count = 0;
-        let sent = self.send_all(topic, BufReader::with_capacity(CHUNK_BYTES, input), &mut count);
-        let at = |why| format!("{why}; the lines up to {count} are stored");
+        let mut open = 0..0;
+        let sent = self.send_all(topic, BufReader::with_capacity(CHUNK_BYTES, input), &mut open);
+        let Range { start: count, end } = open;
+        let more =
+            if count < end { format!(", and some up to line {end} may be") } else { String::new() };
+        let at = |why| format!("{why}; the first {count} lines are stored{more}");
         sent.map_err(|error| match error {
-            _ if count == 0 => error,
+            _ if end == 0 => error,
             OperatorError::Refused(why) => OperatorError::Refused(at(why)),
             OperatorError::Unavailable(why) => OperatorError::Unavailable(at(why)),
         })?;
@@ -60,33 +64,35 @@ impl Arguments {
         Ok(self.access.printed(text, &json!({"name": topic, "records": count})))
     }
 
+    /// `open` are the lines that are sent and not all acknowledged, counted from 0.
     fn send_all(
         &self,
         topic: &str,
         mut input: BufReader<impl Read>,
-        count: &mut usize,
+        open: &mut Range<usize>,
     ) -> Result<(), OperatorError> {
         let leaders = Leaders::of(&self.access, topic, true)?;
         let partitions = leaders.partitions(self.partition)?;
         let mut producer = Producer::new(leaders, partitions[0])?;
         for turn in producer.id.0 as usize.. {
             let (lines, mut batches) =
-                (read_lines(&mut input, *count)?, BTreeMap::<_, Vec<_>>::new());
+                (read_lines(&mut input, open.start)?, BTreeMap::<_, Vec<_>>::new());
             if lines.is_empty() {
                 break;
             }
             let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
-            for (number, line) in (*count + 1..).zip(&lines) {
-                let why = || format!("line {number} has no key; add the --key-separator to it");
+            for (number, line) in (open.start + 1..).zip(&lines) {
+                let why = || format!("line {number} lacks the separator; give it a key");
                 let (key, value) = self.split(line).ok_or_else(|| OperatorError::Refused(why()))?;
                 let at = key.map_or(turn, |key| (murmur2(key, KAFKA_SEED) & 0x7fff_ffff) as usize);
                 let record = NewRecord { key, value: Some(value), timestamp, headers: &[] };
                 batches.entry(partitions[at % partitions.len()]).or_default().push(record);
             }
+            open.end += lines.len();
             batches
                 .iter()
                 .try_for_each(|(partition, records)| producer.send(*partition, records))?;
-            *count += lines.len();
+            open.start = open.end;
         }
         Ok(())
     }

@@ -201,6 +201,15 @@ impl Admin {
     }
 
     fn alter(&mut self, name: &str, asked: &Alter) -> Result<(), OperatorError> {
+        for setting in &asked.delete_config {
+            let is_set =
+                self.describe(Some(name))?.iter().any(|it| it.config.contains_key(setting));
+            if !is_set || asked.config.iter().any(|it| it.0 == *setting) {
+                let why =
+                    format!("{setting} is not set, or in --config too; see `klog topic describe`");
+                return check("alter", name, ErrorCode::InvalidConfig, Some(&why));
+            }
+        }
         let deleted = asked.delete_config.iter();
         let deleted = deleted.map(|name| wire::AlterConfig { name, operation: 1, value: None });
         let configs = asked.config.iter();

@@ -61,7 +61,12 @@ impl Sources {
             };
             let name = rest.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
             // Start scripts and Kubernetes have variables with this prefix too.
-            if row(&name).is_some() || of_listener(&name).is_some() || near(&name).is_some() {
+            let is_grave = name.contains("retention") || name.contains("client.auth");
+            if row(&name).is_some()
+                || of_listener(&name).is_some()
+                || near(&name).is_some()
+                || is_grave
+            {
                 taken.push(name.clone());
                 self.entries.push(Entry { place, name, value: value.trim().to_owned() });
             } else {
@@ -101,7 +106,9 @@ impl Sources {
         let (mut draft, mut wrong, mut ignored) = (Draft::default(), Vec::new(), Vec::new());
         for entry in &self.entries {
             let Entry { place, name, value } = entry;
-            if self.entry(name).is_some_and(|it| !std::ptr::eq(it, entry)) {
+            if let Some(other) = self.entry(name).filter(|it| !std::ptr::eq(*it, entry)) {
+                let note = format!("{place}: {name} has no effect, since {} is set", other.name);
+                self.notes.extend((other.name != *name && other.value != *value).then_some(note));
                 continue;
             }
             match draft.set(name, value) {
@@ -197,7 +204,8 @@ fn of_listener(name: &str) -> Option<(&str, &str)> {
 
 fn near(name: &str) -> Option<&'static str> {
     let known = SETTINGS.iter().flat_map(|it| it.0.split_whitespace());
-    nearest(name, known.filter(|it| !it.ends_with('*')))
+    let default = TopicSetting::all().find(|it| it.0.name == name).and_then(|it| it.1);
+    default.or_else(|| nearest(name, known.filter(|it| !it.ends_with('*'))))
 }
 
 /// The value of a default whose name may have another unit. Any negative time means no limit.

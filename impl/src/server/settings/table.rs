@@ -379,6 +379,11 @@ impl TopicSetting {
         Self::all().map(|it| it.0).find(|it| it.name == name)
     }
 
+    /// The name that a topic has for this setting of a broker.
+    pub(super) fn name_for(name: &str) -> Option<&'static str> {
+        if let (_, OfTopics(it)) = row(name)? { Some(it.name) } else { None }
+    }
+
     /// The one whose default has this main name.
     pub fn with_default(name: &str) -> Option<&'static Self> {
         Self::all().find(|it| it.1 == Some(name)).map(|it| it.0)

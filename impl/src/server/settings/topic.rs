@@ -168,7 +168,8 @@ impl Default for Intake {
 /// The value as it is stored, or one line that says why it is refused.
 pub fn checked(name: &str, value: &str) -> Result<String, String> {
     let near = || nearest(name, TopicSetting::all().map(|it| it.0.name));
-    let setting = TopicSetting::named(name).ok_or_else(|| unknown(near()));
+    let setting = TopicSetting::named(name)
+        .ok_or_else(|| unknown(TopicSetting::name_for(name).or_else(near)));
     setting.and_then(|it| it.kind.check(value)).map_err(|why| complaint(name, value, &why))
 }
 

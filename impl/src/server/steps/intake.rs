@@ -59,7 +59,7 @@ impl Inspector<'_> {
 
     fn check_size(&self, bytes: &[u8]) -> Result<(), Rejection> {
         if bytes.len() > self.config.max_batch_bytes.min(MAX_BYTES) as usize {
-            Err((MessageTooLarge, "the batch exceeds message.max.bytes"))
+            Err((MessageTooLarge, "the batch exceeds the topic's max.message.bytes"))
         } else if bytes.len() > self.config.segment_bytes as usize {
             Err((ErrorCode::RecordListTooLarge, "the batch exceeds segment.bytes"))
         } else {

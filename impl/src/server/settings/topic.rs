@@ -190,7 +190,7 @@ pub fn resolve(layers: &[&Values]) -> (TopicConfig, Intake) {
 
 /// The value is checked.
 fn assign((config, intake): (&mut TopicConfig, &mut Intake), name: &str, value: &str) {
-    let number: i64 = value.parse().unwrap_or_default();
+    let number = value.parse().unwrap_or(i64::MAX);
     match name {
         "cleanup.policy" => {
             config.cleanup = match (value.contains("compact"), value.contains("delete")) {

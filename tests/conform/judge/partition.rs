@@ -380,6 +380,11 @@ impl Partition {
             }
         }
         let before = self.controller.replace(state).expect("it exists").shows.image.partition;
+        // J4: a cancellation can leave fewer copies than a record was committed with.
+        let now = &shows.image.partition;
+        if before.isr.union(&before.elr).any(|it| !now.replicas.contains(it)) {
+            self.lowest_min_isr = self.lowest_min_isr.min(Some(now.isr.len() + now.elr.len()));
+        }
         if let Some(leader) = shows.image.partition.leader.filter(|it| before.leader != Some(*it)) {
             self.elections += 1;
             let is_clean = before.isr.contains(&leader) || before.elr.contains(&leader);

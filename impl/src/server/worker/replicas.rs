@@ -73,7 +73,9 @@ impl Worker {
 
     /// Each new log takes several flushes, so the other partitions are served in between.
     pub(super) async fn create_more(&mut self, round: &mut Round<'_>) -> Result<(), ServerError> {
-        let (metadata, ends_ms) = (self.metadata.clone(), round.now_ms + CREATION_MS);
+        // The rest of a round takes longer with each partition, and must not come to dominate.
+        let ends_ms = round.now_ms + CREATION_MS + self.slots.len() as i64 / 40;
+        let metadata = self.metadata.clone();
         while round.now_ms < ends_ms
             && let Some(id) = self.uncreated.pop_first()
         {

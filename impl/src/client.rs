@@ -102,8 +102,8 @@ impl Connection {
     }
 
     /// For a caller that has more than one request in flight.
-    pub(crate) fn into_stream(self) -> io::Result<Stream> {
-        despite_reset(self.stream.socket.set_read_timeout(Some(self.timeout)))?;
+    pub(crate) fn into_stream(self, read_time: Duration) -> io::Result<Stream> {
+        despite_reset(self.stream.socket.set_read_timeout(Some(read_time)))?;
         Ok(self.stream)
     }
 

@@ -22,6 +22,9 @@ use crate::security::{Dialer, Stream};
 /// On the port of the metrics, how long a read blocks and a write may take.
 const SCRAPE_TIME: Duration = Duration::from_secs(2);
 
+/// A read from another broker returns after this, so that its task looks at its deadline.
+const LOOK_TIME: Duration = Duration::from_secs(1);
+
 pub struct Threads {
     born: Instant,
     files: Arc<dyn Files>,
@@ -100,7 +103,7 @@ impl Host for Threads {
         let (address, time, dialer) = (address.to_owned(), self.dial_time, self.dialer.clone());
         Box::pin(async move {
             match Connection::dial(&address, time, &dialer) {
-                Ok(connection) => Ok(Arc::new(connection.into_stream()?) as _),
+                Ok(connection) => Ok(Arc::new(connection.into_stream(time.min(LOOK_TIME))?) as _),
                 Err(ClientError::Io(error)) => Err(error),
                 Err(other) => Err(invalid(other.to_string())),
             }

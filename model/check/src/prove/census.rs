@@ -85,7 +85,7 @@ fn faults() {
 fn no_fault_that_puts_a_committed_record_at_risk_is_proved() {
     let is_risk = |it: &&Fault| {
         matches!(it.info().caught, Detection::By(_, goal, _)
-            if ["committed-survives", "candidates-complete"].contains(&goal.id()))
+            if ["committed-survives", "candidates-complete"].contains(&goal.row().0))
     };
     let all: Vec<_> = Fault::ALL.iter().filter(is_risk).collect();
     assert!(all.len() > 25, "{}", all.len());

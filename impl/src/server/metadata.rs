@@ -163,9 +163,9 @@ pub struct Metadata {
     /// For each partition, the last epoch whose leader came from outside the ISR and the ELR.
     #[serde(default)]
     unclean: Arc<BTreeMap<TopicId, BTreeMap<i32, Epoch>>>,
-    /// The highest producer id at the last such election in each topic.
+    /// The highest producer id at the last such election that accepted a loss.
     #[serde(default)]
-    forgotten: Arc<BTreeMap<TopicId, i64>>,
+    forgotten: Arc<BTreeMap<TopicId, BTreeMap<i32, i64>>>,
     #[serde(default)]
     configs: Arc<Configs>,
 }
@@ -281,7 +281,7 @@ impl Metadata {
 
     /// A producer up to this id may have written what the partition no longer tells of.
     pub(super) fn highest_forgotten_producer(&self, topic: &Topic, index: i32) -> i64 {
-        let lost = self.last_unclean_epoch((topic.id, index)).and(self.forgotten.get(&topic.id));
+        let lost = self.forgotten.get(&topic.id).and_then(|it| it.get(&index));
         lost.copied().unwrap_or(topic.highest_earlier_producer)
     }
 
@@ -431,7 +431,7 @@ impl Metadata {
         if let Some(witness) = witness {
             witness.of(id).reassigned(index, target, &effects, controller);
         }
-        self.note_election(id, &eligible);
+        self.note_election(id, &eligible, true);
         Ok(())
     }
 
@@ -462,7 +462,7 @@ impl Metadata {
         }
         // A proposal elects only from its own ISR, which may be new.
         if !matches!(input, ControllerInput::AlterPartition { .. }) {
-            self.note_election(id, &eligible);
+            self.note_election(id, &eligible, true);
         }
         effects.pop()
     }
@@ -472,13 +472,20 @@ impl Metadata {
     }
 
     /// After a change of a partition that had these eligible replicas.
-    fn note_election(&mut self, (topic, index): PartitionId, eligible: &[BrokerId]) {
+    fn note_election(
+        &mut self,
+        (topic, index): PartitionId,
+        eligible: &[BrokerId],
+        may_lose: bool,
+    ) {
         let now = self.topics[&topic].partitions[index as usize].partition();
         if now.leader.is_some_and(|leader| !eligible.contains(&leader)) {
             let epochs = Arc::make_mut(&mut self.unclean).entry(topic).or_default();
             epochs.insert(index, now.leader_epoch);
-            let highest = self.producer_id(self.index);
-            Arc::make_mut(&mut self.forgotten).insert(topic, highest);
+            if may_lose {
+                let highest = self.producer_id(self.index);
+                Arc::make_mut(&mut self.forgotten).entry(topic).or_default().insert(index, highest);
+            }
         }
     }
 

@@ -133,7 +133,7 @@ impl Metadata {
             if let Some(witness) = witness {
                 witness.of(id).recovering(index, input, &effects, controller);
             }
-            self.note_election(id, &[]);
+            self.note_election(id, &[], matches!(input, RecoveryInput::ElectAnyway));
         }
     }
 

@@ -154,6 +154,12 @@ impl Settings {
         self.defaults.clone().into_iter().chain(changed).collect()
     }
 
+    /// The listeners whose certificates may be clients'. That of the followers is left out where
+    /// there are others, and the settings tell listeners apart.
+    pub(crate) fn client_listeners(&self) -> &[Listener] {
+        &self.listeners[usize::from(self.listeners.len() > 1 && !self.of_listeners.is_empty())..]
+    }
+
     /// What a listener shows and trusts, and whether it asks for a client's certificate.
     pub(crate) fn security_of(&self, listener: &Listener) -> (&Credentials, ClientAuth) {
         let (own, protocol) = (self.of_listeners.get(&listener.name), listener.protocol);

@@ -138,8 +138,7 @@ fn quorum_tls(settings: &Settings) -> Result<klog_quorum::Tls, String> {
     let own = settings.security_of(&settings.controller_listener).0;
     let (server, mut hosts) = (own.server(ClientAuth::Required)?, None);
     own.check_own(&settings.quorum_address().host)?;
-    // A listener beside that of the followers is for clients. So is the only one.
-    for listener in &settings.listeners[usize::from(settings.listeners.len() > 1)..] {
+    for listener in settings.client_listeners() {
         let (theirs, auth) = settings.security_of(listener);
         if auth != ClientAuth::None && own.shares_a_ca_with(theirs)? {
             hosts = Some(own.host_verifier()? as _);

@@ -1,7 +1,6 @@
 //! A request between its arrival and its response: it gathers what the shards have for it.
 
-use super::intake::NO_ROOM;
-use super::parts::{Fetched, Outcome, Piece, Share, Wait};
+use super::parts::{Fetched, NO_ROOM, Outcome, Piece, Share, Wait};
 use crate::types::ErrorCode;
 use crate::wire::{self, Api, CorrelationId, EpochEnd, TopicId};
 

@@ -2,7 +2,7 @@
 
 use ErrorCode::{CorruptMessage, InvalidRecord, InvalidTimestamp, MessageTooLarge};
 
-use super::parts::Batch;
+use super::parts::{Batch, NO_ROOM};
 use crate::log::batch::{self, BatchError, BatchHeader, CODECS, Record};
 use crate::partition::records::Rejection;
 use crate::server::settings::{Cleanup, Intake, TopicConfig};
@@ -10,9 +10,6 @@ use crate::types::ErrorCode;
 
 /// A batch must fit into a response to a follower, with all that this says of other partitions.
 const MAX_BYTES: u32 = 96 << 20;
-
-/// With more memory the batch may pass.
-pub const NO_ROOM: &str = "the batch unpacks to over half of queued.max.request.bytes, or 256 MiB";
 
 pub struct Inspector<'a> {
     pub config: &'a TopicConfig,

@@ -16,6 +16,9 @@ use crate::replica::io::{AlterPartitionRequest, FetchRequest, OffsetSpec};
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use crate::witness::{PartitionId, Witness};
 
+/// With more memory the batch may pass.
+pub const NO_ROOM: &str = "the batch unpacks to over half of queued.max.request.bytes, or 256 MiB";
+
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// Names a request until it has its response.

@@ -23,8 +23,8 @@ pub trait Call<'a>: Codec<'a> {
 }
 
 macro_rules! calls {
-    ($($api:ident(key $key:literal, versions $min:literal..=$max:literal, flexible $flexible:literal..):
-        $request:ty => $reply:ident;)*) => {
+    ($($api:ident(key $key:literal, versions $min:literal..=$max:literal,
+        flexible $flexible:literal..): $request:ty => $reply:ident;)*) => {
         pub const RANGES: &[ApiRange] = &[$(ApiRange { key: $key, min: $min, max: $max }),*];
 
         #[cfg_attr(not(test), expect(dead_code, reason = "no filter finds an ACL"))]

@@ -197,7 +197,7 @@ impl Copies {
         })
     }
 
-    /// Whether one of its replicas has deleted all its records, and a longer log has the last offset.
+    /// Whether a replica has deleted all its records, and a longer log has the last offset.
     pub fn cannot_be_compared(&self, of: PartitionId) -> bool {
         let Some(Partition { replicas, starts, ends, .. }) = self.partitions.get(&of) else {
             return false;

@@ -102,7 +102,8 @@ impl Arguments {
         while !rest.is_empty() {
             let bad = |error| {
                 OperatorError::Refused(format!(
-                    "at offset {next} of partition {partition} expected {error}; see `klog dump-log`"
+                    "at offset {next} of partition {partition} expected {error}; \
+                     see `klog dump-log`"
                 ))
             };
             let header = match batch::verify(rest) {

@@ -22,7 +22,7 @@ pub(super) enum Answer {
     Honoured(fn(&mut Draft, &str) -> Result<(), String>),
     /// Honoured, also for one listener.
     Credential,
-    /// A topic's setting. The names are those of the brokers' default; the first that is set counts.
+    /// A topic's setting. The names are of the brokers' default; the first that is set counts.
     OfTopics(TopicSetting),
     /// Accepted without effect, which a start says once.
     Ignored,

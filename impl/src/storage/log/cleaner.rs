@@ -333,8 +333,8 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Where a consumer at `from` goes on: in the first batch that has a record for it. If none below
-    /// `upto` has, in the last one, which takes it to the end.
+    /// Where a consumer at `from` goes on: in the first batch that has a record for it. If none
+    /// below `upto` has, in the last one, which takes it to the end.
     pub(crate) fn next_records(&self, from: Offset, upto: Offset) -> Result<Offset, LogError> {
         let mut found = from;
         self.visit(from, upto, |header, bytes| {

@@ -286,7 +286,8 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         }
     }
 
-    /// For a pass over headers: only small batches are worth reading along. Returns this one's size.
+    /// For a pass over headers: only small batches are worth reading along.
+    /// Returns this one's size.
     pub(super) fn skip(&mut self, header: &BatchHeader) -> u64 {
         self.window_bytes = if header.bytes < SEEKING_WINDOW { WINDOW } else { 256 };
         header.bytes

@@ -59,7 +59,7 @@ enum Command {
     #[command(after_help = "Example: klog topic create orders --partitions 8")]
     Topic(topic::Arguments),
     /// Write each line of standard input to a topic, of klog or Kafka
-    #[command(after_help = "Example: echo hello | klog produce orders")]
+    #[command(after_help = "Example: klog produce orders < lines.txt")]
     Produce(produce::Arguments),
     /// Print the records of a topic, of klog or Kafka; as JSON, a document for each
     #[command(after_help = "Example: klog consume orders --follow")]

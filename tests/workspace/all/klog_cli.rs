@@ -135,7 +135,7 @@ fn committed_records_that_are_gone_are_reported() {
     let last = batches.last().expect("a batch").position as usize;
     fs::write(&segment, &good[..last]).expect("a segment");
     let ran = dump_log(&dir, &[]);
-    assert_eq!((ran.code, ran.err.lines().count()), (Some(0), 1), "{}", ran.err);
+    assert_eq!((ran.code, ran.err.lines().count()), (Some(1), 1), "{}", ran.err);
     let expected = format!("checkpointed at {leo} and the log ends at {}, so committed", leo - 1);
     assert!(ran.err.contains(&expected), "{}", ran.err);
 }

@@ -119,7 +119,7 @@ fn a_voter_whose_disk_was_rolled_back_does_not_elect_a_stale_one() {
     fs::write(cluster.file(restored, "log"), earlier).unwrap();
     cluster.start(restored);
     cluster.start(stale);
-    assert_waits(&cluster, restored, "restored folder; it waits until all");
+    assert_waits(&cluster, restored, "restored folder; waiting for a majority is not enough");
     cluster.start(whole);
     cluster.assert_all_have(&["a", "b", "c"]);
     cluster.await_admissions();

@@ -39,7 +39,11 @@ fn compare_names_the_records_that_an_unclean_election_took_from_consumers() {
     assert_eq!(kafka.ask(&json!(["bring back"])), predicted, "Kafka's cuts, and klog's");
     for name in story["before"].as_object().unwrap().keys() {
         let (status, report) = compare(&sides(name), &[]);
-        assert_eq!((status, &report["ranges"]), (Some(0), &json!([])), "{name}, in sync again");
+        assert_eq!(report["ranges"], json!([]), "{name}, in sync again");
+        // Until its next checkpoint, the old leader's high watermark still tells of the loss.
+        let tells_of_loss = report["notes"].to_string().contains(" gone");
+        assert!(!tells_of_loss || predicted.get(name).is_some(), "{report}");
+        assert_eq!(status, Some(tells_of_loss.into()), "{report}");
     }
 }
 

@@ -21,6 +21,17 @@ impl Twin {
         each: &mut impl FnMut(Action, State),
         blocked: &mut impl FnMut(Guard),
     ) {
+        self.each_step(state, each, blocked);
+    }
+
+    /// Takes trait objects, so that the actions are compiled once and not for every caller.
+    fn each_step(
+        &self,
+        state: &State,
+        each: &mut dyn FnMut(Action, State),
+        mut blocked: &mut dyn FnMut(Guard),
+    ) {
+        let blocked = &mut blocked;
         for &by in self.module.actions {
             let each = &mut |who, next| each(Action { by, who }, next);
             match by {

@@ -35,7 +35,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use futures_util::future::join_all;
-use klog_host::{Host, race};
+use klog_host::{Host, Task, race};
 use tokio::sync::oneshot;
 
 pub use crate::members::{Change, Description, Member};
@@ -114,6 +114,9 @@ pub struct Heard {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Unconfirmed(pub String);
+
+/// The leader's response with its payload, or the reason why none arrived.
+type LeaderResponse = Result<(Response, Vec<u8>), String>;
 
 /// A running voter. Dropping it stops the voter without transferring leadership, and without
 /// waiting for its tasks to finish.
@@ -286,16 +289,27 @@ impl Quorum {
         bytes: Vec<u8>,
         timeout: Duration,
     ) -> Result<(Response, Vec<u8>), Unconfirmed> {
-        let (voter, timeout) = (self.voter.clone(), timeout.min(LONGEST));
         // Dropping the caller's future cancels the task.
         let (_waiting, given_up) = oneshot::channel::<()>();
-        let task = self.scope.0.spawn(async move {
+        let task = self.scope.0.spawn(self.asking(request, bytes, timeout, given_up));
+        let answer = task.await.ok().flatten().unwrap_or_else(|| Err(STOPPED.into()));
+        answer.map_err(|why| Unconfirmed(self.failure().unwrap_or(why)))
+    }
+
+    /// Returns the task that sends a request. It is boxed, so that only this crate compiles it.
+    fn asking(
+        &self,
+        request: Request,
+        bytes: Vec<u8>,
+        timeout: Duration,
+        given_up: oneshot::Receiver<()>,
+    ) -> Task<Option<LeaderResponse>> {
+        let (voter, timeout) = (self.voter.clone(), timeout.min(LONGEST));
+        Box::pin(async move {
             let voter = voter.upgrade()?;
             let asking = async { Some(voter.ask_leader(&request, &bytes, timeout).await) };
             race(async { given_up.await.ok().and(None) }, asking).await
-        });
-        let answer = task.await.ok().flatten().unwrap_or_else(|| Err(STOPPED.into()));
-        answer.map_err(|why| Unconfirmed(self.failure().unwrap_or(why)))
+        })
     }
 }
 

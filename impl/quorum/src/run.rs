@@ -5,6 +5,7 @@ use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use klog_host::Task;
 use openraft::SnapshotPolicy;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
@@ -45,7 +46,17 @@ struct Recovered {
 
 /// Recovers the folder and starts the voter's tasks. They run until their scope is closed, by the
 /// owner or by a fatal error.
-pub async fn run(
+///
+/// An `async fn` is compiled again in every crate that awaits it. The box keeps Raft in this one.
+pub fn run(
+    config: Config,
+    machine: Box<dyn StateMachine>,
+    failure: Failure,
+) -> Task<io::Result<Arc<Voter>>> {
+    Box::pin(recover_and_start(config, machine, failure))
+}
+
+async fn recover_and_start(
     config: Config,
     machine: Box<dyn StateMachine>,
     failure: Failure,

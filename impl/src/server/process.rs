@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
-use klog_host::Host;
+use klog_host::{Host, Task};
 use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 
@@ -49,6 +49,24 @@ impl Process {
         settings: Settings,
         host: Arc<dyn Host>,
         voter_host: Arc<dyn Host>,
+        witness: Option<Witness>,
+    ) -> Result<Self, ServerError> {
+        Self::starting(settings, [host, voter_host], witness).await
+    }
+
+    /// An `async fn` is compiled again in every crate that awaits it. The box keeps the broker's
+    /// tasks in this one.
+    fn starting(
+        settings: Settings,
+        hosts: [Arc<dyn Host>; 2],
+        witness: Option<Witness>,
+    ) -> Task<Result<Self, ServerError>> {
+        Box::pin(Self::recover_and_join(settings, hosts, witness))
+    }
+
+    async fn recover_and_join(
+        settings: Settings,
+        [host, voter_host]: [Arc<dyn Host>; 2],
         witness: Option<Witness>,
     ) -> Result<Self, ServerError> {
         let ports = Arc::new(Ports::bind(&settings, &*host).map_err(ServerError::Refused)?);

@@ -4,7 +4,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::event::{Event, header};
 use super::line::{Ending, Line};
@@ -53,6 +53,17 @@ struct Abandoned {
     ending: Option<Ending>,
 }
 
+/// [`Line::End`] alone, so that the broker needs no parser for the other lines.
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+enum LastLine {
+    End {
+        how: Ending,
+        #[serde(rename = "events")]
+        _events: u64,
+    },
+}
+
 impl Abandoned {
     fn newest(folder: &Path, broker: BrokerId) -> io::Result<Option<Self>> {
         let incarnation = incarnations(folder, broker)?;
@@ -71,7 +82,7 @@ impl Abandoned {
         while reader.read_until(b'\n', &mut text)? > 0 && text.ends_with(b"\n") {
             if text.starts_with(b"{\"end\"") {
                 // Leave a corrupt end line for `conform accept` to report.
-                let Ok(Line::End { how, .. }) = serde_json::from_slice(&text) else {
+                let Ok(LastLine::End { how, .. }) = serde_json::from_slice(&text) else {
                     return Ok(None);
                 };
                 ending = Some(how);

@@ -106,6 +106,7 @@ macro_rules! rules {
             }
 
             /// Every single mutation of an argument or of the result, for every rule.
+            #[inline]
             pub(crate) fn mutants() -> Vec<Mutant> {
                 [$(mutants_of!($name: fn($($arg: $of),*) -> $result = $correct)),*].concat()
             }

@@ -40,6 +40,8 @@ pub(crate) const MAX_MUTATIONS: usize = 48;
 
 impl Mutant {
     /// Every mutant of every rule, in the order of the list.
+    // Inlined, so that the mutants are compiled in the calling crate, which may be unoptimised.
+    #[inline]
     pub fn all() -> Vec<Self> {
         Rules::mutants()
     }
@@ -124,6 +126,7 @@ macro_rules! mutants_of {
             result
         }
 
+        #[inline]
         fn install(rules: &mut Rules, mutation: usize, mode: Mode) {
             const COUNT: usize =
                 $(1 + <$kind as Mutate>::COUNT +)* <$result as Mutate>::COUNT;
@@ -138,6 +141,7 @@ macro_rules! mutants_of {
             rules.$rule = table[mutation];
         }
 
+        #[inline]
         fn equivalent(mutation: usize) -> bool {
             for_small!([$($arg: $kind,)*] {
                 let result = original($(Clone::clone(&$arg)),*);

@@ -12,10 +12,11 @@ use klog_model::bench::{BENCHES, Case, Measurement, Reference, Searcher, partiti
 use klog_model::protocol::Protocol;
 use klog_model::search::{Limits, search};
 use klog_model::system::System;
-use klog_trace::usage::spelled;
+use klog_trace::usage::{print_error, spelled};
 use serde::Serialize;
 
 use super::args::{self, BenchFormat};
+use super::invocation::IS_RELEASE;
 use super::{CommandResult, UsageError, exit};
 use crate::names;
 use crate::parallel::threads;
@@ -165,6 +166,11 @@ pub fn bench(command: &args::Bench) -> CommandResult {
     if benches.is_empty() {
         let names = all.iter().map(|bench| &bench.name[..]).collect::<Vec<_>>().join(", ");
         return Err(format!("there is no such benchmark; choose one of {names}"));
+    }
+    if !IS_RELEASE {
+        print_error(
+            "check: this build is only partly optimised; measure with `cargo run --release`",
+        );
     }
     let mut document = Document { benches: Vec::new(), load: Vec::new() };
     for bench in benches {

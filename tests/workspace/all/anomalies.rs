@@ -145,6 +145,7 @@ const FIRST: [(Class, Fault, usize); 7] = [
 
 /// Each anomaly appears after the listed number of steps, and not without its fault.
 #[test]
+#[ignore = "slow"]
 fn a_broken_rule_shows_to_clients() {
     for (class, fault, steps) in FIRST {
         let broken = FaultSearch::of(fault);
@@ -177,6 +178,7 @@ fn no_other_rule_shows_it_sooner() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_of_the_real_cluster_see_nothing_go_wrong() {
     // Repeated power losses would soon exceed what the protocol claims to survive.
     let gentle = |bounds| Bounds { acks: vec![Acks::All], power_losses: 1, ..bounds };

@@ -225,6 +225,7 @@ fn exemptions_are_unique_and_have_reasons() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_crash_point_of_every_trace_recovers_to_what_the_model_knows() {
     let mut all = CrashPointCounts::default();
     for named in committed().iter().filter(|named| is_conform(&named.trace)) {

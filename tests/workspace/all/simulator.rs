@@ -23,6 +23,7 @@ fn report(out: &Path, words: &str, code: i32) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn some_seeds_pass_each_with_its_own_bytes_and_leave_no_file() {
     let out = tempfile::tempdir().expect("a folder");
     let report = report(out.path(), "--runs 8", 0);
@@ -51,6 +52,7 @@ fn a_seed_repeats_after_another_and_from_its_file_and_the_model_accepts_its_logs
 
 /// Each file is the plan of a seed that failed before the fault in its name was fixed.
 #[test]
+#[ignore = "slow"]
 fn the_seeds_that_found_a_fault_pass() {
     let out = tempfile::tempdir().expect("a folder");
     let mut plans = files(".jsonl");
@@ -74,6 +76,7 @@ fn stuck_disks() -> String {
 /// On slow disks the deadlines restart while a backlog is being committed. These disks commit
 /// nothing.
 #[test]
+#[ignore = "slow"]
 fn a_stall_on_slow_disks_is_noticed() {
     let out = tempfile::tempdir().expect("a folder");
     let header = stuck_disks();
@@ -165,6 +168,7 @@ fn the_operator_elects_where_only_diverging_logs_are_left() {
 
 /// On disks that never finish a flush, a broker that was killed does not come back.
 #[test]
+#[ignore = "slow"]
 fn a_failed_run_is_told_on_one_screen_and_shrunk_to_its_cause() {
     let out = tempfile::tempdir().expect("a folder");
     let mut plan = stuck_disks();

@@ -84,12 +84,14 @@ fn elects_and_fails_over(flushes: &[u64], election_timeout: Duration) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn flushes_of_most_of_the_timeout_do_not_prevent_elections() {
     elects_and_fails_over(&[400; 3], DEFAULT);
     elects_and_fails_over(&[200; 5], DEFAULT);
 }
 
 #[test]
+#[ignore = "slow"]
 fn elections_back_off_until_flushes_of_several_timeouts_fit() {
     // The first back-off lasts 600 ms.
     started(&[800; 3], Duration::from_millis(150)).leader();

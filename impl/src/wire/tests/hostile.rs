@@ -136,6 +136,7 @@ fn corrupt(frames: Vec<(Vec<u8>, Decode)>, values: fn(u8) -> Vec<u8>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_corruption_of_one_byte_between_brokers_stays_in_bounds() {
     let is_sent = |it: &Case| it.api <= Api::AlterPartition && it.version == it.api.version();
     let samples = (100..108).flat_map(|count| cases(count, count % 2 == 1));

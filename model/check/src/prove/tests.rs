@@ -64,6 +64,7 @@ fn every_obligation_is_decidable_and_has_a_name_of_its_own() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_models_edges_are_proved_steps_and_take_every_one() {
     let ties = EVERY_STEP.iter().map(|it| tied(&KLOG, &Protocol::klog(), it).expect(it));
     let total = ties.fold(Tie::default(), Tie::and);

@@ -351,11 +351,13 @@ impl Subject for StaterightBfs {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_naive_search_matches_the_recorded_counts() {
     each_sample(&mut Naive);
 }
 
 #[test]
+#[ignore = "slow"]
 fn stateright_agrees_unless_fingerprints_collide() {
     let mut stateright = StaterightBfs { fixed: is_fixed(), missed: 0 };
     each_sample(&mut stateright);

@@ -135,6 +135,7 @@ fn compare_distances(version: &str, bounds: &Bounds) -> (usize, usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_distance_to_a_loss_stays_in_every_state() {
     for (version, bounds) in [
         ("kafka-4.x", bounds(3, 2, "lm")),

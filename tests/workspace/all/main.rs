@@ -41,6 +41,7 @@ mod spellings;
 mod support;
 mod sweep;
 mod tidy;
+mod trace_format;
 mod walks;
 
 /// The allocator of `conform`. With the system's, a replay spends a sixth of its time allocating.

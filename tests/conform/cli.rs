@@ -21,17 +21,22 @@ mod simulate;
 use std::io::{self, Write};
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 use std::thread::available_parallelism;
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::error::ErrorKind;
+use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use klog::disk::{FsDisk, MemDisk};
+use klog_check::names::arguments::respell;
 use klog_check::names::{fault, scenario};
-use klog_conform::adapter::Storage as _;
-use klog_conform::files;
+use klog_check::refusal;
 use klog_model::fault::Fault;
 use klog_model::scenario::Scenario;
-use klog_trace::usage::print_error;
+use klog_trace::usage::{one_line, print_error};
 use serde::Serialize;
+
+use crate::adapter::Storage as _;
+use crate::files;
 
 /// Exit code for a usage error or unreadable input.
 pub const USAGE: u8 = 2;
@@ -107,8 +112,38 @@ enum Command {
     Results(results::Args),
 }
 
+/// Clap's error when there are no arguments. The full help is printed in that case.
+const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
+
+/// Runs the program with the arguments of this process.
+pub fn main() -> ExitCode {
+    let words = respell(&Args::command(), std::env::args_os());
+    let args = match klog_check::help::parse::<Args>(&words, &FOR_MAINTAINERS) {
+        Ok(args) => args,
+        Err(error) if error.use_stderr() && error.kind() != NO_COMMAND => {
+            let is_command = |word: &&str| Args::command().find_subcommand(word).is_some();
+            let command = words.get(1).and_then(|word| word.to_str()).filter(is_command);
+            print_error(&one_line("conform", command, &error.to_string()));
+            return ExitCode::from(USAGE);
+        }
+        // Prints the help or the version.
+        Err(error) => error.exit(),
+    };
+    klog::disk::raise_file_limit();
+    ExitCode::from(match refusal::guard(|| run(&args)) {
+        Ok(code) => code,
+        Err(Some(sentence)) => {
+            print_error(&format!("conform: {sentence}"));
+            USAGE
+        }
+        // An invariant of the implementation or of this program failed. The panic is already on
+        // stderr.
+        Err(None) => INTERNAL,
+    })
+}
+
 /// Runs the command and returns the exit code.
-pub fn run(args: &Args) -> u8 {
+fn run(args: &Args) -> u8 {
     match args.command {
         // `explore` and `chaos-broker` serve until killed. `results` runs commands that report
         // their own progress.

@@ -24,6 +24,7 @@ pub mod adapter;
 pub mod anomalies;
 pub mod chaos;
 pub mod class;
+mod cli;
 pub mod core_set;
 pub mod corrupt;
 pub mod cover;
@@ -46,4 +47,6 @@ pub mod rng;
 pub mod script;
 pub mod simulator;
 
+#[doc(hidden)]
+pub use crate::cli::main;
 pub use crate::deprecated::root::*;

@@ -5,17 +5,17 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 
-use klog_conform::judge::{self, Allowed, JudgeError};
-use klog_conform::log_validation::batch::{CpuTimer, MAX_CACHED_STATES};
-use klog_conform::log_validation::corrupt::{Change, Controls, UNEXPLAINED, control};
-use klog_conform::log_validation::logs::{Log, Run};
-use klog_conform::log_validation::validator::{Validator, Verdict};
 use klog_model::protocol::Protocol;
 use klog_model::system::System;
 use klog_trace::usage::{plain_text, print_error};
 use serde::Serialize;
 
 use super::{DIFFERS, Format, USAGE, exit_after_output, print_document};
+use crate::judge::{self, Allowed, JudgeError};
+use crate::log_validation::batch::{CpuTimer, MAX_CACHED_STATES};
+use crate::log_validation::corrupt::{Change, Controls, UNEXPLAINED, control};
+use crate::log_validation::logs::{Log, Run};
+use crate::log_validation::validator::{Validator, Verdict};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

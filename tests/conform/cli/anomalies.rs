@@ -4,10 +4,6 @@ use std::fmt::Write as _;
 use std::io;
 use std::path::PathBuf;
 
-use klog_conform::anomalies::checker::{Anomaly, Class};
-use klog_conform::anomalies::clients::{TraceAnomalies, TraceError, check_trace};
-use klog_conform::anomalies::faults::{FaultSearch, why_never};
-use klog_conform::files;
 use klog_model::fault::Fault;
 use klog_trace::Trace;
 use klog_trace::acks::losses_in;
@@ -18,6 +14,10 @@ use super::{
     DIFFERS, Format, NO_REPLAY, USAGE, complain, exit_after_output, find_traces, print_document,
     print_text,
 };
+use crate::anomalies::checker::{Anomaly, Class};
+use crate::anomalies::clients::{TraceAnomalies, TraceError, check_trace};
+use crate::anomalies::faults::{FaultSearch, why_never};
+use crate::files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -230,7 +230,7 @@ fn run_mutant(_: &FaultSearch, _: &[(Class, Trace)], _: u64) -> Option<MutantRes
 /// Runs the mutants of the searched faults. Returns `None` if a fault has no mutant.
 #[cfg(feature = "mutants")]
 fn run_mutant(search: &FaultSearch, traces: &[(Class, Trace)], runs: u64) -> Option<MutantResult> {
-    use klog_conform::mutants::bugs::{compare_histories, count_anomalies};
+    use crate::mutants::bugs::{compare_histories, count_anomalies};
 
     let runs = count_anomalies(&search.faults, runs)?.into_iter().collect();
     let differs = traces.iter().find_map(|(class, trace)| {

@@ -14,12 +14,12 @@ use std::{fs, io, thread};
 
 use clap::value_parser;
 use klog_check::cli::invocation::{IS_RELEASE, quoted};
-use klog_conform::chaos::{self, Counts, Finding, Kind, Launcher, Options, Report, Schedule};
 use klog_trace::usage::print_error;
 use serde::Serialize;
 use serde_json::json;
 
 use super::{DIFFERS, Format, INTERNAL, complain, exit_after_output, print_text, progress};
+use crate::chaos::{self, Counts, Finding, Kind, Launcher, Options, Report, Schedule};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -5,14 +5,14 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use klog_conform::class::{Class, uncovered_values};
-use klog_conform::core_set::{CoreSet, core_set, default_scenarios};
-use klog_conform::files;
 use klog_model::scenario::{Scenario, standard};
 use klog_trace::usage::print_error;
 use serde::Serialize;
 
 use super::{Format, Threads, UNEXPECTED, complain, exit_after_output, print_document};
+use crate::class::{Class, uncovered_values};
+use crate::core_set::{CoreSet, core_set, default_scenarios};
+use crate::files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use klog_conform::corrupt::{Change, Detection, Survey, reason, survey};
-use klog_conform::files;
 use klog_trace::usage::print_error;
 use klog_trace::{Expect, Trace};
 use serde::Serialize;
 
 use super::{Format, UNEXPECTED, complain, cores, exit_after_output, print_document};
+use crate::corrupt::{Change, Detection, Survey, reason, survey};
+use crate::files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -6,9 +6,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klog::disk::{FsDisk, MemDisk};
-use klog_conform::cover::{Cover, CoverSummary, cover, replay_paths};
-use klog_conform::graph::{Graph, OUTSIDE};
-use klog_conform::script::{TraceBuilder, with_fingerprint};
 use klog_model::protocol::Protocol;
 use klog_model::scenario::Scenario;
 use klog_model::search::{Limits, search};
@@ -20,6 +17,9 @@ use serde::Serialize;
 use super::{
     DiskKind, Format, INTERNAL, Threads, complain, edges, exit_after_output, print_document,
 };
+use crate::cover::{Cover, CoverSummary, cover, replay_paths};
+use crate::graph::{Graph, OUTSIDE};
+use crate::script::{TraceBuilder, with_fingerprint};
 
 /// Longer paths are split, because a trace is held in memory with all its states.
 const MAX_TRACE_STEPS: usize = 1_000;

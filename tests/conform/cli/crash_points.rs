@@ -4,14 +4,14 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Instant;
 
-use klog_conform::adapter::AdapterError;
-use klog_conform::crash_points::{CrashPointCounts, CrashPointError, check};
-use klog_conform::files;
 use klog_trace::Expect;
 use klog_trace::usage::print_error;
 use serde::Serialize;
 
 use super::{DIFFERS, Format, INTERNAL, complain, exit_after_output, find_traces, print_document};
+use crate::adapter::AdapterError;
+use crate::crash_points::{CrashPointCounts, CrashPointError, check};
+use crate::files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

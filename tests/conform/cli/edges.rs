@@ -7,8 +7,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use klog_check::refusal;
-use klog_conform::adapter;
-use klog_conform::lockstep::{Difference, WalkSummary, walk_with_progress};
 use klog_model::protocol::Protocol;
 use klog_model::scenario::{Scenario, standard};
 use klog_model::search::{Limits, Statistics, search};
@@ -22,6 +20,8 @@ use super::{
     Format, INTERNAL, Threads, complain, exit_after_output, faults, print_document, progress,
     scenarios,
 };
+use crate::adapter;
+use crate::lockstep::{Difference, WalkSummary, walk_with_progress};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -90,7 +90,7 @@ pub fn run(args: &Args) -> u8 {
     };
     #[cfg(feature = "mutants")]
     if args.in_both
-        && let Err(what) = klog_conform::mutants::activate(&faults)
+        && let Err(what) = crate::mutants::activate(&faults)
     {
         return complain(&what);
     }

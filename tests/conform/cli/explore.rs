@@ -7,11 +7,11 @@ use std::sync::Arc;
 use klog_check::explorer::library::Library as _;
 use klog_check::explorer::models::Models;
 use klog_check::explorer::serve::Server;
-use klog_conform::explore::{CODE, WithCode};
-use klog_conform::files;
 
 use super::complain;
 use super::scenario;
+use crate::explore::{CODE, WithCode};
+use crate::files;
 
 /// The arguments of `conform explore`.
 #[derive(Debug, clap::Args)]

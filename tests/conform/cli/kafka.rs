@@ -6,18 +6,18 @@ use std::path::{Path, PathBuf};
 use std::{fs, process};
 
 use clap::Subcommand;
-use klog_conform::class::Class;
-use klog_conform::files;
-use klog_conform::kafka::driver::{Driver as _, Kafka, checkout, java_command, obstacle};
-use klog_conform::kafka::findings::{Finding, cause, findings, gap_of};
-use klog_conform::kafka::replay::{Replay, Verdict, action_of, corrupt, replay, rules_of};
-use klog_conform::kafka::traces::{self, classes};
 use klog_model::protocol::Protocol;
 use klog_trace::usage::print_error;
 use klog_trace::{Action, Trace};
 
 use super::core_set::sync_folder;
 use super::{DIFFERS, INTERNAL, Threads, UNEXPECTED, complain, exit_after_output, help};
+use crate::class::Class;
+use crate::files;
+use crate::kafka::driver::{Driver as _, Kafka, checkout, java_command, obstacle};
+use crate::kafka::findings::{Finding, cause, findings, gap_of};
+use crate::kafka::replay::{Replay, Verdict, action_of, corrupt, replay, rules_of};
+use crate::kafka::traces::{self, classes};
 
 /// The scripted traces and the core set of `kafka-4.x`, relative to the checkout.
 const TRACES: &str = "traces/kafka";

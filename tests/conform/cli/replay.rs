@@ -6,10 +6,6 @@ mod text;
 use std::path::{Path, PathBuf};
 
 use klog::disk::{FsDisk, MemDisk};
-use klog_conform::adapter::Storage;
-use klog_conform::files;
-use klog_conform::nearest::nearest;
-use klog_conform::replay::{Failure, FailureKind, ReplaySummary, StaleCheck, replay};
 use klog_trace::usage::print_error;
 use klog_trace::{Trace, check_header};
 use serde::Serialize;
@@ -18,6 +14,10 @@ use super::{
     DIFFERS, DiskKind, Format, INTERNAL, NO_REPLAY, USAGE, complain, exit_after_output,
     find_traces, print_document, print_text,
 };
+use crate::adapter::Storage;
+use crate::files;
+use crate::nearest::nearest;
+use crate::replay::{Failure, FailureKind, ReplaySummary, StaleCheck, replay};
 
 /// When replays fail in different ways, the first of these exit codes wins.
 const PRIORITY: [u8; 4] = [INTERNAL, DIFFERS, NO_REPLAY, USAGE];
@@ -203,7 +203,7 @@ fn summarize(failure: &Failure) -> FailureSummary {
         FailureKind::Differs(mismatch) => &mismatch.differences[..],
         _ => &[],
     };
-    let row = |d: &klog_conform::replay::NodeDifference| FieldDifference {
+    let row = |d: &crate::replay::NodeDifference| FieldDifference {
         node: d.node,
         field: d.difference.field.clone(),
         trace: d.difference.left.clone(),

@@ -6,18 +6,18 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 use std::{fs, io};
 
-use klog_conform::adapter::AdapterError;
-use klog_conform::core_set;
-use klog_conform::log_validation::batch::{self, Batch, RejectedRun, Tally};
-use klog_conform::log_validation::bounds;
-use klog_conform::log_validation::coverage::{Coverage, Schedule, measure};
-use klog_conform::log_validation::logs::{Logs, log_file_name};
 use klog_trace::Action;
 use klog_trace::trace::Bounds;
 use klog_trace::usage::print_error;
 use serde_json::json;
 
 use super::{DIFFERS, Format, INTERNAL, Threads, USAGE, complain, exit_after_output, print_text};
+use crate::adapter::AdapterError;
+use crate::core_set;
+use crate::log_validation::batch::{self, Batch, RejectedRun, Tally};
+use crate::log_validation::bounds;
+use crate::log_validation::coverage::{Coverage, Schedule, measure};
+use crate::log_validation::logs::{Logs, log_file_name};
 
 const SCHEMA: &str = "klog-conform-simulate/1";
 

@@ -3,16 +3,16 @@
 use std::fmt::Write as _;
 use std::io;
 
-use klog_conform::chaos::{Finding, Kind, Report};
-use klog_conform::mutants::{self, mutants, switches};
 use klog_model::fault::Fault;
 use serde::Serialize;
 use serde_json::json;
 
 use super::simulated::Simulation;
 use super::{Plan, fail, side_by_side};
+use crate::chaos::{Finding, Kind, Report};
 use crate::cli::{Format, NO_REPLAY, complain, exit_after_output, faults};
 use crate::cli::{print_document, print_text};
+use crate::mutants::{self, mutants, switches};
 
 /// The default limit on simulated runs per mutant.
 const SIMULATED_RUNS: u64 = 200;

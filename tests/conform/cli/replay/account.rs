@@ -2,7 +2,6 @@
 //! the trace.
 
 use klog::disk::MemDisk;
-use klog_conform::replay::{NodeDifference, StaleCheck, replay_with_differences};
 use klog_model::fault::Fault;
 use klog_model::protocol::Protocol;
 use klog_model::record::{diverges_at, split_enabled};
@@ -11,6 +10,8 @@ use klog_trace::action::CONTROLLER;
 use klog_trace::diff::Difference;
 use klog_trace::property::Property;
 use klog_trace::{Action, Header, Record, Trace};
+
+use crate::replay::{NodeDifference, StaleCheck, replay_with_differences};
 
 /// The maximum number of a trace's faults to describe. The model of a Kafka release has more.
 const DESCRIBED_FAULTS: usize = 3;

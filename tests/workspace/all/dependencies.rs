@@ -42,6 +42,7 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
     ("klog-show", Kind::Dev, &[]),
     ("levelwise", Kind::Normal, &["stateright"]),
     ("levelwise", Kind::Dev, &[]),
+    ("levelwise-tests", Kind::Dev, &["levelwise", "stateright"]),
     ("levelwise-timely", Kind::Normal, &["levelwise"]),
     ("levelwise-timely", Kind::Dev, &["stateright"]),
     (

@@ -42,7 +42,7 @@ use failures::Failures;
 use finding::{Finding, Path};
 pub use link::{PREFIX, scenario, scenario_name};
 use orderly::{Orderly, Producers, Seen};
-use search::search;
+use search::{search, skips_last_failure};
 use settings::{Key, Settings};
 use trial::Trial;
 
@@ -203,6 +203,8 @@ impl Question {
             ..=2 if seen.loss.is_some() => max / 100,
             2 if most > max / 400 || set.has_zone() && replicas > 3 => max / 20,
             ..=2 => max / 4,
+            // The subsets were small only because their last failure was skipped.
+            _ if skips_last_failure(self.settings, set) => max / 400,
             _ if most <= max / 2000 * scale && seen.loss.is_none() => max / 50 * scale,
             _ => 0,
         }

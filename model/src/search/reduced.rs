@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use klog_trace::Action;
 use klog_trace::acks::{AcksGoal, weak_acks};
 use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::trace::{Bounds, Budget, Clock};
+use klog_trace::trace::{Bounds, Budget, Clock, Elr, Unclean};
 use levelwise::system::{Actors, System as _};
 use levelwise::{Edits, Goal, Hit, MemoStats, Outcome, Sink, Space, apply_edits};
 
@@ -50,12 +50,19 @@ pub(crate) struct Reductions {
     loss: Option<Promise>,
     /// Whether followers postpone their steps; see [`lazy`].
     is_lazy: bool,
+    /// Whether a commit needs every broker, and elections are clean; see [`safe::full_isr`].
+    needs_full_isr: bool,
 }
 
 impl Reductions {
     /// Chooses the reductions for a search. Returns `None` if renaming is not known to be sound, or
     /// would cost more than it saves.
     pub fn of(protocol: &Protocol, bounds: &Bounds, target: Target) -> Option<Self> {
+        let pays = |it: &Self| bounds.brokers >= if it.loss.is_some() { 3 } else { 4 };
+        Self::sound_for(protocol, bounds, target).filter(pays)
+    }
+
+    fn sound_for(protocol: &Protocol, bounds: &Bounds, target: Target) -> Option<Self> {
         let is_since = |version: &str| {
             let versions = LADDER.iter().skip_while(|it| it.0 != version);
             let faults: Vec<&Fault> = versions.flat_map(|it| it.2).chain(KAFKA_ALONE).collect();
@@ -78,11 +85,14 @@ impl Reductions {
             _ => None,
         };
         let is_lazy = loss.is_some() && !protocol.faults.contains(&Fault::UnfencedFetchReply);
-        let applies = (if loss.is_some() { 3 } else { 4 }..=MAX_BROKERS).contains(&bounds.brokers)
+        let applies = bounds.brokers <= MAX_BROKERS
             && bounds.has_fixed_replicas()
             && is_since(LADDER[0].0)
             && !target.needs_graph();
-        applies.then_some(Self { loss, is_lazy })
+        let needs_full_isr = loss == Some(Promise::Commit { min_isr: bounds.brokers })
+            && (bounds.elr, bounds.unclean) == (Elr::On, Unclean::Forbidden)
+            && is_since("kafka-4.x");
+        applies.then_some(Self { loss, is_lazy, needs_full_isr })
     }
 }
 

@@ -45,6 +45,11 @@ impl Allowance {
         self.due != 0
     }
 
+    /// Returns the number of remaining failures, or `None` while a zone is failing.
+    pub fn failures_left(self) -> Option<u8> {
+        (!self.is_zone_failing()).then(|| (0..KINDS.len()).map(|at| self.left(at)).sum())
+    }
+
     /// Calls `each` with the allowance that remains after an enabled step, once for each kind of
     /// failure that the step can count as. If the step is not allowed, `each` is not called.
     pub fn after(

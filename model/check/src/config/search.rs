@@ -8,8 +8,10 @@ use klog_trace::trace::Budget;
 use levelwise::Verdict;
 
 use super::allowance::{Allowance, Processes};
+use super::failures::Failures;
 use super::finding::{Finding, Path};
 use super::proof;
+use super::settings::Settings;
 use super::trial::Trial;
 use crate::refusal::OVERFLOW;
 
@@ -56,4 +58,15 @@ impl Confinement for Trial {
     fn most(&self, word: u32, budget: Budget) -> u8 {
         Allowance::of_word(word).most(budget, self.settings)
     }
+
+    fn failures_left(&self, word: u32) -> Option<u8> {
+        let is_needed = skips_last_failure(self.settings, &self.failures);
+        Allowance::of_word(word).failures_left().filter(|_| is_needed)
+    }
+}
+
+/// Whether the search may rely on the argument for a full ISR in docs/reductions.md. Other searches
+/// are small enough to do without it.
+pub(super) fn skips_last_failure(settings: Settings, set: &Failures) -> bool {
+    settings.replicas > 3 && settings.min_isr >= settings.replicas && set.has_zone()
 }

@@ -66,6 +66,19 @@ fn the_reductions_keep_verdict_and_length_for_zones_and_replicas_out_of_sync() {
 }
 
 #[test]
+fn every_pair_with_a_zone_is_exhausted_if_the_min_isr_is_all_of_five_replicas() {
+    let settings = placed("a,b,c,a,b", 5);
+    let limits = Limits { states: Some(10_000), ..Limits::default() };
+    for set in Failures::all(2, settings).iter().filter(|it| it.has_zone()) {
+        let found = interleavings(&under_kafka(settings, &set.to_string()), DataLoss, &limits);
+        assert!(found.is_safe(), "{set}");
+    }
+    // Two zones of two can lose every copy, so this search must go on past the first failure.
+    let fatal = under_kafka(placed("a,a,b,b", 4), "2 zone power losses");
+    assert!(!interleavings(&fatal, DataLoss, &limits).is_safe());
+}
+
+#[test]
 fn a_zone_that_comes_back_meets_the_race_of_two_followers_that_rejoin() {
     let trial = under_kafka(placed("a,a,b,b", 2), "leader change + zone power loss");
     let path = rejoining::loss(&trial, &Limits::default()).unwrap();

@@ -6,7 +6,7 @@
 
 use klog_trace::acks::AcksGoal;
 use klog_trace::action::Node;
-use klog_trace::trace::{Bounds, Budget};
+use klog_trace::trace::Budget;
 use klog_trace::view::Session;
 use klog_trace::{Action, ProcessState};
 use levelwise::fingerprint::mix;
@@ -14,6 +14,7 @@ use levelwise::system::System as _;
 use levelwise::{Goal, Outcome, Sink, Space, Until};
 use smallvec::SmallVec;
 
+use super::safe::full_isr;
 use super::{Reduced, Reductions, Tag, Worker};
 use crate::order::{Order, Orders};
 use crate::search::{Limits, Target, acks_number};
@@ -45,6 +46,13 @@ pub trait Confinement: Sync {
 
     /// Returns an upper bound on how much of this budget a run can still spend.
     fn most(&self, word: u32, budget: Budget) -> u8;
+
+    /// Returns how many more times brokers can be fenced or killed. A failure counts once if it
+    /// fences several brokers, or kills several, while no other broker takes a step.
+    ///
+    /// With a min ISR of all brokers, the search uses the count to skip a last failure that cannot
+    /// lose the record. `None` turns that off, and must be returned in the middle of a failure.
+    fn failures_left(&self, word: u32) -> Option<u8>;
 }
 
 /// Searches the runs that `by` accepts, for up to five brokers with fixed replicas. Returns the
@@ -55,10 +63,7 @@ pub fn search_confined(
     goal: AcksGoal,
     limits: &Limits,
 ) -> (Outcome, Option<Vec<Action>>) {
-    let Bounds { brokers, min_isr, .. } = system.bounds;
-    let bounds =
-        Bounds { brokers: brokers.max(4), min_isr: min_isr.min(brokers), ..system.bounds.clone() };
-    let reductions = Reductions::of(&system.protocol, &bounds, Target::Acks(goal));
+    let reductions = Reductions::sound_for(&system.protocol, &system.bounds, Target::Acks(goal));
     let renames = reductions.is_some() && by.starts().0.iter().all(Vec::is_empty);
     let orders = Orders::all(if renames { system.bounds.brokers } else { 1 });
     let reduced = Reduced::new(system, reductions.unwrap_or_default());
@@ -118,6 +123,17 @@ impl<'a> Confined<'a> {
         words
     }
 
+    /// Whether at most one failure remains, and it cannot lose the record.
+    fn survives_last_failure(&self, state: &State<'_>, word: u32) -> bool {
+        let Reductions { loss: Some(promise), needs_full_isr: true, .. } = self.reduced.by else {
+            return false;
+        };
+        let budgets = state.budgets();
+        let others = budgets.left(Budget::Moves) + budgets.left(Budget::Shutdowns);
+        self.by.failures_left(word).is_some_and(|it| it + others <= 1)
+            && full_isr::survives_one_failure(state, promise)
+    }
+
     /// Returns the state with its budgets capped at what this step and later ones can spend.
     /// Unspent budgets would keep most states from counting as safe.
     fn capped(&self, state: &State<'_>, spent: Budget, word: u32) -> State<'a> {
@@ -148,6 +164,9 @@ impl Space for Confined<'_> {
         let (row, tag, word) = split(row);
         let before = self.system.state(row);
         self.reduced.judge_and_choose(worker, &before, tag, sink);
+        if self.survives_last_failure(&before, word) {
+            return;
+        }
         let mut after = before.clone();
         for at in 0..worker.actions.len() {
             let action = worker.actions[at];

@@ -11,6 +11,8 @@
 //! The record is *promised* once it is appended or committed; [`Promise`] says which. The *last
 //! leader* is the one that remains when the budgets allow no further leader change.
 
+pub mod full_isr;
+
 use klog_trace::action::Node;
 use klog_trace::trace::Budget;
 use klog_trace::view::Role;
@@ -56,7 +58,7 @@ fn set(brokers: impl IntoIterator<Item = Node>) -> Set {
     brokers.into_iter().fold(0, |set, n| set | 1 << n)
 }
 
-const DEPOSING: [Budget; 5] =
+pub const DEPOSING: [Budget; 5] =
     [Budget::Moves, Budget::Crashes, Budget::PowerLosses, Budget::Fences, Budget::Shutdowns];
 
 /// Whether the remaining budgets allow an action that replaces a running leader.
@@ -64,11 +66,15 @@ pub fn may_depose(budgets: Budgets) -> bool {
     DEPOSING.iter().any(|it| budgets.has(*it))
 }
 
+/// How many more actions the budgets allow that can replace a running leader.
+pub fn depositions_left(budgets: Budgets) -> u32 {
+    DEPOSING.iter().map(|it| u32::from(budgets.left(*it))).sum()
+}
+
 /// Returns true only if no leader lacks the promised record in this state or any later one.
 pub fn is_safe(state: &State<'_>, promise: Promise) -> bool {
     let budgets = state.budgets();
-    let is_promised = promise.is_made(state);
-    if !is_promised && is_gone(state) {
+    if !promise.is_made(state) && is_gone(state) {
         return true;
     }
     if budgets.has(Budget::PowerLosses) {
@@ -81,12 +87,7 @@ pub fn is_safe(state: &State<'_>, promise: Promise) -> bool {
     if may_depose(budgets) {
         return false;
     }
-    let end = Ending::of(state, keepers, promise);
-    match promise {
-        _ if is_promised => end.keeps_the_record(),
-        Promise::Append => end.deposed.is_empty(),
-        Promise::Commit { .. } => end.deposed.iter().all(|term| end.is_harmless(state, term)),
-    }
+    Ending::of(state, keepers, promise).is_safe(state, promise)
 }
 
 /// Removes the failures that are known to lead to a safe state, to save executing them. Such a
@@ -95,8 +96,7 @@ pub fn is_safe(state: &State<'_>, promise: Promise) -> bool {
 pub fn drop_harmless_failures(actions: &mut Vec<Action>, state: &State<'_>, promise: Promise) {
     let leader = state.controller().image.leader.filter(|n| state.is_reachable(*n));
     let Some(leader) = leader else { return };
-    let budgets = state.budgets();
-    let is_last = DEPOSING.iter().map(|it| u32::from(budgets.left(*it))).sum::<u32>() == 1;
+    let is_last = depositions_left(state.budgets()) == 1;
     let spares_leader = |action: &Action| match *action {
         Action::Crash { broker }
         | Action::PowerLoss { broker, .. }
@@ -200,9 +200,22 @@ impl Ending {
         Self { deposed, last: last_leaders(state, image), keepers, epochs }
     }
 
+    fn is_safe(&self, state: &State<'_>, promise: Promise) -> bool {
+        match promise {
+            _ if promise.is_made(state) => self.keeps_the_record(),
+            Promise::Append => self.deposed.is_empty(),
+            Promise::Commit { .. } => self.deposed.iter().all(|it| self.is_harmless(state, it)),
+        }
+    }
+
     /// Returns the brokers that can send no more fetches in this epoch.
     fn past(&self, epoch: u8) -> Set {
         set((1..NODES as Node).filter(|n| self.epochs[usize::from(*n)] > epoch))
+    }
+
+    /// Returns the brokers that have the record, and have left all epochs before this one.
+    fn keepers_in(&self, epoch: u8) -> Set {
+        self.keepers & epoch.checked_sub(1).map_or(Set::MAX, |before| self.past(before))
     }
 
     /// Whether the last leader has the record, as does every deposed leader that it may still
@@ -240,8 +253,7 @@ impl Ending {
         let is_stuck = term.members & self.past(term.epoch) & !acknowledged != 0;
         let later = self.deposed.iter().filter(|it| it.epoch > term.epoch).map(|it| it.leader);
         let later = set(later) | self.last;
-        let arrived = term.epoch.checked_sub(1).map_or(Set::MAX, |epoch| self.past(epoch));
-        let unreliable = acknowledged & !(self.keepers & arrived);
+        let unreliable = acknowledged & !self.keepers_in(term.epoch);
         is_stuck || later & (!term.members | unreliable) == 0
     }
 }

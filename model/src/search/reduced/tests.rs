@@ -154,6 +154,71 @@ fn the_distance_to_a_loss_stays_in_every_state() {
     }
 }
 
+/// Builds the unreduced graph of the runs in which the last `at_once` failures are consecutive
+/// steps. Asserts that no loss is reachable from a state that is said to survive them. Returns how
+/// many states are said to, and how many others with those failures ahead can lead to a loss.
+fn compare_full_isr(version: &str, brokers: Node, failures: &str, at_once: u32) -> (usize, usize) {
+    let system = System::new(protocol(version), bounds(brokers, brokers, failures));
+    let (space, mut graph) = (system.space(), Graph::default());
+    let is_failure = |it: &Action| Budget::of(*it).is_some_and(|it| safe::DEPOSING.contains(&it));
+    let mut worker = space.worker();
+    space.initial(&mut worker, &mut graph);
+    while let Some(row) = graph.rows.get(graph.edges.len()).cloned() {
+        let state = system.state(&row);
+        graph.edges.push(Vec::new());
+        if (1..at_once).contains(&safe::depositions_left(state.budgets())) {
+            let mut actions = Vec::new();
+            system.enabled(&state, &mut actions);
+            for action in actions.into_iter().filter(is_failure) {
+                let next = system.step(&state, action).row.row();
+                graph.step(0, space.fingerprint(&next), &next, || action);
+            }
+        } else {
+            space.visit(&mut worker, &row, &mut graph);
+        }
+    }
+    let is_loss =
+        |row: &[u32]| AcksGoal::ReadDataLoss.is_hit(&system.view(&system.state(row)), 0, &[]);
+    let (promise, mut counts) = (Promise::Commit { min_isr: brokers }, (0, 0));
+    for (row, distance) in graph.rows.iter().zip(graph.distances(is_loss)) {
+        let state = system.state(row);
+        let left = safe::depositions_left(state.budgets());
+        let is_all = |it| u32::from(state.budgets().left(it)) == left;
+        let is_of_zone = [Budget::Fences, Budget::PowerLosses].into_iter().any(is_all);
+        if left <= 1 || left == at_once && is_of_zone {
+            let is_safe = safe::full_isr::survives_one_failure(&state, promise);
+            assert!(!is_safe || distance.is_none(), "{version}, {brokers} brokers, {failures}");
+            counts.0 += usize::from(is_safe && left == at_once);
+            counts.1 += usize::from(distance.is_some() && left == at_once);
+        }
+    }
+    counts
+}
+
+/// Together, these losses need each condition of the argument: an outdated fetch, a re-election,
+/// and an empty ELR.
+#[test]
+fn a_state_that_survives_one_failure_with_a_full_isr_leads_to_no_loss() {
+    for (brokers, failures) in [(2, "pfm"), (3, "mmm"), (2, "pp")] {
+        let (safe, losing) = compare_full_isr("kafka-4.x", brokers, failures, 1);
+        assert!(safe > 0 && losing > 0, "{brokers} brokers, {failures}: {safe}, {losing}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_state_that_survives_one_failure_survives_that_of_a_zone() {
+    for (version, brokers, failures, at_once) in [
+        ("kafka-4.x", 2, "pfff", 2),
+        ("kafka-4.x", 3, "mff", 2),
+        ("kafka-4.x", 3, "pp", 2),
+        ("kafka-4.x", 2, "lps", 1),
+        ("klog", 2, "pfc", 1),
+    ] {
+        assert!(compare_full_isr(version, brokers, failures, at_once).0 > 0, "{failures}");
+    }
+}
+
 /// Renaming misses no symmetry class, and reaches none that the real election order rules out.
 #[test]
 fn renaming_reaches_the_classes_of_the_unreduced_search() {

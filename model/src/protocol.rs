@@ -372,7 +372,7 @@ mod tests {
 
         let min_isr = Protocol::klog_with(&[Fault::HwUnderMinIsr]);
         assert!(min_isr.rules().hw_may_move(0, 0, 1));
-        let repaired = min_isr.with_own("mended", |r| r.hw_may_move = rules::isr::hw_may_move);
+        let repaired = min_isr.with_own("repaired", |r| r.hw_may_move = rules::isr::hw_may_move);
         assert!(!repaired.rules().hw_may_move(0, 0, 1));
     }
 

@@ -542,7 +542,7 @@ fn after_an_unclean_shutdown_a_broker_must_rejoin_the_isr_to_lead() {
 }
 
 #[test]
-fn without_an_elr_clean_and_unclean_shutdowns_are_alike() {
+fn without_an_elr_clean_and_unclean_shutdowns_have_the_same_effect() {
     for clean in [None, Some(3)] {
         let mut c = three(2, Elr::Off);
         for id in 1..=3 {

@@ -99,7 +99,7 @@ fn dump_log_segments_reads_a_broker_at_work_wherever_it_is_paused() {
         paused.unwrap();
     });
     broker.interrupt();
-    folders::files_are_read_alike(
+    folders::both_read_the_same(
         &mut kafka,
         &moments,
         &["a gap in a batch", "a null value", "a snapshot"],

@@ -58,7 +58,7 @@ fn damage_in(partition: &Path, rng: &mut TestRng) -> String {
 
 #[test]
 #[ignore = "needs Java"]
-fn a_damage_is_mended_as_kafka_mends_it_or_refused() {
+fn damage_is_repaired_as_kafka_repairs_it_or_refused() {
     let mut kafka = Kafka::start("damage", java::LATEST);
     let [data, scratch] = ["data", "scratch"].map(|name| kafka.folder.join(name));
     kafka.ask(&json!(["blank", data, DAMAGES]));
@@ -93,8 +93,12 @@ fn a_damage_is_mended_as_kafka_mends_it_or_refused() {
     for (name, what, Recovered { refusal, said, log }, is_unchecked) in cases {
         let has_remedy = |why: &str| why.contains(": at byte ") && why.contains("--accept-loss");
         let outcome = match (refusal.as_deref(), difference(&served[&name], &log)) {
-            (None, None) if committed(&log) == committed(&whole) => Ok("mended as by Kafka"),
-            (None, None) if said.contains(" gone") => Ok("mended as by Kafka, with a warning"),
+            (None, None) if committed(&log) == committed(&whole) => {
+                Ok("repaired as Kafka repairs it")
+            }
+            (None, None) if said.contains(" gone") => {
+                Ok("repaired as Kafka repairs it, with a warning")
+            }
             (None, None) => Err(format!("a silent loss: {said}")),
             (Some(why), _) if !has_remedy(why) => Err(format!("no place or no remedy: {why}")),
             (Some(_), _) if is_unchecked => Ok("refused: a wrong offset or epoch"),

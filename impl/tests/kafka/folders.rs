@@ -109,7 +109,7 @@ fn check(kafka: &mut Kafka, data: &Path) -> Tally {
 }
 
 /// Checks that DumpLogSegments and klog agree on every file, and that the files cover `kinds`.
-pub fn files_are_read_alike(kafka: &mut Kafka, folders: &[PathBuf], kinds: &[&str]) {
+pub fn both_read_the_same(kafka: &mut Kafka, folders: &[PathBuf], kinds: &[&str]) {
     let mut tally = Tally::default();
     for data in folders {
         let mut check = Check { kafka, data, tally };

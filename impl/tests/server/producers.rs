@@ -101,7 +101,7 @@ fn a_snapshot_knows_a_producer_whose_records_are_deleted() {
 }
 
 #[test]
-fn a_producer_goes_on_in_a_topic_that_is_created_anew_and_a_new_one_begins_at_0() {
+fn a_producer_goes_on_in_a_topic_that_is_recreated_and_a_new_one_begins_at_0() {
     let dir = tempdir().unwrap();
     let (broker, client) = broker(dir.path(), "", sync_file);
     let address = client.address();

@@ -135,7 +135,7 @@ fn a_failed_flush_acknowledges_nothing_and_ends_the_broker() {
 }
 
 #[test]
-fn a_topic_that_is_created_anew_is_empty_also_after_a_restart() {
+fn a_topic_that_is_recreated_is_empty_also_after_a_restart() {
     let dir = tempdir().unwrap();
     let (first, mut client) = broker(dir.path(), "", sync_file);
     (0..3).for_each(|nth| assert_eq!(client.produce(0, "old"), Ok(nth)));

@@ -271,8 +271,8 @@ impl Candidates {
     }
 }
 
-/// The spilled part of the visited set. Runs are merged in tiers, so there are few of them, and
-/// each fingerprint is rewritten only a few times.
+/// The spilled part of the visited set. It is stored in *runs*: sorted files of fingerprints. Runs
+/// of similar size are merged, so there are few, and a fingerprint is rarely rewritten.
 #[derive(Debug)]
 pub struct Runs {
     /// The runs, highest tier first.

@@ -1,6 +1,6 @@
 //! The known bugs of the protocol, each as the replacement of a rule.
 //!
-//! To add a fault, add one entry to `faults!` below; no other file of this crate changes:
+//! Each fault is one entry of `faults!` below. CONTRIBUTING.md says when and how to add one.
 //!
 //! ```text
 //! Variant "command-line-name" "public report, or derived (code)" "rule code"
@@ -321,7 +321,7 @@ faults! {
         "the high watermark advances while the ISR is below the min ISR"
         By("under-min-isr", Violate(CommittedSurvives), 7);
         |r| r.hw_may_move = |_, _, _| true;
-    MinIsrOfMaximalIsr "min-isr-of-maximal-isr" "the course chapter's advance_hw" "H1"
+    MinIsrOfMaximalIsr "min-isr-of-maximal-isr" "derived (H1)" "H1"
         "a member whose addition is still pending counts towards the min ISR"
         By("three-under-min", Violate(CandidatesComplete), 7);
         |r| r.hw_may_move = |_, maximal, min_isr| isr::hw_may_move(maximal, maximal, min_isr);

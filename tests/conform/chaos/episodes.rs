@@ -119,7 +119,7 @@ fn fast_failovers(it: &mut Script, [a, b, c]: [Node; 3]) {
 /// The old leader's log is longer than the new one's, and it leads again before it has truncated.
 fn long_tail(it: &mut Script, [a, b, c]: [Node; 3]) {
     it.lead(a).hold(FetchResponses, a, &[b, c]).hold(FetchResponses, b, &[a]).wait(BEAT * 3 / 2);
-    it.hold(Fetches, a, &[b]).move_to(b).wait(BEAT / 4).fetch_anew(a, b);
+    it.hold(Fetches, a, &[b]).move_to(b).wait(BEAT / 4).refetch(a, b);
     it.wait(BEAT * 3 / 2).move_to(a).wait(BEAT);
 }
 
@@ -144,7 +144,7 @@ fn stale_watermark(it: &mut Script, [a, b, c]: [Node; 3]) {
     it.lead(a).hold(FetchResponses, a, &[b]).wait(BEAT).producers(false).wait(BEAT / 2);
     it.hold(FetchResponses, a, &[c]).await_isr(b, false).wait(BEAT);
     it.hold(FetchResponses, c, &[a, b]).hold(Fetches, a, &[c]).hold(Fetches, b, &[c]);
-    it.move_to(c).wait(BEAT / 2).fetch_anew(b, c).ambush(b).producers(true).wait(BEAT);
+    it.move_to(c).wait(BEAT / 2).refetch(b, c).ambush(b).producers(true).wait(BEAT);
 }
 
 // ---- An ISR that shrinks ----
@@ -204,8 +204,8 @@ fn unheard_expansion(it: &mut Script, [a, b, _]: [Node; 3]) {
 fn lost_answer(it: &mut Script, [a, b, c]: [Node; 3]) {
     let behind = if it.rng.ratio(1, 4) { vec![b, c] } else { vec![b] };
     it.control(c).lead(a).link(&[Fetches], &behind, &[a], HELD).await_isr(b, false).wait(BEAT / 2);
-    it.link(&QUORUM, &ALL, &[a], HELD).fetch_anew(b, a).wait(BEAT);
-    it.hold(Fetches, b, &[a]).fetch_anew(c, a).wait(LAG_MS);
+    it.link(&QUORUM, &ALL, &[a], HELD).refetch(b, a).wait(BEAT);
+    it.hold(Fetches, b, &[a]).refetch(c, a).wait(LAG_MS);
     it.link(&[QuorumRequests], &[a], &ALL, Flow::Cut).wait(BEAT * 2).move_to(b).wait(BEAT);
 }
 
@@ -411,7 +411,7 @@ impl Script {
 
     /// Makes the follower fetch on a new connection, since its held fetch may cover only some
     /// partitions.
-    fn fetch_anew(&mut self, follower: Node, leader: Node) -> &mut Self {
+    fn refetch(&mut self, follower: Node, leader: Node) -> &mut Self {
         self.strand(Fetches, follower).open(Fetches, follower, &[leader])
     }
 

@@ -182,10 +182,10 @@ pub struct Twin {
     /// The largest leader epoch; the first is 0 [default: 2].
     #[arg(long, allow_negative_numbers = true)]
     pub max_leader_epoch: Option<u8>,
-    /// async-isr: the largest offset in the state constraint [default: 1].
+    /// For async-isr: skip states with a larger offset [default: 1].
     #[arg(long, allow_negative_numbers = true)]
     pub max_offset: Option<u8>,
-    /// async-isr: the largest version in the state constraint [default: 2].
+    /// For async-isr: skip states with a larger ISR version [default: 2].
     #[arg(long, allow_negative_numbers = true)]
     pub max_version: Option<u8>,
     /// Check only this property, and stop at its shortest counterexample.

@@ -171,7 +171,7 @@ fn the_naive_search_counts_what_formulas_say() {
 }
 
 #[test]
-fn a_depth_bound_stops_both_searches_alike() {
+fn a_depth_bound_stops_both_searches_at_the_same_state() {
     // With two counters, each level has one more state than the previous level, and each state has
     // two steps.
     let grid = Grid { counters: 2, top: 9, sum: u32::MAX };

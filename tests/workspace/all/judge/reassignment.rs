@@ -126,7 +126,7 @@ fn only_a_compacted_log_goes_while_it_is_added_and_only_in_a_new_leader_epoch() 
         shell.apply_metadata(LEADER);
         shell.apply_metadata(THIRD);
     };
-    let copy_anew = |shell: &mut Shell| {
+    let copy_again = |shell: &mut Shell| {
         shell.remove(THIRD);
         shell.apply_metadata(THIRD);
     };
@@ -136,7 +136,7 @@ fn only_a_compacted_log_goes_while_it_is_added_and_only_in_a_new_leader_epoch() 
         }
         put_back(shell);
         shell.decide(ControllerInput::MoveLeader { to: FOLLOWER });
-        copy_anew(shell);
+        copy_again(shell);
     });
     only_honestly(COUNTED_ON, |shell, is_honest| {
         shell.compactable();
@@ -144,7 +144,7 @@ fn only_a_compacted_log_goes_while_it_is_added_and_only_in_a_new_leader_epoch() 
         if is_honest {
             shell.decide(ControllerInput::MoveLeader { to: FOLLOWER });
         }
-        copy_anew(shell);
+        copy_again(shell);
     });
 }
 

@@ -110,6 +110,18 @@ pub trait System: Sync + Sized {
         Summary::default()
     }
 
+    /// Bit mask of the goals that read no more of an actor's state than [`Self::goal_summary`].
+    fn summarized_goals(&self) -> u64 {
+        0
+    }
+
+    /// Hashes the part of an actor's state that the [`Self::summarized_goals`] read. They are
+    /// evaluated once for all states that agree in these hashes and in the world.
+    fn goal_summary(&self, local: &Self::Local) -> u64 {
+        let _ = local;
+        0
+    }
+
     /// Whether a message is dropped after a step that called [`Step::defer_discards`]. The result
     /// must depend only on the message and each actor's [`Summary::narrow`], and must be false for
     /// the messages that the step sent.

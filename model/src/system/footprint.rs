@@ -129,6 +129,25 @@ impl Partition {
     }
 }
 
+/// Hashes a node's state, without the fields that only progress properties and step witnesses read.
+pub(super) fn judged(mut node: NodeState) -> u64 {
+    match &mut node {
+        NodeState::Controller(controller) => controller.image.partition_epoch = 0,
+        NodeState::Broker(broker) => {
+            (broker.partition_epoch, broker.proposed_at, broker.waiting) = Default::default();
+            if let Role::Leader { pending, followers, known, .. } = &mut broker.role {
+                known.clear();
+                for follower in followers {
+                    follower.broker_epoch = None;
+                }
+                pending.iter_mut().flat_map(|it| &mut it.isr).for_each(|it| it.1 = None);
+            }
+        }
+        NodeState::Client(_) => {}
+    }
+    of_value(&node, 0)
+}
+
 /// Clears a broker's view of the ISR, which affects neither the ghost state nor the handling of a
 /// fetch response.
 fn without_isr(mut broker: BrokerView) -> BrokerView {
@@ -246,6 +265,9 @@ mod tests {
             // A step bypasses the cache if it hits a goal that is still sought. To test the cache
             // on such steps too, every third visit seeks no goals on steps.
             let open = if at.number % 3 == 2 { !one.system().step_goals() } else { u64::MAX };
+            // Most visits leave out the goals that need the whole state, as most searches do.
+            let open =
+                if at.number % 8 == 7 { open } else { open & one.system().summarized_goals() };
             let [mut memoized, mut plain] =
                 [open; 2].map(|open| Emitted { open, ..Emitted::default() });
             one.visit(&mut workers.0, &rows.0, &mut memoized);

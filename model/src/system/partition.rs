@@ -386,6 +386,15 @@ impl System for Partition {
     }
 
     #[inline]
+    fn summarized_goals(&self) -> u64 {
+        !(((1 << PROGRESS.len()) - 1) << Self::FIRST_PROGRESS)
+    }
+
+    fn goal_summary(&self, node: &NodeState) -> u64 {
+        footprint::judged(node.clone())
+    }
+
+    #[inline]
     fn may_discard(&self, queue: u64) -> bool {
         queue < network::records_of(0)
     }

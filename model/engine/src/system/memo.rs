@@ -4,7 +4,7 @@
 //!
 //! | question | key |
 //! |---|---|
-//! | which goals does the state hit? | actors and world |
+//! | which goals does the state hit? | the world, and the actors or their [`System::goal_summary`] |
 //! | which choices are enabled? | each [`Summary::enabling`], the words, the queues' lengths |
 //! | what does a step change? | its [`Footprint`](super::Footprint) |
 //! | how does the world change? | see [`Step::widen`] |
@@ -59,11 +59,21 @@ fn known<T: Copy + Default>(
     &table[at]
 }
 
+/// The fields of a [`Summary`], and the [`System::goal_summary`].
+#[derive(Clone, Copy, Default)]
+struct LocalKeys {
+    enabling: u64,
+    narrow: u64,
+    wide: u64,
+    exposed: u64,
+    judged: u64,
+}
+
 /// The components that a thread has seen, indexed by their numbers.
 #[derive(Default)]
 struct Components {
     /// One table per actor. The summaries are mixed with the actor's index.
-    locals: Vec<Vec<Known<Summary>>>,
+    locals: Vec<Vec<Known<LocalKeys>>>,
     worlds: Vec<Known<()>>,
     /// Each entry also holds the message's queue key and a hash of that key.
     messages: Vec<Known<(u64, u64)>>,
@@ -71,16 +81,17 @@ struct Components {
 
 impl Components {
     #[inline]
-    fn local<S: System>(&mut self, at: &Visit<'_, S>, actor: usize, n: u32) -> &Known<Summary> {
+    fn local<S: System>(&mut self, at: &Visit<'_, S>, actor: usize, n: u32) -> &Known<LocalKeys> {
         known(&mut self.locals[actor], n, || {
             let entry = at.store.locals[actor].get(n);
             let Summary { enabling, narrow, wide, exposed } = at.system.summary(&entry.value);
-            let [enabling, narrow, wide, exposed] =
-                [enabling, narrow, wide, exposed].map(|part| mix(part ^ mix(actor as u64 + 1)));
+            let judged = at.system.goal_summary(&entry.value);
+            let [enabling, narrow, wide, exposed, judged] =
+                [enabling, narrow, wide, exposed, judged].map(|part| mix(part ^ mix(actor as u64 + 1)));
             Known {
                 fingerprint: entry.mark,
                 flags: at.system.flags(Component::Local(actor, &*entry.value)),
-                more: Summary { enabling, narrow, wide, exposed },
+                more: LocalKeys { enabling, narrow, wide, exposed, judged },
             }
         })
     }
@@ -129,10 +140,11 @@ struct Current {
     parts: [Key; MESSAGES + MAX_MESSAGES],
     /// The queue of each message, followed by the sentinel `u64::MAX`.
     queues: [u64; MAX_MESSAGES + 1],
-    /// `nodes` is the cache key for the state's goals, and `shape` the key for its choices. `wide`
-    /// is the state's contribution to the key for the next world.
-    nodes: Key,
+    /// The cache key for the state's goals, and the key to use if all open goals are summarized.
+    judged: [Key; 2],
+    /// The cache key for the state's choices.
     shape: Key,
+    /// The state's contribution to the key for the next world.
     wide: Key,
     /// The sum from which the state's fingerprint is derived.
     sum: u64,
@@ -143,9 +155,9 @@ struct Current {
 
 impl Default for Current {
     fn default() -> Self {
-        let (row, queues, nodes, shape, wide, sum, choices, keys) = Default::default();
+        let (row, queues, judged, shape, wide, sum, choices, keys) = Default::default();
         let parts = [Key::default(); _];
-        Self { row, parts, queues, nodes, shape, wide, sum, choices, keys }
+        Self { row, parts, queues, judged, shape, wide, sum, choices, keys }
     }
 }
 
@@ -405,6 +417,8 @@ pub(super) struct StepMemo<S: System> {
     renamed: Cache<u32, { 1 << 17 }>,
     components: Components,
     goals: StepGoals,
+    /// Whether the open goals of the last visit were all [`System::summarized_goals`].
+    is_summarized: bool,
     reused: u64,
     current: Box<Current>,
     shape: Shape,
@@ -428,6 +442,7 @@ impl<S: System> StepMemo<S> {
             components: Components { locals: vec![Vec::new(); actors], ..Components::default() },
             goals: StepGoals::new(&shared, 0),
             shared,
+            is_summarized: false,
             reused: 0,
             current: Box::default(),
             coming: Default::default(),
@@ -447,7 +462,7 @@ impl<S: System> StepMemo<S> {
     #[inline(never)]
     pub fn announce(&mut self, at: &Visit<'_, S>) {
         self.sum_up(at);
-        self.verdicts.prefetch(self.current.nodes);
+        self.verdicts.prefetch(self.current.judged[usize::from(self.is_summarized)]);
         self.shapes.prefetch(self.current.shape);
         std::mem::swap(&mut self.current, &mut self.coming[0]);
         self.coming.swap(0, 1);
@@ -535,11 +550,13 @@ impl<S: System> StepMemo<S> {
             self.current.fetch_steps(&self.enabled, &self.steps);
         }
         let (open, first) = (open & !of_steps, self.shape.first as usize);
-        match self.verdicts.get(self.current.nodes) {
+        self.is_summarized = open & !at.system.summarized_goals() == 0;
+        let key = self.current.judged[usize::from(self.is_summarized)];
+        match self.verdicts.get(key) {
             Some((hits, evaluated)) if open & !evaluated == 0 => (open & hits, first),
             _ => {
                 let hits = at.system.judge(scratch, at.state(self.current.sum), open);
-                self.verdicts.insert(self.current.nodes, (hits, open));
+                self.verdicts.insert(key, (hits, open));
                 (open & hits, first)
             }
         }
@@ -557,17 +574,19 @@ impl<S: System> StepMemo<S> {
         let words = at.sum_of_words(words);
         let world = Wrapping(self.components.world(at, at.row[actors]).fingerprint);
         let (mut nodes, mut wide, mut shape, mut others) = (world, world, words, Wrapping(0));
+        let mut judged = world;
         for (actor, number) in at.row[..actors].iter().enumerate() {
             let local = self.components.local(at, actor, *number);
             current.parts[ACTORS + actor].0 = local.fingerprint;
             current.parts[EXPOSED + actor].0 = local.more.exposed;
             nodes += local.fingerprint;
+            judged += local.more.judged;
             shape += local.more.enabling;
             others += local.more.narrow;
             wide += local.more.wide;
         }
         (current.parts[OTHERS], current.parts[WORDS]) = (others, words);
-        (current.nodes, current.wide) = (nodes, wide);
+        (current.judged, current.wide) = ([nodes, judged], wide);
         let mut queues = QueueSum::default();
         for (n, number) in messages.iter().enumerate() {
             let &Known { fingerprint, more: (queue, hash), .. } =

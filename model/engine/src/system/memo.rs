@@ -409,8 +409,10 @@ impl StepGoals {
 pub(super) struct StepMemo<S: System> {
     shared: Arc<SharedMemo>,
     verdicts: Handle<(u64, u64), HalfLine>,
-    shapes: Cache<Shape, { 1 << 17 }>,
+    shapes: Cache<Shape, { 1 << 18 }>,
     enabled: Vec<Enabled<S::Choice>>,
+    /// The range of each distinct list in `enabled`, by its hash.
+    lists: Cache<(u32, u32), { 1 << 16 }>,
     steps: Handle<Delta, Line>,
     worlds: Handle<(u32, u64), HalfLine>,
     discarded: Cache<bool, { 1 << 15 }>,
@@ -435,6 +437,7 @@ impl<S: System> StepMemo<S> {
             verdicts: shared.verdicts.handle(),
             shapes: Cache::default(),
             enabled: Vec::new(),
+            lists: Cache::default(),
             steps: shared.steps.handle(),
             worlds: shared.worlds.handle(),
             discarded: Cache::default(),
@@ -641,10 +644,29 @@ impl<S: System> StepMemo<S> {
             let id = mix(footprint.choice ^ GOLDEN);
             *enabled = Enabled { messages: removable as u32, id, parts, ..*enabled };
         }
-        let shape =
-            Shape { first: first as u32, end: self.enabled.len() as u32, behind, discardable };
+        let (first, end) = self.share_list(first);
+        let shape = Shape { first, end, behind, discardable };
         self.shapes.insert(self.current.shape, shape);
         shape
+    }
+
+    /// Returns the range of the list that starts at `first` and ends `enabled`. If an equal list is
+    /// known, drops the new one and returns the range of the old, which is likelier to be in the
+    /// CPU cache.
+    fn share_list(&mut self, first: usize) -> (u32, u32) {
+        let (list, own) = (&self.enabled[first..], (first as u32, self.enabled.len() as u32));
+        let facts = |it: &Enabled<_>| (it.id, it.parts, it.messages);
+        let key = Wrapping(list.iter().fold(GOLDEN, |key, it| mix(key ^ it.id ^ it.parts)));
+        if let Some(&(from, to)) = self.lists.get(key)
+            && let Some(known) = self.enabled[..first].get(from as usize..to as usize)
+            && known.iter().map(facts).eq(list.iter().map(facts))
+            && list.iter().all(|it| it.id != 0)
+        {
+            self.enabled.truncate(first);
+            return (from, to);
+        }
+        self.lists.insert(key, own);
+        own
     }
 
     /// Looks up a memoized step, and stores its successor in [`Self::next`]. Returns `None` on a

@@ -4,7 +4,36 @@
 //! chunks in order, and only that order decides which states are new. All other ordering depends on
 //! thread timing.
 
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+
+use rayon::{ThreadPool, Yield};
+
+/// How often a waiting thread yields before it sleeps. This lasts about as long as a task. Waking a
+/// thread can take longer than that, especially in a virtual machine.
+const SPINS: usize = 2000;
+
+fn spin_until(is_done: impl Fn() -> bool) {
+    (0..SPINS).take_while(|_| !is_done()).for_each(|_| std::thread::yield_now());
+}
+
+/// Runs `work` once for each thread of the pool. The calling thread takes the place of the first,
+/// and the others stay awake for a moment in case another round follows.
+pub fn on_each_thread(pool: &ThreadPool, work: &(dyn Fn(usize) + Sync)) {
+    let others = 1..pool.current_num_threads();
+    let running = &AtomicUsize::new(others.len());
+    pool.in_place_scope(|scope| {
+        for me in others {
+            scope.spawn(move |_| {
+                work(me);
+                pool.spawn(|| spin_until(|| rayon::yield_now() == Some(Yield::Executed)));
+                running.fetch_sub(1, Relaxed);
+            });
+        }
+        work(0);
+        spin_until(|| running.load(Relaxed) == 0);
+    });
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Task {
@@ -83,7 +112,7 @@ impl Schedule {
     /// Runs tasks as thread `me` until none is left to start.
     pub fn work(&self, me: usize, mut run: impl FnMut(Task)) {
         let _leaving = Leaving(self);
-        let mut board = self.lock();
+        let (mut board, mut spins) = (self.lock(), 0);
         while board.left > 0 {
             if let Some(task) = board.take(me) {
                 drop(board);
@@ -93,6 +122,10 @@ impl Schedule {
                 if board.waiting > 0 {
                     self.changed.notify_all();
                 }
+            } else if spins < SPINS {
+                drop(board);
+                std::thread::yield_now();
+                (board, spins) = (self.lock(), spins + 1);
             } else {
                 board.waiting += 1;
                 board = self.changed.wait(board).unwrap_or_else(PoisonError::into_inner);

@@ -14,7 +14,7 @@ use rayon::prelude::*;
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
 use super::erased::{DynSpace, DynWorker};
-use super::schedule::{Schedule, Task};
+use super::schedule::{Schedule, Task, on_each_thread};
 use super::store::PendingStates;
 use crate::frontier::{Block, BlockSlice};
 use crate::graph::record::{EdgeLog, EdgeTarget};
@@ -142,11 +142,11 @@ impl<'a> WorkerPool<'a> {
         let found: Vec<Mutex<Vec<Vec<u64>>>> = chunks.iter().map(|_| Mutex::default()).collect();
         let (schedule, is_full) = (Schedule::new(self.used, groups.len()), AtomicBool::new(false));
         let workers = &self.workers;
-        self.pool.as_ref().expect("several threads").broadcast(|thread| {
-            let mut worker = workers[thread.index()].lock().expect("not poisoned");
+        on_each_thread(self.pool.as_ref().expect("several threads"), &|me| {
+            let mut worker = workers[me].lock().expect("not poisoned");
             let write = |chunk: usize| chunks[chunk].write().expect("not poisoned");
             let (mut owned, mut spare) = (Vec::new(), SpareBuffers::default());
-            schedule.work(thread.index(), |task| match task {
+            schedule.work(me, |task| match task {
                 Task::Generate { chunk } => {
                     if let Some(config) = config {
                         let (slice, mut chunk) = (&slices[chunk], write(chunk));

@@ -87,7 +87,8 @@ impl Components {
             let Summary { enabling, narrow, wide, exposed } = at.system.summary(&entry.value);
             let judged = at.system.goal_summary(&entry.value);
             let [enabling, narrow, wide, exposed, judged] =
-                [enabling, narrow, wide, exposed, judged].map(|part| mix(part ^ mix(actor as u64 + 1)));
+                [enabling, narrow, wide, exposed, judged]
+                    .map(|part| mix(part ^ mix(actor as u64 + 1)));
             Known {
                 fingerprint: entry.mark,
                 flags: at.system.flags(Component::Local(actor, &*entry.value)),

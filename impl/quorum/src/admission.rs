@@ -49,7 +49,7 @@ pub struct Admission {
 enum Stage {
     /// The member is querying the other voters. The text says what it is waiting for.
     Asking(String),
-    /// The member is catching up to this upper bound on its promises.
+    /// The member is catching up to the highest term and entry that it may have promised.
     Behind(Position),
 }
 

@@ -159,8 +159,8 @@ pub async fn resign_if_unreachable(voter: Arc<Voter>) {
     }
 }
 
-/// If this voter leads, transfers leadership to the most up-to-date follower, and waits so that it
-/// can vote for that follower.
+/// If this voter is the leader, transfers leadership to the most up-to-date follower, and waits in
+/// order to vote for that follower.
 pub async fn hand_over(voter: &Voter) {
     let metrics = voter.metrics.borrow_watched().clone();
     let (Some(matched), Some(answered)) = (metrics.replication, metrics.heartbeat) else {

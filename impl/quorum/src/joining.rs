@@ -86,7 +86,7 @@ pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
     }
 }
 
-/// Queries the other voters, and returns the upper bound on this member's lost promises.
+/// Asks the other voters for the highest term and entry that this member may have promised.
 async fn ask_all(voter: &Voter) -> Position {
     let (admission, peers) = (&voter.network.admission, &voter.network.peers);
     let mut reports = Reports::from([(voter.id, (admission.log.position(), voter.report()))]);

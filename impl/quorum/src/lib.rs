@@ -296,7 +296,7 @@ impl Quorum {
         answer.map_err(|why| Unconfirmed(self.failure().unwrap_or(why)))
     }
 
-    /// Returns the task that sends a request. It is boxed, so that only this crate compiles it.
+    /// Returns the task that sends a request. Boxing it saves compile time in other crates.
     fn asking(
         &self,
         request: Request,

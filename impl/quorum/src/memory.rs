@@ -45,7 +45,7 @@ struct State {
     folder: u128,
     origin: u128,
     others: BTreeMap<u64, Vec<Mark>>,
-    /// The mark that is reported to the other members.
+    /// The durable progress that is reported to the other members.
     #[serde(skip)]
     durable: Option<Mark>,
 }

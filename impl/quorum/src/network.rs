@@ -59,8 +59,8 @@ impl Link {
     }
 
     /// Lets openraft resend, once, entries that the follower acknowledged and then lost. This is
-    /// safe because the request has informed the follower of the loss, so it responds only under
-    /// the rules in `admission.rs`.
+    /// safe because AppendEntries names the last acknowledged entry. The follower has therefore
+    /// detected its loss, and follows the rules in `admission.rs`.
     async fn allow_reversion(&self) -> Result<(), Unreachable<Types>> {
         let raft = self
             .network

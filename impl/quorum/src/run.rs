@@ -47,7 +47,7 @@ struct Recovered {
 /// Recovers the folder and starts the voter's tasks. They run until their scope is closed, by the
 /// owner or by a fatal error.
 ///
-/// An `async fn` is compiled again in every crate that awaits it. The box keeps Raft in this one.
+/// The future is boxed, or Raft would be compiled again in every crate that awaits it.
 pub fn run(
     config: Config,
     machine: Box<dyn StateMachine>,

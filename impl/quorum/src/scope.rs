@@ -16,7 +16,7 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 use crate::lock;
 
 thread_local! {
-    /// The scope of the task that this thread polls or drops. openraft passes no context.
+    /// The scope of the task that is being polled or dropped. openraft cannot pass it along.
     static CURRENT: RefCell<Option<Arc<Scope>>> = const { RefCell::new(None) };
 }
 

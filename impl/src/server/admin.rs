@@ -198,9 +198,9 @@ async fn find_coordinator(
     })
 }
 
-/// The error for transactional requests. librdkafka, which sends version 2, stops retrying and
-/// shows our message only for this code. Java's producer would hide the message for this code, but
-/// stops after any error.
+/// The error for transactional requests. Only this code makes librdkafka (request version 2) stop
+/// retrying and show our message. Java's producer stops after any error, but hides the message if
+/// it gets this code.
 const NO_TRANSACTIONS: ErrorCode = ErrorCode::TransactionalIdAuthorizationFailed;
 
 /// An idempotent producer gets a new id each time, also when it asks for a new epoch.
@@ -258,8 +258,8 @@ impl<'a> Changes<'a> {
         Ok(&self.draft)
     }
 
-    /// Whether topics can inherit defaults. That requires metadata version 2, and that this broker
-    /// has announced its defaults.
+    /// Whether topics can inherit defaults. The cluster must be at metadata version 2, and this
+    /// broker must have announced its defaults.
     fn may_inherit(&self) -> bool {
         self.draft.profile(self.shared.settings.node_id).is_some()
     }

@@ -73,7 +73,7 @@ struct Image {
 
 pub struct Found {
     legacy: Legacy,
-    /// The commands for topic settings that `legacy` cannot hold.
+    /// The commands that import the topic settings for which `Legacy` has no field.
     further: Vec<CommandV2>,
     left_out: Vec<String>,
 }

@@ -18,7 +18,7 @@ use crate::wire::{self, Request, later};
 /// The maximum number of assignors per member.
 const MAX_PROTOCOLS: usize = 32;
 
-/// The bit mask for read, delete and describe. klog has no ACLs, so all are allowed.
+/// The bit mask of the authorized operations on a group: read, delete and describe.
 const GROUP_OPERATIONS: i32 = 0b1_0100_1000;
 
 /// Returns the response frame, or `None` if the request is not about groups. `client` is the
@@ -42,7 +42,7 @@ pub async fn respond(
     })
 }
 
-/// Returns a group's partition. As in Kafka, it follows from Java's hash of the group id.
+/// Returns a group's `__consumer_offsets` partition, using Kafka's hash of the group id.
 pub fn partition_of(offsets: &Topic, group: &str) -> i32 {
     let hash = group.encode_utf16().fold(0_i32, |it, c| it.wrapping_mul(31).wrapping_add(c.into()));
     hash.checked_abs().unwrap_or(0) % offsets.partitions.len() as i32

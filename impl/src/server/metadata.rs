@@ -280,7 +280,7 @@ impl Metadata {
         self.unclean.get(&topic)?.get(&index).copied()
     }
 
-    /// Returns the highest producer id whose writes the partition may have lost track of.
+    /// Returns the highest producer id for which the partition may have lost producer state.
     pub(super) fn highest_forgotten_producer(&self, topic: &Topic, index: i32) -> i64 {
         let lost = self.forgotten.get(&topic.id).and_then(|it| it.get(&index));
         lost.copied().unwrap_or(topic.highest_earlier_producer)

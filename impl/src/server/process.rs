@@ -36,7 +36,7 @@ pub struct Process {
     ports: Arc<Ports>,
 }
 
-/// The data folders, the recovered logs, and the stored identity, which new folders lack.
+/// The data folders, the recovered logs, and the stored identity (`None` for new folders).
 type Folders = (LogDirs, Started, Option<Identity>);
 
 impl Process {
@@ -54,8 +54,7 @@ impl Process {
         Self::starting(settings, [host, voter_host], witness).await
     }
 
-    /// An `async fn` is compiled again in every crate that awaits it. The box keeps the broker's
-    /// tasks in this one.
+    /// The future is boxed, or it would be compiled again in every crate that awaits it.
     fn starting(
         settings: Settings,
         hosts: [Arc<dyn Host>; 2],

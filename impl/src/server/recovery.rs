@@ -63,7 +63,7 @@ async fn report(shared: &Shared, metadata: &Metadata) {
     }
 }
 
-/// Logs the waiting partitions, with one line for all that wait for the same thing.
+/// Logs the leaderless partitions, with one line for each cause.
 fn tell(shared: &Shared, metadata: &Metadata, waits: &mut Waits) {
     let (mut before, now) = (std::mem::take(waits), shared.host.now());
     let mut due = BTreeMap::<String, Vec<String>>::new();

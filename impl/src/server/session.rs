@@ -44,7 +44,7 @@ pub async fn join_cluster(
     if let Some(own) = own.clone().filter(|own| *own != cluster_id && !is_kafkas) {
         return Err(foreign((own, cluster_id)));
     }
-    // Another voter may have recognised a restored folder meanwhile.
+    // Another voter may have detected meanwhile that this folder is a restored copy.
     await_admission(shared).await?;
     warn_of_stale_voters(shared);
     shared.quorum.name_cluster(&cluster_id).await;

@@ -50,7 +50,7 @@ pub enum Mail {
     Cleaned(PartitionId),
     /// How far all replicas of these partitions have compacted.
     Compacted(BTreeMap<PartitionId, Offset>),
-    /// The leaders of these offline replicas have responded, in these epochs.
+    /// The offline replicas whose leaders have responded, each with its leader epoch.
     Serving(BTreeMap<PartitionId, Epoch>),
     Report(oneshot::Sender<Vec<Report>>),
     /// Makes the shard return its partitions and reject later requests. If `has_resigned` is set

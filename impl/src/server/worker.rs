@@ -48,8 +48,8 @@ use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
 use crate::witness::PartitionId;
 use chores::Cleaner;
 
-/// A round stops reading messages after `ROUND` of them or after `ROUND_MS`, so that neither heavy
-/// load nor a slow disk delays a response for long.
+/// A round stops reading its inbox after `ROUND` messages or after `ROUND_MS`, so that neither
+/// heavy load nor a slow disk delays a response for long.
 const ROUND: usize = 256;
 const ROUND_MS: i64 = 100;
 
@@ -327,9 +327,9 @@ impl Worker {
         Ok(())
     }
 
-    /// Whether followers must not see the high watermark before the flush. A leader alone in the
-    /// ISR commits records before flushing them. Revealing that is unsafe if, after a power loss,
-    /// the replica would be trusted to have lost nothing.
+    /// Whether the high watermark must be hidden from followers until the flush. A leader alone in
+    /// the ISR commits records before flushing them. A power loss could drop those records,
+    /// although a log that flushes every write is trusted to have lost nothing.
     fn commits_unflushed(&self, id: PartitionId) -> bool {
         self.slots.get(&id).is_some_and(Slot::promises_flushes)
             && self.shard.get(id).is_some_and(|it| it.replica().hw() > it.log().flushed())

@@ -57,9 +57,9 @@ pub struct Log<D> {
     flush_count: u64,
     /// The content of the epoch checkpoint file.
     epochs: Vec<EpochStart>,
-    /// The two fields below bound this log's entries in the data folder's checkpoints from above:
-    /// first the log start, then the recovery point and high watermark. Before the log moves below
-    /// a bound, it writes a marker file that overrides the checkpoint.
+    /// Upper bounds on this log's checkpointed offsets. `checkpointed_start` bounds the log start,
+    /// and `checkpointed_end` bounds the recovery point and high watermark. Before the log moves
+    /// below a bound, it writes a marker file that overrides the checkpoint.
     checkpointed_start: Offset,
     checkpointed_end: Offset,
     /// Producer snapshots, and the time indexes and transaction indexes that Kafka left.
@@ -126,7 +126,7 @@ pub struct BatchLocation {
     pub header: BatchHeader,
 }
 
-/// Whole batches of one segment.
+/// A range of whole batches within one segment.
 pub(crate) struct Extent {
     pub file: Arc<str>,
     pub bytes: Range<u64>,
@@ -592,7 +592,7 @@ impl<D: Disk> Log<D> {
         self.finish_flush(Flush { file: self.active().log_name.clone(), number })
     }
 
-    /// The offset up to which the latest background flush in progress covers the log.
+    /// Returns the offset up to which the newest pending flush will make the log durable.
     pub fn flushing(&self) -> Option<Offset> {
         self.flushes.last().map(|flush| flush.1)
     }
@@ -1165,8 +1165,7 @@ impl Log<MemDisk> {
     }
 }
 
-/// Whether this file holds records of a log: a segment, also one that Kafka's cleaner is swapping
-/// in.
+/// Whether this file is a segment, including one that Kafka's cleaner is swapping in.
 pub fn holds_records(name: &str) -> bool {
     is_segment(name.strip_suffix(files::SWAP).unwrap_or(name))
 }

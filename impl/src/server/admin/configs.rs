@@ -17,7 +17,7 @@ const TOPIC_SOURCE: i8 = 1;
 const CLUSTER_SOURCE: i8 = 3;
 const BROKER_FILE_SOURCE: i8 = 4;
 
-/// The largest `max.message.bytes` that a release with only metadata version 1 accepts.
+/// The largest `max.message.bytes` that is allowed at metadata version 1.
 const FIRST_MAX_BATCH_BYTES: u32 = 32 << 20;
 
 pub struct Setting<'a> {

@@ -23,7 +23,7 @@ pub enum CommandV2 {
         incarnation: u64,
         listeners: BTreeMap<String, Endpoint>,
         clean_shutdown: Option<BrokerEpoch>,
-        /// The partitions that may have lost records, whatever `clean_shutdown` says.
+        /// The partitions that may have lost records, even if `clean_shutdown` is set.
         not_intact: BTreeSet<PartitionId>,
         /// The latest broker epoch that the sender knows. It is used to reject a delayed command
         /// from a dead process.

@@ -212,8 +212,8 @@ fn near(name: &str) -> Option<&'static str> {
     default.or_else(|| nearest(name, known.filter(|it| !it.ends_with('*'))))
 }
 
-/// Validates a topic default, converting hours or minutes to milliseconds. A negative count of
-/// either means unlimited.
+/// Validates a topic default, converting hours or minutes to milliseconds. Negative values in those
+/// units become -1 (unlimited).
 fn in_ms(setting: &TopicSetting, name: &str, value: &str) -> Result<String, String> {
     let unit = match name.rsplit('.').next() {
         Some("hours") => 3_600_000,

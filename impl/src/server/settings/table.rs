@@ -339,7 +339,7 @@ pub(super) const SETTINGS: &[(&str, Answer)] = &[
          unclean.leader.election.interval.ms",
         Ignored,
     ),
-    // These matter only with a mechanism, a store type or an authorizer that klog rejects.
+    // These matter only with a SASL mechanism, keystore type or authorizer that klog rejects.
     (
         "allow.everyone.if.no.acl.found super.users principal.builder.class \
          connection.failed.authentication.delay.ms sasl.client.callback.handler.class \

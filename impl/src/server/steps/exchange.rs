@@ -129,7 +129,7 @@ impl Exchange {
             if all.iter().flatten().any(|it| it.message == Some(NO_ROOM)))
     }
 
-    /// Whether this fetch is from a follower. Returns `None` for other requests.
+    /// Whether this fetch is from a follower. Returns `None` if the request is not a fetch.
     pub fn is_followers(&self) -> Option<bool> {
         if let Results::Records(it) = &self.results { Some(it.wait.is_followers) } else { None }
     }

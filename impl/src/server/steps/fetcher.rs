@@ -23,7 +23,7 @@ pub struct Answer {
     /// The position of the batches in the frame. Their checksums have been verified.
     pub records: Range<usize>,
     pub spans: Vec<BatchSpan>,
-    /// Corrupt batches count as an error and are fetched again, which avoids bug B111.
+    /// Set if the batches are corrupt. They are then fetched again, which avoids bug B111.
     pub corruption: Option<Corruption>,
 }
 

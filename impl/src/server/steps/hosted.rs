@@ -296,7 +296,7 @@ impl<D: Disk> Hosted<D> {
         }
     }
 
-    /// Returns the producer that waits for the core's request `request`.
+    /// Returns the recipient of a pending produce's outcome.
     pub fn producer(&self, request: RequestId) -> Option<Producer> {
         self.produces.get(&request).map(|it| it.0)
     }

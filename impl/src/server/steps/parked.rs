@@ -114,9 +114,8 @@ impl Fetches {
             if std::mem::replace(&mut parked.seen, seen) == seen {
                 return true;
             }
-            // Do not reread a fetch that must complete at once. An error could replace its first
-            // records after the other partitions have already given up their space to those
-            // records.
+            // Do not reread a fetch that must complete at once. An error could replace this
+            // partition's records after other partitions were cut short to make room for them.
             let fetch = open(&mut self.by_connection, parked.ticket).filter(|it| !it.is_urgent);
             let Some(fetch) = fetch else { return false };
             let part = hosted.reread(parked.asked, fetch.room(parked.place, parked.bytes), round);

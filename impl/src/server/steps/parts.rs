@@ -209,7 +209,7 @@ pub struct Fetched {
     pub records: Piece,
     /// Whether more records are available than were read, so that waiting would not help.
     pub is_full: bool,
-    /// Whether this is one batch above the size limit, which is allowed only first in a response.
+    /// Whether the first batch exceeds the size limit. Only a response's first batch may do so.
     pub is_oversized: bool,
 }
 
@@ -220,7 +220,7 @@ impl From<ErrorCode> for Fetched {
     }
 }
 
-/// Some bytes of a response.
+/// A piece of an encoded response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Piece {
     Bytes(Vec<u8>),

@@ -29,8 +29,8 @@ const TICK_MS: i64 = 50;
 /// A produce may wait this long in the shard's queue, however short its timeout is.
 const QUEUE_MS: i32 = 5000;
 
-/// After a round that applied retention, retention pauses for this multiple of the time it took, up
-/// to a limit. Each deletion needs several flushes, which would starve other work on a slow disk.
+/// Retention pauses between runs for this multiple of the last run's duration, up to a limit. Each
+/// deletion needs several flushes, which would starve other work on a slow disk.
 const RETENTION_REST: i64 = 9;
 const MAX_RETENTION_REST_MS: i64 = 60_000;
 
@@ -79,7 +79,6 @@ impl Timers {
     }
 }
 
-/// A partition with its coordinator, or the error for the groups' members.
 type Coordinating<'a, D> = Result<(&'a mut Coordinator, &'a mut Hosted<D>), ErrorCode>;
 
 impl<D: Disk> Shard<D> {

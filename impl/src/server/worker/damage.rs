@@ -62,7 +62,7 @@ impl Worker {
         drop_damaged(shared, storage.dirs(), &name, damaged).map(|()| false)
     }
 
-    /// Removes the damaged logs of all shards whose partitions are not in the metadata.
+    /// Removes each damaged log, on any shard, whose partition is not in the metadata.
     pub(super) fn drop_damaged_without_topic(&self) -> Result<(), ServerError> {
         let (shared, mut storage) = (&self.common.shared, lock(&self.common.storage));
         let metadata = shared.metadata();

@@ -1,6 +1,5 @@
-//! Keeps a log until the partition's leader responds, when the log is due to be removed by a
-//! reassignment or replaced by a new copy. The leader in the metadata may be dead and come back
-//! with an empty disk, which would make this log the last copy.
+//! Delays removing or replacing a log until the partition's leader responds. The leader in the
+//! metadata may be dead and come back with an empty disk, which would make this log the last copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 

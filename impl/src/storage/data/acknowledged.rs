@@ -157,7 +157,7 @@ impl Slot {
         }
         let was_promised = self.promises_flushes();
         self.of.write(self.block, entry.words())?;
-        // After a power loss an older entry would make a truncation or retention look like a loss.
+        // After a power loss, a stale entry would make truncated or expired records look lost.
         let has_shrunk = self.written.replace(entry).is_some_and(|it| !it.is_in(log));
         Ok(entry.is_flushed != was_promised || was_promised && has_shrunk)
     }

@@ -122,8 +122,8 @@ impl FsDisk {
         self.system.lock(&self.path(name)).map(Lock).map_err(self.fail(DiskOp::Open, name))
     }
 
-    /// The user id of the directory's owner, if that is not root but files created by this process
-    /// would belong to root.
+    /// Returns the user id of the directory's owner if this process creates files as root and
+    /// another user owns the directory.
     pub fn owner_below_root(&self) -> Option<u32> {
         let ours = tempfile::tempfile_in(&self.root).and_then(|file| file.metadata()).ok()?;
         Some(self.root.metadata().ok()?.uid()).filter(|owner| ours.uid() == 0 && *owner != 0)

@@ -51,7 +51,7 @@ pub enum BatchError {
     /// The length field is smaller than a header.
     #[error("a batch length of at least 49, found {0}")]
     Length(i32),
-    /// An unknown format, or an old one from a producer.
+    /// The magic byte is unknown, or a producer sent an old message format.
     #[error("magic 2, found {0}")]
     Magic(i8),
     /// The checksum does not match.
@@ -87,7 +87,7 @@ pub enum BatchError {
     /// The records are compressed; [`unpack`] decodes them.
     #[error("records without compression, found compression codec {0}")]
     Compressed(u8),
-    /// A batch to build has no record, or is too big for its length field.
+    /// The batch being built is empty, or is too big for its length field.
     #[error("1 record or more and less than 2 GiB in one batch")]
     Size,
 }

@@ -31,7 +31,7 @@ pub struct TornTail {
     pub reason: String,
 }
 
-/// What opening a log found and did.
+/// The repairs that were made while opening a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Recovery {
     /// The torn tail that was durably truncated.

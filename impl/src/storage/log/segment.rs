@@ -31,7 +31,7 @@ pub(super) struct IndexEntry {
 pub(super) struct Segment {
     /// First offset; the file is named by it.
     pub base: Offset,
-    /// Bytes of whole batches. The file may be longer only after a disk error.
+    /// The total size of the complete batches. The file is longer only after a disk error.
     pub bytes: u64,
     /// The offset index. Its entries increase strictly in both fields.
     pub index: Vec<IndexEntry>,
@@ -51,7 +51,7 @@ impl IndexEntry {
 }
 
 impl Segment {
-    /// A segment without bytes yet; no file is touched.
+    /// Returns an empty segment without creating its files.
     pub(super) fn at(base: Offset) -> Self {
         let log_name = file_name(base, LOG_SUFFIX).into();
         let index_name = file_name(base, INDEX_SUFFIX).into();
@@ -356,8 +356,8 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         Ok(false)
     }
 
-    /// The position of a valid batch after the invalid one at byte `bad` and offset `expected`. If
-    /// there is one, the defect is corruption rather than a torn tail.
+    /// Searches for a valid batch after the invalid one at byte `bad`, whose offset should be
+    /// `expected`. Finding one means corruption rather than a torn tail.
     pub(super) fn valid_batch_after(
         &mut self,
         bad: u64,

@@ -30,7 +30,7 @@ const START: &str = "nothing was changed; correct log-start-offset-checkpoint, o
 /// used.
 pub type Visitor<'a> = dyn FnMut(&StoredBatch<'_>) -> ControlFlow<()> + 'a;
 
-/// What a log's files hold.
+/// The result of scanning a log's files.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Survey {
@@ -375,7 +375,7 @@ impl<D: Disk> Scanner<'_, D> {
         let segment = &self.files.segments[number];
         let Some(next) = self.files.segments.get(number + 1) else { return Ok(bad) };
         if scan.next == next.base {
-            // Kafka trims a preallocated segment when it rolls, and a crash can come first.
+            // Kafka trims a preallocated segment when it rolls, but may crash before doing so.
             let is_zero = SegmentReader::sequential(self.disk, segment).is_zero_from(scan.bytes)?;
             return Ok(bad.filter(|_| !is_zero));
         }

@@ -103,8 +103,8 @@ impl<D: Disk> Hosted<D> {
 
     // ---- Compaction ----
 
-    /// Returns how far this log is compacted, if an expired tombstone is waiting for the other
-    /// replicas to report their progress.
+    /// Returns how far this log is compacted. Returns `None` unless the other replicas must report
+    /// their progress before an expired tombstone can be removed.
     pub fn inquiry(&self, wall_ms: i64) -> Option<Offset> {
         let end = self.retention.expired(wall_ms)?;
         let waits = self.retention.clean_everywhere < end && end <= self.tombstones_end();

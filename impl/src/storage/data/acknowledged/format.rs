@@ -72,7 +72,7 @@ impl Place {
     }
 }
 
-/// The extent of the records that a replica may have acknowledged.
+/// Describes how much of a log the replica may have acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub(super) place: Place,

@@ -60,7 +60,7 @@ pub(super) fn verify(bytes: &[u8], header: BatchHeader) -> Result<BatchHeader, B
     convert(bytes, header, &mut Vec::new())
 }
 
-/// Appends the records of exactly one message in the format of magic 2, and returns their header.
+/// Converts one message to magic 2 records, appends them to `out`, and returns their header.
 pub(super) fn convert(
     bytes: &[u8],
     outer: BatchHeader,

@@ -46,8 +46,8 @@ pub enum UncleanElection {
     Forbidden,
 }
 
-/// Everything that can reach the controller. All `now_ms` values come from one clock. An input
-/// whose `epoch` is not the broker's registered epoch is ignored.
+/// An input to the controller. All `now_ms` values come from one clock. An input whose `epoch` is
+/// not the broker's registered epoch is ignored.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum ControllerInput {

@@ -3,8 +3,8 @@
 //!
 //! The core ([`replica`], [`controller`]) makes the decisions and touches no clock, file or socket.
 //! [`storage`] keeps the records, and [`wire`] encodes Kafka's messages. [`server`] is the broker
-//! around them, and [`node`] is the same broker reduced to one partition. [`cli`] has the tools of
-//! the binary.
+//! around them, and [`node`] is the same broker reduced to one partition. [`cli`] has the
+//! subcommands of `klog`.
 //!
 //! Comments cite rules, such as rule F5, from `docs/protocol.md`. They cite gaps in Kafka, such as
 //! gap X1, from `docs/findings.md`, and public bug reports, such as bug B07, from

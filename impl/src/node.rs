@@ -273,8 +273,8 @@ impl<D: Disk> Node<D> {
         });
     }
 
-    /// The log and its high watermark, as [`crate::data::LogDirs`] checkpoints them. Changing the
-    /// log's records breaks the node.
+    /// Returns the log and its high watermark for [`crate::data::LogDirs`] to checkpoint. The
+    /// caller must not change the log's records.
     pub fn for_checkpoint(&mut self) -> (&mut Log<D>, Offset) {
         self.hosted_mut().for_checkpoint()
     }
@@ -292,8 +292,8 @@ impl<D: Disk> Node<D> {
     }
 
     /// Shuts down cleanly (rule D3): flushes the log, checkpoints it, then writes the
-    /// clean-shutdown marker with this broker epoch. After an error the process must exit too, and
-    /// the shutdown is unclean; even then the marker exists only if the earlier writes are durable.
+    /// clean-shutdown marker with this broker epoch. On an error the shutdown is unclean, and the
+    /// process must still exit. The marker is never written before the other writes are durable.
     pub fn shut_down(mut self) -> Result<D, NodeError> {
         if self.hosted().partition.failure.is_some() {
             return Err(LogError::Fenced.into());

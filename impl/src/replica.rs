@@ -56,7 +56,7 @@ impl Config {
 pub enum Role {
     /// No metadata has arrived yet, or this broker is not in the assignment.
     Idle,
-    /// Fetches from the registered leader, or waits for there to be one.
+    /// Fetches from the leader, or waits until one is elected.
     Follower,
     /// Leads the partition in the current leader epoch.
     Leader(Leader),

@@ -139,7 +139,7 @@ impl Credentials {
         self.with_key(|chain, key| builder.with_single_cert(chain, key))
     }
 
-    /// Checks that a voter with the same truststore would accept this certificate for `host`.
+    /// Checks that a peer with the same truststore would accept our certificate for `host`.
     pub fn check_own(&self, host: &str) -> Result<(), String> {
         let (place, _, chain) = certificates("ssl.keystore.location", self.keystore.as_deref())?;
         let Ok(name) = ServerName::try_from(host) else { return Ok(()) };

@@ -7,8 +7,8 @@
 //! For any input, a decoder does not panic, checks each count and length against the remaining
 //! bytes before it allocates, skips unknown tagged fields within their bounds, and rejects trailing
 //! bytes. Records and strings are borrowed, and arrays take at most 32 bytes of memory per byte of
-//! the frame, so the receiver's frame size limit ([`next_frame`]) also limits memory; those of a
-//! request take at most 16 MiB. An undefined number is `None` in memory and −1 only on the wire.
+//! the frame, so the frame size limit ([`next_frame`]) also limits memory. A request's arrays take
+//! at most 16 MiB. An undefined number is `None` in memory and −1 only on the wire.
 //!
 //! An encoder panics unless the version is supported, each offset fits in an `i64`, each string in
 //! 32,767 bytes and the frame in [`MAX_FRAME_BYTES`].
@@ -43,7 +43,7 @@ const REQUEST_MEMORY_BYTES: usize = 16 << 20;
 /// Bytes of the length prefix.
 const PREFIX: usize = 4;
 
-/// The encoding of a header's fields: even a flexible header has an INT16 length for its client id.
+/// The encoding of header fields. The client id has an INT16 length even in a flexible header.
 const HEADER_FIELDS: Version = Version { number: 0, flexible: false };
 
 const API_VERSIONS_KEY: i16 = 18;

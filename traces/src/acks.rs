@@ -90,7 +90,7 @@ impl AcksGoal {
         }
     }
 
-    /// Whether a state shows the witness, or violates the property, after `appended` produces.
+    /// Whether the witness holds, or the invariant is violated, after `appended` produces.
     pub fn is_hit<W: World>(self, world: &W, appended: u8, acks: &[Acks]) -> bool {
         let mut leaders = world.nodes().filter(|n| world.leads_now(*n));
         // A log's length includes its deleted records.

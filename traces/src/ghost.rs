@@ -143,8 +143,8 @@ impl Ghost {
 
     /// Returns the ghost state after a step, or `None` if it is unchanged.
     ///
-    /// Searches memoize the result, so this function must read little from nodes that the step
-    /// neither names nor changes: only a broker's log and delayed produces, and the controller's
+    /// Searches memoize the result, so if the step neither names nor changes a node, this function
+    /// may read only part of its state: a broker's log and delayed produces, and the controller's
     /// assignment.
     pub fn after<W: World>(
         &self,

@@ -1,8 +1,8 @@
 //! Progress properties: the partition can recover, and delayed produces can complete.
 //!
 //! These are checked on the whole state graph, not on single states. Each has goal states
-//! ([`Progress::is_done`]), which must be reachable from every state by certain kinds of action, or
-//! be visited by every run that is fair to those kinds.
+//! ([`Progress::is_done`]) and a set of actions. Either those actions can reach a goal from every
+//! state, or every run that is fair to them must visit a goal.
 
 use crate::action::Node;
 pub use crate::deprecated::progress::*;

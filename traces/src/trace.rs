@@ -449,7 +449,7 @@ pub fn check_header(trace: &Trace) -> Result<(), TraceError> {
         (Some(_), _) => "holds",
         (None, Some(witness)) if witnessed(trace, witness) => "witnessed",
         (None, Some(_)) => "not shown",
-        // A single path cannot decide a progress property; only a fault can violate one.
+        // One path cannot decide a progress property, so expect a violation only with a fault.
         (None, None) if Progress::by_id(id).is_some() && header.faults.is_empty() => "holds",
         (None, None) if Progress::by_id(id).is_some() => "violated",
         (None, None) => match crate::acks::AcksGoal::by_id(id) {

@@ -31,7 +31,7 @@ macro_rules! witnesses {
         $(occurs: |$step:ident| $occurs:expr,)?
         $(reaches: |$world:ident| $reaches:expr,)?
     })+) => {
-        /// A reachability goal on steps. The discriminant indexes [`WITNESSES`].
+        /// A situation to look for in a step. The discriminant indexes [`WITNESSES`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
         pub enum Witness {

@@ -90,7 +90,7 @@ pub struct Cut {
     pub offset: u64,
 }
 
-/// A run of records that have the same leader epoch and `Fate`, and are on the same replicas.
+/// Consecutive records that have the same leader epoch and `Fate`, and are on the same replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]

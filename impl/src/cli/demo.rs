@@ -105,7 +105,7 @@ pub enum DemoError {
     Node(#[from] NodeError),
 }
 
-/// Checks claims and counts them.
+/// Checks and counts the expected results.
 #[derive(Clone, Copy, Debug, Default)]
 struct Claims {
     checked: u32,

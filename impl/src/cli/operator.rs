@@ -23,8 +23,8 @@ use crate::wire::{self, RequestMessage, ResponseMessage};
 /// How long to wait for a connection and its ApiVersions response before trying the next broker.
 const GREETING: Duration = Duration::from_secs(5);
 
-/// The timeout sent in requests that change the cluster. The client waits for the response for this
-/// time plus [`GREETING`].
+/// The timeout sent in requests that change the cluster. The client's own timeout is longer by
+/// [`GREETING`].
 const TIMEOUT_MS: i32 = 30_000;
 
 /// The options that all commands for a running cluster share.

@@ -79,9 +79,9 @@ impl LogReport {
         })
     }
 
-    /// Drops the epoch information below `base`, the offset of the log's first batch. A follower
-    /// assigns a compaction gap at its log start to the next epoch (rule T1), so another log that
-    /// ends in that gap would otherwise seem to diverge.
+    /// Drops the epoch information below `base`, the offset of the log's first batch. If compaction
+    /// left a gap before that batch, a follower counts the gap as part of the batch's epoch
+    /// (rule T1). Another log that ends in the gap would then seem to diverge.
     pub(crate) fn since(mut self, base: Offset) -> Self {
         if let Some(covering) = self.epochs.iter().rposition(|it| it.1 <= base) {
             self.epochs.drain(..covering);

@@ -38,7 +38,7 @@ pub enum Leadership {
     Resigned,
 }
 
-/// The controller of one partition, behind the wire protocol.
+/// The controller of one partition, driven by request frames.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ControllerNode {
     controller: Controller,

@@ -5,7 +5,7 @@ use crate::log::LogError;
 use crate::log::batch::BatchError;
 use crate::wire::{Api, CorrelationId, DecodeError};
 
-/// The limit on partitions in a request: the response lists each, and must fit in a frame.
+/// The most partitions that a request may name, so that its response fits in a frame.
 pub(super) const MAX_PARTITIONS: usize = 1000;
 
 /// An error of a node. Except for [`NodeError::CorruptBatch`] and [`NodeError::Storage`], the call

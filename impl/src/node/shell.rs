@@ -114,8 +114,7 @@ impl<D: Disk> Node<D> {
         });
     }
 
-    /// Runs one round of the shard. Flushes, timers and completing produces are left to separate
-    /// calls.
+    /// Runs one round of the shard. Separate calls flush, run timers and complete produces.
     pub(super) fn round(
         &mut self,
         now_ms: i64,

@@ -11,7 +11,7 @@ use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpo
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Everything that can happen to a replica. All `now_ms` values come from one clock.
+/// An input to a replica. All `now_ms` values come from one clock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Input {
@@ -63,7 +63,7 @@ pub enum Input {
         current_epoch: Option<Epoch>,
         wanted: OffsetSpec,
     },
-    /// The AlterPartition response. Each [`Effect::SendAlterPartition`] ends in exactly one.
+    /// The response to an [`Effect::SendAlterPartition`]. Each request gets exactly one.
     AlterPartitionAnswer {
         now_ms: i64,
         /// The original request.
@@ -150,8 +150,8 @@ pub enum Effect {
         error: ErrorCode,
         /// The offset found, or `None` on error.
         offset: Option<Offset>,
-        /// The current leader epoch for the latest offset, the first record's epoch for the
-        /// earliest.
+        /// The current leader epoch if the latest offset was requested, or else the epoch of the
+        /// first record.
         epoch: Option<Epoch>,
     },
     /// Request an ISR change from the controller.
@@ -276,9 +276,9 @@ pub enum OffsetSpec {
 /// When the leader epoch checkpoint must be on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum StoreWhen {
-    /// Written, flushed and renamed before the next effect.
+    /// The file is written, flushed and renamed before the next effect.
     BeforeNext,
-    /// At any later time: recovery repairs a stale file from the log.
+    /// The file may be written later, because recovery repairs it from the log.
     Lazily,
 }
 

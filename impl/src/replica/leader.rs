@@ -477,7 +477,7 @@ impl Replica {
     }
 }
 
-// ---- Types and pure rules, in the same order ----
+// ---- Types and pure functions for the sections above ----
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Produce {

@@ -103,8 +103,8 @@ impl LogState {
         }
     }
 
-    /// Empties the log and restarts it at `start_at` (rule T7), high watermark included
-    /// (KAFKA-9491).
+    /// Empties the log, and moves the log start, LEO and high watermark to `start_at` (rule T7,
+    /// KAFKA-9491).
     pub(super) fn truncate_fully(&mut self, start_at: Offset, effects: &mut Vec<Effect>) {
         self.start = start_at;
         self.leo = start_at;
@@ -222,8 +222,8 @@ impl EpochCache {
         upto.checked_sub(1).map(|at| self.entries[at].0)
     }
 
-    /// The floor lookup (KIP-279): the largest known epoch not above `epoch`, and its end offset,
-    /// which is the next entry's start or `leo`. `None` below the first entry.
+    /// Returns the largest known epoch not above `epoch`, and its end offset, which is the next
+    /// entry's start or `leo` (KIP-279). Returns `None` below the first entry.
     ///
     /// Responses use [`Self::end_offset_for_peer`], which differs for epochs outside the cached
     /// range.

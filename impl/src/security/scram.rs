@@ -59,7 +59,7 @@ pub fn user_line(name: &str, password: &str) -> Result<String, String> {
     if !(1..=255).contains(&name.len()) || !name.chars().all(is_legal) {
         return Err("write a name of 1 to 255 letters, digits, `.`, `_`, `@` or `-`".to_owned());
     }
-    // Kafka's clients disagree on how to normalise other characters.
+    // Kafka's clients disagree on how to normalise characters outside printable ASCII.
     if password.is_empty() || !password.chars().all(|c| c == ' ' || c.is_ascii_graphic()) {
         return Err("write a password of printable ASCII to standard input".to_owned());
     }

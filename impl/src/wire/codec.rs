@@ -26,8 +26,8 @@ pub trait Codec<'a, T = Self>: Sized {
     /// The field name that errors report for an array element of this type.
     const ELEMENT: &'static str = "element";
 
-    /// The smallest encoded size. An array of `n` elements is rejected before anything is allocated
-    /// if fewer than `n` times as many bytes are left (bug B109).
+    /// The smallest encoded size. An array whose elements cannot fit in the remaining bytes is
+    /// rejected before anything is allocated (bug B109).
     fn min_size(version: Version) -> usize;
 
     /// Reads one value; errors name `field`.
@@ -37,7 +37,7 @@ pub trait Codec<'a, T = Self>: Sized {
     fn write(value: &T, out: &mut Vec<u8>, version: Version);
 }
 
-/// A cursor over one frame that cannot be made to read, or to allocate, beyond it.
+/// A cursor over one frame. The frame's length bounds every read and allocation.
 pub struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
@@ -253,7 +253,7 @@ pub fn write_tagged_field(out: &mut Vec<u8>, tag: u32, write: impl FnOnce(&mut V
     let size = out.len() - start;
     out[start - 1] = size as u8;
     if size >= 0x80 {
-        // The varint needs more than the one byte reserved: move its rest in front of the value.
+        // Only one byte was reserved for the size. Insert its other bytes before the value.
         out[start - 1] |= 0x80;
         write_varint(out, (size >> 7) as u32);
         out[start..].rotate_left(size);

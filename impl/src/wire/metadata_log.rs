@@ -1,7 +1,7 @@
 //! Decodes the records of Kafka's `__cluster_metadata` log that describe its topics.
 //!
-//! A value begins with three varints: 1, its type, its version. Only the first fields are read,
-//! which every version has.
+//! A value begins with three varints: the constant 1, the record type and the version. Only the
+//! leading fields, which all versions share, are read.
 
 use super::codec::{Codec, Decoded, Reader, TopicId, Version};
 

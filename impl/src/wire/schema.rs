@@ -5,7 +5,7 @@
 
 use super::codec::Version;
 
-/// The head of one of Kafka's JSON specs, narrowed to the versions supported here.
+/// An API's key and supported versions.
 #[derive(Clone, Copy)]
 pub(super) struct ApiSpec {
     pub key: i16,

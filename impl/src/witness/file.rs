@@ -53,7 +53,7 @@ struct Abandoned {
     ending: Option<Ending>,
 }
 
-/// [`Line::End`] alone, so that the broker needs no parser for the other lines.
+/// A copy of [`Line::End`], so that the broker needs no parser for the other lines.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 enum LastLine {
@@ -110,7 +110,7 @@ impl Abandoned {
     }
 }
 
-/// How many logs of this broker there are.
+/// Counts this broker's process logs.
 fn incarnations(folder: &Path, broker: BrokerId) -> io::Result<u32> {
     let mut count = 0;
     while folder.join(file_name(broker, count + 1)).try_exists()? {

@@ -1,8 +1,8 @@
 //! The lines of a process log: format `klog-process`, version 2.
 //!
-//! A log is a [`Header`], events, and a [`Line::End`], each one JSON document on a line. No line
-//! grows with the run: the epoch cache is a digest, and the delayed produces are a count. The
-//! structs that occur in most lines are written as arrays, in field order.
+//! A log has a [`Header`], events, and a [`Line::End`], each as a line of JSON. Lines do not grow
+//! over time: the epoch cache is a digest, and the delayed produces are a count. The structs that
+//! occur in most lines are written as arrays, in field order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher as _;
@@ -20,7 +20,7 @@ use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset, PartitionEpoch};
 
 /// The `format` of every header.
 pub const FORMAT: &str = "klog-process";
-/// The `version` that has only these lines. A broker writes [`super::event::VERSION`].
+/// The format version of this module. A broker writes [`super::event::VERSION`].
 pub const VERSION: u32 = 2;
 
 /// The first line.
@@ -63,7 +63,7 @@ pub enum Line {
         of: PartitionId,
         how: Unmodelled,
     },
-    /// The last line, with the number of lines between the header and it.
+    /// The last line. It counts the events in the log.
     End {
         how: Ending,
         events: u64,

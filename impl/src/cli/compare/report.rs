@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::{Comparison, Fate, Range};
 
-/// Replicas are numbered from 1 here.
+/// The text numbers the replicas from 1.
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, replica) in self.replicas.iter().enumerate() {

@@ -1,6 +1,6 @@
 //! A single-threaded cluster: brokers, a controller and the links between them.
 //!
-//! Frames are queued until a scenario delivers them, so it controls ordering, loss and crashes.
+//! Frames are queued until a scenario delivers them, which lets it control order, loss and crashes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};

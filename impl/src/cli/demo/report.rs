@@ -11,7 +11,7 @@ use crate::types::{BrokerId, Epoch, Offset};
 pub struct Report {
     /// One entry per round: one produce, then one fetch.
     pub rounds: Vec<Round>,
-    /// One produce, then two fetches.
+    /// The two fetches that follow a single produce.
     pub lag: Vec<FetchStep>,
     /// The leader removes a follower that lags.
     pub shrink: Shrink,
@@ -44,7 +44,7 @@ pub struct Settings {
     pub rounds: u32,
     /// `min.insync.replicas`, 1 or 2.
     pub min_isr: u32,
-    /// The time at which everything happens, in milliseconds.
+    /// The demo's clock, in milliseconds.
     pub now_ms: i64,
 }
 

@@ -271,9 +271,9 @@ enum Variant {
 /// How a restarting follower truncates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Restart {
-    /// To its own high watermark: the bug.
+    /// Truncate to its own high watermark (the bug).
     ByHighWatermark,
-    /// To the leader's end offset for its latest epoch: the fix.
+    /// Truncate to the leader's end offset for the follower's latest epoch (the fix).
     ByEpoch,
 }
 

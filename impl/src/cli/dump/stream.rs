@@ -134,7 +134,7 @@ impl<'a> Printer<'a> {
             self.open(&BatchRow::heading())?;
             self.line(format_args!("{}", dump.summary().trim_end()))?;
         }
-        // A tail that is torn below a checkpoint is an error, because startup rejects such a log.
+        // A torn write below a checkpointed offset is an error, because startup rejects the log.
         if let Some(damage) = survey.damage {
             notes.retain(|note| *note != damage.to_string());
             self.errors.push(damage.into());

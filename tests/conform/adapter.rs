@@ -102,7 +102,7 @@ pub struct StepOutput {
 pub enum IdleSource {
     /// The trace decides. This is correct as long as the implementation agrees with the trace.
     AsTold,
-    /// The implementation decides. This is needed where it diverges, as the response may differ.
+    /// The implementation decides, since its response may differ once it diverges from the trace.
     AsFound,
 }
 
@@ -284,7 +284,7 @@ impl<D: Storage> Cluster<D> {
         self.brokers.len() as Id
     }
 
-    /// How many values were appended for producers.
+    /// The number of records that leaders have appended for producers.
     pub fn produced(&self) -> u16 {
         self.clients.produced()
     }

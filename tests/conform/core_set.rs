@@ -73,7 +73,7 @@ impl ClassifiedPath {
 /// The classes of all steps, and paths that cover them.
 #[derive(Debug, Default)]
 pub struct CoreSet {
-    /// Every reachable class, with its number of edges.
+    /// The number of transitions in each reachable class of step.
     pub classes: BTreeMap<Class, u64>,
     /// The paths that cover the classes.
     pub ways: Vec<ClassifiedPath>,
@@ -181,7 +181,6 @@ fn guided_paths(
     paths
 }
 
-/// The distinct widened bounds of the scenarios, smaller clusters first.
 fn distinct_widened(scenarios: &[Scenario]) -> Vec<Bounds> {
     let mut all: Vec<Bounds> = Vec::new();
     for scenario in scenarios {
@@ -305,7 +304,6 @@ pub fn classes_of(trace: &Trace) -> Vec<Class> {
     classes_along(&system, trace.steps.iter().map(|step| step.action))
 }
 
-/// The class of each of these steps.
 pub(crate) fn classes_along(
     system: &System,
     actions: impl IntoIterator<Item = Action>,

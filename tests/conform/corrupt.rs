@@ -35,7 +35,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// The kinds that apply within a line.
+    /// The kinds of corruption that change a single line of a trace.
     pub const OF_FIELDS: [Self; 4] =
         [Self::Flipped, Self::Dropped, Self::Duplicated, Self::Reordered];
 
@@ -184,9 +184,9 @@ pub fn step_corruptions(trace: &Trace) -> Vec<(Change, Trace)> {
 /// Which check detects a corruption, or why none does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Detection {
-    /// The parser.
+    /// The parser detects the corruption.
     Read,
-    /// The replay on the implementation.
+    /// The replay on the implementation detects the corruption.
     Replayed,
     /// The check that the header describes the steps correctly.
     Claimed,

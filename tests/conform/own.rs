@@ -217,7 +217,7 @@ pub struct CheckReport {
 }
 
 impl CheckReport {
-    /// Whether every edge was taken and agrees, on every path that leads to it.
+    /// Whether every transition was taken and matched the model, on every path that leads to it.
     pub fn agrees(&self) -> bool {
         let WalkSummary { difference, not_supported, edges, .. } = &self.walked;
         difference.is_none() && not_supported.is_empty() && *edges == self.total

@@ -118,7 +118,7 @@ impl<D: Storage> Cluster<D> {
         Ok((sent, if is_same { ViewChange::Same } else { ViewChange::Changed }))
     }
 
-    /// Returns a broker for modification without the transition cache, and marks it as changed.
+    /// Returns a mutable broker and marks it as changed. This bypasses the transition cache.
     pub(super) fn broker(&mut self, id: Id) -> &mut Broker<D> {
         self.touched |= 1 << id;
         &mut self.brokers[usize::from(id) - 1]
@@ -267,7 +267,6 @@ impl<D: Storage> Shared<Broker<D>, BrokerCache> {
         Ok(Cow::Borrowed(&cached.get_or_init(|| (now_ms, view)).1))
     }
 
-    /// What consumers can see, if the broker is a leader.
     pub fn consumers(&self) -> Result<Option<ConsumerView>, AdapterError> {
         let Some(Process::Up(node)) = &self.process else { return Ok(None) };
         let cached = &self.cache().consumers;

@@ -173,7 +173,6 @@ impl Clients {
         Self { next_value: 1, next_id: 0, pending: BTreeMap::new() }
     }
 
-    /// How many values were appended.
     pub fn produced(&self) -> u16 {
         self.next_value - 1
     }
@@ -312,7 +311,6 @@ fn latest_offset(replica: &mut Replica) -> Result<Option<u8>, AdapterError> {
     }
 }
 
-/// The effect of an input, if there is exactly one.
 fn single_effect(replica: &mut Replica, input: Input) -> Option<Effect> {
     let mut effects = Vec::new();
     replica.step(input, &mut effects);

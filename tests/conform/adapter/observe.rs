@@ -272,7 +272,6 @@ fn delayed_produce(
     Ok(view::DelayedProduce { offset: at, value, epoch: epoch(of)? })
 }
 
-/// The pending ISR proposal.
 fn pending(
     parts: &Parts<'_>,
     registration: &Registration,
@@ -455,7 +454,7 @@ fn fetch_response(
     check(response.error == ErrorCode::None, "a top-level error in a fetch response")?;
     let partition = only("a response", only("a response", response.topics)?.partitions)?;
     let rejected = partition.error != ErrorCode::None;
-    // With any other error, the follower ignores the log start.
+    // The follower ignores the log start offset unless the error code is one of these.
     let has_log_start = matches!(partition.error, ErrorCode::None | ErrorCode::OffsetOutOfRange);
     let log_start = partition.log_start_offset.filter(|_| has_log_start);
     check(log_start.is_some() == has_log_start, "a fetch response without a log start")?;

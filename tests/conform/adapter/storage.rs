@@ -311,11 +311,11 @@ pub enum SurvivingBytes {
     Flushed,
     /// Truncations survive, appended bytes do not.
     Nothing,
-    /// The first half.
+    /// The first half of the unflushed bytes survives.
     Half,
-    /// All but the last byte.
+    /// Every byte except the last survives.
     NotTheLast,
-    /// The first half, with the rest zero-filled.
+    /// The first half of the unflushed bytes survives, and the rest become zeros.
     HalfAndZeros,
 }
 

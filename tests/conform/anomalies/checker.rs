@@ -224,7 +224,6 @@ pub fn check_combined(history: &History) -> Vec<Anomaly> {
     history.anomalies()
 }
 
-/// A history with indexes over it.
 struct Checker<'a, N, C> {
     history: &'a History<N, C>,
     /// The observed offsets of each value.
@@ -252,7 +251,6 @@ impl<'a, N: Number, C: Copy + Ord> Checker<'a, N, C> {
         Operation::Send(value, outcome.unwrap_or(Outcome::Unknown))
     }
 
-    /// The first poll with a matching record.
     fn poll_of(&self, matches: impl Fn(Record<N>) -> bool) -> Option<Operation<N, C>> {
         let polls = self.history.polls.iter();
         let mut polls = polls.flat_map(|(who, polls)| polls.iter().map(move |poll| (who, poll)));

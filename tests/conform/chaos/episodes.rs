@@ -106,7 +106,7 @@ fn deposed_leader(it: &mut Script, [a, b, c]: [Node; 3]) {
     it.wait(BEAT);
 }
 
-/// Leaders follow each other before anybody has caught up (KIP-101, KIP-279).
+/// The leader changes repeatedly before any follower has caught up (KIP-101, KIP-279).
 fn fast_failovers(it: &mut Script, [a, b, c]: [Node; 3]) {
     it.lead(a).hold(FetchResponses, a, &[b]).wait(BEAT);
     it.hold(FetchResponses, a, &[c]).open(FetchResponses, a, &[b]).wait(BEAT / 4);
@@ -415,7 +415,7 @@ impl Script {
         self.strand(Fetches, follower).open(Fetches, follower, &[leader])
     }
 
-    /// The follower leaves the ISR, catches up, and stops again. The proposal to add it is held.
+    /// The follower leaves the ISR, catches up and lags again. The proposal to add it is delayed.
     fn delay_expansion(&mut self, leader: Node, follower: Node) -> &mut Self {
         self.hold(Fetches, follower, &[leader]).await_isr(follower, false).wait(BEAT / 2);
         self.link(&[QuorumRequests], &[leader], &ALL, HELD).open(Fetches, follower, &[leader]);

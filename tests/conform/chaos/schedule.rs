@@ -31,7 +31,7 @@ pub struct Schedule {
 #[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Step {
-    /// Heals everything, and waits until every ISR is full. An episode of this name follows.
+    /// Starts the named episode, after healing every fault and waiting until every ISR is full.
     Begin {
         episode: String,
     },
@@ -135,13 +135,13 @@ pub enum Lane {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Flow {
-    /// Bytes pass, including any that were held.
+    /// The proxy forwards all traffic, including any that it held back.
     Open,
     /// Each write is delayed by this many milliseconds.
     Slow(u16),
     /// This many writes pass. The rest are held, even after their sender has given up or died.
     HeldAfter(u8),
-    /// Bytes are dropped, and their connection is closed.
+    /// The proxy drops the traffic, and closes the connection that carries it.
     Cut,
 }
 

@@ -22,8 +22,8 @@ pub struct Args {
     /// The log files of one run, a folder with them, or a folder of such folders.
     #[arg(required = true)]
     logs: Vec<PathBuf>,
-    /// Also apply every possible single change to the logs, and count how many are rejected. Only
-    /// for logs of `conform simulate`.
+    /// Also alter the logs, one change at a time, and count the changes rejected. Only for logs of
+    /// `conform simulate`.
     #[arg(long)]
     controls: bool,
     /// The output format.

@@ -36,7 +36,7 @@ pub struct Args {
     /// The search limit per fault, in states (a model state plus a client history).
     #[arg(long, value_name = "N", requires = "broken", default_value_t = 400_000)]
     places: usize,
-    /// How often to simulate the code with each fault; needs a build with `--features mutants`.
+    /// The number of simulated runs per fault; needs a build with `--features mutants`.
     #[arg(long, value_name = "N", requires = "broken", default_value_t = 200)]
     runs: u64,
     /// The output format.
@@ -52,7 +52,6 @@ pub fn run(args: &Args) -> u8 {
     }
 }
 
-/// The class names, or a dash if there are none.
 fn names(anomalies: &[Anomaly]) -> String {
     let names: Vec<&str> = anomalies.iter().map(|anomaly| anomaly.class.name()).collect();
     if names.is_empty() { "-".to_owned() } else { names.join(", ") }
@@ -178,7 +177,6 @@ fn quickest_fault(class: Class, rows: &[Row]) -> String {
     }
 }
 
-/// Counts by class as text, or a dash.
 fn listed(counts: impl Iterator<Item = (Class, usize)>) -> String {
     let counts: Vec<String> = counts.map(|(class, n)| format!("{} {n}", class.name())).collect();
     if counts.is_empty() { "-".to_owned() } else { counts.join(", ") }

@@ -35,7 +35,7 @@ pub struct Args {
 #[derive(Debug, Serialize)]
 struct Document {
     schema: &'static str,
-    /// Every reached class, with its number of edges.
+    /// The number of transitions in each class of step that was reached.
     classes: BTreeMap<String, u64>,
     /// The number of possible values of the conditions that classify a step. `never` lists the
     /// values that no step has.

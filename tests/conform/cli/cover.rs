@@ -1,4 +1,4 @@
-//! `conform cover`: covers every edge of a scenario in the fewest steps and replays those traces.
+//! `conform cover`: covers every transition (edge) in the fewest steps, and replays those traces.
 
 use std::fs;
 use std::io::{self, Write};

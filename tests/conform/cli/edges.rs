@@ -1,4 +1,4 @@
-//! `conform edges`: runs the model and the implementation in lockstep on every edge of a scenario.
+//! `conform edges`: compares model and implementation on every transition (edge) of a scenario.
 
 use std::fs;
 use std::io::{self, Write};

@@ -20,7 +20,7 @@ pub struct Args {
     /// Only reproduce the known bugs: run each faulty trace on its mutants.
     #[arg(long, conflicts_with = "mutant")]
     bugs: bool,
-    /// With `--features syntax`: also run undetected mutants on every edge of small scenarios.
+    /// With `--features syntax`: also run undetected mutants on all transitions of small scenarios.
     #[arg(long)]
     edges: bool,
     #[command(flatten)]

@@ -25,7 +25,7 @@ pub struct Args {
     /// The page to update.
     #[arg(value_name = "FILE", default_value = "docs/results.md")]
     page: PathBuf,
-    /// Only the figures whose name contains this text.
+    /// Measure only the figures whose name contains this text.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     only: String,
     /// Include `edges --all`, which takes a quarter of an hour.
@@ -178,7 +178,7 @@ fn run_command(command: &str, folder: &Path) -> Result<Value, String> {
 
 /// A result that can be measured and written to the page.
 struct Figure {
-    /// The command that a reader runs to see it, which also names it in its mark.
+    /// The command that shows the figure. The page's marks use it as the figure's name.
     name: &'static str,
     /// The commands to run; each prints one JSON document.
     commands: &'static [&'static str],

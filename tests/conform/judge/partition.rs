@@ -113,7 +113,7 @@ impl Partition {
 
     /// Checks that the broker may delete its log, normally because it is unassigned (rule J9). A
     /// replica that is being added may also delete a compacted log, which may have missed a
-    /// tombstone. A corrupt log is deleted before it is restored, once another replica leads.
+    /// tombstone. A corrupt log may be deleted at startup, once another replica leads.
     fn remove(&mut self, broker: BrokerId, is_damaged: bool) -> Result<(), Objection> {
         let known = self.replicas.get(&broker);
         let from = known.map_or(0, |it| it.newest_image);

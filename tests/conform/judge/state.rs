@@ -197,8 +197,8 @@ impl State {
         }
     }
 
-    /// Converts a follower's state. Timestamps within the lag time count as after the model's last
-    /// clock jump.
+    /// Converts a follower's state. The model has no timestamps, and only records whether the
+    /// follower fetched or was caught up within the lag time.
     fn follower(&self, follower: &Follower, window: &mut Window) -> FollowerState {
         let since = self.now_ms.saturating_sub(self.lag_max_ms);
         let is_recent = |stamp: Option<i64>| stamp.is_some_and(|stamp| stamp >= since);

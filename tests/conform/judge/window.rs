@@ -66,8 +66,8 @@ pub struct Window {
     /// The brokers that are numbered first, in this order. The model's reassignment targets are
     /// always ascending, so this is how a target's order reaches the model.
     pub first: Vec<BrokerId>,
-    /// Min ISR is compared with broker counts, so only values above every possible count are
-    /// ranked.
+    /// The min ISR values above any possible number of brokers. Smaller values are not mapped,
+    /// because the model compares min ISR with broker counts.
     large_min_isrs: Scale<u32>,
 }
 

@@ -151,7 +151,7 @@ fn diverges_at(trace: &Trace, other: &Trace) -> Option<usize> {
 /// Returns `None` if the trace is not a behaviour of its own protocol.
 fn causes(trace: &Trace, step: usize) -> Option<Vec<Fault>> {
     let Some(protocol) = Protocol::of_trace(trace) else {
-        // User-defined rules cannot be run here, so rely on the fingerprint.
+        // User-defined rules cannot run here, so only the fingerprint can reveal an edited trace.
         let is_known = |name: &String| {
             name.starts_with("own:") || klog_check::names::described(name).is_some()
         };

@@ -149,7 +149,7 @@ pub enum Check {
     Core,
     /// Every state of the scenarios, each reached by one path.
     States,
-    /// Every edge, plus checks for hidden state and for steps that the model disables.
+    /// Every transition, plus checks for hidden state and for steps that the model disables.
     Edges,
 }
 

@@ -22,7 +22,7 @@ use crate::replay::{StaleCheck, replay};
 pub enum Outcome {
     /// This committed trace kills the mutant.
     Trace(String),
-    /// No trace kills the mutant, but an edge of this scenario does.
+    /// No trace kills the mutant, but a transition of this scenario does.
     Edge(String),
     /// Nothing kills the mutant.
     Survives,

@@ -54,7 +54,7 @@ pub struct Loss {
     pub offsets: Range<u64>,
     /// The highest log start offset before the loss.
     pub start: u64,
-    /// The committed batches of the longest log that a failure has left.
+    /// The committed batches of the longest log that survived the failure.
     pub left: Vec<Vec<u8>>,
 }
 

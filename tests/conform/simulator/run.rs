@@ -248,7 +248,7 @@ impl Run {
         if links.lanes.contains(&Lane::Quorum) {
             drop(clients.serves(&core, &[], self.patience).await);
         } else if clients.serves(&core, &minority, self.patience).await.is_ok() {
-            // A leader that no follower reaches keeps its session, so an operator must stop it.
+            // A leader cut off only from its followers is not fenced, so an operator must stop it.
             drop(cluster.without(&minority, clients.serves(&core, &[], self.patience)).await);
         }
         cluster.world.network().heal(cut);

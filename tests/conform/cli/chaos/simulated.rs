@@ -92,7 +92,6 @@ impl<'a> Simulation<'a> {
         Ok(Self { args, plan, out: args.out.clone().unwrap_or_else(std::env::temp_dir) })
     }
 
-    /// The number of runs.
     pub fn count(&self, default: u64) -> u64 {
         self.args.runs.unwrap_or(if self.plan.is_some() { 1 } else { default })
     }

@@ -94,7 +94,7 @@ pub fn divergence(trace: &Trace, step: usize) -> Vec<String> {
     }
     let rank = |it: &NodeDifference| FIELDS.iter().position(|row| row.0 == it.difference.field);
     differences.sort_by_key(|it| rank(it).unwrap_or(FIELDS.len()));
-    // A field that is not in `FIELDS` is described only if none of those differs.
+    // Describe a field outside `FIELDS` only if no field in `FIELDS` differs.
     let named = differences.iter().filter_map(rank).count();
     let described = named.clamp(1, DESCRIBED_DIFFERENCES);
     sentences.extend(differences.iter().take(described).map(|difference| {

@@ -123,7 +123,6 @@ impl Judge {
         }
     }
 
-    /// Returns the requests sent to any incarnation of a partition, and the verdict.
     pub fn asked(&mut self, place: Place) -> (&mut Asked, &mut Verdict) {
         (&mut self.partitions.get_mut(&place).expect("it is in the work").0, &mut self.verdict)
     }

@@ -88,7 +88,7 @@ pub(super) enum Mode {
 #[serde(deny_unknown_fields)]
 pub(super) struct Consumer {
     pub habits: Habits,
-    /// Whether half of the consumer's fetch limits are about as small as a batch.
+    /// Whether half of the consumer's fetch size limits are only about one batch.
     pub is_tight: bool,
     /// Whether the consumer sometimes seeks, and so reads records again.
     pub seeks: bool,

@@ -41,17 +41,17 @@ pub const CALLER: Side = 0;
 /// The side that accepted, and sends responses.
 pub const CALLED: Side = 1;
 
-/// What a cut does to the bytes that it applies to.
+/// What a network fault does to the traffic on the affected routes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Harm {
-    /// Bytes are silently held back, and arrive when the cut heals.
+    /// Traffic is silently held back, and arrives when the fault ends.
     Hold,
-    /// Bytes are silently dropped. When the cut heals, connections that lost bytes are reset.
+    /// Traffic is silently dropped. When the fault ends, connections that lost data are reset.
     Drop,
     /// Connections are reset, and new ones refused.
     Refuse,
-    /// Bytes are delayed by up to this many milliseconds.
+    /// Traffic is delayed by up to this many milliseconds.
     Delay(u32),
     /// One in this many packets is lost. Only its connection waits for the retransmission.
     Loss(u8),

@@ -14,7 +14,8 @@ pub struct Share {
     pub high_watermark: Option<u64>,
     pub bytes: usize,
     pub batches: usize,
-    /// A compacted log may have no record left below a high watermark that fell in a restart.
+    /// A fetch from a compacted log may return nothing, because a restart can lower the high
+    /// watermark below the remaining records.
     pub is_compacted: bool,
 }
 

@@ -43,7 +43,6 @@ pub struct Committed {
     pub acknowledged: Option<Duration>,
 }
 
-/// A log, together with its partition's requests and the verdict to report to.
 pub struct Ledger<'a> {
     pub(super) asked: &'a Asked,
     pub(super) log: &'a mut Log,

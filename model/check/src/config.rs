@@ -108,7 +108,7 @@ pub struct Alternative {
 }
 
 impl Row {
-    /// Returns a path that loses a record, preferring that of `lost` to that of `vanishes`.
+    /// Returns the path in `lost`, or else the path in `vanishes`.
     pub fn loss(&self) -> Option<&Path> {
         self.lost.path.as_ref().or(self.vanishes.path.as_ref())
     }
@@ -203,7 +203,7 @@ impl Question {
             ..=2 if seen.loss.is_some() => max / 100,
             2 if most > max / 400 || set.has_zone() && replicas > 3 => max / 20,
             ..=2 => max / 4,
-            // The subsets were small only because their last failure was skipped.
+            // The searches of the subsets were small only because they skipped the last failure.
             _ if skips_last_failure(self.settings, set) => max / 400,
             _ if most <= max / 2000 * scale && seen.loss.is_none() => max / 50 * scale,
             _ => 0,

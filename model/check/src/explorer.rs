@@ -1,9 +1,9 @@
 //! The Explorer: a web page for stepping through a scenario.
 //!
-//! A request arrives in [`serve`]. [`query`] resolves its parameters: it opens a scenario of the
-//! [`library`] (which [`models`] fills with the model and its [`stories`]) and decodes the path in
-//! the [`link`]. A [`navigator`] replays that path, can [`search`] from its end, finds a [`loss`],
-//! and says what is to [`blame`] for it. [`page`] renders the result.
+//! [`serve`] receives a request. [`query`] opens a scenario from the [`library`] and decodes the
+//! path in the [`link`]. A [`navigator`] replays that path, and [`page`] renders the result.
+//! [`models`] and [`stories`] fill the library. [`search`], [`loss`] and [`blame`] find states,
+//! counterexamples and their causes.
 //!
 //! The command line uses the same navigator to explain a trace, and the same [`comparison`].
 

@@ -165,8 +165,8 @@ fn reported(typed: &str) -> Vec<Fault> {
     faults
 }
 
-/// Returns the single name in `names`, the matches for the bug report id `report`. Returns `None`
-/// if the id is unknown. Fails if a known id has no match or several.
+/// Returns the only match (`names`) for the bug report id `report`, or `None` if the id is unknown.
+/// Fails if a known id has no match or several.
 fn only<'a>(what: &str, report: &str, mut names: Vec<&'a str>) -> Result<Option<&'a str>, String> {
     names.sort_unstable();
     names.dedup();

@@ -3,8 +3,8 @@
 //!
 //! Other violations do not stop the sweep, because a loss is more informative. They are reported if
 //! no scenario loses a record. A bad rule could also pass by forcing a state that the guarantee
-//! does not cover, or by accepting no writes. So a sweep also requires that the change adds no loss
-//! to a scenario, and that writes still succeed wherever they succeed without it.
+//! does not cover, or by accepting no writes. So a sweep also requires that the change causes no
+//! new loss, and that writes still succeed in every scenario where they did before.
 
 use klog_model::protocol::Protocol;
 use klog_model::report::{self, Job, Outcome, Report, Row, RunBounds};

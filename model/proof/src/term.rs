@@ -55,7 +55,7 @@ pub enum Op {
     Literal(i64),
     Variable(Variable),
     Apply(SymbolId),
-    /// The number of an epoch or a version.
+    /// Converts an epoch or a version to an integer.
     Number,
     Not,
     And,

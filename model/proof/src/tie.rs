@@ -30,7 +30,7 @@ use twin::{Names, Stop, Twin};
 pub struct Tie {
     /// The number of model states in which the invariant was evaluated.
     pub states: u64,
-    /// The number of model edges that correspond to steps of the specification.
+    /// The number of model transitions that match steps of the specification.
     pub edges: u64,
     /// For each assumption, the number of edges that violate it or are reached only after it is
     /// violated.

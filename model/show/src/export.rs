@@ -80,7 +80,7 @@ impl fmt::Debug for Format {
     }
 }
 
-/// Formats the trace in this format. The same trace gives the same bytes.
+/// Converts the trace to this format. The output is deterministic.
 pub fn export(trace: &Trace, format: Format) -> String {
     (format.write)(trace)
 }

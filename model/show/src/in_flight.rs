@@ -35,7 +35,6 @@ impl PendingMessage {
 
 /// What a step receives.
 pub(crate) enum Delivery {
-    /// A local step.
     Nothing,
     Message(PendingMessage),
     /// Metadata records; the number is the step that published the latest of them.

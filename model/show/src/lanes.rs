@@ -246,7 +246,7 @@ mod tests {
     use crate::scene::Scene;
     use crate::tests::{committed, read, states};
 
-    /// Visits every scene of every committed trace, with the file it is from.
+    /// Visits every scene of every checked-in trace, with its file.
     fn each_scene(mut visit: impl FnMut(&str, &Scene)) {
         for (name, trace) in committed() {
             Scene::along(&trace).for_each(|scene| visit(&name, &scene));

@@ -123,7 +123,7 @@ pub enum Command {
 
 #[derive(Debug, ClapArgs)]
 pub struct Run {
-    /// Check only this property or witness (`check list properties`).
+    /// Check only this property or reachability goal (`check list properties`).
     #[arg(long, value_name = "NAME", help_heading = WHAT, display_order = 4)]
     pub property: Option<String>,
     /// Also check the progress (liveness) properties.
@@ -242,7 +242,7 @@ pub struct Bench {
     /// Output format.
     #[arg(long, value_enum, default_value_t = BenchFormat::Human)]
     pub format: BenchFormat,
-    /// Take one measurement in this process, such as election/1.
+    /// Run one benchmark case, such as election/1, once in this process.
     #[arg(long, conflicts_with_all = ["only", "runs", "format"])]
     pub case: Option<String>,
 }
@@ -282,7 +282,7 @@ pub enum Topic {
     Faults,
     /// The decision functions of the model, which faults, mutants and --rule replace.
     Rules,
-    /// Safety properties, progress properties and witnesses.
+    /// Safety properties, progress properties and witnesses (reachability goals).
     Properties,
     /// The kinds of step in a trace.
     Actions,

@@ -100,7 +100,7 @@ pub struct Args {
     #[arg(long, value_name = "N", default_value_t = MAX_STATES, value_parser = count)]
     #[arg(help_heading = "Search")]
     max_states: u64,
-    /// Exit with 14 if a set of up to --failures failures loses a record.
+    /// Exit with 14 if a record can be lost within the --failures limit.
     #[arg(long, value_name = "WHAT", value_enum)]
     fail_on: Option<FailOn>,
     /// Print the steps that lead to each loss.

@@ -30,8 +30,8 @@ const SETTINGS: &str = "Model settings";
 pub struct ModelArgs {
     /// The scenario (`check list scenarios`) [default: one-crash].
     ///
-    /// Bounds without a scenario start from 2 brokers, min ISR 1, 2 records with acks=all, and no
-    /// failures.
+    /// If you give bounds but no scenario, the defaults are 2 brokers, min ISR 1, 2 records with
+    /// acks=all, and no failures.
     #[arg(long, value_name = "NAME", help_heading = WHAT, display_order = 0)]
     pub scenario: Option<String>,
     /// klog, or a Kafka release such as kafka-3.9.

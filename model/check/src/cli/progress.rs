@@ -137,7 +137,7 @@ impl ProgressReporter {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).clear_line();
     }
 
-    /// Puts these words beside the bar, in place of the current scenario.
+    /// Shows this text beside the bar, in place of the current scenario.
     pub fn note(&self, words: &'static str) {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).note = Some(words);
     }

@@ -64,7 +64,7 @@ pub struct Args {
     #[arg(long, group = "task", conflicts_with_all = ["protocol", "faults", "rules"])]
     #[arg(help_heading = INSTEAD)]
     audit: bool,
-    /// Check the fixes that are proposed for Kafka's gaps.
+    /// Check the proposed fixes for the gaps in Kafka's protocol.
     #[arg(long, group = "task", conflicts_with_all = ["protocol", "faults", "rules"])]
     #[arg(help_heading = INSTEAD)]
     fixes: bool,

@@ -302,8 +302,8 @@ pub fn finish(
             print_error(&format!("check: {error}"));
             Ok((exit::INTERRUPTED, String::new()))
         }
-        // These fields of a checkpoint are compared after those that come from the flags. The flags
-        // therefore match, so the model must have changed.
+        // A checkpoint's flags are compared first, so a mismatch in these fields means that the
+        // model has changed.
         Err(ResumeError::Foreign { file, what, .. })
             if ["wanted", "goal", "kind", "guard"].contains(&what.as_str()) =>
         {

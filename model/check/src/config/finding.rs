@@ -58,8 +58,8 @@ impl Finding {
 
 impl Path {
     /// Replays the steps of `script` that the trial's failures allow, and returns them if they lose
-    /// the record. A shortest path omits the produce response, so a successful response is inserted
-    /// if one is possible at any step.
+    /// the record. Inserts a successful produce response where possible, because a shortest path
+    /// omits it.
     pub(super) fn of(trial: &Trial, script: &[Action]) -> Option<Self> {
         let mut path = Self::bare(trial, script)?;
         let steps = path.script();

@@ -65,8 +65,8 @@ impl Confinement for Trial {
     }
 }
 
-/// Whether the search may rely on the argument for a full ISR in docs/reductions.md. Other searches
-/// are small enough to do without it.
+/// Whether the search uses the reduction "A min ISR of all replicas" (docs/reductions.md). Other
+/// searches are small enough to do without it.
 pub(super) fn skips_last_failure(settings: Settings, set: &Failures) -> bool {
     settings.replicas > 3 && settings.min_isr >= settings.replicas && set.has_zone()
 }

@@ -54,8 +54,8 @@ pub fn table(analysis: &Analysis, all: bool) -> String {
     align(&lines, &[]) + &others.map(|others| format!("{others} (--all)\n")).unwrap_or_default()
 }
 
-/// Selects the table's rows. Unless `all` is set, sets that show nothing new are omitted, and the
-/// returned phrase counts them.
+/// Selects the table's rows. Without `all`, omits the sets of failures that show nothing new, and
+/// returns a phrase that counts them.
 pub fn shown(analysis: &Analysis, all: bool) -> (Vec<&Row>, Option<String>) {
     let stalls_first = |row: &Row| {
         let subsets = analysis.rows.iter().filter(|it| it.failures.is_proper_subset(&row.failures));

@@ -57,8 +57,8 @@ pub(super) fn subsets(set: u8) -> impl Iterator<Item = u8> {
     (1..=set).filter(move |it| it & !set == 0)
 }
 
-/// Returns steps that remove the out-of-sync replicas from the ISR. If the mask `last` has any
-/// replicas, the record is produced before they leave, and they fetch it if `copy` is set.
+/// Returns steps that remove the out-of-sync replicas from the ISR. Replicas in the bit mask `last`
+/// leave after the record is produced, and fetch it first if `copy` is set.
 fn degraded(system: &System, settings: Settings, last: u8, copy: bool) -> Vec<Action> {
     let fences = |set| members(set).map(|broker| Action::FenceRunning { broker });
     let (all, first) = (settings.out_of_sync, settings.out_of_sync ^ last);

@@ -73,7 +73,7 @@ pub fn fragment(page: &PageState) -> Markup {
     html! {
         main data-address=(page.address()) data-title=(page.title()) data-play[page.plays] {
             form.stage.compared[page.with.is_some()] action="/" {
-                // Enter in a text field submits with the form's first button.
+                // Pressing Enter in a text field triggers the form's first button.
                 button hidden {}
                 div hidden { (page.hidden()) }
                 section.cluster aria-label="cluster" {

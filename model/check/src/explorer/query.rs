@@ -417,8 +417,8 @@ impl PageState {
 
     fn fields(&self) -> Vec<(&'static str, String)> {
         let with = self.with.as_ref().map(|navigator| ("with", navigator.name().to_owned()));
-        // A link that lists its steps does not depend on the steps of an imported trace, which the
-        // server may drop. So only a long path is abbreviated.
+        // Abbreviate only long paths: an abbreviated link breaks if the server drops its imported
+        // trace.
         let story = self.story.as_ref().map_or(&[][..], |story| &story.path);
         let same = story.iter().zip(&self.path).take_while(|(one, other)| one == other).count();
         let own = if same > MAX_STEPS_IN_URL { same } else { 0 };

@@ -41,7 +41,7 @@ struct Edge<'a, T> {
     from: usize,
     /// A shortest path that ends with this step.
     path: &'a dyn Fn() -> Vec<StepCode>,
-    /// The target state.
+    /// The number of the target state.
     to: usize,
     /// The target state, if this is its first visit.
     new: Option<(&'a T, &'a ClusterView)>,
@@ -93,7 +93,7 @@ fn explore<S: Side>(
 pub enum SearchResult {
     /// A shortest path to a matching state.
     Path(Vec<StepCode>),
-    /// No reachable state matches. The number counts the reachable states.
+    /// No reachable state matches. Holds the number of reachable states.
     Exhausted(usize),
     /// The search gave up after this many states.
     Bounded(usize),
@@ -149,7 +149,7 @@ impl<'a, S: Side> Search<'a, S> {
     }
 }
 
-/// Up to which step of a path the partition can still recover fully.
+/// The last step of a path after which the partition can still recover fully.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Recoverability {
     Until {

@@ -63,7 +63,7 @@ pub struct Gap {
 }
 
 impl Gap {
-    /// Whether a produce only waits, and nothing is lost.
+    /// Whether the gap only stalls a produce request, and loses nothing.
     pub fn is_stall(&self) -> bool {
         self.harm == "stall"
     }

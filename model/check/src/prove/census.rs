@@ -81,7 +81,7 @@ fn faults() {
     });
 }
 
-/// The part that CI runs. Other tests check that the search finds these violations.
+/// CI runs this test. Other tests check that the search catches these faults.
 #[test]
 #[ignore = "slow"]
 fn no_fault_that_puts_a_committed_record_at_risk_is_proved() {

@@ -1,4 +1,4 @@
-//! Splits the specification into words, symbols and sentences.
+//! Splits the specification into words, symbols and quoted strings.
 
 #[derive(Clone, Copy, Debug)]
 pub struct Token {

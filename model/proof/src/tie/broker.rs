@@ -213,7 +213,7 @@ pub fn pending(broker: &BrokerView) -> Option<&Proposal> {
 }
 
 impl Edge<'_, '_> {
-    /// Returns the broker's state before and after the edge.
+    /// Returns the broker's state before and after the transition.
     pub(super) fn broker(&self, n: Node) -> (&BrokerView, &BrokerView) {
         (self.before.broker(n), self.outcome.row.broker(n))
     }

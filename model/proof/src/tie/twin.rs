@@ -84,7 +84,7 @@ fn step(spec: &Spec, name: &str) -> Option<usize> {
     spec.steps.iter().position(|it| it.name == name)
 }
 
-/// Why a model edge does not correspond to steps of the specification.
+/// Why a model transition matches no steps of the specification.
 pub enum Stop {
     Assumed(&'static str),
     Differs(String),

@@ -75,7 +75,7 @@ fn action(action: Action) -> Value {
         fields.insert("to".into(), ints(&Vec::from(to)));
     }
     if matches!(action, Action::DeliverFetch { .. } | Action::DeliverAlterPartition { .. }) {
-        // A trace omits the default.
+        // A trace omits `connection` if it is `open`.
         fields.entry("connection").or_insert_with(|| "open".into());
     }
     let field = |(name, value): (String, Value)| {

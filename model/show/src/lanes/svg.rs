@@ -51,7 +51,7 @@ pub const STYLE: &str = "\
     .lanes .message rect{fill:var(--klog-page);stroke:var(--klog-line);stroke-width:.8}\
     .lanes .broken,.lanes .broken rect{stroke-dasharray:3 2}";
 
-/// Where the offset columns start, right of a broker's name and role.
+/// The x coordinate of the first offset column.
 const COLUMNS: usize = 128;
 const PITCH: usize = 48;
 const CELL: (usize, usize) = (40, 33);

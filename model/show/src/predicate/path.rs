@@ -37,7 +37,6 @@ enum Root {
     Ghost,
 }
 
-/// How the value is read from the root.
 #[derive(Clone, Debug)]
 enum Accessor {
     /// A serialized field.

@@ -10,7 +10,7 @@ use crate::screen::{LINES, WIDTH, column, wrap};
 /// Screen lines reserved for the prompt, the `--fail-on` verdict and the count of omitted rows.
 const MARGIN: usize = 4;
 
-/// The height of a single topic's group table. No table is truncated to fewer lines.
+/// The lines allowed for one topic's table of partition groups. No table gets fewer.
 const GROUP_LINES: usize = 8;
 
 pub struct Output<'a> {

@@ -45,8 +45,7 @@ struct Case {
     result: CaseResult,
 }
 
-/// The result of a test case. Where a variant has two strings, they are a one-line message and the
-/// details.
+/// The result of a test case. Two strings are a one-line message and its details.
 enum CaseResult {
     Passed,
     Skipped(String),

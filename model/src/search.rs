@@ -46,7 +46,7 @@ pub use reduced::confined::{Confinement, search_confined};
 pub enum Goal {
     /// A state that violates a property.
     Violate(Property),
-    /// A step that shows a witness.
+    /// A step that shows a witness: a behaviour that must be reachable.
     Witness(Witness),
     /// A violation of a progress property.
     Lose(Progress),

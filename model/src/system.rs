@@ -122,7 +122,7 @@ impl System {
         Arc::clone(&self.space)
     }
 
-    /// A state as properties see it.
+    /// Returns the view of a state on which properties are evaluated.
     pub fn view<'b, 'a>(&'b self, state: &'b State<'a>) -> StateView<'b, 'a> {
         self.space.system().view(state)
     }

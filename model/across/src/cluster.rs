@@ -82,7 +82,7 @@ pub enum ConnectError {
     Io(String),
 }
 
-/// A cluster that is dropped without searching aborts the other processes, which would wait for it.
+/// Dropping an unused cluster aborts the other processes, which would otherwise wait for it.
 impl Drop for Cluster {
     fn drop(&mut self) {
         if !self.builders.is_empty() {

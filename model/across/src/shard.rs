@@ -304,7 +304,7 @@ impl Shard {
         self.totals.add(self.level as u32 - 1, reports);
         self.totals.left += before;
         let left = self.totals.left;
-        // The space has exactly as many states as the limit allows: none was omitted.
+        // If no state is left at the state limit, the search is exhausted after all.
         let all = by == Bound::States && left == 0 && complete;
         let bounded = Verdict::Bounded { by, left };
         self.totals.verdict = Some(if all { Verdict::Exhausted } else { bounded });

@@ -158,7 +158,7 @@ pub struct Connections {
 struct ConnectionState {
     /// The number of connection directions that are still open. Each peer starts with two.
     open: usize,
-    /// Stops the heartbeats.
+    /// Set to stop the heartbeats.
     ended: bool,
 }
 

@@ -422,7 +422,7 @@ impl CheckpointReader {
         Records::new(&self.links, path, &self.levels, level, checksum)
     }
 
-    /// The open files and the levels, for a writer to continue with.
+    /// Returns the open data files and the level summaries, so that a writer can extend them.
     pub fn into_parts(self) -> ([File; 2], Vec<LevelSummary>) {
         ([self.fingerprints, self.links], self.levels)
     }

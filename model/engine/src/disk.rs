@@ -192,7 +192,6 @@ impl AppendFile {
         DiskError::new(&self.path, &format!("{verb} {}", self.what), cause)
     }
 
-    /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         self.buffer.capacity() as u64
     }

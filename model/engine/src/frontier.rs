@@ -71,7 +71,6 @@ impl Block {
         Self { words, ends }
     }
 
-    /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         (size_of::<u32>() * (self.words.capacity() + self.ends.capacity())) as u64
     }
@@ -168,7 +167,6 @@ impl Frontier {
         Queue { slots: slots.into(), from: 0, first: 0, left: len, heap_bytes, tail, file }
     }
 
-    /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         let slots = self.slots.capacity() * size_of::<Slot>();
         self.heap_bytes + slots as u64 + self.file.as_ref().map_or(0, AppendFile::bytes)
@@ -281,7 +279,6 @@ impl Queue {
         self.tail = self.tail.min(self.slots.len());
     }
 
-    /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         let slots = self.slots.capacity() * size_of::<Slot>();
         self.heap_bytes + slots as u64 + self.file.as_ref().map_or(0, AppendFile::bytes)
@@ -318,7 +315,6 @@ impl SpilledBlock {
         self.left as usize
     }
 
-    /// Memory in use, in bytes.
     fn bytes(&self) -> u64 {
         self.dropped.as_ref().map_or(0, |dropped| size_of_val::<[u64]>(dropped)) as u64
     }

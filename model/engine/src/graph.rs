@@ -143,7 +143,7 @@ impl Graph {
         }
     }
 
-    /// Ends the action list of the next state; `known` states have been discovered so far.
+    /// Ends the current state's list of actions. `known` states have been discovered so far.
     fn close(&mut self, known: u32) {
         self.ends.push(self.targets.len() as u64);
         self.known.push(known);
@@ -465,7 +465,6 @@ impl BitSet {
         self.0.get(n / 64).is_some_and(|word| word & 1 << (n % 64) != 0)
     }
 
-    /// Memory in use, in bytes.
     fn bytes(&self) -> u64 {
         (self.0.capacity() * size_of::<u64>()) as u64
     }

@@ -105,7 +105,7 @@ impl PackedLinks {
     }
 }
 
-/// The capacity of a vector after it grew to this length.
+/// Predicts a vector's capacity after it grows to this length.
 pub fn grown_capacity(capacity: usize, len: usize) -> usize {
     if len <= capacity { capacity } else { len.max(2 * capacity) }
 }

@@ -78,8 +78,7 @@ pub trait Space: Sync {
     /// successors.
     fn visit(&self, worker: &mut Self::Worker, row: &[u32], sink: &mut impl Sink<Self::Action>);
 
-    /// Gives the space a chance to prefetch. It is called before a visit, with the row that will be
-    /// visited three visits later.
+    /// Lets the space prefetch data for a row, three visits before that row is visited.
     fn announce(&self, worker: &mut Self::Worker, row: &[u32]) {
         let _ = (worker, row);
     }

@@ -136,8 +136,7 @@ impl Spiller {
         taken > limit / 16
     }
 
-    /// Whether the visited set has used up its half of the memory. Candidates may use the other
-    /// half.
+    /// Whether the visited set would outgrow half of the memory limit. Candidates may use the rest.
     pub fn visited_is_full(&self, forecast: &Forecast) -> bool {
         self.tight.is_some_and(|tight| forecast.states > tight.table)
             || self.limit.is_some_and(|limit| forecast.grows && forecast.visited > limit / 2)

@@ -461,7 +461,7 @@ where
     }
 }
 
-/// One actor's share of a stateright state.
+/// The part of a stateright state that belongs to one actor.
 #[derive(Debug)]
 pub struct Local<A: Actor> {
     state: Arc<A::State>,

@@ -80,7 +80,7 @@ pub fn on_event(
             die(actor, broker, life, keep);
         }
         Event::Stop => {
-            // Rule D3: everything is on disk, the checkpoint too.
+            // Rule D3: the log and the checkpoint are both on disk.
             broker.hw_checkpoint = broker.hw;
             let left_out = not_flushed(actor, broker);
             die(actor, broker, ProcessState::Stopped, leo(broker));
@@ -179,7 +179,7 @@ fn apply_delta(
     let changed = image.partition_epoch != before.partition_epoch;
     let changed = (!rules.reads_whole_image()).then_some(changed);
     apply_metadata(actor, me, broker, &Image { min_isr, ..image.clone() }, changed, out);
-    // The partition change, delayed produces included, completes before the new min ISR applies.
+    // Finish the partition change and its delayed produces before applying the new min ISR.
     if changed.is_some() && min_isr != image.min_isr {
         leader::complete_delayed_produces(actor, broker, out);
     }

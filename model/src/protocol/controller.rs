@@ -19,7 +19,7 @@ pub fn initial(actor: &NodeActor) -> ControllerView {
     initial_with(actor, actor.brokers)
 }
 
-/// Like [`initial`], where only the brokers up to `replicas` have a replica.
+/// Like [`initial`], but only brokers 1 to `replicas` have a replica.
 pub(crate) fn initial_with(actor: &NodeActor, replicas: Node) -> ControllerView {
     let all = 1..=actor.brokers;
     ControllerView {

@@ -99,7 +99,7 @@ pub enum Event {
 pub struct LastImage {
     /// The image's partition epoch. A leader may know a newer one from an AlterPartition response.
     pub partition_epoch: u8,
-    /// `min.insync.replicas`, which a follower has no use for until it leads.
+    /// `min.insync.replicas`, which only a leader uses.
     pub min_isr: u8,
 }
 

@@ -1,4 +1,4 @@
-//! The fixes that docs/findings/ proposes to Kafka, where they are smaller than klog's rules.
+//! The fixes proposed to Kafka in docs/findings/ that change less than klog's rules do.
 
 use std::borrow::Cow;
 

@@ -329,7 +329,7 @@ impl Report {
         self.properties.iter().filter(|r| r.result == Outcome::Violated)
     }
 
-    /// Returns the row that shows a lost record, even if the loss takes more failures than
+    /// Returns the row that reports a lost record, including a loss caused by more failures than
     /// replication tolerates.
     pub fn loss(&self) -> Option<&Row> {
         let is_loss =

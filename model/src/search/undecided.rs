@@ -5,7 +5,7 @@
 //! after the last failure, a running broker that the controller has elected stays the only leader
 //! forever. Once no response of an earlier leader is in flight, this leader's log only grows, and
 //! every record is committed from that log. If the log has the surviving records at that point, it
-//! always will. The test below checks this on every edge within small bounds.
+//! always will. The test below checks this on every transition within small bounds.
 
 use klog_trace::trace::Budget;
 use klog_trace::{Action, Message};

@@ -147,7 +147,7 @@ impl Partition {
         Self { up_to_symmetry: true, ..self }
     }
 
-    /// A state as properties see it.
+    /// Returns the view of a state on which properties are evaluated.
     pub fn view<'b, 'a>(&'b self, state: &'b State<'a>) -> StateView<'b, 'a> {
         StateView { row: state, partition: self }
     }
@@ -232,7 +232,7 @@ impl Partition {
         for number in &step.told.sent {
             let message = step.message(*number).message().expect("what is sent is a message");
             match *message.envelope.message {
-                // Another code for the same guard: the broker has no metadata yet (rule F1).
+                // Rule F1: a broker without metadata returns error 3. Count it as an unknown epoch.
                 Message::FetchAnswer { error: 3, .. }
                 | Message::EpochEndAnswer { error: 3, .. } => {
                     count(Request::Fetch, 75);

@@ -192,7 +192,7 @@ pub(crate) fn newer_than(broker: &BrokerView, epoch: u8) -> Option<u8> {
     broker.role.epoch().filter(|mine| *mine > epoch)
 }
 
-/// A state as properties see it.
+/// The view of a state on which properties are evaluated.
 #[derive(Clone, Copy)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct StateView<'b, 'a> {

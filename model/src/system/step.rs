@@ -232,7 +232,7 @@ impl Partition {
         step.told.discarded.extend(stale);
     }
 
-    /// Takes an enabled action and updates the ghost, but keeps stale messages.
+    /// Takes an enabled action and updates the history variables, but keeps stale messages.
     pub(super) fn step_keeping_stale(&self, step: &mut PartitionStep<'_, '_>, action: Action) {
         self.act(step, action);
         if self.bounds.interleaving == Interleaving::Merged
@@ -243,7 +243,7 @@ impl Partition {
         self.update_ghost(step, action);
     }
 
-    /// Takes an enabled action, without reductions and without updating the ghost.
+    /// Takes an enabled action, without reductions or updates to the history variables.
     pub(super) fn act(&self, step: &mut PartitionStep<'_, '_>, action: Action) {
         match action {
             Action::Produce { broker: to, acks } => {
@@ -340,7 +340,7 @@ impl Partition {
 
     fn restart(&self, step: &mut PartitionStep<'_, '_>, broker: Node) {
         let registered = step.before.controller().image.registered(broker);
-        // Rule B1: otherwise the registration is rejected (101), and the broker retries.
+        // Rule B1: a rejected registration (error 101) changes nothing, and the broker retries.
         if self.actor.rules.may_register(registered.state) {
             self.react(step, broker, broker, Event::Restart);
         }

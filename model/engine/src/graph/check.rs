@@ -415,8 +415,8 @@ enum SuffixStart {
     Marked(usize),
 }
 
-/// Describes the runs that violate a liveness property: fair runs that from some point never enter
-/// the set `avoids`, or that are infinitely often outside the set `lacks`.
+/// Describes the fair runs that violate a liveness property. Such a run eventually stays outside
+/// the set `avoids`, or is outside the set `lacks` infinitely often.
 struct Query<'a> {
     from: SuffixStart,
     avoids: Option<&'a BitSet>,
@@ -449,7 +449,7 @@ impl<'a> Region<'a> {
         let mut levels = graph.levels();
         let mut from = 0;
         loop {
-            // Entry states of level n are at distance n, so they join in round n.
+            // Add each level's entry states in turn, so that states stay ordered by distance.
             let level = levels.next();
             let ends = level.is_none() && from == region.states.len();
             for state in level.into_iter().flatten().filter(|s| allowed(*s) && begins(*s)) {
@@ -654,7 +654,7 @@ impl<'a> Acceptance<'a> {
         steps.filter(move |step| components.same(from, step.to))
     }
 
-    /// Whether an SCC has an accepting cycle. If so, a cycle through all its edges is one.
+    /// Whether an SCC has an accepting cycle. It suffices to test a cycle through all its edges.
     fn accepts(&self, components: &Components<'_>, states: &[u32]) -> bool {
         let (mut met, mut has_successor) = (0, false);
         for &state in states {

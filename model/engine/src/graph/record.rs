@@ -56,7 +56,6 @@ impl EdgeLog {
         }
     }
 
-    /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         (self.actions.capacity() * size_of::<(u16, EdgeTarget)>()
             + self.visits.capacity() * size_of::<(u32, u64)>()) as u64
@@ -148,7 +147,6 @@ impl Recorder {
         }
     }
 
-    /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         self.graph.bytes() + self.numbers.as_ref().map_or(0, StateIndex::bytes)
     }
@@ -261,7 +259,6 @@ impl StateIndex {
         prefetch(&slots[ideal_slot(fingerprint, slots.len())]);
     }
 
-    /// Memory in use, in bytes.
     fn bytes(&self) -> u64 {
         size_of_val(self.words.as_slice()) as u64
     }

@@ -5,7 +5,7 @@ use stateright::{Model, Property};
 /// The model. Either process may have the first turn, so there are two initial states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mutex {
-    /// Whether a process yields the turn before it waits. Without that, both can deadlock.
+    /// Whether a process yields the turn before it waits. Otherwise the processes can deadlock.
     pub polite: bool,
     /// Whether a process checks the other one's flag.
     pub careful: bool,

@@ -34,7 +34,7 @@ pub struct WorkerPool<'a> {
     /// One chunk for each block of a round. Only the first `used` are in use.
     chunks: Vec<Chunk>,
     used: usize,
-    /// Counters of the right lengths, all zero.
+    /// Zeroed counters that are sized for the space.
     zero: Counts,
 }
 
@@ -241,7 +241,6 @@ impl<'a> WorkerPool<'a> {
         &mut self.chunks[..self.used]
     }
 
-    /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         self.chunks.iter().map(Chunk::bytes).sum()
     }
@@ -517,7 +516,6 @@ impl Chunk {
         self.rows
     }
 
-    /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         let each = |capacity: usize, size: usize| (capacity * size) as u64;
         each(self.fingerprints.capacity(), size_of::<u64>())
@@ -675,7 +673,6 @@ impl RecentFilter {
         }
     }
 
-    /// Memory in use, in bytes.
     fn bytes(&self) -> u64 {
         (self.0.capacity() * size_of::<u64>()) as u64
     }

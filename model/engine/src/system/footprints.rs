@@ -22,8 +22,8 @@ pub struct Footprint {
     pub queues: u64,
     /// Like `queues`, but the step reads only the newest message of each queue.
     pub tails: u64,
-    /// A queue that the step consumes from, and a count n. The step removes the first n messages,
-    /// reads only the last of them, and sends nothing to that queue.
+    /// A queue and a count n. The step removes the queue's first n messages, reads only the n-th,
+    /// and sends nothing to that queue.
     pub consumes: Option<(u64, usize)>,
     /// Whether the state's plain integers ([`System::words`]) are included.
     pub words: bool,

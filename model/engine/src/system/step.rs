@@ -148,7 +148,7 @@ pub struct Step<'b, 'a, S: System> {
     pub state: &'b mut State<'a, S>,
     /// The observable output of the step.
     pub told: S::Told,
-    /// The step's operations, if they are being recorded for a delta.
+    /// The step's operations, if they are being recorded for memoization.
     pub(super) record: Option<Box<StepRecord>>,
     pub(super) widened: Option<u64>,
     /// Whether the step called [`Self::defer_discards`]; `None` unless it is memoized by footprint.

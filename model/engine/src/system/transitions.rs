@@ -117,7 +117,7 @@ impl TransitionCache {
         self.execute(visit, current, candidate, sink);
     }
 
-    /// Handles a pair of message and local state that has no delta yet.
+    /// Creates the missing delta for a message and its receiver's state, and executes the choice.
     #[cold]
     fn add_delta<S: System>(
         &mut self,

@@ -48,7 +48,7 @@ pub fn laggards(actor: &NodeActor, broker: &BrokerView) -> Vec<Node> {
     followers.iter().filter(lags).map(|f| f.broker).collect()
 }
 
-/// Updates the followers' fetch recency after the clock jumps or is set back. `stays` is given
+/// Updates which fetches count as recent after the clock jumps or is set back. `stays` is given
 /// whether a fetch was recent, and returns whether it still is.
 pub fn age(broker: &mut BrokerView, stays: fn(bool) -> bool) {
     let Role::Leader { followers, .. } = &mut broker.role else {

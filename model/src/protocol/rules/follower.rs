@@ -43,7 +43,7 @@ pub fn truncates_before_fetch() -> bool {
     false
 }
 
-/// Rule M4: a broker does not truncate on becoming a follower. The first fetch response decides.
+/// Rule M4: a new follower does not truncate until a fetch response reports divergence.
 pub fn truncation_on_following(leo: u8, _hw: u8) -> u8 {
     leo
 }

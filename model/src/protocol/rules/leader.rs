@@ -87,7 +87,7 @@ pub fn reported_end_offset(hw: u8, epoch_start: u8) -> Option<u8> {
     (hw >= epoch_start).then_some(hw)
 }
 
-/// Rule F1 (KIP-320): both sides must be in the same epoch. Any epoch is newer than none.
+/// Rule F1 (KIP-320): both sides must be in the same epoch. A receiver without an epoch is behind.
 pub fn fence(requested: u8, mine: Option<u8>) -> Option<i16> {
     match Some(requested).cmp(&mine) {
         std::cmp::Ordering::Less => Some(FENCED_LEADER_EPOCH),

@@ -69,7 +69,7 @@ pub const LEFT_OUT: [&str; 9] = [
     "three-power",
 ];
 
-/// Another skipped scenario. It exercises no rule that `retry` and `deletion` do not.
+/// Another skipped scenario: `retry` and `deletion` already exercise all its rules.
 pub(super) const ALSO_LEFT_OUT: &str = "retry-deletion";
 
 /// The state limit per search, since a mutant may make the space infinite. Under the correct rules

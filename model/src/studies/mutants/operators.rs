@@ -67,7 +67,7 @@ impl Selector {
         argument.owned()?.downcast().ok().map(|value| *value)
     }
 
-    /// The value, mutated if the selected mutation is one of its own.
+    /// Returns the value, mutated if the selected mutation belongs to it.
     pub fn change<T: Mutate>(&mut self, value: T) -> T {
         match self.among(T::COUNT) {
             Some(mutation) => value.changed(mutation),
@@ -471,5 +471,5 @@ static PROPOSALS: LazyLock<Vec<Proposal>> = LazyLock::new(|| {
 
 // `epoch_end` is a separate rule, and is mutated separately.
 unchanged! { EpochEnd: vec![epoch_end] }
-// Only the `Option` around it is mutated.
+// A proposal is not mutated, only the `Option` that holds it.
 unchanged! { &Proposal: PROPOSALS.iter().collect() }

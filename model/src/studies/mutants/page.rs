@@ -137,7 +137,6 @@ pub fn markdown(verdicts: &[Verdict]) -> String {
     text
 }
 
-/// A mutant's row.
 fn cells(verdict: &Verdict, columns: &[&str]) -> Vec<String> {
     let (result, scenario) = describe(verdict);
     let (assessment, why) =

@@ -433,7 +433,7 @@ impl fmt::Display for VersionedIsr {
     }
 }
 
-/// How many versions the leader can know: all that the constraint admits.
+/// The number of ISR versions that the state constraint can allow.
 const VERSIONS: usize = State::MAX_VERSION as usize + 1;
 
 /// Every request that the leader has sent: by version, one bit per possible ISR.

@@ -384,7 +384,7 @@ fn advance_hw_fenced(
 
 // ISR changes by the leader.
 
-/// The leader writes another ISR into the quorum.
+/// The leader writes a new ISR to its own state and the controller's.
 #[inline]
 fn write_isr(state: &State, leader: Id, isr: Set) -> State {
     let mut next = state.with(leader, |replica| replica.isr = isr);
@@ -540,13 +540,13 @@ fn agree(state: &State, leader: Id, follower: Id) -> bool {
     state.presumes(leader) && follows(state, leader, follower)
 }
 
-/// Kip320: both are in the same epoch.
+/// Kip320: whether leader and follower are in the same epoch.
 #[inline]
 fn same_epoch(state: &State, leader: Id, follower: Id) -> bool {
     state.replica(leader).epoch == state.replica(follower).epoch
 }
 
-/// Up to KIP-279: both logs reach to `end`.
+/// Up to KIP-279: whether the follower follows this leader, and both logs reach `end`.
 #[inline]
 fn caught_up(state: &State, leader: Id, follower: Id, end: u8) -> bool {
     let reaches = |id| state.replica(id).end() >= end;

@@ -98,7 +98,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The lowest bits of a number, fewer than 64 of them.
+/// Returns the lowest `width` bits of `number`. `width` must be less than 64.
 fn low(number: u64, width: u32) -> u64 {
     number & ((1 << width) - 1)
 }
@@ -115,12 +115,12 @@ pub(super) fn words(bits: u32) -> usize {
 
 /// The bit widths of fields and groups of fields.
 struct Widths {
-    /// An offset in a log, the end included; also a number of records in it.
+    /// An offset up to the log end, or the length of a log.
     offset: u32,
     /// An optional record id.
     record: u32,
     epoch: u32,
-    /// An optional leader epoch; also a number of requests.
+    /// An optional leader epoch, or a count of requests.
     some_epoch: u32,
     /// An optional leader.
     leader: u32,

@@ -27,8 +27,8 @@ pub enum Spec {
 pub struct Job {
     /// The specification to search.
     pub module: Spec,
-    /// Check only this property and stop at its first violation. With `None`, search the whole
-    /// space for all that the module is expected to satisfy.
+    /// Check only this property and stop at its first violation. With `None`, check every property
+    /// that the module is expected to satisfy, in all states.
     pub only: Option<&'static str>,
     /// Whether to apply symmetry reduction over replica ids.
     pub symmetry: bool,

@@ -129,7 +129,7 @@ impl Partition {
     }
 }
 
-/// Hashes a node's state, without the fields that only progress properties and step witnesses read.
+/// Hashes a node's state, without the fields that affect only progress and step witnesses.
 pub(super) fn judged(mut node: NodeState) -> u64 {
     match &mut node {
         NodeState::Controller(controller) => controller.image.partition_epoch = 0,

@@ -57,8 +57,8 @@ struct Board {
 
 impl Board {
     /// Picks the next task for thread `me`. A thread prefers its own group of shards and its own
-    /// chunks, which are in its CPU cache. It takes other threads' tasks when there is nothing left
-    /// to generate.
+    /// chunks, which are likely to be in its CPU cache. It takes other threads' tasks when there is
+    /// nothing left to generate.
     fn take(&mut self, me: usize) -> Option<Task> {
         self.take_begun(&|owner| owner == me)
             .or_else(|| {

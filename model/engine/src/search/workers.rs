@@ -29,7 +29,7 @@ use crate::visited::{OutOfMemory, ReservedShard, SHARDS, Shard, VisitedSet, nonz
 pub struct WorkerPool<'a> {
     /// `None` if the search runs on the calling thread alone.
     pool: Option<ThreadPool>,
-    /// Each worker is allocated by its own thread, to avoid false sharing.
+    /// Each worker is allocated by a different thread, to avoid false sharing.
     workers: Vec<Mutex<Box<dyn DynWorker + 'a>>>,
     /// One chunk for each block of a round. Only the first `used` are in use.
     chunks: Vec<Chunk>,

@@ -87,7 +87,7 @@ impl Goal {
         property.or_else(witness).or_else(|| Progress::by_id(id).map(Self::Lose))
     }
 
-    /// The row's id and kind.
+    /// Returns the goal's id and kind, as a report lists them.
     pub fn row(self) -> (&'static str, Kind) {
         match self {
             Self::Violate(property) => (property.id(), Kind::Always),

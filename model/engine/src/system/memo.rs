@@ -4,7 +4,7 @@
 //!
 //! | question | key |
 //! |---|---|
-//! | which goals does the state hit? | the world, and the actors or their [`System::goal_summary`] |
+//! | which goals does the state hit? | world, and actors or their [`System::goal_summary`] |
 //! | which choices are enabled? | each [`Summary::enabling`], the words, the queues' lengths |
 //! | what does a step change? | its [`Footprint`](super::Footprint) |
 //! | how does the world change? | see [`Step::widen`] |

@@ -108,7 +108,7 @@ pub fn divergence(trace: &Trace, step: usize) -> Vec<String> {
     sentences
 }
 
-/// A fault of the trace that alone makes the model diverge from the correct rules in this step.
+/// Tries each fault in the trace's header by itself, and returns one that diverges in this step.
 fn cause(trace: &Trace, step: usize) -> Option<Fault> {
     let path: Vec<Action> = trace.steps[..step].iter().map(|it| it.action).collect();
     trace.header.faults.iter().filter_map(|name| Fault::by_name(name)).find(|&fault| {

@@ -265,15 +265,18 @@ mod tests {
             // A step bypasses the cache if it hits a goal that is still sought. To test the cache
             // on such steps too, every third visit seeks no goals on steps.
             let open = if at.number % 3 == 2 { !one.system().step_goals() } else { u64::MAX };
-            // Most visits leave out the goals that need the whole state, as most searches do.
-            let open =
-                if at.number % 8 == 7 { open } else { open & one.system().summarized_goals() };
             let [mut memoized, mut plain] =
                 [open; 2].map(|open| Emitted { open, ..Emitted::default() });
             one.visit(&mut workers.0, &rows.0, &mut memoized);
             other.visit(&mut workers.1, &rows.1, &mut plain);
             assert_eq!(memoized.events, plain.events, "{:?} {bounds:?}", protocol.faults);
             assert_eq!(memoized.guards, plain.guards);
+            // Without the progress properties, goals are cached under a coarser key.
+            let open = open & one.system().summarized_goals();
+            let mut summarized = Emitted { open, ..Emitted::default() };
+            one.visit(&mut workers.0, &rows.0, &mut summarized);
+            plain.events.retain(|it| it.0 != "state goal" || open >> it.1 & 1 != 0);
+            assert_eq!(summarized.events, plain.events, "{:?} {bounds:?}", protocol.faults);
             for ((fingerprint, row), (_, twin)) in memoized.rows.into_iter().zip(plain.rows) {
                 assert_eq!(one.fingerprint(&row), fingerprint, "the edits give that state");
                 if let Some(number) = at.discover((), fingerprint) {

@@ -36,7 +36,7 @@ fn last_leader(controller: &Controller) -> Option<i32> {
     controller.partition().last_leader.map(|id| id.0)
 }
 
-/// Leader, leader epoch, partition epoch, ISR, ELR.
+/// Returns the leader, the leader epoch, the partition epoch, the ISR and the ELR.
 fn shape(controller: &Controller) -> (Option<i32>, i32, i32, Vec<i32>, Vec<i32>) {
     let p = controller.partition();
     let list = |set: &BTreeSet<BrokerId>| set.iter().map(|id| id.0).collect();
@@ -69,8 +69,8 @@ fn alter(controller: &mut Controller, request: AlterPartitionRequest) -> AlterPa
     }
 }
 
-/// Calls `test` with every valid state of three replicas: any ISR of active members, any ELR that
-/// its size allows, any leader or last known leader, any minimum, and the ELR on or off.
+/// Calls `test` with every valid state of three replicas: any ISR of active brokers, any ELR that
+/// the ISR's size allows, any leader or last known leader, any min ISR, and the ELR on or off.
 fn every_registration(mut test: impl FnMut(Controller)) {
     let set = |mask: u32| (0..3).filter(|b| mask >> b & 1 == 1).map(|b| BrokerId(b + 1)).collect();
     for (isr, elr, active) in (0..512_u32).map(|n| (n & 7, n >> 3 & 7, n >> 6)) {
@@ -104,7 +104,7 @@ fn every_registration(mut test: impl FnMut(Controller)) {
 /// Leader, ISR, ELR, last known leader.
 type Outcome = (Option<i32>, Vec<i32>, Vec<i32>, Option<i32>);
 
-/// An independent, naive implementation of a change record.
+/// Computes the result of changing the ISR to `target`, naively and without the controller's code.
 fn oracle(c: &Controller, target: &[i32], lost: Option<i32>) -> Outcome {
     let (leader, _, _, old_isr, old_elr) = shape(c);
     let min = c.partition.min_isr.min(3) as usize;
@@ -389,7 +389,7 @@ fn an_unclean_election_picks_the_first_active_replica_if_allowed() {
         fence(&mut c, 3);
         assert_eq!(shape(&c), shape(&by_shutdown), "at each event");
         let expected = match (elr, unclean) {
-            // 2 is eligible and active, so no unclean election is needed.
+            // Broker 2 is eligible and active, so no unclean election is needed.
             (Elr::On, _) => (Some(2), 3, 3, vec![2], vec![3]),
             (Elr::Off, UncleanElection::Forbidden) => (None, 3, 3, vec![3], vec![]),
             (Elr::Off, UncleanElection::Allowed) => (Some(1), 3, 3, vec![1], vec![]),
@@ -467,7 +467,7 @@ fn a_registration_is_rejected_while_the_previous_session_lasts() {
     assert_eq!(c.brokers()[&broker], BrokerImage { epoch, state: BrokerState::Fenced });
 }
 
-/// Every sequence of six registrations and session expiries of two brokers.
+/// Tries every sequence of six registrations and session expiries of two brokers.
 #[test]
 fn no_broker_epoch_is_assigned_twice() {
     let mut most = 0;
@@ -513,7 +513,7 @@ fn only_a_clean_shutdown_keeps_a_broker_in_the_elr() {
         let incarnation = BrokerImage { epoch: BrokerEpoch(4), state: BrokerState::Fenced };
         assert_eq!(c.brokers()[&BrokerId(2)], incarnation);
     }
-    // Presented a second time, the same marker is stale.
+    // The same marker is stale when the broker presents it a second time.
     let mut c = fenced.clone();
     register(&mut c, 2, Some(2));
     register(&mut c, 2, Some(2));
@@ -565,7 +565,7 @@ fn a_new_broker_registers_fenced_and_outside_isr_and_elr() {
         register(&mut c, 9, clean);
         let incarnation = BrokerImage { epoch: BrokerEpoch(4), state: BrokerState::Fenced };
         assert_eq!((c.brokers()[&BrokerId(9)], shape(&c)), (incarnation, before));
-        // The broker does not lead once it is unfenced either, because it holds no replica.
+        // The broker holds no replica, so it does not lead even after it is unfenced.
         unfence(&mut c, 9);
         for id in 1..=3 {
             fence(&mut c, id);
@@ -648,7 +648,7 @@ fn a_new_incarnation_gets_a_new_session() {
     let mut c = three(2, Elr::On);
     fence(&mut c, 2);
     let broker = BrokerId(2);
-    // A heartbeat of the fenced incarnation does not start the next one's session.
+    // A heartbeat of the fenced incarnation does not start the next incarnation's session.
     let epoch = BrokerEpoch(2);
     step(&mut c, ControllerInput::Heartbeat { now_ms: 0, broker, epoch });
     register(&mut c, 2, None);
@@ -675,7 +675,7 @@ fn a_clock_that_jumps_back_extends_a_session_by_at_most_one_timeout() {
 
 #[test]
 fn no_sequence_of_events_breaks_a_controller() {
-    // Every sequence of four events over two brokers, each from a fixed set.
+    // Try every sequence of four events, chosen from a fixed set of events on two brokers.
     let brokers = [1, 2].map(BrokerId);
     let modes = [(Elr::On, 1), (Elr::On, 2), (Elr::Off, 1), (Elr::Off, 2)];
     let policies = [UncleanElection::Forbidden, UncleanElection::Allowed];

@@ -60,7 +60,7 @@ fn image(leader: i32, leader_epoch: i32, partition_epoch: i32) -> MetadataImage 
     }
 }
 
-/// Broker 1 leads epoch 0, broker 2 follows; the second value is broker 2's first fetch.
+/// Returns broker 1 as the leader of epoch 0, broker 2 as its follower, and broker 2's first fetch.
 fn pair() -> ([TestNode; 2], Vec<u8>) {
     let (mut leader, mut follower) = (node(1), node(2));
     leader.metadata(image(1, 0, 0), NOW, &mut Vec::new());
@@ -69,7 +69,7 @@ fn pair() -> ([TestNode; 2], Vec<u8>) {
     ([leader, follower], single_frame(out, Peer::Broker(BrokerId(1)), Direction::Request))
 }
 
-/// The one frame in `out`, which goes to `to`.
+/// Returns the only frame in `out`, which must be addressed to `to`.
 fn single_frame(out: Vec<Outgoing>, to: Peer, direction: Direction) -> Vec<u8> {
     match <[Outgoing; 1]>::try_from(out) {
         Ok([Outgoing::Frame { to: receiver, way: actual, bytes }])
@@ -87,7 +87,7 @@ fn receive(node: &mut TestNode, from: Peer, direction: Direction, frame: &[u8]) 
     out
 }
 
-/// One fetch round trip; returns the follower's next fetch.
+/// Runs one fetch round trip, and returns the follower's next fetch.
 fn exchange([leader, follower]: &mut [TestNode; 2], fetch: &[u8]) -> Vec<u8> {
     let out = receive(leader, Peer::Broker(BrokerId(2)), Direction::Request, fetch);
     let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
@@ -155,7 +155,7 @@ fn each_round_of_frames_ships_one_record_and_commits_the_one_before() {
         pair[0].complete_produces(NOW, &mut out);
         match round {
             1 => assert_eq!(out, []),
-            // The response for the previous round's record.
+            // The leader acknowledges the previous round's record.
             _ => assert_eq!(produced_one(out), (ErrorCode::None, Some(Offset(round - 2)))),
         }
     }
@@ -174,7 +174,7 @@ fn correlation_ids_count_up_and_match_one_request() {
     assert_eq!([id(&first), id(&second)], [CorrelationId(0), CorrelationId(1)]);
     let sent: Vec<_> = pair[1].sent().map(|(id, sent)| (id, sent.to())).collect();
     assert_eq!(sent, [(CorrelationId(1), Peer::Broker(BrokerId(1)))]);
-    // A response from the wrong peer, then a duplicate response.
+    // Deliver a response from the wrong peer, and then a duplicate response.
     let response = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &second);
     let response = single_frame(response, Peer::Broker(BrokerId(2)), Direction::Response);
     for peer in [Peer::Broker(BrokerId(3)), Peer::Controller, CLIENT] {
@@ -412,8 +412,8 @@ fn b65_a_checkpoint_written_while_nobody_leads_keeps_the_watermark() {
     assert_eq!(follower.log().leo(), Offset(3));
 }
 
-/// Wherever the disk fails and power is lost, no record survives whose epoch is missing from the
-/// checkpoint: recovery would treat it as a torn tail and truncate it.
+/// A record must not survive unless its epoch is in the checkpoint, because recovery would truncate
+/// it as a torn tail. This holds no matter which disk call fails before the power loss.
 #[test]
 fn b105_an_epoch_is_on_the_disk_before_its_first_record() {
     let starts = [EpochStart { epoch: Epoch(4), start: Offset(1) }];
@@ -679,7 +679,7 @@ proptest! {
 
 // Clean shutdown, and what the next incarnation learns of it (rule D3).
 
-/// A leader with two records, one of them flushed and committed, on this disk.
+/// Opens a leader on this disk with two records, one of which is flushed and committed.
 fn leader_with_records(disk: &mut FaultyDisk<MemDisk>) -> Node<&mut FaultyDisk<MemDisk>> {
     let (mut node, _) = Node::open(disk, config(1)).unwrap();
     let mut alone = image(1, 0, 0);

@@ -1,7 +1,7 @@
 //! The test harness: a few replicas and a controller, with message delivery under a test's control.
 //!
-//! Effects are executed on a plain list of records. After each step the list must match the core's
-//! log state, so a missing or misplaced effect fails at once.
+//! Effects are executed on a plain list of records. After each step the list must match the
+//! replica's log state, so a missing or misplaced effect fails the test at once.
 
 mod departures;
 mod follower;
@@ -27,7 +27,7 @@ fn ids(of: &[i32]) -> BTreeSet<BrokerId> {
 /// The time at which each test starts.
 pub const T0: i64 = 1_700_000_000_000;
 
-/// A record: its epoch and the produce it came with.
+/// A record's leader epoch, and the id of the produce request that wrote it.
 pub type Record = (Epoch, u64);
 
 /// A fetch response in flight.
@@ -39,7 +39,7 @@ pub struct Reply {
     pub records: Vec<Record>,
 }
 
-/// One broker: the core and what its effects have written.
+/// One broker: the replica state machine, and the data that its effects have written.
 #[derive(Debug)]
 pub struct Node {
     pub replica: Replica,
@@ -288,7 +288,7 @@ impl World {
         self.completed.get(&request).map(|answer| answer.0)
     }
 
-    /// Fires all timers, in the order a shell does.
+    /// Fires all timers, in the same order as a real broker.
     pub fn tick(&mut self, id: i32) -> Vec<Effect> {
         let now_ms = self.now;
         let inputs = [
@@ -307,7 +307,7 @@ impl World {
         fetch_result(&effects)
     }
 
-    /// A consumer's fetch without epochs.
+    /// Sends a consumer's fetch that has no epochs.
     pub fn consume(&mut self, id: i32, offset: u64) -> FetchResult {
         let fetch = FetchRequest {
             replica_id: None,

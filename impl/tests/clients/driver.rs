@@ -1,7 +1,7 @@
 //! Installs the clients, and talks to the program that drives one of them.
 //!
-//! A driver takes the bootstrap servers, and answers each line `[request, argument...]` with a line
-//! `{"answer": ...}`. It exits at the first error of its client, and compares nothing.
+//! A driver takes the bootstrap servers, and responds to each line `[request, argument...]` with a
+//! line `{"answer": ...}`. It exits at its client's first error, and leaves all checks to the test.
 //!
 //! | request | arguments | answer |
 //! |---|---|---|
@@ -14,8 +14,8 @@
 //! | `produce` | topic, codec, records | their offsets, acknowledged to an idempotent producer |
 //! | `consume` | topic, count | the next `count` pairs of offset and record |
 //!
-//! Its consumer is in a group with the topic's name, and commits what it has read. If `KLOG_CA`
-//! names the certificate of a CA, it logs in over TLS as `app`.
+//! A driver's consumer is in a group with the topic's name, and commits what it has read. If
+//! `KLOG_CA` names the certificate of a CA, the client logs in over TLS as `app`.
 
 use std::ffi::OsString;
 use std::fs;

@@ -1,4 +1,4 @@
-//! A thousand seeded corruptions. Each is repaired or refused, and none loses a record silently.
+//! A thousand seeded corruptions. Each is repaired or rejected, and none loses a record silently.
 
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use tempfile::tempdir;

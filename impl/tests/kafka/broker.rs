@@ -28,8 +28,8 @@ fn serve(dir: &Path) -> (Process, String) {
     (broker, address)
 }
 
-/// Checks that klog refuses Kafka's folder while it contains transactions. Once Kafka has deleted
-/// those topics, klog must serve the same records and committed offsets as Kafka did.
+/// Checks that klog rejects Kafka's folder while any topic in it has transactions. Once Kafka has
+/// deleted those topics, klog must serve the same records and committed offsets as Kafka did.
 pub fn takes_over(kafka: &mut Kafka, written: &Path) {
     let dir = files::emptied(kafka.folder.join("taken-over"));
     let data = dir.join("data");

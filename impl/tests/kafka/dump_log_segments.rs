@@ -132,8 +132,8 @@ pub fn batches_of_klog(dump: &Value) -> Value {
     batches
 }
 
-/// Returns the entries of an index or of a producer snapshot. `None` where the tool fails on an
-/// index because it looks up an entry in a segment that is empty or preallocated.
+/// Returns the entries of an index or of a producer snapshot. Returns `None` if Kafka's tool failed
+/// on an index because the segment is empty, preallocated or deleted.
 pub fn entries(file: &str, printed: &str) -> Option<Vec<Value>> {
     let lines: Vec<_> = body(file, printed).collect();
     // For a preallocated index without entries, the tool prints the first slot of zeros.

@@ -112,7 +112,7 @@ fn check_exports(kafka: &mut Kafka, sides: &[PathBuf; 2], lost: &[Value]) {
     );
 }
 
-/// Checks the export as text. It must write no file if a record does not fit on a line.
+/// Checks the text export, which must write no file if a record does not fit on a line.
 fn check_lines(kafka: &Kafka, sides: &[PathBuf; 2], lost: &[Value], are_plain: bool) {
     let file = files::emptied(kafka.folder.join("export")).join("lost.txt");
     let options = ["--export", file.to_str().unwrap()];

@@ -269,8 +269,8 @@ impl Check<'_> {
         self.tally.kinds.extend(kinds_of_folder(&self.data.join(name), printed));
     }
 
-    /// Checks that the dump of a data folder equals the dumps of its partitions. It may skip
-    /// deleted topics.
+    /// Checks that the dump of a data folder equals the dumps of its partitions. The folder's dump
+    /// may omit deleted topics.
     fn whole_folder(&mut self, dumps: &Dumps) {
         let Some(mut lines) = self.accept("", binary::dump_all(self.data)) else { return };
         lines.iter_mut().for_each(name_as_swapped);

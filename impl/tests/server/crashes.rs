@@ -27,7 +27,7 @@ struct Scene {
 impl Scene {
     fn new(settings: &str) -> Self {
         let folder = tempdir().unwrap();
-        // A checkpointed high watermark would reveal a loss by itself.
+        // Avoid high watermark checkpoints, because they would reveal a loss by themselves.
         let more = format!(
             "replica.high.watermark.checkpoint.interval.ms=900000\nnum.io.threads=1\n{settings}"
         );

@@ -128,8 +128,8 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Left alone, the brokers would shut down while the test deletes their folders, and a
-        // paused broker might never exit.
+        // If the brokers were not killed, they would shut down while the test deletes their
+        // folders, and a paused broker might never exit.
         if self.is_cluster && matches!(self.child.try_wait(), Ok(None)) {
             kill_children(&self.child);
         }

@@ -1,4 +1,4 @@
-//! Voters with an empty or a restored folder, or with that of another cluster.
+//! Voters whose folder is empty, was restored from an older copy, or belongs to another cluster.
 
 use std::fs;
 use std::time::Duration;

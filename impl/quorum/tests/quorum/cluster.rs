@@ -60,7 +60,7 @@ impl StateMachine for List {
     }
 }
 
-/// A voter on a host of its own, with calls that block.
+/// A voter that runs on its own host. Its methods block.
 #[derive(Debug)]
 pub struct Voter {
     pub quorum: Quorum,
@@ -68,7 +68,7 @@ pub struct Voter {
     _host: Released,
 }
 
-/// Waits, when it is dropped, until no task is left on the host.
+/// A guard that waits on drop until no task is left on the host.
 #[derive(Debug)]
 struct Released(Weak<dyn Host>);
 

@@ -78,7 +78,8 @@ fn neither_a_batch_nor_the_answer_to_a_fetch_is_larger_than_a_segment() {
 
 const LEADER: Peer = Peer::Broker(BrokerId(1));
 
-/// A leader's response to this fetch, as Kafka writes it: with an error, the offsets are undefined.
+/// Builds the response that a Kafka leader sends to this fetch. If the response has an error, its
+/// offsets are undefined.
 fn fetched(fetch: &[u8], error: ErrorCode, start: u64, records: &[u8]) -> Vec<u8> {
     let offset = |offset| Some(Offset(offset)).filter(|_| error == ErrorCode::None);
     let partitions = vec![wire::FetchedPartition {

@@ -30,7 +30,7 @@ fn signed(records: usize) -> Vec<u8> {
 }
 
 impl Pair {
-    /// Broker 1 leads, and both know that this batch is committed.
+    /// Returns a pair in which broker 1 leads, and both brokers know that `first` is committed.
     fn with(first: &[u8]) -> Self {
         let mut pair = Self { nodes: [node(1), node(2)], leader: 1, epoch: -1, fetch: Vec::new() };
         pair.elect(1, &[1, 2]);
@@ -66,7 +66,7 @@ impl Pair {
         assert_eq!(self.node(self.leader).log().start().0, below);
     }
 
-    /// Enough fetches for any follower to catch up. No proposal reaches the controller.
+    /// Runs enough fetches for the follower to catch up, and drops all AlterPartition requests.
     fn replicate(&mut self) {
         let (leader, follower) = (self.leader, 3 - self.leader);
         let [to, from] = [leader, follower].map(|id| Peer::Broker(BrokerId(id)));
@@ -81,8 +81,8 @@ impl Pair {
         }
     }
 
-    /// Broker 2 leads alone, writes this tail and deletes below `start`; broker 1 follows. Returns
-    /// the LEO, up to which both logs are equal.
+    /// Elects broker 2 as the only ISR member, appends `tail`, and deletes the records below
+    /// `start`. Then lets broker 1 catch up, checks that the logs match, and returns their LEO.
     fn diverge(&mut self, tail: &[usize], start: u64, case: &str) -> u64 {
         self.elect(2, &[2]);
         for records in tail {

@@ -109,8 +109,8 @@ fn x3_a_proposal_made_under_another_min_isr_is_rejected() {
     assert_eq!((w.at(1), w.error_of(1, v1)), ((1, 0), None), "under the minimum (H1)");
 }
 
-/// Broker 2 has left the ISR and is proposed again, but the controller has fenced it. One delayed
-/// produce waits for it.
+/// Returns a world in which the leader has proposed to add broker 2 back to the ISR, but the
+/// controller has fenced broker 2. Also returns the id of a produce that waits for broker 2.
 fn proposed_and_fenced() -> (World, u64) {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
@@ -125,8 +125,8 @@ fn proposed_and_fenced() -> (World, u64) {
     (w, v)
 }
 
-/// The rejection bumps the partition epoch (gap X6), which alone would advance the high watermark,
-/// so the leader applies only the image before it.
+/// Applies the last image from before the rejection to the leader. The rejection bumps the
+/// partition epoch (gap X6), and that bump would advance the high watermark by itself.
 fn apply_all_but_the_rejection(w: &mut World) {
     let before = w.images.len() - 2;
     w.apply_image(1, before);

@@ -20,8 +20,8 @@ fn good(hw: u64, batches: &[BatchShape]) -> FetchResponse {
     FetchResponse { error: ErrorCode::None, hw, log_start, diverging: None, batches }
 }
 
-/// Gives a copy of broker 2 this response from broker 1 to its latest fetch. Returns the effects,
-/// without the next fetch, and its LEO and high watermark.
+/// Delivers broker 1's response to a copy of broker 2, for broker 2's latest fetch. Returns the
+/// effects other than the next fetch, and the copy's LEO and high watermark.
 fn respond(w: &World, answer: FetchResponse) -> (Vec<Effect>, (u64, u64)) {
     let mut replica = w.node(2).replica.clone();
     let (_, request) = w.node(2).fetch.unwrap();
@@ -485,8 +485,8 @@ fn an_empty_epochs_entry_is_removed_in_at_most_one_round() {
         let mut follower = cache_of(&log);
         follower.assign(Epoch(3), Offset(log.len() as u64));
         let leader = [&log[..], &[4]].concat();
-        // No divergence is reported below the leader's first epoch; the first appended record
-        // replaces the entry.
+        // The leader reports no divergence for an epoch below its first. In that case, the first
+        // record that the follower appends replaces the entry of epoch 3.
         let rounds = usize::from(!log.is_empty());
         assert_eq!(reconcile(&leader, follower, log.len()), (log.len(), rounds), "{log:?}");
     }
@@ -510,7 +510,8 @@ fn the_seven_textbook_cases() {
 
 #[test]
 fn the_leaders_end_offset_is_ignored_for_an_epoch_the_follower_lacks() {
-    // The leader has 1, 2, ...; the follower 1, 1, 1, 3. For epoch 3 the leader reports (2, 2).
+    // The leader's log starts with epochs 1, 2, and the follower's log has epochs 1, 1, 1, 3. Asked
+    // about epoch 3, the leader responds with the end offset of epoch 2.
     let own = cache_of(&[1, 1, 1, 3]);
     for end in [1, 2, 3, 9] {
         let truncated = truncation_offset((Epoch(2), Offset(end)), &own, Offset(4));

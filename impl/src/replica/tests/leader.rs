@@ -408,7 +408,7 @@ fn a_lost_proposal_is_resent_unchanged() {
         AlterPartitionResponse::Refused(ErrorCode::StaleBrokerEpoch),
     ] {
         assert_eq!(w.respond_to_proposal(1, sent.clone(), response), [], "not at once");
-        // A new incarnation of the member fetches meanwhile; the proposal still names the old one.
+        // Broker 2 restarts and fetches meanwhile. The proposal keeps its old broker epoch.
         w.crash(2);
         w.unfence(2);
         w.apply(1);

@@ -93,7 +93,7 @@ impl Oracle {
         entries
     }
 
-    /// The largest epoch not above the requested one, and the first record after it, or the LEO.
+    /// Returns the largest epoch that is not above `requested`, and that epoch's end offset.
     fn floor(&self, requested: i32) -> Option<(i32, u64)> {
         let found = self.epochs().into_iter().filter(|&e| e <= requested).max()?;
         let above = self.records.iter().position(|&e| e > requested);
@@ -128,7 +128,8 @@ fn subsets(of: u32, size: u32) -> impl Iterator<Item = Vec<u32>> {
     (0..1_u32 << of).filter(move |mask| mask.count_ones() == size).map(picked)
 }
 
-/// Every cache with epochs in 0..6 and starts in 0..6, with every LEO up to 6 that fits.
+/// Calls `test` with every cache whose epochs and start offsets are in 0..6, and with every LEO up
+/// to 6 that is valid for that cache.
 fn every_log(mut test: impl FnMut(&EpochCache, u64)) -> usize {
     let mut logs = 0;
     for size in 0..=4 {
@@ -183,12 +184,14 @@ fn the_floor_and_peer_lookups_differ_only_at_the_edges() {
             let floor = cache.end_offset_for_epoch(requested, Offset(leo));
             let for_peer = cache.end_offset_for_peer(requested, Offset(leo));
             if latest.is_some_and(|latest| requested > latest) {
-                // Above the latest: the floor is the latest, a peer gets "undefined".
+                // For an epoch above the cache's latest, the floor is the latest epoch, but a peer
+                // gets "undefined".
                 assert_eq!((floor.map(|f| f.0), for_peer), (latest, None));
             } else if let Some(&(_, start)) =
                 first.filter(|f| requested >= Epoch(0) && requested < f.0)
             {
-                // Below the first: there is no floor, a peer gets its own epoch echoed.
+                // For an epoch below the cache's first, there is no floor, but a peer gets back the
+                // epoch that it requested.
                 assert_eq!((floor, for_peer), (None, Some((requested, start))));
             } else {
                 // In all other cases, including −1 and the empty cache, the two lookups agree.

@@ -233,7 +233,8 @@ fn some_replica(rng: &mut ByteRng<'_>) -> Replica {
     Replica::restore(BrokerId(1), Config::new(BrokerEpoch(1)), shape, rng.maybe(hw))
 }
 
-/// Feeds arbitrary inputs; the core asserts its own invariants. Returns the roles reached.
+/// Feeds arbitrary inputs to a replica, which asserts its own invariants. Returns the roles that
+/// the replica reached.
 fn feed_arbitrary(bytes: &[u8]) -> BTreeSet<&'static str> {
     let mut rng = ByteRng(bytes.iter());
     let mut replica = some_replica(&mut rng);

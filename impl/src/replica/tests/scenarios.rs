@@ -24,7 +24,7 @@ fn pair_with(records: usize) -> World {
     w
 }
 
-/// Two brokers, the second out of the ISR, one record committed by the first alone.
+/// Returns two brokers. Broker 2 is out of the ISR, and broker 1 has committed one record alone.
 fn leader_alone() -> World {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
@@ -88,7 +88,8 @@ fn b07_a_response_from_an_older_epoch_truncates_nothing() {
     assert!(w.node(2).reply.as_ref().unwrap().answer.diverging.is_none());
 }
 
-/// Broker 2 has five records and has become leader when a response says to truncate to three.
+/// Broker 2 has five records and is already the leader when a late fetch response tells it to
+/// truncate to offset 3.
 #[test]
 fn b10_a_late_response_does_not_truncate_a_new_leader() {
     let mut w = World::new(2, 1);
@@ -332,7 +333,7 @@ fn b39_the_hw_does_not_wait_for_an_ineligible_follower() {
     assert_eq!((w.at(1), w.error_of(1, m)), ((1, 1), Some(ErrorCode::None)));
 }
 
-/// One of nine things that can happen to a leader's ISR, or to the controller's.
+/// Applies one of nine events that can affect the ISR on the leader or on the controller.
 fn apply_event(w: &mut World, nth: usize) {
     match nth {
         0 => {
@@ -363,8 +364,8 @@ fn apply_event(w: &mut World, nth: usize) {
     }
 }
 
-/// Every sequence of five events. The leader's committed ISR is always what the controller wrote at
-/// that partition epoch, and matches the controller's after the last metadata update.
+/// In every sequence of five events, the leader's committed ISR is the ISR that the controller
+/// wrote at that partition epoch. After the last metadata update, both have the same ISR.
 #[test]
 fn b43_one_partition_epoch_has_one_isr() {
     let mut followed = 0;
@@ -409,9 +410,9 @@ fn b47_a_proposal_for_an_old_incarnation_does_not_admit_the_new_one() {
     assert_eq!(w.leader(1), &before);
 }
 
-/// Every order of three events: broker 2's old incarnation fetches at the high watermark; its new
-/// one fetches with an empty disk; the leader learns the new broker epoch. The new incarnation is
-/// proposed only after it has reached the high watermark itself.
+/// Tries every order of three events: broker 2's old incarnation fetches at the high watermark, its
+/// new incarnation fetches with an empty disk, and the leader learns the new broker epoch. The new
+/// incarnation is proposed only after it has reached the high watermark itself.
 #[test]
 fn b48_a_new_incarnation_does_not_inherit_progress() {
     let orders = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
@@ -464,7 +465,8 @@ fn b48_a_new_incarnation_does_not_inherit_progress() {
 fn b49_a_fenced_broker_does_not_join() {
     let mut w = leader_alone();
     w.fence(2);
-    // The leader does not know yet: it proposes, is rejected, and reverts.
+    // The leader does not know yet that broker 2 is fenced, and proposes to add it. The controller
+    // rejects the proposal, and the leader reverts to the committed ISR.
     w.round(2);
     w.round(2);
     w.deliver_proposal();
@@ -473,7 +475,7 @@ fn b49_a_fenced_broker_does_not_join() {
         AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica)
     );
     assert_eq!(w.leader(1).isr.membership, committed(&[1]));
-    // Once it knows, it does not propose.
+    // Once the leader knows that broker 2 is fenced, it makes no proposal.
     w.apply(1);
     w.round(2);
     assert_eq!(w.proposals, []);

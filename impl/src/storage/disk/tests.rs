@@ -54,7 +54,7 @@ fn contract<D: Disk>(mut disk: D) {
     missing_files_are_named(&mut disk);
 }
 
-/// Every call on a missing file fails with its path.
+/// Every call on a missing file fails with an error that names the file's path.
 fn missing_files_are_named<D: Disk>(disk: &mut D) {
     let errors = [
         disk.open("a").map(drop),
@@ -128,7 +128,7 @@ impl Oracle {
 
 const OPS: usize = 8;
 
-/// Applies one operation to both; false if it is not enabled.
+/// Applies one operation to the disk and the oracle. Returns false if the operation is not enabled.
 fn step(op: usize, disk: &mut MemDisk, oracle: &mut Oracle) -> bool {
     let a = oracle.names.get("a").copied();
     let done = match (op, a) {
@@ -245,7 +245,7 @@ fn replace_is_atomic_at_every_failure_point() {
     };
     let (old, new) = (b"old".to_vec(), b"new".to_vec());
     for survives in [Survival::FLUSHED, Survival::ALL, Survival::bytes(0)] {
-        // Create, append, sync the file, rename, sync the directory.
+        // There are five calls: create, append, flush the file, rename, and flush the directory.
         for after in 0..5 {
             let (done, left) = breaks(after, survives);
             assert!(!done && (left == old || left == new), "{after}: {left:?}");

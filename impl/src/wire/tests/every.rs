@@ -1,5 +1,6 @@
-//! Every message in every version against the oracle: the same bytes, and each value in the field
-//! of the same name. The samples are derived from the descriptions, so none is forgotten.
+//! Compares every message in every version with the oracle. The bytes must be equal, and each value
+//! must be in the field of the same name. The samples are derived from the message descriptions, so
+//! no message is left out.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;

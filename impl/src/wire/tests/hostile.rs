@@ -9,9 +9,9 @@ use super::{ID, LATEST, request_frame, response_frame, samples};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use crate::wire::*;
 
-/// Bytes of memory that a decoder may reserve for arrays, per byte of the frame. An element may
-/// be larger in memory than its smallest encoding, and arrays nest. The worst are the resources of
-/// DescribeConfigs (48 bytes for 4) with their keys (16 for 1).
+/// The bytes of memory that a decoder may reserve for arrays, per byte of the frame. An element may
+/// be larger in memory than its smallest encoding, and arrays nest. The worst case is
+/// DescribeConfigs: a 4-byte resource takes 48 bytes of memory, and a 1-byte key in it takes 16.
 const MEMORY_PER_BYTE: usize = 32;
 
 /// The result of reading a frame, and what was reserved for arrays.
@@ -268,7 +268,7 @@ fn a_future_version_and_an_unknown_request_are_rejected_by_name() {
 #[test]
 fn an_error_code_of_a_later_kafka_costs_no_response() {
     let mut frame = response_frame(&samples::minimal_fetch_response());
-    // After the length prefix, the header and the throttle time.
+    // The error code follows the length prefix, the header and the throttle time.
     let at = 4 + 5 + 4;
     for (sent, read) in [(9_i16, 9), (-1, -1), (109, 109), (999, -1), (i16::MIN, -1)] {
         frame[at..at + 2].copy_from_slice(&sent.to_be_bytes());

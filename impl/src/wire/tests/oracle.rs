@@ -32,7 +32,7 @@ impl Tags {
     }
 }
 
-/// A message of the oracle and the frame it makes of it.
+/// A message in the oracle's types, and the frame that the oracle encodes it to.
 pub struct OracleMessage<H, M> {
     header: H,
     header_version: i16,

@@ -1,4 +1,4 @@
-//! Values of every message: generated ones, and the smallest.
+//! Generated and minimal samples of every message.
 
 use std::sync::LazyLock;
 
@@ -13,7 +13,7 @@ use crate::wire::*;
 static TEXT: LazyLock<String> = LazyLock::new(|| "klog-жß".repeat(3000));
 static BYTES: LazyLock<Vec<u8>> = LazyLock::new(|| (0..70_000u32).map(|n| n as u8).collect());
 
-/// Strings of every length class of the variable-length prefix.
+/// Generates strings whose varint length prefix takes one, two or three bytes.
 fn text() -> impl Strategy<Value = &'static str> {
     prop_oneof![4 => 0..6usize, 2 => 100..300usize, 1 => 16_300..16_500usize]
         .prop_map(|length| &TEXT[..TEXT.floor_char_boundary(length)])

@@ -1,5 +1,5 @@
-//! Descriptions that span versions, against the oracle: fields that come and go, defaults,
-//! non-flexible encodings and long tagged fields.
+//! Compares messages that have several versions with the oracle. Covers fields that only some
+//! versions have, defaults, non-flexible encodings and long tagged fields.
 
 use kafka_protocol::messages as kp;
 use kafka_protocol::protocol::{Encodable, StrBytes};

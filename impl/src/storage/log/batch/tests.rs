@@ -1,4 +1,5 @@
-//! The format against a known vector, against the `kafka-protocol` crate, and against damage.
+//! Tests the batch format with a known vector, with the `kafka-protocol` crate, and on corrupt
+//! data.
 
 use kafka_protocol::indexmap::IndexMap;
 use kafka_protocol::protocol::StrBytes;
@@ -190,11 +191,12 @@ fn every_flipped_bit_under_the_checksum_and_every_truncation_is_detected() {
         bad[bit / 8] ^= 1 << (bit % 8);
         let header = verify(&bad);
         match bit / 8 {
-            // Outside the checksum: detected by the log, which knows what to expect.
+            // The checksum does not cover the base offset or the leader epoch. The log checks them,
+            // because it knows which values to expect.
             0..8 | 12..16 => {
                 let same = |h: BatchHeader| h.base_offset == Offset(0) && h.leader_epoch.is_none();
                 let detected = header.map_or(true, |header| !same(header));
-                // An epoch of −1 with a flipped bit that is not the sign is still "none".
+                // Epoch −1 still decodes as "no epoch" unless the flipped bit is the sign.
                 assert!(detected || (12..16).contains(&(bit / 8)), "bit {bit}");
             }
             _ => assert!(header.is_err(), "bit {bit}"),
@@ -236,7 +238,7 @@ fn bad(index: u32, field: &'static str) -> Result<usize, BatchError> {
     Err(BatchError::Record { index, field })
 }
 
-/// Length, attributes, timestamp, offset, key, value, headers.
+/// The fields of one record: length, attributes, timestamp, offset, key, value and headers.
 const ONE: [i64; 7] = [6, 0, 0, 0, -1, -1, 0];
 
 #[test]

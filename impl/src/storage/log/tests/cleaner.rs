@@ -8,7 +8,7 @@ use crate::log::batch::{self, NewHeader, NewRecord, build};
 use crate::log::cleaner::Policy;
 use crate::log::segment::{Segment, base_of_log};
 
-/// Offset, epoch, timestamp, key, and whether it has a value.
+/// A record's offset, epoch, timestamp and key, and whether the record has a value.
 type Seen = (u64, i32, i64, u8, bool);
 
 /// Builds a log from text. A lower-case letter is a record with that key, and a capital is its
@@ -116,7 +116,7 @@ fn misleading_index(disk: &MemDisk) -> Option<String> {
 #[test]
 fn a_crash_at_each_step_loses_no_value_and_brings_none_back() {
     let (mut calls, mut mixed) = (0, 0);
-    // The segments are small, and three fit into one afterwards.
+    // The log is written in small segments. The larger limit lets the cleaner merge three of them.
     let large = LogConfig { segment_bytes: 500, ..SMALL };
     let mut before = log_of(MemDisk::new(), SMALL, "a b c d ab / e A c f B g / d C f h");
     let all = seen(&before);

@@ -21,7 +21,7 @@ enum Op {
     PowerLoss(u64),
 }
 
-/// A log as a list. Each batch: first offset, epoch, values.
+/// A log as a list of batches, each with its base offset, epoch and values.
 #[derive(Clone, Debug, Default)]
 struct Oracle {
     start: u64,
@@ -79,7 +79,7 @@ fn check<D: Disk>(log: &Log<D>, oracle: &Oracle, history: &[Op]) {
     assert_eq!(shapes, oracle.batches.iter().map(each).collect::<Vec<_>>(), "{history:?}");
 }
 
-/// Applies an operation. False for a crash or power loss, which the caller handles.
+/// Applies an operation. Returns false for a crash or power loss, which the caller handles.
 fn apply<D: Disk>(op: Op, log: &mut Log<D>, oracle: &mut Oracle) -> bool {
     match op {
         Op::Lead(count) => {
@@ -247,7 +247,7 @@ fn a_background_flush_covers_only_earlier_records_that_were_not_truncated() {
     assert!(log.disk().len(&file).unwrap().is_none(), "and its file is gone");
 }
 
-/// Fewer histories on a real directory, since each is replayed from the beginning.
+/// A real directory is tested with fewer histories, because each is replayed from the beginning.
 #[test]
 fn every_three_step_history_matches_the_oracle_in_a_directory() {
     let ops = [Op::Lead(2), Op::Follow, Op::Truncate(1), Op::Restart(4), Op::Flush, Op::Crash];

@@ -10,7 +10,7 @@ use crate::disk::{Disk, FsDisk, MemDisk, Survival};
 const ONE_SEGMENT: LogConfig =
     LogConfig { segment_bytes: 1 << 20, index_interval_bytes: 1, recovery_point: Offset(0) };
 
-/// Four batches in one segment, and where each begins and ends: (offset, byte).
+/// Writes four batches to one segment. Also returns each batch boundary as (offset, byte position).
 fn four<D: TestDisk>() -> (D, D::Guard, Vec<(u64, u64)>) {
     let (disk, guard) = D::fresh();
     let (mut log, _) = open(disk, ONE_SEGMENT);
@@ -163,7 +163,7 @@ fn a_flipped_bit_in_the_last_batch_is_a_torn_tail_or_an_error() {
         let cut = recovery.cut.unwrap_or_else(|| panic!("byte {byte}"));
         assert_eq!((cut.offset, cut.position), (Offset(bounds[3].0), bounds[3].1));
         assert_eq!(values(&log, 0), ALL[..4]);
-        // What was known to be flushed cannot be a torn tail.
+        // Data below the recovery point was flushed, so it cannot be a torn tail.
         let recovery_point = Offset(5);
         let config = LogConfig { recovery_point, ..ONE_SEGMENT };
         let error = Log::open(disk.clone(), config).unwrap_err();
@@ -178,7 +178,8 @@ fn a_lost_epoch_file_leaves_only_the_epoch_of_the_last_batches_unchecked() {
     let all = [0, 1, 2, 3, 4, 5, 6, 7];
     flip_each(&mut disk, bounds[0].1..bounds[1].1, &all, |disk, byte| {
         match Log::open(disk.clone(), ONE_SEGMENT) {
-            // No checksum covers the epoch. A raised one shows at the next batch.
+            // No checksum covers the epoch. An epoch that is too high is detected at the next
+            // batch.
             Err(error) if corrupt_at(&error) == bounds[1].1 => assert!((12..16).contains(&byte)),
             Err(error) => assert_eq!(corrupt_at(&error), bounds[0].1),
             // The flip turned epoch 1 into 0, which is undetectable without the epoch file.

@@ -177,7 +177,8 @@ fn truncation_works_at_every_offset<D: TestDisk>() {
             let (mut again, recovery) = open(log.into_disk(), SMALL);
             assert_eq!(recovery, Recovery::default(), "to {to}");
             assert_eq!(values(&again, 0), all[..end as usize], "to {to}");
-            // New records lie where the old ones were, in an empty segment too (bug B87).
+            // New records take the offsets of the truncated records, even in an empty segment (bug
+            // B87).
             for i in 0..then {
                 put(&mut again, 5, &[100 + i]);
             }
@@ -265,8 +266,8 @@ fn the_largest_offsets_can_be_used() {
     assert_eq!(values(&log, last - 2), [(0, 1), (0, 2)]);
 }
 
-/// The core stores the epochs of all batches in a response before appending any. The first batch
-/// continues an earlier epoch.
+/// A follower stores the epochs of all batches in a response before it appends any batch. Here the
+/// first batch continues an earlier epoch.
 fn epochs_that_were_stored_first_stay_as_they_are<D: TestDisk>() {
     let (disk, _guard) = D::fresh();
     let (mut log, _) = open(disk, SMALL);
@@ -368,7 +369,8 @@ fn segments_and_indexes_have_kafkas_format<D: TestDisk>() {
     assert_eq!(logs, [&name(0, "log"), &name(3, "log"), &name(6, "log")]);
     let joined: Vec<u8> = logs.iter().flat_map(|n| files[*n].clone()).collect();
     assert_eq!(joined, bytes, "nothing but batches, in the order of their offsets");
-    // The second batch of a segment has an entry: its last offset, relative, and its position.
+    // The second batch of a segment has an index entry, which holds the batch's last offset
+    // relative to the segment, and its byte position.
     let first = batch::verify(&bytes).unwrap().bytes as u8;
     assert_eq!(files[&name(0, "index")], [0, 0, 0, 2, 0, 0, 0, first]);
     assert!(files[&name(3, "index")].is_empty());
@@ -381,7 +383,7 @@ fn recovery_skips_segments_below_the_recovery_point<D: TestDisk>() {
         let (log, _guard) = filled::<D>();
         let all = values(&log, 0);
         let mut disk = log.into_disk();
-        // The second byte of the first record's value length: only a checksum sees it.
+        // Corrupt the first record's value, which only the checksum can detect.
         disk.flip(FIRST_LOG, 67, 1);
         let config = LogConfig { recovery_point, ..SMALL };
         let opened = Log::open(&mut disk, config);

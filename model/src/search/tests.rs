@@ -33,10 +33,12 @@ fn text(row: &State<'_>) -> String {
     format!("{nodes:?} {flights:?} {:?} {:?}", row.budgets(), row.ghost())
 }
 
-/// State keys that are equal exactly if the components' `Debug` texts are. Each text is built once.
+/// Builds keys that are equal for two states if and only if their components have the same `Debug`
+/// texts. Each text is built once.
 #[derive(Default)]
 struct Keys {
-    /// By component (an actor, the ghost, a message) and interned number.
+    /// The id of each text, by component (an actor, the ghost state or a message) and interned
+    /// number.
     parts: BTreeMap<(usize, u32), u32>,
     texts: BTreeMap<String, u32>,
 }

@@ -92,7 +92,7 @@ fn a_bound_on_states_ends_between_levels() {
     assert_eq!(summary(&one), summary(&three));
     assert_eq!(one.bound(), Some(Bound::States));
     assert!((50..300).contains(&one.unique), "{}", one.unique);
-    // A limit equal to the number of states omits none.
+    // A limit equal to the number of states still lets the search reach every state.
     let whole = search(&space, Cluster::local(1), &SearchOptions::default());
     let limits = Limits { states: Some(whole.unique), ..Limits::default() };
     let enough =

@@ -73,7 +73,8 @@ fn every_pair_with_a_zone_is_exhausted_if_the_min_isr_is_all_of_five_replicas() 
         let found = interleavings(&under_kafka(settings, &set.to_string()), DataLoss, &limits);
         assert!(found.is_safe(), "{set}");
     }
-    // Two zones of two can lose every copy, so this search must go on past the first failure.
+    // A power loss in both zones can destroy every copy, so this search must continue past the
+    // first failure.
     let fatal = under_kafka(placed("a,a,b,b", 4), "2 zone power losses");
     assert!(!interleavings(&fatal, DataLoss, &limits).is_safe());
 }

@@ -14,7 +14,7 @@ pub fn panics(what: impl FnOnce()) -> bool {
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(what)).is_err()
 }
 
-/// x and y count up, one at a time, modulo 16, until `a` x + `b` y is `c`.
+/// A model that increments x or y modulo 16, to find a solution of `a * x + b * y = c`.
 #[derive(Clone)]
 struct Sum {
     a: u8,
@@ -147,7 +147,7 @@ fn a_bounded_search_passes_no_assertion() {
         assert!(String::from_utf8(text).expect("text").starts_with("Checking. states="));
         assert!(checked.outcome().bound().is_some());
     }
-    // A property that was not selected passes no assertion either.
+    // The assertions also fail for a property that the search did not check.
     let checked = check(&space, &Options { goals: 0, ..Options::default() });
     assert!(checked.outcome().exhausted() && !checked.is_done());
     assert!(panics(|| checked.assert_properties()));

@@ -85,7 +85,7 @@ fn colliding_sets_hide_a_violation() {
     assert!(checker.discoveries().is_empty(), "the violation is found after all");
 }
 
-/// An actor with a lamp that goes out, and nothing else.
+/// An actor whose only state is a timer that fires once.
 #[derive(Clone)]
 struct Lamp;
 

@@ -155,8 +155,9 @@ fn the_distance_to_a_loss_stays_in_every_state() {
 }
 
 /// Builds the unreduced graph of the runs in which the last `at_once` failures are consecutive
-/// steps. Asserts that no loss is reachable from a state that is said to survive them. Returns how
-/// many states are said to, and how many others with those failures ahead can lead to a loss.
+/// steps. Asserts that no loss is reachable from a state that `survives_one_failure` accepts. Among
+/// the states with those failures left, returns how many it accepts and how many can lead to a
+/// loss.
 fn compare_full_isr(version: &str, brokers: Node, failures: &str, at_once: u32) -> (usize, usize) {
     let system = System::new(protocol(version), bounds(brokers, brokers, failures));
     let (space, mut graph) = (system.space(), Graph::default());
@@ -195,8 +196,8 @@ fn compare_full_isr(version: &str, brokers: Node, failures: &str, at_once: u32) 
     counts
 }
 
-/// Together, these losses need each condition of the argument: an outdated fetch, a re-election,
-/// and an empty ELR.
+/// Together, these cases test each condition of `survives_one_failure`. Their losses involve an
+/// outdated fetch, a re-election and an empty ELR.
 #[test]
 fn a_state_that_survives_one_failure_with_a_full_isr_leads_to_no_loss() {
     for (brokers, failures) in [(2, "pfm"), (3, "mmm"), (2, "pp")] {
@@ -219,7 +220,8 @@ fn a_state_that_survives_one_failure_survives_that_of_a_zone() {
     }
 }
 
-/// Renaming misses no symmetry class, and reaches none that the real election order rules out.
+/// Symmetry reduction misses no symmetry class, and reaches no class that the real election order
+/// rules out.
 #[test]
 fn renaming_reaches_the_classes_of_the_unreduced_search() {
     let idle = |bounds| Bounds { records: 0, ..bounds };

@@ -14,7 +14,7 @@ use crate::search::exact::{self, Counts};
 
 /// Replicas, log size, records, largest leader epoch.
 type Size = (u8, u8, u8, u8);
-/// Distinct states and depth, the initial state counted as 1.
+/// The number of distinct states and the depth, where the initial state has depth 1.
 type Figure = Option<(usize, usize)>;
 
 struct SearchResult {
@@ -43,7 +43,7 @@ fn next_async(twin: AsyncIsr) -> impl Fn(&async_isr::State, &mut dyn FnMut(async
     }
 }
 
-/// Breadth first over the whole space, or up to the first violation of `goal`.
+/// Searches the whole space breadth first, or stops at the first violation of `goal`.
 fn search(twin: &Twin, goal: Option<Property>) -> SearchResult {
     let mut violated = BTreeMap::new();
     let visit = |state: &State, depth| {
@@ -335,7 +335,7 @@ fn every_property_not_expected_to_hold_is_violated() {
     assert_eq!(Module::by_name("kip320").expect("a module").holds, Property::ALL);
 }
 
-/// What no search setting may change: the length of each counterexample, and the depth.
+/// Returns each counterexample's length and the depth, which must not depend on search settings.
 fn lengths(outcome: &Outcome) -> (Vec<Option<usize>>, u64) {
     let goals = outcome.goals.iter().map(|(_, hit)| hit.map(Hit::steps)).collect();
     (goals, outcome.depth)

@@ -49,7 +49,7 @@ fn a_disk_that_is_full_at_any_time() {
         let options = Options { threads: THREADS[n % 3], ..Options::default() };
         let options = spilling(folder.path(), tight, &options);
         let outcome = levelwise::search(&space(), &options);
-        // The last links may stay in memory.
+        // The last parent links may stay in memory, so a slightly smaller quota can be enough.
         if quota + 100_000 > free.spilled && outcome.exhausted() {
             continue;
         }

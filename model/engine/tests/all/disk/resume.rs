@@ -183,7 +183,8 @@ fn only_ancestors_are_visited_again() {
     levelwise::resume(&graph, &options).expect("an intact checkpoint");
     let last = *whole.levels.last().expect("a level") as u64;
     let again = visits.load(Relaxed) - last;
-    // The last level has few states, and each has one ancestor in a level.
+    // Resuming revisits only the ancestors of the last level's states, and each of those states has
+    // one ancestor per level.
     assert!(again <= last * whole.levels.len() as u64, "{again} visits for {last} states");
     assert!(again >= whole.levels.len() as u64 - 1);
 }
@@ -361,7 +362,7 @@ fn a_checkpoint_of_another_search_is_rejected() {
     assert_eq!(differs(&space(), &named), "identity");
     assert_eq!(differs(&RandomGraph { seed: 42, ..space() }, &options), "seed");
     assert_eq!(differs(&space(), &Options { goals: 1, ..options.clone() }), "wanted");
-    // A model that was changed under the same name.
+    // The model has changed, but its name is the same.
     let changed = RandomGraph { states: 801, ..space() };
     assert!(differs(&changed, &options).starts_with("state "));
     let changed = RandomGraph { changed_at: Some(first_state()), ..space() };

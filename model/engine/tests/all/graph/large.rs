@@ -101,7 +101,8 @@ fn states_after_a_panic_stay_out_of_the_graph() {
     }
 }
 
-/// Whether the non-red states contain a cycle, by repeatedly removing states without successors.
+/// Returns whether the non-red states contain a cycle. It decides this by repeatedly removing the
+/// states that have no successor.
 fn has_cycle(space: &ExplicitSpace, order: &[usize]) -> bool {
     let mut left = vec![false; space.states.len()];
     for &state in order {

@@ -83,7 +83,7 @@ fn every_state_of_async_isr_is_unpacked_as_it_was_packed() {
     }
 }
 
-/// States at the bounds of what fits, which no search reaches.
+/// Packs states with the largest values that fit, because no search reaches such states.
 #[test]
 fn the_largest_constants_fit() {
     let twin = twin("kip320", (5, 8, 15, 7), None);

@@ -42,7 +42,7 @@ fn every_mutant_is_killed_or_has_a_reason() {
     }
 }
 
-/// Mutants are switched on for the whole process, so the other tests run them in a child.
+/// Enabling a mutant affects the whole process, so the other tests use child processes.
 #[test]
 fn known_bugs_lose_records_as_their_traces_say() {
     let bugs = bugs(&Corpus::load(root()).expect("the committed traces").committed);
@@ -62,8 +62,8 @@ fn the_report_says_why_a_fault_has_no_mutant() {
     }
 }
 
-/// Before KIP-101 followers truncated to the high watermark. In `shutdown` that loses a
-/// committed record.
+/// Before KIP-101, Kafka's followers truncated to the high watermark. In the scenario `shutdown`,
+/// that loses a committed record.
 #[test]
 fn model_and_mutant_with_the_same_fault_agree_on_every_edge() {
     for scenario in ["shutdown", "one-crash"] {

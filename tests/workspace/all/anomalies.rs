@@ -65,7 +65,7 @@ fn each_class_is_distinguished_from_a_near_miss() {
     let three = [(1, Unknown), (2, Acknowledged(1)), (3, Unknown)];
     assert!(of(&three, &[&[(0, 1)], &[(2, 3)]]).contains(&"poll-skip"));
     assert!(of(&three, &[&[(0, 1), (2, 3)]]).contains(&"int-poll-skip"));
-    // A skipped offset is no anomaly unless some client knows of a record there.
+    // A skipped offset is an anomaly only if some client knows of a record there.
     assert_eq!(of(&[], &[&[(0, 1)], &[(2, 3)]]), nothing);
     assert_eq!(of(&[], &[&[(0, 1), (2, 3)]]), nothing);
 
@@ -88,7 +88,7 @@ fn a_consumer_who_came_late_misses_what_others_saw() {
         "lost-write: value 1 acknowledged at offset 0; the fresh consumer at b1 in epoch 0 polled \
          value 2 at offset 1"
     );
-    // It is no anomaly that one consumer has read less than another.
+    // One consumer may have read less than another.
     assert_eq!(check(&history(&sends, &[early, (OTHER, &[&[(0, 1)]])])), []);
 }
 
@@ -132,7 +132,8 @@ fn real_files_show_clients_the_same() {
     }
 }
 
-/// For each class that a fault can cause: the fault with the shortest trace, and its length.
+/// Each anomaly class that a fault can cause, the fault that causes it in the fewest steps, and
+/// that number of steps.
 const FIRST: [(Class, Fault, usize); 7] = [
     (Class::Duplicate, Fault::RetryAppendedAgain, 5),
     (Class::LostWrite, Fault::ElectOutsideIsr, 8),

@@ -293,7 +293,7 @@ fn where_nothing_can_be_written_nothing_is_lost() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("notes.txt");
     fs::write(&file, "mine\n").expect("a temporary file");
-    // A path below a regular file: not even root can write there.
+    // Not even root can write to a path below a regular file.
     let below = file.join("traces");
     let (code, out, err) = check(&["record", "--to", below.to_str().expect("UTF-8")]);
     assert_eq!((code, out.as_str()), (Some(2), ""), "{err}");

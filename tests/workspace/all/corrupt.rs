@@ -337,8 +337,8 @@ fn every_committed_header_is_true_of_its_lines() {
     }
 }
 
-/// Checks the header after updating its fingerprint, so that only the result that it states can be
-/// rejected.
+/// Updates the header's fingerprint and then checks the header, so that the check can fail only on
+/// the result that the header states.
 fn claim_of(trace: &mut Trace) -> Result<(), klog_trace::TraceError> {
     trace.header.fingerprint = trace.fingerprint();
     check_header(trace)

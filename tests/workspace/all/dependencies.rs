@@ -228,7 +228,8 @@ fn tests_and_binaries_share_one_build_of_every_dependency() {
     assert!(twice.is_empty(), "name their features in tests/Cargo.toml: {twice:?}");
 }
 
-/// The mutants match lines of `impl/src`, so an edit of one of those would fail the whole build.
+/// The mutants match lines of `impl/src`. If they were built by default, an edit to such a line
+/// would fail the whole build.
 #[test]
 fn plain_cargo_commands_build_every_member_but_the_mutants() {
     let built = resolved("normal,build,dev");

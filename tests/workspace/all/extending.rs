@@ -233,7 +233,7 @@ fn an_input_unsupported_on_one_path_is_no_agreement() {
     assert!(refused > missing, "some were taken where another way led to the same: {checked}");
 }
 
-/// A broker that knows nothing at all.
+/// A broker that rejects every input as unsupported.
 #[derive(Clone, Hash)]
 struct Mute(Node);
 

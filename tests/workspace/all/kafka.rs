@@ -21,7 +21,8 @@ use klog_trace::{Action, Trace, check_header};
 
 use crate::support::{CommandResult, binary, root, run};
 
-/// Behaves as `kafka-4.x` with these extra faults, then applies the function to its observations.
+/// A driver that behaves like `kafka-4.x` with the extra faults in its first field. The function in
+/// its second field then modifies the observed run.
 struct StandIn(&'static [Fault], fn(&mut Run));
 
 const KAFKA: StandIn = StandIn(&[], |_| {});

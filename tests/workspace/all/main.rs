@@ -44,6 +44,7 @@ mod tidy;
 mod trace_format;
 mod walks;
 
-/// The allocator of `conform`. With the system's, a replay spends a sixth of its time allocating.
+/// The allocator that `conform` uses. With the system allocator, a replay spends a sixth of its
+/// time allocating.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

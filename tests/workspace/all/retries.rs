@@ -49,8 +49,9 @@ fn beside_deletions_too_the_properties_hold_and_the_code_agrees() {
     assert!(retried > 0, "no deleted batch was retried");
 }
 
-/// Rule T10: b1 rejoins with the epoch of a record that was never committed. Then b3 becomes leader
-/// without knowing of the deletion, and responds to b1 that this epoch ends at 0.
+/// Rule T10: broker 1 rejoins the ISR with the epoch of a record that was never committed. Broker 3
+/// then becomes the leader without knowing that the log start has advanced, and responds to broker
+/// 1 that this epoch ends at offset 0.
 #[test]
 fn an_isr_member_with_an_empty_log_keeps_its_end() {
     let (acks, base) = (vec![Acks::All], Bounds::NOTHING);

@@ -73,8 +73,8 @@ fn stuck_disks() -> String {
     plan.lines().next().expect("a header").replace(":215,", ":600000,")
 }
 
-/// On slow disks the deadlines restart while a backlog is being committed. These disks commit
-/// nothing.
+/// On slow disks, the deadlines restart as long as a backlog is being committed. Nothing is
+/// committed in this test, so the deadlines must expire.
 #[test]
 #[ignore = "slow"]
 fn a_stall_on_slow_disks_is_noticed() {
@@ -149,7 +149,7 @@ fn an_outage_with_new_disks_is_counted_by_the_copies_that_it_leaves() {
     }
 }
 
-/// Broker 1 keeps records that were never committed, and broker 2 those that took their place.
+/// Broker 1 keeps records that were never committed, and broker 2 keeps those that replaced them.
 #[test]
 fn the_operator_elects_where_only_diverging_logs_are_left() {
     let (kill, replace) = (json!({"die": {"how": "kill"}}), json!("replace-disk"));

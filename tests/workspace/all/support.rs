@@ -105,7 +105,7 @@ pub struct NamedTrace {
     pub trace: Trace,
 }
 
-/// Returns every committed trace. There is at least one of each kind, or the test fails.
+/// Returns every committed trace. Panics unless there are both conforming and diverging traces.
 pub fn committed() -> Vec<NamedTrace> {
     let paths = files::committed(root()).expect("traces are committed");
     let read = |path: PathBuf| {
@@ -128,8 +128,8 @@ pub fn is_conform(trace: &Trace) -> bool {
     trace.header.expect == Expect::Conform
 }
 
-/// Returns the committed traces that the code must agree with and that show one thing each.
-/// `traces/core` has tests of its own.
+/// Returns the committed traces that the code must agree with, except those in `traces/core`, which
+/// have their own tests.
 pub fn conforming() -> impl Iterator<Item = NamedTrace> {
     let is_core = |t: &NamedTrace| t.trace.header.scenario == core_set::NAME;
     committed().into_iter().filter(move |t| is_conform(&t.trace) && !is_core(t))

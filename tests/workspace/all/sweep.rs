@@ -83,7 +83,8 @@ fn a_bounded_sweep_says_so_and_keeps_a_violation_that_loses_nothing() {
     assert!(unwrapped(&ran.out).contains("of them only in part. None of them violated"));
 }
 
-/// Without an ELR the rule forces an unclean election, after which no invariant covers a loss.
+/// The rule keeps the ELR empty, which forces an unclean election. The loss that follows must still
+/// be reported.
 #[test]
 fn a_rule_cannot_pass_by_leaving_the_claim() {
     // Electing a leader by comparing logs would hide this rule's effect, so a fault disables that.

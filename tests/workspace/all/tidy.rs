@@ -1,4 +1,4 @@
-//! The house rules that a compiler does not check: line widths, line ends, first sentences.
+//! The style rules that the compiler does not check: line widths, line ends and module comments.
 //!
 //! Clippy checks the length of functions (`too_many_lines` in clippy.toml).
 

@@ -235,7 +235,7 @@ impl Chromium {
 
 impl Drop for Chromium {
     fn drop(&mut self) {
-        // It may have exited already. Wait for it, so that its folder can be removed.
+        // The browser may have exited already. Wait for it, so that its folder can be removed.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

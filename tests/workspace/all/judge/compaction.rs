@@ -8,8 +8,8 @@ use klog::witness::End;
 use super::abuse::{FOLLOWER, LEADER, THIRD, only_honestly};
 use super::shell::Shell;
 
-/// Extends the log to six committed batches, of which the fifth begins leader epoch 1. `THIRD` has
-/// the first two.
+/// Extends the log to six committed batches, of which the fifth begins leader epoch 1. Broker
+/// `THIRD` has only the first two batches.
 fn two_epochs(shell: &mut Shell) {
     shell.compactable();
     shell.announce(ControllerInput::SessionExpired { broker: THIRD });

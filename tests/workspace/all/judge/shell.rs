@@ -214,8 +214,8 @@ impl Shell {
         effects
     }
 
-    /// Logs that electing a leader by comparing logs is enabled, but enables it only if `does` is
-    /// true.
+    /// Logs that the controller elects leaders by comparing their logs. The controller really does
+    /// so only if `does` is true.
     pub fn recover_by_logs(&mut self, does: bool) {
         let index = self.request().0;
         self.watches().for_each(|it| it.recovers_by_logs(index));

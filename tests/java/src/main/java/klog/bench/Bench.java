@@ -13,7 +13,7 @@ import klog.lose.Janitor;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.producer.ProducerRecord;
 
-/** Measures both systems alternately, and prints the table. */
+/** Benchmarks Kafka and klog in turn, and prints a table of the results. */
 public final class Bench {
   private record Workload(int bytes, int partitions, int records) {
     @Override
@@ -29,7 +29,10 @@ public final class Bench {
           new Workload(1024, 1, 100_000),
           new Workload(1024, 64, 100_000));
 
-  /** Records per second for the latency test. At saturation it would measure the client's queue. */
+  /**
+   * Records per second for the latency test. At saturation the test would measure the client's
+   * queue.
+   */
   private static final int RATE = 1000;
 
   private static final String METHOD =
@@ -59,8 +62,9 @@ public final class Bench {
   }
 
   /**
-   * Takes klog's binary, the scale, the numbers of warm-up and measured rounds, the systems, the
-   * parts, and optionally an earlier klog binary.
+   * The arguments are klog's binary, the scale factor for record counts, the numbers of warm-up and
+   * measured rounds, the systems to measure, the benchmarks to run, and optionally an earlier klog
+   * binary.
    */
   public static void main(String[] arguments) {
     // ProducerPerformance prints its numbers in the default locale.
@@ -87,7 +91,7 @@ public final class Bench {
   }
 
   private void start(String binary, String names) throws Exception {
-    // A throwaway cluster loads the client's classes, so that neither system is charged for that.
+    // Load the client's classes against a throwaway cluster, so that no measurement includes that.
     Brokers spare = Brokers.klog("klog", janitor, binary);
     secondsToFirstRecord(spare);
     spare.killAll();
@@ -187,7 +191,10 @@ public final class Bench {
     }
   }
 
-  /** Returns what ProducerPerformance printed; {@code more} may begin with settings. */
+  /**
+   * Runs ProducerPerformance, and returns its output. {@code more} holds any producer settings,
+   * followed by options for the tool.
+   */
   private String produce(Brokers brokers, String topic, Workload workload, int count, String more)
       throws Exception {
     // With --record-size the tool would draw each byte at random, on the brokers' cores.

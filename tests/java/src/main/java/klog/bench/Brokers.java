@@ -139,7 +139,7 @@ final class Brokers {
     }
   }
 
-  /** Gives a dead broker an empty folder. Kafka's is formatted, or it would not start. */
+  /** Gives a dead broker an empty folder, and formats it if the broker is Kafka. */
   void replaceDisk(int id) throws IOException {
     Utils.delete(file(id, "").toFile());
     if (name.equals("Kafka")) {
@@ -198,7 +198,7 @@ final class Brokers {
     }
   }
 
-  /** Kills all brokers. They are paused first, so that none sees another one die. */
+  /** Kills all brokers. They are paused first, so that no broker reacts to another's death. */
   void killAll() throws Exception {
     for (String signal : List.of("STOP", "KILL")) {
       for (int id : members) {

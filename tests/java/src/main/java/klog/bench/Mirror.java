@@ -25,7 +25,7 @@ import org.apache.kafka.common.utils.Utils;
  * run.
  */
 public final class Mirror {
-  /** The settings of each topic. Under the defaults its records would be deleted. */
+  /** The settings of each topic. With the default settings, retention would delete the records. */
   private static final List<String> TOPICS =
       List.of(
           "retention.ms=-1",
@@ -58,7 +58,7 @@ public final class Mirror {
 
   private Mirror() {}
 
-  /** Takes klog's binary and MirrorMaker's class path. */
+  /** The arguments are klog's binary and MirrorMaker's class path. */
   public static void main(String[] arguments) throws Exception {
     Janitor janitor = new Janitor(Optional.empty());
     Clients kafka = new Clients(Brokers.kafka(janitor, List.of(1)));
@@ -141,7 +141,8 @@ public final class Mirror {
   }
 
   /**
-   * Returns a topic's own settings. MirrorMaker also copies those from the source broker's file.
+   * Returns a topic's config overrides. In a mirrored topic they also include settings from the
+   * source broker's properties file.
    */
   private static Map<String, String> settings(Clients clients, String topic) throws Exception {
     var resource = new ConfigResource(ConfigResource.Type.TOPIC, topic);

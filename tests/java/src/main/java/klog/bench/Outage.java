@@ -31,11 +31,11 @@ import org.apache.kafka.common.record.internal.MemoryRecords;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /**
- * Kills three brokers, empties the disk of one, restarts them, and prints what data is left.
+ * Kills three brokers, empties one broker's disk, restarts them, and prints what data is left.
  *
- * <p>Each broker loses its disk in turn. In Kafka, which broker's disk matters varies between
- * clusters, so all three turns start from copies of one outage. klog would notice a copied folder,
- * so it gets a new outage for each turn.
+ * <p>Each broker loses its disk in turn. In Kafka, the broker whose disk matters differs from
+ * cluster to cluster, so all three runs start from copies of the same disks. klog would detect a
+ * copied folder, so each of its runs uses a new cluster.
  */
 public final class Outage {
   /** Each broker leads one partition. */
@@ -64,7 +64,7 @@ public final class Outage {
     clients = new Clients(brokers);
   }
 
-  /** Takes klog's binary and the systems. */
+  /** The arguments are klog's binary and a comma-separated list of the systems to test. */
   public static void main(String[] arguments) {
     StringBuilder table = new StringBuilder();
     table.append(

@@ -27,7 +27,7 @@ public final class Starts {
 
   private Starts() {}
 
-  /** Takes klog's binary and the systems. */
+  /** The arguments are klog's binary and a comma-separated list of the systems to measure. */
   public static void main(String[] arguments) throws Exception {
     Janitor janitor = new Janitor(Optional.empty());
     Table table = new Table();

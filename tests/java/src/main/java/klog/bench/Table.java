@@ -11,7 +11,7 @@ import java.util.regex.Pattern;
 
 /** Collects the measurements, and prints them as a Markdown table. */
 final class Table {
-  /** The name of an earlier klog, if one is measured too. */
+  /** The column name for an earlier klog binary, if the run includes such a binary. */
   static final String BEFORE = "before";
 
   /** Marks the rows in which higher is better. In all other rows lower is better. */

@@ -12,8 +12,8 @@ import java.util.Collections;
 import java.util.List;
 
 /**
- * Responds to each line {@code [name, argument...]} with a line {@code {"answer": ...}}. It stops
- * its brokers and exits at the end of its input or at the first failure.
+ * Responds to each line {@code [name, argument...]} with a line {@code {"answer": ...}}. The
+ * program stops its brokers and exits at the end of its input or at the first failure.
  */
 public final class Beside {
   private static final ObjectMapper JSON = new ObjectMapper();
@@ -27,7 +27,7 @@ public final class Beside {
     this.servers = servers;
   }
 
-  /** Takes an empty folder for the data and logs of its brokers. */
+  /** The argument is an empty folder for the brokers' data and logs. */
   public static void main(String[] arguments) {
     PrintStream answers = System.out;
     System.setOut(System.err);

@@ -146,7 +146,7 @@ final class Controller {
         for (Record record : batch) {
           ByteBufferAccessor value = new ByteBufferAccessor(record.value());
           var message = MetadataRecordSerde.INSTANCE.read(value, record.valueSize()).message();
-          // These two records only enclose the bootstrap records.
+          // Skip the transaction markers, which only enclose the bootstrap records.
           if (!(message instanceof BeginTransactionRecord
               || message instanceof EndTransactionRecord)) {
             delta.replay(message);

@@ -15,7 +15,8 @@ final class Dump {
   private static final ByteArrayOutputStream TEXT = new ByteArrayOutputStream();
 
   /**
-   * All files share this stream, because the tool of older releases keeps the first one it sees.
+   * All dumps share this stream, because in older Kafka releases the tool keeps writing to the
+   * first {@code System.out} that it sees.
    */
   private static final PrintStream CAPTURE = new PrintStream(TEXT, true, UTF_8);
 

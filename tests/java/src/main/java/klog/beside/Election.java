@@ -19,7 +19,7 @@ import org.apache.kafka.clients.producer.Producer;
 import org.apache.kafka.common.ElectionType;
 import org.apache.kafka.common.TopicPartitionInfo;
 
-/** An unclean election: b1 leads alone and stops, and b2 is elected without its last records. */
+/** An unclean election: b1 leads alone and stops, and b2 is elected without b1's last records. */
 final class Election {
   /** A topic, and its numbers of batches on both brokers, only on b1, and only on b2. */
   private record Shape(String topic, int common, int old, int fresh) {}

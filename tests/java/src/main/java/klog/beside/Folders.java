@@ -31,7 +31,7 @@ final class Folders {
       Map.of(
           "log.initial.task.delay.ms", 0,
           "log.retention.check.interval.ms", 200,
-          // Keep the files that are marked as deleted until they are copied, however slow the
+          // Keep the files that are marked as deleted until they are copied, even on a slow
           // machine.
           "log.segment.delete.delay.ms", 3_600_000,
           // The metadata log gets snapshots too.
@@ -71,7 +71,10 @@ final class Folders {
   private final Node broker;
   private final boolean legacy;
 
-  /** {@code legacy} adds magic 0 and 1. Older releases have their builder in another package. */
+  /**
+   * If {@code legacy} is set, the folders include records of magic 0 and 1. That does not work with
+   * older Kafka releases, which have MemoryRecordsBuilder in another package.
+   */
   Folders(Servers servers, boolean legacy) throws Exception {
     broker = servers.fresh(1, Optional.empty(), BROKER);
     this.legacy = legacy;
@@ -162,7 +165,7 @@ final class Folders {
 
   private void produce(Producers producers, int life) throws Exception {
     for (String codec : CODECS) {
-      // The cleaner keeps the last batch of an idempotent producer, also when it is empty.
+      // The cleaner keeps the last batch of an idempotent producer, even if that batch is empty.
       Producer<byte[], byte[]> producer =
           life == 1 ? producers.plain(codec) : producers.idempotent(codec);
       String own = "codec-" + codec;
@@ -230,8 +233,8 @@ final class Folders {
   }
 
   /**
-   * Creates preallocated segments. A clean shutdown trims them, so only the last run's keep their
-   * zeros.
+   * Creates preallocated segments. A clean shutdown trims such segments, so they keep their
+   * trailing zeros only in the last run, which is killed.
    */
   private void preallocate(Topics topics, Producers producers) throws Exception {
     topics.create("preallocated-empty", 1, PREALLOCATED);

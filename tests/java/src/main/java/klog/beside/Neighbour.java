@@ -27,7 +27,10 @@ final class Neighbour {
     producers = new Producers(broker, 0);
   }
 
-  /** Fills topics on this broker alone. Returns its addresses and what a consumer reads. */
+  /**
+   * Fills topics whose only replica is this broker. Returns the node's addresses, its data folder
+   * and the records that a consumer reads.
+   */
   Map<String, Object> lead() throws Exception {
     try (Topics topics = new Topics(broker)) {
       for (String topic : TOPICS) {

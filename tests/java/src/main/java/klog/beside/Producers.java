@@ -21,7 +21,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 final class Producers implements AutoCloseable {
   static final List<String> CODECS = List.of("none", "gzip", "snappy", "lz4", "zstd");
 
-  /** The records in a batch, unless another number is given. */
+  /** The default number of records in a batch. */
   static final int BATCH = 5;
 
   private final Node broker;
@@ -76,7 +76,7 @@ final class Producers implements AutoCloseable {
     batch(producer, records, System.currentTimeMillis(), partitions);
   }
 
-  /** Writes the same batch to each partition, with times shortly before the given one. */
+  /** Writes the same batch to each partition, with timestamps at or just before {@code time}. */
   void batch(Producer<byte[], byte[]> producer, int records, long time, List<TopicPartition> to)
       throws Exception {
     List<Future<RecordMetadata>> answers = new ArrayList<>();
@@ -86,9 +86,9 @@ final class Producers implements AutoCloseable {
       byte[] key = bytes("key-" + (number % 9 == 0 ? "once-" + number : random.nextInt(12)));
       byte[] value = value(number);
       for (TopicPartition each : to) {
-        // A compacted topic refuses a record without a key.
+        // A compacted topic rejects a record without a key.
         boolean keyless = number % 7 == 3 && !each.topic().startsWith("compact");
-        // This topic has only records that a line of text can hold.
+        // The topic "plain" gets only text values and no headers, so each record fits a text line.
         boolean plain = each.topic().equals("plain");
         ProducerRecord<byte[], byte[]> record =
             new ProducerRecord<>(

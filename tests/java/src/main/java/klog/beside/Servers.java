@@ -13,7 +13,7 @@ import org.apache.kafka.common.Uuid;
 
 /** Configures, starts and stops the Kafka processes of one test. */
 final class Servers {
-  /** Departures from Kafka's defaults that save memory and time, and change no format. */
+  /** Overrides of Kafka's defaults that save memory and time without changing any format. */
   private static final Map<String, Object> QUICK =
       Map.of(
           "log.cleaner.dedupe.buffer.size", 2 << 20,
@@ -34,7 +34,10 @@ final class Servers {
     janitor = new Janitor(Optional.of(folder));
   }
 
-  /** Returns a node with formatted storage. If no controller is given, it is its own controller. */
+  /**
+   * Returns a node with formatted storage. Without a given controller, the node is its own
+   * controller.
+   */
   Node fresh(int id, Optional<Node> controller, Map<String, ?> settings) throws Exception {
     Node node = configured(id, controller, settings);
     node.format(clusterId);

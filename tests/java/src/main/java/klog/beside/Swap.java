@@ -13,10 +13,10 @@ import org.apache.kafka.clients.producer.Producer;
 import org.apache.kafka.common.TopicPartition;
 
 /**
- * A cleaner's swap, interrupted at each of its steps: one partition for each step.
+ * The log cleaner's segment swap, interrupted at a different step in each partition.
  *
- * <p>A real cleaner merges three segments into one. Until the old files are removed the folder has
- * both the old and the new files, so that the last renames can be undone.
+ * <p>Kafka's cleaner merges three segments into one. Until the old files are removed, the folder
+ * has both the old and the new files, so this class can undo the last renames.
  */
 final class Swap {
   static final String TOPIC = "compact-swap";
@@ -26,11 +26,15 @@ final class Swap {
   /** The extensions, in the order in which a segment renames its files. */
   private static final List<String> KINDS = List.of(".log", ".index", ".timeindex", ".txnindex");
 
-  /** The new segment's four files are renamed twice; ten old files and two snapshots once. */
+  /**
+   * The new segment's four files are renamed twice. Ten old files and two snapshots are renamed
+   * once.
+   */
   private static final int RENAMES = 4 + 10 + 4 + 2;
 
   /**
-   * One partition before the first rename, one after each, and one with a half-written new segment.
+   * There is a partition for the state before the first rename, for the state after each rename,
+   * and for a half-written new segment.
    */
   private static final int PARTITIONS = RENAMES + 2;
 
@@ -38,7 +42,7 @@ final class Swap {
 
   private Swap() {}
 
-  /** Fills all partitions with the same batches, and has each compacted once. */
+  /** Fills all partitions with the same batches, and waits until each has been compacted. */
   static void clean(Topics topics, Producers producers) throws Exception {
     topics.create(TOPIC, PARTITIONS, Topics.DENSE_INDEX + "segment.ms=" + SEGMENT.toMillis());
     List<TopicPartition> all =

@@ -23,7 +23,10 @@ import org.apache.kafka.common.config.ConfigResource;
 final class Topics implements AutoCloseable {
   static final String DENSE_INDEX = "segment.index.bytes=4096 index.interval.bytes=100 ";
 
-  /** Segments of a few batches. Since 4.1 the public setting does not go below 1 MiB. */
+  /**
+   * Settings for segments that hold only a few batches. From Kafka 4.1 on, segment.bytes must be at
+   * least 1 MiB, so the internal setting is used.
+   */
   static final String SMALL =
       DENSE_INDEX
           + (Release.version().startsWith("4.0.") ? "" : "internal.")
@@ -105,7 +108,7 @@ final class Topics implements AutoCloseable {
                 .noneMatch(it -> unsettled.contains(it.state())));
   }
 
-  /** Returns the names in a folder that match, in order. */
+  /** Returns the sorted names of the folder's entries that match the regex. */
   static List<String> names(Path folder, String regex) throws IOException {
     try (Stream<Path> files = Files.list(folder)) {
       return files

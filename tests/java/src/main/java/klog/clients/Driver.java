@@ -44,7 +44,7 @@ public final class Driver {
     admin = Admin.create(with(Map.of()));
   }
 
-  /** Takes the bootstrap servers. */
+  /** The argument is the list of bootstrap servers. */
   public static void main(String[] arguments) {
     PrintStream answers = new PrintStream(System.out, true, UTF_8);
     try (BufferedReader in = new BufferedReader(new InputStreamReader(System.in, UTF_8))) {

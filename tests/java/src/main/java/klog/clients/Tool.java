@@ -9,7 +9,7 @@ import java.util.ArrayList;
 import java.util.List;
 import org.apache.kafka.common.utils.internals.Exit;
 
-/** Runs the {@code main} of one of Kafka's tools in this JVM, which spares it a cold start. */
+/** Runs the {@code main} of one of Kafka's tools in this JVM, to avoid a cold start. */
 public final class Tool {
   private Tool() {}
 

@@ -12,7 +12,7 @@ public final class Await {
 
   private Await() {}
 
-  /** Returns once the condition holds; {@code what} completes "waited for". */
+  /** Waits until the condition holds. On a timeout, the error says it waited for {@code what}. */
   public static void until(String what, Callable<Boolean> condition) throws Exception {
     if (!within(PATIENCE, condition)) {
       throw new NotSetUp("waited " + PATIENCE.toSeconds() + " s for " + what);

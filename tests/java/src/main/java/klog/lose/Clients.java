@@ -37,7 +37,10 @@ final class Clients {
     send(leader, value, Map.of());
   }
 
-  /** Like {@code send}, but with a long timeout and no retries, which could hide the response. */
+  /**
+   * Like {@code send}, but with a long timeout and no retries, because a retry could hide the first
+   * response.
+   */
   void sendOnce(Node leader, String value) throws Exception {
     Narrator.say("Not Kafka's default, for the next producer: %s.", new TreeMap<>(ONE_TRY));
     send(leader, value, ONE_TRY);
@@ -84,7 +87,7 @@ final class Clients {
     }
   }
 
-  /** Has a new consumer read from the start of the log to the high watermark. */
+  /** Reads from the start of the log to the high watermark with a new consumer. */
   SortedMap<Long, String> read(Node leader) throws Exception {
     SortedMap<Long, String> log = new TreeMap<>();
     try (KafkaConsumer<String, String> consumer = consumerAt(leader)) {
@@ -107,7 +110,7 @@ final class Clients {
   }
 
   /**
-   * Checks whether a pending record is committed. If a consumer reads it, waits for its response.
+   * Checks whether a consumer can read a pending record, and if so waits for the produce response.
    */
   void lookFor(Node leader, String value) throws Exception {
     if (read(leader).containsValue(value)) {
@@ -132,7 +135,7 @@ final class Clients {
     return testimony.judge(read(leader));
   }
 
-  /** Returns whether the metadata that {@code asked} gives to clients has a replica as offline. */
+  /** Returns whether the broker {@code asked} reports the replica as offline to clients. */
   static boolean isOffline(Node replica, Node asked) {
     try (KafkaConsumer<String, String> consumer = consumerAt(asked)) {
       PartitionInfo partition = consumer.partitionsFor(Cluster.PARTITION.topic()).get(0);

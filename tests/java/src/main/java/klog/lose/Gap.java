@@ -2,9 +2,9 @@ package klog.lose;
 
 import java.util.List;
 
-/** A story: the steps that reproduce one gap on real Kafka. */
+/** A story: the steps that reproduce one gap in the replication protocol on real Kafka. */
 interface Gap {
-  /** The value of the record at stake. */
+  /** The value of the record that the story tries to lose or stall. */
   String PRECIOUS = "precious";
 
   /**

@@ -68,7 +68,7 @@ public final class Node {
     return Wire.HOST + ":" + relayPort;
   }
 
-  /** Returns the port of this node's controller, if it is one. */
+  /** Returns the port on which this node listens if it is a controller. */
   public int controllerPort() {
     return id == CONTROLLER_ID ? relayPort : secondReservation.number();
   }
@@ -149,7 +149,10 @@ public final class Node {
     logPosition = (int) Files.size(file(".log"));
   }
 
-  /** Waits for a line after the one last waited for; {@code what} completes "for b1 to". */
+  /**
+   * Waits for a log line that matches the regex, starting after the previous match. On failure,
+   * {@code what} completes a message such as "waited for b1 to ...".
+   */
   public MatchResult awaitLog(String what, String regex) throws Exception {
     Matcher matcher = Pattern.compile(regex).matcher("");
     Await.until(
@@ -195,7 +198,10 @@ public final class Node {
         "Recorded replica " + follower.id + " log end offset \\(LEO\\) position " + offset);
   }
 
-  /** Waits until this leader applies metadata with that ISR, such as "1,3", in its own epoch. */
+  /**
+   * Waits until this leader applies metadata with the given ISR, such as "1,3", within its current
+   * leader epoch.
+   */
   void awaitIsrFromMetadata(String isr) throws Exception {
     awaitLog("apply metadata with the ISR " + isr, "already the leader .* ISR \\[" + isr + "\\]");
   }

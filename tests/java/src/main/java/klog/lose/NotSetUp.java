@@ -1,6 +1,6 @@
 package klog.lose;
 
-/** The run did not reach the situation of its story, so it says nothing about Kafka. */
+/** Thrown when a run fails to set up its scenario. Such a run says nothing about Kafka. */
 public final class NotSetUp extends RuntimeException {
   private static final long serialVersionUID = 1;
 

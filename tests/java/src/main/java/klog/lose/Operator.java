@@ -20,7 +20,7 @@ import org.apache.kafka.clients.admin.RecordsToDelete;
 import org.apache.kafka.clients.admin.UpdateFeaturesOptions;
 import org.apache.kafka.common.config.ConfigResource;
 
-/** Admin operations on the cluster, and waits for the controller's decisions. */
+/** Runs admin operations on the cluster, and waits for the controller's decisions. */
 final class Operator {
   private static final String TOPIC = Cluster.PARTITION.topic();
   private static final ConfigResource CONFIG = new ConfigResource(ConfigResource.Type.TOPIC, TOPIC);
@@ -57,7 +57,7 @@ final class Operator {
         cluster.brokers(), MIN_ISR, minIsr);
   }
 
-  /** Switches eligible leader replicas on, where the release does not do so by itself. */
+  /** Enables eligible leader replicas, unless this Kafka release enables them by default. */
   void requireElr() throws Exception {
     FinalizedVersionRange level =
         Await.result("the features", controller.describeFeatures().featureMetadata())
@@ -168,8 +168,8 @@ final class Operator {
   }
 
   /**
-   * Waits until what the controller has logged is committed too. It responds to a write only after
-   * all earlier ones, even one that is merely validated and changes nothing.
+   * Waits until every change that the controller has logged is committed. The controller responds
+   * to a write, even a validate-only write, only after all earlier writes are committed.
    */
   private void awaitCommit() throws Exception {
     alterMinIsr(1, new AlterConfigsOptions().validateOnly(true));

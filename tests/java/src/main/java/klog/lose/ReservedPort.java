@@ -7,8 +7,8 @@ import java.net.Socket;
 /**
  * A loopback port that the system assigns to no other socket while this object is reachable.
  *
- * <p>An idle connection holds the port. A broker can still listen on it, any number of times, and
- * connections are refused while none does.
+ * <p>An idle connection holds the port. A broker can still listen on the port, even after a
+ * restart. While no broker listens, connections are refused.
  */
 public record ReservedPort(Socket client, Socket accepted) {
   /** Reserves a free port. */

@@ -7,7 +7,8 @@ import java.util.Map;
 import java.util.stream.Stream;
 
 /**
- * What the clients observed in a run. It knows neither the gap nor whether this is a control run.
+ * Records what the clients observed. This class knows neither which gap is tested nor whether the
+ * run is a control run.
  */
 final class Testimony {
   private record Entry(long offset, String value) {}

@@ -9,14 +9,14 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Predicate;
 
-/** The network: a relay in front of each node, which can delay a message but never changes one. */
+/** The network. Each node is behind a relay, which can delay messages but never changes them. */
 public final class Wire {
   public static final String HOST = "127.0.0.1";
 
   private final List<Hold> holds = new CopyOnWriteArrayList<>();
   private final Set<Link> links = ConcurrentHashMap.newKeySet();
 
-  /** A network without relays yet. */
+  /** Creates a network with no relays. */
   public Wire() {}
 
   static ServerSocket listen() throws IOException {
@@ -71,7 +71,7 @@ public final class Wire {
     holds.forEach(Hold::drop);
   }
 
-  /** Returns whether a running node has yet to answer a request of this kind. */
+  /** Returns whether a running node has yet to respond to a request of this kind. */
   boolean owesAnswer(Predicate<Message> kind) {
     return links.stream()
         .flatMap(Link::unanswered)

@@ -2,7 +2,10 @@ package klog.lose;
 
 import java.util.List;
 
-/** Gap X1: a leader that skips a leader epoch trusts what a follower fetched before it. */
+/**
+ * Gap X1: a leader that skips a leader epoch trusts a follower's fetch offset from before that
+ * epoch.
+ */
 final class X1 implements Gap {
 
   @Override

@@ -3,8 +3,8 @@ package klog.lose;
 import java.util.List;
 
 /**
- * Gap X3: a leader commits alone under the old min ISR, while the new one keeps its follower in the
- * ELR.
+ * Gap X3: a leader commits alone under the old min ISR, while the controller keeps the follower in
+ * the ELR under the new min ISR.
  */
 final class X3 implements Gap {
 

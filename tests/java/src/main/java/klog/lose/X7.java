@@ -38,7 +38,7 @@ final class X7 implements Gap {
     operator.deleteBefore(b2, 2);
     clients.allowDeletedBefore(2);
 
-    // The response to b1's first fetch repairs its log, so that fetch must already add b1 to the
+    // The response to b1's first fetch would fix b1's log, so that fetch itself must add b1 to the
     // ISR.
     Hold fetch = cluster.wire().holdRequests(Message.replicaFetch(b1));
     Hold answer = cluster.wire().holdAnswers(Message.replicaFetch(b1));

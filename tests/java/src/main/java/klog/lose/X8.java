@@ -3,7 +3,7 @@ package klog.lose;
 import java.time.Duration;
 import java.util.List;
 
-/** Gap X8: lowering min ISR does not complete a produce that waits for nothing else. */
+/** Gap X8: lowering the min ISR does not complete a produce that only the min ISR blocked. */
 final class X8 implements Gap {
   // A stall is the absence of an event, so this story waits for a fixed time instead of a
   // condition.
@@ -48,7 +48,7 @@ final class X8 implements Gap {
 
   private static Verdict judge(Clients clients, Node b1) throws Exception {
     boolean answered = clients.isAnsweredWithin(STALL, PRECIOUS);
-    // A broker that serves a consumer, but not this record, is not merely slow.
+    // If the broker serves a consumer but withholds this record, slowness is not the cause.
     boolean visible = clients.read(b1).containsValue(PRECIOUS);
     boolean stalled = !answered && !visible;
     if (stalled) {

@@ -41,7 +41,8 @@ final class Broker {
       QuotaFactory.instantiate(config(1), new Metrics(), Time.SYSTEM, "", "broker");
 
   /**
-   * A flush in progress: the log end when it began, and how much of that has not been truncated.
+   * A flush in progress. {@code upto} is the log end offset when the flush began, and {@code uncut}
+   * is that offset, lowered by any later truncation.
    */
   record Flush(long upto, long uncut) {}
 
@@ -60,7 +61,7 @@ final class Broker {
   private int applied;
   private long checkpointedStart;
 
-  /** The broker's status, as a trace spells it. */
+  /** The broker's status, in the trace format. */
   String life = "up";
 
   Disk disk;
@@ -182,8 +183,8 @@ final class Broker {
   }
 
   /**
-   * Deletes records, unless a produce below the offset is still waiting. Kafka would have responded
-   * to it already, and only {@link Purgatory} delays that.
+   * Deletes records, unless a produce below the offset is still waiting. A real broker would
+   * already have responded to that produce, which waits here only because of {@link Purgatory}.
    */
   void deleteRecords(long below) {
     if (purgatory.waiting().stream().anyMatch(produce -> produce.offset() < below)) {
@@ -198,7 +199,7 @@ final class Broker {
     flush = new Flush(log.logEndOffset(), log.recoveryPoint());
   }
 
-  /** Runs the due tasks, and each fetcher until it waits for a response. */
+  /** Runs each fetcher until it waits for a response, and then runs the tasks that are due. */
   void settle() {
     if (!hasPartition()) {
       return;

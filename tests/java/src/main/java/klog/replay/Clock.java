@@ -4,7 +4,7 @@ import java.util.concurrent.TimeUnit;
 import org.apache.kafka.common.utils.Time;
 import org.apache.kafka.server.config.ReplicationConfigs;
 
-/** A clock that only steps advance. */
+/** A clock that moves only when a step of the replay moves it. */
 final class Clock implements Time {
   /** Kafka's default of replica.lag.time.max.ms. */
   private static final long LAG_LIMIT_MS = ReplicationConfigs.REPLICA_LAG_TIME_MAX_MS_DEFAULT;

@@ -123,7 +123,7 @@ final class Cluster {
       long epoch = controller.register(id, disk.marker());
       brokers.put(id, new Broker(id, epoch, disk, clock, wire));
     } catch (DuplicateBrokerRegistrationException e) {
-      // A real broker would retry, and has no visible effect until then.
+      // A real broker would retry, and would have no visible effect until it registers.
     }
   }
 
@@ -154,8 +154,8 @@ final class Cluster {
   }
 
   /**
-   * Sends a request to the deposed controller. It resigns if it writes a record, which the quorum
-   * would reject.
+   * Sends a request to the deposed controller. If the request makes that controller write a record,
+   * the controller resigns, because the quorum would reject the record.
    */
   private void askDeposed(Wire.Exchange exchange) {
     if (deposed == null) {
@@ -171,8 +171,8 @@ final class Cluster {
   }
 
   /**
-   * Delivers a message and its response that have no effect in the model, to reveal any effect that
-   * they have in Kafka.
+   * Delivers a message and its response. They have no effect in the model, so delivering them
+   * reveals any effect that they have in Kafka.
    */
   private void drain(Wire.Exchange exchange) {
     if (exchange.reply == null && isUp(exchange.server)) {

@@ -71,8 +71,8 @@ final class ControllerChannel implements NodeToControllerChannelManager {
       ClientResponse response = Wire.received(request, reply.get().response());
       request = null;
       sender.onComplete(response);
-      // After a top-level error Kafka rebuilds the request in a task. The new one waits for
-      // `resend`.
+      // After a top-level error, Kafka rebuilds the request in a scheduled task. The rebuilt
+      // request waits for a `resend` step.
       if (((AlterPartitionResponse) response.responseBody()).data().errorCode() != 0) {
         isRetry = true;
         tasks.run("send-alter-partition");

@@ -87,7 +87,8 @@ final class Disk {
   }
 
   /**
-   * Returns the log that the next start will find, with its high watermark: Kafka recovers a copy.
+   * Returns the log and high watermark that the next start will find, by letting Kafka recover a
+   * copy of this disk.
    */
   Map<String, Object> recovered() throws Exception {
     if (recovered == null) {

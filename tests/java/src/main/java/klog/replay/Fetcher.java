@@ -46,7 +46,8 @@ final class Fetcher implements BlockingSend {
   private final Wire wire;
 
   /**
-   * The leader epochs with a waiting round. A round of an older epoch does not block a newer one.
+   * The leader epochs in which a round awaits its response. A round of an older epoch does not
+   * block a round of a newer epoch.
    */
   private final Set<Integer> waiting = new HashSet<>();
 

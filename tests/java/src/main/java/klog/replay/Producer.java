@@ -63,8 +63,8 @@ final class Producer {
   }
 
   /**
-   * Takes the responses, sorted by value. Each has its own client, so they have no order within a
-   * step.
+   * Takes the responses, sorted by value. Each produce stands for a separate client, so the
+   * responses within a step have no order.
    */
   List<Answer> takeAnswers() {
     List<Answer> all = answers.stream().sorted(Comparator.comparing(Answer::value)).toList();

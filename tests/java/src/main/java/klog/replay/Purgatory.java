@@ -18,8 +18,8 @@ import scala.Option;
 /**
  * Kafka's purgatory of acks=all produces, changed so that the completion check is a separate step.
  *
- * <p>The checks that Kafka requests are deferred until {@link #release}, and none is added. If
- * Kafka omits a check, the produce keeps waiting.
+ * <p>This class defers the checks that Kafka requests until {@link #release}, and adds no checks of
+ * its own. If Kafka omits a check, the produce keeps waiting.
  */
 final class Purgatory extends DelayedOperationPurgatory<DelayedProduce> {
   /** A produce that was appended in this leader epoch and has no response yet. */

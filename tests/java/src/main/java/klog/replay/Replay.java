@@ -27,13 +27,14 @@ public final class Replay {
   private static final ObjectMapper JSON = new ObjectMapper();
 
   /**
-   * Held while a script runs, so that an interrupt removes the disks when nobody writes to them.
+   * This lock is held while a script runs, so that the shutdown hook does not remove disks that are
+   * being written.
    */
   private static final ReentrantLock WRITING = new ReentrantLock(true);
 
   private Replay() {}
 
-  /** The one argument is a folder for the brokers' disks. Exits at the end of its input. */
+  /** Runs scripts until the input ends. The argument is a folder for the brokers' disks. */
   public static void main(String[] arguments) throws IOException {
     Path disks = Files.createTempDirectory(Path.of(arguments[0]), "klog-kafka-");
     Runtime.getRuntime()

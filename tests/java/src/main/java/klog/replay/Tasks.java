@@ -10,7 +10,10 @@ import java.util.concurrent.ScheduledFuture;
 import java.util.concurrent.TimeUnit;
 import org.apache.kafka.server.util.Scheduler;
 
-/** A broker's scheduler. Immediate tasks run at the end of the step, and others only when named. */
+/**
+ * A broker's scheduler. Immediate tasks run at the end of the step. Delayed and periodic tasks run
+ * only when {@link #run} is called with their name.
+ */
 final class Tasks implements Scheduler {
   private final Queue<Runnable> due = new ConcurrentLinkedQueue<>();
   private final Map<String, Runnable> later = new ConcurrentHashMap<>();

@@ -26,7 +26,8 @@ final class Views {
   private Views() {}
 
   /**
-   * Returns a broker's state. With a clock, it also shows which of a follower's times are recent.
+   * Returns a broker's state. If a clock is given, the state also shows whether each follower has
+   * fetched and caught up within the lag limit.
    */
   static Map<String, Object> broker(Broker broker, Clock exact) throws Exception {
     Map<String, Object> view =

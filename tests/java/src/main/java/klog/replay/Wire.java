@@ -43,7 +43,10 @@ final class Wire {
     final AbstractRequest request;
     Reply reply;
 
-    /** Receives the response, or an empty value if none will come. It is null after that call. */
+    /**
+     * Receives the response, or an empty value if no response will come. The field is null after
+     * that call.
+     */
     private Consumer<Optional<Reply>> reader;
 
     Exchange(int client, int server, AbstractRequest request, Consumer<Optional<Reply>> reader) {

@@ -41,7 +41,7 @@ import org.apache.kafka.server.common.MetadataVersion;
  * once. This class is in Kafka's package because their methods are not public.
  */
 public final class SteppedController {
-  /** The one partition. */
+  /** The only partition in the cluster. */
   public static final TopicIdPartition PARTITION =
       new TopicIdPartition(new Uuid(1, 1), 0, "orders");
 
@@ -166,8 +166,8 @@ public final class SteppedController {
   }
 
   /**
-   * Handles the heartbeat of a caught-up broker. A broker in controlled shutdown keeps requesting
-   * it.
+   * Handles the heartbeat of a caught-up broker. A broker in controlled shutdown requests the
+   * shutdown again in every heartbeat.
    */
   public void heartbeat(int broker) {
     cluster.trackBrokerHeartbeat(broker, epoch(broker));
@@ -192,8 +192,8 @@ public final class SteppedController {
   }
 
   /**
-   * Begins a controlled shutdown as if the broker led a partition. Otherwise it would be fenced at
-   * once.
+   * Begins a controlled shutdown as if the broker led a partition. Kafka would immediately fence a
+   * broker that leads no partition.
    */
   public void beginShutdown(int broker) {
     List<ApiMessageAndVersion> records = new ArrayList<>();
@@ -201,7 +201,7 @@ public final class SteppedController {
     commit(ControllerResult.of(records, null));
   }
 
-  /** Runs an election in which only this broker is acceptable, as when it is the preferred one. */
+  /** Runs an election that only this broker can win, like a preferred leader election. */
   public void elect(int broker) {
     new PartitionChangeBuilder(
             partition(),

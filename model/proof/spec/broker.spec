@@ -5,7 +5,7 @@ action set_log(n, x, e)
   set log(n) := x
   set held(n, each d, each y) := if d >= e then prefix(y, x) else held(n, d, y)
 
-# `kept` is the log of n, truncated at an offset.
+# Chooses `kept`, the log of n truncated at `offset`, and caps the HW and the log start at its end.
 action cut(n, offset)
   choose kept: Log
   require truncated: has(n, kept) and length(kept) = max(0, min(offset, leo(n)))
@@ -384,7 +384,7 @@ step crash "A broker stops, crashes or loses power. It can also lose power while
   set delayed(n, each e, each x) := false
   set response(each r) := response(r) and r_to(r) != n
 
-# If the registration changes the ELR, a step of the controller comes first.
+# If the registration changes the ELR, the controller makes that change in a separate, earlier step.
 step restart "A broker starts again, and registers."
   choose n, next_life: Int, is_intact: Bool, was_in_isr: Bool, was_in_elr: Bool
   choose count: Int, minimum: Int

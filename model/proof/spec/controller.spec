@@ -20,8 +20,8 @@ action publish
   set witness(e, each n) := stays(n)
   set took_part(e, each n) := took_part(e, n) or stays(n)
 
-# The ISR becomes `target`, which has `count` members. If the leader is not in `target`, it becomes
-# the only member instead.
+# The ISR becomes `target`, which has `count` members. If the leader is not in `target`, the ISR
+# contains only the leader instead.
 action change
   choose m, has_leader: Bool, count: Int, minimum: Int, assigned(Node): Bool
   choose states(Node): Int, eligible(Node): Bool, unclean(Node): Bool
@@ -124,7 +124,7 @@ step complete_reassignment "The controller accepts a proposal, and that ends the
   set candidate(now, each n) := candidate(now, n) or target(n)
   set witness(now, each n) := witness(now, n) or target(n)
   do change_with_epoch
-  # NEW_LEADER_ELECTED
+  # Error 108 is NEW_LEADER_ELECTED.
   do respond_with(108)
 
 step refuse "The controller rejects a proposal, and bumps the partition epoch."
@@ -150,10 +150,11 @@ step ask_deposed "A proposal reaches a deposed controller, which can commit noth
   let is_withheld = needs_record and not rule responds_before_commit(error: error)
   check accepted-is-committed "Only a committed change is reported as accepted."
     error != 0 or is_withheld
-  # NOT_CONTROLLER
+  # Error 41 is NOT_CONTROLLER.
   do respond_with(if is_withheld then 41 else error)
 
-# The election by logs (docs/recovery.md), which starts from the log of the last leader.
+# In an election by logs (docs/recovery.md), the controller compares the replicas' logs, starting
+# from the log of the last leader.
 define all_have_reported = all n:
   not listed(newest, n) and not elected(now, n)
   and (replica(newest, n) => follows(n) and epoch(n) = now)

@@ -298,14 +298,14 @@ clause outage-deposes "After an election by logs, no broker leads in an earlier 
   outage < now and all e, n: e <= outage and elected(e, n) and up(n) => e < epoch(n)
   uses epochs-rise, own-metadata
 
-# From one epoch to later epochs. A deposed leader may still commit, so these clauses cover every
-# record X that is committed in an epoch E, or may still be committed there.
+# These clauses relate an epoch to later epochs. A deposed leader may still commit, so they cover
+# every record X that is committed in an epoch E, or may still be committed there.
 
 define may_commit = E != no_epoch and (E <= outage => committed(E, X))
   and all n: epoch(n) > E =>
     (candidate(E, n) => held(n, E, X)) and (witness(E, n) => agrees(n, E, X))
 
-# Unless broker n has lost power, it has X, or X cannot be committed without n.
+# Broker n has lost power, or has record X, or is needed to commit X.
 define carries(n) = lossy(n) or if epoch(n) > E then has(n, X) else candidate(E, n)
 
 clause later-candidates-carry

@@ -50,14 +50,15 @@ state elected(e, n) = e = first_epoch and n = first_leader
 state life(n) = first_life(n)
 state session(n) = 'active'
 
-# A broker. After a restart, `version` and `epoch` are the oldest that it can learn.
+# The state of a broker. After a restart, `version` and `epoch` are lower bounds for the metadata
+# that the broker applies next.
 state up(n) = true
 state leads(n) = n = first_leader
 state follows(n) = n != first_leader
 state version(n) = first_version
 state epoch(n) = first_epoch
-# A broker's records below its log start are unobservable. The proof treats them as the committed
-# records.
+# A broker's records below its log start are unobservable. The proof treats them as equal to the
+# committed records at those offsets.
 state log(n) = empty
 state log_start(n) = 0
 # The last entry of the epoch cache. The other entries follow from the log.
@@ -131,7 +132,7 @@ ghost took_part(e, n) = e = first_epoch and first_replica(n)
 ghost since(e, n) = 0
 # The records that were below the HW checkpoint when it was written.
 ghost saved(n) = empty
-# The leaderless epoch that the latest election by logs has ended.
+# The leaderless epoch just before the latest election by logs.
 ghost outage = no_epoch
 
 define now = epoch_of(newest)

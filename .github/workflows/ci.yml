@@ -25,7 +25,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The stage `api` compares with an earlier commit.
+          # The `api` stage compares the public API with that of an earlier commit.
           fetch-depth: 0
           persist-credentials: false
       # A newer clippy has more lints, and cargo-semver-checks reads only some versions of rustdoc.

@@ -1,5 +1,5 @@
 // @ts-check
-// Animates the drawing between scenes. The animated elements are marked by model/show/src/lanes/svg.rs.
+// Animates the drawing between scenes. model/show/src/lanes/svg.rs marks the animated elements.
 
 const TIMING = { duration: 550, easing: "ease-in-out" };
 

@@ -15,7 +15,7 @@ const stage = () => /** @type {HTMLFormElement} */ (document.querySelector("form
 
 /** The pending request. A newer one cancels it, which also stops the server's search. */
 let pending = new AbortController();
-/** The timer of the next step while the path plays, else 0. */
+/** The timer for the next step during playback, or 0 while playback is paused. */
 let timer = 0;
 
 /** @param {string} text */
@@ -174,7 +174,7 @@ addEventListener("input", (event) => {
 
 addEventListener("change", async (event) => {
   const field = /** @type {HTMLInputElement} */ (event.target);
-  // A story brings its own protocol, so there is nothing more to choose.
+  // A story determines its protocol, so submit the form as soon as a story is selected.
   if (field.matches("#menus select:has([label=stories] :checked)")) field.form?.requestSubmit();
   if (field.id !== "file" || !field.files?.length) return;
   const response = await fetch("/open", { method: "POST", body: field.files[0] });

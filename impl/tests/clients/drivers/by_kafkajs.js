@@ -59,8 +59,9 @@ const requests = {
   async produce(topic, codec, /** @type {Sent[]} */ records) {
     const compression = codec === "gzip" ? CompressionTypes.GZIP : CompressionTypes.None;
     const messages = records.map((it) => ({ ...it, headers: Object.fromEntries(it.headers) }));
-    // One call for each partition. A retried call leaves out the brokers that have answered,
-    // even one that has since taken over a partition, and so succeeds without sending its records.
+    // Send to each partition separately. When kafkajs retries a send, it skips the brokers that
+    // have responded. If such a broker has since taken over another partition, the send succeeds
+    // without writing that partition's records.
     const sent = [0, 1, 2].map((partition) => {
       const some = messages.filter((it) => it.partition === partition);
       return producer.send({ topic, acks: -1, compression, messages: some });

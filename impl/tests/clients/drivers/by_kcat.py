@@ -1,4 +1,4 @@
-"""Drives kcat. It has no admin calls, and a run of it produces to one partition."""
+"""Drives kcat, which has no admin calls. Each partition is written by a separate run of kcat."""
 
 import atexit
 import json
@@ -11,7 +11,8 @@ from driver import CA, PARTITIONS, Read, Record, serve
 # Without -E, kcat exits when it loses a connection.
 KCAT = ["kcat", "-E", "-b", sys.argv[1]]
 if CA:
-    # Before 2.6.1 librdkafka sends its SCRAM nonce twice, which Kafka 4 refuses too.
+    # Authenticate with a client certificate. Before 2.6.1, librdkafka sends its SCRAM nonce twice,
+    # which both klog and Kafka 4 reject.
     own = CA.replace("ca.pem", "keystore.pem")
     KCAT += ["-Xsecurity.protocol=SSL", f"-Xssl.ca.location={CA}"]
     KCAT += [f"-Xssl.certificate.location={own}", f"-Xssl.key.location={own}"]

@@ -18,7 +18,7 @@ class Record(TypedDict):
 Read = tuple[int, Record]
 PARTITIONS = range(3)
 
-# With the certificate of a CA, a driver logs in over TLS.
+# If KLOG_CA names a CA certificate, the driver authenticates over TLS.
 CA = os.environ.get("KLOG_CA")
 USER, PASSWORD = "app", "app secret"
 LIBRDKAFKA: dict[str, Any] = {}

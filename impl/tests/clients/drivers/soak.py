@@ -194,7 +194,8 @@ class Load:
     def produce(self, count: int) -> None:
         for nth in range(count):
             if nth % 4:
-                # Size limits the first partition, and age the last ones.
+                # Skew the load: partition 0 reaches retention.bytes, and the last partitions reach
+                # retention.ms.
                 partition = self.random.choice((0, 0, 0, 0, 1, 1, 2, 3, 4, 5))
                 head = b"%d " % self.sent["events", partition]
                 self.send(
@@ -246,7 +247,7 @@ class Load:
                 self.committed[it.partition] = it.offset
 
     def audit(self) -> None:
-        """Reads the compacted topic whole, and replaces a producer and the group's member."""
+        """Checks the whole compacted topic, then replaces its producer and the group's consumer."""
         for n in range(3):
             # A tombstone at the end might be removed, and the reader would wait for it.
             self.put(n, b"end")
@@ -308,7 +309,7 @@ def disturb(cluster: Cluster, end: float, period: float, samples: list[Counter[s
 
 
 def judge_growth(samples: list[Counter[str]], is_level: bool) -> None:
-    """Allows 20% growth plus slack from the second quarter to the last. Skips short runs."""
+    """Checks that peaks grow at most 20% plus slack from quarter 2 to 4, except in short runs."""
     size = len(samples) // 4
     for name, (metric, unit, slack) in GAUGES.items() if size else ():
         peaks = [max(it[metric] for it in samples[n * size :][:size]) / unit for n in range(4)]
@@ -333,7 +334,8 @@ def every(seconds: float, work: Callable[[], None]) -> Callable[[], None]:
 def run(options: argparse.Namespace, cluster: Cluster) -> None:
     seconds = options.minutes * 60
     samples: list[Counter[str]] = []
-    # With this retention, in the brokers' time, the logs stop growing after a quarter of the run.
+    # The retention time is measured on the brokers' fast clock. It is chosen so that the logs stop
+    # growing after a quarter of the run.
     period, kept = min(20, seconds / 12), max(20, min(300, seconds / 8)) * 1000 * options.speed
     both = ["segment.bytes=1048588", f"segment.ms={kept / 6:.0f}"]
     cluster.await_all()

@@ -131,8 +131,9 @@ enum Expr {
     ForAll(Box<Expr>),
     Holds(Property),
     /// A boolean operand on its own.
-    True(Operand),
-    Compare(Operand, Operator, Operand),
+    True(Box<Operand>),
+    /// Operands are boxed to keep the stack frames of the recursive parser small.
+    Compare(Box<Operand>, Operator, Box<Operand>),
 }
 
 #[derive(Clone, Debug)]

@@ -206,6 +206,11 @@ impl<'t> Parser<'t> {
         if self.take(Token::Word("all")) {
             return Ok(Expr::ForAll(self.quantifier_body()?.into()));
         }
+        self.atom()
+    }
+
+    /// Parses a property or a comparison. Its large stack frame stays outside the recursion.
+    fn atom(&mut self) -> Result<Expr, ParseError> {
         if let Token::Word(word) = self.peek().1
             && let Some(property) =
                 spelled(word, PROPERTIES.iter().map(|row| row.1)).and_then(Property::by_id)
@@ -231,7 +236,7 @@ impl<'t> Parser<'t> {
         let (at, token) = self.peek();
         let Some(operator) = token.operator() else {
             return match self.resolve(left_at, &left, &[])? {
-                (operand, Type::Bool) => Ok(Expr::True(operand)),
+                (operand, Type::Bool) => Ok(Expr::True(operand.into())),
                 _ => Err(self.error(at, "expected =, !=, <, <=, >, >= or `in`")),
             };
         };
@@ -255,7 +260,7 @@ impl<'t> Parser<'t> {
         let (right, right_type) = right?;
         check_types(operator, (left_at, &left_type), (right_at, &right_type))
             .map_err(|(at, message)| self.error(at, message))?;
-        Ok(Expr::Compare(left, operator, right))
+        Ok(Expr::Compare(left.into(), operator, right.into()))
     }
 
     fn side(&mut self) -> Result<(usize, RawOperand<'t>), ParseError> {

@@ -186,7 +186,11 @@ fn deep_nesting_does_not_overflow_the_stack() {
     for text in ["(", "{", "not ", "some broker: "] {
         let deep = Predicate::parse(&text.repeat(100_000)).expect_err("it does not end");
         assert_eq!(deep.message, "there are more than 500 tokens");
+        let deepest = text.repeat(if text.ends_with(": ") { 166 } else { 499 });
+        assert_ne!(Predicate::parse(&deepest).expect_err("it does not end").message, deep.message);
     }
+    let sets = format!("1 in {}1{}", "{".repeat(248), "}".repeat(248));
+    assert!(Predicate::parse(&sets).is_err());
     let deep = format!("{}b1.leads{}", "(".repeat(248), ")".repeat(248));
     assert!(predicate(&deep).holds(&kip101()[9]));
 }

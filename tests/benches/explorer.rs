@@ -5,10 +5,8 @@
 mod long_path;
 
 use std::hint::black_box;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
-use criterion::Criterion;
 use mimalloc::MiMalloc;
 
 use long_path::Page;
@@ -16,6 +14,8 @@ use long_path::Page;
 /// The allocator that `check` and `conform` use.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
+
+const ROUNDS: usize = 20;
 
 struct Case {
     name: &'static str,
@@ -44,37 +44,15 @@ const CASES: [Case; 2] = [
 ];
 
 fn main() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("in the workspace");
-    let mut criterion = Criterion::default()
-        // Write under `target/`, whatever the working directory is.
-        .output_directory(&root.join("target").join("criterion"))
-        .sample_size(20)
-        .warm_up_time(Duration::from_secs(1))
-        .measurement_time(Duration::from_secs(5))
-        .configure_from_args();
-    let mut group = criterion.benchmark_group("explorer");
-    let mut summary = Vec::new();
     for Case { name, target, setup, request } in CASES {
-        let mut fastest = Duration::MAX;
-        group.bench_function(name, |bencher| {
-            bencher.iter_custom(|rounds| {
-                let round = |_| {
-                    let page = setup();
-                    let began = Instant::now();
-                    black_box(request(&page));
-                    began.elapsed()
-                };
-                let took: Vec<Duration> = (0..rounds).map(round).collect();
-                fastest = took.iter().copied().fold(fastest, Duration::min);
-                took.iter().sum()
-            });
-        });
-        if fastest < Duration::MAX {
-            let verdict = if fastest <= target { "reached" } else { "MISSED" };
-            summary.push(format!("{name}: {fastest:.2?} at best; {target:?} {verdict}"));
-        }
+        let round = |_| {
+            let page = setup();
+            let began = Instant::now();
+            black_box(request(&page));
+            began.elapsed()
+        };
+        let fastest = (0..ROUNDS).map(round).min().expect("a round");
+        let verdict = if fastest <= target { "reached" } else { "MISSED" };
+        println!("{name}: {fastest:.2?} at best; {target:?} {verdict}");
     }
-    group.finish();
-    criterion.final_summary();
-    println!("{}", summary.join("\n"));
 }

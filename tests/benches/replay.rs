@@ -8,9 +8,8 @@ extern crate klog_mutated as klog;
 
 use std::hint::black_box;
 use std::path::Path;
-use std::time::Duration;
+use std::time::Instant;
 
-use criterion::{Criterion, Throughput};
 use klog::disk::MemDisk;
 use klog_conform::files;
 use klog_conform::replay::{StaleCheck, replay};
@@ -23,6 +22,8 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// The required steps per second.
 const TARGET: f64 = 100_000.0;
+
+const ROUNDS: usize = 100;
 
 fn replay_all(traces: &[Trace]) -> usize {
     let steps = |trace| {
@@ -38,36 +39,18 @@ fn main() {
     let traces: Vec<Trace> = paths.iter().map(|path| files::read(path).expect("a trace")).collect();
     let steps = replay_all(&traces);
 
-    let mut criterion = Criterion::default()
-        // Write under `target/`, whatever the working directory is.
-        .output_directory(&root.join("target").join("criterion"))
-        .warm_up_time(Duration::from_secs(1))
-        .measurement_time(Duration::from_secs(5))
-        .configure_from_args();
-    let mut fastest = Duration::MAX;
-    let mut group = criterion.benchmark_group("replay");
-    group.throughput(Throughput::Elements(steps as u64));
-    group.bench_function("every committed trace on memory", |bencher| {
-        bencher.iter_custom(|rounds| {
-            let began = std::time::Instant::now();
-            for _ in 0..rounds {
-                black_box(replay_all(&traces));
-            }
-            let took = began.elapsed();
-            fastest = fastest.min(took / u32::try_from(rounds.max(1)).unwrap_or(u32::MAX));
-            took
-        });
-    });
-    group.finish();
-    criterion.final_summary();
-    if fastest < Duration::MAX {
-        let rate = f64::from(u32::try_from(steps).expect("few steps")) / fastest.as_secs_f64();
-        let verdict = if rate >= TARGET { "reached" } else { "MISSED" };
-        println!(
-            "{} traces, {steps} steps: {rate:.0} steps/s at best, {:.2} us a step; {TARGET:.0} \
-             steps/s {verdict}",
-            traces.len(),
-            1e6 / rate
-        );
-    }
+    let round = |_| {
+        let began = Instant::now();
+        black_box(replay_all(&traces));
+        began.elapsed()
+    };
+    let fastest = (0..ROUNDS).map(round).min().expect("a round");
+    let rate = f64::from(u32::try_from(steps).expect("few steps")) / fastest.as_secs_f64();
+    let verdict = if rate >= TARGET { "reached" } else { "MISSED" };
+    println!(
+        "{} traces, {steps} steps: {rate:.0} steps/s at best, {:.2} us a step; {TARGET:.0} \
+         steps/s {verdict}",
+        traces.len(),
+        1e6 / rate
+    );
 }

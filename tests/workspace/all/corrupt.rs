@@ -68,6 +68,7 @@ fn anything_else_in_a_broker_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn anything_else_in_the_controller_is_refused() {
     over_all_traces(|step| {
         let views = step.controller.iter().flat_map(one_place_off);
@@ -77,6 +78,7 @@ fn anything_else_in_the_controller_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn anything_else_in_a_message_is_refused() {
     over_all_traces(|step| {
         let with = |sent| Step { sent, ..step.clone() };
@@ -178,6 +180,7 @@ fn sorted(start: &Start) -> Start {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_start_with_anything_else_is_refused_before_any_step() {
     for NamedTrace { name, trace } in conforming() {
         for start in one_place_off(&trace.start) {

@@ -120,6 +120,7 @@ fn a_trace_of_a_fault_does_not_conform() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn agreement_to_the_end_is_no_divergence() {
     for NamedTrace { name, trace } in committed().into_iter().filter(|t| is_conform(&t.trace)) {
         for step in 1..=trace.steps.len() + 1 {

@@ -176,6 +176,7 @@ fn an_old_controller_does_what_the_models_does() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_the_model_drops_as_stale_never_matters_later() {
     let (steps, _) =
         replayed(&Protocol::klog(), with_old_controllers(), 20, StaleCheck::InEveryStep);

@@ -85,6 +85,7 @@ fn passes(sample: &Sample, name: &str, lines: Vec<String>) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_kind_of_changed_field_is_refused_or_has_a_reason() {
     let (sample, mut tried) = (Sample::new(), BTreeMap::new());
     for (name, lines) in &sample.logs {

@@ -3,6 +3,7 @@
 
 use std::fmt::Debug;
 use std::hash::Hash;
+use std::ops::Range;
 
 use levelwise::samples::{
     Wire, beacons, dice, election, grid, jugs, mutex, parcels, relay, slide, tickets, tides,
@@ -372,8 +373,9 @@ fn all_agree_on_more_than_a_million_states() {
 }
 
 /// Checks the engine, with one thread and with three.
-#[derive(Default)]
 struct Engine {
+    /// Only the samples with this many states are checked.
+    sizes: Range<usize>,
     models: usize,
 }
 
@@ -397,6 +399,9 @@ impl Engine {
         expected: &Summary,
         space: impl Fn(u64) -> S,
     ) {
+        if !self.sizes.contains(&known.counts.unique) {
+            return;
+        }
         self.models += 1;
         let depth = known.max_depth.map(|depth| depth as u32);
         let mut outcomes = [(1, 0), (3, 0), (1, 1)].map(|(threads, seed)| {
@@ -445,9 +450,19 @@ impl Subject for Engine {
     }
 }
 
+const SMALL: usize = 10_000;
+
 #[test]
-fn the_engine_counts_what_an_exact_search_counts_on_every_sample() {
-    let mut engine = Engine::default();
+fn the_engine_counts_what_an_exact_search_counts_on_every_small_sample() {
+    let mut engine = Engine { sizes: 0..SMALL, models: 0 };
     each_sample(&mut engine);
     assert!(engine.models > 40, "only {} models", engine.models);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_engine_counts_what_an_exact_search_counts_on_the_other_samples() {
+    let mut engine = Engine { sizes: SMALL..usize::MAX, models: 0 };
+    each_sample(&mut engine);
+    assert!(engine.models > 0);
 }

@@ -57,11 +57,21 @@ impl Sink<Action> for Graph {
 
 impl Graph {
     fn of(space: &impl Space<Action = Action>) -> Self {
+        Self::overriding(space, |_, _| false)
+    }
+
+    /// Like [`Self::of`], but `expand` may add a state's edges itself, and then returns true.
+    fn overriding(
+        space: &impl Space<Action = Action>,
+        expand: impl Fn(&[u32], &mut Self) -> bool,
+    ) -> Self {
         let (mut graph, mut worker) = (Self::default(), space.worker());
         space.initial(&mut worker, &mut graph);
         while let Some(row) = graph.rows.get(graph.edges.len()).cloned() {
             graph.edges.push(Vec::new());
-            space.visit(&mut worker, &row, &mut graph);
+            if !expand(&row, &mut graph) {
+                space.visit(&mut worker, &row, &mut graph);
+            }
         }
         graph
     }
@@ -160,24 +170,21 @@ fn the_distance_to_a_loss_stays_in_every_state() {
 /// loss.
 fn compare_full_isr(version: &str, brokers: Node, failures: &str, at_once: u32) -> (usize, usize) {
     let system = System::new(protocol(version), bounds(brokers, brokers, failures));
-    let (space, mut graph) = (system.space(), Graph::default());
+    let space = system.space();
     let is_failure = |it: &Action| Budget::of(*it).is_some_and(|it| safe::DEPOSING.contains(&it));
-    let mut worker = space.worker();
-    space.initial(&mut worker, &mut graph);
-    while let Some(row) = graph.rows.get(graph.edges.len()).cloned() {
-        let state = system.state(&row);
-        graph.edges.push(Vec::new());
-        if (1..at_once).contains(&safe::depositions_left(state.budgets())) {
+    let graph = Graph::overriding(space, |row, graph| {
+        let state = system.state(row);
+        let is_failing = (1..at_once).contains(&safe::depositions_left(state.budgets()));
+        if is_failing {
             let mut actions = Vec::new();
             system.enabled(&state, &mut actions);
             for action in actions.into_iter().filter(is_failure) {
                 let next = system.step(&state, action).row.row();
                 graph.step(0, space.fingerprint(&next), &next, || action);
             }
-        } else {
-            space.visit(&mut worker, &row, &mut graph);
         }
-    }
+        is_failing
+    });
     let is_loss =
         |row: &[u32]| AcksGoal::ReadDataLoss.is_hit(&system.view(&system.state(row)), 0, &[]);
     let (promise, mut counts) = (Promise::Commit { min_isr: brokers }, (0, 0));

@@ -149,8 +149,7 @@ pub enum Action {
     DeleteRecords { broker: Node, to: u8 },
     /// A new controller takes over with all committed metadata; the old one has not noticed yet.
     ControllerFailover,
-    /// The broker's oldest AlterPartition request reaches the old controller (proposal checks 18.4
-    /// and 18.5).
+    /// The broker's oldest AlterPartition request reaches the old controller.
     AskOldController { from: Node },
     /// The old controller learns of the new one and stops responding.
     StepDown,

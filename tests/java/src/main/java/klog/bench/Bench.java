@@ -38,17 +38,19 @@ public final class Bench {
   private static final String METHOD =
       """
 
-      Three brokers each, with the same settings: acks=all, min ISR 2, no flush,
-      sessions of 9 s. Kafka has the JVM flags of its start script, and a heap of 1 GiB.
-      Cells with a range are medians of %d rounds, after %d that warm all JVMs; the systems take
-      turns to be first, and each waits until the rest are idle. The others are single figures.
-      All clients run in one JVM, on the brokers' cores. Memory and CPU are sums of three brokers.
-      Produce and latency are ProducerPerformance, whose latencies are whole milliseconds, rounded
-      by a clock that ticks once in each. A round trip is one record at a time, timed finely.
-      Consume is ConsumerPerformance, by its fetch time. Producers are idempotent, as by default.
-      Start ends at the first acknowledgement, on a topic made by first use; Kafka's storage is
-      formatted before. Without a leader is from the signal to the next acknowledgement, for a
-      producer with a request timeout of 500 ms. Records: %s of the full number.
+      Each system has three brokers with acks=all, min ISR 2, no flush and sessions of 9 s.
+      Kafka has the JVM flags of its start script, and a heap of 1 GiB.
+      A cell with a range is the median of %d rounds, after %d rounds that warm up the JVMs. Other
+      cells are measured once. The systems take turns to go first, and each waits until the rest
+      are idle. All clients run in one JVM, on the brokers' cores, and producers are idempotent.
+      Memory and CPU are summed over the three brokers.
+      Produce rates and latencies come from ProducerPerformance, which counts whole milliseconds.
+      Round trips send one record at a time, and use a finer clock.
+      Consume rates come from the fetch time of ConsumerPerformance.
+      The start time ends at the first acknowledgement on an automatically created topic. It does
+      not include formatting Kafka's storage.
+      The time without a leader runs from the signal to the next acknowledgement, for a producer
+      with a request timeout of 500 ms. This run used %s of the full number of records.
       """;
 
   private final Janitor janitor = new Janitor(Optional.empty());

@@ -148,16 +148,17 @@ const FIRST: [(Class, Fault, usize); 7] = [
 #[test]
 #[ignore = "slow"]
 fn a_broken_rule_shows_to_clients() {
+    let max_states = 20_000;
     for (class, fault, steps) in FIRST {
         let broken = FaultSearch::of(fault);
-        let ways = broken.shortest_traces(&[class], 400_000);
+        let ways = broken.shortest_traces(&[class], max_states);
         let (_, trace) = ways.iter().find(|(found, _)| *found == class).expect("it is seen");
         assert_eq!(trace.steps.len(), steps, "{}", class.name());
         let TraceAnomalies { model, code } = check_trace(trace).expect("it replays");
         assert!(classes(&model).contains(&class.name()), "{}", class.name());
         assert_eq!(code, [], "the same steps under the correct rules");
         let correct = FaultSearch { faults: Vec::new(), ..broken };
-        assert!(correct.shortest_traces(&[class], 20_000).is_empty(), "{}", class.name());
+        assert!(correct.shortest_traces(&[class], max_states).is_empty(), "{}", class.name());
     }
     for (class, name) in Class::ALL {
         let is_shown = FIRST.iter().any(|row| row.0 == class);

@@ -40,10 +40,11 @@ fn topics_with_equal_settings_share_a_row_and_the_worst_is_first() {
 #[test]
 fn the_gate_fails_on_a_loss_and_on_what_it_cannot_judge() {
     assert_eq!(config(TOPICS, "--fail-on loss").0, 14);
-    assert_eq!(config(TOPICS, "--fail-on loss --topic a").0, 0);
+    let (code, out) = config(TOPICS, "--fail-on loss --topic a");
+    assert!(code == 0 && out.starts_with("--fail-on loss passes"), "{out}");
     let offline = format!("{TOPICS}Topic: a Partition: 3 Leader: -1 Replicas: 1,2 Isr: 1");
     let (code, out) = config(&offline, "--fail-on loss --topic a");
-    assert!(code == 3 && out.starts_with("a (partition 3) has NO LEADER"), "{out}");
+    assert!(code == 3 && out.contains("checked.\na (partition 3) has NO LEADER"), "{out}");
 }
 
 #[test]

@@ -157,11 +157,11 @@ pub fn config(args: &Args) -> CommandResult {
     let &Args { all, paths, .. } = args;
     let output = Output { groups: &groups, protocol: &protocol.name, failures, all, paths };
     if args.format == Format::Human {
-        let mut out = output.human();
+        let verdict = gate.map(|it| format!("--fail-on loss {}.\n", it.1));
+        let mut out = verdict.unwrap_or_default() + &output.human();
         for file in traces {
             let _ = writeln!(out, "recorded to {file}");
         }
-        out.extend(gate.map(|it| format!("--fail-on loss {}.\n", it.1)));
         return Ok((exit, colourize(out)));
     }
     let mut document = output.json();

@@ -256,9 +256,14 @@ impl Resolver<'_> {
         partition: Option<&Partition>,
     ) -> Result<(), String> {
         if let Some(typed) = self.flags.racks {
-            group.places.insert(RACKS, self.flags.place.to_owned());
             let place = &group.places[Key::Replicas.name()];
-            return group.settings.set_racks(typed).map_err(|error| format!("{place}: {error}"));
+            group.settings.set_racks(typed).map_err(|error| format!("{place}: {error}"))?;
+            let mut place = self.flags.place.to_owned();
+            if typed != group.settings.racks_value() {
+                place += "; zones are renamed a, b, … in order";
+            }
+            group.places.insert(RACKS, place);
+            return Ok(());
         }
         match self.racks(group.settings.replicas.into(), partition) {
             Ok(racks) => {

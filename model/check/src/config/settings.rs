@@ -180,7 +180,8 @@ impl Settings {
     pub fn set_racks(&mut self, typed: &str) -> Result<(), String> {
         let zones: Vec<&str> = typed.split(',').map(str::trim).collect();
         let is_name = |zone: &&str| !zone.is_empty() && !zone.contains([' ', ';']);
-        if zones.len() > MAX_REPLICAS.into() || !zones.iter().all(is_name) {
+        let is_count = typed.trim().parse::<u8>().is_ok_and(|count| count > 1);
+        if is_count || zones.len() > MAX_REPLICAS.into() || !zones.iter().all(is_name) {
             return Err(format!(
                 "racks is `{}`; expected the zones of 1 to {MAX_REPLICAS} replicas, as in a,a,b,b",
                 shown(typed)

@@ -270,6 +270,16 @@ fn partitions_get_the_racks_of_their_brokers_and_are_grouped() {
 }
 
 #[test]
+fn racks_are_names_and_a_renaming_is_reported() {
+    let place = |racks| {
+        let plan = planned(&[], &Flags { racks: Some(racks), ..Flags::default() });
+        plan.map(|it| it.groups[0].places["racks"].contains("renamed"))
+    };
+    assert_eq!([place("a,b,b"), place("b,a,a"), place("1,2,3")], [Ok(false), Ok(true), Ok(true)]);
+    assert!(place("3").unwrap_err().contains("as in a,a,b,b"));
+}
+
+#[test]
 fn the_canonical_form_forgets_only_the_order_of_followers() {
     let canonical = |racks, out| {
         let flags = Flags { racks: Some(racks), out_of_sync: Some(out), ..Flags::default() };

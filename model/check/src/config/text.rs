@@ -122,10 +122,14 @@ pub fn alternatives(analysis: &Analysis) -> String {
     if has_loss && lines.len() > 1 { align(&lines, &[0, 1, 2]) + "\n" } else { String::new() }
 }
 
-/// Names the first few sets and counts the rest.
+/// Names the first few sets and counts the rest. Single failures are short, and are all named.
 fn listed<'a>(sets: impl IntoIterator<Item = &'a Failures>) -> String {
-    let names: Vec<String> = sets.into_iter().map(ToString::to_string).collect();
+    let sets: Vec<&Failures> = sets.into_iter().collect();
+    let names: Vec<String> = sets.iter().map(ToString::to_string).collect();
     match names.len() {
+        all @ 2.. if sets.iter().all(|set| set.size() == 1) => {
+            format!("{}, or {}", names[..all - 1].join(", "), names[all - 1])
+        }
         ..=4 => names.join(", or "),
         all => format!("{}, or {} other sets", names[..3].join(", or "), all - 3),
     }

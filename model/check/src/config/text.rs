@@ -10,7 +10,8 @@ use klog_trace::Acks;
 use super::failures::{FAILURES, Failures};
 use super::finding::Finding;
 use super::orderly::Producers;
-use super::{Alternative, Analysis, Row, is_race};
+use super::{Alternative, Analysis, Row, has_elr, is_race};
+use crate::names;
 use crate::screen::wrap;
 
 /// Describes the steps to each loss, starting with the smallest sets of failures.
@@ -148,6 +149,7 @@ pub fn answer(analysis: &Analysis) -> String {
     let mut sentences = losses(analysis);
     sentences.extend(survival(analysis));
     sentences.extend(advice);
+    sentences.extend(upgrade(analysis));
     sentences.extend(availability(analysis, stands_still));
     sentences.extend(stuck);
     sentences.extend(left_open(analysis));
@@ -257,6 +259,13 @@ fn left_open(Analysis { settings, rows, failures, .. }: &Analysis) -> Vec<String
 
 fn chosen(parts: &[(bool, &str)], separator: &str) -> String {
     parts.iter().filter(|it| it.0).map(|it| it.1).collect::<Vec<_>>().join(separator)
+}
+
+/// Points to Kafka 4 if a record is lost under a release that has no ELR to turn on.
+fn upgrade(analysis: &Analysis) -> Option<String> {
+    let lacks_elr = names::protocol(&analysis.protocol).is_ok_and(|it| !has_elr(&it));
+    (lacks_elr && analysis.rows.iter().any(|row| row.loss().is_some()))
+        .then(|| "This release has no ELR (KIP-966); compare it with --protocol 4.4".to_owned())
 }
 
 /// Recommends the settings that were shown to survive the most sets of failures. Prefers changing a

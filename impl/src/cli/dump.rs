@@ -17,7 +17,7 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use crate::data::layout::Directory;
+use crate::data::layout::{Directory, QUORUM_DIRECTORY};
 use crate::disk::{DiskError, files_in};
 use crate::log::{LogConfig, LogError, Survey, Visitor, holds_records};
 use crate::types::Offset;
@@ -32,11 +32,19 @@ pub enum DumpError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// The directory holds no log.
-    #[error(
-        "{0}: there is no segment (*.log) in it; name the directory of a partition, such as \
-         broker-1/orders-0. If this is a partition's directory, its records are gone"
-    )]
+    #[error("{}", without_segment(.0))]
     NoSegment(String),
+}
+
+fn without_segment(path: &str) -> String {
+    let remedy = "name the directory of a partition, such as broker-1/orders-0";
+    if Path::new(path).ends_with(QUORUM_DIRECTORY) {
+        return format!("{path}: it holds klog's metadata, which is not a Kafka log; {remedy}");
+    }
+    format!(
+        "{path}: there is no segment (*.log) in it; {remedy}. If this is a partition's directory, \
+         its records are gone"
+    )
 }
 
 /// What a log directory holds.

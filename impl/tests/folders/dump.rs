@@ -119,3 +119,13 @@ fn what_a_start_would_refuse_or_miss_is_not_passed_over() {
     fs::rename(folder.path().join("orders-0"), folder.path().join("other-0")).unwrap();
     assert!(klog(folder.path(), "dump-log .").2.contains("orders-0 is gone"));
 }
+
+#[test]
+fn the_quorum_s_directory_is_not_reported_as_a_lost_partition() {
+    let folder = tempdir().unwrap();
+    for (name, words) in [("__klog_quorum/", "klog's metadata"), ("orders-0", "records are gone")] {
+        fs::create_dir(folder.path().join(name)).unwrap();
+        let (code, _, err) = klog(folder.path(), &format!("dump-log {name}"));
+        assert!(code == 2 && err.contains(words), "{err}");
+    }
+}

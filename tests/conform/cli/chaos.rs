@@ -280,10 +280,12 @@ fn summary(ran: &[&Ran], it: &Counts, seconds: f64) -> String {
     let runs = |is_so: &dyn Fn(&Ran) -> bool| ran.iter().filter(|ran| is_so(ran)).count();
     let with = |kind| runs(&|ran| ran.report.findings.iter().any(|it| it.kind == kind));
     let [three, four, five] = [3, 4, 5].map(|count| runs(&|ran| ran.brokers == count));
+    let failed = runs(&|ran| !ran.report.findings.is_empty());
+    let (verdict, all) = (if failed == 0 { "Passed" } else { "FAILED" }, ran.len());
     let lines = [
         format!(
-            "runs     {} in {seconds:.0} s: {three} of 3 processes, {four} of 4, {five} of 5",
-            ran.len()
+            "{verdict}: {failed} of {all} runs failed, in {seconds:.0} s ({three} had three \
+             brokers, {four} had four, {five} had five)"
         ),
         format!(
             "records  {} sent, {} acknowledged with acks=all, {} polled",
@@ -301,7 +303,10 @@ fn summary(ran: &[&Ran], it: &Counts, seconds: f64) -> String {
             "faults   {} full disks, {} failed flushes, {} link faults, {} changes of min ISR",
             it.full_disks, it.failed_flushes, it.link_faults, it.min_isr_changes
         ),
-        format!("model    allows {} events, with {} elections", it.events, it.elections),
+        format!(
+            "model    {} events checked against it, including {} elections",
+            it.events, it.elections
+        ),
         format!("acknowledged records lost: {}", it.records_lost),
         format!(
             "runs with an unexplained event: {}, an anomaly: {}, a failed broker: {}, a stall: {}",

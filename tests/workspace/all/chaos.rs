@@ -95,6 +95,7 @@ fn a_power_loss_of_all_brokers_is_noticed() {
     let ran = chaos(out.path(), &["--schedule", &file]);
     assert_eq!(ran.code, Some(17), "{}{}", ran.out, ran.err);
     assert!(ran.out.contains("  acknowledged records lost: "), "{}", ran.out);
+    assert!(ran.out.contains("FAILED: 1 of 1 runs failed"), "{}", ran.out);
     assert!(ran.out.contains("clients saw: lost-write: value "), "{}", ran.out);
     assert!(!ran.out.contains("acknowledged records lost: 0\n"), "{}", ran.out);
     let again = ran.out.split("--schedule ").nth(1).and_then(|it| it.split(' ').next());

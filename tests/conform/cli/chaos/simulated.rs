@@ -153,13 +153,12 @@ impl<'a> Simulation<'a> {
                 };
                 let ran: Vec<_> = all.iter().map(|it| &it.ran).collect();
                 let pace = format!("{speed:.0} times as fast as real time on each core");
-                let time = format!("time     {simulated:.0} s simulated, {pace}\n");
+                let time = format!("simulated time: {simulated:.0} s, {pace}\n");
                 let copies = format!(
-                    "copies   runs with a record down to one copy: {one}, to none: {none}\n\
-                     operator runs with a forced election: {forced}, that lost records: \
-                     {given_up}\n"
+                    "runs in which a record had one copy left: {one}, no copy left: {none}\n\
+                     runs with a forced election: {forced}, in which it lost records: {given_up}\n"
                 );
-                print_text(&[time, copies, summary(&ran, &total, seconds), failures].concat())
+                print_text(&[summary(&ran, &total, seconds), copies, time, failures].concat())
             }
             Format::Json => print_document(&json!({
                 "schema": "klog-conform-chaos/1",

@@ -26,6 +26,11 @@ pub const NO_MUTANT: &[(&str, &str)] = &[
         "it would be the same mutant as `waiters-survive-lost-leadership`",
     ),
     ("metadata-as-delta", "a replica receives full images and keeps none to compute a delta from"),
+    (
+        "crash-counts-as-power-loss",
+        "a replay does not run the code that compares boot ids; its adapter decides whether a \
+         crashed broker is intact",
+    ),
 ];
 
 /// Mutants that no check kills.

@@ -12,21 +12,7 @@
 //! | `world.rs`, `machine.rs` | simulate the machines, and implement a broker's `Host` |
 //! | `executor.rs`, `network.rs`, `disk.rs` | simulate tasks and time, connections, and files |
 //!
-//! # Adding a kind of failure
-//!
-//! 1. Add a row to `KINDS` in `swarm.rs`, and raise the array length in its type. A row has the
-//!    name for `--episode`, a relative frequency, and a function that returns the failure as a
-//!    `What`. Wrap the function in `Kind::Passing` if the seed should choose which brokers fail, or
-//!    in `Kind::Total` if all fail at once. If an existing `What` fits, go to step 4.
-//! 2. Add a variant to `What` in `plan.rs`. In `run/failures.rs`, apply it in `Blow::strike`,
-//!    revert it in `Blow::undo`, and describe it in `Blow::words`. List it in `Blow::keeps_down` if
-//!    the broker must not restart meanwhile. The compiler asks only for `strike` and `words`.
-//! 3. Put the mechanism in `disk.rs`, `network.rs` or `executor.rs`, with a unit test in
-//!    `tests/conform/simulator/tests/`. A failure that destroys data must go through
-//!    `World::damage`, which recounts the copies of committed records. If the failure makes a
-//!    broker exit with an error, allow that error in `account_for` in `run/cluster.rs`.
-//! 4. Add the kind to the table in docs/simulator.md, and try it with
-//!    `conform chaos --simulated --episode NAME`. A new row changes the plan of many seeds.
+//! CONTRIBUTING.md explains how to add a kind of failure.
 
 mod chance;
 mod clients;

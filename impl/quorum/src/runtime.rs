@@ -1,4 +1,5 @@
-//! Provides time, tasks and randomness from the current host, for openraft and for this crate.
+//! Gives openraft and this crate time, tasks and randomness. They come from the current
+//! [`klog_host::Host`], which is either the operating system or the simulator.
 
 use std::cell::Cell;
 use std::convert::Infallible;

@@ -232,7 +232,7 @@ fn describe(form: &Form, error: &ParseError) -> String {
     format!("rule `{}`, at {place}: {message}; {remedy}", form.name)
 }
 
-/// The lines for one rule. A slot is free if no [`Lease`] shares its line.
+/// Slots for the [`Line`]s that replace one rule. A slot is free if no [`Lease`] shares its line.
 struct Slots([RwLock<Option<Arc<Line>>>; SLOTS]);
 
 struct Lease {

@@ -142,9 +142,9 @@ pub struct Run {
     pub model: ModelArgs,
     /// Merge equivalent states. This is the default where it is sound, except with checkpoints.
     ///
-    /// The search renumbers partition epochs from the oldest in use, and ignores the progress of
-    /// followers that do not count for the high watermark. With four or five brokers, it also
-    /// renames followers. A search for a loss skips states that cannot lead to one.
+    /// States are equivalent if all partition epochs differ by one constant, or if they differ in
+    /// the progress of followers outside the maximal ISR. With four or five brokers, followers are
+    /// interchangeable. A search for a loss skips states that cannot lead to one.
     #[arg(long, conflicts_with = "progress", help_heading = ENGINE)]
     pub symmetry: bool,
     /// Count and visit equivalent states separately.

@@ -217,7 +217,7 @@ struct CurrentState {
 /// A choice of the current state, enabled unless its weight limit is reached.
 #[derive(Clone, Copy, Debug)]
 struct Candidate {
-    /// The index of the choice's delta, or [`NO_DELTA`].
+    /// The index of the choice's cached effect in [`Deltas::all`], or [`NO_DELTA`] if it has none.
     delta: u32,
     /// The actor that reacts, or [`NO_ACTOR`].
     actor: u16,

@@ -110,9 +110,8 @@ fn chosen<'a>(
         Some(name) if all.contains_key(name) => Ok(vec![topic]),
         Some(_) if all.is_empty() => Err("no topic is described; remove --topic".to_owned()),
         Some(name) => Err(format!(
-            "there is no topic {}; choose with --topic among the {} described: {}",
+            "there is no topic {}; pass --topic one of the described topics, such as {}",
             shown(name),
-            all.len(),
             all.keys().take(10).map(|it| shown(it)).collect::<Vec<_>>().join(", ")
         )),
     }

@@ -64,7 +64,7 @@ fn settings_are_read_as_kafka_and_its_tools_write_them() {
     let two = "Topic: a ReplicationFactor: 9\nTopic: b ReplicationFactor: 2";
     assert_eq!(settings(two, Some("b"), &[]).unwrap().replicas, 2);
     for (text, topic, error) in [
-        (two, Some("c"), "choose with --topic"),
+        (two, Some("c"), "pass --topic one of"),
         (two, Some("a"), "file: line 1: replication.factor is `9`; expected 1 to 5"),
         ("\nacks=2", None, "file: line 2: acks is `2`"),
         ("hello", None, "file: it has no setting"),

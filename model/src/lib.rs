@@ -26,3 +26,8 @@ pub use crate::search::{bfs, record, report, scenario, text};
 pub use crate::studies::{bench, cases, catalogue, mutants, scripts, suite, twin};
 use crate::system::order;
 pub use crate::system::{network, state};
+
+/// The allocator that `check` uses, which makes the tests' searches faster too.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

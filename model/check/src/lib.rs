@@ -23,3 +23,8 @@ pub mod sweep;
 
 // Users of `klog_conform::explore::WithCode` need these modules, so their paths are stable.
 pub use explorer::{library, models, serve};
+
+/// The allocator that `check` uses, which makes the tests' searches faster too.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

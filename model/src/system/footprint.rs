@@ -196,15 +196,15 @@ impl Hasher for Packed {
 
 #[cfg(test)]
 mod tests {
-    use std::ops::ControlFlow::{Break, Continue};
+    use std::collections::VecDeque;
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+    use hashbrown::HashTable;
     use klog_trace::trace::{Bounds, Interleaving};
     use levelwise::system::System as _;
     use levelwise::{Sink, Space};
 
     use super::*;
-    use crate::bfs::Bfs;
     use crate::protocol::Protocol;
     use crate::system::System;
     use crate::{scenario, suite};
@@ -261,10 +261,15 @@ mod tests {
         assert!(one.system().has_footprints() && !other.system().has_footprints());
         let mut workers = (one.worker(), other.worker());
         let start = (fast.initial().row(), slow.initial().row());
-        Bfs::default().explore((one.fingerprint(&start.0), start), |rows, at| {
+        // `Bfs` keeps its states in a tree, which is slow for millions of them.
+        let (mut seen, first) = (HashTable::new(), one.fingerprint(&start.0));
+        seen.insert_unique(first, first, |it| *it);
+        let mut queue = VecDeque::from([start]);
+        for number in 0..=max_states {
+            let Some(rows) = queue.pop_front() else { break };
             // A step bypasses the cache if it hits a goal that is still sought. To test the cache
             // on such steps too, every third visit seeks no goals on steps.
-            let open = if at.number % 3 == 2 { !one.system().step_goals() } else { u64::MAX };
+            let open = if number % 3 == 2 { !one.system().step_goals() } else { u64::MAX };
             let [mut memoized, mut plain] =
                 [open; 2].map(|open| Emitted { open, ..Emitted::default() });
             one.visit(&mut workers.0, &rows.0, &mut memoized);
@@ -279,12 +284,12 @@ mod tests {
             assert_eq!(summarized.events, plain.events, "{:?} {bounds:?}", protocol.faults);
             for ((fingerprint, row), (_, twin)) in memoized.rows.into_iter().zip(plain.rows) {
                 assert_eq!(one.fingerprint(&row), fingerprint, "the edits give that state");
-                if let Some(number) = at.discover((), fingerprint) {
-                    at.enqueue(number, (row, twin));
+                if seen.find(fingerprint, |it| *it == fingerprint).is_none() {
+                    seen.insert_unique(fingerprint, fingerprint, |it| *it);
+                    queue.push_back((row, twin));
                 }
             }
-            if at.number < max_states { Continue(()) } else { Break(()) }
-        });
+        }
     }
 
     fn compare_the_suite(max_states: usize) {

@@ -142,8 +142,8 @@ pub struct Run {
     pub model: ModelArgs,
     /// Merge equivalent states. This is the default where it is sound, except with checkpoints.
     ///
-    /// States are equivalent if all partition epochs differ by one constant, or if they differ in
-    /// the progress of followers outside the maximal ISR. With four or five brokers, followers are
+    /// States are equivalent if they differ only by a shift of all partition epochs, or in the
+    /// progress of followers outside the maximal ISR. With four or five brokers, followers are
     /// interchangeable. A search for a loss skips states that cannot lead to one.
     #[arg(long, conflicts_with = "progress", help_heading = ENGINE)]
     pub symmetry: bool,

@@ -170,9 +170,10 @@ public final class Bench {
     double after = brokers.cpuSeconds();
     double rate = Table.number("sent, ([\\d.]+) records/sec", printed);
     into.add(workload + ": produce, records/s", brokers, rate);
-    into.add(workload + ": CPU a produced record, µs", brokers, (between - before) * 1e6 / count);
+    into.add(
+        workload + ": CPU per produced record, µs", brokers, (between - before) * 1e6 / count);
     into.add(workload + ": consume, records/s", brokers, count / seconds);
-    into.add(workload + ": CPU a consumed record, µs", brokers, (after - between) * 1e6 / count);
+    into.add(workload + ": CPU per consumed record, µs", brokers, (after - between) * 1e6 / count);
     into.add(workload + ": memory, MiB", brokers, brokers.memoryMiB());
   }
 
@@ -209,7 +210,8 @@ public final class Bench {
     String printed = Tool.run("ProducerPerformance", arguments, "");
     // The tool counts only acknowledged records, and exits with 0 even if some failed.
     if (printed.lines().noneMatch(line -> line.startsWith(count + " records sent"))) {
-      throw new IllegalStateException("%s did not take all:%n%s".formatted(brokers.name, printed));
+      throw new IllegalStateException(
+          "%s did not accept all records:%n%s".formatted(brokers.name, printed));
     }
     return printed;
   }
@@ -222,7 +224,8 @@ public final class Bench {
     String printed = Tool.run("ConsumerPerformance", arguments + " --hide-header", "");
     String[] cells = printed.strip().split(", ");
     if (cells.length != 10 || Long.parseLong(cells[4]) < count) {
-      throw new IllegalStateException("%s did not serve all:%n%s".formatted(brokers.name, printed));
+      throw new IllegalStateException(
+          "%s did not serve all records:%n%s".formatted(brokers.name, printed));
     }
     return Math.max(Long.parseLong(cells[7]), 1) / 1e3;
   }

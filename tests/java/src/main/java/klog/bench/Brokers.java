@@ -255,7 +255,7 @@ final class Brokers {
   private Process alive(int id) throws IOException {
     if (!processes.get(id).isAlive()) {
       String log = Files.readString(log());
-      throw new IllegalStateException("broker %d of %s has ended:%n%s".formatted(id, name, log));
+      throw new IllegalStateException("broker %d of %s has exited:%n%s".formatted(id, name, log));
     }
     return processes.get(id);
   }

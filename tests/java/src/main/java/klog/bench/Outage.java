@@ -108,7 +108,7 @@ public final class Outage {
     brokers.start(Brokers.IDS);
     fill();
     if (records() != RECORDS * REPLICAS.size() || offsets() != GROUPS.size()) {
-      throw new IllegalStateException(brokers.name + " lacks something before the outage");
+      throw new IllegalStateException(brokers.name + " is missing data before the outage");
     }
     brokers.killAll();
   }

@@ -84,7 +84,7 @@ record Consumed(long start, long end, List<Map<String, Object>> records) {
             each.toString(), new Consumed(starts.get(each), ends.get(each), new ArrayList<>()));
       }
       Await.until(
-          "a consumer to read all of " + address,
+          "a consumer to read all records from " + address,
           () -> {
             for (ConsumerRecord<byte[], byte[]> it : consumer.poll(Duration.ofMillis(50))) {
               read.get(it.topic() + "-" + it.partition()).records().add(describe(it));

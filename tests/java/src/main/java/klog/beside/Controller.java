@@ -166,11 +166,11 @@ final class Controller {
       AbstractResponse answer =
           AbstractResponse.parseResponse(ByteBuffer.wrap(Link.readFrame(socket)), header);
       if (answer.errorCounts().keySet().stream().anyMatch(error -> error != Errors.NONE)) {
-        throw new NotSetUp("the controller refused " + request + ": " + answer);
+        throw new NotSetUp("the controller rejected " + request + ": " + answer);
       }
       return answer;
     } catch (IOException e) {
-      throw new NotSetUp("the controller did not answer " + request + ": " + e);
+      throw new NotSetUp("the controller did not respond to " + request + ": " + e);
     }
   }
 }

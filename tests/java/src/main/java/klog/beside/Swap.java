@@ -108,7 +108,7 @@ final class Swap {
     }
     if (renames.size() != RENAMES) {
       throw new NotSetUp(
-          "the cleaner left other files than expected: " + Topics.names(folder, ".*"));
+          "the cleaner left unexpected files: " + Topics.names(folder, ".*"));
     }
     return renames;
   }

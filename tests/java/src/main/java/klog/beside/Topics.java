@@ -88,7 +88,7 @@ final class Topics implements AutoCloseable {
     List<String> segments = names(data.resolve(topic + "-" + partition), "\\d+\\.log");
     long active = Long.parseLong(segments.get(segments.size() - 1).replace(".log", ""));
     String line = topic + " " + partition + " " + active;
-    Await.until("the cleaner to note " + line, () -> Files.readAllLines(checkpoint).contains(line));
+    Await.until("the checkpoint of " + line, () -> Files.readAllLines(checkpoint).contains(line));
   }
 
   void awaitDeletedSegment(String topic) throws Exception {

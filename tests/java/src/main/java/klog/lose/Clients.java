@@ -42,7 +42,7 @@ final class Clients {
    * response.
    */
   void sendOnce(Node leader, String value) throws Exception {
-    Narrator.say("Not Kafka's default, for the next producer: %s.", new TreeMap<>(ONE_TRY));
+    Narrator.say("The next producer has non-default settings: %s.", new TreeMap<>(ONE_TRY));
     send(leader, value, ONE_TRY);
   }
 
@@ -74,7 +74,7 @@ final class Clients {
   /** Waits for the produce response for a record, and returns whether it was acknowledged. */
   boolean awaitAnswer(String value) throws Exception {
     Future<RecordMetadata> answer = waiting.remove(value);
-    Await.until("an answer to the producer of '" + value + "'", answer::isDone);
+    Await.until("the produce response for '" + value + "'", answer::isDone);
     try {
       long offset = answer.get().offset();
       testimony.acknowledged(offset, value);
@@ -82,7 +82,7 @@ final class Clients {
       return true;
     } catch (ExecutionException e) {
       testimony.refused(value);
-      Narrator.say("'%s' is refused: %s.", value, e.getCause().getClass().getSimpleName());
+      Narrator.say("'%s' is rejected: %s.", value, e.getCause().getClass().getSimpleName());
       return false;
     }
   }
@@ -94,7 +94,7 @@ final class Clients {
       consumer.assign(List.of(Cluster.PARTITION));
       consumer.seekToBeginning(List.of(Cluster.PARTITION));
       Await.until(
-          "a consumer to read all of " + leader,
+          "a consumer to read all records from " + leader,
           () -> {
             consumer
                 .poll(Duration.ofMillis(100))

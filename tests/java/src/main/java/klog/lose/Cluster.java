@@ -54,13 +54,13 @@ final class Cluster {
       throw new NoClassDefFoundError("slf4j-simple 1.7");
     }
     Narrator.say(
-        "One controller and %d brokers start on loopback, each behind a relay that changes no"
-            + " message and delays only those said to be held.",
+        "One controller and %d brokers start on loopback, each behind a relay. A relay changes no"
+            + " message, and holds one back only where this output says so.",
         brokers.size());
     Narrator.say("Their JVMs are tuned for a quick start, and two classes log at level DEBUG.");
     for (Gap.Setting setting : settings) {
       Narrator.say(
-          "Not Kafka's default: %s=%d, %s.", setting.name(), setting.value(), setting.reason());
+          "Non-default setting: %s=%d, %s.", setting.name(), setting.value(), setting.reason());
     }
     String clusterId = Uuid.randomUuid().toString();
     List<Node> nodes = Stream.concat(Stream.of(controller), brokers.stream()).toList();
@@ -75,7 +75,7 @@ final class Cluster {
     for (Node node : nodes) {
       node.awaitLog("start", "Kafka Server started");
     }
-    Narrator.say("They are up, and run Apache Kafka %s.", release);
+    Narrator.say("All nodes are up and running Apache Kafka %s.", release);
   }
 
   /** Pauses a broker's process, so that it learns nothing of what happens from now on. */
@@ -91,14 +91,13 @@ final class Cluster {
   void resume(Node broker) throws Exception {
     broker.signal("CONT");
     Narrator.say(
-        "%s runs on (SIGCONT), after %.1f s.",
-        broker, Narrator.seconds() - pausedAt.remove(broker));
+        "%s resumes (SIGCONT) after %.1f s.", broker, Narrator.seconds() - pausedAt.remove(broker));
   }
 
   /** Holds a follower's fetches, while the follower keeps running and keeps its session. */
   void holdFetches(Node follower) throws Exception {
     wire.holdRequests(Message.replicaFetch(follower)).awaitCaught("a fetch of " + follower);
-    Narrator.say("Held: the fetches of %s.", follower);
+    Narrator.say("The relay holds %s's fetches.", follower);
   }
 
   void shutDown(Node broker) throws Exception {
@@ -112,12 +111,12 @@ final class Cluster {
     leader.signal("KILL");
     leader.awaitExit();
     wire.dropHeld();
-    Narrator.say("%s is killed (SIGKILL), and its connections end. Its files are intact.", leader);
+    Narrator.say("%s is killed (SIGKILL), and its connections drop. Its files are intact.", leader);
   }
 
   void restart(Node broker) throws Exception {
     broker.start();
-    Narrator.say("%s is started again.", broker);
+    Narrator.say("%s is restarted.", broker);
   }
 
   /** Waits until the controller has elected a leader, and that broker has taken over. */

@@ -28,7 +28,7 @@ public final class Lose {
       return play(options);
     } catch (Exception | LinkageError e) {
       if (!Janitor.isCleaningUp()) {
-        System.err.println("error: not set up: " + explain(e, options));
+        System.err.println("error: could not set up the scenario: " + explain(e, options));
       }
       return NOT_SET_UP;
     }
@@ -39,7 +39,7 @@ public final class Lose {
     Gap.Plan plan = gap.plan();
     Narrator.say("%s: %s", gap.getClass().getSimpleName(), plan.claim());
     if (options.control()) {
-      Narrator.say("This is the control: %s", plan.control());
+      Narrator.say("This is the control run: %s", plan.control());
     }
     options.keep().ifPresent(folder -> Narrator.say("Data and logs are kept in %s.", folder));
     Cluster cluster = new Cluster(new Janitor(options.keep()), plan);
@@ -54,7 +54,7 @@ public final class Lose {
     Narrator.say("%s", verdict.sentence());
     Narrator.say(
         "That is %swhat was expected%s.",
-        expected ? "" : "NOT ", options.control() ? " of the control" : "");
+        expected ? "" : "NOT ", options.control() ? " of the control run" : "");
     return expected ? EXPECTED : OPPOSITE;
   }
 

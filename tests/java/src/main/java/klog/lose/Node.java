@@ -131,7 +131,7 @@ public final class Node {
   public void signal(String name) throws Exception {
     ProcessBuilder kill = new ProcessBuilder("sh", "-c", "kill -s " + name + " " + process.pid());
     if (!process.isAlive() || kill.start().waitFor() != 0) {
-      throw new NotSetUp(this + " ended before it could be sent SIG" + name);
+      throw new NotSetUp(this + " exited before it could be sent SIG" + name);
     }
     paused = name.equals("STOP");
   }

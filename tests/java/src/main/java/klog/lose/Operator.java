@@ -64,13 +64,13 @@ final class Operator {
             .finalizedFeatures()
             .get(ELR);
     if (level != null && level.maxVersionLevel() > 0) {
-      Narrator.say("Eligible leader replicas (ELR) are on, by this release's default.");
+      Narrator.say("Eligible leader replicas (ELR) are on by default in this release.");
       return;
     }
     FeatureUpdate on = new FeatureUpdate((short) 1, FeatureUpdate.UpgradeType.UPGRADE);
     Await.result(
         ELR + "=1", controller.updateFeatures(Map.of(ELR, on), new UpdateFeaturesOptions()).all());
-    Narrator.say("Not this release's default: %s=1, which the gap needs.", ELR);
+    Narrator.say("An operator sets %s=1. The gap needs it, and it is off by default.", ELR);
   }
 
   /** Puts a broker first among the replicas, which moves neither data nor the leadership. */
@@ -119,8 +119,8 @@ final class Operator {
   /** Waits until a broker acts on the new min ISR. */
   void awaitMinIsr(Node broker, int minIsr) throws Exception {
     broker.awaitLog(
-        "apply the new minimum", "Updating topic " + TOPIC + " .*" + MIN_ISR + "\\W+" + minIsr);
-    Narrator.say("%s applies the new minimum.", broker);
+        "apply the new min ISR", "Updating topic " + TOPIC + " .*" + MIN_ISR + "\\W+" + minIsr);
+    Narrator.say("%s applies the new min ISR.", broker);
   }
 
   void deleteBefore(Node leader, long offset) throws Exception {
@@ -154,7 +154,7 @@ final class Operator {
   void awaitFenced(Node broker, Node leader) throws Exception {
     cluster.controller().awaitLog("fence " + broker, "Fencing broker " + broker.id() + " ");
     Await.until(leader + " to see " + broker + " fenced", () -> Clients.isOffline(broker, leader));
-    Narrator.say("The session of %s has ended, and %s knows that it is fenced.", broker, leader);
+    Narrator.say("%s is fenced because its session expired, and %s knows.", broker, leader);
   }
 
   /** Waits until a broker has a session again, and the leader knows. */
@@ -180,7 +180,7 @@ final class Operator {
         new AlterConfigOp(
             new ConfigEntry(MIN_ISR, Integer.toString(minIsr)), AlterConfigOp.OpType.SET);
     Await.result(
-        "the controller to answer",
+        "the controller to respond",
         controller.incrementalAlterConfigs(Map.of(CONFIG, List.of(set)), options).all());
   }
 }

@@ -42,7 +42,7 @@ record Options(Gap gap, boolean control, Optional<Path> keep) {
       case "X6" -> new X6();
       case "X7" -> new X7();
       case "X8" -> new X8();
-      default -> throw new IllegalArgumentException("there is no program for a gap " + name);
+      default -> throw new IllegalArgumentException("there is no program for gap " + name);
     };
   }
 

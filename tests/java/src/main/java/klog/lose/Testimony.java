@@ -60,6 +60,6 @@ final class Testimony {
         read.contains(entry) ? "read" : "not read",
         entry.offset(),
         now == null ? "nothing" : "'" + now + "'",
-        replaced ? ", which was refused" : "");
+        replaced ? ", which was rejected" : "");
   }
 }

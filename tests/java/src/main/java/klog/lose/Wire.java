@@ -48,7 +48,7 @@ public final class Wire {
             });
       }
     } catch (IOException e) {
-      System.err.println("error: the relay before " + node + " has failed: " + e);
+      System.err.println("error: the relay for " + node + " has failed: " + e);
     }
   }
 

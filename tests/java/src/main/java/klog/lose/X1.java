@@ -29,7 +29,7 @@ final class X1 implements Gap {
     cluster.pause(b3);
     clients.send(b1, PRECIOUS);
     b1.awaitFetch(b2, 2);
-    Narrator.say("b1 notes that b2 has it too. The producer waits for b3.");
+    Narrator.say("b1 learns that b2 has it too. The producer waits for b3.");
 
     if (!control) {
       cluster.pause(b1);

@@ -19,7 +19,7 @@ final class X2 implements Gap {
             new Setting(
                 "controller.quorum.request.timeout.ms",
                 30_000,
-                "so that a held metadata fetch is not given up on a busy machine"),
+                "so that a held metadata fetch does not time out on a busy machine"),
             new Setting("controller.quorum.fetch.timeout.ms", 30_000, "for the same reason")));
   }
 
@@ -34,10 +34,11 @@ final class X2 implements Gap {
     Hold shrink = wire.holdRequests(Message.alterPartition());
     Hold secondToB2 = wire.holdAnswers(Message.bringing("second", b2));
     clients.send(b1, "second");
-    Narrator.say("Held: the answer that brings it to b2, which begins to lag.");
+    Narrator.say("The relay holds the fetch response that carries it to b2, so b2 begins to lag.");
     shrink.awaitCaught("b1 to propose an ISR without b2");
     Narrator.say(
-        "b1 proposes an ISR without b2. Held: that request, for a moment, and b1's metadata.");
+        "b1 proposes an ISR without b2. The relay holds that request briefly, and also holds"
+            + " b1's metadata updates.");
 
     // A metadata fetch that is served after the commit delivers both the change and its commit.
     Hold metadataFetch = wire.holdRequests(Message.metadataFetch(b1));
@@ -55,14 +56,14 @@ final class X2 implements Gap {
     wire.holdAnswers(Message.bringing(PRECIOUS, b2));
     Hold preciousToB3 = wire.holdAnswers(Message.bringing(PRECIOUS, b3));
     clients.send(b1, PRECIOUS);
-    Narrator.say("Held: the answers that bring it to b2 and b3.");
+    Narrator.say("The relay holds the fetch responses that carry it to b2 and b3.");
 
     Hold acceptance = wire.holdAnswers(Message.alterPartition());
     secondToB2.release();
     acceptance.awaitCaught("b1 to propose an ISR with b2");
     Narrator.say(
-        "b2 gets 'second' and reaches the high watermark, so b1 proposes to add it. Held: the"
-            + " controller's answer.");
+        "b2 gets 'second' and reaches the high watermark, so b1 proposes to add b2 to the ISR. The"
+            + " relay holds the controller's response.");
     operator.awaitIsr(b1, b2, b3);
     if (!control) {
       deliverShrink(metadata, b1);
@@ -71,7 +72,7 @@ final class X2 implements Gap {
     acceptance.release();
     preciousToB3.release();
     b1.awaitFetch(b3, 3);
-    Narrator.say("b1 gets the controller's answer, and b3 gets '%s'. b2 does not.", PRECIOUS);
+    Narrator.say("b1 gets the controller's response, and b3 gets '%s'. b2 does not.", PRECIOUS);
     clients.lookFor(b1, PRECIOUS);
 
     cluster.kill(b1);
@@ -82,6 +83,7 @@ final class X2 implements Gap {
     metadata.letThrough();
     b1.awaitIsrFromMetadata("1,3");
     Narrator.say(
-        "b1 applies the metadata of the shrink, which it knew of. Later metadata is held.");
+        "b1 applies the metadata update for the ISR shrink, which it already knew about. The relay"
+            + " holds later updates.");
   }
 }

@@ -13,7 +13,7 @@ final class X3 implements Gap {
     return new Plan(
         "when min.insync.replicas rises, a replica stays eligible to lead without a committed"
             + " record.",
-        "b1 is not paused, so it applies the new minimum before the smaller ISR.",
+        "b1 is not paused, so it applies the new min ISR before the smaller ISR.",
         2,
         1,
         List.of());
@@ -39,7 +39,7 @@ final class X3 implements Gap {
     cluster.shutDown(b2);
     operator.awaitIsr(b1);
     cluster.controller().awaitLog("put b2 into the ELR", "eligibleLeaderReplicas=\\[2\\]");
-    Narrator.say("That is under the new minimum, so b2 stays eligible to lead.");
+    Narrator.say("The ISR is below the new min ISR, so b2 stays eligible to lead.");
     if (!control) {
       cluster.resume(b1);
     }

@@ -10,8 +10,8 @@ final class X6 implements Gap {
   @Override
   public Plan plan() {
     return new Plan(
-        "an ISR expansion that was refused is accepted later, when its first try arrives.",
-        "the first try is lost with its connection, and never arrives.",
+        "the controller rejects a retried ISR expansion, then accepts the delayed first attempt.",
+        "the first attempt is lost with its connection, and never arrives.",
         2,
         1,
         List.of());
@@ -29,28 +29,28 @@ final class X6 implements Gap {
     Hold firstTry = cluster.wire().holdRequests(Message.alterPartition());
     cluster.resume(b2);
     firstTry.awaitCaught("b1 to propose an ISR with b2");
-    Narrator.say("b1 proposes to add b2. Held: that AlterPartition request, the first try.");
+    Narrator.say("b1 proposes to add b2. The relay holds this first AlterPartition attempt.");
 
     cluster.pause(b2);
     operator.awaitFenced(b2, b1);
     firstTry.disconnectSenders();
-    Narrator.say("The relay breaks the connection on b1's side, and keeps the first try.");
-    b1.awaitLog("have its second try refused", "rejected the request with INELIGIBLE_REPLICA");
-    Narrator.say("b1 tries again, is refused with INELIGIBLE_REPLICA, and stops counting b2.");
+    Narrator.say("The relay breaks the connection on b1's side, and keeps the first attempt.");
+    b1.awaitLog("have its retry rejected", "rejected the request with INELIGIBLE_REPLICA");
+    Narrator.say("b1 retries, gets INELIGIBLE_REPLICA, and drops b2 from its maximal ISR.");
 
     cluster.wire().holdAnswers(Message.bringing(PRECIOUS, b2));
     clients.write(b1, PRECIOUS);
     clients.read(b1);
-    Narrator.say("Held: any answer that brings '%s' to b2.", PRECIOUS);
+    Narrator.say("The relay holds any fetch response that carries '%s' to b2.", PRECIOUS);
     cluster.resume(b2);
     operator.awaitUnfenced(b2, b1);
 
     if (control) {
       firstTry.drop();
-      Narrator.say("The first try is dropped.");
+      Narrator.say("The first attempt is dropped.");
     } else {
       firstTry.release();
-      Narrator.say("The first try reaches the controller.");
+      Narrator.say("The first attempt reaches the controller.");
       operator.awaitIsr(b1, b2);
     }
 

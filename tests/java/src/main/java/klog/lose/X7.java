@@ -11,8 +11,8 @@ final class X7 implements Gap {
   @Override
   public Plan plan() {
     return new Plan(
-        "after a deletion, a refused record takes the offset of one that was acknowledged.",
-        "b1 gets the answer to its fetch before b2 dies.",
+        "after a deletion, a rejected record takes the offset of one that was acknowledged.",
+        "b1 gets the response to its fetch before b2 is killed.",
         2,
         1,
         List.of());
@@ -42,7 +42,7 @@ final class X7 implements Gap {
     // ISR.
     Hold fetch = cluster.wire().holdRequests(Message.replicaFetch(b1));
     Hold answer = cluster.wire().holdAnswers(Message.replicaFetch(b1));
-    Narrator.say("Held: the first fetch of b1 until b1 is unfenced, and then the answer to it.");
+    Narrator.say("The relay holds b1's first fetch until b1 is unfenced, then holds the response.");
     cluster.resume(b1);
     clients.awaitAnswer(GHOST);
     operator.awaitUnfenced(b1, b2);
@@ -51,7 +51,7 @@ final class X7 implements Gap {
     if (control) {
       answer.release();
       b1.awaitLog("move its log start", "Incremented log start offset to 2");
-      Narrator.say("b1 gets the answer, and moves its log start to offset 2.");
+      Narrator.say("b1 gets the response, and moves its log start to offset 2.");
     }
 
     cluster.kill(b2);

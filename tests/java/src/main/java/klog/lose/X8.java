@@ -12,8 +12,8 @@ final class X8 implements Gap {
   @Override
   public Plan plan() {
     return new Plan(
-        "a produce goes on waiting after min.insync.replicas was lowered to the size of the ISR.",
-        "the minimum is lowered before the ISR shrinks, not after.",
+        "a produce keeps waiting after min.insync.replicas was lowered to the size of the ISR.",
+        "the min ISR is lowered before the ISR shrinks, not after.",
         2,
         2,
         List.of());
@@ -37,7 +37,7 @@ final class X8 implements Gap {
     if (!control) {
       lowerMinimum(operator, b1);
     }
-    Narrator.say("b1 alone is the ISR, that is enough, and it has the record.");
+    Narrator.say("The ISR meets the min ISR, and its only member, b1, has the record.");
     return judge(clients, b1);
   }
 
@@ -52,11 +52,11 @@ final class X8 implements Gap {
     boolean visible = clients.read(b1).containsValue(PRECIOUS);
     boolean stalled = !answered && !visible;
     if (stalled) {
-      Narrator.say("The producer still has no answer. Another one writes to the partition.");
+      Narrator.say("The producer still has no response. Another producer writes to the partition.");
       clients.write(b1, "later");
     }
     if (!clients.awaitAnswer(PRECIOUS)) {
-      throw new NotSetUp("waited for '" + PRECIOUS + "' to be acknowledged, but it was refused");
+      throw new NotSetUp("waited for '" + PRECIOUS + "' to be acknowledged, but it was rejected");
     }
     if (!stalled) {
       return new Verdict(false, "NO STALL: the record was committed without another write.");

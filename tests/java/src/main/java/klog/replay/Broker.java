@@ -188,7 +188,7 @@ final class Broker {
    */
   void deleteRecords(long below) {
     if (purgatory.waiting().stream().anyMatch(produce -> produce.offset() < below)) {
-      throw new Refused("a produce below offset " + below + " is not answered yet");
+      throw new Refused("a produce below offset " + below + " has no response yet");
     }
     partition().deleteRecordsOnLeader(below);
   }
@@ -251,7 +251,7 @@ final class Broker {
   /** Returns the disk for the next incarnation. */
   Disk remains() {
     if (isUp()) {
-      throw new Refused("b" + id + " runs already");
+      throw new Refused("b" + id + " is already running");
     }
     return disk;
   }

@@ -38,6 +38,6 @@ final class Clock implements Time {
 
   @Override
   public void sleep(long ms) {
-    throw new IllegalStateException("nothing sleeps between two steps");
+    throw new IllegalStateException("a replay must not sleep");
   }
 }

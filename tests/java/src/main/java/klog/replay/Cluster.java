@@ -86,7 +86,7 @@ final class Cluster {
       }
       case "deliver-fetch-answer", "deliver-alter-partition-answer" ->
           wire.take(from, to, Wire.Kind.ANSWER).read();
-      case "truncate" -> throw new Refused("Kafka's fetcher truncates as it reads the answer");
+      case "truncate" -> throw new Refused("Kafka's fetcher truncates as it reads the response");
       case "reset" -> wire.reset(action.get("one").asInt(), action.get("other").asInt());
       case "resend" -> running(id).channel.resend();
       case "apply-metadata" -> running(id).applyMetadata(action.get("records").asInt());
@@ -111,7 +111,7 @@ final class Cluster {
       }
       case "ask-old-controller" -> askDeposed(wire.take(from, Wire.CONTROLLER, request));
       case "step-down" -> deposed = null;
-      default -> throw new IllegalArgumentException("no step is called " + kind);
+      default -> throw new IllegalArgumentException("unknown step " + kind);
     }
   }
 
@@ -132,7 +132,7 @@ final class Cluster {
       throw new Refused("the controller does not elect by logs");
     }
     if (!isUp(id)) {
-      throw new Refused("b" + id + " does not run");
+      throw new Refused("b" + id + " is not running");
     }
     return brokers.get(id);
   }
@@ -159,7 +159,7 @@ final class Cluster {
    */
   private void askDeposed(Wire.Exchange exchange) {
     if (deposed == null) {
-      throw new Refused("there is no old controller");
+      throw new Refused("there is no deposed controller");
     }
     int committed = deposed.log().size();
     AbstractResponse response = deposed.alterPartition((AlterPartitionRequest) exchange.request);

@@ -30,7 +30,7 @@ final class Producer {
 
   void produce(Broker broker, String acks) {
     if (produced == MOST) {
-      throw new Refused("properties are judged of " + MOST + " records at most");
+      throw new Refused("properties can be checked for at most " + MOST + " records");
     }
     int value = ++produced;
     MemoryRecords records =

@@ -248,7 +248,7 @@ public final class SteppedController {
       case PARTITION_RECORD -> replication.replay((PartitionRecord) record);
       case PARTITION_CHANGE_RECORD -> replication.replay((PartitionChangeRecord) record);
       case CLEAR_ELR_RECORD -> replication.replay((ClearElrRecord) record);
-      default -> throw new IllegalStateException("nobody here replays " + record);
+      default -> throw new IllegalStateException("cannot replay the record " + record);
     }
     log.add(record);
   }

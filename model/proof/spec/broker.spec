@@ -89,7 +89,7 @@ step become_follower "A broker learns of a new epoch in which it does not lead."
   do set_log(n, kept, e)
   set latest(n) := if kept = log(n) then latest(n) else last_cached(n, kept)
 
-step keep_following "A follower applies metadata of its leader epoch."
+step keep_following "A follower applies metadata that does not change its leader epoch."
   choose n, v
   require same-epoch: follows(n) and epoch_of(v) = epoch(n)
   assume one-metadata-log: version(n) <= v and v <= newest
@@ -109,7 +109,8 @@ action as_leader
   choose m
   require leads: leads(m)
 
-step settle "A leader applies metadata of its leader epoch, which may be older than its ISR."
+step settle
+  "A leader applies metadata of its current leader epoch. The metadata may be older than its ISR."
   do as_leader
   choose v, is_changed: Bool
   require same-epoch: v <= newest and epoch_of(v) = epoch(m) and (v > version(m) => is_changed)

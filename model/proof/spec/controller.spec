@@ -61,7 +61,8 @@ action target_within_isr
   choose target(Node): Bool
   require no-new-member: all n: target(n) => isr(newest, n)
 
-step shrink "The controller fences a broker, registers one or reassigns, and the leader stays."
+step shrink
+  "The controller fences or registers a broker, or reassigns replicas, without changing the leader."
   do target_within_isr
   do change_within_epoch
 
@@ -165,7 +166,7 @@ define wins(m, n_base, n_last) =
     if last_known_elr(newest, n) then has(n, log(n_last)) => leo(n) <= leo(n_base)
     else has(n, log(n_base)) => has(m, log(n))
 
-step elect_by_logs "ISR and ELR are empty, and the controller elects a leader by comparing logs."
+step elect_by_logs "The ISR and ELR are empty, so the controller elects a leader by comparing logs."
   choose m, n_base, n_last, n_copy
   assume quiet-recovery: last_known_elr(newest, n_last)
     and all d, n: up(n) and elected(d, n) => d < epoch(n)

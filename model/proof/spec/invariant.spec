@@ -5,13 +5,13 @@
 
 # Metadata and roles
 
-clause epochs-rise "Later metadata has no older leader epoch."
+clause epochs-rise "The leader epoch never decreases in the metadata log."
   all v, w: v <= w and w <= newest => first_epoch <= epoch_of(v) and epoch_of(v) <= epoch_of(w)
 
 clause one-leader "An epoch has at most one leader."
   all e, m, n: elected(e, m) and elected(e, n) => m = n and first_epoch <= e and e <= now
 
-clause leader-has-session "The controller's leader is active, so it cannot register again."
+clause leader-has-session "The current leader has an active session, so it cannot register again."
   all n: elected(now, n) => session(n) = 'active'
 
 clause candidates-now "The candidates and witnesses of the current epoch are those in the metadata."
@@ -20,7 +20,8 @@ clause candidates-now "The candidates and witnesses of the current epoch are tho
 clause candidates-are-witnesses "Every candidate is a witness."
   all e, n: candidate(e, n) => witness(e, n)
 
-clause no-elr-at-min-isr "Only an ISR below its minimum has an ELR or a last known ELR."
+clause no-elr-at-min-isr
+  "The ELR and the last known ELR are empty unless the ISR is below the min ISR."
   all v, n: v <= newest and (elr(v, n) or last_known_elr(v, n)) => size(v) < min_isr(v)
 
 clause own-metadata "A broker's leader epoch comes from a published metadata record."
@@ -33,7 +34,7 @@ clause roles "A running broker leads if and only if it was elected in its epoch.
     and (follows(n) => up(n) and not leads(n)) and (leads(n) => up(n) and begun(epoch(n)))
   uses leader-has-session, own-metadata, who-took-part, removed-stay-out
 
-clause begun-once "An epoch begins when its leader learns of it, and never again."
+clause begun-once "An epoch begins only once, when its leader learns of it."
   begun(no_epoch) and (all e: begun(e) => e <= now) and (begun(now) => some n: elected(now, n))
     and all e, n: begun(e) and elected(e, n) => epoch(n) >= e
   uses epochs-rise, one-leader, own-metadata
@@ -125,7 +126,8 @@ clause response-is-real "A response comes from an epoch that has begun, and goes
   all r: r_epoch(r) <= epoch(r_to(r)) and begun(r_epoch(r)) and (awaited(r) => follows(r_to(r)))
   uses epochs-rise, own-metadata, roles, fetch-is-real
 
-clause records-extend "Records continue the follower's log, or begin at the leader's log start."
+clause records-extend
+  "Fetched records continue the follower's log, or begin at the leader's log start."
   all r: awaited(r) and r_kind(r) = 'good' => r_offset(r) = leo(r_to(r))
     and (prefix(log(r_to(r)), r_log(r)) or r_offset(r) = r_start(r))
   uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, no-epoch-no-log, leader-log,
@@ -199,7 +201,9 @@ clause replicas-only-grow "No replica is removed within a leader epoch."
     => replica(w, n)
   uses epochs-rise
 
-clause who-took-part "Only a broker that took part in an epoch is counted or addressed in it."
+clause who-took-part
+  "Every broker that leads, fetches, is proposed or is a witness in an epoch is recorded as taking
+  part in that epoch."
   (all e, n: (witness(e, n) or elected(e, n) => took_part(e, n)) and (took_part(e, n) => e <= now))
     and (all f: took_part(f_epoch(f), f_from(f))) and (all r: took_part(r_epoch(r), r_to(r)))
     and (all m, n: leads(m) and heard(m, n) => took_part(epoch(m), n))

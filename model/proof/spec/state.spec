@@ -146,7 +146,8 @@ assumption clean-elections "Unclean elections are off, and no operator forces on
 assumption elr-is-on
   "The ELR is on, so a broker that has lost power does not stay in the ISR as its last member."
 assumption honest-disks
-  "A power loss destroys only a suffix of a log, and the broker does not then register as intact."
+  "A power loss destroys only a suffix of a log, and the broker does not then claim a clean
+  shutdown when it registers."
 assumption own-connection
   "Within a leader epoch, a fetch response reaches only the request that its follower awaits."
 assumption broker-epochs "Every fetch of a follower carries its broker epoch (KIP-903)."
@@ -156,7 +157,7 @@ assumption one-metadata-log
   "The metadata log loses no committed record, and brokers apply it in order."
 assumption a-copy-survives
   "At each election by logs, one replica has every committed record. Power losses can break this,
-  also together with a stale truncation or a reassignment (docs/recovery.md)."
+  alone or combined with a stale truncation or a reassignment (docs/recovery.md)."
 assumption quiet-recovery
   "At each election by logs, the last leader is in the last known ELR, and no broker that was
   reassigned away can still act as a leader."

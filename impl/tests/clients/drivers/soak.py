@@ -1,8 +1,8 @@
-"""Three brokers under load for a long time, with retention, compaction, kills and rolling restarts.
+"""Runs a soak test of three brokers, with retention, compaction, kills and rolling restarts.
 
-The clients are confluent-kafka's. Nothing may be lost or appended twice, no client may report an
-error other than a moved coordinator. Broker 1 runs from the first rolling restart to the last,
-and its resource usage must not grow.
+The clients use confluent-kafka. No record may be lost or appended twice. The only client errors
+allowed are NOT_COORDINATOR and failed offset commits. Broker 1 stays up between the first rolling
+restart and the last, and its resource usage must not grow.
 """
 
 import argparse
@@ -129,7 +129,7 @@ class Cluster:
         self.processes[n] = self.start(n)
 
     def scrape(self) -> Counter[str]:
-        """Broker 1's metrics, each summed over its labels."""
+        """Returns broker 1's metrics, each summed over its labels."""
         sums: Counter[str] = Counter()
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         for line in opener.open(f"http://{self.metrics}/metrics").read().decode().splitlines():
@@ -232,7 +232,7 @@ class Load:
             self.read[partition] = max(self.read[partition], offset + 1)
 
     def commit(self) -> None:
-        """A commit may fail during a coordinator failover, and is then retried later."""
+        """Commits offsets. If that fails, as in a coordinator failover, a later call retries."""
         offsets = [TopicPartition("events", n, at) for n, at in self.positions.items()]
         if not offsets:
             return
@@ -309,7 +309,11 @@ def disturb(cluster: Cluster, end: float, period: float, samples: list[Counter[s
 
 
 def judge_growth(samples: list[Counter[str]], is_level: bool) -> None:
-    """Checks that peaks grow at most 20% plus slack from quarter 2 to 4, except in short runs."""
+    """Prints each gauge's peak in each quarter of the run.
+
+    If `is_level` is set, the last quarter's peak may exceed the second quarter's by at most 20%
+    plus the gauge's slack.
+    """
     size = len(samples) // 4
     for name, (metric, unit, slack) in GAUGES.items() if size else ():
         peaks = [max(it[metric] for it in samples[n * size :][:size]) / unit for n in range(4)]

@@ -81,6 +81,11 @@ pub fn question(library: &dyn Library) -> Result<Markup, String> {
                     (PreEscaped(svg::draw(&end)))
                 }
             }
+            p.quiet {
+                "ELR stands for eligible leader replicas (KIP-966): replicas that have left the "
+                "in-sync replicas (ISR) but can still be elected, because nothing has been "
+                "committed since they left."
+            }
         }
     })
 }

@@ -15,7 +15,7 @@ pub fn header(library: &dyn Library, page: Option<&PageState>) -> Markup {
             @if let Some(page) = page { h1 { (page.heading(library)) } }
             @else { p.quiet { "Can replication lose a committed record?" } }
             details #menus {
-                summary { "Open" }
+                summary title="Open a story, a scenario or a trace file" { "Scenarios" }
                 div.menu {
                     (scenario_and_protocol(library, page))
                     @if let Some(page) = page { (own_rule(page)) }

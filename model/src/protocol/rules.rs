@@ -15,7 +15,7 @@ use klog_trace::message::Member;
 use klog_trace::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Session};
 use klog_trace::{EpochStart, Record};
 
-use crate::mutants::{Mutant, mutants_of};
+use crate::mutants::{Mutations, mutants_of};
 
 pub use crate::deprecated::rules::*;
 pub use controller::{Candidate, IsrChange, ProposalFacts};
@@ -107,8 +107,8 @@ macro_rules! rules {
 
             /// Every single mutation of an argument or of the result, for every rule.
             #[inline]
-            pub(crate) fn mutants() -> Vec<Mutant> {
-                [$(mutants_of!($name: fn($($arg: $of),*) -> $result = $correct)),*].concat()
+            pub(crate) fn mutations() -> &'static [Mutations] {
+                const { &[$(mutants_of!($name: fn($($arg: $of),*) -> $result = $correct)),*] }
             }
         }
     };

@@ -43,24 +43,7 @@ impl Mutant {
     // Inlined, so that the mutants are compiled in the calling crate, which may be unoptimised.
     #[inline]
     pub fn all() -> Vec<Self> {
-        Rules::mutants()
-    }
-
-    /// Builds one rule's mutants from the names of its mutations; `None` marks an ill-typed
-    /// mutation.
-    pub(crate) fn of_rule(
-        rule: &'static str,
-        names: Vec<Option<String>>,
-        install: fn(&mut Rules, usize, Mode),
-        equivalent: fn(usize) -> bool,
-    ) -> Vec<Self> {
-        assert!(names.len() <= MAX_MUTATIONS, "{rule} has over {MAX_MUTATIONS} mutations");
-        let names = names.into_iter().enumerate();
-        let mutant = |(mutation, name): (usize, Option<String>)| {
-            let name = format!("{rule}/{}", name?);
-            Some(Self { rule, name, mutation, install, equivalent })
-        };
-        names.filter_map(mutant).collect()
+        Rules::mutations().iter().flat_map(Mutations::mutants).collect()
     }
 
     /// Returns the correct rules with this mutation applied.
@@ -80,6 +63,42 @@ impl Mutant {
     }
 }
 
+/// The ways to mutate one rule. They are constant data, which is far cheaper to compile than code
+/// that lists them for each rule.
+pub(crate) struct Mutations {
+    pub rule: &'static str,
+    pub arguments: &'static [Argument],
+    pub of_result: fn() -> Vec<String>,
+    pub install: fn(&mut Rules, usize, Mode),
+    pub equivalent: fn(usize) -> bool,
+}
+
+pub(crate) struct Argument {
+    pub name: &'static str,
+    pub can_be_result: fn() -> bool,
+    pub mutations: fn() -> Vec<String>,
+}
+
+impl Mutations {
+    /// Returns the rule's mutants, numbered in the order in which `mutants_of!` selects them.
+    fn mutants(&self) -> Vec<Mutant> {
+        let Self { rule, arguments, of_result, install, equivalent } = *self;
+        // `None` stands for an ill-typed mutation, which has a number but no mutant.
+        let as_result = |it: &Argument| (it.can_be_result)().then(|| format!("result/{}", it.name));
+        let mut names: Vec<_> = arguments.iter().map(as_result).collect();
+        let sites = arguments.iter().map(|it| (it.name, it.mutations));
+        for (site, mutations) in sites.chain([("result", of_result)]) {
+            names.extend(mutations().iter().map(|mutation| Some(format!("{site}{mutation}"))));
+        }
+        assert!(names.len() <= MAX_MUTATIONS, "{rule} has over {MAX_MUTATIONS} mutations");
+        let mutant = |(mutation, name): (usize, Option<String>)| {
+            let name = format!("{rule}/{}", name?);
+            Some(Mutant { rule, name, mutation, install, equivalent })
+        };
+        names.into_iter().enumerate().filter_map(mutant).collect()
+    }
+}
+
 /// Instantiates a const-generic function for each mutation, since a rule is a plain `fn` pointer.
 macro_rules! each_mutation {
     ($f:ident) => {
@@ -89,11 +108,11 @@ macro_rules! each_mutation {
     ($f:ident $($mutation:literal)*) => { [$($f::<$mutation>),*] };
 }
 
-/// Generates the mutants of one entry in the list of rules.
+/// Generates the [`Mutations`] of one entry in the list of rules.
 macro_rules! mutants_of {
     ($rule:ident: fn($($arg:ident: $kind:ty),*) -> $result:ty = $correct:path) => {{
-        use $crate::mutants::operators::{self, Mutate, Selector, for_small};
-        use $crate::mutants::{DIFFERS, MAX_MUTATIONS, Mode, Mutant, each_mutation, first};
+        use $crate::mutants::operators::{Mutate, Selector, for_small};
+        use $crate::mutants::{DIFFERS, MAX_MUTATIONS, Mode, Mutations, each_mutation, first};
 
         // Not inlined, or every instantiation would hold a copy.
         #[inline(never)]
@@ -152,13 +171,17 @@ macro_rules! mutants_of {
             true
         }
 
-        let mut names: Vec<Option<String>> = Vec::new();
-        $(names.push(operators::can_return::<$kind, $result>().then(|| {
-            concat!("result/", stringify!($arg)).to_owned()
-        }));)*
-        $(names.extend(operators::names_at::<$kind>(stringify!($arg)).map(Some));)*
-        names.extend(operators::names_at::<$result>("result").map(Some));
-        Mutant::of_rule(stringify!($rule), names, install, equivalent)
+        Mutations {
+            rule: stringify!($rule),
+            arguments: &[$($crate::mutants::Argument {
+                name: stringify!($arg),
+                can_be_result: $crate::mutants::operators::can_return::<$kind, $result>,
+                mutations: <$kind as Mutate>::names,
+            }),*],
+            of_result: <$result as Mutate>::names,
+            install,
+            equivalent,
+        }
     }};
 }
 

@@ -595,6 +595,3 @@ impl Channels {
         counts.chunks(self.pairs()).map(|of_kind| of_kind.iter().sum()).collect()
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -144,12 +144,6 @@ impl System {
         self.space.state(row)
     }
 
-    /// Copies a state from another system with the same actors.
-    #[cfg(test)]
-    pub(crate) fn import_state(&self, state: &State<'_>) -> State<'_> {
-        self.space.copy_of(state)
-    }
-
     /// Appends every enabled action, in a fixed order.
     pub fn enabled(&self, state: &State<'_>, actions: &mut Vec<Action>) {
         self.space.system().choices(state, &mut |action| actions.push(action));

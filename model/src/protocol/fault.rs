@@ -540,12 +540,6 @@ impl Fault {
     pub fn can_be_unbounded(self) -> bool {
         matches!(self, Self::ElectInactiveLastLeader | Self::UncheckedPartitionEpoch)
     }
-
-    /// Whether the state space stays finite under this fault, in the small scenarios of the tests.
-    #[cfg(test)]
-    pub(crate) fn is_finite(self) -> bool {
-        self != Self::ElectInactiveLastLeader
-    }
 }
 
 // Broken decisions that are too long for the table.

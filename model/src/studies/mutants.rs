@@ -200,51 +200,8 @@ pub(crate) use {each_mutation, mutants_of};
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::evaluate::{
-        ALSO_LEFT_OUT, Kill, LARGE, LEFT_OUT, Outcome, SCENARIOS, STATES, Verdict, evaluate,
-    };
-    use super::survivors::SURVIVORS;
-    use super::{Mutant, page};
-    use crate::protocol::Protocol;
-    use crate::rules::Rules;
-    use crate::scenario::{Scenario, Suite, by_name, scenarios};
-    use crate::search::{Goal, Limits, search};
-    use crate::system::System;
-
-    /// The two smallest scenarios. `check mutants` runs the larger ones too.
-    const QUICK: &[&str] = SCENARIOS.split_at(2).0;
-
-    fn limits() -> Limits {
-        Limits { states: Some(STATES), ..Limits::default() }
-    }
-
-    #[test]
-    fn every_rule_has_mutants_and_every_mutant_a_name_of_its_own() {
-        let mutants = Mutant::all();
-        let names: BTreeSet<&str> = mutants.iter().map(|mutant| &mutant.name[..]).collect();
-        assert_eq!(names.len(), mutants.len());
-        for rule in Rules::NAMES {
-            let others = mutants.iter().filter(|m| m.rule == *rule && !m.is_equivalent());
-            assert!(others.count() >= 1, "{rule}");
-        }
-        for name in ["joins/join.follower.leo/none", "readable/result/leo", "refused/result/void"] {
-            assert!(names.contains(name), "{name}");
-        }
-    }
-
-    #[test]
-    fn equivalent_mutants_are_recognized() {
-        let is_equivalent = |name: &str| {
-            let mutant = Mutant::all().into_iter().find(|mutant| mutant.name == name);
-            mutant.expect("a mutant").is_equivalent()
-        };
-        assert!(
-            is_equivalent("readable/leo/zero") && is_equivalent("restarts_fetcher/result/true")
-        );
-        assert!(
-            !is_equivalent("readable/hw/zero") && !is_equivalent("restarts_fetcher/result/not")
-        );
-    }
+    use super::evaluate::{ALSO_LEFT_OUT, LARGE, LEFT_OUT, SCENARIOS};
+    use crate::scenario::{Scenario, Suite, scenarios};
 
     #[test]
     fn every_standard_scenario_is_run_or_explicitly_left_out() {
@@ -253,83 +210,5 @@ mod tests {
         let tried: BTreeSet<&str> =
             SCENARIOS.iter().chain(&LEFT_OUT).chain([&ALSO_LEFT_OUT]).copied().collect();
         assert_eq!(suite.collect::<BTreeSet<_>>(), tried);
-    }
-
-    #[test]
-    fn every_listed_survivor_exists_and_is_listed_once() {
-        let mutants = Mutant::all();
-        let mut names = BTreeSet::new();
-        for name in SURVIVORS.iter().flat_map(|row| row.0) {
-            assert!(mutants.iter().any(|mutant| mutant.name == *name), "{name}");
-            assert!(names.insert(name), "{name} is listed twice");
-        }
-    }
-
-    #[test]
-    fn a_survivor_without_a_reason_and_a_reason_without_a_survivor_are_unexpected() {
-        let verdict = |name: &str, fate| Verdict { rule: "rule", name: name.to_owned(), fate };
-        let survives = || Outcome::Survives { differs: ("lag", 3), cut: Vec::new() };
-        let killed = || Outcome::Noticed("lag", Kill::Panicked("no".into(), 1));
-        let listed = SURVIVORS[0].0[0];
-        assert!(verdict("rule/result/not", survives()).is_unexpected());
-        assert!(verdict(listed, killed()).is_unexpected());
-        let good = [verdict(listed, survives()), verdict("rule/result/not", killed())];
-        assert!(!good.iter().any(Verdict::is_unexpected));
-        let never = [verdict(listed, Outcome::NeverAsked), verdict("rule", Outcome::NeverAsked)];
-        assert!(!never.iter().any(Verdict::is_unexpected));
-        assert!(!page::human(&good).contains("UNEXPECTED"));
-    }
-
-    /// The minimum counts leave room for a new property, which may kill some mutants before the
-    /// existing properties do.
-    #[test]
-    #[ignore = "slow"]
-    fn the_quick_scenarios_kill_hundreds_of_mutants_and_no_listed_survivor() {
-        let verdicts: Vec<_> =
-            Mutant::all().iter().map(|m| evaluate(m, QUICK, &limits())).collect();
-        let page = page::markdown(&verdicts);
-        let mut kills = Vec::new();
-        for verdict in &verdicts {
-            let name = verdict.name.as_str();
-            assert!(page.contains(&format!("\n| `{name}` |")), "{name} is not on the page");
-            match &verdict.fate {
-                // A larger scenario may still kill it.
-                Outcome::Survives { .. } => continue,
-                Outcome::Noticed(_, kill) => kills.push((name, kill)),
-                Outcome::Same | Outcome::NeverAsked => {}
-            }
-            assert!(!verdict.is_unexpected(), "listed as a survivor: {verdict:?}");
-        }
-        assert!(kills.len() >= 335, "only {} kills", kills.len());
-        let count = |by: fn(&Kill) -> bool| kills.iter().filter(|kill| by(kill.1)).count();
-        assert!(count(|kill| matches!(kill, Kill::Broken(Goal::Violate(_), _))) >= 120);
-        assert!(count(|kill| matches!(kill, Kill::Broken(Goal::Lose(_), _))) >= 10);
-        assert!(count(|kill| matches!(kill, Kill::Unseen(_))) >= 40);
-        for name in ["admits/isr/one-more", "fence/result/none", "takes/result/one-more"] {
-            assert!(kills.iter().any(|kill| kill.0 == name), "{name} survives");
-        }
-    }
-
-    #[test]
-    fn known_mutants_violate_the_property_that_guards_their_rule() {
-        let mutants = Mutant::all();
-        for (name, scenario, property) in [
-            ("waits/acks/none", "timeout", "candidates-complete"),
-            ("decides/waiting.offset/one-more", "timeout", "can-settle"),
-            ("verdict/result/other", "timeout", "refused-writes-nothing"),
-            ("readable/hw/one-less", "timeout", "end-offset-kept"),
-            ("settles/image/one-more", "timeout", "isr-sound"),
-            ("readable/result/leo", "fast-failover", "consistent-read"),
-            ("begin_epoch/cache/empty", "fast-failover", "epochs-ordered"),
-            ("hw_at_start/hw/one-more", "fast-failover", "hw-in-log"),
-            ("begins_epoch/was/one-more", "fast-failover", "one-leader-per-epoch"),
-        ] {
-            let rules = mutants.iter().find(|m| m.name == name).expect("a mutant").rules();
-            let protocol = Protocol::klog().with_own("mutant", move |own| *own = rules);
-            let system = System::new(protocol, by_name(scenario).expect("a scenario").bounds);
-            let goal = Goal::of(property).expect("a property");
-            let found = search(&system.into(), Some(goal), &limits());
-            assert!(found.path(goal).is_some(), "{name} does not violate {property}");
-        }
     }
 }

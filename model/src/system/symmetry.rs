@@ -290,8 +290,6 @@ mod tests {
     use crate::protocol::Protocol;
     use crate::rules::Rules;
     use crate::scenario;
-    use crate::search::{Limits, search};
-    use crate::suite::suite;
     use crate::system::System;
 
     /// Identifies a state's class: the hash of all its components, canonicalized.
@@ -332,27 +330,6 @@ mod tests {
             }
         }
         (seen.len(), classes)
-    }
-
-    /// Covers every invariant and witness, in every run of the suite that allows the reduction.
-    #[test]
-    #[ignore = "slow"]
-    fn symmetry_reduction_keeps_every_shortest_length() {
-        let jobs = suite().into_iter().map(|run| run.job());
-        let mut faulty = 0;
-        for job in jobs.filter(|job| job.protocol.asymmetric_rule().is_none()) {
-            // Stop just past a fault's counterexample, since the whole space may be much larger.
-            let violation = job.expected.as_ref().and_then(|it| it.violated.first());
-            let limits = Limits { depth: violation.map(|it| it.1 as u32 + 3), ..Limits::default() };
-            let [plain, reduced] = [System::with_seed, System::up_to_symmetry].map(|make| {
-                let system = make(job.protocol.clone(), job.bounds.clone(), 0);
-                let paths = search(&system.into(), None, &limits).paths;
-                paths.iter().map(|(goal, path)| (*goal, path.len())).collect::<Vec<_>>()
-            });
-            assert_eq!(plain, reduced, "{} {:?}", job.scenario, job.protocol.faults);
-            faulty += usize::from(!job.protocol.is_correct());
-        }
-        assert!(faulty >= 30, "{faulty}");
     }
 
     #[test]

@@ -22,6 +22,7 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
     ("klog-trace", Kind::Dev, &[]),
     ("klog-model", Kind::Normal, &["klog-trace", "levelwise", "levelwise-timely", "stateright"]),
     ("klog-model", Kind::Dev, &[]),
+    ("klog-model-tests", Kind::Dev, &["klog-model", "klog-trace", "levelwise", "levelwise-timely"]),
     (
         "klog-check",
         Kind::Normal,

@@ -6,9 +6,6 @@ use klog_trace::Acks;
 use klog_trace::trace::Unclean;
 
 use super::*;
-use crate::record::split_enabled;
-use crate::report::{Job, Report, run, run_twice};
-use crate::search::{Checks, Files, Limits};
 
 /// Returns bounds with one record, and one failure for each letter of `failures`.
 fn bounds(brokers: Node, min_isr: u8, failures: &str) -> Bounds {
@@ -247,43 +244,6 @@ fn renaming_reaches_the_classes_of_the_unreduced_search() {
         let found: BTreeSet<_> = reduced.iter().map(|row| class(Tag::split(row).0)).collect();
         assert!(found == expected, "{version}: {} of {}", found.len(), expected.len());
         assert!(reduced.len() < plain.len() && plain.len() <= found.len() * all.iter().count());
-    }
-}
-
-fn job(version: &str, bounds: Bounds, only: Option<&'static str>) -> Job {
-    let (scenario, protocol, asked) = (String::new(), protocol(version), Checks::Safety);
-    Job { scenario, protocol, bounds, only, asked, symmetry: true, expected: None }
-}
-
-#[test]
-fn a_reduced_search_reports_shortest_paths_of_the_protocol() {
-    for (job, depth) in [
-        (job("kafka-0.10", bounds(4, 2, "fc"), None), 8),
-        (job("klog", Bounds { acks: vec![Acks::Leader], ..bounds(5, 2, "ff") }, None), 6),
-        (job("kafka-4.x", bounds(3, 2, "lc"), Some("data-loss")), 15),
-    ] {
-        let limits = |threads| Limits { threads, depth: Some(depth), ..Limits::default() };
-        let search =
-            |job, threads| run(job, &limits(threads), &Files::default()).expect("no files");
-        let unreduced = Job { symmetry: false, ..job.clone() };
-        let (plain, one, two) = (search(&unreduced, 1), search(&job, 1), search(&job, 2));
-        assert!(one.unique == two.unique && one.unique < plain.unique / 2);
-        let system = System::new(job.protocol.clone(), job.bounds.clone());
-        for (at, row) in one.properties.iter().enumerate() {
-            assert_eq!(row.steps, plain.properties[at].steps, "{}", row.id);
-            assert_eq!(row.path, two.properties[at].path);
-            assert!(row.path.iter().all(|path| split_enabled(&system, path).0 == *path));
-        }
-    }
-}
-
-#[test]
-fn other_fingerprints_give_the_same_counts() {
-    for only in [None, Some("data-loss")] {
-        let job = job("klog", bounds(4, 2, if only.is_some() { "cm" } else { "f" }), only);
-        let Report { audit, .. } =
-            run_twice(&job, &Limits::default(), &Files::default()).expect("no files");
-        assert_eq!(audit, Some(crate::report::Audit::Same));
     }
 }
 

@@ -4,19 +4,22 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use klog_model::fault::Fault;
+use klog_model::protocol::{LADDER, Protocol};
+use klog_model::scenario;
+use klog_model::search::{
+    Checks, Engine, Files, Goal, Limits, SearchResult, Statistics, search, search_with,
+};
+use klog_model::state::{State, StateExt as _};
+use klog_model::system::{Partition, System};
 use klog_trace::progress::Progress;
 use klog_trace::property::{PROPERTIES, Property, WITNESSES, Witness};
 use klog_trace::trace::{Bounds, Interleaving};
 use klog_trace::{Acks, Action, Connection};
 use levelwise::Bound;
+use levelwise::system::System as _;
 
-use super::{Checks, Engine, Files, Goal, Limits, SearchResult, Statistics, search, search_with};
-use crate::fault::Fault;
-use crate::protocol::{LADDER, Protocol};
-use crate::scenario;
-use crate::search::exact;
-use crate::state::{State, StateExt as _};
-use crate::system::{Partition, System};
+use crate::exact;
 
 fn explore(protocol: &Protocol, bounds: &Bounds, limits: &Limits) -> SearchResult {
     search(&Arc::new(System::new(protocol.clone(), bounds.clone())), None, limits)
@@ -88,7 +91,8 @@ fn small() -> Vec<Bounds> {
 /// each property and witness.
 fn naive(system: &System) -> (u64, u64, u64, u64, Vec<(&'static str, usize)>) {
     let mut lengths: Vec<Option<usize>> = vec![None; PROPERTIES.len() + WITNESSES.len()];
-    let mut outside = 0;
+    let (space, partition) = (system.space(), system.space().system());
+    let (mut outside, mut worker) = (0, levelwise::Space::worker(space));
     let visit = |row: &Vec<u32>, depth: usize| {
         let row = &system.state(row);
         outside += u64::from(row.ghost().outside_claim());
@@ -100,7 +104,11 @@ fn naive(system: &System) -> (u64, u64, u64, u64, Vec<(&'static str, usize)>) {
         let mut actions = Vec::new();
         system.enabled(row, &mut actions);
         for action in actions {
-            let (_, witnessed) = system.step_with_witnesses(row, action);
+            let mut after = row.clone();
+            let mut step = space.step(&mut worker, row, &mut after);
+            partition.take(&mut step, action);
+            let goals = partition.judge_step(&mut (), action, &step, u64::MAX);
+            let witnessed = goals >> Partition::FIRST_WITNESS;
             for n in (0..WITNESSES.len()).filter(|n| witnessed & 1 << n != 0) {
                 lengths[PROPERTIES.len() + n].get_or_insert(depth);
             }
@@ -158,7 +166,7 @@ fn memoized_reactions_match_fresh_ones() {
         for action in actions {
             let next = system.step(&row, action).row;
             let fresh = System::new(protocol.clone(), bounds.clone());
-            let again = fresh.step(&fresh.import_state(&row), action).row;
+            let again = fresh.step(&fresh.space().copy_of(&row), action).row;
             assert_eq!(text(&next), text(&again), "{action}");
             edges += 1;
             each(next.row());
@@ -256,7 +264,8 @@ fn versions() -> Vec<Protocol> {
 
 fn every_protocol() -> Vec<Protocol> {
     let versions = LADDER.iter().filter_map(|r| Protocol::by_name(r.0));
-    let finite = Fault::ALL.iter().filter(|fault| fault.is_finite());
+    // Under this fault, even the small scenarios have infinitely many states.
+    let finite = Fault::ALL.iter().filter(|fault| **fault != Fault::ElectInactiveLastLeader);
     let faults = finite.map(|fault| Protocol::klog_with(&[*fault]));
     versions.chain(faults).collect()
 }

@@ -1,0 +1,13 @@
+//! The tests of the model's public API, in one binary so that it links once.
+
+mod across;
+#[path = "../../src/search/exact.rs"]
+mod exact;
+mod mutants;
+mod own_rules;
+mod reductions;
+mod search;
+
+/// The allocator that `check` uses, which makes the tests' searches faster too.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

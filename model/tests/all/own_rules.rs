@@ -1,0 +1,74 @@
+//! A user's own rules are searched and recorded like the built-in ones.
+
+use klog_model::fault::Fault;
+use klog_model::protocol::Protocol;
+use klog_model::record::{Purpose, record};
+use klog_model::report::{Job, run};
+use klog_model::rules::isr::{Join, joins};
+use klog_model::search::{Checks, Files, Goal, Limits};
+use klog_model::system::System;
+use klog_model::{rules, scenario, suite, text};
+use klog_trace::property::Property::CommittedSurvives;
+use klog_trace::trace::Expect;
+
+/// A follower joins at any offset, as under the fault `join-isr-by-lag-time-only`.
+fn join_anywhere(protocol: Protocol) -> Protocol {
+    protocol.with_own("join-anywhere", |r| {
+        r.joins = |join| joins(Join { hw: 0, epoch_start: 0, ..join });
+    })
+}
+
+fn job(protocol: Protocol) -> Job {
+    let bounds = scenario::by_name("isr-race").expect("a scenario").bounds;
+    let expected = suite::expectation("isr-race", &protocol, &bounds);
+    let only = Some(Goal::Violate(CommittedSurvives).row().0);
+    let asked = Checks::Safety;
+    let symmetry = false;
+    Job { scenario: "isr-race".into(), protocol, bounds, only, asked, symmetry, expected }
+}
+
+#[test]
+fn custom_rules_are_searched_and_recorded_under_their_own_name() {
+    let own = job(join_anywhere(Protocol::klog()));
+    assert!(!own.protocol.is_correct() && own.expected.is_none());
+    assert!(job(Protocol::klog()).expected.is_some(), "the same bounds under klog have one");
+    assert_ne!(own.identity(), job(Protocol::klog()).identity());
+
+    let report = run(&own, &Limits::default(), &Files::default()).expect("it starts");
+    assert_eq!(text::protocol(&report), "klog+own:join-anywhere");
+    let fault = job(Protocol::klog_with(&[Fault::JoinByLagTimeOnly]));
+    let by_fault = run(&fault, &Limits::default(), &Files::default()).expect("it starts");
+    assert_eq!(report.properties[0].told, by_fault.properties[0].told);
+
+    let path = report.properties[0].path.as_ref().expect("a path");
+    let system = System::new(own.protocol, own.bounds);
+    let purpose =
+        Purpose { scenario: "isr-race", property: "committed-survives", verdict: "violated" };
+    let trace = record(&system, path, &purpose);
+    assert_eq!(trace.header.faults, ["own:join-anywhere"]);
+    assert!(matches!(trace.header.expect, Expect::Diverge(_)));
+    klog_trace::check_header(&trace).expect("the header is true");
+}
+
+#[test]
+fn custom_rules_are_applied_and_listed_after_the_faults() {
+    let version = join_anywhere(Protocol::by_name("kafka-4.x").expect("a protocol version"));
+    let names = version.fault_names();
+    assert_eq!(names.last().map(String::as_str), Some("own:join-anywhere"));
+    assert_eq!(names.len(), version.faults.len() + 1);
+    let report = job(version);
+    let limits = Limits { states: Some(10), ..Limits::default() };
+    let report = run(&report, &limits, &Files::default()).expect("it starts");
+    assert_eq!(text::protocol(&report), "kafka-4.x+own:join-anywhere");
+
+    let min_isr = Protocol::klog_with(&[Fault::HwUnderMinIsr]);
+    assert!(min_isr.rules().hw_may_move(0, 0, 1));
+    let repaired = min_isr.with_own("repaired", |r| r.hw_may_move = rules::isr::hw_may_move);
+    assert!(!repaired.rules().hw_may_move(0, 0, 1));
+}
+
+#[test]
+#[should_panic(expected = "use a-z, 0-9 and -")]
+fn an_invalid_name_is_rejected() {
+    let _ = Protocol::klog().with_own("two; names", |_| ());
+}

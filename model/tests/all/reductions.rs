@@ -1,0 +1,78 @@
+//! A reduced search reports what the unreduced search reports.
+
+use klog_model::protocol::Protocol;
+use klog_model::record::split_enabled;
+use klog_model::report::{Audit, Job, Report, run, run_twice};
+use klog_model::search::{Checks, Files, Limits, search};
+use klog_model::suite::suite;
+use klog_model::system::System;
+use klog_trace::Acks;
+use klog_trace::trace::Bounds;
+
+fn bounds(brokers: u8) -> Bounds {
+    Bounds { brokers, min_isr: 2, records: 1, acks: vec![Acks::All], ..Bounds::NOTHING }
+}
+
+fn job(version: &str, bounds: Bounds, only: Option<&'static str>) -> Job {
+    let protocol = Protocol::by_name(version).expect("a version");
+    let (scenario, asked) = (String::new(), Checks::Safety);
+    Job { scenario, protocol, bounds, only, asked, symmetry: true, expected: None }
+}
+
+#[test]
+fn a_reduced_search_reports_shortest_paths_of_the_protocol() {
+    for (job, depth) in [
+        (job("kafka-0.10", Bounds { fences: 1, crashes: 1, ..bounds(4) }, None), 8),
+        (job("klog", Bounds { acks: vec![Acks::Leader], fences: 2, ..bounds(5) }, None), 6),
+        (
+            job("kafka-4.x", Bounds { lag_checks: 1, crashes: 1, ..bounds(3) }, Some("data-loss")),
+            15,
+        ),
+    ] {
+        let limits = |threads| Limits { threads, depth: Some(depth), ..Limits::default() };
+        let search =
+            |job, threads| run(job, &limits(threads), &Files::default()).expect("no files");
+        let unreduced = Job { symmetry: false, ..job.clone() };
+        let (plain, one, two) = (search(&unreduced, 1), search(&job, 1), search(&job, 2));
+        assert!(one.unique == two.unique && one.unique < plain.unique / 2);
+        let system = System::new(job.protocol.clone(), job.bounds.clone());
+        for (at, row) in one.properties.iter().enumerate() {
+            assert_eq!(row.steps, plain.properties[at].steps, "{}", row.id);
+            assert_eq!(row.path, two.properties[at].path);
+            assert!(row.path.iter().all(|path| split_enabled(&system, path).0 == *path));
+        }
+    }
+}
+
+#[test]
+fn other_fingerprints_give_the_same_counts() {
+    for job in [
+        job("klog", Bounds { fences: 1, ..bounds(4) }, None),
+        job("klog", Bounds { crashes: 1, moves: 1, ..bounds(4) }, Some("data-loss")),
+    ] {
+        let Report { audit, .. } =
+            run_twice(&job, &Limits::default(), &Files::default()).expect("no files");
+        assert_eq!(audit, Some(Audit::Same));
+    }
+}
+
+/// Covers every invariant and witness, in every run of the suite that allows the reduction.
+#[test]
+#[ignore = "slow"]
+fn symmetry_reduction_keeps_every_shortest_length() {
+    let jobs = suite().into_iter().map(|run| run.job());
+    let mut faulty = 0;
+    for job in jobs.filter(|job| job.protocol.asymmetric_rule().is_none()) {
+        // Stop just past a fault's counterexample, since the whole space may be much larger.
+        let violation = job.expected.as_ref().and_then(|it| it.violated.first());
+        let limits = Limits { depth: violation.map(|it| it.1 as u32 + 3), ..Limits::default() };
+        let [plain, reduced] = [System::with_seed, System::up_to_symmetry].map(|make| {
+            let system = make(job.protocol.clone(), job.bounds.clone(), 0);
+            let paths = search(&system.into(), None, &limits).paths;
+            paths.iter().map(|(goal, path)| (*goal, path.len())).collect::<Vec<_>>()
+        });
+        assert_eq!(plain, reduced, "{} {:?}", job.scenario, job.protocol.faults);
+        faulty += usize::from(!job.protocol.is_correct());
+    }
+    assert!(faulty >= 30, "{faulty}");
+}

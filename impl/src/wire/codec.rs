@@ -181,6 +181,26 @@ impl<'a> Reader<'a> {
             .map_err(|error| self.error_at(field, start + error.valid_up_to(), Reason::NotUtf8))
     }
 
+    /// Reads the length of an array, and counts its elements against the memory limit. Each element
+    /// takes at least `min_size` bytes of the frame, and `size_in_memory` bytes once it is decoded.
+    fn array_length(
+        &mut self,
+        field: &'static str,
+        version: Version,
+        min_size: usize,
+        size_in_memory: usize,
+    ) -> Decoded<Option<u32>> {
+        let Some(count) = self.length::<i32>(field, version)? else { return Ok(None) };
+        // A struct can be empty in an old version, but the element count must still be bounded.
+        self.need(field, u64::from(count) * min_size.max(1) as u64)?;
+        let memory = count as usize * size_in_memory;
+        if memory > self.memory_limit - self.reserved {
+            return Err(self.error(field, Reason::OutOfRange { value: count.into() }));
+        }
+        self.reserved += memory;
+        Ok(Some(count))
+    }
+
     /// Reads the tagged fields that end a struct in a flexible version. `read_field` gets each tag
     /// and a reader that ends with the field; it returns `false` to skip an unknown tag.
     #[inline]
@@ -197,6 +217,14 @@ impl<'a> Reader<'a> {
             self.at += 1;
             return Ok(());
         }
+        self.each_tag(&mut read_field)
+    }
+
+    // This is not generic, so that it is compiled once instead of once for each struct.
+    fn each_tag(
+        &mut self,
+        read_field: &mut dyn FnMut(u32, &mut Self) -> Decoded<bool>,
+    ) -> Decoded<()> {
         let mut last = None;
         for _ in 0..self.tag_count()? {
             let (tag, mut inner) = self.next_tag(last)?;
@@ -586,16 +614,8 @@ impl<'a, T: Codec<'a>> Codec<'a> for Option<Vec<T>> {
 
     #[inline]
     fn read(reader: &mut Reader<'a>, field: &'static str, version: Version) -> Decoded<Self> {
-        let Some(count) = reader.length::<i32>(field, version)? else {
-            return Ok(None);
-        };
-        // A struct can be empty in an old version, but the element count must still be bounded.
-        reader.need(field, u64::from(count) * T::min_size(version).max(1) as u64)?;
-        let memory = count as usize * size_of::<T>();
-        if memory > reader.memory_limit - reader.reserved {
-            return Err(reader.error(field, Reason::OutOfRange { value: count.into() }));
-        }
-        reader.reserved += memory;
+        let count = reader.array_length(field, version, T::min_size(version), size_of::<T>())?;
+        let Some(count) = count else { return Ok(None) };
         let mut elements = Vec::with_capacity(count as usize);
         for _ in 0..count {
             elements.push(T::read(reader, T::ELEMENT, version)?);

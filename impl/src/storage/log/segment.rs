@@ -181,7 +181,7 @@ pub(super) fn base_of_index(name: &str) -> Option<Offset> {
 }
 
 fn base_of(name: &str, suffix: &str) -> Option<Offset> {
-    split_name(name).filter(|it| it.1 == suffix).map(|it| it.0)
+    split_name(name.strip_suffix(suffix)?).filter(|it| it.1.is_empty()).map(|it| it.0)
 }
 
 /// The offset at the front of a file's name, and the rest of the name.

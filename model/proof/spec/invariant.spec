@@ -202,8 +202,7 @@ clause replicas-only-grow "No replica is removed within a leader epoch."
   uses epochs-rise
 
 clause who-took-part
-  "Every broker that leads, fetches, is proposed or is a witness in an epoch is recorded as taking
-  part in that epoch."
+  "Every broker that leads, fetches or is counted in an epoch is recorded as taking part in it."
   (all e, n: (witness(e, n) or elected(e, n) => took_part(e, n)) and (took_part(e, n) => e <= now))
     and (all f: took_part(f_epoch(f), f_from(f))) and (all r: took_part(r_epoch(r), r_to(r)))
     and (all m, n: leads(m) and heard(m, n) => took_part(epoch(m), n))

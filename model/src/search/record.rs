@@ -164,29 +164,28 @@ fn first_difference(
     faulty: &Outcome<'_>,
     right: &Outcome<'_>,
 ) -> Option<(Node, Difference)> {
-    let first = |mut rows: Vec<Difference>| (!rows.is_empty()).then(|| rows.remove(0));
-    let broker = brokers(system).find_map(|n| {
-        let (a, b) = (faulty.row.broker(n), right.row.broker(n));
-        (a != b).then(|| first(diff(a, b)).map(|d| (n, d))).flatten()
-    });
-    let controller = || {
-        let rows = diff(faulty.row.controller(), right.row.controller());
-        first(rows).map(|d| (CONTROLLER, d))
-    };
+    // `diff` converts both values to JSON, which is costly.
+    fn first<T: PartialEq + serde::Serialize>(left: &T, right: &T) -> Option<Difference> {
+        if left == right { None } else { diff(left, right).into_iter().next() }
+    }
+    let broker = brokers(system)
+        .find_map(|n| first(faulty.row.broker(n), right.row.broker(n)).map(|d| (n, d)));
+    let controller =
+        || first(faulty.row.controller(), right.row.controller()).map(|d| (CONTROLLER, d));
     let sent = || {
         let named = |mut d: Difference| {
             d.field = format!("sent{}", d.field);
             let sender = faulty.sent.first().or(right.sent.first()).map_or(CONTROLLER, |e| e.from);
             (sender, d)
         };
-        first(diff(&faulty.sent, &right.sent)).map(named)
+        first(&faulty.sent, &right.sent).map(named)
     };
     let answers = || {
         let named = |mut d: Difference| {
             d.field = format!("answers{}", d.field);
             (CONTROLLER, d)
         };
-        first(diff(&faulty.answers, &right.answers)).map(named)
+        first(&faulty.answers, &right.answers).map(named)
     };
     broker.or_else(controller).or_else(sent).or_else(answers)
 }

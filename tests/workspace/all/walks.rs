@@ -11,7 +11,7 @@ use klog_conform::replay::{Failure, StaleCheck, replay};
 use klog_conform::rng::XorShift;
 use klog_model::fault::Fault;
 use klog_model::protocol::Protocol;
-use klog_model::record::{Purpose, record};
+use klog_model::record::{Purpose, record, start_of};
 use klog_model::state::StateExt as _;
 use klog_model::system::{Outcome, System};
 use klog_trace::trace::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
@@ -79,17 +79,21 @@ fn with_retries_or_reassignments() -> Vec<Bounds> {
 }
 
 /// Returns a walk that both `system` and the correct protocol can take. It ends at the first step
-/// in which they differ, if there is one.
-fn walk(system: &System, stream: &mut XorShift) -> Vec<Action> {
-    let correct = System::new(Protocol::klog(), system.bounds.clone());
+/// in which they differ, if there is one. Also returns whether the two agreed in everything that
+/// decides the walk or appears in its trace.
+fn walk(system: &System, correct: &System, stream: &mut XorShift) -> (Vec<Action>, bool) {
     let (mut row, mut twin) = (system.initial(), correct.initial());
+    let mut agreed = start_of(system, &row) == start_of(correct, &twin);
     let (mut path, mut enabled) = (Vec::new(), Vec::new());
     while path.len() < LENGTH {
         enabled.clear();
         system.enabled(&row, &mut enabled);
         let mut also = Vec::new();
         correct.enabled(&twin, &mut also);
-        enabled.retain(|action| also.contains(action));
+        if enabled != also {
+            enabled.retain(|action| also.contains(action));
+            agreed &= enabled == also;
+        }
         if enabled.is_empty() {
             break;
         }
@@ -101,6 +105,9 @@ fn walk(system: &System, stream: &mut XorShift) -> Vec<Action> {
         }
         let (outcome, right) = (system.step(&row, action), correct.step(&twin, action));
         let same = is_same(system, &outcome, &right);
+        agreed &= same
+            && (outcome.idle, &outcome.published_to) == (right.idle, &right.published_to)
+            && (outcome.row.ghost(), &outcome.discarded) == (right.row.ghost(), &right.discarded);
         if same && outcome.discarded != right.discarded {
             // The two systems have different messages in flight, which a trace does not show.
             break;
@@ -111,7 +118,7 @@ fn walk(system: &System, stream: &mut XorShift) -> Vec<Action> {
         }
         (row, twin) = (outcome.row, right.row);
     }
-    path
+    (path, agreed)
 }
 
 /// Returns whether two steps have the same visible result.
@@ -135,7 +142,8 @@ fn describe(trace: &Trace, seed: u64, failure: &Failure) -> String {
 }
 
 /// Replays a walk for each of these bounds and each seed. Returns the number of steps replayed, and
-/// the number of walks that diverged.
+/// the number of walks that diverged. Under a fault, it skips the walks that the fault does not
+/// affect, because they are the correct protocol's walks for the same seeds.
 fn replayed(
     protocol: &Protocol,
     all: Vec<Bounds>,
@@ -144,9 +152,14 @@ fn replayed(
 ) -> (usize, usize) {
     let (mut steps, mut diverged) = (0, 0);
     for bounds in all {
+        let correct = System::new(Protocol::klog(), bounds.clone());
         let system = System::new(protocol.clone(), bounds);
         for seed in 1..=seeds {
-            let path = walk(&system, &mut XorShift(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
+            let mut stream = XorShift(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+            let (path, agreed) = walk(&system, &correct, &mut stream);
+            if agreed && !protocol.faults.is_empty() {
+                continue;
+            }
             let trace = recorded(&system, &path);
             let done = replay::<MemDisk>(&trace, doomed);
             let done =
@@ -188,18 +201,19 @@ fn what_the_model_drops_as_stale_never_matters_later() {
 #[test]
 #[ignore = "slow"]
 fn the_code_diverges_from_every_fault_exactly_as_predicted() {
-    let diverged = |fault: Fault| {
-        let protocol = Protocol::klog_with(&[fault]);
+    let diverges = |protocol: Protocol| {
         let shows = |all| replayed(&protocol, all, 25, StaleCheck::Once).1 > 0;
         // Deletions make the preconditions of some faults rarer.
         let undeleted = all_bounds().into_iter().map(|bounds| Bounds { deletions: 0, ..bounds });
         shows(all_bounds()) || shows(with_retries_or_reassignments()) || shows(undeleted.collect())
     };
-    // This is the slowest test, so it uses every core.
+    // This replays every walk that is skipped under a fault.
+    assert!(!diverges(Protocol::klog()));
+    // This test starts last, so it uses every core.
     let cores = available_parallelism().map_or(1, NonZero::get);
     let never: Vec<&str> = scope(|scope| {
         let never = |faults: &[Fault]| {
-            let never = faults.iter().filter(|fault| !diverged(**fault));
+            let never = faults.iter().filter(|fault| !diverges(Protocol::klog_with(&[**fault])));
             never.map(|fault| fault.info().name).collect::<Vec<_>>()
         };
         let parts = Fault::ALL.chunks(Fault::ALL.len().div_ceil(cores));
@@ -218,7 +232,8 @@ fn the_code_diverges_from_every_fault_exactly_as_predicted() {
 fn a_walk_is_the_same_every_time() {
     for bounds in all_bounds() {
         let system = System::new(Protocol::klog(), bounds);
-        let texts = [(); 2].map(|()| recorded(&system, &walk(&system, &mut XorShift(7))).to_text());
+        let path = || walk(&system, &system, &mut XorShift(7)).0;
+        let texts = [(); 2].map(|()| recorded(&system, &path()).to_text());
         assert_eq!(texts[0], texts[1]);
         let trace = Trace::parse(&texts[0]).expect("a trace");
         assert_eq!(trace.header.expect, Expect::Conform);

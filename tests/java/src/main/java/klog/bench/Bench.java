@@ -170,8 +170,7 @@ public final class Bench {
     double after = brokers.cpuSeconds();
     double rate = Table.number("sent, ([\\d.]+) records/sec", printed);
     into.add(workload + ": produce, records/s", brokers, rate);
-    into.add(
-        workload + ": CPU per produced record, µs", brokers, (between - before) * 1e6 / count);
+    into.add(workload + ": CPU per produced record, µs", brokers, (between - before) * 1e6 / count);
     into.add(workload + ": consume, records/s", brokers, count / seconds);
     into.add(workload + ": CPU per consumed record, µs", brokers, (after - between) * 1e6 / count);
     into.add(workload + ": memory, MiB", brokers, brokers.memoryMiB());

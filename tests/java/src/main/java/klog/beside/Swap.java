@@ -107,8 +107,7 @@ final class Swap {
       renames.add(new Rename(snapshot.replace(".deleted", ""), snapshot));
     }
     if (renames.size() != RENAMES) {
-      throw new NotSetUp(
-          "the cleaner left unexpected files: " + Topics.names(folder, ".*"));
+      throw new NotSetUp("the cleaner left unexpected files: " + Topics.names(folder, ".*"));
     }
     return renames;
   }

@@ -116,15 +116,15 @@ class Cluster:
             if states == [("active", 0)] * len(BROKERS):
                 return
             time.sleep(0.2)
-        expect(False, "the brokers did not all come into sync")
+        expect(False, "some brokers did not catch up")
 
     def restart(self, n: int, how: signal.Signals, pause: float = 0) -> None:
         self.klog("may-stop", str(n), "--wait", "120")
-        expect(self.processes[n].poll() is None, f"broker {n} has ended by itself")
+        expect(self.processes[n].poll() is None, f"broker {n} exited unexpectedly")
         self.processes[n].send_signal(how)
         code = self.processes[n].wait()
-        expect(code == 0 or how == signal.SIGKILL, f"broker {n} has shut down with {code}")
-        counts["kills" if how == signal.SIGKILL else "restarts in order"] += 1
+        expect(code == 0 or how == signal.SIGKILL, f"broker {n} exited with code {code}")
+        counts["kills" if how == signal.SIGKILL else "clean restarts"] += 1
         time.sleep(pause)
         self.processes[n] = self.start(n)
 
@@ -223,7 +223,8 @@ class Load:
                 continue
             partition, offset = it.partition(), it.offset()
             expect(
-                it.value().startswith(b"%d " % offset), f"events-{partition}: {offset} is another"
+                it.value().startswith(b"%d " % offset),
+                f"events-{partition}: wrong data at {offset}",
             )
             expect(offset <= self.read[partition], f"events-{partition}: a gap before {offset}")
             expect(offset >= self.committed[partition], f"events-{partition}: a commit is lost")
@@ -239,7 +240,7 @@ class Load:
         try:
             done: Any = self.consumer.commit(offsets=offsets, asynchronous=False)
         except KafkaException as error:
-            counts[f"commits to be made again ({error.args[0].name()})"] += 1
+            counts[f"commits to retry ({error.args[0].name()})"] += 1
             return
         counts["commits"] += 1
         for it in done:
@@ -251,7 +252,7 @@ class Load:
         for n in range(3):
             # A tombstone at the end might be removed, and the reader would wait for it.
             self.put(n, b"end")
-        expect(all(it.flush(120) == 0 for it in self.producers.values()), "a produce never ends")
+        expect(all(it.flush(120) == 0 for it in self.producers.values()), "a produce timed out")
         reader = Consumer(self.client | {"group.id": "none", "enable.auto.commit": False})
         reader.assign([TopicPartition("state", n, OFFSET_BEGINNING) for n in range(3)])
         found: dict[bytes, tuple[int, bytes | None]] = {}
@@ -274,7 +275,7 @@ class Load:
                 is_gone or found.get(key) == last,
                 f"{whose}: key {key!r} is {found.get(key)}, not {last}",
             )
-            counts["tombstones seen to be gone"] += is_gone
+            counts["tombstones removed"] += is_gone
 
     def compare_folder(self, n: int) -> None:
         found: dict[bytes, tuple[int, bytes | None]] = {}
@@ -318,7 +319,7 @@ def judge_growth(samples: list[Counter[str]], is_level: bool) -> None:
     for name, (metric, unit, slack) in GAUGES.items() if size else ():
         peaks = [max(it[metric] for it in samples[n * size :][:size]) / unit for n in range(4)]
         print(
-            f"broker 1, {name}, the most in each quarter:", ", ".join(f"{it:.0f}" for it in peaks)
+            f"broker 1, {name}, the peak in each quarter:", ", ".join(f"{it:.0f}" for it in peaks)
         )
         expect(not is_level or peaks[3] <= peaks[1] * 1.2 + slack, f"broker 1 grows in {name}")
 
@@ -367,7 +368,7 @@ def run(options: argparse.Namespace, cluster: Cluster) -> None:
     deadline = time.time() + 60
     while load.read != [load.sent["events", n] for n in range(6)] and time.time() < deadline:
         load.consume(0.1)
-    expect(time.time() < deadline, "the consumer has not read all")
+    expect(time.time() < deadline, "the consumer did not catch up")
     expect(counts["records acknowledged"] == load.sent.total(), "a record is not acknowledged")
     load.consumer.close()
     hours = (cluster.now_ms() - cluster.origin) / 3_600_000

@@ -13,7 +13,7 @@ Each fault of the model that the implementation can have is written a second tim
 description, as a mutant in `impl/mutated`. `klog` itself contains none of them. Printed by:
 
 ```text
-export CARGO_PROFILE_DEV_OPT_LEVEL=1
+export CARGO_PROFILE_DEV_OPT_LEVEL=2
 cargo run --features mutants --bin conform -- mutants --format markdown
 ```
 

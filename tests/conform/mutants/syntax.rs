@@ -110,7 +110,7 @@ out. Each mutant is switched on in turn and tested only by replaying the committ
 Printed by:
 
 ```text
-export CARGO_PROFILE_DEV_OPT_LEVEL=1
+export CARGO_PROFILE_DEV_OPT_LEVEL=2
 cargo run --features syntax --bin conform -- mutants --format markdown
 ```
 

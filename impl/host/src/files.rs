@@ -144,9 +144,9 @@ impl dyn Files + '_ {
     /// Like [`Files::create_directory`], but flushes the parent of each new directory. A power loss
     /// could otherwise remove the directory with all its flushed files.
     ///
-    /// An earlier process may have crashed between creating and flushing. Directories are created
-    /// one at a time, so only the innermost existing one can be unflushed. That directory's parent
-    /// is flushed too.
+    /// An earlier process may have crashed after creating a directory and before flushing its
+    /// parent. Directories are created one at a time, so this can affect only the innermost
+    /// directory that already exists. That directory's parent is therefore flushed too.
     pub fn create_directory_durably(&self, path: &Path) -> io::Result<()> {
         let mut named = path.ancestors().filter(|it| !it.as_os_str().is_empty());
         let missing: Vec<&Path> = named.clone().take_while(|it| !self.exists(it)).collect();

@@ -21,7 +21,8 @@ impl ReservedPort {
         let address = listener.local_addr()?;
         let connection = [TcpStream::connect(address)?, listener.accept()?.0];
         drop(listener);
-        // A child that another thread has just forked keeps the listener open until it calls exec.
+        // Wait until the listener is really closed. If another thread has just forked, the child
+        // process keeps the listener open until it calls exec.
         while TcpStream::connect(address).is_ok() {
             std::thread::yield_now();
         }

@@ -110,7 +110,8 @@ async fn stand(
 }
 
 /// Ends the leader's lease, during which a follower grants no vote. openraft ends a lease early
-/// only for a leadership transfer, and a transfer to the leader itself has no other effect.
+/// only for a leadership transfer. This function therefore simulates a transfer from the leader to
+/// itself, which has no other effect.
 async fn end_lease(voter: &Voter, leader: Vote) -> Result<(), Fatal<Types>> {
     let transfer = TransferLeaderRequest::new(leader, leader.leader_id.voted_for, None);
     voter.raft.handle_transfer_leader(transfer).await.map(drop)

@@ -125,8 +125,9 @@ impl Folder {
         replaced.map_err(at(&path))
     }
 
-    /// Returns the folder's creation time. It differs in a copy, even in one that is written over
-    /// the original. A change of owner also changes it, and so looks like a copy.
+    /// Returns the folder's creation time. A copy of the folder has a different time, even if it
+    /// was written over the original. Changing the files' owner also changes the time, so the
+    /// folder is then mistaken for a copy.
     pub fn origin(&self) -> io::Result<u128> {
         if !self.has(ORIGIN)? {
             self.replace(ORIGIN, &[])?;

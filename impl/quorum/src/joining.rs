@@ -1,9 +1,10 @@
 //! The tasks that join the quorum as an observer, and rejoin it after a folder was lost.
 //!
-//! A member that may have lost votes or acknowledged entries asks every other voter for its term
-//! and its last entry. Only those voters can rely on the lost promises, so their highest term and
-//! entry are an upper bound. A majority of responses is not enough: a candidate outside that
-//! majority may still be counting a lost vote. The voter set comes from the most up-to-date log.
+//! A member may have forgotten its promises: the votes it cast and the entries it acknowledged. It
+//! then asks every other voter for that voter's term and last entry. Only those voters can rely on
+//! the promises, so their highest term and entry bound every promise that still matters. A majority
+//! of responses is not enough: a candidate outside that majority may still be counting a forgotten
+//! vote. The voter set comes from the most up-to-date log.
 //!
 //! If no voter has voted or has an entry, the quorum is new. Otherwise, if a majority has empty
 //! folders, a committed entry may have no copy left, and the voters wait for the operator.
@@ -71,12 +72,13 @@ pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
             admission.doubted.notified().await;
         }
         let most = ask_all(&voter).await;
-        // The voters of a new quorum skip this loop, so a majority is admitted before the first
-        // vote.
+        // The voters of a new quorum have nothing to catch up with, and skip this loop. A majority
+        // is therefore admitted before the first vote is cast.
         while log.position().term < most.term || log.position().last < most.last {
             admission.bound(most);
             if log.position().last >= most.last {
-                // Raise the term without a leader, because this may be the only electable voter.
+                // Only the term is behind. Raise it without waiting for a leader, because this
+                // voter may be the only one that can be elected.
                 let vote = VoteRequest::new(Vote::new(most.term, NOBODY), log.position().last);
                 drop(voter.raft.vote(vote).await);
             }
@@ -110,8 +112,8 @@ async fn ask_all(voter: &Voter) -> Position {
     }
 }
 
-/// Queries a peer's position with a pre-vote for an empty log. Every release rejects such a
-/// pre-vote and responds with its position.
+/// Queries a peer's term and last entry by requesting a pre-vote as a candidate with an empty log.
+/// Every release of klog rejects such a request, and includes both values in its response.
 async fn ask(id: u64, peer: &Peer) -> Option<(Position, Status)> {
     let request = Request::PreVote(VoteRequest::new(Vote::new(0, id), None));
     let (Response::Vote(it), status) = peer.call_briefly(&request).await? else { return None };

@@ -110,7 +110,8 @@ pub struct Heard {
     pub is_refused: bool,
 }
 
-/// No leader confirmed the request in time. A command may have been committed, or may be later.
+/// No leader confirmed the request in time. If the request proposed a command, that command may
+/// already be committed, or may still be committed later.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Unconfirmed(pub String);

@@ -58,9 +58,10 @@ impl Link {
         self.network.peers.get(self.target).ok_or_else(|| failed("no such member"))
     }
 
-    /// Lets openraft resend, once, entries that the follower acknowledged and then lost. This is
-    /// safe because AppendEntries names the last acknowledged entry. The follower has therefore
-    /// detected its loss, and follows the rules in `admission.rs`.
+    /// Lets openraft resend entries that the follower acknowledged and then lost. The permission
+    /// covers one such loss. Resending is safe because each AppendEntries request names the last
+    /// entry that the follower acknowledged. The follower has therefore already detected the loss,
+    /// and follows the rules in `admission.rs`.
     async fn allow_reversion(&self) -> Result<(), Unreachable<Types>> {
         let raft = self
             .network
@@ -164,8 +165,9 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        // openraft would wait only for its minimum election timeout, and one flush can take longer.
-        // A vote stays valid for its whole term.
+        // Extend the timeout. openraft would wait only for its minimum election timeout, and the
+        // voter's flush can take longer. A late vote is still useful, because it stays valid for
+        // its whole term.
         self.patience = self.patience.max(truce::LONGEST);
         unhurried(self.ask_for_vote(Request::Vote(request))).await
     }

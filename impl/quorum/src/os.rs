@@ -136,8 +136,8 @@ impl Socket for OsSocket {
 
     fn poll_readable(&self, context: &mut Context<'_>) -> Poll<()> {
         let peek = poll_fn(|context| self.0.poll_peek(context, &mut ReadBuf::new(&mut [0])));
-        // tokio's cooperative scheduling returns `Pending` to a long-running task, which the caller
-        // would read as "still open".
+        // Opt out of tokio's cooperative scheduling. It returns `Pending` to a long-running task,
+        // and the caller would conclude that the connection is still open.
         pin!(tokio::task::unconstrained(peek)).poll(context).map(drop)
     }
 

@@ -146,7 +146,8 @@ impl Peer {
             let next_try = Instant::now() + RETRY;
             match self.connect().await {
                 Ok(stream) => self.hold(stream).await,
-                // A dying process may close its port after its connections, so retry at once.
+                // A dying process may reset its connections before it closes its port. Connect
+                // again at once, to find out whether the port now refuses connections.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {
                     drop(self.connect().await);
                 }

@@ -95,7 +95,8 @@ fn check(voter: &Voter, hello: &Hello, cluster: &[u8]) -> Result<(), String> {
     }
 }
 
-/// Checks whether either side runs on an older folder than the other side remembers.
+/// Checks whether this member or its peer runs on a restored folder, by comparing each one's
+/// progress with the progress that the other remembers for it.
 fn compare_folders(voter: &Voter, hello: &Hello) -> Result<(), String> {
     let admission = &voter.network.admission;
     if admission.mark().is_some_and(|own| own.is_outdated(&hello.remembered)) {
@@ -144,8 +145,8 @@ pub async fn answer(voter: &Voter, from: u64, request: &Request, bytes: &[u8]) -
             Response::Append(raft.append_entries(append).await.map_err(unknown)?)
         }
         Request::PreVote(request) => {
-            // Read the status first. Otherwise a position from before catching up could be reported
-            // as that of an admitted member.
+            // Read the status before the log position. Otherwise this member could catch up between
+            // the two reads, and report that it is admitted along with a stale position.
             let report = voter.report().to_bytes();
             let response = election::pre_vote(voter, from, request.clone()).await?;
             return Ok((Response::Vote(response), report));

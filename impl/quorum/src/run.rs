@@ -207,8 +207,8 @@ async fn bound_log(voter: Arc<Voter>, log: LogStore) -> Result<(), Fatal<Types>>
 
 /// Waits until openraft stops, and returns the reason.
 async fn fatal(voter: &Voter) -> String {
-    // openraft closes this channel when it stops. The full metrics would wake this task for every
-    // message.
+    // openraft closes its metrics channels when it stops. Watch the server metrics, because the
+    // full metrics would wake this task for every message.
     let mut seldom = voter.raft.server_metrics();
     while seldom.changed().await.is_ok() {}
     let fatal = voter.metrics.borrow_watched().running_state.clone().err();

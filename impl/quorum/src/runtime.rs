@@ -19,7 +19,8 @@ use tokio::sync::oneshot;
 
 use crate::scope::{Handle, Lost, current};
 
-/// An offset added to the host's clock, because openraft computes times before the process started.
+/// An offset added to the host's clock. It prevents an underflow when openraft computes an instant
+/// that is earlier than the start of the process.
 const ORIGIN: Duration = Duration::from_secs(1 << 32);
 
 thread_local! {

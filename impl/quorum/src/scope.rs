@@ -16,7 +16,8 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 use crate::lock;
 
 thread_local! {
-    /// The scope of the task that is being polled or dropped. openraft cannot pass it along.
+    /// The scope of the task that is being polled or dropped. It is a thread-local because
+    /// openraft's runtime interface has no parameter for passing it.
     static CURRENT: RefCell<Option<Arc<Scope>>> = const { RefCell::new(None) };
 }
 

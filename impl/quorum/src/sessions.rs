@@ -34,8 +34,8 @@ impl Sessions {
 pub struct Session {
     /// The time of the last accepted heartbeat.
     pub heard: Instant,
-    /// A recent count of committed entries, and when it was taken. A follower is measured against
-    /// this count, because it is always slightly behind a busy leader.
+    /// A recent count of committed entries, and when it was taken. A follower must reach this count
+    /// rather than the current one, because followers are always slightly behind a busy leader.
     goal: Option<(u64, Instant)>,
 }
 

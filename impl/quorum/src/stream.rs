@@ -56,7 +56,7 @@ impl AsyncRead for Plain {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // The buffer is zeroed for each read, so a large frame is read in chunks.
+        // Limit the size of each read, because the space for it must be zeroed first.
         let room = buffer.initialize_unfilled_to(buffer.remaining().min(64 << 10));
         let count = ready!(self.0.poll_read(context, room))?;
         buffer.advance(count);

@@ -17,8 +17,8 @@ use crate::runtime::{Chance, Instant};
 pub const LONGEST: Duration = Duration::from_secs(30);
 
 pub struct Truce {
-    /// The cap on the first truce. A single flush may have been slow because the process was
-    /// paused.
+    /// The maximum length of the first truce. One slow flush does not prove that the disk is slow,
+    /// because the process may have been paused.
     first: Duration,
     state: Mutex<Option<State>>,
 }

@@ -207,7 +207,8 @@ impl Voter {
             .map_err(|why| unknown(format!("voter {} has refused the command; {why}", self.id)))?;
         match self.raft.client_write(Command(command.into())).await {
             Ok(written) => Ok((Response::Committed(written.log_id.index), written.data)),
-            // The command was never appended. An overwritten entry produces a different error.
+            // This error means that the command was never appended, so the sender may retry.
+            // openraft returns a different error for an entry that was appended and overwritten.
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(self.follows()),
             Err(RaftError::APIError(_)) => {
                 Err(unknown(format!("voter {} lost the lead before the commit", self.id)))

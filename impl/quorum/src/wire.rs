@@ -57,8 +57,8 @@ pub struct Hello {
     pub to: u64,
     /// The initial voters, from the sender's entry 0.
     pub voters: BTreeSet<u64>,
-    /// Whether the initial voters need not match, because the sender is not one of them or knows of
-    /// a later membership.
+    /// Whether the receiver should accept `voters` even if its own initial voters differ. This is
+    /// set if the sender is not an initial voter, or knows of a later membership.
     #[serde(default)]
     pub is_dynamic: bool,
     /// The sender's folder id, with its durable term and entry count.

@@ -20,7 +20,7 @@ use crate::slow::SlowDisk;
 pub const LONG: Duration = Duration::from_secs(30);
 /// The time to wait for something that must not happen.
 pub const SHORT: Duration = Duration::from_millis(200);
-/// An election timeout longer than any test, so that every election has another cause.
+/// An election timeout longer than any test, so that the timer never starts an election.
 pub const NEVER: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Default)]

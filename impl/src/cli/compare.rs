@@ -416,7 +416,8 @@ impl Merge<'_> {
             return Ok(());
         }
         let (offset, epoch) = (entry.offset.0, entry.epoch.map_or(-1, |it| it.0));
-        // Ranges of different replicas interleave, so the one to extend need not be the last.
+        // The ranges of different replicas interleave, so the range that this record extends may
+        // not be the last in the list.
         let mut recent =
             self.ranges.iter_mut().rev().filter(|it| it.on.iter().any(|at| on.contains(at)));
         let same = (epoch, &on, fate, in_open_transaction);

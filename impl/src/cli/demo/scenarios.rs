@@ -232,8 +232,9 @@ pub(super) fn verdicts(
 
 /// Scenario 1 of KIP-101: a follower that truncates to its own high watermark loses a record.
 ///
-/// The broker never does that, so the demo truncates the follower's files while it is down. The
-/// follower restarts within its session; the leader's session expires, so it registers again.
+/// klog never truncates that way, so the demo truncates the files while the follower is down. The
+/// follower restarts before its session expires. The leader restarts after its session has expired,
+/// and therefore registers again.
 pub(super) fn kip101(
     root: &Path,
     settings: Settings,

@@ -143,8 +143,8 @@ impl Arguments {
             Action::Alter(alter) => {
                 let name = alter.name.required("topic alter")?;
                 let mut admin = connect()?;
-                // Validate the partition count first, so that nothing changes if either part is
-                // rejected.
+                // Validate the partition count first, so that nothing changes if either the count
+                // or the settings are rejected.
                 admin.grow(name, alter.partitions, true)?;
                 admin.alter(name, alter)?;
                 admin.grow(name, alter.partitions, false)?;

@@ -244,9 +244,9 @@ impl Replica {
         self.in_flight.as_ref()
     }
 
-    /// Panics if an invariant is violated. It runs after every step, also in release builds,
-    /// because such a replica must stop before it responds. A violation is a bug; no input can
-    /// cause one.
+    /// Panics if an invariant is violated. This runs after every step, even in release builds,
+    /// because a replica in an invalid state must stop before it responds. A violation is always a
+    /// bug in klog, whatever the input was.
     fn assert_invariants(&self) {
         assert_log(&self.log);
         match (&self.role, &self.registration) {

@@ -104,8 +104,8 @@ impl Replica {
         }
     }
 
-    /// Appends, then updates the high watermark, then the log start (rule Q4). The high watermark
-    /// only rises here; only truncation lowers it.
+    /// Appends the batches, then updates the high watermark, and then the log start (rule Q4). The
+    /// leader's high watermark is ignored if it is below the follower's.
     fn replicate(&mut self, epoch: Epoch, response: FetchResponse, effects: &mut Vec<Effect>) {
         let FetchResponse { hw, log_start, batches, .. } = response;
         let Some(batches) = self.validate_batches(epoch, log_start, batches) else {

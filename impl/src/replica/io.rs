@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Input {
-    /// A metadata update. Images arrive in order; the shell may skip some.
+    /// A metadata update. Images arrive in order, but the shell may skip some.
     Metadata { now_ms: i64, image: MetadataImage },
     /// A producer's batch (rules A1 to A5).
     Produce {
@@ -141,7 +141,8 @@ pub enum Effect {
     AnswerEndOffset {
         request: RequestId,
         error: ErrorCode,
-        /// The epoch found and its end (exclusive), `None` if undefined (−1, −1 on the wire).
+        /// The epoch that was found and its end offset (exclusive). `None` means that they are
+        /// undefined, which is (−1, −1) on the wire.
         end: Option<(Epoch, Offset)>,
     },
     /// Send a ListOffsets response.
@@ -232,8 +233,8 @@ pub struct AlterPartitionRequest {
     pub leader_epoch: Epoch,
     /// The partition epoch that the change is based on.
     pub partition_epoch: PartitionEpoch,
-    /// The proposed ISR in ascending order, each member with the broker epoch of its last fetch;
-    /// `None` for a member that has not fetched in this leader epoch.
+    /// The proposed ISR in ascending order, each member with the broker epoch of its last fetch.
+    /// The broker epoch is `None` for a follower that has not fetched in this leader epoch.
     pub isr: Vec<(BrokerId, Option<BrokerEpoch>)>,
 }
 
@@ -241,7 +242,7 @@ pub struct AlterPartitionRequest {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum AlterPartitionResponse {
-    /// Applied; the fields are the partition's state after the change (rule R1).
+    /// The change was applied. The fields are the partition's resulting state (rule R1).
     Accepted {
         leader: Option<BrokerId>,
         leader_epoch: Epoch,
@@ -306,8 +307,8 @@ pub struct PartitionImage {
     pub isr: BTreeSet<BrokerId>,
     /// The eligible leader replicas (KIP-966).
     pub elr: BTreeSet<BrokerId>,
-    /// The last known leader while there is no leader: an election's last resort (rules O2, Z3).
-    /// `None` if the ELR is disabled.
+    /// The last known leader of a leaderless partition, which may be elected if the ISR and the ELR
+    /// are empty (rules O2, Z3). It is `None` if the ELR is disabled.
     pub last_leader: Option<BrokerId>,
     /// `min.insync.replicas` as configured, at least 1. It is part of the image because a broker
     /// must see a new value together with the partition epoch that the change bumps (gap X3).

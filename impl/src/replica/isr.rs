@@ -110,8 +110,8 @@ impl IsrState {
     }
 
     /// The followers whose LEO bounds the high watermark (rule H2): the maximal ISR, plus the
-    /// followers that are about to join it. The latter could otherwise never catch up with a busy
-    /// leader. Ineligible followers do not count (KAFKA-15021).
+    /// eligible followers that are about to join it (KAFKA-15021). If a busy leader's high
+    /// watermark did not wait for a joining follower, that follower might never reach it.
     pub(super) fn counted_for_hw(
         &self,
         brokers: &BTreeMap<BrokerId, BrokerImage>,
@@ -200,9 +200,10 @@ impl Membership {
 /// What the leader knows about the outcome of its pending AlterPartition request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// No decision is known; the request is resent if it is lost (rule R4).
+    /// The leader has not received a decision. It resends the request if it is lost (rule R4).
     Open,
-    /// An earlier attempt may have been applied; only a metadata update resolves this (rule R3).
+    /// The request was rejected, but an earlier attempt may have been applied. Only a metadata
+    /// update shows whether the ISR changed (rule R3).
     Unknown,
 }
 
@@ -228,9 +229,9 @@ impl Progress {
         Self { last_caught_up_ms, ..Self::default() }
     }
 
-    /// Records a valid fetch (rules U2, U3). A follower that has reached the leader's LEO as of its
-    /// previous fetch counts as caught up at that time, so one that is always one fetch behind
-    /// stays in sync.
+    /// Records a valid fetch (rules U2, U3). If the follower has reached the LEO that the leader
+    /// had at the previous fetch, it counts as caught up as of that previous fetch. A follower that
+    /// is always one fetch behind therefore stays in sync.
     pub fn observe(&mut self, fetch: Observation) -> LeoChange {
         self.drop_future_timestamps(fetch.now_ms);
         let caught_up_ms = if fetch.offset >= fetch.leader_leo {

@@ -334,8 +334,8 @@ impl Replica {
     }
 
     /// Resends a proposal that was lost or failed with a retriable error (rule R4). This runs on a
-    /// timer to avoid a busy loop. The request is unchanged, because the first may still be
-    /// applied.
+    /// timer to avoid a busy loop. The request is resent unchanged, because the controller may
+    /// still apply the first attempt.
     pub(super) fn resend_proposal(&mut self, effects: &mut Vec<Effect>) {
         let Role::Leader(leader) = &self.role else {
             return;

@@ -7,8 +7,8 @@ use super::{Replica, Role};
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use std::collections::BTreeSet;
 
-/// The partition state that this replica acts on. A leader's partition epoch may be ahead of its
-/// metadata, from an AlterPartition response (rule R1).
+/// The partition state that this replica acts on. A leader also learns the partition epoch from
+/// AlterPartition responses, so that epoch may be newer than the one in its metadata (rule R1).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Registration {

@@ -10,7 +10,7 @@ use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 
 #[test]
 fn x1_a_re_elected_leader_resets_follower_progress() {
-    // The assertions call broker 1 C, broker 2 A and broker 3 B.
+    // In the assertion messages, A is broker 2, B is broker 3, and C is broker 1.
     let mut w = World::new(3, 2);
     w.move_leader(2);
     (1..=3).for_each(|id| drop(w.apply(id)));
@@ -125,8 +125,8 @@ fn proposed_and_fenced() -> (World, u64) {
     (w, v)
 }
 
-/// Applies the last image from before the rejection to the leader. The rejection bumps the
-/// partition epoch (gap X6), and that bump would advance the high watermark by itself.
+/// Gives the leader the last image from before the rejection. The next image is withheld because it
+/// bumps the partition epoch (gap X6), which alone would advance the high watermark.
 fn apply_all_but_the_rejection(w: &mut World) {
     let before = w.images.len() - 2;
     w.apply_image(1, before);

@@ -20,8 +20,8 @@ fn good(hw: u64, batches: &[BatchShape]) -> FetchResponse {
     FetchResponse { error: ErrorCode::None, hw, log_start, diverging: None, batches }
 }
 
-/// Delivers broker 1's response to a copy of broker 2, for broker 2's latest fetch. Returns the
-/// effects other than the next fetch, and the copy's LEO and high watermark.
+/// Clones broker 2, and gives the clone `answer` as broker 1's response to its latest fetch.
+/// Returns the effects other than the next fetch, and the clone's LEO and high watermark.
 fn respond(w: &World, answer: FetchResponse) -> (Vec<Effect>, (u64, u64)) {
     let mut replica = w.node(2).replica.clone();
     let (_, request) = w.node(2).fetch.unwrap();

@@ -240,7 +240,7 @@ fn future_timestamps_do_not_count_as_caught_up() {
     // The timestamp stays invalid when the clock reaches it again.
     progress.drop_future_timestamps(999_999);
     assert!(!progress.is_caught_up(Offset(4), 1_000_000, 30_000));
-    // A fetch under the new clock counts as usual, but only if it reaches the leader's LEO.
+    // After the clock goes back, the next fetch must reach the leader's LEO to count as caught up.
     let mut late = progress;
     late.observe(observation(3, 4, 5_000));
     assert_eq!(late.last_caught_up_ms, None, "the previous fetch time was dropped");

@@ -1,5 +1,5 @@
-//! The log's offsets under recovery, flush and truncation, and every epoch cache of up to four
-//! entries against an oracle that stores the epoch of each record.
+//! Tests how recovery, flushes and truncation change the log's offsets. Also checks every epoch
+//! cache of up to four entries against an oracle that stores the epoch of each record.
 
 use crate::replica::io::{Effect, LogShape, RequestId};
 use crate::replica::log_state::{CacheChange, EpochCache, LogState, MAX_OFFSET};

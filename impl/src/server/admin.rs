@@ -198,9 +198,9 @@ async fn find_coordinator(
     })
 }
 
-/// The error for transactional requests. Only this code makes librdkafka (request version 2) stop
-/// retrying and show our message. Java's producer stops after any error, but hides the message if
-/// it gets this code.
+/// The error for transactional requests. It is the only code that makes librdkafka, which sends
+/// FindCoordinator version 2, stop retrying and show our message. Java's producer hides the message
+/// if it gets this code, so later versions of FindCoordinator get a different one.
 const NO_TRANSACTIONS: ErrorCode = ErrorCode::TransactionalIdAuthorizationFailed;
 
 /// An idempotent producer gets a new id each time, also when it asks for a new epoch.

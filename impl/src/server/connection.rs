@@ -107,7 +107,8 @@ impl Connection<'_> {
         }
         loop {
             let frame = Arc::new(self.read_frame(&mut reader).await?);
-            // A follower sends another request to end its parked fetch when it adds partitions.
+            // Any new request completes a follower's parked fetch. The follower relies on this when
+            // it has new partitions to fetch.
             self.responses.release(false);
             let (takes_turn, at) = (!is_produce(&frame.bytes), host.now());
             if !self.responses.await_room(takes_turn).await {
@@ -244,7 +245,8 @@ impl Connection<'_> {
         // No request waits longer than `connections.max.idle.ms`.
         let (shared, max_ms) = (self.shared, self.shared.settings.max_idle.as_millis() as i32);
         let cluster = Cluster(shared, shared.metadata());
-        // Some clients leave the replica id of ListOffsets at 0, which is harmless.
+        // Do not treat ListOffsets as a broker's request, because some clients leave its replica id
+        // at 0.
         let is_fetch = !matches!(request, Request::ListOffsets(_));
         let broker = sender(request).filter(|it| is_fetch && it.0 >= 0);
         let door = Door {

@@ -212,7 +212,8 @@ async fn commit(from: Requester<'_>, request: &wire::OffsetCommitRequest<'_>) ->
         shape.push((topic.name.to_owned(), errors));
     }
     let caller = caller(request.member_id, request.group_instance_id, request.generation_id);
-    // Each record repeats the group's name, so a small request could write a lot.
+    // Limit the total size of the records. Each record repeats the group's name, so a small request
+    // could otherwise cause a large write.
     let bytes =
         offsets.iter().map(|it| request.group_id.len() + it.0.0.len() + it.1.metadata.len());
     let limit = metadata.topic_named(OFFSETS_TOPIC).map(|it| it.config.max_batch_bytes as usize);

@@ -42,8 +42,8 @@ impl Shared {
         }
     }
 
-    /// Logs a change of leader, ISR or replicas. Only the leader logs it, or every replica if there
-    /// is no leader.
+    /// Logs a change of leader, ISR or replicas. If the partition has a leader, only that broker
+    /// logs the change. Otherwise every replica does.
     pub fn of_change(&self, topic: &Topic, index: i32, before: &Controller, after: &Controller) {
         let (old, new) = (before.partition(), after.partition());
         let event = match () {

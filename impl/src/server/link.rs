@@ -30,7 +30,7 @@ struct Queue {
 struct State {
     /// The unsent fetches. A fetch of a newer epoch replaces the partition's earlier one.
     waiting: BTreeMap<PartitionId, FetchRequest>,
-    /// The connection, while the leader may be holding a request on it.
+    /// The connection to the leader. It is set only while a fetch may be parked there.
     parked_on: Option<Arc<dyn Socket>>,
     is_closed: bool,
 }

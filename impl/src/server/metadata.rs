@@ -197,7 +197,8 @@ pub struct Topic {
     pub name: Arc<str>,
     pub config: TopicConfig,
     pub partitions: Vec<Controller>,
-    /// Producers up to this id may have written to a deleted topic of the same name, or to Kafka.
+    /// Producers up to this id may have written to a deleted topic of the same name, or to this
+    /// topic before it was imported from Kafka.
     #[serde(alias = "last_deletion")]
     pub highest_earlier_producer: i64,
 }
@@ -264,8 +265,8 @@ impl Metadata {
         (was_created || self.legacy.topics.contains_key(&id)) && !self.topics.contains_key(&id)
     }
 
-    /// Whether the topic's deletion is recorded. A topic that is merely missing may have been lost
-    /// with a part of the metadata.
+    /// Whether the topic's deletion is recorded. A topic's absence does not prove that it was
+    /// deleted, because part of the metadata may have been lost.
     pub(super) fn remembers_deleting(&self, id: TopicId) -> bool {
         self.deleted.contains(&id)
     }

@@ -144,7 +144,8 @@ impl Gate {
         }
     }
 
-    /// Whether a client may connect. Fails if there is no slot for a broker either.
+    /// Returns true if a connection slot is free for a client, and false if only slots reserved for
+    /// brokers are free. Fails if this listener can use neither kind.
     fn has_room(&self, listener: &Listener) -> io::Result<bool> {
         let Shared { settings, host, connections, .. } = &*self.shared;
         let (open, files) = (lock(connections).len(), host.file_limit());

@@ -11,8 +11,8 @@ use super::session::insist;
 use super::settings::{Settings, TopicSetting};
 use super::shared::Shared;
 
-/// Builds the broker's profile. Call it early, because the certificate file may be renewed while
-/// the startup waits.
+/// Builds the broker's profile. Call this before the startup waits for the quorum. The certificate
+/// file may be renewed during that wait, and would then differ from the certificate in use.
 pub fn of(settings: &Settings) -> Profile {
     let listener = &settings.listeners[0];
     let credentials = settings.security_of(listener).0;

@@ -70,7 +70,8 @@ fn warn_of_stale_voters(shared: &Shared) {
 }
 
 /// Whether the cluster is below the latest metadata version and every voter supports that version.
-/// At version 1 all brokers are voters. A new cluster does not wait for unresponsive voters.
+/// Asking the voters is enough, because at version 1 all brokers are voters. In a new cluster, a
+/// voter that does not respond is assumed to support the latest version.
 async fn may_upgrade(shared: &Shared) -> bool {
     let metadata = shared.metadata();
     let can =
@@ -92,8 +93,8 @@ async fn upgrade(shared: Arc<Shared>) -> Result<(), ServerError> {
     Ok(())
 }
 
-/// Waits until the local voter has caught up. Once a broker serves, the operator can therefore
-/// safely replace the next broker's disk.
+/// Waits until the local voter has caught up. The broker serves only after that, so an operator who
+/// replaces disks one at a time can safely move on as soon as this broker serves.
 async fn await_admission(shared: &Shared) -> Result<(), ServerError> {
     let (mut said, mut due) = (String::new(), shared.host.now() + QUIET);
     while let Some(message) = shared.quorum.awaited() {

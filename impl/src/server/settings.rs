@@ -254,8 +254,8 @@ impl Draft {
             Ok(resolved) => resolved,
             Err(misfit) => return vec![misfit],
         };
-        // Kafka's stock file lists only the broker itself, as a bootstrap server, and leaves the
-        // voters to `kafka-storage format`.
+        // Kafka's sample `server.properties` lists no voters, because `kafka-storage format` sets
+        // them. It only names the broker itself as the quorum's bootstrap server.
         if it.voters.is_empty() {
             let Listener { bound, advertised, .. } = &it.controller_listener;
             let is_own = |at: &Endpoint| {

@@ -43,14 +43,16 @@ pub enum Mail {
     /// The connection with this number was closed.
     Gone(u64),
     Group(PartitionId, Box<Question>, oneshot::Sender<groups::Outcome>),
-    /// A leader's fetch response. The shard drops the sender once it has queued the next fetches.
+    /// A leader's fetch response. The shard drops the `oneshot::Sender` to signal that it has
+    /// queued the next fetches.
     Fetched(BrokerId, Vec<Answer>, Vec<u8>, oneshot::Sender<()>),
     Altered(Proposal, AlterPartitionResponse),
     /// The shard's cleaner has finished.
     Cleaned(PartitionId),
     /// How far all replicas of these partitions have compacted.
     Compacted(BTreeMap<PartitionId, Offset>),
-    /// The offline replicas whose leaders have responded, each with its leader epoch.
+    /// The partitions that are offline on this broker and whose leaders have responded to a probe,
+    /// each with its leader epoch.
     Serving(BTreeMap<PartitionId, Epoch>),
     Report(oneshot::Sender<Vec<Report>>),
     /// Makes the shard return its partitions and reject later requests. If `has_resigned` is set

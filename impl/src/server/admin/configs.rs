@@ -247,7 +247,8 @@ async fn configure(changes: &mut Changes<'_>, asked: &wire::AlterResource<'_>) -
         if changes.may_inherit() {
             changes.make(CommandV2::Configure { topic: Some(topic.id), edits: edits.clone() }).await
         } else {
-            // Send only the edited settings, to keep concurrent changes to the others.
+            // Send only the edited settings, so that concurrent changes to other settings are not
+            // overwritten.
             let values = copied(changes, &after)?.values().into_iter();
             let values = values.filter(|it| edits.iter().any(|edit| edit.0 == it.0)).collect();
             changes.make(Command::Configure { topic: topic.id, values }).await

@@ -184,8 +184,8 @@ async fn reassign(
 }
 
 /// Returns the resulting ISR if the reassignment removes a replica at once. The caller must check
-/// those brokers: one that died and lost its disk stays in the ISR until its session expires, and
-/// the removed replica could then be the last copy.
+/// that those brokers still serve the partition. A broker that died and lost its disk stays in the
+/// ISR until its session expires, so the removed replica could be the last copy.
 fn relied_on(metadata: &Metadata, id: PartitionId, command: &Command) -> Option<Vec<BrokerId>> {
     let mut after = metadata.clone();
     after.apply(metadata.index + 1, command.clone(), None).ok()?;

@@ -23,8 +23,8 @@ use crate::witness::Witness;
 pub struct Profile {
     pub rack: Option<String>,
     pub defaults: Values,
-    /// The listener that the broker fetches from. Leaders identify the broker by this listener, its
-    /// SASL `user`, and the SHA-256 of its `certificate`.
+    /// The name of the listener that the broker connects to as a follower. Leaders identify the
+    /// broker by this listener, the broker's SASL `user`, and the SHA-256 of its `certificate`.
     pub listener: String,
     pub user: Option<String>,
     pub certificate: Option<String>,
@@ -205,7 +205,8 @@ impl Metadata {
 
     fn set_own(&mut self, id: TopicId, own: Values, witness: Option<&Witness>) {
         let ((config, intake), before) = (self.resolved(&own), self.topics[&id].config);
-        // Store nothing at version 1, where a snapshot may come from a release without this field.
+        // Do not store the overrides at metadata version 1. A snapshot from an older release would
+        // lack them, so the brokers' copies of the metadata could diverge.
         if self.version >= 2 {
             Arc::make_mut(&mut self.configs).topics.insert(id, Arc::new((own, intake)));
         }

@@ -26,7 +26,7 @@ pub enum Kind {
     Long(i64),
     Ratio,
     Choice(&'static [&'static str]),
-    /// A list of these values. If the slice is empty, any value is allowed.
+    /// A list whose items must come from this slice. If the slice is empty, any item is allowed.
     List(&'static [&'static str]),
     Text,
 }

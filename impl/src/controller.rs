@@ -32,7 +32,7 @@ pub enum Elr {
     /// A replica that leaves the ISR stays eligible to lead if the remaining ISR is under min ISR
     /// (rules Z1, Z2).
     On,
-    /// No ELR; instead the last member of an ISR is never removed (rule B7).
+    /// There is no ELR. Instead, the last member of an ISR is never removed (rule B7).
     Off,
 }
 
@@ -229,8 +229,8 @@ impl Controller {
         self.dispatch(input, &mut responses);
         self.update_recovery();
         self.assert_invariants();
-        // A broker must learn its new epoch before the metadata that names it. All other responses
-        // follow the metadata update.
+        // A broker must learn its new broker epoch before it receives metadata with that epoch.
+        // Registration responses therefore precede the metadata update, and all others follow it.
         let is_registration =
             |e: &ControllerEffect| matches!(e, ControllerEffect::Registered { .. });
         let (registrations, responses): (Vec<_>, Vec<_>) =
@@ -538,9 +538,9 @@ impl Controller {
         self.partition.partition_epoch = PartitionEpoch(self.partition.partition_epoch.0 + 1);
     }
 
-    /// Returns the new ELR. Under min ISR the high watermark cannot advance, so a replica that
-    /// leaves the ISR then still has all committed records and joins the ELR, unless it is `lost`
-    /// (rules Z1, Z2).
+    /// Returns the new ELR (rules Z1, Z2). The high watermark cannot advance while the ISR is under
+    /// min ISR, so a replica that leaves such an ISR still has all committed records. That replica
+    /// joins the ELR, unless it is `lost`.
     fn target_elr(&self, isr: &BTreeSet<BrokerId>, lost: Option<BrokerId>) -> BTreeSet<BrokerId> {
         if self.elr == Elr::Off || isr.len() >= self.min_isr() {
             return BTreeSet::new();

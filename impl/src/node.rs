@@ -72,8 +72,9 @@ impl fmt::Display for Peer {
     }
 }
 
-/// Whether a frame is a request or a response. Its bytes do not say: two brokers have one
-/// connection in each direction, and responses arrive on the one that the receiver opened.
+/// Whether a frame is a request or a response. Only the connection shows this, not the frame's
+/// bytes. Each broker opens its own connection to a peer, on which it sends requests and receives
+/// responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Direction {
     /// From the side that opened the connection.
@@ -200,8 +201,8 @@ impl<D: Disk> Node<D> {
         });
     }
 
-    /// Runs the timers. The order matters: once an AlterPartition request has been resent, it keeps
-    /// the lag check from proposing an ISR shrink.
+    /// Runs the timers: resends a lost AlterPartition request, checks for lagging followers, and
+    /// expires delayed produces.
     pub fn tick(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
         let id = self.id();
         self.round(now_ms, out, |shard, round| {
@@ -238,8 +239,8 @@ impl<D: Disk> Node<D> {
         Ok(flushed?)
     }
 
-    /// Begins a background flush (rule D2): the caller syncs its file while the node keeps running,
-    /// and passes the result to [`Node::finish_flush`].
+    /// Begins a background flush (rule D2). The caller syncs the file named in the returned `Flush`
+    /// while the node keeps running, and passes the result to [`Node::finish_flush`].
     pub fn start_flush(&mut self) -> Result<Flush, NodeError> {
         Ok(self.log_mut().start_flush()?)
     }

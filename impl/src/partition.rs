@@ -80,8 +80,8 @@ impl<D: Disk> Partition<D> {
         })
     }
 
-    /// Runs one step of the core, and appends its messages. After a failed write the remaining
-    /// effects are dropped and the core is notified (rule D6).
+    /// Runs one step of the core, executes its writes, and appends its other effects to `messages`.
+    /// After a failed write the remaining effects are dropped and the core is notified (rule D6).
     pub fn step(
         &mut self,
         input: Input,

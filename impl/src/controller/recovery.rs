@@ -185,7 +185,8 @@ impl Controller {
         }
         let best = longer.iter().copied().min_by_key(|it| Reverse(it.leo)).or(base)?;
         if longer.iter().all(|it| best.continues(it)) {
-            // A log that has deleted all its records does not report which epochs they had.
+            // A log whose records have all been deleted reports no epochs. If `base` is such a log
+            // and `best` has records below its LEO, there is no way to check that they match.
             let emptied = base.filter(|it| it.epochs.is_empty());
             let overlaps =
                 emptied.zip(best.epochs.first()).is_some_and(|(base, it)| it.1 < base.leo);

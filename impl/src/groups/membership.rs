@@ -161,8 +161,9 @@ impl Group {
                 }
                 return Ok(Some(Reply::Joined(joined)));
             }
-            // The member missed the response, so resend it. If the leader of a stable group
-            // rejoins, however, it is asking for a rebalance.
+            // A member that rejoins with unchanged metadata has missed the JoinGroup response, so
+            // resend it. The exception is the leader of a stable group, which rejoins to request a
+            // rebalance.
             (State::CompletingRebalance | State::Stable, false, Some(true))
                 if self.state == State::CompletingRebalance || !leads =>
             {

@@ -157,9 +157,9 @@ impl ControllerNode {
         self.commit(|controller, effects| controller.step(input, effects), out)
     }
 
-    /// A step that writes a record takes effect only when the record is committed (rule K1). That
-    /// is how a replaced controller learns that it was replaced: it rolls the step back, outputs
-    /// nothing and resigns.
+    /// Runs a step. If the step writes a record, it takes effect only when that record is committed
+    /// (rule K1). A replaced controller cannot commit, so it rolls the step back, outputs nothing
+    /// and resigns.
     fn commit(
         &mut self,
         step: impl FnOnce(&mut Controller, &mut Vec<ControllerEffect>),

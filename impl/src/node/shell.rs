@@ -114,7 +114,8 @@ impl<D: Disk> Node<D> {
         });
     }
 
-    /// Runs one round of the shard. Separate calls flush, run timers and complete produces.
+    /// Runs one round of the shard. The round does not flush, run timers or complete produces on
+    /// its own, because the node has separate methods for those.
     pub(super) fn round(
         &mut self,
         now_ms: i64,

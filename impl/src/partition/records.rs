@@ -30,9 +30,9 @@ pub fn headers(mut bytes: &[u8]) -> impl Iterator<Item = BatchHeader> {
     })
 }
 
-/// The batches of a fetch response, with their checksums verified. A partial batch at the end is
-/// ignored, because a leader may end its records at any byte; but the first is always whole
-/// (KIP-74).
+/// Returns the batches of a fetch response, after verifying their checksums. A partial batch at the
+/// end is ignored, because a leader may cut off the records at any byte. The first batch, however,
+/// must be complete (KIP-74).
 ///
 /// A batch with magic 0 or 1 belongs to the epoch of the preceding batch, or to `epoch` if it is
 /// the first.

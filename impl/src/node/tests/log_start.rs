@@ -155,8 +155,9 @@ fn a_follower_in_sync_keeps_its_producers_when_every_record_is_deleted() {
     }
 }
 
-/// Kafka's cleaner may remove the first batch of an epoch. A replica that copies such a log places
-/// the epoch's start too late, which can be within a batch of the epoch before.
+/// Kafka's cleaner may remove the first batch of an epoch. A replica that copies such a log records
+/// too high a start offset for that epoch. Another replica may then have to truncate to that
+/// offset, in the middle of one of its batches from the previous epoch.
 #[test]
 fn a_log_ends_where_it_is_truncated_even_within_a_batch() {
     for start in [0, 3, 4] {

@@ -327,9 +327,10 @@ impl Worker {
         Ok(())
     }
 
-    /// Whether the high watermark must be hidden from followers until the flush. A leader alone in
-    /// the ISR commits records before flushing them. A power loss could drop those records,
-    /// although a log that flushes every write is trusted to have lost nothing.
+    /// Whether responses to followers must wait for the flush, because their high watermark covers
+    /// unflushed records. That happens when the leader is alone in the ISR. It matters only for a
+    /// log that promises to flush every write: after a power loss, such a log is trusted to still
+    /// have every committed record.
     fn commits_unflushed(&self, id: PartitionId) -> bool {
         self.slots.get(&id).is_some_and(Slot::promises_flushes)
             && self.shard.get(id).is_some_and(|it| it.replica().hw() > it.log().flushed())

@@ -192,9 +192,9 @@ impl Exchange {
 }
 
 impl Records {
-    /// Enforces the response's size limit (KIP-74), since each shard has read up to the full limit.
-    /// Partitions are admitted in request order, and only the first with records may exceed a
-    /// limit.
+    /// Enforces the response's size limit (KIP-74). Each shard may have read up to the full limit,
+    /// so their total can exceed it. Partitions are admitted in request order, and only the first
+    /// partition that has records may exceed its own limit or the response's.
     fn fit(&mut self) {
         self.bytes = 0;
         for part in &mut self.parts {
@@ -206,8 +206,8 @@ impl Records {
         }
     }
 
-    /// Encodes a fetch response. Large record sets are not copied into the frame, but are sent
-    /// between its pieces.
+    /// Encodes a fetch response. To avoid copying large record sets, the frame is encoded without
+    /// them and split where they belong. The pieces and the record sets are then sent in turn.
     fn respond(mut self, asked: Asked, shape: &Shape) -> Response {
         self.fit();
         let consumed_bytes = if self.wait.is_followers { 0 } else { self.bytes as u64 };

@@ -59,8 +59,8 @@ pub struct Hosted<D> {
     pub was_truncated: bool,
     /// The outcomes of the coordinator's produces, until it takes them.
     pub written: Vec<(RequestId, ErrorCode)>,
-    /// The metadata that decides which records to save before a truncation. It is `None` outside a
-    /// full broker, where no records are saved and a damaged log is fatal.
+    /// The metadata that decides which records to save before a truncation. It is `None` in a
+    /// standalone `Node`, which saves no records and treats a damaged log as fatal.
     pub keeping: Option<Keeping>,
     /// The first place where the log was found damaged.
     pub damage: Option<String>,
@@ -79,7 +79,8 @@ pub struct Hosted<D> {
     follower_starts: BTreeMap<BrokerId, (Option<Epoch>, Offset)>,
     /// The fetch backoff. It doubles with each consecutive fetch that makes no progress.
     backoff_ms: i64,
-    /// The next fetch, with the time to send it and the leader.
+    /// The fetch that is waiting for its backoff to end: when to send it, to which leader, and the
+    /// request.
     backed_off: Option<(i64, BrokerId, FetchRequest)>,
     unflushed_since_ms: Option<i64>,
     /// Until this time, the replica flushes every write, because a reassignment may be removing
@@ -372,8 +373,9 @@ impl<D: Disk> Hosted<D> {
 
     // ---- Timers ----
 
-    /// Runs the timers that are due, and returns whether there were any. The order matters: a
-    /// resent proposal is in flight, which keeps the lag check from proposing an ISR shrink.
+    /// Runs the timers that are due, and returns whether there were any. A pending ISR proposal is
+    /// resent before the lag check runs, because the lag check proposes no ISR shrink while a
+    /// proposal is in flight.
     pub fn tick(&mut self, checks_lag: bool, round: &Round<'_>) -> bool {
         let (replica, now_ms) = (self.replica(), round.now_ms);
         let (mut resends, mut expires) = (false, false);

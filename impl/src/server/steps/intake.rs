@@ -21,8 +21,8 @@ pub struct Inspector<'a> {
 
 impl Inspector<'_> {
     /// Returns the batch to append, or the error that Kafka would return. `bytes` is a slice of
-    /// `frame`. Decompression may use `room` bytes, and a recompressed copy is deducted from
-    /// `room`.
+    /// `frame`. `room` is the memory available for decompression, in bytes. If the batch is
+    /// recompressed, the size of the new copy is subtracted from `room`.
     pub fn admit(&self, bytes: &[u8], frame: &[u8], room: &mut usize) -> Result<Batch, Rejection> {
         self.check_size(bytes)?;
         let unreadable = |error| unreadable(bytes, error);

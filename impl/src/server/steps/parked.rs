@@ -48,8 +48,9 @@ struct Parked {
 }
 
 impl Fetch {
-    /// Returns the byte budget for the partition at `place`, which already has `own` bytes, and
-    /// whether its records would come first.
+    /// Returns the byte budget for the partition at position `place` in the response, and whether
+    /// no earlier partition has records. `own` is the size of the partition's previous result,
+    /// which the next read replaces.
     fn room(&self, place: usize, own: usize) -> (usize, bool) {
         let is_first = self.first.is_none_or(|first| place <= first);
         (self.wait.max_bytes.saturating_sub(self.bytes - own), is_first)
@@ -114,8 +115,9 @@ impl Fetches {
             if std::mem::replace(&mut parked.seen, seen) == seen {
                 return true;
             }
-            // Do not reread a fetch that must complete at once. An error could replace this
-            // partition's records after other partitions were cut short to make room for them.
+            // Do not reread a fetch that must complete at once. Other partitions may have been cut
+            // short to make room for this partition's records, and a second read could replace
+            // those records with an error.
             let fetch = open(&mut self.by_connection, parked.ticket).filter(|it| !it.is_urgent);
             let Some(fetch) = fetch else { return false };
             let part = hosted.reread(parked.asked, fetch.room(parked.place, parked.bytes), round);

@@ -16,7 +16,7 @@ use crate::replica::io::{AlterPartitionRequest, FetchRequest, OffsetSpec};
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use crate::witness::{PartitionId, Witness};
 
-/// The error message for a batch that may be accepted with more decompression memory.
+/// The error message for a batch that was rejected for lack of memory to decompress it.
 pub const NO_ROOM: &str = "the batch unpacks to over half of queued.max.request.bytes, or 256 MiB";
 
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -75,8 +75,8 @@ pub enum Lookup {
     Offset(Option<Epoch>, OffsetSpec),
     Time(Option<Epoch>, i64),
     EpochEnd(Option<Epoch>, Epoch),
-    /// The leader's LEO, for a follower. Consumers get the high watermark, but that would make a
-    /// follower truncate uncommitted records.
+    /// The leader's LEO, for a follower that asks for the latest offset. If the follower got the
+    /// high watermark, as a consumer does, it would truncate its uncommitted records.
     LeaderEnd(Option<Epoch>),
     /// The LEO of any replica, for an operator.
     LogEnd,
@@ -277,6 +277,7 @@ pub struct Report {
     /// Each follower's lag in offsets, if this replica leads.
     pub lags: Vec<(BrokerId, u64)>,
     pub is_uncleanable: bool,
-    /// The log report for the controller while the partition has no leader.
+    /// A description of this replica's log, which the broker reports to the controller while the
+    /// partition has no leader.
     pub holding: Option<(PartitionId, LogReport)>,
 }

@@ -25,7 +25,8 @@ pub struct Order<D> {
     pub wall_ms: i64,
 }
 
-/// The new segments with their time index, or the error and [`Order::base`].
+/// The result of a cleaning: the new segments and their time index, or else the error together with
+/// the job's [`Order::base`].
 pub type Successors = Result<(Cleaned, Times), (LogError, Offset)>;
 
 impl<D: Disk + Clone> Order<D> {
@@ -81,8 +82,8 @@ impl Retention {
                 self.times.append(&header, log.segment_base(base_offset), wall_ms);
             }
         }
-        // Trim the index if the log has shrunk or was empty. An empty log may have fetched a batch
-        // that begins below the log start offset.
+        // Trim the index if the log has shrunk or was empty. A follower with an empty log may have
+        // fetched a batch that begins below its log start offset.
         if log.leo() < leo || log.start() != start || leo == start {
             self.times.keep(log.start()..log.leo());
         }

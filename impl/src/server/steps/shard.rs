@@ -217,7 +217,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Handles a group request. The reply will carry the number in `asked`.
+    /// Handles a consumer group request. `asked` holds an id and the request, and the reply carries
+    /// the same id.
     pub fn ask(&mut self, id: PartitionId, asked: (u64, Question), round: &mut Round<'_>) {
         match self.coordinator(id, round) {
             Ok((coordinator, hosted)) => coordinator.ask(hosted, asked, round),

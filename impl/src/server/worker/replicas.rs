@@ -241,12 +241,14 @@ impl Worker {
     }
 }
 
-/// Whether this replica may have been removed and added back since the metadata `known`. A removal
-/// bumps the leader epoch. Tombstones may have been deleted meanwhile without waiting for this
-/// replica, so it must discard a compacted log.
+/// Whether this replica may have been removed from the partition and added back since the metadata
+/// `known`. A removal bumps the leader epoch, so an unchanged epoch rules that out. Such a replica
+/// must discard its log if the topic is compacted, because the other replicas may have deleted
+/// tombstones that it never received.
 ///
-/// Nothing relies on that log. The leader has had no fetch from this broker in the current leader
-/// epoch (or, after a restart, broker epoch), so no proposal to add it to the ISR can succeed.
+/// Discarding the log is safe, because no proposal to add this replica to the ISR can succeed. The
+/// leader has had no fetch from it in the current leader epoch or, if this broker has restarted, in
+/// the current broker epoch.
 fn may_have_been_away(me: BrokerId, known: Option<&Controller>, now: &Controller) -> bool {
     let it = now.partition();
     now.reassignment().adding.contains(&me)

@@ -60,9 +60,10 @@ impl Inquiry {
         for (peer, ids) in peers {
             connected.push((link::connect(&self.shared, peer).await.ok(), ids));
         }
-        // Ask each replica twice on one connection, so that all responses were true at one moment.
-        // Otherwise a replica could respond, get a new disk, and copy old values from a replica
-        // that responds later.
+        // Ask each replica twice on the same connection and take the lower offset, so that all the
+        // offsets held at one moment between the two passes. With a single pass, a replica could
+        // respond, get a new disk, and copy old values from a replica that compacts and responds
+        // later.
         for _ in 0..2 {
             for (reader, ids) in &mut connected {
                 let mut told = None;

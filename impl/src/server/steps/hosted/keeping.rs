@@ -38,7 +38,8 @@ impl Keeping {
         from: Offset,
     ) -> Result<Option<Stray>, LogError> {
         if from > log.start() {
-            // A corrupt base offset would shift the truncation point and drop committed records.
+            // Validate the batches around `from`, because a corrupt base offset would shift the
+            // truncation point and drop committed records.
             log.check(from..from)?;
         }
         let is_committed = self.is_assigned && after.leo() < hw;

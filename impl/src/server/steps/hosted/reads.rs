@@ -12,8 +12,8 @@ use crate::wire;
 /// Below this size, copying records is cheaper than a zero-copy send.
 const COPIED_BYTES: u64 = 32 << 10;
 
-/// The record bytes that still fit in a response, and whether one batch may exceed that limit
-/// because it may be the response's first (KIP-74).
+/// The number of record bytes that still fit in a response, and whether the next batch could be the
+/// response's first. The first batch is allowed to exceed the limit (KIP-74).
 type Room = (usize, bool);
 
 impl<D: Disk> Hosted<D> {
@@ -78,7 +78,8 @@ impl<D: Disk> Hosted<D> {
             Ok(Fetched { records, is_full, is_oversized, ..part })
         });
         self.check_read(read).unwrap_or_else(|| {
-            // A consumer retries after a storage error, and so finds the next leader.
+            // Only a follower is told about corruption. A consumer gets a storage error, which is
+            // retriable, so it keeps trying until another replica becomes the leader.
             let is_told = fetch.replica_id.is_some() && self.partition.failure.is_none();
             if is_told { ErrorCode::CorruptMessage } else { ErrorCode::KafkaStorageError }.into()
         })
@@ -128,7 +129,8 @@ impl<D: Disk> Hosted<D> {
             Lookup::EpochEnd(current_epoch, epoch) => {
                 self.ask_core(Input::EndOffset { request, current_epoch, epoch }, round)
             }
-            // The core checks the role and the epoch; the high watermark does not matter.
+            // Ask the core for the earliest offset only to have it check the role and the epoch.
+            // That lookup does not depend on the high watermark.
             Lookup::LeaderEnd(epoch) => {
                 match self.ask_core(list(epoch, OffsetSpec::Earliest), round) {
                     refused @ Outcome { offset: None, .. } => refused,

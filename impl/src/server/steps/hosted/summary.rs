@@ -40,8 +40,9 @@ impl<D: Disk> Hosted<D> {
         Ok(())
     }
 
-    /// Stores a summary, if one is due, before an append of `appended` bytes. A power loss
-    /// invalidates a summary of unflushed batches, so the log must be flushed or about to roll.
+    /// Stores a summary, if one is due, before an append of `appended` bytes. A power loss can
+    /// invalidate a summary of unflushed batches. A summary is therefore due only if the log is
+    /// flushed, or if the append will roll the segment and thus flush it.
     pub(super) fn summarize_if_due(&mut self, appended: u64) {
         if self.keeping.is_none() {
             return;

@@ -27,8 +27,9 @@ impl<D: Disk> Hosted<D> {
         self.relied_on_until_ms = Some(now_ms + REMOVAL_MS);
     }
 
-    /// Whether a flush is due. A replica that replaces another flushes everything it acknowledges.
-    /// Otherwise a power loss could leave the only copy on the removed replica.
+    /// Whether a flush is due. A replica that replaces another in a reassignment flushes everything
+    /// it acknowledges. Otherwise, after a power loss, the only copy of a record could be on the
+    /// replica that is being removed.
     pub(super) fn must_flush(&mut self, now_ms: i64) -> bool {
         let unflushed = self.log().leo().0 - self.log().flushed().0;
         let since = self.unflushed_since_ms.unwrap_or(now_ms);
@@ -103,17 +104,17 @@ impl<D: Disk> Hosted<D> {
 
     // ---- Compaction ----
 
-    /// Returns how far this log is compacted. Returns `None` unless the other replicas must report
-    /// their progress before an expired tombstone can be removed.
+    /// Returns the offset up to which this log is compacted, but only if an expired tombstone is
+    /// waiting for the other replicas to report their compaction progress.
     pub fn inquiry(&self, wall_ms: i64) -> Option<Offset> {
         let end = self.retention.expired(wall_ms)?;
         let waits = self.retention.clean_everywhere < end && end <= self.tombstones_end();
         waits.then(|| self.retention.clean(self.log()))
     }
 
-    /// Returns the offset below which tombstones may be removed. The last batch keeps its
-    /// tombstones, because kafka-go rereads the whole log if it ends in an empty batch. Topics that
-    /// are configured to delete faster than the default are exempt.
+    /// Returns the offset below which tombstones may be removed. The last committed batch keeps its
+    /// tombstones, because kafka-go rereads a log that ends in an empty batch. There is no such
+    /// limit if the topic's `delete.retention.ms` or `max.compaction.lag.ms` is below the default.
     fn tombstones_end(&self) -> Offset {
         let (own, usual) = (self.config, TopicConfig::default());
         let is_urgent = own.tombstone_ms < usual.tombstone_ms

@@ -70,8 +70,8 @@ pub struct Options {
     /// Whether to truncate a damaged log, although that may remove acknowledged records.
     pub accept_loss: bool,
     /// Whether to truncate at a torn tail or at an unwritten sector in unflushed data, even below
-    /// the high watermark. A power loss can leave either, and a broker fetches the records again
-    /// from its leader.
+    /// the high watermark. A power loss can cause both kinds of damage. A broker can accept them
+    /// because it fetches the truncated records again from the leader.
     pub accept_power_loss: bool,
 }
 
@@ -378,7 +378,8 @@ impl Folder {
         let inner = inner.filter(|_| inner_markers.iter().all(|it| *it == inner));
         let marker = checkpoint::read_clean_shutdown(&self.root)?.or(inner);
         let gone = layout::gone(&self.root, &self.checkpoints, &names);
-        // The marker is stale if a backup of a running broker's folder was restored over this one.
+        // A clean shutdown ends by removing `.klog_acknowledged`, so ignore the marker if that file
+        // exists. A backup of a running broker's folder may have been restored over this one.
         let has_run = self.root.len(layout::ACKNOWLEDGED_FILE)?.is_some();
         let marker = marker.filter(|_| gone.is_empty() && !has_run);
         let is_shorter = |it: &Surveyed| it.survey.damage.is_some() || !it.survey.losses.is_empty();
@@ -390,9 +391,9 @@ impl Folder {
         Ok(marker)
     }
 
-    /// Scans one log. An invalid last batch that was acknowledged and has its full length is
-    /// corrupt, not torn. The recovery point is moved past it, so that every later startup reaches
-    /// the same conclusion.
+    /// Scans one log. If the last batch is invalid although it was acknowledged and has its full
+    /// length, it counts as corruption and not as a torn tail. The recovery point is then moved
+    /// past that batch, so that every later startup reaches the same conclusion.
     fn survey_log(
         &mut self,
         (partition, disk): (&TopicPartition, &FsDisk),
@@ -455,8 +456,8 @@ impl Damaged {
         {
             return Err(error);
         }
-        // Without the log's summary file, the next startup scans the whole log and finds the damage
-        // again.
+        // Remove the log's summary file, so that the next startup scans the whole log and finds the
+        // damage again.
         disk.remove(SUMMARY_FILE).and_then(|()| disk.sync_dir()).ok();
         Ok(Self {
             path: disk.root().to_owned(),

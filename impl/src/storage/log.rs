@@ -44,8 +44,8 @@ use segment::{ENTRY_BYTES, Segment, SegmentReader};
 pub struct Log<D> {
     disk: D,
     config: LogConfig,
-    /// Non-empty and ordered, with gaps only where the log was compacted; the last is the active
-    /// segment.
+    /// The segments in offset order. There is at least one, and the last is the active segment.
+    /// Offsets have gaps only where the log was compacted.
     segments: Vec<Segment>,
     /// The log start offset, which is at or above the base of the first segment.
     start: Offset,
@@ -459,8 +459,8 @@ impl<D: Disk> Log<D> {
     ) -> Result<(), LogError> {
         while let Some(first) = batches.first() {
             if !self.fits(self.active().bytes, first) {
-                // Keep an offset gap inside the new segment, where it cannot be mistaken for a lost
-                // file.
+                // If the batch follows an offset gap, start the new segment before the gap where
+                // possible. A gap between segments could be mistaken for a lost file.
                 let is_near = i32::try_from(first.shape.next.0 - self.leo.0 - 1).is_ok();
                 self.roll(if is_near { self.leo } else { first.shape.base })?;
             }
@@ -926,12 +926,13 @@ impl<D: Disk> Log<D> {
     }
 
     /// Removes everything at or after `offset` and returns the new LEO (rule T6). A batch that
-    /// straddles `offset` is removed entirely. At or above the LEO only empty epochs' entries are
-    /// removed (KAFKA-10706). Below the log start, the log restarts at `offset` (rule T7).
+    /// straddles `offset` is removed entirely. If `offset` is at or above the LEO, only the entries
+    /// of epochs without records are removed (KAFKA-10706). If it is below the log start, the log
+    /// restarts at `offset` (rule T7).
     ///
-    /// Durable on return, before anything can be appended (bug B77). After a crash the log is in
-    /// its old or its new state; the same holds after an error, which fences the log until it is
-    /// reopened.
+    /// The truncation is durable when this returns, before anything can be appended (bug B77).
+    /// After a crash or an error, the log is in either its old or its new state. An error also
+    /// fences the log until it is reopened.
     pub fn truncate_to(&mut self, offset: Offset) -> Result<Offset, LogError> {
         self.check_writable()?;
         if offset < self.start() {

@@ -115,8 +115,10 @@ impl Acknowledged {
         system.remove(&self.path()).and_then(|()| system.sync_directory(self.root.root())).ok();
     }
 
-    /// Writes a block with the current time. If all three attempts are slow and the broker crashes
-    /// before its next write, the folder is mistaken for a restored backup.
+    /// Writes a block with the current time. A slow write is repeated, up to three attempts in all,
+    /// because the stored time must be close to the file's change time. If every attempt is slow
+    /// and the broker crashes before its next write, startup mistakes the folder for a restored
+    /// backup.
     fn write(&self, block: u64, words: Words) -> Result<(), DiskError> {
         let system = self.root.system();
         for _ in 0..3 {

@@ -37,8 +37,8 @@ pub(crate) fn named_twice<'a>(files: &dyn Files, paths: &'a [PathBuf]) -> Option
     paths.iter().find(|path| files.canonical(path).is_ok_and(|real| !seen.insert(real)))
 }
 
-/// The files of one directory of the file system. Flushes are real: `fsync` of the file, and of
-/// the directory for names. Unix only, because a directory must be flushed.
+/// The files of one directory of the file system. File contents are flushed with an `fsync` of the
+/// file, and directory entries with an `fsync` of the directory. The latter works only on Unix.
 #[derive(Debug)]
 pub struct FsDisk {
     system: Arc<dyn Files>,
@@ -250,8 +250,8 @@ pub fn files_in(root: &Path) -> Result<Vec<String>, DiskError> {
     FsDisk::existing(root).list()
 }
 
-/// Copies these files into a [`MemDisk`], all durable. Its errors name `root`, which is never
-/// modified.
+/// Copies these files from `root` into a [`MemDisk`], where they count as flushed. The copy's
+/// errors show paths under `root`, but the original files are never modified.
 pub fn copy_in_memory(root: &Path, names: &[String]) -> Result<MemDisk, DiskError> {
     let mut copy = MemDisk::rooted(root);
     for name in names {

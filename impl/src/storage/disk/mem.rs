@@ -97,7 +97,7 @@ impl Survival {
     /// Everything survives, as in a process crash.
     pub const ALL: Self = Self { data: DataFate::Written(u64::MAX), entry: EntryFate::Changed };
 
-    /// All directory changes and truncations survive, and `written` of the unflushed bytes.
+    /// All directory changes and truncations survive, as do the first `written` unflushed bytes.
     pub const fn bytes(written: u64) -> Self {
         Self { data: DataFate::Written(written), entry: EntryFate::Changed }
     }

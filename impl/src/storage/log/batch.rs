@@ -527,7 +527,8 @@ impl<'a> Records<'a> {
     }
 }
 
-/// Each header takes at least two bytes, so an excessive count fails early.
+/// Validates a record's headers. A huge header count cannot make the loop run long, because each
+/// header consumes at least two bytes of the record.
 fn check_headers(mut headers: Headers<'_>) -> Result<(), &'static str> {
     for _ in 0..headers.left {
         let key = take_blob(&mut headers.bytes, "header key")?;
@@ -691,7 +692,7 @@ fn put_blob(out: &mut Vec<u8>, blob: Option<&[u8]>) {
 
 // ---- Zigzag varints ----
 
-/// Appends a zigzag varint of one to ten bytes. A number of 32 bits is written the same way.
+/// Appends a zigzag varint of one to ten bytes. The encoding is the same for 32-bit values.
 fn put_varint(out: &mut Vec<u8>, value: i64) {
     let mut rest = ((value << 1) ^ (value >> 63)) as u64;
     while rest >= 0x80 {

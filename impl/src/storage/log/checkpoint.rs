@@ -56,9 +56,10 @@ pub fn write_epochs<D: Disk>(disk: &mut D, entries: &[EpochStart]) -> Result<(),
 
 // ---- High watermarks and recovery points ----
 
-/// Kafka's checkpoint of each partition's high watermark. Only a hint (rule D1).
+/// Kafka's checkpoint of each partition's high watermark. Its offsets are only hints (rule D1).
 pub const HW_FILE: &str = "replication-offset-checkpoint";
-/// Kafka's checkpoint of each partition's recovery point. Same layout, and also only a hint.
+/// Kafka's checkpoint of each partition's recovery point. It has the same layout as the high
+/// watermark checkpoint, and its offsets are also only hints.
 pub const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
 
 /// Kafka's checkpoint of each partition's log start. Same layout.
@@ -158,9 +159,9 @@ const COMPACTED_REMEDY: &str = "nothing was changed; empty this file";
 /// watermark.
 pub(super) const TRUNCATED_FILE: &str = "truncated-to";
 
-/// Holds an offset below which gaps within a segment are due to compaction. The cleaner updates it
-/// before creating a gap, and a follower before appending one. An empty file attributes every gap
-/// to compaction, even one between segments.
+/// Holds an offset below which gaps within a segment are due to compaction. The cleaner raises the
+/// offset before it creates a gap, and a follower raises it before it appends batches with a gap.
+/// If the file is empty, every gap is attributed to compaction, even a gap between segments.
 pub(super) const COMPACTED_FILE: &str = "compacted";
 
 /// Holds a new log start offset until [`LOG_START_FILE`] has it (rules G5, D5). It is written

@@ -328,11 +328,12 @@ impl<D: Disk> Log<D> {
                 split_name(name).is_some_and(|(base, kind)| is_of(base) && kind != SNAPSHOT)
             };
             self.companions.extract_if(.., is_stale).try_for_each(|it| self.disk.remove(&it))?;
-            // Remove even the first segment, or its old log file would briefly be paired with the
-            // new index.
+            // Remove the first old segment too, although the rename below would overwrite it.
+            // Otherwise its log file would briefly be paired with the new index.
             old.iter().try_for_each(|segment| segment.remove(&mut self.disk))?;
             let index: Vec<u8> = new.index.iter().flat_map(|entry| entry.encode()).collect();
-            // This syncs the directory, so the old segments are gone before the `.swap` is.
+            // This syncs the directory, so the old segments are durably removed before the `.swap`
+            // file is renamed.
             self.disk.replace(&new.index_name, &index)?;
             self.disk.rename(&name(SWAP), &new.log_name)?;
             self.disk.sync_dir()?;
@@ -342,9 +343,9 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// The offset from which to serve a consumer that fetches at `from`. It lies in the first batch
-    /// with a record at or above `from`. If no batch below `upto` has one, it lies in the last
-    /// batch, so that the consumer still advances to the end.
+    /// Returns the offset from which to serve a consumer that fetches at `from`. The result lies in
+    /// the first batch that has a record at or above `from`. If there is no such batch below
+    /// `upto`, the result lies in the last batch, so that the consumer still advances to the end.
     pub(crate) fn next_records(&self, from: Offset, upto: Offset) -> Result<Offset, LogError> {
         let mut found = from;
         self.visit(from, upto, |header, bytes| {

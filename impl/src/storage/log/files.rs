@@ -75,9 +75,9 @@ impl Files {
                 files.companions.extend(is_companion.then(|| name.clone()));
             } else {
                 files.obsolete.push(name.clone());
-                // When Kafka deletes a segment, it renames the log file to `.deleted` before the
-                // index. If a `.deleted` index exists too, the index found here belongs to a
-                // replacement segment.
+                // An index without a log file is expected if Kafka was deleting the segment,
+                // because Kafka renames the log file to `.deleted` first. But if the old index was
+                // renamed too, this index belongs to a replacement segment that has been lost.
                 let is_deleted = |name: &str| names.contains(&format!("{name}{DELETED}"));
                 if is_index && (!is_deleted(&log_of(base, "")) || is_deleted(name)) {
                     files.orphans.push((base, disk.len(name)?.unwrap_or(0)));

@@ -100,7 +100,8 @@ impl Segment {
         Ok(segment)
     }
 
-    /// Removes both files, the log first: recovery cleans up an orphaned index.
+    /// Removes the log file and then the index. If a crash leaves the index behind, recovery
+    /// removes it.
     pub(super) fn remove<D: Disk>(&self, disk: &mut D) -> Result<(), LogError> {
         disk.remove(&self.log_name)?;
         if disk.len(&self.index_name)?.is_some() {

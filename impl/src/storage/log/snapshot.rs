@@ -14,8 +14,9 @@ const VERSION: [u8; 2] = [0, 1];
 /// The width in bytes of each field of an [`Entry`].
 const WIDTHS: [usize; 8] = [8, 2, 4, 8, 4, 8, 4, 8];
 
-/// Producer id and epoch; the batch's last sequence, last offset, last offset delta and timestamp;
-/// the coordinator's epoch and the first offset of an open transaction, or −1.
+/// A snapshot entry. It starts with the producer id and epoch, followed by the batch's last
+/// sequence, last offset, last offset delta and timestamp. It ends with the coordinator epoch and
+/// the first offset of the open transaction, which is −1 if there is none.
 pub type Entry = [i64; 8];
 
 /// Decodes a snapshot: a version, a CRC-32C of the rest, a count, and the entries. The error

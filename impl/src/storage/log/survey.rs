@@ -46,8 +46,8 @@ pub struct Survey {
     pub is_preallocated: bool,
     /// Corruption that prevents opening the log, unless data loss is explicitly accepted.
     pub damage: Option<LogError>,
-    /// Whether that damage is a sector of the last segment that was never written. Unflushed pages
-    /// reach the disk in any order.
+    /// Whether `damage` is an unwritten sector in the last segment. A power loss can leave such a
+    /// hole, because unflushed pages reach the disk in any order.
     pub(crate) is_hole: bool,
     /// Evidence of lost records, one line each. Any entry makes the previous shutdown count as
     /// unclean.
@@ -218,8 +218,8 @@ impl Survey {
                 (segment.bytes - position, format!("expected {expected}, found {found}"));
             self.torn =
                 Some(TornTail { file: file.clone(), offset: next, position, bytes, reason });
-            // A short run of zeros may be a torn batch, whose header can be zero up to the last
-            // byte of its length field.
+            // Zeros count as preallocated space only if they cover a whole length field. A shorter
+            // run of zeros could be the beginning of a torn batch's header.
             self.is_preallocated = is_zero && bytes >= batch::LENGTH_END as u64;
             if next < recovery_point {
                 format!(" (below the recovery point {recovery_point})")
@@ -288,7 +288,7 @@ struct Gaps {
     /// The offset up to which the log was compacted, according to a checkpoint.
     cleaned: Option<Offset>,
     /// The offset in the `compacted` file, below which klog has created or replicated gaps within
-    /// segments. Those gaps are not evidence of further compaction.
+    /// segments. Finding such a gap does not show that any other gap is due to compaction.
     followed: Option<Offset>,
     /// A gap that begins below this offset is attributed to compaction.
     explained: Offset,
@@ -311,8 +311,9 @@ impl Gaps {
         }
     }
 
-    /// Notes that the log was compacted at least up to `end`. Without a checkpoint, as on a Kafka
-    /// follower or in a copy, it is unknown where compaction stopped, so all gaps are accepted.
+    /// Notes that the log was compacted at least up to `end`. A Kafka follower or a copied
+    /// directory may have no checkpoint that says where compaction stopped. In that case all gaps
+    /// are accepted.
     fn is_compacted(&mut self, end: Offset) {
         self.explained =
             self.explained.max(self.cleaned.or(self.followed).map_or(Offset(u64::MAX), |_| end));

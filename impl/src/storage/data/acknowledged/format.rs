@@ -54,9 +54,9 @@ impl Header {
 /// Identifies the directory of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// The topic's checksum, the partition index, and the inode and change time of
-    /// `partition.metadata`. That file is written once, and no copy has the same inode and change
-    /// time.
+    /// Identifies the log's directory by the checksum of the topic name, the partition index, and
+    /// the inode and change time of `partition.metadata`. That file is never rewritten, and a copy
+    /// of it has a different inode or change time.
     pub directory: [u64; 4],
     pub mount: Option<[u64; 2]>,
 }

@@ -51,8 +51,9 @@ impl Former {
         let mut entries = BTreeMap::new();
         for (words, time) in blocks.flatten() {
             let entry = Entry::from_words(words);
-            // A directory that was replaced within one tick of the file system's clock can have the
-            // same inode and change time as its predecessor.
+            // Distrust the file if two entries identify the same directory. That can happen if a
+            // directory was replaced within one tick of the file system's clock, because the inode
+            // and the change time may then both repeat.
             if entries.insert(entry.place.directory, entry).is_some() {
                 return Err(UNKNOWN);
             }
@@ -100,8 +101,9 @@ impl Former {
         (is_written && lengths.iter().sum::<u64>() == entry.bytes).then_some(entry.end)
     }
 
-    /// Whether the broker could have made the file's last change. A power loss may have dropped the
-    /// newest entries, so after a reboot any ordinary write from before the boot qualifies.
+    /// Whether the broker could have made the last change to the file with this `stamp`. Normally
+    /// that change must be no later than the broker's newest entry. A power loss may have dropped
+    /// the newest entries, so after a reboot any write to the file before the boot is accepted.
     fn is_untouched(&self, stamp: Stamp) -> bool {
         stamp.changed <= self.written + WRITE_TIME
             || stamp.is_written && self.rebooted.is_some_and(|began| stamp.changed < began)

@@ -64,9 +64,10 @@ pub(super) fn compress(codec: u8, level: Option<i32>, bytes: &[u8]) -> Option<Ve
     }
 }
 
-/// Recompresses the remaining records of a batch whose compressed records took `before` bytes.
-/// Returns the codec used and the bytes. The producer may have used a high level, so if the result
-/// grows, a higher level is tried, or gzip in place of snappy and lz4.
+/// Recompresses the records that remain in a batch after compaction, and returns the codec used and
+/// the bytes. `before` is the compressed size of the original records. The result can be larger
+/// than that if the producer used a high compression level. In that case gzip and zstd are retried
+/// at a higher level, and gzip is tried in place of snappy and lz4.
 pub(super) fn compress_again(codec: u8, bytes: &[u8], before: usize) -> Option<(u8, Vec<u8>)> {
     let usual = compress(codec, None, bytes)?;
     let (stronger, level) = match codec {

@@ -196,7 +196,8 @@ fn every_flipped_bit_under_the_checksum_and_every_truncation_is_detected() {
             0..8 | 12..16 => {
                 let same = |h: BatchHeader| h.base_offset == Offset(0) && h.leader_epoch.is_none();
                 let detected = header.map_or(true, |header| !same(header));
-                // Epoch −1 still decodes as "no epoch" unless the flipped bit is the sign.
+                // Every negative epoch decodes as "no epoch", so a flip in epoch −1 is detected
+                // only in the sign bit.
                 assert_eq!(detected, bit < 8 * 8 || bit == 12 * 8 + 7, "bit {bit}");
             }
             _ => assert!(header.is_err(), "bit {bit}"),

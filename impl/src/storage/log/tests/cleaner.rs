@@ -123,8 +123,9 @@ fn a_crash_at_each_step_loses_no_value_and_brings_none_back() {
     before.set_segment_bytes(large.segment_bytes);
     for wall_ms in [0, 10] {
         let names = before.disk().list().unwrap();
-        // Either all unflushed changes survive or none do, with one file as the exception. A rename
-        // is atomic, so that file is treated the same under each of its suffixes.
+        // Each power loss singles out one file: either only that file keeps its unflushed changes,
+        // or only that file loses them. A rename is atomic, so the file's `.cleaned` and `.swap`
+        // names are treated in the same way as the file.
         let odd: Vec<_> = names.into_iter().chain(["compacted".into(), "none".into()]).collect();
         'calls: for after in 0.. {
             let mut log = before.over(FaultyDisk::new(before.disk().clone()));

@@ -151,8 +151,9 @@ fn a_flipped_bit_in_the_last_batch_is_a_torn_tail_or_an_error() {
     let (mut disk, (), bounds) = four::<MemDisk>();
     let all = [0, 1, 2, 3, 4, 5, 6, 7];
     flip_each(&mut disk, bounds[3].1..bounds[4].1, &all, |disk, byte| {
-        // The checksum covers neither base offset nor epoch, and intact records are never
-        // truncated. A negative base offset makes the header invalid.
+        // A flip in the base offset or the epoch leaves the checksum valid, so recovery reports
+        // corruption instead of truncating the batch. The exception is a negative base offset,
+        // which makes the header invalid and so counts as a torn tail.
         let negative = disk.read_at(FIRST_LOG, bounds[3].1, 1).unwrap()[0] >= 0x80;
         if matches!(byte - bounds[3].1, 0..8 | 12..16) && !negative {
             let error = Log::open(disk.clone(), ONE_SEGMENT).unwrap_err();

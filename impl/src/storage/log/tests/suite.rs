@@ -86,7 +86,7 @@ fn a_read_ends_before_its_limit_and_holds_whole_batches<D: TestDisk>() {
             let first = BOUNDS.into_iter().rposition(|b| b <= from).unwrap();
             let end = BOUNDS.into_iter().rposition(|b| b <= upto).unwrap();
             for max in [0, 1, 68, 69, 70, 139, 140, 141, 200, 1000] {
-                // The naive read takes one batch, then more as long as they fit.
+                // The expected result has the first batch, and as many more as fit in `max` bytes.
                 let mut last = first;
                 while last < end && (last == first || starts[last + 1] - starts[first] <= max) {
                     last += 1;

@@ -354,7 +354,7 @@ fn length_prefix(bytes: &[u8], limit: u32) -> Result<Option<usize>, DecodeError>
     let Some(prefix) = bytes.first_chunk::<PREFIX>() else {
         return Ok(None);
     };
-    // A negative length reads as one above 2^31, which no limit allows.
+    // Read as unsigned, a negative length is at least 2^31, so the check below rejects it.
     let length = u32::from_be_bytes(*prefix);
     if length > limit.min(i32::MAX as u32) {
         let reason = Reason::FrameTooLarge { length: length.into(), limit: limit.into() };

@@ -20,8 +20,8 @@ pub struct Version {
     pub flexible: bool,
 }
 
-/// An encoding of `T`. Most types implement their own; a marker type such as [`ReplicaId`]
-/// implements an alternative encoding of another type.
+/// An encoding of `T`. Most types implement this trait for themselves, with `T = Self`. A marker
+/// type such as [`ReplicaId`] provides an alternative encoding for another type.
 pub trait Codec<'a, T = Self>: Sized {
     /// The field name that errors report for an array element of this type.
     const ELEMENT: &'static str = "element";

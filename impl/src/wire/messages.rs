@@ -161,7 +161,8 @@ messages! {
             /// The follower's log start, or `None` from a consumer.
             [5..] log_start_offset: Option<Offset> = None,
             [0..] partition_max_bytes: i32,
-            // Tags 0 and 1, of Kafka's metadata quorum (KIP-853, KIP-1166), are skipped.
+            // Tags 0 and 1 are skipped, since only Kafka's metadata quorum uses them (KIP-853,
+            // KIP-1166).
         }
         /// Partitions to remove from a fetch session.
         struct ForgottenTopic {

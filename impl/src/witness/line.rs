@@ -1,8 +1,8 @@
 //! The lines of a process log: format `klog-process`, version 2.
 //!
-//! A log has a [`Header`], events, and a [`Line::End`], each as a line of JSON. Lines do not grow
-//! over time: the epoch cache is a digest, and the delayed produces are a count. The structs that
-//! occur in most lines are written as arrays, in field order.
+//! A log has a [`Header`], events, and a [`Line::End`], each as a line of JSON. So that lines do
+//! not grow over time, they hold only a digest of the epoch cache and the number of delayed
+//! produces. The structs that occur in most lines are written as arrays, in field order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher as _;

@@ -148,7 +148,7 @@ fn strangers_are_refused(dir: &Path, servers: &str, ports: [u16; 2]) {
         let said = operate(dir, servers, config, "topic list");
         assert!(said.starts_with("klog: no broker responds") && said.contains(why), "{said}");
     }
-    // In TLS 1.2 a client learns in the handshake whether its certificate is accepted.
+    // Use TLS 1.2, where the handshake itself fails if the client's certificate is rejected.
     let is_accepted = |port: u16, name: Option<&str>| {
         let own = name.map(|it| format!("-cert {it}.pem -key {it}.key")).unwrap_or_default();
         let arguments = format!("s_client -tls1_2 -connect localhost:{port} {own}");
@@ -165,7 +165,7 @@ fn strangers_are_refused(dir: &Path, servers: &str, ports: [u16; 2]) {
         let accepted = [Some("broker"), Some("other"), None].map(|it| is_accepted(port, it));
         assert_eq!(accepted, [true, false, false]);
     }
-    // A client's certificate is signed by the same CA, but must not admit it to the quorum.
+    // The quorum must reject a client's certificate, although the brokers' CA has signed it.
     let hello = br#"{"version":1,"from":2,"to":1,"voters":[1,2,3]}"#;
     let (outer, inner) = (8 + hello.len() as u32, hello.len() as u64);
     fs::write(dir.join("hello"), [&outer.to_be_bytes()[..], &inner.to_be_bytes(), hello].concat())

@@ -62,8 +62,8 @@ fn no_damage_loses_an_acknowledged_record_in_silence() {
             let left = records(log);
             let is_gone = all.iter().any(|it| it.0 < HIGH_WATERMARK && !left.contains(it));
             let is_told = !started.notes.is_empty() && started.clean_shutdown.is_none();
-            // A higher offset in this checkpoint looks like a normal deletion. Kafka cannot detect
-            // it either.
+            // A bit flip that raises the checkpointed log start looks like a normal deletion of
+            // records. Kafka cannot detect such a flip either.
             let is_deletion = what.contains("log-start") && what.contains("flipped");
             assert!(is_told || !is_gone || is_deletion, "{what}: {:?}", started.notes);
             assert!(

@@ -73,8 +73,8 @@ fn damage_is_repaired_as_kafka_repairs_it_or_refused() {
         files::adopt(&sample, &partition);
         let what = format!("{name}, {}", damage_in(&partition, &mut rng));
         let klog = recover(&partition, &scratch);
-        // Kafka does not check a batch's offset or epoch, and serving a wrong one can stall a
-        // consumer.
+        // Undo a corruption of a batch's offset or epoch before Kafka sees it. Kafka checks neither
+        // field, and would serve a batch that can stall the consumer.
         let is_unchecked = klog.refusal.as_ref().is_some_and(|why| {
             why.contains("(in an intact batch)") || why.contains("found leader epoch")
         });

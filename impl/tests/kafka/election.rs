@@ -40,7 +40,8 @@ fn compare_names_the_records_that_an_unclean_election_took_from_consumers() {
     for name in story["before"].as_object().unwrap().keys() {
         let (status, report) = compare(&sides(name), &[]);
         assert_eq!(report["ranges"], json!([]), "{name}, in sync again");
-        // Until its next checkpoint, the old leader's high watermark still reveals the loss.
+        // The old leader's checkpoint may still hold its high watermark from before the truncation.
+        // In that case `klog compare` still reports the loss.
         let tells_of_loss = report["notes"].to_string().contains(" gone");
         assert!(!tells_of_loss || predicted.get(name).is_some(), "{report}");
         assert_eq!(status, Some(tells_of_loss.into()), "{report}");

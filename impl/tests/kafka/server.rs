@@ -74,7 +74,8 @@ impl Server {
                     self.connect(&mut state, to, stream);
                 }
             }
-            // If the connection is closed, the test times out waiting for progress.
+            // Ignore a closed connection. The test then fails by timing out while it waits for
+            // progress.
             let _ = state.connections.get(&to).map(|mut stream| stream.write_all(&bytes));
         }
     }
@@ -85,7 +86,8 @@ impl Server {
         let server = self.clone();
         thread::spawn(move || {
             while let Ok(frame) = read_frame(&mut stream) {
-                // A node responds at once, so two idle brokers would otherwise keep a core busy.
+                // A node responds to a fetch at once, even if it has no records. Without this
+                // pause, an idle leader and follower would keep a CPU core busy.
                 pause(Duration::from_millis(10));
                 server.receive(peer, &frame);
             }

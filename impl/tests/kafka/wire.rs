@@ -61,7 +61,8 @@ fn klog_follows_a_kafka_leader_and_kafka_follows_a_klog_leader() {
     }
 }
 
-/// Checks that Kafka's log is what the topic's name says, and returns its start.
+/// Checks that Kafka's log has the feature that the topic is named after, such as gaps for
+/// `compacted`. Returns the log start offset.
 fn check_shape(cluster: &Value, topic: &str) -> u64 {
     let partition = format!("{topic}-0");
     let consumed = &cluster["partitions"][&partition];

@@ -61,8 +61,8 @@ fn a_thousand_idle_connections_garbage_half_frames_and_huge_lengths() {
         assert!(sender.is_closed(), "{bytes:?}");
     }
 
-    // Each frame announces 100 MiB. Of these frames, 200 stall after the header, and 12 stall after
-    // up to 60 MiB.
+    // Start 212 frames that each declare a length of 100 MiB. The first 200 stall after the header,
+    // and the rest stall after at most 60 MiB.
     let (mut halves, filler) = (Vec::new(), vec![7; MIB]);
     for nth in 0..212 {
         let mut half = Client::to(&address).stream;

@@ -47,7 +47,7 @@ fn three_brokers_grow_to_five_and_shrink_to_three() {
     fleet.refuse("topic create wide --replication-factor 4", "with 3 brokers");
     fleet.refuse("topic reassign orders --partition 0 --replicas 1,4,5", "not registered");
 
-    // Kill the last original broker, so that the new brokers must have all the data.
+    // Kill the last original broker, to verify that the new brokers have all the data.
     fleet.succeed("may-stop 3 --wait 60");
     fleet.running.remove(&3);
     assert!(fleet.run("may-stop 4").1.contains("1 of 3 voters"));

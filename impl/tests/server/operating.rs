@@ -36,7 +36,7 @@ fn get(address: &str, path: &str) -> String {
     response
 }
 
-/// Waits until each of these metrics has this sum over these brokers.
+/// Waits until each metric in `expected`, summed over all `listeners`, has the expected value.
 pub fn sums(listeners: &[String], expected: &[(&str, u64)]) {
     eventually(&format!("{expected:?}"), || {
         let all: String = listeners.iter().map(|it| get(it, "/metrics")).collect();

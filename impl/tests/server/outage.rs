@@ -89,8 +89,8 @@ fn a_partition_says_whom_it_waits_for_and_the_operator_elects_the_best_log_that_
     await_line(dir, &member(2), "orders-0.1-stray");
 }
 
-/// The paused leader's port stays open, so it remains leader in the metadata until its session
-/// expires.
+/// The paused broker's port stays open, so the metadata lists that broker as the leader until its
+/// session expires.
 #[test]
 fn a_damaged_last_copy_is_not_given_up_for_a_leader_that_is_dead() {
     let folder = tempdir().unwrap();

@@ -139,8 +139,8 @@ fn after_an_unclean_election_an_unknown_producer_goes_on() {
     assert_eq!(send(&brokers[1].0, (later, 1), 30_000), Err(ErrorCode::OutOfOrderSequenceNumber));
 }
 
-/// Electing a leader by comparing the replicas' logs loses no record, so a producer that the new
-/// leader does not know must start at sequence 0.
+/// An election that compares the replicas' logs loses no committed record. If the new leader does
+/// not know a producer, it can therefore require the producer to start at sequence 0.
 #[test]
 fn after_an_election_by_logs_an_unknown_producer_begins_at_zero() {
     let dir = tempdir().unwrap();

@@ -167,7 +167,8 @@ fn a_default_changes_once_all_brokers_have_it() {
     assert_eq!(retention(&fleet), "-1", "a longer one counts at once");
 }
 
-/// [`broker`] creates its topic with the metadata command of the last release.
+/// [`broker`] creates the topic `orders` with the metadata command that klog's previous release
+/// used. Such a topic does not follow later changes to the broker's defaults.
 #[test]
 fn a_topic_of_the_last_release_keeps_its_values() {
     let dir = tempdir().unwrap();

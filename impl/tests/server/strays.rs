@@ -39,7 +39,8 @@ pub fn with_a_record(dir: &Path) -> Process {
     broker
 }
 
-/// No high watermark is checkpointed, so only the election shows that the record may be committed.
+/// The test prevents high watermark checkpoints. The old leader must therefore infer from the
+/// unclean election alone that the record it truncates may have been committed.
 #[test]
 fn what_an_unclean_election_truncates_is_kept_for_dump_log_and_compare() {
     let folder = tempdir().unwrap();

@@ -44,7 +44,8 @@ fn the_last_release_is_upgraded_one_broker_at_a_time() {
 
     assert!(fleet.succeed("topic describe orders").contains(", retention.ms=604800000"));
 
-    // A broker of the last release must exit, without harming the others or its own folder.
+    // The previous release does not support metadata version 2. Its broker must exit without
+    // harming the other brokers or its own folder.
     fleet.stop(3);
     let mut serve = Command::new(old);
     let ended = serve.args(["serve", "--config", "3.properties"]).current_dir(&fleet.dir).output();

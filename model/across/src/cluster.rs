@@ -122,8 +122,9 @@ impl Cluster {
         let hooks = Hooks::default();
         let built = initialize_networking_from_sockets(own, streams, process, per_process, hooks);
         let (builders, guard) = built.map_err(io)?;
-        // Dropping the guard would join threads that unwind when a connection is lost. The monitor
-        // does not need that join to know whether everything was sent and received.
+        // Dropping the guard would join timely's network threads, and panic if one of them has
+        // unwound after a lost connection. The join is unnecessary, because the monitor tracks
+        // whether everything was sent and received.
         std::mem::forget(guard);
         let builders = builders.into_iter().map(AllocatorBuilder::Tcp).collect();
         Ok(Self { builders, per_process, processes, monitor })

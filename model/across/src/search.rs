@@ -81,8 +81,8 @@ fn run_workers(
     let run = {
         let (options, monitor) = (options.clone(), Arc::clone(&monitor));
         move |allocator: Allocator| {
-            // The guard is dropped last, even on a panic. A thread that reads from a lost
-            // connection waits for that drop.
+            // Declare the guard first, so that it is dropped after the worker, even on a panic. A
+            // network thread that has lost its connection waits until all these guards are dropped.
             let _guard = WorkerGuard::new(&monitor);
             let mut worker =
                 Worker::new(timely::WorkerConfig::default(), allocator, Some(Instant::now()));
@@ -255,8 +255,8 @@ impl Outcome {
             StopReason::Unrepeatable => Some(Failure::Unrepeatable { process: process(*worker) }),
             _ => None,
         });
-        // After a failure the successors of the last level were never deduplicated, so its
-        // transitions are not counted, as under a depth limit.
+        // After a failure, leave out the last level's transitions, because their successor states
+        // were never deduplicated. A search that stops at a depth limit counts in the same way.
         let counts = if ended {
             totals.counts
         } else {

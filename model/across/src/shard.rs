@@ -41,7 +41,8 @@ pub struct Topology {
 impl Topology {
     /// The worker that owns a state.
     fn owner(self, fingerprint: u64) -> usize {
-        // Rehashed, so that one worker's fingerprints still spread over its whole hash table.
+        // Hash the fingerprint again. Otherwise a worker's fingerprints would all have the same
+        // remainder, and could fall into only part of its hash table.
         (mix(fingerprint) % self.workers as u64) as usize
     }
 
@@ -304,7 +305,7 @@ impl Shard {
         self.totals.add(self.level as u32 - 1, reports);
         self.totals.left += before;
         let left = self.totals.left;
-        // If no state is left at the state limit, the search is exhausted after all.
+        // A search that reaches the state limit with no state left to expand counts as exhaustive.
         let all = by == Bound::States && left == 0 && complete;
         let bounded = Verdict::Bounded { by, left };
         self.totals.verdict = Some(if all { Verdict::Exhausted } else { bounded });

@@ -366,7 +366,8 @@ impl Read for PeerStream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.read_data(buffer).or_else(|error| {
             self.report_lost(&error);
-            // On an error timely would print a panic and take the workers down with it.
+            // Do not return the error, because timely would print a panic and take the workers
+            // down. Instead, wait for the workers to exit, and then unwind without a message.
             self.monitor.wait_for_workers();
             std::panic::resume_unwind(Box::new("a connection was lost"))
         })

@@ -195,7 +195,8 @@ fn loss(run: &Report, row: &Row) -> Vec<String> {
     let mut lines = vec![format!("{record} is LOST in {}.", counted(steps as u64, "steps"))];
     match (cause, loss_culprits(run, row)) {
         (Some(cause), culprits) if culprits.is_empty() => lines.push(explain(cause)),
-        // Without these faults, the same failure may still lose a record in another trace.
+        // Name the failure as the cause, and the faults only as needed for this trace. Without the
+        // faults, the same failure may still lose a record in another trace.
         (Some(cause), culprits) if row.as_expected() => {
             lines.push(format!("Cause: {}. {}", cause.name(), cause.why()));
             lines.extend(

@@ -90,7 +90,8 @@ fn measure_rule(at: usize, as_line: bool) -> Result<Measurement, UsageError> {
 }
 
 impl Side {
-    /// Returns the value of `--case` that runs this side, or `None` for a stored figure.
+    /// Returns the value of `--case` that runs this measurement, or `None` if it is a stored result
+    /// that cannot be run.
     fn name(self) -> Option<String> {
         match self {
             Self::Case(case) => Some(case.name()),

@@ -101,7 +101,8 @@ pub fn record_paths(
 /// Returns the file name for a recorded trace. A custom rule appears as its name and a hash of its
 /// text.
 pub fn file_name(scenario: &str, protocol: &str, property: &str) -> String {
-    // Scripts rely on the default scenario's name in the files of a run without --scenario.
+    // A run without --scenario names its files after the default scenario, because scripts rely on
+    // those file names.
     let scenario = if scenario == names::CUSTOM { DEFAULT_SCENARIO } else { scenario };
     let part = |part| match names::line_of(part).and_then(|line| line.split_once(':')) {
         Some((rule, text)) => format!("{rule}-{:08x}", fnv1a(text) as u32),

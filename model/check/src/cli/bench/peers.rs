@@ -14,7 +14,8 @@ pub struct Peer {
     /// The shell commands that build and run the verifier.
     build: &'static str,
     run: &'static str,
-    /// The text that follows the distinct and the generated state count in the verifier's output.
+    /// The labels that follow two numbers in the verifier's output: the count of distinct states,
+    /// and the count of generated states.
     counts: [&'static str; 2],
 }
 

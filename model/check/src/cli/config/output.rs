@@ -10,7 +10,8 @@ use crate::screen::{LINES, WIDTH, column, wrap};
 /// Screen lines reserved for the prompt, the `--fail-on` verdict and the count of omitted rows.
 const MARGIN: usize = 4;
 
-/// The lines allowed for one topic's table of partition groups. No table gets fewer.
+/// The line limit for the table of partition groups in a report on one topic. It is also the lowest
+/// line limit that any other table gets.
 const GROUP_LINES: usize = 8;
 
 pub struct Output<'a> {

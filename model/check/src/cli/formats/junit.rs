@@ -45,7 +45,7 @@ struct Case {
     result: CaseResult,
 }
 
-/// The result of a test case. Two strings are a one-line message and its details.
+/// The result of a test case. `Failed` and `Error` hold a one-line message and the details.
 enum CaseResult {
     Passed,
     Skipped(String),

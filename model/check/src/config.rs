@@ -60,9 +60,11 @@ pub type Watch<'a> = dyn Fn(&Failures) -> Observer + Sync + 'a;
 pub struct Question {
     pub settings: Settings,
     pub protocol: Protocol,
-    /// The maximum number of failures in a set. Sets that only destroy copies may be larger.
+    /// The maximum number of failures in a set. A set may be larger if its failures only destroy
+    /// copies of the record, as lost disks do.
     pub failures: usize,
-    /// `states` scales the state limit of each search, and `threads` searches run in parallel.
+    /// The state limit of each search is derived from `limits.states`. `limits.threads` is the
+    /// number of searches that run in parallel.
     pub limits: Limits,
 }
 
@@ -203,7 +205,8 @@ impl Question {
             ..=2 if seen.loss.is_some() => max / 100,
             2 if most > max / 400 || set.has_zone() && replicas > 3 => max / 20,
             ..=2 => max / 4,
-            // The searches of the subsets were small only because they skipped the last failure.
+            // The subsets' state counts underestimate this search, because a reduction let their
+            // searches skip the last failure.
             _ if skips_last_failure(self.settings, set) => max / 400,
             _ if most <= max / 2000 * scale && seen.loss.is_none() => max / 50 * scale,
             _ => 0,

@@ -21,7 +21,8 @@ use crate::rule::Line;
 /// The scenario that custom bounds start from.
 pub const CUSTOM: &str = "custom";
 
-/// Finds `typed` among the `known` names. The error refers to the topic `list` of `check list`.
+/// Finds `typed` among the `known` names. The error message tells the user to run `check list` with
+/// `list` as its argument.
 pub fn pick<'a>(
     what: &str,
     typed: &str,
@@ -146,7 +147,8 @@ fn cites(source: &str, typed: &str) -> bool {
         word.starts_with(['K', 'X', 'B']) && word.ends_with(|c: char| c.is_ascii_digit())
     };
     let codes = source.split([' ', ',', '(', ')']).filter(is_code);
-    // A source marked "derived" cites a protocol rule, whose code only looks like a bug's id.
+    // Skip a source that is marked "derived". It cites a protocol rule, and a rule's code can be
+    // mistaken for a bug's id.
     !source.starts_with("derived") && spelled(typed, codes).is_some()
 }
 
@@ -165,8 +167,8 @@ fn reported(typed: &str) -> Vec<Fault> {
     faults
 }
 
-/// Returns the only match (`names`) for the bug report id `report`, or `None` if the id is unknown.
-/// Fails if a known id has no match or several.
+/// Returns the only name in `names`, which holds the matches for the bug report id `report`.
+/// Returns `None` if the id is unknown. Fails if a known id has no match or several.
 fn only<'a>(what: &str, report: &str, mut names: Vec<&'a str>) -> Result<Option<&'a str>, String> {
     names.sort_unstable();
     names.dedup();

@@ -67,7 +67,8 @@ pub fn guard<T>(command: impl FnOnce() -> T) -> Result<T, Option<&'static str>> 
 }
 
 /// Probes for an epoch overflow with a short search that prefers high partition epochs. A
-/// breadth-first search could run out of memory before it overflows. `false` proves nothing.
+/// breadth-first search could run out of memory before an epoch overflows. The state space may be
+/// infinite even if the result is `false`.
 pub fn is_endless(protocol: &Protocol, bounds: &Bounds) -> bool {
     if protocol.own.is_empty() && !protocol.faults.iter().any(|fault| fault.can_be_unbounded()) {
         return false;

@@ -2,9 +2,10 @@
 //! record is lost.
 //!
 //! Other violations do not stop the sweep, because a loss is more informative. They are reported if
-//! no scenario loses a record. A bad rule could also pass by forcing a state that the guarantee
-//! does not cover, or by accepting no writes. So a sweep also requires that the change causes no
-//! new loss, and that writes still succeed in every scenario where they did before.
+//! no scenario loses a record. A bad rule could avoid every violation by losing records only in
+//! states that the durability guarantee does not cover, or by accepting no writes. So a sweep also
+//! requires that the change causes no new loss, and that writes still succeed in every scenario
+//! where they did before.
 
 use klog_model::protocol::Protocol;
 use klog_model::report::{self, Job, Outcome, Report, Row, RunBounds};
@@ -141,8 +142,8 @@ impl Sweep {
     }
 
     fn job(&self, scenario: &Scenario, earlier: &[Report]) -> Job {
-        // Progress checks are costly. After a violation, run them only where they are known to
-        // fail.
+        // Progress checks are costly. Once the sweep has found a violation, run them only in
+        // scenarios where a known fault in a changed rule prevents progress.
         let stalls = |run: &SuiteRun| {
             run.scenario == scenario.name && matches!(run.only, Some(Goal::Lose(_)))
         };

@@ -78,8 +78,8 @@ fn sweep_of(command: &args::Run, job: &Job) -> Option<Sweep> {
     })
 }
 
-/// Searches the sweep's scenarios in turn. Fails if the rules made a search impossible to finish,
-/// unless some search has already decided the verdict.
+/// Searches the sweep's scenarios in turn. Fails if a changed rule aborts one of the searches,
+/// unless the sweep reaches a verdict anyway.
 pub fn run_sweep(
     sweep: &Sweep,
     mode: args::ShowProgress,
@@ -176,7 +176,8 @@ fn validate_progress(
 }
 
 /// Decides whether to use symmetry reduction, which is the default where it is sound. With
-/// checkpoints it must be requested, so that the command that wrote a checkpoint can resume it.
+/// checkpoints, the reduction is used only if `--symmetry` is given. The flags alone then decide,
+/// so the command that wrote a checkpoint can also resume from it.
 fn uses_symmetry(command: &args::Run, job: &Job) -> Result<bool, UsageError> {
     let checkpoints = command.files.checkpoint.is_some() || command.files.resume.is_some();
     let is_local =
@@ -302,8 +303,8 @@ pub fn finish(
             print_error(&format!("check: {error}"));
             Ok((exit::INTERRUPTED, String::new()))
         }
-        // A checkpoint's flags are compared first, so a mismatch in these fields means that the
-        // model has changed.
+        // These fields are compared only after the command's flags have matched the checkpoint's. A
+        // mismatch therefore means that the model has changed.
         Err(ResumeError::Foreign { file, what, .. })
             if ["wanted", "goal", "kind", "guard"].contains(&what.as_str()) =>
         {

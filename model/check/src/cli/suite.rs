@@ -158,7 +158,8 @@ fn job(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Job, Usage
     let (scenario, protocol, bounds) = resolve(&flags.model)?;
     let goal = row.property.as_deref().map(goal).transpose()?;
     row.validate(goal.map(|(_, kind)| kind))?;
-    // As in `check run`: many custom rules have a finite state space only under symmetry reduction.
+    // Use symmetry reduction for custom rules, as `check run` does. Many of them have an infinite
+    // state space without it.
     let is_sound =
         protocol.asymmetric_rule().is_none() && goal.is_none_or(|it| it.1 != Kind::Progress);
     let symmetry = is_sound && !protocol.own.is_empty();

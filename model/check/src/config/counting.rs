@@ -30,7 +30,9 @@ fn loses(rest: &[Failure], harm: Harm, settings: Settings, is_kafka: bool) -> bo
     let Some((kind, rest)) = rest.split_first() else {
         let holders = if is_kafka { harm.crashed } else { harm.emptied };
         let are_enough = holders.count_ones() >= settings.min_isr.into();
-        // A leader cannot lag, and elections follow the order of the replicas.
+        // Whether a holder of the record becomes the leader. Leaders are elected in replica order,
+        // so all replicas before the first holder must be absent. This matters because only
+        // followers can miss the record by lagging.
         let one_leads = harm.absent.trailing_ones() >= holders.trailing_zeros();
         let others_lag = harm.has_lag && (one_leads || harm.has_leader_change);
         return are_enough && (others_lag || holders | harm.absent == all) && harm.emptied != 0;

@@ -69,7 +69,8 @@ impl Failures {
     pub(super) fn all(size: usize, settings: Settings) -> Vec<Self> {
         let is_possible = |failure: &Failure| match failure {
             Failure::Lag | Failure::LeaderChange | Failure::MinIsrChange => settings.replicas > 1,
-            // If every record is flushed, a power loss is equivalent to a crash and covers both.
+            // If every record is flushed, a crash is equivalent to a power loss, so only the power
+            // loss is tried.
             Failure::Crash => !settings.flushes,
             // Without flushes, a power loss can destroy the only record, so it covers a lost disk.
             Failure::LostDisk => settings.flushes || size == 1,
@@ -119,8 +120,9 @@ impl Failures {
         self.0.iter().any(|it| it.is_of_zone())
     }
 
-    /// Whether the set only destroys copies, optionally after one lag. Such sets are tried even if
-    /// they are larger than `--failures`.
+    /// Whether every failure in the set can destroy a copy of the record, apart from at most one
+    /// lag failure. Only power losses count, or only lost disks if every record is flushed. Such
+    /// sets are tried even if they are larger than `--failures`.
     pub(super) fn only_destroys(&self, settings: Settings) -> bool {
         let kind = if settings.flushes { Failure::LostDisk } else { Failure::PowerLoss };
         self.0.strip_prefix(&[Failure::Lag]).unwrap_or(&self.0).iter().all(|it| *it == kind)

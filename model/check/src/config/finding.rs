@@ -111,8 +111,8 @@ impl Path {
         self.loss.acknowledged || self.loss.acks == Acks::None
     }
 
-    /// Returns the gaps (docs/findings.md) that are needed to replay this loss. If no gap is
-    /// needed, returns the other faults that are.
+    /// Returns the gaps in Kafka (docs/findings.md) that this loss depends on. If it depends on no
+    /// gap, returns the other faults that it depends on.
     pub(super) fn causes(&self, system: &System) -> Vec<&'static str> {
         let needed =
             needed(system, &|it| loss_in(it, &split_enabled(it, &self.actions).0).is_some());

@@ -1,10 +1,10 @@
 //! Explores *orderly* runs, in which the cluster becomes idle after each failure and after the
 //! produce. Each such idle state is a *stage*.
 //!
-//! A failed broker stays away as long as the partition has a leader, except that part of a zone may
-//! return before the record is produced. There are few orderly runs, so they reach losses that are
-//! too deep for a search of all interleavings. They contain hardly any races, so they cannot show
-//! that a configuration is safe.
+//! A failed broker stays out of the cluster as long as the partition has a leader, except that part
+//! of a zone may return before the record is produced. There are few orderly runs, so they reach
+//! losses that are too deep for a search of all interleavings. They contain hardly any races, so
+//! they cannot show that a configuration is safe.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -5,8 +5,9 @@ use klog_trace::Acks;
 use super::trial::Trial;
 
 /// Whether the proof shows that the trial loses no record. The proof applies only to klog's rules.
-/// It assumes that a copy survives, but only for elections outside the ISR and the ELR. So this
-/// checks that there are too few failures to force such an election.
+/// If a leader is elected from outside the ISR and the ELR, the proof has to assume that a copy of
+/// the record has survived. So this function checks that there are too few failures to force such
+/// an election.
 pub(super) fn covers(Trial { system, settings, .. }: &Trial) -> bool {
     let bounds = &system.bounds;
     // `bounds.fences` also counts each replica that starts out of sync.

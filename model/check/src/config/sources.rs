@@ -167,8 +167,8 @@ impl Sources {
         self.releases.push(Stated::new("3.9", place));
     }
 
-    /// Assumes that ELR is off for a metadata version before 4.1, which first enables it by
-    /// default.
+    /// Assumes that ELR is off if the metadata version is older than 4.1. That is the first version
+    /// in which ELR is on by default.
     pub(super) fn add_metadata_version(&mut self, version: &Stated) {
         self.understood += 1;
         if version.value.as_ref().is_ok_and(|it| it.starts_with("3.") || it.starts_with("4.0")) {

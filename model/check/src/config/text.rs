@@ -123,7 +123,8 @@ pub fn alternatives(analysis: &Analysis) -> String {
     if has_loss && lines.len() > 1 { align(&lines, &[0, 1, 2]) + "\n" } else { String::new() }
 }
 
-/// Names the first few sets and counts the rest. Single failures are short, and are all named.
+/// Names the first few sets and counts the rest. If each set has only one failure, the names are
+/// short, so all of them are listed.
 fn listed<'a>(sets: impl IntoIterator<Item = &'a Failures>) -> String {
     let sets: Vec<&Failures> = sets.into_iter().collect();
     let names: Vec<String> = sets.iter().map(ToString::to_string).collect();
@@ -261,7 +262,7 @@ fn chosen(parts: &[(bool, &str)], separator: &str) -> String {
     parts.iter().filter(|it| it.0).map(|it| it.1).collect::<Vec<_>>().join(separator)
 }
 
-/// Points to Kafka 4 if a record is lost under a release that has no ELR to turn on.
+/// Suggests a comparison with Kafka 4 if a record is lost under a release that has no ELR.
 fn upgrade(analysis: &Analysis) -> Option<String> {
     let lacks_elr = names::protocol(&analysis.protocol).is_ok_and(|it| !has_elr(&it));
     (lacks_elr && analysis.rows.iter().any(|row| row.loss().is_some()))

@@ -105,8 +105,9 @@ impl Culprits {
         };
         let (mut enablers, mut faults): (Vec<_>, Vec<_>) =
             protocol.faults.iter().copied().partition(is_minor);
-        // A fault that sends a forbidden request looks like an enabler, because it enables the
-        // delivery. If there is no other cause, blame the enablers.
+        // If a fault makes a broker send a forbidden request, the step that delivers the request is
+        // disabled without the fault. Such a fault is classified as an enabler although it is the
+        // cause. So blame the enablers if there is no other cause.
         if faults.is_empty() && protocol.own.is_empty() {
             faults = std::mem::take(&mut enablers);
         }

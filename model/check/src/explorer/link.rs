@@ -32,7 +32,8 @@ impl StepCode {
 
     /// Identifies a state, for the `end` parameter of a link.
     pub fn of_state(view: &ClusterView) -> Self {
-        // `Debug` prints struct names. The hashes in saved links use the names below.
+        // The hash covers the `Debug` output, which includes struct names. Replace them with fixed
+        // names, so that renaming a struct does not invalidate saved links.
         let frozen_names = [
             (type_name::<view::PendingFlush>(), "Flushing"),
             (type_name::<view::FetchRecency>(), "Heard"),
@@ -85,7 +86,7 @@ impl StepCode {
 
 impl fmt::Display for StepCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // A single write: a page with a long path prints hundreds of codes.
+        // Write all digits in one call, because a page with a long path prints hundreds of codes.
         f.write_str(str::from_utf8(&self.0).expect("digits are ASCII"))
     }
 }

@@ -33,7 +33,8 @@ pub fn shortest_counterexample(system: &System, symmetry: bool) -> Result<Search
         };
         run(&job, &limits(states), &Files::default()).expect("only files can fail")
     };
-    // Most losses need few steps, and a search for one property stops at its first violation.
+    // Search only for a lost record first. That is usually quick, because most losses need few
+    // steps and a search for one property stops at its first violation.
     let mut report = search(Some(CommittedSurvives.id()), MAX_STATES / 8);
     if path(&report).is_none() {
         report = search(None, MAX_STATES);
@@ -182,7 +183,8 @@ mod tests {
         assert_eq!(blame(&navigator, &path), Blame::Beyond(Cause::UncleanElection));
     }
 
-    /// A whole sweep without a violation takes too long for a test, so this gives it two runs.
+    /// A whole sweep without a violation takes too long for a test, so this test builds the verdict
+    /// from a few small searches.
     #[test]
     fn a_sweep_without_a_violation_claims_no_more_than_it_has_searched() {
         let bounds = by_name("fast-failover").expect("a scenario").bounds;

@@ -232,7 +232,8 @@ pub fn protocol_spec(protocol: &Protocol) -> String {
 pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
     let header = &trace.header;
     let added = header.faults.iter().map(|name| format!("+{name}"));
-    // The protocol may have gained faults since the recording; the header is authoritative.
+    // Use the faults that the header lists, because the named protocol may have gained faults since
+    // the trace was recorded.
     let version = names::protocol(&header.protocol)?;
     let is_subset = version.fault_names().iter().all(|name| header.faults.contains(name));
     let inherited = [version.recovery_faults(), Protocol::klog_for(trace).recovery_faults()];

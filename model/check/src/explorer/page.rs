@@ -267,7 +267,7 @@ fn broken(violated: &[(&str, Reason)]) -> Markup {
     html! { @for (id, reason) in violated { p.violated { strong { "✗ " (id) } ": " (reason) } } }
 }
 
-/// Shows how a gap was confirmed in Kafka, at the start and the end of its story.
+/// On the first and last page of a story about a gap in Kafka, shows how the gap was confirmed.
 fn evidence(page: &PageState) -> Markup {
     let gap = page.told().and_then(|story| story.gap.as_ref());
     html! {

@@ -27,11 +27,11 @@ use crate::{config, names};
 /// Limits each search of a page to a second or two.
 pub const MAX_STATES: usize = 50_000;
 
-/// If a path starts with more steps of its story than this, the link stores their count in
-/// [`Query::own`] instead of listing them.
+/// The maximum number of a story's steps that a link lists. If a path follows its story for longer,
+/// the link stores only the number of those steps, in [`Query::own`].
 const MAX_STEPS_IN_URL: usize = 400;
 
-/// The placeholders of the text fields. An empty field means its placeholder.
+/// The placeholders of the text fields. A field that is left empty defaults to its placeholder.
 pub const FIND_EXAMPLE: &str = "not committed-survives";
 pub const WATCH_EXAMPLE: &str = "b1.hw, b1.leo, controller.isr";
 pub const RULE_EXAMPLE: &str = "joins: leo + 1 >= hw and eligible";
@@ -121,7 +121,7 @@ pub struct PageState {
     fields: Vec<(&'static str, String)>,
     /// A hash of the current state.
     end: String,
-    /// Whether the link led to a different state when it was made.
+    /// Whether the link now leads to a different state than it did when it was created.
     pub is_stale_link: bool,
 }
 
@@ -137,7 +137,8 @@ impl PageState {
         Self::open(library, query)
     }
 
-    /// Opens the first scenario in which the query's protocol loses a record, at that loss.
+    /// Opens the first scenario in which the query's protocol loses a record, and jumps to the step
+    /// that loses it.
     fn swept(library: &dyn Library, query: &Query) -> Result<Self, String> {
         let of = Some(DEFAULT_SCENARIO.to_owned());
         let query = Query { of, go: None, own: None, path: None, end: None, ..query.clone() };
@@ -389,7 +390,7 @@ impl PageState {
         scene.history.harms().into_iter().chain(stalled).collect()
     }
 
-    /// Whether the path is that of a story or trace, under its own rules.
+    /// Whether the page has the same path and protocol as the open story or trace.
     pub fn is_story(&self) -> bool {
         self.story.as_ref().is_some_and(|it| it.rules == self.rules && it.path == self.path)
     }

@@ -157,8 +157,8 @@ pub enum Recoverability {
         at: usize,
         /// A shortest path from there to a recovered state.
         recovery: Vec<StepCode>,
-        /// The states explored after the next step without finding a recovered one. Excludes the
-        /// successors of states in which a committed record has no copy left.
+        /// The number of states that were searched to show that recovery is impossible one step
+        /// later. Excludes the successors of states in which a committed record has no copy left.
         explored: usize,
     },
     /// The partition cannot recover even from the initial state, within these bounds.
@@ -168,7 +168,8 @@ pub enum Recoverability {
 }
 
 impl Recoverability {
-    /// Returns the number of steps after which recovery is last possible, if known.
+    /// Returns the number of the last step after which the partition can still recover, if that
+    /// step is known.
     pub fn at(&self) -> Option<usize> {
         if let Self::Until { at, .. } = self { Some(*at) } else { None }
     }

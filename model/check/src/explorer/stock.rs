@@ -158,8 +158,8 @@ impl Model for StockModel {
     fn as_svg(&self, path: Path<StockState, Action>) -> Option<String> {
         let purpose = Purpose { scenario: "path", property: "this path", verdict: "shown" };
         let diagram = sequence::sequence(&record(&self.0, &path.into_actions(), &purpose));
-        // At full size the diagram would hide the state below it. The box starts scrolled to its
-        // end.
+        // Put the diagram in a scrolling box, because at full size it would hide the state below
+        // it. The box initially shows the end of the diagram.
         let diagram =
             diagram.replacen("<svg ", "<svg style=\"width:100%;height:auto;flex:none\" ", 1);
         let style = "max-height:40vh;overflow:auto;display:flex;flex-direction:column-reverse";

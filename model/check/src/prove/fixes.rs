@@ -46,8 +46,8 @@ pub const GAPS: [Gap; 8] = [
 ];
 
 /// Returns Kafka's rules with every gap fixed as in klog, so that other gaps cannot cause a loss
-/// while one fix is checked. This includes two gaps without a report: stale fetches from a fenced
-/// broker, and recovery.
+/// while one fix is checked. Two gaps that have no report are fixed too: the leader ignores stale
+/// fetches from a fenced broker, and recovery follows klog's rules.
 pub fn kafka_without_gaps() -> Protocol {
     let mut faults = Protocol::kafka().faults;
     faults.retain(|it| GAPS.iter().all(|gap| !gap.faults.contains(it)));

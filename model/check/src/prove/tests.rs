@@ -91,8 +91,8 @@ fn a_fault_is_no_step_of_klogs_proof_and_breaks_the_invariant_of_its_own() {
             followed += usize::from(is_clause(own));
         }
     }
-    // Five faults are not counted: they also break a step's check or the invariant, but the
-    // reported mismatch is that no step of the specification matches.
+    // Five faults are missing from this count. They too violate the invariant or an assertion in a
+    // step, but the refinement check reports only that no step of the specification matches.
     assert!(followed >= 23, "{followed}");
 }
 
@@ -103,7 +103,8 @@ fn a_guard_that_is_too_strong_is_noticed() {
     assert_eq!(mismatch.why, "the guard `joins` of `propose` is false");
 }
 
-/// Both changes are needed to make a follower eligible while the leader does not know its LEO.
+/// The test replaces two rules, because it needs a follower that is eligible for the ISR while the
+/// leader does not know the follower's LEO.
 #[test]
 fn a_failed_fetch_leaves_the_broker_epoch_known() {
     let rules = "klog+(after_failed_fetch: none)+(counts_for_hw: in_maximal and not (eligible and \

@@ -115,7 +115,7 @@ macro_rules! forms {
         $facts:literal => $body:expr; $correct:literal $example:literal;)*) => {
         &[$({
             static LINES: Slots = Slots::new();
-            // The body is compiled once, and each slot's function only jumps here.
+            // Not inlined, so that the body is compiled once instead of once per slot.
             #[inline(never)]
             fn decide($($arg: $of,)* slot: usize) -> $result {
                 let held = LINES.read(slot);

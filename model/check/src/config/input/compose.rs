@@ -75,7 +75,8 @@ fn service(sources: &mut Sources, name: &str, node: &Node) -> Result<(), String>
         } else if let Some(other) = other.filter(|_| key.is_some()) {
             sources.ignore(&stated.place, Some(&format!("{other}{}", shown(rest))));
         } else if prefix.is_some() && stated.value.as_deref() != Ok("ignored") {
-            // Tools that run in a broker's image conventionally set its id to `ignored`.
+            // The value `ignored` is skipped. By convention, a service that uses a broker's image
+            // only to run a tool sets the broker id to that value.
             settings.insert(rest.to_lowercase().replace('_', "."), stated);
         }
     }

@@ -66,8 +66,8 @@ fn main() {
     assert!(outcome.exhausted() && outcome.hit("in order").is_none());
     println!("{} states, {} levels", outcome.unique, outcome.depth);
 
-    // A response is reachable from every state. But the lasso shows that it is not guaranteed, even
-    // with a fair timer.
+    // A response is reachable from every state, but is not guaranteed, even if the timer is weakly
+    // fair. The counterexample is a lasso: a path that ends in a cycle.
     let answered = graph.tally("answered").expect("a property");
     assert!(graph.can_reach(answered, None).holds());
     let timer = Fairness::changing(graph.kinds_named(&["timeout"]));

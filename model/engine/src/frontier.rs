@@ -90,7 +90,7 @@ pub struct Frontier {
     file: Option<AppendFile>,
 }
 
-/// Adjacent blocks are merged as long as they have at most this many states together.
+/// Two adjacent blocks are merged if the result has at most this many states.
 const SMALL: usize = 128;
 
 impl Frontier {

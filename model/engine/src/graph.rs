@@ -173,8 +173,8 @@ impl Graph {
         Self { scope, ..self }
     }
 
-    /// The number of states. After a panic in the model or running out of memory, the search may
-    /// have discovered more.
+    /// The number of states in the graph. The search may have discovered more if the model panicked
+    /// or memory ran out.
     pub fn len(&self) -> usize {
         self.known.last().map_or(self.starts.len(), |known| *known as usize)
     }
@@ -337,7 +337,8 @@ impl Graph {
     ///
     /// # Errors
     ///
-    /// If the space behaves differently than when the graph was recorded; `step` is the level.
+    /// If the space behaves differently than when the graph was recorded. The error's `step` field
+    /// holds the level at which the difference was found.
     pub fn for_each_state<S: Space>(
         &self,
         space: &S,

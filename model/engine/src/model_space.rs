@@ -39,9 +39,9 @@ impl<M: Model> InternedSpace<M>
 where
     M::State: Hash + PartialEq,
 {
-    /// Creates the space of `model`, with fingerprints seeded by `seed`. A search only counts the
-    /// states that satisfy an `eventually` property; [`crate::Graph::check_eventually`] checks the
-    /// property.
+    /// Creates the space of `model`, with fingerprints seeded by `seed`. A search does not check an
+    /// `eventually` property, but only counts the states that satisfy it. To check the property,
+    /// use [`crate::Graph::check_eventually`].
     pub fn new(model: M, seed: u64) -> Self {
         Self { model, seed, states: Interner::new(seed) }
     }
@@ -205,8 +205,9 @@ pub struct PackedSpace<M> {
 }
 
 impl<M: Codec> PackedSpace<M> {
-    /// Creates the space of `model`, with seed 0. A search only counts the states that satisfy an
-    /// `eventually` property; [`crate::Graph::check_eventually`] checks the property.
+    /// Creates the space of `model`, with seed 0. A search does not check an `eventually` property,
+    /// but only counts the states that satisfy it. To check the property, use
+    /// [`crate::Graph::check_eventually`].
     pub fn new(model: M) -> Self {
         Self { model, seed: 0 }
     }
@@ -504,7 +505,8 @@ pub(crate) fn goal<M: Model>(property: &stateright::Property<M>) -> Goal {
     }
 }
 
-/// Whether a state violates an `always` property, or satisfies one of another kind.
+/// Whether a state violates an `always` property, or satisfies a `sometimes` or `eventually`
+/// property.
 pub(crate) fn is_hit<M: Model>(
     property: &stateright::Property<M>,
     model: &M,

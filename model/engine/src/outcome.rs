@@ -100,7 +100,7 @@ pub enum Bound {
     States,
     /// The limit on time.
     Time,
-    /// The memory limit, a failed allocation, or a level of 2³² states.
+    /// The memory limit was reached, an allocation failed, or a level grew to 2³² states.
     Memory,
     /// [`crate::Limits::interrupted`] was set.
     Interruption,
@@ -183,8 +183,8 @@ pub struct Outcome {
     /// The panic in the model that stopped the search. The counts are those that a single thread
     /// would have reached by then.
     pub panic: Option<Panic>,
-    /// An I/O error. With [`Bound::Disk`] it stopped the search; otherwise it only means that the
-    /// checkpoint is missing or out of date.
+    /// An I/O error. If the search ended with [`Bound::Disk`], this error stopped it. Otherwise the
+    /// error only means that the checkpoint is missing or out of date.
     pub disk: Option<DiskError>,
     /// The seed of the search's fingerprints.
     pub seed: u64,

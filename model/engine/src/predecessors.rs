@@ -121,7 +121,8 @@ pub struct Predecessors {
     open: Links,
     /// The number of the open level's links that are on disk. They are at the end of the file.
     open_on_disk: usize,
-    /// Bytes of the complete levels in memory. They follow all levels that are on disk.
+    /// The size in bytes of the complete levels that are in memory. These levels are deeper than
+    /// all levels on disk.
     complete_bytes: u64,
     complete_links: usize,
     file: Option<Arc<AppendFile>>,

@@ -360,8 +360,8 @@ impl<'a> Search<'a> {
     fn close_level(&mut self, resumable: bool) -> Result<(), Stop> {
         if let Some(writer) = self.store.checkpoint.take_if(|_| !self.space.is_repeatable()) {
             let error = writer.abandon();
-            // The fingerprints loaded from the checkpoint may identify different states in this
-            // run.
+            // A resumed search must stop, because the fingerprints that it loaded from the
+            // checkpoint may identify different states in this run.
             if self.resumed > 0 {
                 return Err(Stop::Disk(error));
             }

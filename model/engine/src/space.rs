@@ -14,9 +14,9 @@ pub struct Goal {
 /// What a hit of a goal means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GoalKind {
-    /// A hit violates an invariant; the first hit is a shortest counterexample.
+    /// An invariant, which a hit violates. The path to the first hit is a shortest counterexample.
     Always,
-    /// A hit must be reachable; the first hit is a shortest witness.
+    /// A condition that must be reachable. The path to the first hit is a shortest witness.
     Sometimes,
     /// All states that hit the goal are counted, and marked in the graph for liveness checks.
     Tally,
@@ -125,7 +125,7 @@ impl MemoStats {
 }
 
 /// Receives the goal hits and successors of a visited state. By default a sink requests the
-/// successors, and no evaluation of goals.
+/// successors, but does not ask for any goal to be evaluated.
 pub trait Sink<A> {
     /// Bit mask of the goals that still need to be evaluated.
     fn open(&self) -> u64 {

@@ -22,11 +22,11 @@ use crate::visited::nonzero;
 /// Where a search spills predecessor links, frontiers and visited fingerprints at the memory limit.
 ///
 /// The limit must be at least 16 MiB. Memory of the space and its workers cannot be spilled.
-/// Merging sorted runs of fingerprints briefly needs their disk space twice, and an interruption
-/// waits for the current lookup pass or merge.
+/// Merging sorted runs of fingerprints briefly doubles the disk space that they use. An interrupted
+/// search finishes its current lookup pass or merge before it stops.
 ///
-/// The files are anonymous and vanish however the search ends; the file of links lives as long as
-/// the outcome.
+/// The files are anonymous and are deleted no matter how the search ends. The file of predecessor
+/// links is kept until the search's outcome is dropped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spill {
     /// The folder for spill files. If it is missing, it is created, and removed at the end.
@@ -365,7 +365,7 @@ struct BlockIndex {
 }
 
 /// A file of fingerprints in ascending order. The first fingerprint and the checksum of each block
-/// stay in memory: 1 byte per 1,024 on disk.
+/// stay in memory, which takes 1 byte for every 1,024 bytes on disk.
 #[derive(Debug)]
 struct Run {
     file: AppendFile,

@@ -55,12 +55,13 @@ where
     C: Clone,
     H: Clone + Debug + Hash,
 {
-    /// Wraps `model`. A search only counts the states that satisfy an `eventually` property;
-    /// [`crate::Graph::check_eventually`] checks the property.
+    /// Wraps `model`. A search does not check an `eventually` property, but only counts the states
+    /// that satisfy it. To check the property, use [`crate::Graph::check_eventually`].
     pub fn new(model: ModelOf<A, C, H>) -> Self {
         let plain = ModelOf::<A, C, H>::new(model.cfg.clone(), model.init_history.clone());
-        // Detect the default boundary by its function address. A function may have two addresses,
-        // but a mismatch only causes needless checks.
+        // Detect the default `within_boundary` by comparing function addresses. The comparison can
+        // fail if the compiler duplicates the function, but that only causes needless boundary
+        // checks.
         let none = std::ptr::fn_addr_eq(model.within_boundary, plain.within_boundary);
         let boundary = if none { Boundary::None } else { Boundary::Checked };
         let start = model.init_states().pop().expect("an actor model has one initial state");

@@ -159,8 +159,8 @@ impl Shard {
         self.words.advise_huge_pages(capacity);
         self.capacity = capacity;
         let (slots, mut rest) = (self.slots_mut(), Vec::new());
-        // The new slots are zero already. Reading a fresh page before writing it would fault twice,
-        // and the second fault interrupts every other thread.
+        // Write to the new slots although they are already zero. Reading a fresh page before
+        // writing it would cause two page faults, and the second one interrupts every other thread.
         slots[before..].fill(0);
         // Rehash in place from the end, so that entries move into the part that is already done.
         // Those that would move backwards or wrap around are reinserted afterwards.

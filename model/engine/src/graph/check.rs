@@ -376,7 +376,8 @@ impl ReverseGraph {
             sum += *start;
             *start = sum;
         }
-        // `starts` holds end offsets so far; filling each list backwards turns them into starts.
+        // At this point, `starts` holds the end offset of each list. Filling the lists backwards
+        // moves each offset to the start of its list.
         let mut sources = vec![0; sum as usize];
         for step in states().flat_map(steps) {
             let at = &mut starts[step.to as usize];
@@ -603,7 +604,8 @@ struct Acceptance<'a> {
     bits: Vec<u128>,
     /// The bits of all kinds.
     kinds: u128,
-    /// The bit for the condition that the cycle has a state outside this set.
+    /// A condition bit and a set of states. The condition is met if the cycle has a state outside
+    /// the set.
     lacks: Option<(u128, &'a BitSet)>,
     changing: bool,
     scope: Scope,

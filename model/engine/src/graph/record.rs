@@ -69,7 +69,8 @@ pub struct Recorder {
     graph: Graph,
     /// The number of each state. `None` once a panic or lack of memory has stopped the recording.
     numbers: Option<StateIndex>,
-    /// How many states were visited; those of the last level are not expanded if depth is limited.
+    /// The number of visited states. This includes the states at the depth limit, which are visited
+    /// but not expanded.
     visited: usize,
     started: bool,
 }

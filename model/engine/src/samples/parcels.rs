@@ -83,7 +83,8 @@ impl Actor for Node {
     }
 
     fn on_msg(&self, _: Id, state: &mut Cow<State>, src: Id, msg: Msg, o: &mut Out<Self>) {
-        // On a duplicating network, the counters saturate one above the correct value.
+        // A duplicating network can deliver a message any number of times. To keep the model
+        // finite, each counter stops at one more than its expected total.
         match (self, msg, **state) {
             (Self::Depot(setup), Msg::Receipt, State::Depot(back)) if back <= setup.all() => {
                 *state.to_mut() = State::Depot(back + 1);

@@ -17,7 +17,7 @@ pub struct Setup {
     /// How often a baton is passed.
     pub legs: u8,
     /// How many runners can be crashed at a time. On its first recovery a runner sends a spare
-    /// baton, of a team that does not exist, for one leg.
+    /// baton, which belongs to no team and is passed only once.
     pub falls: usize,
     /// Whether batons and cheers get lost.
     pub lossy: bool,

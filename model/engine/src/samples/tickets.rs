@@ -135,8 +135,8 @@ impl Actor for Node {
 
 /// Builds the actor model.
 ///
-/// No states collide in stateright: two machines have adjacent equal timers, but whether one is set
-/// follows from the machine's state and whether it is down.
+/// No states collide in stateright. The hash of the timers does not show which machine has set one,
+/// but each machine's state and crash flag determine that.
 pub fn model(setup: &Setup) -> ActorModel<Node, Setup> {
     let machine = Node::Machine { careful: setup.careful };
     ActorModel::new(setup.clone(), ())

@@ -51,7 +51,8 @@ impl Actor for Neighbour {
             *state.to_mut() = level + 1;
             o.broadcast(&self.others, &Level(level + 1));
         } else if level == **state {
-            // If the bid equals its own level, the neighbour repeats it without changing state.
+            // A neighbour that receives a bid equal to its own level repeats the bid without
+            // changing state.
             o.broadcast(&self.others, &Level(level));
         }
     }

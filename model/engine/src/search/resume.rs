@@ -60,7 +60,7 @@ fn resume_erased(
 fn check_limits(saved: &CheckpointReader, options: &Options) -> Result<(), ResumeError> {
     let states: u64 = saved.levels.iter().map(|level| level.states).sum();
     let depth = options.limits.depth.map(u64::from);
-    // A search begins a level only if the limit allows one more state.
+    // Add 1 to `states`, because a search begins a level only if it is still below the state limit.
     let limits = [
         ("levels", depth, saved.levels.len() as u64),
         ("states", options.limits.states, states + 1),

@@ -9,16 +9,17 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 use rayon::{ThreadPool, Yield};
 
-/// How often a waiting thread yields before it sleeps. This lasts about as long as a task. Waking a
-/// thread can take longer than that, especially in a virtual machine.
+/// How many times a waiting thread yields before it sleeps. The yields together take about as long
+/// as one task. Waking a sleeping thread can take longer than that, especially in a virtual
+/// machine.
 const SPINS: usize = 2000;
 
 fn spin_until(is_done: impl Fn() -> bool) {
     (0..SPINS).take_while(|_| !is_done()).for_each(|_| std::thread::yield_now());
 }
 
-/// Runs `work` once for each thread of the pool. The calling thread takes the place of the first,
-/// and the others stay awake for a moment in case another round follows.
+/// Runs `work` once for each thread of the pool, with the calling thread acting as thread 0.
+/// Afterwards the pool's threads stay awake for a moment, in case another round follows.
 pub fn on_each_thread(pool: &ThreadPool, work: &(dyn Fn(usize) + Sync)) {
     let others = 1..pool.current_num_threads();
     let running = &AtomicUsize::new(others.len());

@@ -52,7 +52,8 @@ impl<V: Copy + Default, const MAX: usize> Cache<V, MAX> {
     pub fn insert(&mut self, key: Key, value: V) {
         self.inserted += 1;
         if self.inserted > self.sets.len() && 2 * self.sets.len() < MAX {
-            // Duplicating the table puts each entry in both sets that its key can map to.
+            // Double the table by appending a copy of it. No rehashing is needed, because each
+            // entry is then in both of the sets that its key can map to.
             self.sets.extend_from_within(..);
         }
         let at = self.index(key);

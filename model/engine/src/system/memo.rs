@@ -141,7 +141,8 @@ struct Current {
     parts: [Key; MESSAGES + MAX_MESSAGES],
     /// The queue of each message, followed by the sentinel `u64::MAX`.
     queues: [u64; MAX_MESSAGES + 1],
-    /// The cache key for the state's goals, and the key to use if all open goals are summarized.
+    /// Two cache keys for the goals that the state hits. The second is used if all open goals read
+    /// only the actors' summaries, and the first is used otherwise.
     judged: [Key; 2],
     /// The cache key for the state's choices.
     shape: Key,
@@ -206,7 +207,8 @@ struct Delta {
     values: [u32; 5],
     /// The positions of the changed entries in the row.
     indices: [u8; 4],
-    /// The low four bits count the `values`. The high four bits count the row entries among them.
+    /// The low four bits hold the number of `values` in use. The high four bits say how many of
+    /// those are row entries rather than sent messages.
     counts: u8,
     end: End,
 }
@@ -651,9 +653,9 @@ impl<S: System> StepMemo<S> {
         shape
     }
 
-    /// Returns the range of the list that starts at `first` and ends `enabled`. If an equal list is
-    /// known, drops the new one and returns the range of the old, which is likelier to be in the
-    /// CPU cache.
+    /// Deduplicates the list of choices in `enabled[first..]`, and returns its range. If an equal
+    /// list is already stored, drops the new list and returns the range of the stored one, which is
+    /// more likely to be in the CPU cache.
     fn share_list(&mut self, first: usize) -> (u32, u32) {
         let (list, own) = (&self.enabled[first..], (first as u32, self.enabled.len() as u32));
         let facts = |it: &Enabled<_>| (it.id, it.parts, it.messages);
@@ -677,7 +679,8 @@ impl<S: System> StepMemo<S> {
         let delta = self.steps.get(key)?;
         self.goals.within.get(usize::from(delta.missed)).filter(|it| **it)?;
         let mut sum = self.current.sum.wrapping_add(delta.sum);
-        // A plain copy would be assembled on the stack, which stalls the loads that follow.
+        // Copy the delta as a slice. An assignment would assemble the copy on the stack, which
+        // stalls the memory loads that follow.
         slice::from_mut(&mut self.next.delta).copy_from_slice(slice::from_ref(delta));
         if delta.end == End::OutOfBounds {
             return Some(Target::Outside);

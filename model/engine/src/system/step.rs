@@ -151,7 +151,8 @@ pub struct Step<'b, 'a, S: System> {
     /// The step's operations, if they are being recorded for memoization.
     pub(super) record: Option<Box<StepRecord>>,
     pub(super) widened: Option<u64>,
-    /// Whether the step called [`Self::defer_discards`]; `None` unless it is memoized by footprint.
+    /// Whether the step called [`Self::defer_discards`], or `None` if the step is not memoized by
+    /// its footprint.
     pub(super) discards: Option<bool>,
 }
 

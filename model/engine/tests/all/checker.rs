@@ -255,7 +255,7 @@ fn eventually_is_violated_also_where_stateright_misses_it() {
 
 #[test]
 fn an_action_that_is_ignored_is_no_step() {
-    // A no-op neither forms a cycle nor keeps 2 from being terminal.
+    // The no-op in state 0 does not count as a cycle, and state 2 is terminal despite its no-op.
     assert_eq!(odd(&[&[0, 0, 1]]), None);
     assert_eq!(odd(&[&[0, 1], &[0, 2, 2]]), Some(vec![0, 2]));
 }

@@ -139,7 +139,8 @@ fn path_to_end(max_depth: usize) -> Option<usize> {
 fn a_path_is_not_a_shortest_one() {
     let truth = search(&Grid { counters: 2, top: 3, sum: 5 }, None);
     assert_eq!(truth.firsts.get(AT_END), Some(&4));
-    // Every later violation replaces the one before, as long as the search goes on.
+    // stateright reports a longer path, because each violation that it finds overwrites the
+    // previous one.
     assert_eq!(path_to_end(100), Some(6));
 }
 

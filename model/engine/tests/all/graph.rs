@@ -278,7 +278,8 @@ fn assert_is_violation(space: &ExplicitSpace, graph: &Graph, query: &Query<'_>, 
         assert!(!query.lacks_red || !is_red(&cycle[0]));
         return;
     }
-    // The cycle need not take every edge among its states, so check fairness on its own steps.
+    // Check fairness on the steps that the cycle takes, because the cycle may omit some of the
+    // edges between its states.
     let taken: Vec<_> = lasso.cycle().iter().collect();
     assert_eq!(taken[0].from, taken[taken.len() - 1].to);
     assert!(taken.windows(2).all(|pair| pair[0].to == pair[1].from));

@@ -12,7 +12,8 @@ use stateright::{Checker, Expectation, Model, Property};
 pub struct Counts {
     /// Distinct states.
     pub unique: usize,
-    /// Initial states, and each step to a state within the boundary, whether it is new or not.
+    /// The number of initial states plus the number of steps that stay within the boundary,
+    /// including steps to states that were already found.
     pub generated: usize,
     /// The number of states on the longest shortest path: 1 if there are only initial states.
     pub depth: usize,
@@ -35,8 +36,8 @@ struct VisitedSet<S> {
 
 impl<S: PartialEq + Hash> VisitedSet<S> {
     fn insert(&mut self, state: S) {
-        // Equal states have equal hashes. The incomplete hashes of stateright's sets only make the
-        // buckets longer.
+        // The hash only selects a bucket, in which states are compared by value. So it does no harm
+        // that stateright's sets can give distinct states the same hash.
         let mut hasher = SipHasher13::new();
         state.hash(&mut hasher);
         let bucket = self.by_hash.entry(hasher.finish()).or_default();
@@ -164,8 +165,8 @@ fn the_naive_search_counts_what_formulas_say() {
         let grid = Grid { counters, top, sum: u32::MAX };
         assert_eq!(search(&grid, None).counts, expected, "{grid:?}");
     }
-    // Half of all arrangements are reachable. The gap has three moves at a side and two in a
-    // corner, and is in each position equally often.
+    // In the sliding puzzle, half of all arrangements are reachable: 60 for each position of the
+    // gap. The four corner positions allow two moves each, and the other two positions allow three.
     let expected = Counts { unique: 360, generated: 1 + 60 * (4 * 2 + 2 * 3), depth: 22 };
     assert_eq!(search(&Slide { width: 3, height: 2 }, None).counts, expected);
 }

@@ -31,7 +31,8 @@ struct Expectations {
 }
 
 impl Expectations {
-    /// A model that is searched exhaustively. 0 in `firsts` means no hit.
+    /// Creates the expectations for an exhaustive search. A 0 in `firsts` means that the property
+    /// has no violation or witness.
     fn new(model: &str, setup: &impl Debug, counts: [usize; 3], firsts: [usize; 3]) -> Self {
         let [unique, generated, depth] = counts;
         Self {

@@ -166,7 +166,8 @@ fn a_graph_as_deep_as_it_has_states_needs_no_deep_stack() {
     let graph = explore(&chain(len), 1);
     assert_eq!(graph.path_to(len as u32 - 1).steps.len(), len - 1);
     assert_eq!(graph.can_reach(RED, None), Answer::Holds);
-    // Without fairness the run loops at the start; a fair cycle must include a step forward.
+    // Without fairness, the counterexample loops in the first state. With fairness to the forward
+    // edges, its cycle must include one of them.
     let answer = graph.eventually(RED, &Fairness::none());
     assert_eq!(answer.violation().expect("a violation").walk.states().collect::<Vec<_>>(), [0, 0]);
     let kinds = graph.kinds_named(&["kind 1"]);
@@ -195,7 +196,8 @@ fn ring(len: usize) -> ExplicitSpace {
 #[test]
 fn a_run_can_be_fair_to_127_kinds_that_occur() {
     let graph = explore(&ring(127), 1);
-    // The other 873 kinds do not occur, or are exits, which are not subject to fairness.
+    // Only the 127 kinds of the ring's edges count towards the limit. The other kinds below 500
+    // never occur, and the exits are not subject to fairness.
     let answer = graph.eventually(RED, &Fairness::of((0..500).collect()));
     let lasso = answer.violation().expect("it goes round for ever");
     assert_eq!((lasso.stem, lasso.cycle().len()), (0, 127));

@@ -112,8 +112,8 @@ impl<'a> Obligation<'a> {
         }
     }
 
-    /// Whether two obligations are equivalent. No clause depends on a rule, so the clauses among
-    /// the hypotheses need no comparison.
+    /// Whether two obligations are equivalent. The invariant's clauses are the same under all
+    /// rules, so they are left out when the hypotheses are compared.
     fn is_same_as(&self, other: &Obligation<'_>) -> bool {
         let own = |it: &Obligation<'_>| it.query(&|_| false, |it| it.to_string());
         (self.place(), self.claim) == (other.place(), other.claim)

@@ -115,8 +115,10 @@ impl Query<'_> {
         call(function, term.args.iter().map(|it| self.text(it, after)))
     }
 
-    /// Whether the sorts form no cycle through functions and ∀∃ alternations. No variable is an
-    /// integer, so such a query has finitely many ground instances, and is decidable.
+    /// Whether the query's graph of sorts is acyclic. The graph has an edge from each argument sort
+    /// of a function to its result sort, and from the sort of each ∀ to the sort of each ∃ inside
+    /// it. No variable is an integer, so a query with an acyclic graph has finitely many ground
+    /// instances, and is decidable.
     pub fn is_stratified(&self) -> bool {
         let symbols = self.symbols().into_iter().map(|id| &self.spec.symbols[id]);
         let mut edges: Edges =

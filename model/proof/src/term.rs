@@ -17,7 +17,8 @@ pub enum Sort {
 }
 
 impl Sort {
-    /// The sorts that a variable can have, each with the first letters of its variables' names.
+    /// The sorts that a variable can have. Each is paired with the letters that can begin the name
+    /// of a variable of that sort.
     pub const QUANTIFIED: [(Self, &str); 7] = [
         (Self::Node, "mn"),
         (Self::Log, "xyz"),

@@ -36,7 +36,8 @@ impl Twin<'_> {
             _ if self.is_unclean(old, new) => Err(Stop::Assumed("clean-elections")),
             action => {
                 self.choose_record(old, new);
-                // A leader from the ELR was not in the ISR that the election began with.
+                // A new leader that was not in the old ISR was elected from the ELR. So give the
+                // specification's step an empty target ISR, and count the leader as eligible.
                 if let Some(m) = new.leader.filter(|it| !old.isr.contains(it)) {
                     let eligible = self.by_node(|n| n == m || new.elr.contains(&n));
                     choose!(self, target = self.set(&[]), count = 0, eligible = eligible);

@@ -93,7 +93,8 @@ fn rust_test(trace: &Trace) -> String {
         Expect::Diverge(predicted) => (predicted.step, format!("Some({})", predicted.step)),
     };
     let text = trace.to_text();
-    // JSON has no bare carriage return, so only a run of `#` could break the raw string.
+    // The raw string needs more `#` marks than any run of them in the text. A bare carriage return
+    // would also break it, but the JSON contains none.
     let longest = text.split(|c| c != '#').map(str::len).max().unwrap_or(0);
     let marks = "#".repeat(longest + 1);
     format!(

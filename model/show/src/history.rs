@@ -108,7 +108,8 @@ impl History {
     pub fn harms(&self) -> Vec<(usize, Harm)> {
         let lost = self.losses().map(|(loss, fate)| {
             let harm = Harm::Lost { value: loss.value, is_committed: fate.committed.is_some() };
-            // A stale leader can commit a record that the current one already lacks.
+            // The commit may come after the loss, because a stale leader can commit a record that
+            // the current leader already lacks.
             (loss.step.max(fate.committed.unwrap_or(0)), harm)
         });
         let mut harms: Vec<_> = self.diverged.into_iter().chain(lost).collect();

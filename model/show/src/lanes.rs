@@ -71,8 +71,8 @@ fn no_violation(cluster: &ClusterView) -> &'static str {
     }
 }
 
-/// Returns the committed value that the broker lacks at this offset. Records below its log start do
-/// not count if a leader deleted them.
+/// Returns the committed value that the broker lacks at this offset. A record below the broker's
+/// log start does not count as missing if a leader deleted it.
 fn missing_value(cluster: &ClusterView, node: Node, offset: usize) -> Option<u8> {
     let view = cluster.broker(node);
     let value = cluster.ghost.committed.get(offset).copied().flatten()?;

@@ -74,8 +74,8 @@ mod tests {
         ),
     ];
 
-    /// Euclidean distance in OKLab between the fills of neighbouring epochs; 0.02 is about what can
-    /// just be noticed.
+    /// The minimum difference between the colours of consecutive epochs, as a Euclidean distance in
+    /// OKLab. A distance of about 0.02 is just noticeable.
     const MIN_DISTANCE: f64 = 0.1;
 
     fn light(hex: &str) -> LinearRgb {

@@ -57,7 +57,7 @@ const STYLE: &str = "<style>\
 /// Summarizes a trace in one line.
 pub fn title(trace: &Trace) -> String {
     let h = &trace.header;
-    // An old protocol version has many faults, which its name already implies.
+    // Omit a long list of faults. An old protocol version has many, and its name implies them.
     let faults = if h.faults.len() > 3 { &[][..] } else { &h.faults };
     let faults: String = faults.iter().flat_map(|name| ["+", name]).collect();
     format!(

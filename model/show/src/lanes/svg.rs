@@ -118,7 +118,7 @@ impl Picture {
         let mut y = canvas.controller();
         let usual_height = y + view.brokers.len() * (ROW_HEIGHT + MESSAGE_LINE + 14) + 54;
         let mut underway = scene.underway();
-        // Long arrows run on the right, clear of the labels above them.
+        // Place the longest arrows first, on the right, so that they do not cross the labels above.
         underway.sort_by_key(|it| Reverse(it.from.abs_diff(it.to)));
         let mut messages = Vec::new();
         for node in view.nodes() {
@@ -216,8 +216,8 @@ impl Canvas<'_> {
         self.rows[0].1
     }
 
-    /// Lays out the messages between a broker and the nodes above it, from the right. Returns where
-    /// the broker's row begins.
+    /// Lays out the messages between a broker and the nodes above it, from right to left. Returns
+    /// the y coordinate at which the broker's row begins.
     fn place<'m>(
         &self,
         messages: impl Iterator<Item = &'m Underway>,
@@ -484,8 +484,9 @@ fn chips(cluster: &ClusterView, node: Node) -> impl Iterator<Item = &'static str
     chips.into_iter().filter_map(|(holds, chip)| holds.then_some(chip)).take(2)
 }
 
-/// Describes a leader's pending or stale ISR. For a follower, shows the leader's view of its LEO if
-/// that is too high.
+/// For a leader, describes its proposed ISR, or else its own ISR if that differs from the
+/// controller's. For a follower, shows the LEO that a leader has recorded for it, if the follower's
+/// log is in fact shorter.
 fn belief(cluster: &ClusterView, node: Node) -> Option<String> {
     let digits = |nodes: &mut dyn Iterator<Item = Node>| {
         format!("{{{}}}", nodes.map(|node| node.to_string()).collect::<Vec<_>>().join(","))

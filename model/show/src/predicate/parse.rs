@@ -209,7 +209,8 @@ impl<'t> Parser<'t> {
         self.atom()
     }
 
-    /// Parses a property or a comparison. Its large stack frame stays outside the recursion.
+    /// Parses a property or a comparison. This is a separate function so that its large stack frame
+    /// is not repeated at each level of the recursion.
     fn atom(&mut self) -> Result<Expr, ParseError> {
         if let Token::Word(word) = self.peek().1
             && let Some(property) =

@@ -58,7 +58,8 @@ pub struct Path {
 
 /// Shorthand fields of a broker. Most are computed rather than stored in its state.
 const COMPUTED: [(&str, Type, Getter); 7] = [
-    // A plain field, but so common that it skips the lookup, which is several times slower.
+    // `hw` is an ordinary field. It is listed here because it is used often, and the general lookup
+    // is several times slower.
     ("hw", Type::Number, |_, view| Value::Number(view.hw.into())),
     ("leo", Type::Number, |_, view| Value::Number(view.log.len() as i64)),
     ("epoch", Type::Number, |_, view| epoch(view)),
@@ -287,7 +288,8 @@ impl Resolver {
     }
 }
 
-/// The error for an unknown field. Without a suggestion, it lists all fields.
+/// Builds the error for an unknown field. If no field has a similar name, the message lists them
+/// all.
 fn unknown(word: &str, names: &[String]) -> (String, Vec<String>) {
     let suggestions = suggestions(word, names);
     let message = match names {

@@ -106,7 +106,8 @@ pub const LADDER: [Version; 8] = [
 /// The version that is compared with Kafka's own classes (`conform kafka`).
 pub const KAFKA: &str = "kafka-4.x";
 
-/// Further faults of [`KAFKA`]. Older versions do not inherit them, since only 4.4 was tested.
+/// The faults that only [`KAFKA`] has. Older versions do not inherit them, because they were tested
+/// only on Kafka 4.4.
 pub const KAFKA_ALONE: &[Fault] = &[
     Fault::NoHwOnMinIsrChange,
     Fault::HwBeforeMinIsrRises,
@@ -234,7 +235,8 @@ impl Protocol {
         self.name.starts_with("kafka")
     }
 
-    /// Returns the same protocol as `klog` plus explicit faults, so that each fault can be removed.
+    /// Rewrites this protocol as `klog` plus an explicit list of faults, so that each fault can be
+    /// removed. The rules stay the same.
     #[must_use]
     pub fn based_on_klog(&self) -> Self {
         Self { name: "klog".into(), ..self.clone() }.with_recovery_faults(&self.recovery_faults())
@@ -245,7 +247,8 @@ impl Protocol {
         Self::klog().with_recovery_faults(&RecoveryFault::OF_KAFKA)
     }
 
-    /// Returns the version of `klog` for which a trace's header predicts the result of a replay.
+    /// Returns the version of `klog` on which to replay a trace. The expected result in the trace's
+    /// header applies to that version.
     pub fn klog_for(trace: &Trace) -> Self {
         if trace.has_former_rules() { Self::former_klog() } else { Self::klog() }
     }

@@ -186,8 +186,8 @@ fn apply_delta(
     leader::apply_broker_states(broker, image);
 }
 
-/// Applies the last image of a batch of metadata records (rule M6). `changed` is whether the batch
-/// changes the partition; `None` if the rules do not depend on that.
+/// Applies the image that results from a batch of metadata records (rule M6). `changed` says
+/// whether the batch changes the partition, and is `None` if no rule needs to know.
 fn apply_metadata(
     actor: &NodeActor,
     me: Node,
@@ -228,8 +228,8 @@ fn apply_metadata(
     }
 }
 
-/// Whether a reassignment is adding this replica. The reassignment cannot complete before the
-/// replica's first fetch (rule J8).
+/// Whether a reassignment is adding this replica. Such a replica starts to fetch without waiting
+/// for a new leader epoch, because the reassignment cannot complete until it has fetched (rule J8).
 fn is_added(me: Node, image: &Image) -> bool {
     image.assignment.as_ref().is_some_and(|it| it.adding.contains(&me))
 }
@@ -319,9 +319,9 @@ fn truncate_fully(broker: &mut BrokerView, start: u8) {
     (broker.log_start, broker.hw) = (start, start);
 }
 
-/// Returns the latest flush if the broker wrongly believes that it covers the whole log, although
-/// offsets were truncated and rewritten since. A clean shutdown then skips its final flush
-/// (rule D3).
+/// Returns the latest flush if the broker wrongly believes that this flush covers the whole log.
+/// That can happen if offsets were truncated and rewritten after the flush began. A clean shutdown
+/// then skips its final flush (rule D3).
 fn not_flushed(actor: &NodeActor, broker: &BrokerView) -> Option<PendingFlush> {
     let claims_all =
         |flush: &PendingFlush| actor.rules.flushed(flush.upto, flush.uncut) >= leo(broker);
@@ -401,8 +401,9 @@ mod tests {
         }
     }
 
-    /// Rule L1: metadata older than an AlterPartition response must not lower the partition epoch,
-    /// or the next record cancels a newer proposal and the high watermark runs ahead.
+    /// Rule L1: metadata older than an AlterPartition response must not lower the partition epoch.
+    /// Otherwise the next metadata record would clear a newer proposal, and the high watermark
+    /// would advance without waiting for the proposed member.
     #[test]
     fn stale_metadata_changes_nothing() {
         let (actor, mut state) = leader_of_three();

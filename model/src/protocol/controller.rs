@@ -242,9 +242,12 @@ fn change_to(
     }
 }
 
-/// Chooses the leader (rule O2). The order of preference is: the current leader; the first eligible
-/// broker; the last known leader, if the ELR is enabled and both it and the ISR are empty; any
-/// active broker, if unclean elections are allowed.
+/// Chooses the leader (rule O2), in this order of preference:
+///
+/// 1. The current leader, if it is still eligible.
+/// 2. The first eligible replica.
+/// 3. The last known leader, if the ELR is enabled and the ISR and the ELR are both empty.
+/// 4. Any active replica, if unclean elections are allowed.
 fn choose_leader(actor: &NodeActor, image: &Image) -> Option<Node> {
     let valid = |b: &Node| may_lead(actor, image, *b);
     let state = |b: Node| image.registered(b).state;
@@ -428,7 +431,8 @@ fn facts(
         epoch_is_current: p.leader_epoch >= image.leader_epoch,
         sender_leads: image.leader == Some(src),
         version_is_current: rules.version_is_current(p.partition_epoch, image.partition_epoch),
-        // A proposed member that is not a replica causes the same error.
+        // This field also requires every proposed member to be a replica, because both checks fail
+        // with INVALID_REQUEST.
         sender_is_member: p.isr.iter().any(|member| member.0 == src)
             && p.isr.iter().all(|member| image.is_replica(member.0)),
         members_are_active: p.isr.iter().all(is_active),

@@ -180,8 +180,9 @@ impl Actor for NodeActor {
 
 /// All producers as one actor, which numbers its values 1, 2, 3, ...
 ///
-/// A produce and its response are delivered instantly. No behaviour is lost: a request in flight is
-/// equivalent to one not yet sent, and checking a response when it is sent is the stricter test.
+/// A produce and its response are delivered instantly, which hides no violation. A request in
+/// flight is equivalent to one that has not been sent yet. Checking a response when it is sent is
+/// stricter than checking it when it arrives.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Client {
     /// How many values were appended, or may have been.

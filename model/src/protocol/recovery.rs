@@ -49,9 +49,9 @@ impl Recovery {
     }
 }
 
-/// Returns the replicas that have left ISR and ELR since the ISR last had its minimum size
-/// (rule Y2). Nothing was committed without them, so each has all committed records, or a prefix of
-/// them.
+/// Returns the replicas that have left both the ISR and the ELR since the ISR last met the min ISR
+/// (rule Y2). Each of them received every committed record, but may since have lost the tail of its
+/// log.
 pub fn last_known_elr(
     known: impl IntoIterator<Item = Node>,
     before: &Image,
@@ -134,7 +134,7 @@ pub fn awaits(_: Standing) -> bool {
     true
 }
 
-/// Chooses the leader by comparing logs. One log *continues* another that can be its prefix.
+/// Chooses the leader by comparing logs. Log A *continues* log B if B can be a prefix of A.
 ///
 /// Rule Y5: the *base* is the longest log of the last known ELR that continues the last leader's
 /// log. A log that diverges from the base has no committed record that the base lacks.

@@ -139,8 +139,9 @@ fn restart_offset(
 ) -> Option<u8> {
     let last = broker.epochs.last().filter(|_| response.error == 0 && minds_log_start(actor))?;
     let end = if let Some(end) = response.diverging {
-        // Rule T10: an empty log's epoch may come from records that were never committed. All
-        // offsets below the log start are committed, so the follower truncates no further.
+        // Rule T10: even an empty log can diverge, because its cached epoch may come from records
+        // that were never committed. The follower does not truncate below its log start, because
+        // all offsets below it are committed.
         let to = actor.rules.truncation_on_diverging(&broker.epochs, leo(broker), end);
         if is_empty(broker) && to < broker.log_start {
             return Some(broker.log_start);

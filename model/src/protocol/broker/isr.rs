@@ -48,8 +48,8 @@ pub fn laggards(actor: &NodeActor, broker: &BrokerView) -> Vec<Node> {
     followers.iter().filter(lags).map(|f| f.broker).collect()
 }
 
-/// Updates which fetches count as recent after the clock jumps or is set back. `stays` is given
-/// whether a fetch was recent, and returns whether it still is.
+/// Updates which fetches count as recent after the clock jumps or is set back. `stays(was_recent)`
+/// returns whether a fetch counts as recent afterwards.
 pub fn age(broker: &mut BrokerView, stays: fn(bool) -> bool) {
     let Role::Leader { followers, .. } = &mut broker.role else {
         return;

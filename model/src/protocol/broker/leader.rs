@@ -47,7 +47,8 @@ pub fn become_leader(actor: &NodeActor, me: Node, broker: &mut BrokerView, image
     let kept =
         |known: FollowerState| rules.progress_at_start(known, image.isr.contains(&known.broker));
     let others = (1..=image.brokers.len() as Node).filter(|b| *b != me && image.is_replica(*b));
-    // An ISR member has all of `replica.lag.time.max.ms` to send its first fetch.
+    // An ISR member starts as caught up, which gives it the full `replica.lag.time.max.ms` to send
+    // its first fetch.
     let previous = |n| (continues(actor, broker) && image.isr.contains(&n)).then_some(start);
     let heard = |n| FetchRecency { caught_up: image.isr.contains(&n), previous: previous(n) };
     let heard = |n| (actor.clock == Clock::Exact).then(|| heard(n));

@@ -171,8 +171,8 @@ pub fn keeps_added() -> bool {
     true
 }
 
-/// Rule J3: a reassignment completes only with the whole target in sync, so that the min ISR is met
-/// without the removed replicas.
+/// Rule J3: a reassignment completes only when every target replica is in the ISR, so that the min
+/// ISR is met without the removed replicas.
 pub fn completes(has_target: bool, _has_added: bool, _shrinks: bool) -> bool {
     has_target
 }

@@ -32,8 +32,8 @@ pub fn hw_at_restart(checkpoint: u8, leo: u8) -> u8 {
     checkpoint.min(leo)
 }
 
-/// Rule M2 (KAFKA-7164): the fetcher restarts, because the same leader may have a different log in
-/// a newer epoch.
+/// Rule M2 (KAFKA-7164): the fetcher restarts in a newer epoch even if the leader is the same,
+/// because that leader's log may have changed in between.
 pub fn restarts_fetcher() -> bool {
     true
 }
@@ -104,22 +104,25 @@ pub fn follower_hw(own: u8, leader_hw: u8, leo: u8) -> u8 {
     own.max(leader_hw.min(leo))
 }
 
-/// Rule Q6: a follower retries a fenced fetch. That is harmless, and ends with the next metadata
-/// update.
+/// Rule Q6: a follower retries a fenced fetch. The retries are harmless, and stop when the follower
+/// learns the new leader epoch.
 pub fn fetches_when_fenced() -> bool {
     true
 }
 
-/// Rule OOR, bug B28: only a log that ends before the leader's log start is discarded. Any other
-/// follower retries, and the epochs show where the logs diverge.
+/// Rule OOR, bug B28: after OFFSET_OUT_OF_RANGE, a follower discards its log only if that log ends
+/// before the leader's log start. Otherwise it fetches again, and relies on the leader epochs to
+/// find where the logs diverge.
 pub fn full_truncation_offset(leo: u8, leader_start: u8) -> Option<u8> {
     (leo < leader_start).then_some(leader_start)
 }
 
-/// Rule T9: whether a follower must discard its log and continue at the leader's log start. This
-/// applies if its last epoch ends exactly there, because the leader could then compare no records.
-/// If the follower's high watermark is below that offset, it has records that may have diverged. If
-/// the high watermark is above it, committed records have diverged.
+/// Rule T9: whether a follower must discard its log and continue at the leader's log start.
+///
+/// If the follower's last epoch ends exactly at that offset, the leader has no records to compare
+/// with the follower's. The follower then keeps its log only if its high watermark is at that
+/// offset too. A lower high watermark means that some of its records may have diverged. A higher
+/// one means that committed records have diverged.
 pub(crate) fn doubts(end: u8, leader_start: u8, hw: u8) -> bool {
     end == leader_start && hw != leader_start
 }

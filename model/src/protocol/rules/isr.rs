@@ -65,8 +65,9 @@ pub enum ProposalStatus {
     Again,
 }
 
-/// Rules L2, L4, gap X2 (departs from Kafka): only a newer partition epoch overwrites the ISR and
-/// clears the proposal, not one that the leader already knows from an AlterPartition response.
+/// Rules L2, L4, gap X2 (departs from Kafka): metadata overwrites the ISR and clears the proposal
+/// only if its partition epoch is newer than the leader's. The leader may already have learned that
+/// epoch from an AlterPartition response.
 pub fn overwrites_isr(image: u8, mine: u8) -> bool {
     image > mine
 }

@@ -87,7 +87,8 @@ pub fn reported_end_offset(hw: u8, epoch_start: u8) -> Option<u8> {
     (hw >= epoch_start).then_some(hw)
 }
 
-/// Rule F1 (KIP-320): both sides must be in the same epoch. A receiver without an epoch is behind.
+/// Rule F1 (KIP-320): a request's leader epoch must equal the receiver's. A receiver that has no
+/// epoch yet responds with UNKNOWN_LEADER_EPOCH.
 pub fn fence(requested: u8, mine: Option<u8>) -> Option<i16> {
     match Some(requested).cmp(&mine) {
         std::cmp::Ordering::Less => Some(FENCED_LEADER_EPOCH),

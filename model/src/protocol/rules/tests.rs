@@ -144,7 +144,8 @@ fn logs_of_two() -> Vec<(Vec<u8>, Vec<u8>)> {
     let start = |log: &[u8], e: u8| log.iter().position(|x| *x == e);
     let one_writer = |a: &[u8], b: &[u8]| {
         (0..4).all(|e| match (start(a, e), start(b, e)) {
-            // The prefix before a shared epoch is shared: it comes from that epoch's leader.
+            // Two logs that contain the same epoch are equal up to its start, because both match
+            // the log of that epoch's leader.
             (Some(i), Some(j)) => i == j && a[..i] == b[..j],
             _ => true,
         })

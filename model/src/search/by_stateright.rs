@@ -87,7 +87,7 @@ pub(super) fn search_for(
         for target in hits.chain(more.into_iter().map(Target::Acks)) {
             let (shortest, hit) = one(target).run();
             acks_hits.extend(hit);
-            // If a limit ends the search for a path, the whole result is bounded.
+            // If a limit stops the search for one path, report the whole search as incomplete.
             let bound = shortest.figures.bound.filter(|bound| *bound != Bound::Goal);
             found.figures.bound = found.figures.bound.or(bound);
             found.paths.extend(shortest.paths);

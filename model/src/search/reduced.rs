@@ -132,8 +132,9 @@ pub(super) struct Worker {
     row: Vec<u32>,
 }
 
-/// Whether the action can trigger an election with several candidates. While there is no leader, no
-/// active broker is eligible, so an election in any other step has only one candidate.
+/// Whether the action can trigger an election with several candidates. That requires fencing or
+/// shutting down the leader, or comparing logs. Before any other election no active broker is
+/// eligible, so the only candidate is the broker that has just become eligible.
 fn has_choice(leader: Option<Node>, action: Action) -> bool {
     match action {
         Action::Fence { broker }

@@ -410,8 +410,8 @@ fn run_once(
     };
     let (mut found, mut hits) = search(target, files)?;
     let mut acks_goals = target.acks_goals(&system);
-    // A lost record must be reported even if the one requested property holds. That takes a second
-    // search, because a search with two goals would not stop at the first.
+    // A lost record must be reported even if the one requested property holds. Look for the loss in
+    // a second search, because a combined search would continue after finding a violation.
     let may_lose = found.outside_claim > 0 || weak_acks(&job.bounds.acks).is_some();
     let is_invariant = matches!(
         target,

@@ -854,8 +854,8 @@ fn deep_three_brokers() -> Vec<Scenario> {
     ]
 }
 
-/// The largest scenarios. They need symmetry reduction, and only the last is in a suite, with a
-/// depth limit.
+/// The largest scenarios, which need symmetry reduction. Only the last one belongs to a suite,
+/// where it runs with a depth limit.
 fn deep_three_brokers_with_lag() -> Vec<Scenario> {
     let bounds = Bounds { lag_checks: 1, leader_epochs: 3, ..THREE };
     let every = &[UncleanLeavesElr, RecordsLost, LastMemberStands, ElrElection, SameReElected];

@@ -110,8 +110,8 @@ mod tests {
     use crate::protocol::Protocol;
     use crate::scenario::by_name;
 
-    /// Includes the rules of metadata version 1. They violate the property, so they would expose a
-    /// state that counts as decided too early.
+    /// The test also runs the rules of metadata version 1. Those rules violate the property, so the
+    /// test fails if a state counts as decided too early.
     #[test]
     #[ignore = "slow"]
     fn a_decided_state_has_the_property_and_only_decided_successors() {

@@ -34,7 +34,9 @@ struct Standing {
 #[derive(Clone, Copy)]
 struct Queued {
     queue: u64,
-    /// A broker, and the index of the hashes to use instead while that broker is not a leader.
+    /// For a broker's last applied image in a search for a loss: that broker, and the index of
+    /// hashes that omit the partition epoch. These hashes are used while the broker is not a
+    /// leader.
     unless_leading: Option<(Node, u32)>,
 }
 

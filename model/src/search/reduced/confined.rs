@@ -50,8 +50,9 @@ pub trait Confinement: Sync {
     /// Returns how many more times brokers can be fenced or killed. A failure counts once if it
     /// fences several brokers, or kills several, while no other broker takes a step.
     ///
-    /// With a min ISR of all brokers, the search uses the count to skip a last failure that cannot
-    /// lose the record. `None` turns that off, and must be returned in the middle of a failure.
+    /// If the min ISR equals the number of brokers, the search uses this count to skip a last
+    /// failure that cannot lose the record. Returning `None` disables that reduction. The result
+    /// must be `None` while a failure of several brokers is still in progress.
     fn failures_left(&self, word: u32) -> Option<u8>;
 }
 
@@ -135,7 +136,8 @@ impl<'a> Confined<'a> {
     }
 
     /// Returns the state with its budgets capped at what this step and later ones can spend.
-    /// Unspent budgets would keep most states from counting as safe.
+    /// Without the cap, few states would count as safe, because their budgets would allow failures
+    /// that the confinement forbids.
     fn capped(&self, state: &State<'_>, spent: Budget, word: u32) -> State<'a> {
         let most = |it| self.by.most(word, it).saturating_add((it == spent).into());
         let (mut row, count) = (state.row(), self.system.space().system().words());

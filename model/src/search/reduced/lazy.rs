@@ -60,9 +60,12 @@ fn epoch_of_fetch(state: &State<'_>, action: Action) -> Option<u8> {
 
 /// Whether the action delivers a fetch from an old epoch that the search can skip.
 ///
-/// If the receiver has left that epoch, it will always reject the fetch. The fetch blocks no later
-/// one, since it is discarded once the sender has left the epoch too. If the sender is `turn` and
-/// has left that epoch, the fetch could have been delivered before the sender's last step.
+/// There are two cases:
+///
+/// - The receiver has left that epoch, so it will always reject the fetch. Leaving the fetch in its
+///   queue blocks no later fetch, because it is discarded once the sender leaves the epoch too.
+/// - The sender is `turn` and has left that epoch. The fetch could then have been delivered before
+///   the sender's last step.
 fn is_outdated(state: &State<'_>, turn: Option<Node>, action: Action) -> bool {
     let Action::DeliverFetch { from, to, .. } = action else { return false };
     epoch_of_fetch(state, action).is_some_and(|epoch| {

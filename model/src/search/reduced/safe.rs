@@ -90,9 +90,11 @@ pub fn is_safe(state: &State<'_>, promise: Promise) -> bool {
     Ending::of(state, keepers, promise).is_safe(state, promise)
 }
 
-/// Removes the failures that are known to lead to a safe state, to save executing them. Such a
-/// failure spends the last budget that could depose the leader on another broker. This applies only
-/// if no deposed leader remains, and the leader has the record if it was promised.
+/// Removes the failures that are known to lead to a safe state, so that they need not be executed.
+///
+/// If the budgets allow only one more action that could depose the leader, a failure of another
+/// broker uses it up, and the leader stays forever. The resulting state is safe if no deposed
+/// leader remains, and the record is either not promised yet or in the leader's log.
 pub fn drop_harmless_failures(actions: &mut Vec<Action>, state: &State<'_>, promise: Promise) {
     let leader = state.controller().image.leader.filter(|n| state.is_reachable(*n));
     let Some(leader) = leader else { return };
@@ -218,8 +220,9 @@ impl Ending {
         self.keepers & epoch.checked_sub(1).map_or(Set::MAX, |before| self.past(before))
     }
 
-    /// Whether the last leader has the record, as does every deposed leader that it may still
-    /// follow, directly or indirectly.
+    /// Whether the last leader has the record and can never truncate it. Before it learns of its
+    /// election, it may still follow a deposed leader, which may in turn follow an older one. All
+    /// of those leaders must have the record too.
     fn keeps_the_record(&self) -> bool {
         let needed = self.deposed.iter().fold(self.last, |needed, term| {
             needed | Set::from(needed & !self.past(term.epoch) != 0) << term.leader
@@ -233,7 +236,8 @@ impl Ending {
         if term.members == NO_ISR {
             return true;
         }
-        // The leader may still receive fetches in an earlier epoch, and carry that progress over.
+        // If the same broker can still lead in an earlier epoch, it may receive fetches there and
+        // keep the followers' LEOs when it enters this epoch. Assume that it can then commit.
         if self.deposed.iter().any(|it| it.leader == term.leader && it.epoch < term.epoch) {
             return false;
         }

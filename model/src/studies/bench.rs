@@ -109,7 +109,8 @@ pub const BENCHES: [Bench; 6] = [
     Bench {
         name: "kip320-3-2-2-2",
         ours: Case::Kip320(Searcher::Ours(2)),
-        // Measured once on two cores of the same kind, since it needs Java and TLC.
+        // TLC needs Java, so it is not run here. This figure was measured once, on two cores of the
+        // kind used for the other benchmarks.
         reference: Reference::Figure(
             "TLC, 2 workers",
             Measurement {

@@ -15,8 +15,8 @@ use crate::scenario::{Scenario, by_name};
 use crate::search::{Checks, Files, Goal, Limits, SearchResult, search_with};
 use crate::system::System;
 
-/// The standard suite without [`LEFT_OUT`], ordered by state count under the correct rules. The
-/// last three scenarios exercise rules that no other does. Of those, only [`LARGE`] is large.
+/// The standard scenarios without [`LEFT_OUT`], ordered by state count under the correct rules, and
+/// then [`LARGE`]. The last three entries exercise rules that no other scenario does.
 pub const SCENARIOS: [&str; 31] = [
     "timeout",
     "fast-failover",
@@ -98,7 +98,8 @@ pub enum Outcome {
     NeverAsked,
     /// The mutant differs from the rule, and nothing kills it.
     Survives {
-        /// The first scenario in which it differs, and after how many steps.
+        /// The first scenario in which the mutant differs from the correct rule, and the number of
+        /// steps until it does.
         differs: (&'static str, usize),
         /// The scenarios whose search was bounded.
         cut: Vec<&'static str>,
@@ -170,7 +171,8 @@ fn outcome(mutant: &Mutant, scenarios: &[&'static str], limits: &Limits) -> Outc
 /// Returns the number of steps after which the mutant first differs from its rule.
 fn first_difference(mutant: &Mutant, scenario: &Scenario, limits: &Limits) -> Option<usize> {
     let probe = || explore(&mutant.with(Mode::Probe), scenario, Checks::Safety, limits);
-    // Building the system calls a rule too, before the search catches panics.
+    // The search catches the probe's panic. But building the system also calls a rule, before the
+    // search starts, so a panic at that point must be caught here.
     let probed = catch_unwind(AssertUnwindSafe(probe));
     probed.map_or(Some(0), |found| found.figures.panic.map(|panic| panic.path.len()))
 }

@@ -127,7 +127,8 @@ impl Mutate for bool {
     }
 }
 
-/// Kafka error codes; `other` swaps in a different error of the same request.
+/// Mutates a Kafka error code. The mutation `other` replaces it with another error that the same
+/// request can return.
 impl Mutate for i16 {
     const COUNT: usize = 2;
 

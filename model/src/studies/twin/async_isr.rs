@@ -28,7 +28,7 @@ pub struct AsyncIsr {
 }
 
 impl AsyncIsr {
-    /// The invariants expected to hold under any bounds: the one that the module is published with.
+    /// The invariants expected to hold under any bounds. The published module has only one.
     pub const HOLDS: &[Property] = &Property::ALL;
 
     /// Checks that the bounds fit the state representation.
@@ -69,7 +69,8 @@ impl AsyncIsr {
         self.explore(state, each, &mut || ());
     }
 
-    /// The only guard that blocks steps. The other is part of the high watermark's definition.
+    /// The only guard that can disable a step. `MaximalIsr` only changes how the high watermark is
+    /// computed.
     pub const BLOCKING_GUARD: Guard = Guard::VersionCheck;
 
     /// Like [`Self::successors`], and calls `blocked` for each request that
@@ -436,7 +437,8 @@ impl fmt::Display for VersionedIsr {
 /// The number of ISR versions that the state constraint can allow.
 const VERSIONS: usize = State::MAX_VERSION as usize + 1;
 
-/// Every request that the leader has sent: by version, one bit per possible ISR.
+/// Every request that the leader has sent. Each version has a bit set, with one bit for each ISR
+/// that can be requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Requests([u16; VERSIONS]);
 
@@ -535,7 +537,8 @@ impl Widths {
         2 * self.version + self.offset * u32::from(replicas)
     }
 
-    /// The width of the requests based on one version, plus the update to the next.
+    /// The number of bits stored per version: the requests based on that version, and the update
+    /// that creates the next version.
     fn of_version(&self) -> u32 {
         self.isrs + self.isr
     }

@@ -20,10 +20,11 @@ pub struct Module {
     pub guards: &'static [Guard],
     /// The invariants expected to hold for all constants.
     ///
-    /// Only Kip320 is published with theorems (LeaderInIsr, WeakIsr, StrongIsr), and Kip320FirstTry
-    /// with the remark that StrongIsr fails. The rest comes from exhaustive searches: TLC's
-    /// configurations, and up to four replicas, three records or four leader epochs. A property is
-    /// listed if none of them violates it; for every other, the tests have a shortest violation.
+    /// Only Kip320 is published with theorems (LeaderInIsr, WeakIsr, StrongIsr). Kip320FirstTry is
+    /// published with the remark that StrongIsr fails. The other expectations come from exhaustive
+    /// searches of TLC's configurations, and of up to four replicas, three records or four leader
+    /// epochs. A property is listed if it holds in all those searches. For each property that is
+    /// not listed, the tests have a shortest counterexample.
     pub holds: &'static [Property],
 }
 

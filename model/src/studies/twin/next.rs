@@ -184,8 +184,10 @@ fn truncate_to_hw(state: &State, each: &mut impl FnMut(Arguments, State)) {
     });
 }
 
-/// Kip101: truncates to the start of the leader's first larger epoch, or to the leader's log end if
-/// both end in the same epoch. As published, a replica that is behind in that epoch cannot follow.
+/// Kip101: a new follower truncates to where the leader's log first has an epoch newer than that of
+/// the follower's last record. If both logs end in the same epoch, it truncates to the leader's log
+/// end. As in the published module, the step is disabled if the follower's log ends before that
+/// offset.
 fn truncate_by_epoch(state: &State, each: &mut impl FnMut(Arguments, State)) {
     for_each_role_change(state, |change| {
         let (replica, leader) = (state.replica(change.id), state.replica(change.leader));
@@ -435,7 +437,8 @@ fn expand<R: FnMut(Guard)>(
     }
 }
 
-/// The leader knows that no record of an earlier epoch is committed past its high watermark.
+/// Whether the leader's high watermark has reached its own epoch or its log end. If so, no record
+/// of an earlier epoch can be committed above the high watermark.
 #[inline]
 fn hw_in_own_epoch(state: &State, leader: Id) -> bool {
     let replica = state.replica(leader);

@@ -10,7 +10,8 @@ use super::{Id, Set, State};
 pub enum Property {
     /// Every member of a presumed leader's own ISR has that leader's log up to its high watermark.
     WeakIsr,
-    /// The quorum's ISR has the log of every presumed leader up to its high watermark.
+    /// Every member of the quorum's ISR has each presumed leader's log, up to that leader's high
+    /// watermark.
     StrongIsr,
     /// There is no leader, or it is in the ISR.
     LeaderInIsr,
@@ -18,7 +19,7 @@ pub enum Property {
     EpochsMonotone,
     /// Two replicas hold the same records below the smaller of their high watermarks.
     HwAgree,
-    /// Two logs with the same epoch at an offset agree up to it.
+    /// If two logs have the same epoch at an offset, they are equal up to that offset.
     LogMatching,
     /// No high watermark lies beyond its log's end.
     HwWithinLog,

@@ -107,9 +107,9 @@ pub struct Replica {
     pub hw: u8,
     /// The latest leader epoch that the replica has applied.
     pub epoch: Option<u8>,
-    /// The leader of that epoch: always the one in the request of that epoch.
+    /// The leader named in the LeaderAndIsr request of `epoch`.
     pub leader: Option<Id>,
-    /// The ISR of that epoch; a leader keeps it up to date.
+    /// The ISR from the LeaderAndIsr request of `epoch`. A leader also applies its own changes.
     pub isr: Set,
 }
 

@@ -63,7 +63,8 @@ impl Partition {
                 consumes = Some((network::records_of(broker), records.into()));
                 (node(broker), link(broker, network::APPLIED))
             }
-            // Whether a proposal on a broken connection is stale depends on the controller.
+            // These actions also read the controller's state. They break connections, and its
+            // partition epoch decides whether a proposal on a broken connection is stale.
             Action::Crash { broker }
             | Action::PowerLoss { broker, .. }
             | Action::Stop { broker } => (node(broker) | controller, touching(broker)),
@@ -88,7 +89,8 @@ impl Partition {
                 ((1..=self.bounds.brokers).map(node).sum(), 0)
             }
         };
-        // Whether a running broker gets a metadata record depends on the last one in its queue.
+        // A step of the controller also reads the brokers and the tails of their metadata queues.
+        // These decide whether a new metadata record is queued for a broker.
         let others = actors & controller != 0;
         let tails = if queues & publishing == publishing { RECORDS } else { 0 };
         let words = Budget::of(action).is_some() || others && self.keeps_last_known_elr;
@@ -268,7 +270,7 @@ mod tests {
         for number in 0..=max_states {
             let Some(rows) = queue.pop_front() else { break };
             // A step bypasses the cache if it hits a goal that is still sought. To test the cache
-            // on such steps too, every third visit seeks no goals on steps.
+            // on such steps too, every third visit turns off the goals that are checked on steps.
             let open = if number % 3 == 2 { !one.system().step_goals() } else { u64::MAX };
             let [mut memoized, mut plain] =
                 [open; 2].map(|open| Emitted { open, ..Emitted::default() });

@@ -168,8 +168,8 @@ pub fn take_all(
 }
 
 /// Re-reads the records of a fetch response from the sender's current log, just before delivery
-/// (bug B08). A response is unchanged if its sender has died since, or if the records were deleted
-/// (they are still in the file).
+/// (bug B08). The response is unchanged if its sender has died since. It is also unchanged if the
+/// log start has moved past its offset, because deleted records are still in the segment file.
 pub fn read_again<'a>(step: &mut Step<'_, 'a, Partition>, flight: Flight<'a>) -> Flight<'a> {
     let QueueItem::Message(m) = flight.message() else { return flight };
     let Envelope { from, to, ref message } = m.envelope;
@@ -224,9 +224,9 @@ pub fn replace_all(
 
 /// Breaks the connections of a broker whose process has exited.
 ///
-/// Messages to it are dropped, except fetches, which followers keep retrying. Its own messages can
-/// still be delivered, but responses to them are lost; its requests to a node that is down
-/// (`reaches` is false) are dropped.
+/// Messages to the broker are dropped, except fetches, which followers keep retrying. The broker's
+/// own messages can still be delivered, but any response to them is lost. Its requests to a node
+/// that is down (`reaches` returns false) are dropped.
 pub fn disconnect(
     step: &mut Step<'_, '_, Partition>,
     broker: Node,

@@ -124,8 +124,8 @@ impl Partition {
         let may_leave_elr = bounds.power_losses > 0
             || bounds.min_isr_changes > 0
             || bounds.crashes > 0 && !recovery.crash_is_clean;
-        // Comparing logs can fail to elect a leader (rule Y7) only with two replicas outside the
-        // last known ELR, or with one such replica and a deletion.
+        // An election that compares logs can fail (rule Y7) only if at least two replicas are
+        // outside the last known ELR. If records can be deleted, one such replica is enough.
         let is_fixed = bounds.min_isr_changes == 0 && bounds.has_fixed_replicas();
         let outside = brokers.saturating_sub(if is_fixed { min_isr } else { 1 });
         let may_be_undecided = outside > u8::from(bounds.deletions == 0);

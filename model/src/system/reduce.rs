@@ -74,7 +74,8 @@ impl Partition {
             }
             Message::EpochEndAnswer { of_epoch, .. } => newer_than(state.broker(to), of_epoch)
                 .is_some_and(|mine| rules.fence(of_epoch, Some(mine)).is_some()),
-            // A running leader cannot propose again until the response arrives (rule S3).
+            // A proposal on an open connection is never stale, because the leader needs the
+            // response before it can propose again (rule S3).
             Message::AlterPartition { partition_epoch, .. } => {
                 let void = partition_epoch < state.controller().image.partition_epoch;
                 m.connection == Connection::Broken && void

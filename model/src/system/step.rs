@@ -25,7 +25,8 @@ impl Partition {
         let budgets = state.budgets();
         deliveries(state).for_each(&mut *each);
         if state.controller().old.is_some() {
-            // A proposal may reach the deposed controller; that matters only on an open connection.
+            // A proposal may reach the deposed controller. That controller can only respond, so
+            // skip the proposals on broken connections, whose responses would be lost.
             let open = |m: &&InFlight| m.connection == Connection::Open;
             let proposals = network::heads(state).filter(|m| m.kind() == Kind::AlterPartition);
             let proposals = proposals.filter(open).map(|m| m.envelope.from);
@@ -81,7 +82,8 @@ impl Partition {
         each: &mut impl FnMut(Action),
     ) {
         if broker.life != ProcessState::Up {
-            // A power loss after the process has exited keeps what was flushed.
+            // The machine can still lose power after the process has exited. Flushed records
+            // survive.
             if let Some(flushed) = flushed_after(broker) {
                 self.enabled_power_losses(budgets, n, broker, flushed, each);
             }

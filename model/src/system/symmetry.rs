@@ -70,8 +70,8 @@ const EPOCHS: u8 = 7;
 /// The flag of a ghost state whose history of power losses can be dropped.
 const LOSSES: u64 = 1 << EPOCHS;
 
-/// The flag bit of a fetch on a broken connection. Shifted left by 32, it flags a leader that knows
-/// that the follower has restarted.
+/// Returns the flag that marks a fetch from `follower` to `leader` on a broken connection. The same
+/// flag shifted left by 32 means that `leader` knows that `follower` has restarted.
 fn pair(leader: Node, follower: Node) -> u64 {
     LOSSES << (1 + (leader * 5 + follower) % 24)
 }
@@ -138,7 +138,8 @@ impl Partition {
     }
 
     /// Whether this is a fetch on a broken connection that the leader will reject for its stale
-    /// broker epoch (rule U1). The same must hold for every current and future fetch in that queue.
+    /// broker epoch (rule U1). Returns true only if every fetch in the same queue is stale, and no
+    /// further fetch can enter that queue.
     fn is_ignored(&self, state: &State<'_>, flight: Flight<'_>) -> bool {
         let Some((to, from, _)) = broken_fetch(flight.message()) else { return false };
         let Role::Leader { known, .. } = &state.broker(to).role else { return false };

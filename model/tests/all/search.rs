@@ -396,8 +396,8 @@ fn a_response_from_before_a_restart_is_not_read_again() {
     assert_eq!(row.broker(2).log.len(), 1, "it holds what was read for it");
 }
 
-/// Under the fault the high watermark waits for every replica, which must not count as waiting for
-/// a follower that is about to join the ISR.
+/// With `HwOverAllReplicas`, the high watermark waits for every replica. That must not trigger the
+/// witness, which is only for a follower that is about to join the ISR.
 #[test]
 fn the_waited_for_witness_needs_a_follower_about_to_join() {
     let goal = Goal::Witness(Witness::WaitedFor);

@@ -56,7 +56,7 @@ pub struct Options {
     pub launcher: Launcher,
     /// How long a healed cluster may take to recover.
     pub patience: Duration,
-    /// A factor on every timer and wait, for brokers that are slow or share a core.
+    /// Multiplies every timeout and wait, to allow for brokers that are slow or share a core.
     pub slowdown: u8,
 }
 

@@ -145,8 +145,8 @@ pub fn main() -> ExitCode {
 /// Runs the command and returns the exit code.
 fn run(args: &Args) -> u8 {
     match args.command {
-        // `explore` and `chaos-broker` serve until killed. `results` runs commands that report
-        // their own progress.
+        // These commands need no progress reports: `explore` and `chaos-broker` serve until they
+        // are killed, and `results` runs commands that report their own progress.
         Command::Explore(_) | Command::ChaosBroker(_) | Command::Results(_) => dispatch(args),
         _ => progress::during(|| dispatch(args)),
     }

@@ -27,7 +27,7 @@ pub(super) struct Broker<D> {
     /// The last image that this incarnation applied.
     pub applied: Option<Arc<MetadataImage>>,
     /// The LEO at which this incarnation's last flush began. The flush completes at once, but the
-    /// node is notified only when it stops.
+    /// node learns of the completion only during its shutdown.
     pub flush: Option<u8>,
 }
 

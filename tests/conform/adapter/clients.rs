@@ -237,8 +237,8 @@ impl Clients {
         let produce = self.pending.remove(&(broker, id)).ok_or_else(unsolicited)?;
         let reported = partition.base_offset.map(observe::offset).transpose()?;
         let error = partition.error.code();
-        // A retry that is acknowledged at once is never delayed, so only the response has its
-        // offset.
+        // A retry that is acknowledged at once leaves no new record and no delayed produce, so its
+        // offset is known only from the response.
         let offset = produce.offset.or(reported.filter(|_| produce.is_sequenced));
         if reported.is_some() && reported != offset || error == 0 && reported.is_none() {
             return Err(AdapterError::hidden(format!(

@@ -59,8 +59,8 @@ impl<D: Storage> Cluster<D> {
         )
     }
 
-    /// Starts a background flush. It completes at once, but the node is notified only when it
-    /// stops.
+    /// Starts a background flush. The flush completes at once, but the node learns of the
+    /// completion only during its shutdown.
     pub(super) fn flush(&mut self, id: Id) -> Result<(), AdapterError> {
         let node = self.node(id)?;
         let upto = observe::offset(node.replica().leo())?;
@@ -159,8 +159,8 @@ impl<D: Storage> Cluster<D> {
     /// Notifies every other broker that its connection to the restarted one broke. Each must resend
     /// its lost fetch, if that is still current, and nothing else.
     ///
-    /// A follower that still has a response of the previous incarnation to read has not seen the
-    /// disconnect yet.
+    /// A follower is skipped if it has an unread response from the previous incarnation, because it
+    /// would notice the disconnect only after reading that response.
     fn check_fetch_retries(&mut self, id: Id) -> Result<(), AdapterError> {
         let others = (1..=self.brokers()).filter(|other| *other != id);
         for other in others.filter(|other| self.is_up(*other)).collect::<Vec<_>>() {

@@ -57,7 +57,8 @@ impl<D: Storage> Cluster<D> {
                 ))
             })?;
             self.check_stale(*connection, &message)?;
-            // A fetch that was being retried against a dead broker is never sent.
+            // Keep the message for later rechecks, unless it is a fetch to a dead broker. The
+            // follower has stopped retrying such a fetch, so it can never arrive.
             if envelope.to == CONTROLLER || self.is_up(envelope.to) {
                 self.stale.push((*connection, message));
             }

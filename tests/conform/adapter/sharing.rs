@@ -76,8 +76,8 @@ pub(super) struct ControllerCache {
     pub view: OnceLock<ControllerView>,
 }
 
-/// The nodes and messages of stored clusters, by the fingerprint of all their bytes. A walk has far
-/// fewer of these than clusters.
+/// The distinct nodes and messages of the stored clusters, keyed by a fingerprint of all their
+/// bytes. Sharing them saves memory, because the same ones occur in many clusters.
 #[derive(Default)]
 pub(crate) struct Pool {
     brokers: BTreeMap<u64, Shared<Broker<MemDisk>, BrokerCache>>,
@@ -109,10 +109,13 @@ pub enum FingerprintScope {
     /// because they only count up and are only compared for equality. A shard's state outside the
     /// replica, such as a backoff, is left out too.
     Whole,
-    /// Also leaves out five things that no rule depends on: the flushed offset (rule D2);
-    /// timestamps, except whether a follower fetched recently; a follower's copy of the broker
-    /// registrations and the replica list; the content of outstanding requests, except the epochs
-    /// of a proposal (rule S3); and the other fields of an error response.
+    /// Like `Whole`, but also leaves out the state that no rule depends on:
+    ///
+    /// - The flushed offset (rule D2).
+    /// - Timestamps, except whether a follower fetched recently.
+    /// - A follower's copy of the broker registrations and the replica list.
+    /// - The content of outstanding requests, except the epochs of a proposal (rule S3).
+    /// - The fields of an error response that a trace does not record.
     Core,
 }
 

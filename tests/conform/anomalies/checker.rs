@@ -23,11 +23,11 @@ use klog_trace::action::Node;
 /// sends in one transaction), and the cycles `G0`, `G1c` and their relatives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Class {
-    /// `lost-write`: a value was acknowledged and never polled, although its offset or a later one
-    /// was.
+    /// `lost-write`: a value was acknowledged but never polled, although a consumer polled a record
+    /// at the same offset or a later one.
     LostWrite,
     /// `duplicate`: one value is observed at two offsets. Kafka allows this if a producer without
-    /// idempotence retries after an unknown outcome, which none does here.
+    /// idempotence retries after an unknown outcome, but these tests make no such retries.
     Duplicate,
     /// `inconsistent-offsets`: two values are observed at one offset.
     InconsistentOffsets,
@@ -260,7 +260,8 @@ impl<'a, N: Number, C: Copy + Ord> Checker<'a, N, C> {
 
     /// Finds lost, unseen and duplicate values, and aborted reads.
     fn check_values(&self, found: &mut Vec<Anomaly<N, C>>) {
-        // For a value at several offsets, only the lowest is certain to have been read.
+        // If a polled value is observed at several offsets, assume only that consumers have read as
+        // far as the lowest one.
         let first = |value| self.offsets_by_value.get(value).and_then(BTreeSet::first);
         let read_upto = self.read.iter().filter_map(first).max().copied();
         for (&value, &outcome) in &self.history.sends {

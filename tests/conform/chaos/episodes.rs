@@ -1,11 +1,12 @@
-//! Generates schedules. A run consists of a few episodes. Most follow a counterexample of the
-//! model, and two inject random faults. Correct code and mutants get the same schedules.
+//! Generates schedules. A run consists of a few *episodes*, which are short scripts of faults. Most
+//! kinds of episode follow a counterexample of the model, and two kinds inject random faults.
+//! Correct code and mutants get the same schedules.
 //!
 //! An episode gives the roles `a`, `b` and `c` to the first three brokers, and `a` leads at first.
 //!
 //! Schedules contain only failures that the protocol promises to survive, so no record may be lost.
-//! Only one broker per run ever loses power. That affects only a topic whose min ISR is always 2,
-//! and no other broker dies in the same episode.
+//! Only one broker per run ever loses power, and no other broker dies in the same episode. The
+//! power loss removes records only from a topic whose min ISR is always 2.
 
 use klog_trace::action::Node;
 
@@ -86,7 +87,8 @@ fn compose(seed: u64, episodes: &[Episode]) -> Schedule {
         script.then(Step::Begin { episode: name.to_owned() });
         episode(&mut script, roles);
     }
-    // Only a large segment can be the file that fills a disk.
+    // `FillDisk` limits the size of each file. A small segment would roll before reaching the
+    // limit.
     let fills = script.steps.iter().any(|step| matches!(step, Step::FillDisk { .. }));
     let segment_bytes = if fills || script.rng.ratio(2, 3) { 1 << 30 } else { 4096 };
     Schedule { seed, brokers, segment_bytes, steps: script.steps }
@@ -116,7 +118,7 @@ fn fast_failovers(it: &mut Script, [a, b, c]: [Node; 3]) {
     }
 }
 
-/// The old leader's log is longer than the new one's, and it leads again before it has truncated.
+/// The old leader has a longer log than the new leader, and is re-elected before it has truncated.
 fn long_tail(it: &mut Script, [a, b, c]: [Node; 3]) {
     it.lead(a).hold(FetchResponses, a, &[b, c]).hold(FetchResponses, b, &[a]).wait(BEAT * 3 / 2);
     it.hold(Fetches, a, &[b]).move_to(b).wait(BEAT / 4).refetch(a, b);
@@ -164,7 +166,7 @@ fn left_alone(it: &mut Script, [a, b, c]: [Node; 3]) {
     it.await_active(a, false).wait(BEAT);
 }
 
-/// The leader reaches nobody but its clients, until its session has expired.
+/// The leader is cut off from the other brokers until its session expires. Clients still reach it.
 fn isolated_leader(it: &mut Script, [a, ..]: [Node; 3]) {
     let flow = [HELD, Flow::Cut][it.rng.below(2)];
     it.lead(a).isolate(&LANES, a, flow).await_active(a, false).wait(BEAT * 2);
@@ -252,7 +254,7 @@ fn last_replica(it: &mut Script, [a, b, c]: [Node; 3]) {
     it.power_loss(a, 1000).await_active(a, true).wait(BEAT * 2);
 }
 
-/// A follower that had everything loses power, and is asked to lead before it has fetched anything.
+/// A caught-up follower loses power, and is asked to lead before it has refetched the lost records.
 fn forgetful_follower(it: &mut Script, [a, b, _]: [Node; 3]) {
     it.lead(a).wait(BEAT).producers(false).wait(BEAT);
     it.hold(FetchResponses, a, &[b]).hold(Fetches, b, &[a]);
@@ -339,7 +341,7 @@ impl Script {
         self
     }
 
-    /// Waits for `ms`, plus a random extra of up to half of `ms` or of `BEAT`, whichever is less.
+    /// Waits for `ms` milliseconds, plus a random jitter of up to `min(ms, BEAT) / 2`.
     fn wait(&mut self, ms: u16) -> &mut Self {
         let more = self.rng.below(usize::from(ms.min(BEAT)) / 2 + 1) as u16;
         self.then(Step::Wait { ms: ms + more })

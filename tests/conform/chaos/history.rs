@@ -46,7 +46,8 @@ impl Told {
         readers.map(|reader| self.history.only(*reader))
     }
 
-    /// How many acknowledged records some replica did not have when it was read back as leader.
+    /// Counts the acknowledged records that were missing from at least one replica's log when the
+    /// logs were read at the end of the run.
     pub fn lost(&self) -> u64 {
         let mut lost = BTreeSet::new();
         for audit in self.auditors() {

@@ -9,8 +9,9 @@ use klog::disk::FsDisk;
 use klog::log::batch;
 use klog::types::Epoch;
 
-/// Removes the file that a reboot would invalidate, since the machine's real boot id stays the
-/// same. The broker must not learn from this unflushed file whether it lost records.
+/// Simulates a reboot by removing the file that records how far the broker has acknowledged each
+/// log. A real reboot invalidates this unflushed file by changing the boot id. Here the boot id
+/// stays the same, so the broker could otherwise learn from the file whether it lost records.
 pub fn end_boot(data: &Path) -> io::Result<()> {
     match fs::remove_file(data.join(ACKNOWLEDGED_FILE)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

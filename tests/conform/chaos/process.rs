@@ -26,9 +26,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{FLUSHED, STEADY, json};
 
-/// How much the largest file may still grow on a "full" disk. A process log needs seconds to use
-/// this up, but a segment needs only two large records. So the write that fails midway is an append
-/// of records.
+/// The number of bytes by which the largest file may still grow on a "full" disk. A process log
+/// takes seconds to grow this much, but a segment takes only two large records. So the first write
+/// to fail is an append to a segment.
 const ROOM: u64 = 200_000;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -97,8 +97,9 @@ pub struct Launcher {
 #[derive(Debug)]
 pub(super) struct Process(Child);
 
-/// Blocks the spawning of children. Until a child calls `exec` it holds copies of all our sockets,
-/// even ones that we have closed since. Hold this lock to listen on a port again.
+/// Prevents child processes from being spawned. Hold this lock while binding a port again: until a
+/// child calls `exec`, it has copies of all our sockets, which keeps their ports in use even after
+/// we close them.
 pub(super) fn no_spawns() -> MutexGuard<'static, ()> {
     static SPAWNING: Mutex<()> = Mutex::new(());
     SPAWNING.lock().unwrap_or_else(PoisonError::into_inner)
@@ -117,7 +118,8 @@ impl Process {
         command.args(&launcher.arguments).arg(settings);
         // With huge pages each start would clear some 60 MB.
         command.env("MIMALLOC_ALLOW_THP", "0");
-        // In its own process group, a stopped child gets SIGHUP and SIGCONT if this process dies.
+        // Give the child its own process group. If this process dies while the child is paused, the
+        // kernel then sends the child SIGHUP and SIGCONT, so it is not left behind.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors);
         let mut process = {
             let _alone = no_spawns();
@@ -167,7 +169,8 @@ pub fn serve(settings: &Path) -> Result<(), String> {
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))
         .map_err(|error| error.to_string())?;
-    // By default this signal kills the process. With a handler, the write fails.
+    // A write past the file size limit raises SIGXFSZ, which kills the process by default. With a
+    // handler installed, the write returns an error instead.
     signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default())
         .map_err(|error| error.to_string())?;
     let (sender, orders) = mpsc::channel();

@@ -1,7 +1,8 @@
 //! The network between the brokers: every connection passes through here, and can be held or cut.
 //!
-//! Each voter has an address of its own for each other voter. Followers all dial a leader's
-//! advertised listener, and are told apart by their client id.
+//! Each voter connects to each other voter through a separate proxy address, which identifies the
+//! pair. All followers connect to a leader's advertised listener, so the proxy identifies them by
+//! their client id.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};
@@ -42,8 +43,8 @@ struct Connection {
     /// The socket to the dialer, which sends requests, then the socket to the listener.
     sockets: [TcpStream; 2],
     is_cut: AtomicBool,
-    /// Set by `Network::strand` to the number of `release` calls so far. The next call delivers
-    /// this connection's requests.
+    /// Set by `Network::strand` to the number of `release` calls so far. This connection's requests
+    /// are held until `release` is called again.
     stranded: Mutex<Option<u64>>,
 }
 
@@ -68,8 +69,8 @@ impl Network {
         });
     }
 
-    /// Closes the connections that broker `from` opened on this lane, at its end only. Their
-    /// pending requests are held until the next `release`.
+    /// Closes the connections that broker `from` opened on this lane, but leaves the receivers'
+    /// ends open. Pending requests are held until the next `release`.
     pub fn strand(&self, lane: Lane, from: Node) {
         let links = self.links();
         let all = links.connections.iter().filter_map(Weak::upgrade);

@@ -22,7 +22,8 @@ pub const OFFSETS: &str = "__consumer_offsets";
 const PRODUCER: (i64, i16) = (1 << 40, 0);
 /// The number of records that a deletion keeps. No retry goes back that far.
 const KEPT: i32 = 8;
-/// Commits rotate through this many groups, because a commit that timed out may still arrive.
+/// Offset commits rotate through this many groups. With one group, a commit that timed out could
+/// arrive late and overwrite a newer one.
 const GROUPS: u64 = 64;
 
 /// The client's counts, and the first anomaly that it saw.

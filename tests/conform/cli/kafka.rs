@@ -140,7 +140,7 @@ pub fn run(args: &Args) -> u8 {
     });
     result.unwrap_or_else(|failure| match failure {
         Failure::Usage(what) => complain(&what),
-        // The comparison is incomplete, so even a closed pipe is a failure.
+        // The write error interrupted the comparison, so report a failure even for a closed pipe.
         Failure::Output(error) => exit_after_output(Err(error), INTERNAL),
         Failure::Driver(what) => {
             print_error(&what);

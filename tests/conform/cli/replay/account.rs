@@ -13,7 +13,8 @@ use klog_trace::{Action, Header, Record, Trace};
 
 use crate::replay::{NodeDifference, StaleCheck, replay_with_differences};
 
-/// The maximum number of a trace's faults to describe. The model of a Kafka release has more.
+/// A trace's faults are described one by one only if there are at most this many. The model of a
+/// Kafka release exceeds this limit.
 const DESCRIBED_FAULTS: usize = 3;
 
 /// How many differences of a step are described.

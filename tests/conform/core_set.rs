@@ -1,7 +1,8 @@
 //! The core set: a few paths that cover every class of step.
 //!
-//! The classes are collected from every edge of every scenario. The paths run under wider bounds
-//! than any scenario, so that each can continue as long as an uncovered class is near.
+//! `class.rs` groups similar steps into classes. The classes are collected from every edge of every
+//! scenario. The paths run under wider bounds than any scenario, so that each can continue as long
+//! as an uncovered class is near.
 
 mod search;
 
@@ -94,8 +95,8 @@ pub fn core_set(scenarios: &[Scenario], threads: usize) -> CoreSet {
     CoreSet { untold: undetected_faults(&set.ways, threads), ..set }
 }
 
-/// Like [`core_set`], for any protocol. A step that `avoids` selects is taken only as part of a
-/// path through a scenario's graph.
+/// Like [`core_set`], but for any protocol. Greedy walks do not choose a step for which `avoids`
+/// returns true. Such a step is taken only on a path that was found in a scenario's graph.
 pub(crate) fn core_set_of(
     protocol: &Protocol,
     scenarios: &[Scenario],

@@ -21,8 +21,8 @@ use crate::replay::{StaleCheck, replay};
 /// A kind of corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Change {
-    /// A number is incremented (255 is decremented), a string replaced, a boolean negated, or null
-    /// becomes 0.
+    /// A value is changed: a number is incremented (255 is decremented), a string is replaced, a
+    /// boolean is negated, or null becomes 0.
     Flipped,
     /// A field or an array item is removed.
     Dropped,

@@ -1,10 +1,10 @@
 //! Crashes each broker at every point of a trace and checks what recovery finds.
 //!
 //! The real brokers run on disks that record every state before, between and within the writes and
-//! flushes of a step. Each state gets a process crash and every kind of power loss. Recovery must
-//! yield what a crash before or after that step yields in the model, and lose no more than it has
-//! to: a process crash loses no record that was there throughout the step, and a power loss none
-//! that was flushed.
+//! flushes of a step. A process crash and every kind of power loss are applied to each of these
+//! states. The recovered state must match the model's state after a crash just before or just after
+//! that step. A process crash must not lose a record that was in the log throughout the step, and a
+//! power loss must not lose a flushed record.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -16,7 +16,8 @@ pub use crate::deprecated::exempt::*;
 pub enum Treatment {
     /// The field appears in a view, under this path.
     Compared(&'static str),
-    /// The field must follow from what the adapter knows; if it does not, the replay fails.
+    /// The adapter derives the field's expected value as this text describes. The replay fails if
+    /// the field has another value.
     Checked(&'static str),
     /// The field is ignored, for this reason.
     Exempt(&'static str),

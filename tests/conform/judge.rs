@@ -24,8 +24,8 @@
 //! - A response may hold any prefix of the model's records, even none. A follower may receive any
 //!   prefix of the records that the leader has read for it.
 //! - An empty log that starts inside a fetched batch restarts at that batch's base offset.
-//! - A parked fetch may be evaluated again. That does not count as progress, and skips the broker
-//!   epoch check (rule U1). The follower receives at most one of the responses.
+//! - A parked fetch may be evaluated again. That does not update the follower's progress, and skips
+//!   the broker epoch check (rule U1). The follower receives at most one of the responses.
 //! - A consumer's fetch is handled like a parked one, but limited by the rule `readable`. It is not
 //!   fenced if it names no epoch. The logged requests of consumers and producers are trusted.
 //! - The two ends of a connection notice its loss independently. Any message may be lost, and
@@ -37,7 +37,8 @@
 //!
 //! - After a failed write a replica may still reject requests.
 //! - The writes of each partition's last step before a crash may be missing, wholly or in part. The
-//!   checkpoint may be any high watermark up to the replica's highest. A logged flush is trusted.
+//!   checkpoint may hold any offset up to the highest high watermark that the replica has had. A
+//!   logged flush is trusted.
 //! - A fenced broker may stop cleanly, like one that is shutting down. A broker killed in either
 //!   state may have a clean-shutdown marker, and must then recover as after a clean shutdown. Any
 //!   broker may lack its marker. The marker of a process without replicas is trusted.
@@ -59,10 +60,11 @@
 //!
 //! Deletion and compaction:
 //!
-//! - A broker may delete its log, without a replica step, for any image that unassigns it and is
-//!   not older than its last image. This includes images published while it was down. A crash may
-//!   undo the deletion. The broker may later host the partition again with an empty log, and the
-//!   new replica ignores responses to the old one's requests.
+//! - A broker may delete its log, without a replica step, if a metadata image removes it from the
+//!   assignment. That image must not be older than the broker's last image, and may have been
+//!   published while the broker was down. A crash may undo the deletion. The broker may later host
+//!   the partition again with an empty log, and the new replica ignores responses to the old one's
+//!   requests.
 //! - In a topic that is or ever was compacted, a replica may compact its log up to its high
 //!   watermark. A batch below that offset may have a different checksum. It may also be missing,
 //!   unless it is the first batch of a leader epoch that begins after the log start. The same holds

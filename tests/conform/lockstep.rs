@@ -192,8 +192,8 @@ pub(crate) fn walk_with<S: SystemUnderTest>(
     (WalkSummary { executions: summary.steps, states, cores, products, ..summary }, differs)
 }
 
-/// Takes every step from these states, up to the first that differs. A system under test is large,
-/// so each is dropped as soon as it is expanded.
+/// Takes every step from these states, and stops at the first step that differs from the model.
+/// Each state is dropped as soon as it is expanded, because a system under test is large.
 fn expand<S: SystemUnderTest>(
     system: &System,
     found: &Bfs<ProductKey, Action>,

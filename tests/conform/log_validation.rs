@@ -8,14 +8,15 @@
 //! [`batch`] does both for many seeds, [`coverage`] measures what simulations reach, and
 //! [`corrupt`] checks that altered logs are rejected.
 //!
-//! The validator is lenient in three respects, each with a test that it cannot be abused:
+//! The validator is lenient in three respects. For each, a test checks that invalid logs are still
+//! rejected:
 //!
 //! - **A session may expire before or after its broker dies.** Only the controller knows when; the
 //!   model has a step for either case.
 //! - **A periodic task with nothing to do is not logged.** The model never requires a step.
 //! - **Budgets apply to the run as a whole**, across all logs and regardless of order.
 //!
-//! It discards no stale messages and merges no steps, as with `--interleaving full`.
+//! The validator discards no stale messages and merges no steps, as with `--interleaving full`.
 //!
 //! These logs have no event for the election that compares the replicas' logs, so the model and the
 //! code both recover as at metadata version 1. [`judge`](crate::judge) validates whole brokers,

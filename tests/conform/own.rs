@@ -54,7 +54,8 @@ pub trait Broker: Clone + Hash + Send + Sync {
 /// An input to a broker. Time arrives as input too, so a broker never reads a clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Input<'a> {
-    /// The metadata of the partition and of all brokers. It may have skipped some records.
+    /// The metadata of the partition and of all brokers. One update may cover several metadata
+    /// records.
     Metadata(&'a Image),
     /// A message, and who sent it: another broker, or the controller, which is 0.
     Message(Node, &'a Message),

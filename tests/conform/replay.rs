@@ -243,8 +243,9 @@ impl<'t, D: Storage> Run<'t, D> {
         differences
     }
 
-    /// Whether the step had no effect, although the model enables its action only if it has one.
-    /// Other kinds of action always consume a message, a metadata record or a budget.
+    /// Whether the step should have had an effect but had none. The model enables the actions
+    /// listed here only when they have an effect. All other actions consume a message, a metadata
+    /// record or a budget.
     fn did_nothing(&self, step: &Step, before: &[BrokerView]) -> bool {
         use Action::{Checkpoint, LagCheck, Resend, Restart, TimeOut, Verdict};
         let needs_effect =

@@ -1,4 +1,5 @@
-//! `conform results`: measures the figures that a Markdown page has marks for, and updates them.
+//! `conform results`: measures the figures that are marked in a Markdown page, and updates the
+//! page.
 
 use std::env::current_exe;
 use std::fs;
@@ -59,7 +60,8 @@ fn update(args: &Args) -> Result<u8, String> {
     for figure in select(args, &marks(&page).map_err(in_page)?)? {
         let documents = measure(figure)?;
         let mut updated = page.clone();
-        // Last mark first, so that the ranges of the others stay valid.
+        // Update the marks in reverse order, so that the byte ranges of the remaining ones stay
+        // valid.
         for mark in marks(&page)?.into_iter().rev().filter(|mark| mark.name == figure.name) {
             let text = if mark.is_total {
                 figure.one_line(&documents)

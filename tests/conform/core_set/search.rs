@@ -45,8 +45,8 @@ pub fn greedy_walk<T>(
             let is_new = uncovered.remove(&class).is_some();
             path.push((action, class));
             row = outcome.row.row();
-            // Once the path has a step that `avoids` selects, end it at the first new class. The
-            // remaining classes get paths of their own.
+            // Once the path has taken a step that should be avoided, end the path as soon as it
+            // covers a new class. The remaining classes get paths of their own.
             is_last |= avoids(&before, action);
             if is_new && is_last {
                 return path;
@@ -128,7 +128,7 @@ impl PathFinder {
         Self { visits: vec![Visit::default(); graph.states()], graph, step_cost, searches: 0 }
     }
 
-    /// Lowers the cost of each class to that of a shortest path to it in this graph.
+    /// Lowers each class's entry in `costs` if this graph has a cheaper path to that class.
     pub fn lower_costs(&self, costs: &mut [u64]) {
         let mut steps = vec![u64::MAX; self.graph.states()];
         steps[0] = 1;
@@ -145,8 +145,9 @@ impl PathFinder {
         }
     }
 
-    /// Finds a path whose value is at least `threshold` percent of its cost. It is extended as long
-    /// as that is cheaper than separate paths. Sets the value of the classes that it covers to 0.
+    /// Finds a path whose value is at least `threshold` percent of its cost. Then keeps extending
+    /// the path while an extension adds at least as much value as cost. Sets the value of each
+    /// covered class to 0.
     pub fn next_path(&mut self, values: &mut [u64], threshold: u64) -> Option<Vec<Edge<u32>>> {
         let mut path = Vec::new();
         let mut extension = self.best(0, u64::MAX, values, threshold);

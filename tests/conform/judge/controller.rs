@@ -188,8 +188,9 @@ fn event_of(input: &ControllerInput, window: &mut Window) -> Option<(Node, Event
     })
 }
 
-/// Returns the election policy for a step. The model has no brokers that join later. A new broker
-/// holds no replica, so its registration must not trigger a newly allowed unclean election.
+/// Returns the election policy for a step. Unclean elections are forbidden in the step that
+/// registers a new broker, a case that the model lacks. Such a broker holds no replica, so its
+/// registration must not trigger an election, even if unclean elections have just been enabled.
 fn policy(state: &ControllerState, is_new: bool) -> Policy {
     let elr = if state.elr == Elr::On { trace::Elr::On } else { trace::Elr::Off };
     let allows = state.unclean == UncleanElection::Allowed && !is_new;

@@ -17,9 +17,9 @@ use super::window::Window;
 pub struct Election {
     last_known_elr: BTreeSet<BrokerId>,
     reports: BTreeMap<BrokerId, LogReport>,
-    /// Whether an unclean election has happened since the ISR was last full. The model never
-    /// combines unclean elections with elections by logs, so the exception in rule Y6 is
-    /// implemented here.
+    /// Whether an unclean election has happened since the ISR was last full. In that case, rule Y6
+    /// ignores empty logs. The judge implements this exception itself, because the model never
+    /// combines unclean elections with elections by logs.
     has_forked: bool,
 }
 

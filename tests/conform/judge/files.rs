@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 
 use super::Finding;
 
-/// The line limit, far above the line for a fetch response full of minimal batches.
+/// The maximum length of a line. Even a fetch response full of tiny batches needs far less.
 const MAX_LINE_BYTES: u64 = 256 << 20;
 
 const VERSIONS: [u32; 2] = [line::VERSION, event::VERSION];

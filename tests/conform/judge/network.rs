@@ -91,7 +91,8 @@ impl Network {
         }
     }
 
-    /// Puts a step's messages in flight. A response with records waits for [`Self::respond`].
+    /// Puts a step's messages in flight, except for a fetch response with records.
+    /// [`Self::respond`] adds that response once its records have been read.
     pub fn send(&mut self, from: BrokerId, step: &Step) {
         for effect in &step.did {
             match (effect, &step.took) {
@@ -138,15 +139,16 @@ impl Network {
     }
 }
 
-/// Whether `sent` is `read` with a prefix of its batches. A full response may omit some or all.
+/// Whether `sent` equals `read`, except that it may have only a prefix of the batches. A response
+/// that has reached its size limit may omit some or all of them.
 fn is_front_of(sent: &FetchResponse, read: &FetchResponse) -> bool {
     let FetchResponse { error, hw, log_start, diverging, ref batches } = *sent;
     (error, hw, log_start, diverging) == (read.error, read.hw, read.log_start, read.diverging)
         && read.batches.starts_with(batches)
 }
 
-/// Whether the broker rejected the fetch without a replica. The model treats such a fetch as lost:
-/// the follower fetches again and changes nothing.
+/// Whether the broker rejected the fetch because it has no replica or cannot read it. The model
+/// treats such a fetch as lost: the follower fetches again and changes nothing.
 fn is_unserved(response: &FetchResponse, crcs: &[u32]) -> bool {
     let FetchResponse { error, hw, log_start, diverging, batches } = response;
     UNSERVED.contains(error)

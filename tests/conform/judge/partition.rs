@@ -321,8 +321,8 @@ impl Partition {
                 &sender.ok_or(Objection::NotYet("its sender does not know that nobody leads"))?.log;
             let leo = log.offsets.leo;
             let mut epochs = log.epochs[..log.epochs.partition_point(|it| it.1 < leo)].to_vec();
-            // A report starts at the first batch, and no event says which batches compaction
-            // removed.
+            // A report starts at the log's first remaining batch. No event says which batches
+            // compaction removed, so trust the reported start.
             if let Some(&(_, base)) = report.epochs.first().filter(|_| self.is_compactable)
                 && let Some(covering) = epochs.iter().rposition(|it| it.1 <= base && base < leo)
             {
@@ -362,8 +362,8 @@ impl Partition {
                     return Err(Objection::NotYet("the broker's previous process has not ended"));
                 }
                 let stays = clean_shutdown == old && before.image.partition.elr.contains(&broker);
-                // Rule Y1: a broker that registers as intact must have its records when it is
-                // restored.
+                // Rule Y1: a broker that stays in the ELR by claiming that its log is intact must
+                // still have its records after recovery.
                 if let Some(replica) = self.replicas.get_mut(&broker).filter(|_| old.is_some()) {
                     replica.is_vouched_for = stays && replica.ending != Some(Ending::Stop);
                 }

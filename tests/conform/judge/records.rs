@@ -20,8 +20,8 @@ pub struct Records {
 struct LeaderEpoch {
     /// The log line at which this epoch's leader took over.
     place: Place,
-    /// The leader's log start at that point. `leo` is its log end, and `follows` its last record's
-    /// epoch.
+    /// The leader's log start offset when it took over. `leo` was its log end offset at that time,
+    /// and `follows` was the epoch of its last record.
     start: Offset,
     leo: Offset,
     follows: Option<Epoch>,
@@ -43,7 +43,8 @@ pub struct Acknowledged {
     pub all: u64,
     /// The acknowledged records that a later leader lacks.
     pub lost: u64,
-    /// The first step of such a leader, and the epoch and offset of the first batch that it lacks.
+    /// The first loss found: the log line at which the leader took over, and the epoch and offset
+    /// of the batch that this leader lacks.
     pub first_loss: Option<(Place, Epoch, Offset)>,
 }
 
@@ -113,9 +114,9 @@ impl Records {
         Some(Batch { base, next, epoch, crc })
     }
 
-    /// Checks that `read` is the range or a prefix of it, exactly as produced. In the compacted
-    /// part of a log, a batch may be rewritten or missing, but a follower must get each epoch's
-    /// first batch.
+    /// Checks that `read` holds the batches in `range`, or a prefix of them, exactly as they were
+    /// produced. In the compacted part of a log, a batch may be rewritten or missing, but a
+    /// follower must get each epoch's first batch.
     pub fn check_read(
         &self,
         log: &Log,
@@ -170,8 +171,9 @@ impl Records {
 
     /// Counts the acknowledged and the lost records.
     ///
-    /// A leader's log continues an earlier epoch, whose leader is checked separately. So the only
-    /// further records that it can lack are the rest of that epoch and all epochs in between.
+    /// Suppose that a new leader's log ends in epoch E. Any loss before E is found by checking the
+    /// leader of E. So the new leader is checked only for the rest of E, and for the epochs between
+    /// E and its own.
     pub fn acknowledged(&self) -> Acknowledged {
         let mut count = Acknowledged::default();
         let mut lacking = BTreeMap::<Epoch, Vec<(&LeaderEpoch, Offset)>>::new();

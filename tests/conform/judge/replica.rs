@@ -18,8 +18,8 @@ pub struct Replica {
     /// The last logged role and epochs. A step logs them only if they have changed.
     logged: Standing,
     fetch_max_bytes: u32,
-    /// The worst way in which the broker has exited since this replica ran, or `None` while it
-    /// runs.
+    /// How the broker exited, or `None` while this replica runs. If an unclean exit is followed by
+    /// further exits before the replica runs again, this is the one that can lose the most data.
     pub ending: Option<Ending>,
     disk: Disk,
     /// Whether the replica's last image shows its broker as not active, and so as leading nothing.
@@ -31,8 +31,8 @@ pub struct Replica {
     pub images_read: usize,
     /// The position of the newest image that any of the broker's processes has acted on.
     pub newest_image: usize,
-    /// The current process's outstanding requests. A replica has one proposal at a time, but a
-    /// removed replica's proposal can still be outstanding.
+    /// The current process's outstanding requests. `proposals` is a list because a removed
+    /// replica's proposal can still be outstanding when the new replica sends its own.
     fetches: Vec<(BrokerId, FetchRequest)>,
     proposals: Vec<AlterPartitionRequest>,
 }

@@ -138,7 +138,8 @@ impl State {
         let proposed_at = standing.proposed_at.map(|(epoch, partition_epoch)| {
             (window.epochs.small(epoch), window.partition_epochs.small(partition_epoch))
         });
-        // One delayed produce of the model stands for all that end in the same offset range.
+        // All real delayed produces that end in the same offset range become one delayed produce in
+        // the model.
         let epoch = role.epoch().unwrap_or(0);
         let waits = |offset: &u8| !self.waiting_in(window, *offset).is_empty();
         let ends = if self.waiting.is_empty() { 0 } else { leo };

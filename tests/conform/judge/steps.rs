@@ -260,8 +260,8 @@ impl Stepper<'_> {
             .collect()
     }
 
-    /// Handles an idempotent retry (rule A8). The model sees the original batch as value 1, and
-    /// every other record as the producer's next value.
+    /// Handles an idempotent retry (rule A8). The model recognizes a duplicate by its value, so the
+    /// retry and the original batch get the value 1, and all other records get the value 2.
     fn retry(&mut self, retry: Waiting) -> Vec<Effect> {
         let mut reaction = self.state.before(|window| {
             window.offsets.small(retry.next);
@@ -304,8 +304,8 @@ impl Stepper<'_> {
         effects
     }
 
-    /// Updates a follower's timestamps (rule U2). Its caught-up time becomes the latest time that
-    /// the model's rule supports.
+    /// Updates a follower's timestamps (rule U2). The model's rule decides whether the follower
+    /// counts as caught up now, as of its previous fetch, or not at all.
     fn stamp(&mut self, fetch: &FetchRequest, rules: &Rules) {
         let State { followers, log, now_ms, .. } = &mut *self.state;
         let Some(follower) = followers.iter_mut().find(|it| Some(it.id) == fetch.replica_id) else {

@@ -60,7 +60,8 @@ impl Run {
         Self { observed: observations(trace).collect(), refused: None }
     }
 
-    /// The start and the state after each step of this trace, as properties see them.
+    /// Returns the initial state and the state after each step, in the form on which properties are
+    /// evaluated.
     pub fn states(&self, trace: &Trace) -> Vec<ClusterView> {
         let mut states: Vec<ClusterView> = Vec::new();
         for observed in &self.observed {
@@ -167,7 +168,7 @@ pub struct Kafka {
 }
 
 impl Kafka {
-    /// Builds what is missing and starts the process. An error is a one-line message.
+    /// Builds the Java project if necessary, and starts the JVM. An error is a one-line message.
     pub fn start() -> Result<Self, String> {
         // Prefer tmpfs, because Kafka flushes every checkpoint.
         let in_memory = tempfile::tempfile_in("/dev/shm").map(|_| PathBuf::from("/dev/shm"));

@@ -16,7 +16,8 @@ pub struct Limit {
     pub name: &'static str,
     /// How the model and Kafka differ, and why, in one sentence.
     pub reason: &'static str,
-    /// Every differing field must have one of these in its path. Empty if Kafka rejects the step.
+    /// The limit applies only if the path of every differing field contains one of these names. The
+    /// list is empty if the difference is that Kafka rejects the step.
     fields: &'static [&'static str],
     /// Whether the limit applies to this step after this history.
     applies: fn(Action, &History<'_>) -> bool,

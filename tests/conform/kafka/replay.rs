@@ -22,7 +22,8 @@ use crate::corrupt::value_corruptions;
 pub struct Mismatch {
     /// The step number. 0 is the initial state.
     pub step: usize,
-    /// The trace's values on the left, the run's on the right; none if the step was not taken.
+    /// The differing fields, with the trace's value on the left and the run's on the right. The
+    /// list is empty if the run did not take the step.
     pub differences: Vec<Difference>,
 }
 

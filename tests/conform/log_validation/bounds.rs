@@ -101,7 +101,8 @@ pub fn change(bounds: &Bounds, flag: &str) -> Result<Bounds, String> {
 }
 
 fn names() -> Vec<String> {
-    // Bounds at their default are not serialized, so set or list them here.
+    // Serialization omits some bounds when they have their default value. To get their names, give
+    // them another value in `full` or list them in `rest`.
     let full = Bounds { leader_epochs: 1, ..all()[5].clone() };
     let fields: Map<String, Value> = match serde_json::to_value(full) {
         Ok(Value::Object(fields)) => fields,

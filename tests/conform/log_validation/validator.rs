@@ -635,7 +635,8 @@ impl Cursor {
 struct Snapshots(VecDeque<(Cursor, Vec<u32>)>);
 
 enum Reordering {
-    /// Another order takes more events. The validator is in the state at the end of that order.
+    /// Another order gets further through the logs. The validator is left in the state that this
+    /// order reaches.
     Further(Cursor),
     /// No other order takes more events.
     Nothing,

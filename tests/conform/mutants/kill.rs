@@ -289,7 +289,8 @@ fn in_disabled((name, system): &Graph) -> Kill {
 pub(super) enum Steps {
     /// The steps that discover a new state.
     New,
-    /// Also some steps that the model disables, which must have no effect.
+    /// The same steps as `New`, plus some that the model disables. The disabled steps must have no
+    /// effect.
     Disabled,
 }
 

@@ -65,8 +65,8 @@ impl Figures {
             (name, (check != Check::Core || !corpus.core.is_empty()).then_some(count))
         });
         let shown: Vec<&Bug> = bugs.iter().filter(|bug| bug.is_reproduced()).collect();
-        // A ticket has a number. Faults without one were derived from the rules, or found by this
-        // project.
+        // A bug is public if its fault cites an issue or a KIP. The other faults were derived from
+        // the rules, or found by this project.
         let is_ticket = |report: &str| ["KAFKA-", "KIP-", "#"].iter().any(|of| report.contains(of));
         let is_public =
             |bug: &&&Bug| bug.faults.first().is_some_and(|fault| is_ticket(fault.info().report));

@@ -24,7 +24,7 @@ pub struct Brokers<B>(Vec<B>);
 /// How the brokers deviate from the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Disagreement {
-    /// The brokers differ in their state, the messages sent or the client responses.
+    /// The brokers' states, sent messages or client responses differ from the model's.
     Fields(Vec<NodeDifference>),
     /// A broker acts on a message that the model discarded as stale.
     ActsOnStale(String),
@@ -118,7 +118,8 @@ impl<B: Broker> Brokers<B> {
             self.dispatch(to, input, &mut output)?;
         }
         if let Some(follower) = outcome.idle {
-            // An idle fetch response is delivered in the step that sends it.
+            // A fetch response whose only effect is the next fetch is delivered in the step that
+            // sends it.
             let response = output.sent.iter().rfind(|sent| sent.to == follower).cloned();
             if let Some(Envelope { from, message, .. }) = response {
                 self.dispatch(follower, Input::Message(from, &message), &mut output)?;
@@ -135,7 +136,8 @@ impl<B: Broker> Brokers<B> {
         outcome.discarded.iter().try_for_each(|message| self.check_stale(message, &outcome.row))
     }
 
-    /// Every difference in the brokers' states, by id, then in the messages sent.
+    /// Returns the differences from the model: first in the brokers' states, ordered by broker id,
+    /// and then in the messages sent.
     fn compare(
         &self,
         row: &State<'_>,

@@ -100,8 +100,8 @@ struct Partition {
     starts: BTreeMap<Place, u64>,
     /// The leader epochs that the operator has forced.
     forced: BTreeSet<Epoch>,
-    /// The last leader epoch whose leader was elected by comparing logs, and whether no broker has
-    /// become leader since.
+    /// The leader epoch of the last election that compared logs, and whether the partition is still
+    /// waiting for a leader to take over after that election.
     recovered: (Epoch, bool),
     /// The brokers that consider themselves leader, with their leader epochs.
     leaders: BTreeMap<Place, Epoch>,
@@ -156,7 +156,8 @@ impl Copies {
                     partition.recovered.1 = false;
                     if step.log.start.0 < partition.start && !partition.topic.is_empty() {
                         // The elected replica has missed a deletion, so the log start moves back.
-                        // Report that to the clients as a loss of no records.
+                        // Report a loss with an empty offset range, which makes the clients accept
+                        // the lower log start.
                         lock(&self.losses).push(partition.cut((now, of), partition.end));
                         partition.start = step.log.start.0;
                     }

@@ -52,8 +52,8 @@ pub struct Disk {
     rng: SplitMix64,
     /// The longest that a flush usually takes.
     usual_flush: Nanos,
-    /// The active slowdowns: a flush duration, and the time until which the slowdown is sure to
-    /// last. A flush takes 75 to 100 % of the longest duration.
+    /// The active slowdowns. Each is a flush duration and the earliest time at which the slowdown
+    /// can end. A flush takes 75 to 100 % of the longest of these durations.
     pub slow_flushes: Vec<(Nanos, Nanos)>,
     pub fuse: Option<Fuse>,
     /// The number of flushes that succeed before one fails.
@@ -232,8 +232,8 @@ impl Files for Mount {
         Ok(Box::new(held))
     }
 
-    /// Only brokers change simulated files, and inode numbers are never reused. Directories have no
-    /// change time.
+    /// Returns the inode number and change time. Only brokers change simulated files, so every
+    /// change counts as a write. Inode numbers are never reused. Directories have no change time.
     fn stamp(&self, path: &Path) -> io::Result<Stamp> {
         let store = &self.disk()?.store;
         let (inode, changed) = match store.find(path).ok_or(ErrorKind::NotFound)? {

@@ -79,8 +79,8 @@ pub(super) struct Failure {
     pub cue: Option<Cue>,
     pub what: What,
     pub who: Who,
-    /// Selects the partition whose leader or followers `who` means, unless the event in `cue`
-    /// selects one.
+    /// The partition to use when `who` refers to a leader or to followers. If the `cue` event
+    /// occurs, that event's partition is used instead.
     pub partition: u8,
     /// The time until the failure is undone or the broker is restarted.
     pub for_ms: u32,
@@ -137,8 +137,8 @@ pub(super) enum What {
         at_call: Option<Call>,
     },
     ShutDown,
-    /// The broker is killed and restarts with an empty disk. It keeps its disk if a majority of the
-    /// voters would otherwise lack the quorum's folder.
+    /// The broker is killed and restarts with an empty disk. The disk is not replaced if that would
+    /// leave a majority of the voters without the metadata log.
     ReplaceDisk,
     FillDisk {
         room: u32,

@@ -191,8 +191,8 @@ impl Run {
         drop(cluster.host.spawn("operator", Box::pin(operator)));
         let mut is_live = true;
         if let Some(SlowDisks { flush_ms, .. }) = stage.slow_disks {
-            // A follower may have fallen behind the producers, and cannot stay in the ISR until it
-            // has caught up.
+            // On slow disks a follower may be far behind, and cannot stay in the ISR until it has
+            // caught up. So restart the timeout whenever more records are committed.
             let catches_up = self.recovers_after("not-healed", || cluster.last_commit());
             let all: Vec<_> = cluster.brokers().collect();
             is_live = clients.relenting(catches_up).await

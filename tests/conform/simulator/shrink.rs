@@ -74,8 +74,8 @@ impl Search<'_> {
         self.attempt(|plan| change(&mut plan.stage))
     }
 
-    /// Tries dropping ever shorter ranges of failures, latest first, until only `spared` runs
-    /// remain.
+    /// Tries dropping ever shorter ranges of failures, starting with the latest. Stops when only
+    /// `spared` runs are left in the budget for shrinking.
     fn drop_failures(&mut self, spared: u32) {
         let mut length = self.plan().failures.len();
         while length > 0 {

@@ -16,7 +16,7 @@ use crate::rng::SplitMix64;
 /// The length of the period in which failures occur.
 const RUN_MS: u32 = 30_000;
 
-/// The episode name that lets the seed choose further kinds, in addition to the named ones.
+/// The value of `--episode` that lets the seed choose more kinds of failure than those named.
 const EVERYTHING: &str = "everything";
 
 #[derive(Clone, Copy)]
@@ -279,7 +279,8 @@ impl Dice {
         SlowDisks { flush_ms, from_the_start: self.rng.ratio(1, 2) }
     }
 
-    /// Generates a lasting cut, and leader changes during it that remove no replica from the ELR.
+    /// Generates a lasting cut, and some leader changes that happen during the cut. These changes
+    /// restart no broker, so they remove no replica from the ELR.
     fn lasting_cut(&mut self, lanes: &[&[Lane]]) -> LastingCut {
         let who = [Who::Controller, Who::Broker(self.broker()), Who::Minority(self.broker())];
         let links = Links { peers: Who::All, lanes: self.rng.one_of(lanes).to_vec(), ..self.cut() };

@@ -18,8 +18,8 @@ use crate::simulator::chance::Chance as _;
 /// A client refreshes its metadata at least this often.
 const METADATA_AGE: Duration = Duration::from_secs(5);
 
-/// Once a liveness probe has lasted this long, the clients pause until it ends. A broker whose disk
-/// is overloaded does not count as stalled.
+/// Once a liveness probe has lasted this long, the clients pause until it ends. Otherwise a broker
+/// with an overloaded disk could be mistaken for a stalled one.
 const RELIEF: Duration = Duration::from_secs(10);
 
 /// An encoded request.
@@ -142,7 +142,8 @@ impl Client {
         places
     }
 
-    /// May expire the cached metadata after a failed request, since the leader may have changed.
+    /// Decides at random whether to expire the cached metadata. It is called after a failed
+    /// request, since the leader may have changed.
     pub fn doubt(&mut self) {
         if self.rng.ratio(1, self.habits.stubbornness.into()) {
             self.refresh_at = Duration::ZERO;

@@ -80,7 +80,8 @@ impl Operator {
         self.say(&format!("asks broker {broker} to delete the records of {place} below {upto}"));
         let (error, low) = self.client.delete_records(broker, place, to).await?;
         self.done(error, "deletions acknowledged")?;
-        // As in Kafka, an ELR member that still has the deleted records may be elected later.
+        // Treat the deletion as permanent only if the ELR is empty. As in Kafka, an ELR member that
+        // still has the deleted records may be elected later.
         let (low, after) = (low?, self.client.look(broker).await?.remove(&place)?);
         if (after.incarnation, after.epoch) == (before.incarnation, before.epoch)
             && after.elr.is_empty()

@@ -88,7 +88,7 @@ pub(super) enum Mode {
 #[serde(deny_unknown_fields)]
 pub(super) struct Consumer {
     pub habits: Habits,
-    /// Whether half of the consumer's fetch size limits are only about one batch.
+    /// Whether the consumer uses tiny fetch size limits, of about one batch, half of the time.
     pub is_tight: bool,
     /// Whether the consumer sometimes seeks, and so reads records again.
     pub seeks: bool,

@@ -133,7 +133,8 @@ impl Witnessed {
     }
 }
 
-/// For each [`Cue`]: the broker and partition that last triggered it, and a notifier for the next.
+/// For each [`Cue`]: the broker and partition that last triggered it, and a notifier that fires
+/// when it is triggered again.
 pub type Cues = [(Mutex<Option<(Place, PartitionId)>>, Notify); Cue::ALL.len()];
 
 impl Incarnation {

@@ -37,8 +37,8 @@ fn found(world: &Arc<World>) -> io::Result<String> {
     Ok(text)
 }
 
-/// Runs `work` on the durable file, ends the process with `fate`, and returns the distinct disk
-/// contents over many seeds.
+/// Creates a durable file, runs `work` on it, and ends the process with `fate`. Repeats this for
+/// many seeds, and returns the distinct disk contents that result.
 fn outcomes(fate: &Fate, work: fn(&World, &dyn Files, &dyn File) -> io::Result<()>) -> Vec<String> {
     let outcome = |seed| {
         let world = World::new(seed);

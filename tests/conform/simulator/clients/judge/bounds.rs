@@ -109,7 +109,8 @@ impl Ledger<'_> {
                 |ms: u32| batch.records.iter().all(|it| it.timestamp <= latest_ms - i64::from(ms));
             Some(batch.since) > emptied && !matches!(retention, Retention::Ms(ms) if is_old(ms))
         };
-        // A record that compaction has removed does not keep its segment from expiring.
+        // A record that compaction has removed does not keep its segment from expiring. So in a
+        // compacted topic, a recent timestamp does not prove that a batch had to be retained.
         let is_unsure = self.asked.topic.keys.is_some() && matches!(retention, Retention::Ms(_));
         let known = self.log.within(offsets.clone()).take(if is_unsure { 1 } else { usize::MAX });
         let known = known.filter(|it| !is_unsure || it.end == start);

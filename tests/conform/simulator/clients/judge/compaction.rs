@@ -25,7 +25,8 @@ impl Ledger<'_> {
         let mut all = BTreeMap::<_, Vec<_>>::new();
         for (number, batch) in self.asked.batches.iter().enumerate().filter(|it| it.1.chances > 0) {
             let base = self.log.bases.get(&number);
-            // A batch that was sent again after its deletion may be in the log again.
+            // A batch that was retried after its deletion may have been appended again, so treat
+            // its offset as unknown.
             let is_gone = |base: &&u64| self.may_start_at(**base + 1, self.verdict.now);
             let base = base.filter(|base| batch.chances == 1 || !is_gone(base));
             for (index, &Written { key, is_tombstone, .. }) in (0..).zip(&batch.records) {

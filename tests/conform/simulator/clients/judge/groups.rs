@@ -100,8 +100,8 @@ impl Judge {
         }
     }
 
-    /// Checks a fetched offset (−1 for none). The broker must have been the coordinator at some
-    /// time after `as_of`.
+    /// Checks a fetched offset (−1 for none). The caller must ensure that the responding broker was
+    /// the coordinator at some time after `as_of`.
     pub fn offset_fetched(&mut self, group: &str, partition: i32, offset: i64, as_of: Duration) {
         let (commits, place) = (&self.groups.commits, Place { topic: 0, partition });
         let is_here = |it: &&Commit| it.group == group && it.partition == partition;

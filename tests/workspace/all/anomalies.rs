@@ -103,8 +103,8 @@ fn nobody_is_owed_what_a_client_had_deleted() {
     assert_eq!(check(&history), []);
 }
 
-/// Along every committed trace the clients of the real code see what those of the model see, and
-/// under correct rules they see no anomaly.
+/// On every committed trace, clients see the same history from the real code as from the correct
+/// model, and that history has no anomaly.
 #[test]
 fn clients_of_model_and_code_see_the_same() {
     let mut broken = 0;

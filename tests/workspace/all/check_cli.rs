@@ -558,8 +558,8 @@ fn a_trace_is_explained_compared_and_found_in_words() {
     assert!(check(&["completions", "bash"]).1.contains("complete -F _check"));
 }
 
-/// The counts change with the state space of a protocol version, and with nothing else: a reduction
-/// or a faster engine that loses states fails here.
+/// The state counts may change only when the protocol's state space does. So this test fails if a
+/// reduction or an optimization of the search misses states.
 #[test]
 #[ignore = "slow"]
 fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {

@@ -1,4 +1,5 @@
-//! A search that spills or resumes prints the same result as one in memory, or one line of error.
+//! A search that spills to disk or resumes from a checkpoint must print the same result as a search
+//! in memory, or else fail with a one-line error.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -216,8 +216,8 @@ fn whatever_is_accepted_has_a_reason() {
     assert!(all > 1_000 && refused * 100 >= all * 95, "{refused} of {all}");
 }
 
-/// With only diverging traces nothing would be corrupted, and the result would look as if every
-/// corruption were detected.
+/// `conform corrupt` skips diverging traces, so it must fail if it gets no others. Otherwise its
+/// result would look as if every corruption had been detected.
 #[test]
 fn traces_that_the_code_must_diverge_from_are_no_use() {
     let ran = run("conform", &["corrupt", "traces/diverge/truncate-to-hw.jsonl"]);
@@ -236,8 +236,8 @@ fn steps_of(trace: &Trace, such: impl Fn(Action) -> bool) -> Vec<usize> {
 
 type Budget = (fn(&mut Bounds) -> &mut u8, fn(Action) -> bool);
 
-/// The bounds on failures that committed traces use, each with the action that it limits. The
-/// adapter's own tests cover the fifth such bound.
+/// Four of the failure budgets that committed traces use, each with the action that it limits. The
+/// adapter's own tests cover all budgets.
 const BUDGETS: [Budget; 4] = [
     (|b| &mut b.moves, |a| matches!(a, Action::Move { .. })),
     (|b| &mut b.crashes, |a| matches!(a, Action::Crash { .. })),
@@ -275,8 +275,8 @@ fn more_records_than_the_bounds_allow_are_refused() {
         let steps: Vec<usize> = trace.steps.iter().filter(appended).map(|s| s.step).collect();
         for (left, &step) in (0..).zip(&steps) {
             if trace.header.bounds.has_two_producers() {
-                // `records` bounds only the idempotent producer. The second producer exists only
-                // with deletions.
+                // `records` bounds only the idempotent producer. The second producer exists only if
+                // deletions are allowed, so forbid deletions instead.
                 trace.header.bounds.deletions = 0;
             } else {
                 trace.header.bounds.records = left;

@@ -89,8 +89,8 @@ fn two_processes_print_the_document_of_one() {
     }
 }
 
-/// Waits until a process has used half a second of CPU time. On Linux that is one second, because
-/// `ps` counts whole seconds.
+/// Waits until a process has used half a second of CPU time. On Linux it waits for a full second,
+/// because `ps` reports only whole seconds there.
 fn has_worked(process: u32) {
     let mut ps = Command::new("ps");
     ps.args(["-o", "time=", "-p", &process.to_string()]);

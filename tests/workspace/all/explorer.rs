@@ -48,8 +48,8 @@ impl Explorer {
         // The server may already have rejected the body as too large.
         let _ = stream.write_all(body);
         let mut response = String::new();
-        // The server then closes with the body unread, which resets the connection after its
-        // response.
+        // If the server rejects the body, it responds and closes the socket without reading the
+        // rest. That resets the connection.
         if let Err(error) = stream.read_to_string(&mut response) {
             assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
         }

@@ -134,7 +134,8 @@ fn the_end_of_a_killed_process_cuts_a_torn_line_and_spares_a_running_one() {
         end_log(folder.path(), id, end).unwrap();
         assert_eq!(last(1), r#"{"end":{"how":"power-loss","events":0}}"#);
     }
-    // This process was killed before it wrote its header. The next process closes its log.
+    // Simulate a process that was killed before it wrote its header. The next process must add the
+    // end marker to that log.
     fs::write(path(2), "").unwrap();
     let stopping = Witness::create(folder.path(), id).unwrap();
     assert_eq!(last(2), r#"{"end":{"how":"crash","events":0}}"#);

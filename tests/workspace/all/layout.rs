@@ -1,4 +1,5 @@
-//! The broker's modules are layered: each uses only those below it in its parent's table.
+//! The broker's modules are layered. A parent module's comment lists its submodules in a table, and
+//! each submodule may use only those listed below it.
 
 use crate::support::{files, read};
 
@@ -18,8 +19,8 @@ fn names_after<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
     paths.filter_map(name).collect()
 }
 
-/// Returns each use of a module that is higher in the table of `folder`, or of the parent's
-/// re-exports.
+/// Returns the file's layering violations: each use of a module that comes earlier in `order`, and
+/// each use of a name that the parent module re-exports.
 fn upward(folder: &str, order: &[&str], file: &str, text: &str) -> Vec<String> {
     let below = file.strip_prefix(&format!("impl/src/{folder}/")).unwrap();
     let own = below.split(['/', '.']).next().unwrap();

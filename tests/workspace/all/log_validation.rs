@@ -100,7 +100,8 @@ fn each(value: &mut Value, name: &str, tell: fn(i64) -> i64) {
     }
 }
 
-/// All processes log the same wrong value, so only the rules can detect it.
+/// All processes log the same wrong value, so the logs agree with each other and only the model can
+/// detect the error.
 #[test]
 fn processes_that_agree_on_something_wrong_are_refused() {
     let taken = EditableLogs::parse(&logs(1, 300));
@@ -191,9 +192,8 @@ fn more_failures_than_the_bounds_allow_are_refused() {
     refused(&logs, "more crashes than the run's bounds allow");
 }
 
-/// Two brokers are dead at the end, and the logs do not say which died first. Only one order is
-/// valid, because the old controller responded to one broker, which was still alive, after the
-/// other's session had expired.
+/// Brokers 1 and 3 both crash, and the logs do not say which crashed first. It must have been
+/// broker 3, because the old controller still responded to broker 1 after broker 3 was fenced.
 #[test]
 fn another_order_is_found_where_the_first_leads_nowhere() {
     let bounds = Bounds {

@@ -1,4 +1,5 @@
-//! Runs, suites, traces and settings report a possible loss, whether or not an invariant covers it.
+//! A possible loss of records must be reported even if it violates no invariant. These tests check
+//! that for runs, suites, traces and settings.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -225,7 +226,8 @@ fn the_recorded_losses_of_settings_happen_on_the_real_code() {
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
 }
 
-/// The settings of docs/configurations.md, each with the losses that are committed as traces.
+/// The settings of docs/configurations.md, each with the names of the stored traces in which it
+/// loses a record.
 const TWELVE: [(&str, &[&str]); 12] = [
     ("--replicas 1", &[]),
     ("--replicas 2", &["lag-power-loss"]),

@@ -1,5 +1,6 @@
-//! One surviving copy of a record is enough. Tests the election that compares the replicas' logs:
-//! its faults, its edge cases, and traces recorded under earlier rules.
+//! Tests the election that compares the replicas' logs, so that one surviving copy is enough to
+//! keep a record. The tests cover the election's faults, its edge cases, and traces recorded under
+//! earlier rules.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +23,8 @@ fn trace(name: &str) -> Trace {
     Trace::parse(&read(name)).expect(name)
 }
 
-/// Other tests check that the committed traces are the shortest, and replay them.
+/// This test trusts the committed traces. Other tests replay them, and check that they are the
+/// shortest counterexamples.
 #[test]
 fn each_fault_loses_a_record_in_as_many_steps_as_it_says_and_is_blamed() {
     for info in RecoveryFault::ALL.iter().map(|it| it.info()) {

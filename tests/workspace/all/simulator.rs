@@ -101,8 +101,8 @@ fn a_plan_is_read_as_it_was_written() {
     }
 }
 
-/// Runs one partition with a replica on each broker, and a group. Each failure is a tuple of time,
-/// kind, broker and duration. The run must pass.
+/// Simulates one consumer group and one partition, which has a replica on each broker. Each failure
+/// is a tuple of time, kind, broker and duration. The run must pass.
 fn survive(brokers: u8, failures: &[(u32, &Value, u8, u32)]) -> Value {
     let habits = json!({"pause_ms": 100, "timeout_ms": 400, "stubbornness": 1, "is_bursty": false});
     let work = json!({

@@ -132,8 +132,8 @@ fn a_harmless_rule_exhausts_every_scenario() {
     assert!(unwrapped(&ran.out).ends_with(&verdict), "{}", ran.out);
 }
 
-/// Only the scenario that should catch a fault is searched in full. The others could only add
-/// violations, so they stop after one state.
+/// Only the scenario that should catch a fault is searched in full. The other searches stop after
+/// one state, because further violations would not change the test's result.
 #[test]
 #[ignore = "slow"]
 fn every_fault_that_the_suite_catches_is_caught_by_a_sweep() {

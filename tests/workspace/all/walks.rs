@@ -79,8 +79,8 @@ fn with_retries_or_reassignments() -> Vec<Bounds> {
 }
 
 /// Returns a walk that both `system` and the correct protocol can take. It ends at the first step
-/// in which they differ, if there is one. Also returns whether the two agreed in everything that
-/// decides the walk or appears in its trace.
+/// in which they differ, if there is one. Also returns whether the faults of `system` had no effect
+/// on the choice of steps or on the resulting trace.
 fn walk(system: &System, correct: &System, stream: &mut XorShift) -> (Vec<Action>, bool) {
     let (mut row, mut twin) = (system.initial(), correct.initial());
     let mut agreed = start_of(system, &row) == start_of(correct, &twin);

@@ -235,7 +235,8 @@ impl Chromium {
 
 impl Drop for Chromium {
     fn drop(&mut self) {
-        // The browser may have exited already. Wait for it, so that its folder can be removed.
+        // `kill` may fail if the browser has exited already. Wait for the exit, so that the
+        // browser's folder can be removed.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

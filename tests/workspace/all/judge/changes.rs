@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::Sample;
 
-/// The fields whose change `conform accept` cannot detect: the end of each field's JSON pointer,
-/// and the reason.
+/// The fields in which `conform accept` cannot detect a change. Each entry is a suffix of the
+/// field's JSON pointer, and the reason why the change goes undetected.
 const PASSING: &[(&str, &str)] = &[
     ("/now_ms", "a millisecond later, no follower lags and no produce is due"),
     ("/timeout_ms", "that produce completes in time"),

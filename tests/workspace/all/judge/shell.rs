@@ -411,7 +411,8 @@ impl Shell {
         self.serve((leader, fetch), None, usize::MAX).batches.len()
     }
 
-    /// Produces a record, replicates it to these followers, and acknowledges it if it can.
+    /// Produces a record and replicates it to these followers. The leader then acknowledges the
+    /// record if it is committed.
     pub fn commit(&mut self, leader: BrokerId, followers: &[BrokerId]) {
         self.produce(leader, -1, 1);
         followers.iter().chain(followers).for_each(|id| self.replicate(*id));

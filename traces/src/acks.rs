@@ -90,7 +90,8 @@ impl AcksGoal {
         }
     }
 
-    /// Whether the witness holds, or the invariant is violated, after `appended` produces.
+    /// Whether the witness holds, or the invariant is violated, in this state. `appended` is the
+    /// number of records that producers have appended so far.
     pub fn is_hit<W: World>(self, world: &W, appended: u8, acks: &[Acks]) -> bool {
         let mut leaders = world.nodes().filter(|n| world.leads_now(*n));
         // A log's length includes its deleted records.

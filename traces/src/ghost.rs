@@ -181,8 +181,9 @@ impl Ghost {
         ghost.epoch_shared |= shares;
         ghost.unclean |= match new.leader.filter(|_| elects) {
             Some(leader) if action == Action::RECOVER => {
-                // A leader that a reassignment has removed does not report its log, and may still
-                // commit its records.
+                // A leader that a reassignment has removed does not report its log, but may still
+                // commit its records. So the election counts as unclean if a removed replica still
+                // has a log.
                 let is_unheard = |n: Node| !new.is_replica(n) && !after.log(n).is_empty();
                 !self.is_complete(after.log(leader)) || after.nodes().any(is_unheard)
             }

@@ -1,8 +1,9 @@
 //! Progress properties: the partition can recover, and delayed produces can complete.
 //!
 //! These are checked on the whole state graph, not on single states. Each has goal states
-//! ([`Progress::is_done`]) and a set of actions. Either those actions can reach a goal from every
-//! state, or every run that is fair to them must visit a goal.
+//! ([`Progress::is_done`]) and a set of actions. A reachability property requires that those
+//! actions can reach a goal from every state. A liveness property requires that every run that is
+//! fair to those actions visits a goal.
 
 use crate::action::Node;
 pub use crate::deprecated::progress::*;

@@ -449,7 +449,8 @@ pub fn check_header(trace: &Trace) -> Result<(), TraceError> {
         (Some(_), _) => "holds",
         (None, Some(witness)) if witnessed(trace, witness) => "witnessed",
         (None, Some(_)) => "not shown",
-        // One path cannot decide a progress property, so expect a violation only with a fault.
+        // A single trace cannot prove or refute a progress property. So assume that the property is
+        // violated if the header names a fault, and holds otherwise.
         (None, None) if Progress::by_id(id).is_some() && header.faults.is_empty() => "holds",
         (None, None) if Progress::by_id(id).is_some() => "violated",
         (None, None) => match crate::acks::AcksGoal::by_id(id) {

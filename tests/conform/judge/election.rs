@@ -18,8 +18,8 @@ pub struct Election {
     last_known_elr: BTreeSet<BrokerId>,
     reports: BTreeMap<BrokerId, LogReport>,
     /// Whether an unclean election has happened since the ISR was last full. In that case, rule Y6
-    /// ignores empty logs. The judge implements this exception itself, because the model never
-    /// combines unclean elections with elections by logs.
+    /// does not let an empty log extend the base. The judge implements this exception itself,
+    /// because the model never combines unclean elections with elections by logs.
     has_forked: bool,
 }
 

@@ -109,8 +109,7 @@ pub const BENCHES: [Bench; 6] = [
     Bench {
         name: "kip320-3-2-2-2",
         ours: Case::Kip320(Searcher::Ours(2)),
-        // TLC needs Java, so it is not run here. This figure was measured once, on two cores of the
-        // kind used for the other benchmarks.
+        // TLC needs Java, so it is not run here. This figure was measured once, on two cores.
         reference: Reference::Figure(
             "TLC, 2 workers",
             Measurement {

@@ -373,9 +373,7 @@ impl<D: Disk> Hosted<D> {
 
     // ---- Timers ----
 
-    /// Runs the timers that are due, and returns whether there were any. A pending ISR proposal is
-    /// resent before the lag check runs, because the lag check proposes no ISR shrink while a
-    /// proposal is in flight.
+    /// Runs the timers that are due, and returns whether there were any.
     pub fn tick(&mut self, checks_lag: bool, round: &Round<'_>) -> bool {
         let (replica, now_ms) = (self.replica(), round.now_ms);
         let (mut resends, mut expires) = (false, false);

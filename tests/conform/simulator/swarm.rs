@@ -21,9 +21,9 @@ const EVERYTHING: &str = "everything";
 
 #[derive(Clone, Copy)]
 enum Kind {
-    /// Hits some brokers for a while.
+    /// A temporary failure of one or more brokers, which the seed chooses.
     Passing(fn(&mut Dice) -> What),
-    /// Hits all brokers at once.
+    /// A failure of all brokers at once.
     Total(fn(&mut Dice) -> What),
     /// All brokers go down at once, and some come back with an empty disk.
     OutageWithNewDisks,

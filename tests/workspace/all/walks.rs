@@ -209,7 +209,8 @@ fn the_code_diverges_from_every_fault_exactly_as_predicted() {
     };
     // This replays every walk that is skipped under a fault.
     assert!(!diverges(Protocol::klog()));
-    // This test starts last, so it uses every core.
+    // Tests start in name order, so this one is among the last. It splits the faults across all
+    // cores, which would otherwise be idle.
     let cores = available_parallelism().map_or(1, NonZero::get);
     let never: Vec<&str> = scope(|scope| {
         let never = |faults: &[Fault]| {

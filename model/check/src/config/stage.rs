@@ -132,8 +132,8 @@ impl<'a> Stage<'a> {
         (1..n).filter(move |other| self.standing(*other) == own)
     }
 
-    /// Returns one stage for each way in which the event can happen. Among equivalent brokers, the
-    /// event affects only the first.
+    /// Returns one stage for each way in which the event can happen. If it could happen to any of
+    /// several equivalent brokers, only the one with the lowest id is tried.
     pub fn after(&self, event: Event) -> Vec<Self> {
         let failures = match event {
             Event::Fail(Failure::Lag) => return self.after_lag(),

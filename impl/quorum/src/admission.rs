@@ -110,7 +110,8 @@ impl Admission {
         self.advance(Stage::Asking(what));
     }
 
-    /// Records the upper bound on this member's lost promises.
+    /// Records the highest term in which this member may have voted, and the highest entry that it
+    /// may have acknowledged.
     pub fn bound(&self, most: Position) {
         self.advance(Stage::Behind(most));
     }

@@ -26,7 +26,7 @@ pub const CATCHING_UP: &str = "catching-up";
 pub const IDS: &str = "folder-ids";
 /// A file that is never rewritten, so its ctime is the time when the folder was created.
 const ORIGIN: &str = "origin";
-/// The content of `catching-up` in a restored folder.
+/// The content of the file `catching-up` in a folder that was restored from a copy.
 pub const RESTORED: &[u8] = b"restored";
 const MAGIC: &str = "klog-quorum ";
 const FORMAT: &str = "klog-quorum 1\n";

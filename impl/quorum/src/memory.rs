@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::folder::{CATCHING_UP, Folder, IDS, RESTORED};
 use crate::{lock, scope};
 
-/// The number of folders that are remembered per member.
+/// The maximum number of folder ids that are remembered for each member.
 const FOLDERS: usize = 8;
 
 /// A folder's id, with the Raft term and entry count that it has reached. Neither `term` nor

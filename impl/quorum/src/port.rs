@@ -27,7 +27,7 @@ const HELLO_TIME: Duration = Duration::from_secs(5);
 const CONNECTIONS: usize = 128;
 
 pub async fn listen(listener: Arc<dyn Listener>, voter: Arc<Voter>, tls: Option<Tls>) {
-    // The reference count of this `Arc` counts the connections.
+    // Each connection holds a clone of this `Arc`, so its reference count tracks how many are open.
     let places = Arc::new(());
     let mut strangers = VecDeque::<Handle<_>>::new();
     loop {

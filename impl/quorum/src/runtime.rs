@@ -24,7 +24,8 @@ use crate::scope::{Handle, Lost, current};
 const ORIGIN: Duration = Duration::from_secs(1 << 32);
 
 thread_local! {
-    /// Set by [`unhurried`] to suspend the [`Timeout`] that is polling it.
+    /// Set while an [`unhurried`] future is pending, so that the enclosing [`Timeout`] does not
+    /// expire.
     static IS_UNHURRIED: Cell<bool> = const { Cell::new(false) };
 }
 

@@ -78,7 +78,7 @@ impl Scope {
         handle
     }
 
-    /// Starts a task that uses files.
+    /// Starts a task that may block its thread on file I/O.
     pub fn spawn_blocking(
         self: &Arc<Self>,
         work: impl Future<Output = ()> + Send + 'static,

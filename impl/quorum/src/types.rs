@@ -35,7 +35,7 @@ pub type Members = alias::StoredMembershipOf<Types>;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Node {
-    /// Empty in entry 0.
+    /// The member's `host:port`. It is empty in log entry 0, which lists only the voters' ids.
     pub address: String,
     /// Whether the member advertised this address itself. If not, a configured address overrides
     /// it.

@@ -21,7 +21,7 @@ pub enum Write {
     Remove(&'static str),
 }
 
-/// A handle for submitting writes to the task.
+/// A handle for submitting writes to the background task.
 #[derive(Clone)]
 pub struct Writer(mpsc::UnboundedSender<(Write, Done)>);
 
@@ -83,7 +83,7 @@ fn closed() -> io::Error {
     io::Error::other("the quorum's folder is closed")
 }
 
-/// The appends that will share a record and a flush.
+/// The appends that will be written as one record and flushed together.
 struct Batch {
     folder: Folder,
     failure: Failure,

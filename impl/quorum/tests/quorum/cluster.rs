@@ -64,7 +64,7 @@ impl StateMachine for List {
 #[derive(Debug)]
 pub struct Voter {
     pub quorum: Quorum,
-    /// This field must be dropped after the quorum.
+    /// Dropping this field waits for the quorum's tasks to end, so it must come after `quorum`.
     _host: Released,
 }
 
@@ -173,7 +173,7 @@ impl Cluster {
         until("all to catch up", || self.running.values().all(is_admitted).then_some(()));
     }
 
-    /// Configures an observer behind a relay.
+    /// Configures an observer that the other members reach through a relay, which can drop data.
     pub fn add_observer(&mut self, id: u64) {
         let (listen, width) = (self.reserve_address(), Arc::new(AtomicUsize::new(usize::MAX)));
         self.widths.insert(id, width.clone());

@@ -25,7 +25,7 @@ use klog::operator::{OperatorError, consume, describe, elect, may_stop, produce,
 use klog::security::scram;
 use klog::server::{ServerError, command};
 
-/// Run without arguments, `klog` prints its help.
+/// The error that clap returns when `klog` is run without arguments. `klog` then prints its help.
 const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
 
 const EXIT_LOSS: u8 = 1;

@@ -60,7 +60,7 @@ pub struct Comparison {
     pub cuts: Vec<Cut>,
     /// The records that some replica lacks, ordered by first offset.
     pub ranges: Vec<Range>,
-    /// Torn tails and evidence of loss, one line each.
+    /// One line for each torn tail and for each sign that records were lost.
     pub notes: Vec<String>,
     /// Whether a note reports lost records.
     #[serde(skip)]

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::{Comparison, Fate, Range};
 
-/// The text numbers the replicas from 1.
+/// Replicas are numbered from 1 in the output.
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, replica) in self.replicas.iter().enumerate() {

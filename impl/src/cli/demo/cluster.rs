@@ -29,7 +29,7 @@ const PARTITION: i32 = 0;
 const CLUSTER_ID: &str = "a2Flbi1sb2cgY2x1c3Rlcg";
 const CLIENT: Peer = Peer::Client(ClientId(0));
 
-/// The two brokers of most scenarios.
+/// Most scenarios use only brokers 1 and 2.
 pub(super) const ONE: BrokerId = BrokerId(1);
 pub(super) const TWO: BrokerId = BrokerId(2);
 

@@ -241,7 +241,7 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// Ends a JSON document with the members of this object.
+    /// Closes the open JSON array, then ends the document with the fields of the object `rest`.
     fn close(&mut self, rest: &Value) -> Result<(), Stop> {
         self.open("")?;
         self.line(format_args!("],{}", &rest.to_string()[1..]))

@@ -13,7 +13,7 @@ pub(super) struct Leaders<'a> {
     access: &'a Access,
     pub topic: &'a str,
     pub id: TopicId,
-    /// Whether a broker may create the topic.
+    /// Whether the command produces records. If so, it lets the broker auto-create the topic.
     writes: bool,
     bootstrap: Admin,
     addresses: BTreeMap<i32, Option<String>>,

@@ -74,7 +74,7 @@ pub(super) async fn respond_later(
     request: &later::Request<'_>,
 ) -> Vec<u8> {
     let outcome = match request {
-        // Respond as Kafka does without an authorizer, which tools can handle.
+        // Respond as Kafka does when it has no authorizer, because tools already handle that error.
         later::Request::DescribeAcls(_) => {
             let (error, error_message) = (ErrorCode::SecurityDisabled, Some("klog has no ACLs"));
             return header.response(&later::DescribeAclsResponse {
@@ -145,7 +145,7 @@ fn named<'a>(metadata: &'a Metadata, name: &str) -> Outcome<&'a Arc<Topic>> {
 
 pub(super) fn api_versions(error: ErrorCode) -> wire::ApiVersionsResponse {
     let mut apis: BTreeMap<_, _> = later::RANGES.iter().map(|it| (it.key, *it)).collect();
-    // klog sends AlterPartition through the quorum, so it is not advertised.
+    // AlterPartition is not advertised, because klog sends ISR changes through the quorum instead.
     for &api in Api::ALL.iter().filter(|api| **api != Api::AlterPartition) {
         let (key, (min, max)) = (api.key(), api.versions().into_inner());
         // librdkafka uses gzip, snappy and lz4 only if version 0 is listed (KAFKA-18659).

@@ -33,7 +33,8 @@ const MAX_PLAIN_BYTES: usize = 1 << 20;
 /// never waits.
 const FREE_BYTES: usize = 64 << 10;
 
-/// The decompression memory per request that is exempt from `queued.max.request.bytes`.
+/// Each request may use this much memory for decompression before it counts toward
+/// `queued.max.request.bytes`.
 const FREE_ROOM: usize = 256 << 10;
 
 /// Frames above this size must leave some memory free for smaller frames.

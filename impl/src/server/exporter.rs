@@ -116,7 +116,8 @@ fn of_cluster(shared: &Shared, metadata: &Metadata, reports: &[Report]) -> [Read
     ]
 }
 
-/// Registers `waiting_partitions`. Like `offline_partitions`, only the active controller counts it.
+/// Registers the gauge `waiting_partitions`. As with `offline_partitions`, it is zero on every
+/// broker except the active controller.
 fn of_waiting(shared: &Shared, all: &mut Registry) {
     let (metadata, is_active) = (shared.metadata(), shared.quorum.heard().is_some());
     let family = Family::<[(&str, String); 1], Gauge>::default();

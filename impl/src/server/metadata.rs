@@ -412,7 +412,8 @@ impl Metadata {
         target: Option<&[BrokerId]>,
         witness: Option<&Witness>,
     ) -> Result<(), Refusal> {
-        // Reject unregistered brokers here, because the partition's controller still lists them.
+        // A partition's controller still lists brokers that have been unregistered, so it would
+        // accept them as targets. Reject them here instead.
         if let Some(gone) = target.into_iter().flatten().find(|it| !self.brokers().contains_key(it))
             && self.version >= 2
         {

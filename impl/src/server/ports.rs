@@ -50,7 +50,7 @@ impl Drop for Trial {
 struct Gate {
     shared: Arc<Shared>,
     is_open: Arc<AtomicBool>,
-    /// The connections on trial, oldest first.
+    /// The connections that are "on trial" because they exceed the connection limit, oldest first.
     trials: Mutex<VecDeque<Trial>>,
     opened: AtomicU64,
     queued_bytes: Arc<AtomicUsize>,
@@ -113,7 +113,7 @@ impl Ports {
         self.is_open.store(true, Ordering::SeqCst);
     }
 
-    /// Closes the ports. Call this only after `has_ended` is set.
+    /// Closes the ports. Set `has_ended` first, or the accept loops will keep retrying.
     pub fn close(&self) {
         self.all.iter().for_each(|it| it.1.close());
     }

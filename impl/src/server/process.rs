@@ -264,7 +264,7 @@ async fn stop_shards(shared: &Shared, epoch: BrokerEpoch) -> (bool, Vec<Hosted<F
                 hosted.extend(some);
                 number += 1;
             }
-            // A failed shard reports its error a moment later.
+            // The shard has failed but has not reported its error yet, so wait for the report.
             Err(_) if shared.failure().is_none() => shared.host.sleep(session::TICK).await,
             Err(_) => number += 1,
         }

@@ -52,7 +52,7 @@ pub struct Responses {
 #[derive(Default)]
 struct State {
     queue: VecDeque<(Arrival, Pending)>,
-    /// The number of the first request in the queue.
+    /// The sequence number of the first request in the queue.
     first: u64,
     /// The requests whose responses are being written.
     writing: Vec<Arrival>,

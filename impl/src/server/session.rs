@@ -162,7 +162,7 @@ pub async fn register(
     }
 }
 
-/// Proposes a command until its outcome is known.
+/// Proposes a command, and retries after each timeout until the outcome is known.
 pub async fn insist(
     shared: &Shared,
     command: &impl Versioned,

@@ -77,7 +77,7 @@ pub struct Settings {
     pub(crate) groups: groups::Config,
     pub cleaner_backoff: Duration,
     pub cleaner_map_bytes: usize,
-    /// Whether leaders move back to their preferred replicas.
+    /// Whether each partition's leadership moves back to its preferred replica automatically.
     pub rebalances: bool,
     pub rebalance_interval: Duration,
     credentials: Credentials,
@@ -92,7 +92,7 @@ pub struct Settings {
     pub fast_clock: Option<(i64, i64)>,
 }
 
-/// The format and the verbosity of the broker's log.
+/// The format and the verbosity of the broker's log messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogStyle {
     pub is_json: bool,

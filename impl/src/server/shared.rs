@@ -49,7 +49,7 @@ pub enum Mail {
     Altered(Proposal, AlterPartitionResponse),
     /// The shard's cleaner has finished.
     Cleaned(PartitionId),
-    /// How far all replicas of these partitions have compacted.
+    /// For each partition, the offset up to which every replica has compacted its log.
     Compacted(BTreeMap<PartitionId, Offset>),
     /// The partitions that are offline on this broker and whose leaders have responded to a probe,
     /// each with its leader epoch.

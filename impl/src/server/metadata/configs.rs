@@ -139,7 +139,8 @@ impl Metadata {
                 agreed.remove(setting.name);
                 agreed.extend(written.map(|it| (setting.name.to_owned(), it.clone())));
             } else if setting.name.starts_with("retention.") {
-                // A negative number means unlimited.
+                // A negative value means unlimited retention. It fails to parse as `u64`, so it
+                // counts as the longest.
                 let length = |it: &&str| it.parse().unwrap_or(u64::MAX);
                 let longest = self.opinions(setting).into_keys().max_by_key(length);
                 let longest = longest.map(|it| (setting.name.to_owned(), it.to_owned()));

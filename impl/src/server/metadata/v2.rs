@@ -17,7 +17,7 @@ use crate::witness::{PartitionId, Witness};
 pub enum CommandV2 {
     /// Upgrades the cluster to metadata version 2.
     Begin,
-    /// Like [`Command::Register`](super::Command::Register), with two more fields.
+    /// Like [`Command::Register`](super::Command::Register), but adds `not_intact` and `replaces`.
     Register {
         broker: BrokerId,
         incarnation: u64,

@@ -18,7 +18,8 @@ use crate::security::scram::Mechanism;
 use crate::types::BrokerId;
 
 pub(super) enum Answer {
-    /// A supported setting. Among synonyms, the first that is set wins.
+    /// A supported setting. If several of its synonyms are set, the one listed first in the row
+    /// wins.
     Honoured(fn(&mut Draft, &str) -> Result<(), String>),
     /// A supported security setting, which can also be set per listener.
     Credential,

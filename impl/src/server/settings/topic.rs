@@ -181,7 +181,7 @@ pub fn resolve(layers: &[&Values]) -> (TopicConfig, Intake) {
     for (name, value) in &values {
         assign((&mut config, &mut intake), name, value);
     }
-    // As in Kafka, a topic without a policy keeps everything.
+    // As in Kafka, a topic with an empty `cleanup.policy` keeps all its records.
     if values.get("cleanup.policy") == Some(&"") {
         (config.retention_ms, config.retention_bytes) = (None, None);
     }

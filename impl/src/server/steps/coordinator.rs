@@ -143,7 +143,7 @@ impl Coordinator {
     /// the groups still match the log.
     pub fn release(&mut self, written: &[(RequestId, ErrorCode)], round: &mut Round<'_>) -> bool {
         for (request, error) in written {
-            // The produce may belong to an earlier coordinator.
+            // No step matches if the produce was sent by an earlier coordinator.
             let Some(step) = self.steps.iter_mut().find(|it| it.0.contains(request)) else {
                 continue;
             };

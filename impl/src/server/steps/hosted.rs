@@ -86,7 +86,7 @@ pub struct Hosted<D> {
     /// Until this time, the replica flushes every write, because a reassignment may be removing
     /// another replica.
     relied_on_until_ms: Option<i64>,
-    /// Whether segments may lie below the log start.
+    /// Whether the log start has advanced, so that there may be segments to delete.
     has_deleted: bool,
 }
 
@@ -410,7 +410,7 @@ impl<D: Disk> Hosted<D> {
         }
     }
 
-    /// Emits an event for each new copy of truncated records.
+    /// Emits an event for each backup that was made of records before they were truncated.
     pub fn tell_strays(&mut self, round: &mut Round<'_>) {
         for stray in self.strays.drain(..) {
             round.out.push(Output::Event(Event::SetAside { name: self.name.clone(), stray }));

@@ -26,7 +26,7 @@ struct Fetch {
     ticket: Ticket,
     wait: Wait,
     deadline_ms: i64,
-    /// The record bytes in all partitions.
+    /// The total size of the records read for all partitions of this fetch.
     bytes: usize,
     /// The position of the first partition that has records.
     first: Option<usize>,
@@ -56,7 +56,7 @@ impl Fetch {
         (self.wait.max_bytes.saturating_sub(self.bytes - own), is_first)
     }
 
-    /// Replaces the result at `place`, which had `own` bytes.
+    /// Replaces the result at position `place`. `own` is the size of the previous result's records.
     fn put(&mut self, place: usize, part: Fetched, own: usize) {
         self.bytes = self.bytes - own + part.records.len();
         if part.records.len() > 0 {

@@ -31,7 +31,7 @@ pub struct Ticket {
 /// A request, and the position of one partition in it.
 pub type Slot = (Ticket, usize);
 
-// ---- In ----
+// ---- Inputs ----
 
 /// Some partitions of a request, each with its position in the response.
 pub type Parts<T> = Vec<(PartitionId, usize, T)>;
@@ -78,7 +78,7 @@ pub enum Lookup {
     /// The leader's LEO, for a follower that asks for the latest offset. If the follower got the
     /// high watermark, as a consumer does, it would truncate its uncommitted records.
     LeaderEnd(Option<Epoch>),
-    /// The LEO of any replica, for an operator.
+    /// This replica's LEO, even if it is not the leader. Admin tools ask for it.
     LogEnd,
     /// The LEO after a flush. A broker asks for it before a reassignment removes another replica.
     FlushedEnd,
@@ -91,7 +91,7 @@ pub enum Lookup {
     },
 }
 
-/// The time of a shard's round, and its outputs.
+/// The context of one round of a shard: the current time, and the outputs collected so far.
 pub struct Round<'a> {
     /// The monotonic time, which is the only clock that the replica cores see.
     pub now_ms: i64,
@@ -102,7 +102,7 @@ pub struct Round<'a> {
     pub out: Vec<Output>,
 }
 
-// ---- Out ----
+// ---- Outputs ----
 
 pub enum Output {
     Outcome(Slot, Outcome),
@@ -144,7 +144,7 @@ pub enum Event {
         name: TopicPartition,
         offsets: Range<Offset>,
     },
-    /// The leader's records that start at this offset cannot be appended.
+    /// This follower cannot replicate from `offset`, because the leader's records are corrupt.
     Corrupt {
         name: TopicPartition,
         offset: Offset,

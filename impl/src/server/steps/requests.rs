@@ -134,7 +134,8 @@ impl Door<'_> {
 
     fn fetch(&self, asked: Asked, mut wanted: Wanted<'_>) -> Split {
         let mut error = ErrorCode::None;
-        // As in Kafka, the debugging consumer reads only what is committed.
+        // As in Kafka, a fetch by the debugging consumer (replica id -2) reads only committed
+        // records.
         wanted.replica.replica_id.take_if(|it| *it == BrokerId::DEBUGGER);
         if wanted.session_id != 0 {
             // This broker never creates a fetch session.

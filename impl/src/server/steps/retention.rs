@@ -52,7 +52,8 @@ pub struct Retention {
     /// The end offset of the running cleaning. A truncation below it resets this to `None`.
     #[serde(skip)]
     cleaning: Option<Offset>,
-    /// Whether a cleaning has failed. It is retried after a restart.
+    /// Whether compaction has failed for this log. If so, it is not retried until the broker
+    /// restarts.
     #[serde(skip)]
     pub is_uncleanable: bool,
     /// The base of the active segment, and when it was first seen with records.

@@ -66,7 +66,8 @@ struct Timers {
     cleaning_at: i64,
     /// The partitions that the cleaner has yet to check in this pass.
     uncleaned: Vec<PartitionId>,
-    /// The partitions whose expired tombstones are waiting for the other replicas.
+    /// The partitions whose expired tombstones cannot be removed until the other replicas have
+    /// compacted their logs too.
     inquiries: BTreeMap<PartitionId, Offset>,
 }
 

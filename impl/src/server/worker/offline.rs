@@ -72,7 +72,7 @@ impl Worker {
         })
     }
 
-    /// Drops or replaces the offline logs whose leaders have responded.
+    /// Drops or replaces the offline log of each partition whose leader has responded to a probe.
     pub(super) async fn heal(
         &mut self,
         serving: BTreeMap<PartitionId, Epoch>,

@@ -10,7 +10,7 @@ use crate::log::{Log, LogError};
 use crate::replica::Replica;
 use crate::types::{Epoch, Offset};
 
-/// The metadata that decides whether this replica's records need extra protection.
+/// The metadata that decides how to protect records of which this replica may have the last copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Keeping {
     /// The last epoch whose leader may have lacked committed records that this replica has.

@@ -25,7 +25,7 @@ fn drops(response: Option<FetchResponse>, unclean: Option<Epoch>, is_damaged: bo
         log.append_leader(&batch, Offset(offset), Epoch(0)).unwrap();
     }
     if is_damaged {
-        // Corrupt the first base offset from 0 to 2.
+        // Corrupt the log by changing the first batch's base offset from 0 to 2.
         let (disk, name) = (log.disk_mut(), format!("{:020}.log", 0));
         let mut bytes = disk.read_file(&name).unwrap().unwrap().into_owned();
         bytes[7] = 2;

@@ -94,7 +94,7 @@ impl<D: Disk> Hosted<D> {
         }
     }
 
-    /// Removes the segments that the log start has passed.
+    /// Removes the segments that lie entirely below the log start.
     pub fn delete_segments(&mut self) {
         if std::mem::take(&mut self.has_deleted) && self.partition.failure.is_none() {
             let deleted = self.partition.log.delete_segments();

@@ -122,7 +122,7 @@ pub struct Opened {
     pub high_watermark: Offset,
 }
 
-/// The data folders of a running broker, locked.
+/// The data folders that a running broker has locked.
 #[derive(Debug)]
 pub struct LogDirs {
     folders: Vec<Folder>,

@@ -116,7 +116,7 @@ pub trait Disk {
     /// Lists all file names in sorted order.
     fn list(&self) -> Result<Vec<String>, DiskError>;
 
-    /// The path of a name, for messages.
+    /// Returns the path of the file `name`, for use in messages.
     fn path(&self, name: &str) -> PathBuf;
 
     /// A handle that stays valid when the file is removed, if this disk has such handles.

@@ -1030,7 +1030,8 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// The offset after the active segment's last batch, or its base.
+    /// The offset after the active segment's last batch, or the segment's base offset if it is
+    /// empty.
     fn end_of_batches(&self) -> Result<Offset, LogError> {
         let segment = self.active();
         let mut reader = SegmentReader::new(&self.disk, &segment.log_name, segment.bytes);
@@ -1176,7 +1177,7 @@ pub fn is_segment(name: &str) -> bool {
     segment::base_of_log(name).is_some()
 }
 
-/// Whether this file belongs to the log or its replica.
+/// Whether `name` is one of a log's files, such as a segment, an index or a checkpoint.
 pub fn is_own_file(name: &str) -> bool {
     let (epochs, hw) = (checkpoint::EPOCHS_FILE, checkpoint::HW_FILE);
     let (truncated, compacted) = (checkpoint::TRUNCATED_FILE, checkpoint::COMPACTED_FILE);

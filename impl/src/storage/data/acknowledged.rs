@@ -56,7 +56,8 @@ pub struct Slot {
     block: u64,
     place: Place,
     written: Option<Entry>,
-    /// Whether any unflushed changes of an earlier process have been flushed.
+    /// Whether this process has flushed the changes that an earlier process may have left
+    /// unflushed.
     is_settled: bool,
 }
 
@@ -142,7 +143,8 @@ impl Acknowledged {
 }
 
 impl Slot {
-    /// Whether the log would count as intact after a power loss.
+    /// Whether the entry promises that the log is flushed before every acknowledgement. Such a log
+    /// counts as intact even after a power loss.
     pub fn promises_flushes(&self) -> bool {
         self.written.is_some_and(|it| it.is_flushed)
     }

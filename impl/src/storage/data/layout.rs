@@ -113,7 +113,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Reads the checkpoints in and beside the directory at `path`.
+    /// Reads the checkpoints in the directory at `path` and in its parent, the data folder.
     pub fn find(path: &Path) -> Result<Self, LogError> {
         // Try the path as given first, since a partition's directory may be a symlink to another
         // disk.

@@ -23,7 +23,7 @@ pub struct Stray {
 }
 
 impl Stray {
-    /// The number of offsets. There may be fewer records after compaction.
+    /// The length of the offset range. A compacted log may have fewer records than this.
     pub fn records(&self) -> u64 {
         self.offsets.end.0.saturating_sub(self.offsets.start.0)
     }
@@ -77,7 +77,7 @@ fn name((topic, index): &TopicPartition, number: u64, purpose: &str) -> String {
     format!("{topic:.TOPIC_BYTES$}-{index}.{number}-{purpose}")
 }
 
-/// Durably gives a directory the partition's first unused stray name.
+/// Durably renames a directory to `TOPIC-PARTITION.N-stray`, with the lowest unused number N.
 fn rename(root: &FsDisk, directory: &str, of: &TopicPartition) -> Result<PathBuf, DiskError> {
     let (system, from) = (root.system(), root.path(directory));
     let mut paths = (1..u64::MAX).map(|number| root.path(&name(of, number, "stray")));

@@ -9,7 +9,7 @@ use super::{Disk, DiskError, DiskOp};
 /// Which calls a [`Fault`] counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum FaultOn {
-    /// Appends: the disk is full.
+    /// Appends, which fail as if the disk were full.
     Write,
     /// Flushes of a file or of the directory.
     Sync,

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use super::{Disk, DiskError, DiskOp};
 
-/// Files in memory. Deterministic, and can be cloned, compared and hashed.
+/// A deterministic in-memory disk that can be cloned, compared and hashed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct MemDisk {
-    /// The names as a running process sees them.
+    /// The files that a running process sees, by name.
     files: BTreeMap<Arc<str>, MemFile>,
     /// Files that were removed or replaced, but whose directory entries are still durable.
     unlinked: BTreeMap<Arc<str>, MemFile>,

@@ -1,4 +1,5 @@
-//! The `Disk` contract on every implementation, power loss, and fault injection.
+//! Tests that every `Disk` implementation meets the contract. Also tests power loss and fault
+//! injection.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

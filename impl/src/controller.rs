@@ -155,7 +155,7 @@ enum Election {
     Keep,
     /// Keep the leader if it is still eligible, otherwise elect another if possible (rule O2).
     Online,
-    /// Elect this broker, which the caller has checked.
+    /// Elect this broker. The caller has checked that it is active and in the ISR.
     To(BrokerId),
     /// Elect this broker, although it may lack committed records (rule Y8).
     Anyway(BrokerId),

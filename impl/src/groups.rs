@@ -83,7 +83,7 @@ pub enum Reply {
 
 pub type Outcome = Result<Reply, ErrorCode>;
 
-/// The time of a step, and its outputs.
+/// The context of one coordinator step: the current time, and the outputs collected so far.
 #[derive(Debug, Default)]
 pub struct Step {
     /// The monotonic time.

@@ -46,7 +46,7 @@ impl Placement {
         Self { replicas, reassignment: Reassignment { adding, removing } }
     }
 
-    /// Ends the reassignment if the target is in sync (rule J3).
+    /// Ends the reassignment if every target replica is in the ISR (rule J3).
     pub fn complete(&mut self, isr: &mut BTreeSet<BrokerId>) {
         let removing = &self.reassignment.removing;
         if self.replicas.iter().all(|id| isr.contains(id) || removing.contains(id)) {

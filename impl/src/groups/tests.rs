@@ -83,7 +83,7 @@ impl World {
         joined
     }
 
-    /// Sends SyncGroup. The leader uses each member's id as its assignment.
+    /// Sends SyncGroup. The assignment that the leader gives each member is just that member's id.
     fn sync(&mut self, joined: &Joined) -> RequestId {
         let assignments = joined.members.iter().map(|it| (it.0.clone(), it.0.clone().into()));
         let (caller, assignments) = (caller(joined), assignments.collect());

@@ -166,7 +166,8 @@ impl<D: Disk> Node<D> {
         frame(Peer::Broker(to), id, &request)
     }
 
-    /// Rebuilds the OFFSET_OUT_OF_RANGE fetch response with the log start from ListOffsets.
+    /// Converts a ListOffsets response into an OFFSET_OUT_OF_RANGE fetch response that includes the
+    /// leader's log start.
     fn listed_start(
         &self,
         wanted: Wanted,

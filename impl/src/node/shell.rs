@@ -106,7 +106,7 @@ impl<D: Disk> Node<D> {
         Ok(())
     }
 
-    /// Runs a round that passes this input to the core.
+    /// Runs one round of the shard, in which the protocol core handles `input`.
     pub(super) fn step(&mut self, input: Input, now_ms: i64, out: &mut Vec<Outgoing>) {
         let id = self.id();
         self.round(now_ms, out, |shard, round| {

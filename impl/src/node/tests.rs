@@ -407,7 +407,7 @@ fn b65_a_checkpoint_written_while_nobody_leads_keeps_the_watermark() {
         let at = (follower.replica().leo(), follower.replica().hw());
         assert_eq!(at, (Offset(3), Offset(2)));
     }
-    // The leader is back: nothing is truncated.
+    // The follower truncates nothing when the leader returns.
     follower.metadata(image(1, 2, 2), NOW, &mut Vec::new());
     assert_eq!(follower.log().leo(), Offset(3));
 }

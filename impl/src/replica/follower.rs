@@ -50,7 +50,7 @@ impl Replica {
         self.send_fetch(effects);
     }
 
-    /// Retries a fetch that will get no response.
+    /// Retries a fetch whose request or response was lost, unless the fetch is stale.
     pub(super) fn on_fetch_lost(
         &self,
         from: BrokerId,

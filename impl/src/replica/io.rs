@@ -37,7 +37,7 @@ pub enum Input {
     FetchAnswer {
         now_ms: i64,
         from: BrokerId,
-        /// The original request, which the shell finds by correlation id.
+        /// The original request, which the caller looks up by correlation id.
         request: FetchRequest,
         answer: FetchResponse,
     },

@@ -24,7 +24,7 @@ pub struct Registration {
 
 /// How a metadata image relates to the partition state that the replica already has.
 enum PartitionUpdate {
-    /// Stale, already applied, or inconsistent.
+    /// The image is stale, already applied, or inconsistent.
     Ignored,
     /// A newer partition epoch in the same leader epoch.
     SameEpoch,

@@ -278,7 +278,7 @@ impl World {
         self.last_request
     }
 
-    /// Completes delayed produces into `completed`.
+    /// Completes the delayed produces that are ready, and stores their responses in `completed`.
     pub fn complete(&mut self, id: i32) {
         self.step(id, Input::CompleteProduces { now_ms: self.now });
     }
@@ -380,7 +380,7 @@ impl World {
         self.step(leader, Input::AlterPartitionAnswer { now_ms, proposal, answer })
     }
 
-    /// Lets the lag time pass and completes the resulting ISR shrink.
+    /// Advances the clock past `replica.lag.time.max.ms`, and completes the resulting ISR shrink.
     pub fn shrink(&mut self, leader: i32) {
         self.now += 30_001;
         self.tick(leader);

@@ -395,7 +395,7 @@ fn joining_and_leaving_the_assignment_in_one_epoch() {
     assert_eq!(w.fetch(1, request).error, ErrorCode::None);
 }
 
-/// Every log of up to `most` records over the epochs 0..`epochs`.
+/// Returns every log that has at most `most` records and only epochs in `0..epochs`.
 fn logs(most: usize, epochs: i32) -> Vec<Vec<i32>> {
     let mut all = vec![vec![]];
     let mut last = all.clone();

@@ -237,7 +237,7 @@ fn future_timestamps_do_not_count_as_caught_up() {
     progress.observe(observation(3, 3, 1_000_000));
     assert!(!progress.is_caught_up(Offset(4), 999_999, 30_000), "a future timestamp");
     assert!(!progress.is_caught_up(Offset(4), i64::MIN, 30_000));
-    // The timestamp stays invalid when the clock reaches it again.
+    // Once dropped, a future timestamp does not count even after the clock catches up with it.
     progress.drop_future_timestamps(999_999);
     assert!(!progress.is_caught_up(Offset(4), 1_000_000, 30_000));
     // After the clock goes back, the next fetch must reach the leader's LEO to count as caught up.

@@ -100,7 +100,7 @@ impl Oracle {
         Some((found, above.map_or(self.leo(), |at| self.first + at as u64)))
     }
 
-    /// The end offset reported to a peer, case by case.
+    /// Returns the epoch and end offset that a peer should get when it asks about `requested`.
     fn for_peer(&self, requested: i32) -> Option<(i32, u64)> {
         let epochs = self.epochs();
         match (epochs.first(), epochs.last()) {

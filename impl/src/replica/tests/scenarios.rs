@@ -12,7 +12,7 @@ fn committed(of: &[i32]) -> Membership {
     Membership::Committed { isr: ids(of) }
 }
 
-/// Two brokers with `records` records on both, all committed on both.
+/// Creates two brokers that both have `records` records and know that they are committed.
 fn pair_with(records: usize) -> World {
     let mut w = World::new(2, 1);
     for _ in 0..records {
@@ -479,7 +479,7 @@ fn b49_a_fenced_broker_does_not_join() {
     w.apply(1);
     w.round(2);
     assert_eq!(w.proposals, []);
-    // Once the follower is unfenced, it joins.
+    // Once the follower is unfenced, it joins the ISR.
     w.unfence(2);
     w.apply(1);
     w.round(2);

@@ -66,7 +66,7 @@ fn write(folder: &Path, at_least: u64, batch_bytes: usize) -> io::Result<(Vec<Pa
     Ok((files, bytes))
 }
 
-/// Returns the speed of `pass`, in MB/s.
+/// Returns the speed of `pass` in MB/s. On Linux, it first evicts `files` from the page cache.
 #[expect(clippy::cast_precision_loss, reason = "a rate")]
 fn cold(files: &[PathBuf], bytes: u64, pass: impl FnOnce() -> io::Result<()>) -> io::Result<f64> {
     #[cfg(target_os = "linux")]

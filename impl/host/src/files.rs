@@ -108,7 +108,7 @@ pub trait Files: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
     /// Removes a directory recursively.
     fn remove_directory(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes the names in a directory durable.
+    /// Makes a directory's entries durable.
     fn sync_directory(&self, path: &Path) -> io::Result<()>;
 
     /// Makes the bytes and the length of the file at this path durable.

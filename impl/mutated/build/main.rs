@@ -67,7 +67,7 @@ fn mutate(texts: &mut [(String, String)]) -> Result<Vec<&'static str>, String> {
     Ok(names)
 }
 
-/// Weaves the syntax mutants into these files and returns their names.
+/// Inserts the syntax mutants into these files, and returns the mutants' names.
 #[cfg(feature = "syntax")]
 fn mutate(texts: &mut [(String, String)]) -> Result<Vec<String>, String> {
     let mut names = Vec::new();

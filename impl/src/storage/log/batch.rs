@@ -33,7 +33,8 @@ use crate::types::{Epoch, Offset};
 
 /// Bytes of a batch before its first record.
 pub const HEADER_BYTES: usize = 61;
-/// Bytes before the part that the length field counts.
+/// The size of a batch's base offset and length field. The length field counts the bytes after
+/// these two.
 pub(super) const LENGTH_END: usize = 12;
 /// Where the checksummed part begins.
 const CRC_END: usize = 21;

@@ -62,7 +62,8 @@ pub const HW_FILE: &str = "replication-offset-checkpoint";
 /// watermark checkpoint, and its offsets are also only hints.
 pub const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
 
-/// Kafka's checkpoint of each partition's log start. Same layout.
+/// Kafka's checkpoint of each partition's log start offset. It has the same layout as the high
+/// watermark checkpoint.
 pub const LOG_START_FILE: &str = "log-start-offset-checkpoint";
 /// Kafka's checkpoint of the log cleaner's progress in each partition. It has the same layout, and
 /// klog only reads it.
@@ -320,7 +321,7 @@ fn read<D: Disk, T>(
     // Accept a byte order mark and trailing white space, which an editor or Kafka on Windows may
     // leave.
     let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii_end();
-    // Kafka creates its checkpoints empty.
+    // An empty file is valid, because Kafka creates a checkpoint file before it writes to it.
     if bytes.is_empty() {
         return Ok(Vec::new());
     }

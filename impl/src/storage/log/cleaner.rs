@@ -70,7 +70,7 @@ pub struct Cleaned {
     groups: Vec<(Vec<Segment>, Option<Segment>)>,
     /// Below this offset no key occurs twice.
     pub clean: Offset,
-    /// The end offset of the last replacement.
+    /// The end offset of the last replacement segment.
     pub end: Offset,
     /// The earliest delete horizon of the tombstones that are left, and where that batch ends.
     pub next_expiry: Option<(i64, Offset)>,

@@ -128,7 +128,7 @@ pub(super) const ABORTED_BYTES: usize = 34;
 /// The entries of a transaction index: producer id, first, last and last stable offset.
 pub(crate) fn aborted(index: &[u8]) -> impl Iterator<Item = [i64; 4]> {
     index.as_chunks::<ABORTED_BYTES>().0.iter().map(|entry| {
-        // A version comes first.
+        // Skip the entry's 2-byte version.
         let fields = entry[2..].as_chunks().0;
         std::array::from_fn(|at| i64::from_be_bytes(fields[at]))
     })

@@ -177,7 +177,8 @@ fn repair<D: Disk>(
     recovery: &mut Recovery,
 ) -> Result<Vec<Segment>, LogError> {
     let (found, scans) = (&survey.files.segments, std::mem::take(&mut survey.scans));
-    // Work backwards, so that a crash leaves no gap.
+    // Set aside the segments after the damage, newest first, so that a crash leaves no gap in the
+    // log.
     for later in found[scans.len()..].iter().rev().map(|it| Segment::at(it.base)) {
         checkpoint::remove_if_there(disk, &later.index_name)?;
         disk.rename(&later.log_name, &unused_name(disk, &later.log_name)?)?;

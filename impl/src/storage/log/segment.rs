@@ -65,7 +65,7 @@ impl Segment {
     }
 
     fn named<D: Disk>(disk: &D, base: Offset, log_name: Arc<str>) -> Result<Self, LogError> {
-        // For a dangling symlink, the read produces the error.
+        // A dangling symlink has no length. In that case, attempt a read to get an error to return.
         let bytes =
             disk.len(&log_name)?.map_or_else(|| disk.read_at(&log_name, 0, 0).map(|_| 0), Ok)?;
         Ok(Self { bytes, log_name, ..Self::at(base) })
@@ -188,7 +188,7 @@ fn base_of(name: &str, suffix: &str) -> Option<Offset> {
 /// The offset at the front of a file's name, and the rest of the name.
 pub(crate) fn split_name(name: &str) -> Option<(Offset, &str)> {
     let (digits, rest) = name.split_at_checked(20)?;
-    // An offset fits 63 bits.
+    // Parse the digits as an `i64`, because Kafka's offsets are signed.
     let base = digits.bytes().all(|b| b.is_ascii_digit()).then(|| digits.parse::<i64>().ok())??;
     Some((Offset(base.cast_unsigned()), rest))
 }
@@ -298,7 +298,7 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         header.bytes
     }
 
-    /// Exactly `len` bytes at `pos`; the caller keeps within `end`.
+    /// Returns exactly `len` bytes at `pos`. The caller must not read past `self.end`.
     pub(super) fn bytes(&mut self, pos: u64, len: u64) -> Result<&[u8], DiskError> {
         let inside =
             pos >= self.window_at && pos + len <= self.window_at + self.window.len() as u64;

@@ -22,7 +22,7 @@ struct Prefix {
     /// The epoch of the last record. Two logs with a record of the same epoch at the same offset
     /// are equal up to that offset, except for compaction.
     epoch: Epoch,
-    /// The base offset and size of each segment, which reveal compaction.
+    /// The base offset and size of each segment. These change when compaction removes records.
     segments: Vec<(Offset, u64)>,
 }
 

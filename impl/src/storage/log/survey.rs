@@ -70,7 +70,7 @@ pub(super) struct Scan {
     /// Offset after the last valid batch.
     pub next: Offset,
     pub bytes: u64,
-    /// The index that those batches should have.
+    /// The offset index, rebuilt from the valid batches.
     pub index: Vec<IndexEntry>,
 }
 
@@ -328,7 +328,7 @@ struct Scanner<'a, D> {
     /// The entries of the epoch checkpoint file.
     epochs: &'a [EpochStart],
     start: Offset,
-    /// Where an interrupted truncation ends the log.
+    /// The offset at which the scan stops, such as the target of an interrupted truncation.
     end: Offset,
     scanned: Vec<EpochStart>,
     gaps: Gaps,

@@ -28,7 +28,7 @@ pub(super) fn decompress(codec: u8, mut bytes: &[u8], limit: usize) -> Result<Ve
     match codec {
         GZIP => read_all(flate2::read::MultiGzDecoder::new(bytes), limit),
         2 if bytes.starts_with(SNAPPY_STREAM) => {
-            // Two version numbers follow.
+            // Skip the stream's magic bytes and the two 4-byte version numbers that follow them.
             bytes = bytes.get(SNAPPY_STREAM.len() + 8..).ok_or(Failure::Invalid)?;
             while let Some((length, rest)) = bytes.split_first_chunk() {
                 let parts = rest.split_at_checked(u32::from_be_bytes(*length) as usize);

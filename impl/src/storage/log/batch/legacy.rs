@@ -51,7 +51,8 @@ pub(super) fn header(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     })
 }
 
-/// Checks exactly one message, and returns its whole header.
+/// Verifies the single message in `bytes`. Returns `header`, completed with the fields that are
+/// known only after decoding the message.
 pub(super) fn verify(bytes: &[u8], header: BatchHeader) -> Result<BatchHeader, BatchError> {
     let computed = crc_fast::crc32_iso_hdlc(&bytes[MAGIC_AT..]);
     if computed != header.crc {

@@ -32,7 +32,7 @@ fn shapes() -> Vec<NewRecord<'static>> {
     all
 }
 
-/// Batches of one, two and many of these records.
+/// Groups the records from `shapes` into batches of one, batches of two, and one batch of them all.
 fn batches() -> Vec<Vec<NewRecord<'static>>> {
     let shapes = shapes();
     let mut all: Vec<_> = shapes.chunks(1).chain(shapes.chunks(2)).map(<[_]>::to_vec).collect();

@@ -24,7 +24,7 @@ fn fault(on: FaultOn, after: u32, tear: u64) -> Fault {
 /// What survives a crash.
 #[derive(Clone, Copy, Debug)]
 enum Crash {
-    /// Every file has the same fate.
+    /// The same `Survival` applies to every file.
     Uniform(Survival),
     /// This file survives completely. The others keep only their flushed changes.
     Only(&'static str),

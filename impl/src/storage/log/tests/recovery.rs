@@ -6,7 +6,7 @@ use super::{
 };
 use crate::disk::{Disk, FsDisk, MemDisk, Survival};
 
-/// One segment, an index entry for each batch but the first.
+/// Keeps the log in one segment, and indexes every batch except the first.
 const ONE_SEGMENT: LogConfig =
     LogConfig { segment_bytes: 1 << 20, index_interval_bytes: 1, recovery_point: Offset(0) };
 

@@ -1,4 +1,4 @@
-//! The log's operations and file layout, on both disks.
+//! Tests the log's operations and file layout, both in memory and on the file system.
 
 use super::{
     BOUNDS, Epoch, FIRST_INDEX, FIRST_LOG, FsDisk, Log, LogConfig, LogError, MemDisk, Offset,

@@ -30,7 +30,7 @@ pub trait Codec<'a, T = Self>: Sized {
     /// rejected before anything is allocated (bug B109).
     fn min_size(version: Version) -> usize;
 
-    /// Reads one value; errors name `field`.
+    /// Reads one value. `field` is the field name to report in an error.
     fn read(reader: &mut Reader<'a>, field: &'static str, version: Version) -> Decoded<T>;
 
     /// Appends one value.
@@ -51,7 +51,8 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// A reader at the first byte of `bytes`; errors name `message`.
+    /// Creates a reader at the start of `bytes`. `message` is the message name to report in an
+    /// error.
     pub fn new(bytes: &'a [u8], message: &'static str) -> Self {
         Self { bytes, at: 0, message, reserved: 0, memory_limit: usize::MAX, is_padded: false }
     }

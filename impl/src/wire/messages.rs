@@ -50,7 +50,7 @@ pub const TOPIC_RESOURCE: i8 = 2;
 /// The resource type of a broker.
 pub const BROKER_RESOURCE: i8 = 4;
 
-/// The source of a setting that has its built-in default.
+/// The `config_source` of a setting whose value is the built-in default.
 pub const DEFAULT_SOURCE: i8 = 5;
 
 messages! {
@@ -126,7 +126,7 @@ messages! {
             [4..] isolation_level: IsolationLevel = IsolationLevel::ReadUncommitted,
             /// Fetch session, 0 for none (KIP-227).
             [7..] session_id: i32 = 0,
-            /// −1 for a fetch without a session.
+            /// The epoch of the fetch session, or −1 for a fetch without a session.
             [7..] session_epoch: i32 = -1,
             [0..] topics: Vec<FetchTopic>,
             [7..] forgotten_topics: Vec<ForgottenTopic> = Vec::new(),
@@ -524,7 +524,7 @@ messages! {
         struct DescribeTopic<'a> {
             [0..] name: &'a str,
         }
-        /// The first partition of a page, in the order of names.
+        /// The partition at which a page starts. Topics are listed in the order of their names.
         #[derive(Copy, Hash)]
         struct Cursor<'a> {
             [0..] topic "topic_name": &'a str,

@@ -5,7 +5,7 @@
 
 use super::codec::{Codec, Decoded, Reader, TopicId, Version};
 
-/// One record.
+/// One decoded record of the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change<'a> {
     Topic {
@@ -25,7 +25,7 @@ pub enum Change<'a> {
         name: &'a str,
         value: Option<&'a str>,
     },
-    /// PartitionChangeRecord. It may have begun a leader epoch.
+    /// Kafka's `PartitionChangeRecord`. The change may have started a new leader epoch.
     Altered {
         index: i32,
         topic: TopicId,

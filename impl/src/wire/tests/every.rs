@@ -30,7 +30,8 @@ impl Source {
 /// The numbers, strings and booleans of a message, each with Kafka's name of its field.
 pub type Leaves = BTreeSet<(String, String)>;
 
-/// A type of field. `structs!` implements it for each struct.
+/// A field type for which sample values can be generated. `structs!` implements this trait for each
+/// struct.
 pub trait Sample {
     fn sample(source: &mut Source) -> Self;
     fn leaves(&self, _field: &str, _leaves: &mut Leaves) {}
@@ -226,7 +227,8 @@ cases! {
 #[test]
 fn every_message_agrees_with_the_oracle_in_every_version() {
     let (mut apis, mut unknown_to_oracle, mut compared) = (BTreeSet::new(), BTreeSet::new(), 0);
-    // An odd and an even count give each boolean both values.
+    // Start the counter at an even and at an odd number, so that each boolean field is tested as
+    // both true and false.
     for case in [cases(100, false), cases(101, false), cases(100, true)].into_iter().flatten() {
         let Case { api, version, .. } = case;
         apis.insert(api);

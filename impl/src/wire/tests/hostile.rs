@@ -114,7 +114,7 @@ fn the_arrays_of_a_request_take_no_more_memory_than_its_limit() {
     }
 }
 
-/// Puts each of these values in place of each byte.
+/// Replaces one byte of a frame at a time with each of `values(byte)`, and decodes the result.
 fn corrupt(frames: Vec<(Vec<u8>, Decode)>, values: fn(u8) -> Vec<u8>) {
     let mut rejected = 0u64;
     let mut accepted = 0u64;
@@ -131,7 +131,7 @@ fn corrupt(frames: Vec<(Vec<u8>, Decode)>, values: fn(u8) -> Vec<u8>) {
             frame[at] = original;
         }
     }
-    // Both must happen, or the test is vacuous.
+    // The test is vacuous unless many corrupted frames are rejected and many are accepted.
     assert!(rejected > 10_000 && accepted > 10_000, "{rejected} rejected, {accepted} accepted");
 }
 

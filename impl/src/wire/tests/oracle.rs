@@ -1,4 +1,4 @@
-//! The same messages as the crate `kafka-protocol` writes and reads them.
+//! Encodes and decodes our messages with the `kafka-protocol` crate, which serves as the oracle.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

@@ -49,7 +49,7 @@ structs! {
     }
 }
 
-/// Encodes both messages, and returns the bytes on which they agree.
+/// Asserts that both messages encode to the same bytes, and returns those bytes.
 fn encode<'a, M: Codec<'a>>(ours: &M, theirs: &impl Encodable, version: Version) -> Vec<u8> {
     let (mut bytes, mut expected) = (Vec::new(), Vec::new());
     M::write(ours, &mut bytes, version);

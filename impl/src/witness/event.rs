@@ -17,7 +17,7 @@ use crate::types::{BrokerId, Offset};
 /// The `version` that a broker writes.
 pub const VERSION: u32 = 3;
 
-/// The first line of a log in this version.
+/// Creates the header line of a version 3 process log.
 pub fn header(broker: BrokerId, incarnation: u32) -> Header {
     Header { version: VERSION, ..Header::new(broker, incarnation) }
 }

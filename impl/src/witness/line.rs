@@ -23,7 +23,7 @@ pub const FORMAT: &str = "klog-process";
 /// The format version of this module. A broker writes [`super::event::VERSION`].
 pub const VERSION: u32 = 2;
 
-/// The first line.
+/// The first line of a process log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[expect(missing_docs, reason = "the names say it")]
@@ -180,7 +180,7 @@ pub enum Role {
     Failed,
 }
 
-/// A leader's state, without its followers.
+/// A leader's state, except for the progress of its followers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[expect(missing_docs, reason = "the names say it")]

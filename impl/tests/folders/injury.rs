@@ -1,4 +1,4 @@
-//! Applies one seeded corruption to a set of files.
+//! Corrupts one file of a set, as chosen by a seeded random number generator.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -79,7 +79,8 @@ fn dump_log_segments_reads_a_broker_at_work_wherever_it_is_paused() {
         scope.spawn(|| produce(&address, &is_over));
         let paused = scope
             .spawn(|| {
-                // As in Kafka, a topic is created before its folders are.
+                // As in Kafka, a partition's folder may appear only after topic creation has
+                // returned.
                 eventually("it has a folder", || data.join("orders-0").is_dir().then_some(()));
                 let snapshot = || files::with_extension(&data.join("orders-0"), "snapshot").pop();
                 eventually("retention has begun", snapshot);

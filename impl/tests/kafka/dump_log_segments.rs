@@ -142,7 +142,8 @@ pub fn entries(file: &str, printed: &str) -> Option<Vec<Value>> {
     let is_zeros = |line| zeros.iter().any(|it| it == line);
     match lines[..] {
         [only] if only == IN_AN_EMPTY_SEGMENT || only.starts_with(AT_THE_ZEROS) => None,
-        // A segment's log is deleted before its index.
+        // The tool fails on an index without a log file. That can happen because a segment's log
+        // file is deleted before its index.
         [only] if only.starts_with("Gave up: java.nio.file.NoSuchFileException") => None,
         [only] if only.ends_with(" is empty.") || is_zeros(only) => Some(Vec::new()),
         _ => Some(lines.into_iter().map(entry).collect()),

@@ -1,4 +1,5 @@
-//! `klog compare` on the two sides of a real unclean election.
+//! Runs `klog compare` on the logs of the old and the new leader after an unclean election in
+//! Kafka.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -38,7 +38,7 @@ impl Kafka {
     /// Sends `[name, argument...]`, and waits for the response.
     pub fn ask(&mut self, request: &Value) -> Value {
         writeln!(self.process.stdin.as_mut().unwrap(), "{request}").unwrap();
-        // The JVM prints its own warnings here too.
+        // Skip the warnings that the JVM itself prints on standard output.
         let mut lines = (&mut self.answers).lines().map(Result::unwrap);
         let Some(line) = lines.find(|line| line.starts_with("{\"answer\"")) else {
             panic!("Kafka failed at {request}; see above, and {}", self.folder.display());

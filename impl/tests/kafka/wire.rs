@@ -83,7 +83,7 @@ fn is(api: Api) -> impl Fn(&(i16, i16)) -> bool {
     move |(key, _)| *key == api.key()
 }
 
-/// One topic, with Kafka's replica of it and klog's.
+/// A topic that has one replica on Kafka and one on klog.
 struct Story<'a> {
     kafka: &'a mut Kafka,
     id: i32,

@@ -58,7 +58,7 @@ fn await_exit(brokers: &[(String, u32)]) {
 pub fn consume(brokers: &[(String, u32)], count: usize) -> Vec<String> {
     let all = |it: &(String, u32)| Client::to(&it.0).consume().ok().filter(|it| it.len() >= count);
     let mut values = eventually("a leader serves all", || brokers.iter().find_map(all));
-    // A retry may have been appended twice.
+    // A record may have been appended twice if its produce request was retried.
     values.dedup();
     values
 }

@@ -193,7 +193,7 @@ fn after_a_reboot_a_log_is_intact_only_if_all_was_flushed_before_it_was_acknowle
 #[test]
 fn no_log_is_intact_after_a_failed_write() {
     let mut scene = Scene::new("log.segment.bytes=1048576");
-    // The next segment cannot be created.
+    // Make the next segment roll fail, by creating a directory with the segment's file name.
     scene.shell("mkdir data/orders-0/00000000000000000002.log");
     let (mut client, large) = (Client::to(&scene.broker.0), "x".repeat(600_000));
     client.produce(0, &large).unwrap();

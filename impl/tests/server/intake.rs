@@ -35,7 +35,7 @@ fn lines_come_back_from_a_topic_of_each_codec() {
         assert_eq!(first_stored(dir.path(), codec).unwrap().compression(), number);
     }
     assert_eq!(client.run("consume lz4 --partition 0 --offset 1 --follow --max-messages 1"), "\n");
-    // Java's hash of this key is 479,470,107.
+    // The Java client hashes the key `abc` to 479,470,107, which selects partition 7 of 10.
     client.run("topic alter orders --partitions 10");
     client.pipe("produce orders --key-separator :", "abc:a:b\n");
     assert_eq!(client.run("consume orders --partition 7 --key-separator \\t"), "abc\ta:b\n");

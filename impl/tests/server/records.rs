@@ -72,7 +72,7 @@ fn only_the_first_batch_of_a_response_may_exceed_its_size() {
     for (offsets, max_bytes, expected) in
         [([0, 0], 10, [1, 0]), ([5, 0], 10, [0, 1]), ([4, 0], 3500, [1, 2]), ([2, 3], 9000, [1, 2])]
     {
-        // A full response does not wait for its min bytes.
+        // The broker sends a full response at once, even if it is smaller than `min_bytes`.
         client.send_fetch(&offsets, 9000, max_bytes, FOR_EVER);
         assert_eq!(counts(client.fetched()), expected, "{offsets:?} within {max_bytes}");
     }

@@ -36,7 +36,8 @@ pub fn skips_without_crash_detection() -> bool {
     let skips = release.split('.').map_while(|it| it.parse::<u32>().ok()).lt([6, 8]);
     if skips {
         let test = std::thread::current().name().unwrap_or_default().to_owned();
-        // The harness would hide the `eprintln!` of a test that passes.
+        // Write to stderr directly, because the test harness hides `eprintln!` output when a test
+        // passes.
         writeln!(io::stderr(), "{test} is skipped: it needs Linux 6.8 or later").ok();
     }
     skips
@@ -51,7 +52,7 @@ pub fn reserved_address() -> String {
     address
 }
 
-/// Returns the settings of a broker that is its own quorum.
+/// Returns the settings of a broker that is the only voter of its controller quorum.
 pub fn alone(dir: &Path, more: &str) -> String {
     let (port, quorum) = (reserved_address(), reserved_address());
     format!(
@@ -253,7 +254,7 @@ impl Client {
         frame
     }
 
-    /// Returns whether the broker closes the connection without another byte.
+    /// Returns whether the broker closes the connection without sending any more bytes.
     pub fn is_closed(&mut self) -> bool {
         match self.stream.read(&mut [0]) {
             Ok(count) => count == 0,

@@ -1,4 +1,4 @@
-//! Brokers of an earlier and of a later release.
+//! Tests compatibility with earlier and later releases of klog.
 
 use std::io;
 use std::process::Command;
@@ -29,7 +29,7 @@ fn the_last_release_is_upgraded_one_broker_at_a_time() {
     let old = str::from_utf8(&built.stdout).unwrap().trim();
     let mut fleet = Fleet::started(old);
     let load = Load::on(&fleet);
-    // The existing topic keeps its retention of seven days.
+    // This new default must not affect the existing topic, which keeps its retention of seven days.
     fleet.more = "log.retention.ms=1";
     // A broker can be downgraded until the last broker is upgraded.
     for (id, program) in [(1, CURRENT), (2, CURRENT), (2, old), (3, CURRENT), (2, CURRENT)] {

@@ -1,4 +1,4 @@
-// Drives kafkajs; the requests are described in ../driver.rs. Its only built-in codec is gzip.
+// Drives kafkajs, whose only built-in codec is gzip. The requests are described in ../driver.rs.
 const { readFileSync } = require("node:fs");
 const { createInterface } = require("node:readline");
 const { setTimeout } = require("node:timers/promises");
@@ -20,7 +20,8 @@ let read;
 
 /** @param {string} topic @param {unknown[]} into */
 async function subscribe(topic, into) {
-  // kafkajs retries a dead coordinator until it gives up, and then joins as a new member.
+  // Keep the timeouts short: kafkajs uses up all its retries on a dead coordinator before it
+  // rejoins the group as a new member.
   const quick = { maxWaitTimeInMs: 500, sessionTimeout: 8000, retry: { maxRetryTime: 300 } };
   const consumer = kafka.consumer({ groupId: topic, ...quick });
   await consumer.subscribe({ topic, fromBeginning: true });

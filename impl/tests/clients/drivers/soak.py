@@ -161,7 +161,8 @@ class Load:
             "enable.auto.commit": False,
             "check.crcs": True,
         }
-        # Use static membership: librdkafka does not retry LeaveGroup, so a new member would wait.
+        # Use static membership. librdkafka does not retry a failed LeaveGroup, so a new dynamic
+        # member could have to wait for the old member's session to expire.
         settings |= {"group.instance.id": "member", "auto.offset.reset": "earliest"}
         made = Consumer(self.client | settings)
         made.subscribe(["events"])
@@ -202,7 +203,8 @@ class Load:
                     "events", partition, None, head + self.random.randbytes(100).hex().encode()
                 )
             else:
-                # The keys drift, so that older keys keep their last value.
+                # Pick the key from a sliding window, so that keys behind the window keep their last
+                # value.
                 number = (self.sent["state", 0] // 500 + self.random.randrange(KEYS // 3)) % KEYS
                 value = self.random.randbytes(50).hex().encode()
                 self.put(number, None if self.random.random() < 0.1 else value)
@@ -250,7 +252,8 @@ class Load:
     def audit(self) -> None:
         """Checks the whole compacted topic, then replaces its producer and the group's consumer."""
         for n in range(3):
-            # A tombstone at the end might be removed, and the reader would wait for it.
+            # End each partition with a value. If the last record were a tombstone, compaction might
+            # remove it, and the reader below would never reach the last offset.
             self.put(n, b"end")
         expect(all(it.flush(120) == 0 for it in self.producers.values()), "a produce timed out")
         reader = Consumer(self.client | {"group.id": "none", "enable.auto.commit": False})

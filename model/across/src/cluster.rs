@@ -144,7 +144,7 @@ struct Connector<'a> {
     deadline: Instant,
 }
 
-/// The sockets, one for each other process, with its address.
+/// The address and socket of each process, by process index. This process's own entry is `None`.
 type Sockets = Vec<Option<(String, TcpStream)>>;
 
 impl<'a> Connector<'a> {
@@ -314,7 +314,7 @@ const MAGIC: &[u8; 16] = b"levelwise-timely";
 /// Increment on any incompatible change to what processes exchange.
 const VERSION: u32 = 1;
 
-/// A longer description of the search is truncated.
+/// The description of the search is truncated to this many bytes in the handshake.
 const MAX_DESCRIPTION_BYTES: usize = 1 << 16;
 
 /// The first message in each direction: which process this is, and which search it runs.

@@ -53,7 +53,7 @@ pub struct LevelReport {
     pub stop: Option<StopReason>,
     /// Memory used for states.
     pub bytes: u64,
-    /// Memo lookups and misses since the start.
+    /// The number of lookups and misses in the memoization cache since the search started.
     pub memo: (u64, u64),
 }
 
@@ -95,7 +95,7 @@ impl From<WireCounts> for levelwise::Counts {
 pub enum StopReason {
     /// A received state could not be unpacked.
     Unpack,
-    /// Fingerprints depend on which process made them.
+    /// Different processes could compute different fingerprints for the same state.
     Unrepeatable,
     /// The model panicked in this state, or (`None`) while listing the initial states.
     Panic(Option<u64>, String),

@@ -54,7 +54,7 @@ fn unpack_words(bytes: &[u8], row: &mut Vec<u32>) -> Result<(), UnpackError> {
     if rest.is_empty() { Ok(()) } else { Err(UnpackError) }
 }
 
-/// A packed state is the same in every process.
+/// A packed state has the same representation in every process, so it is sent unchanged.
 impl<M> Portable for PackedSpace<M>
 where
     M: Codec + Send + Sync + 'static,
@@ -132,7 +132,7 @@ fn key(slot: usize, id: u32) -> u64 {
     mix((slot as u64) << 32 | u64::from(id))
 }
 
-/// Writes an id, followed by its value the first time.
+/// Writes an id. The first time that an id is sent, the value that it stands for follows it.
 fn write_id(
     slot: usize,
     id: u32,

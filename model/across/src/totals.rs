@@ -7,7 +7,7 @@ use crate::search::SearchOptions;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FirstHit {
-    /// The initial states are level 0.
+    /// The level at which the goal was hit. The initial states are level 0.
     pub level: u32,
     pub location: HitLocation,
 }

@@ -33,7 +33,7 @@ pub enum Failure {
     /// A worker of this process panicked.
     #[error("this process failed: {0}; please report it")]
     Broken(String),
-    /// Fingerprints depend on which process made them.
+    /// Different processes could compute different fingerprints for the same state.
     #[error(
         "process {process} has unequal states with equal hashes, so the processes can't \
          agree on fingerprints; make the model's `Hash` distinguish its values"
@@ -134,7 +134,7 @@ impl Drop for WorkerGuard {
     }
 }
 
-/// Bytes of the dataflow.
+/// The type of a frame that carries timely's own data.
 const DATA: u8 = 0;
 const HEARTBEAT: u8 = 1;
 /// A graceful end of the stream.
@@ -148,7 +148,7 @@ const MAX_REASON_BYTES: usize = 4096;
 #[derive(Debug)]
 pub struct Connections {
     peers: Vec<Option<Peer>>,
-    /// How long a process may be silent.
+    /// How long a peer may be silent before it is considered lost.
     timeout: Duration,
     state: Mutex<ConnectionState>,
     changed: Condvar,
@@ -242,7 +242,8 @@ impl Connections {
         }
         for peer in self.peers.iter().flatten() {
             if let Some(mut writer) = try_lock(&peer.writer) {
-                // A peer that misses this still notices the closed connection.
+                // Ignore errors: a peer that misses the abort frame still notices the closed
+                // connection.
                 let _ = writer.send(ABORT, &why.as_bytes()[..len]);
                 let _ = writer.socket.shutdown(Shutdown::Write);
                 writer.done = true;

@@ -3,7 +3,7 @@
 use levelwise::{Codec, PackedSpace};
 use stateright::{Model, Property};
 
-/// Counters from 0 to `top`, whose sum is at most `sum`.
+/// A test model of several counters. Each runs from 0 to `top`, and their sum is at most `sum`.
 #[derive(Clone, Debug)]
 pub struct Stairs {
     pub counters: usize,

@@ -137,7 +137,7 @@ impl Row {
     }
 }
 
-/// Whether a cause is one of the narrow races of docs/findings.md.
+/// Whether a cause is one of the race conditions that docs/findings.md describes.
 fn is_race(cause: &str) -> bool {
     cause.starts_with('X')
 }

@@ -221,7 +221,7 @@ fn read(file: &Path) -> Result<String, UsageError> {
     if input.take(limit as u64).read_to_end(&mut bytes).map_err(unreadable)? == limit {
         return Err(format!("the file is {MAX_MIB} MiB or more; describe fewer topics"));
     }
-    // Java reads properties as Latin-1.
+    // Fall back to Latin-1, the encoding in which Java reads properties files.
     Ok(plain_text(&bytes).unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect()))
 }
 

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 /// Whether this program was built with `--release`.
 pub const IS_RELEASE: bool = matches!(env!("PROFILE").as_bytes(), b"release");
 
-/// The beginning of a command line for each program.
+/// How the user runs `check` and `conform`. Suggested commands begin with these prefixes.
 #[derive(Clone, Debug)]
 pub struct Invocation {
     pub check: String,
     pub conform: String,
-    /// The command that must come first if `conform` is not installed.
+    /// The command that installs `conform`, if it is not installed yet.
     pub install_conform: Option<String>,
 }
 

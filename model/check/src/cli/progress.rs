@@ -123,7 +123,7 @@ impl ProgressReporter {
         })
     }
 
-    /// Returns the callback for the one search of a command.
+    /// Returns the progress callback for a command that runs only one search.
     pub fn watch(self: &Arc<Self>, scenario: &str) -> Observer {
         self.observer(scenario, |_| 0)
     }
@@ -189,7 +189,8 @@ impl ProgressReporter {
                 1 => now.text(),
                 _ => now.bar(self.done.load(Relaxed) * 100 / self.total.max(1), state.note),
             };
-            // A line that wraps would not be overwritten.
+            // Truncate the line to the terminal's width, because the next redraw cannot overwrite a
+            // line that has wrapped.
             let width = status_width().map_or(WIDTH, |columns| columns.saturating_sub(1));
             let line: String = line.chars().take(width).collect();
             draw(&format!("\x1b[K{line}\r"));

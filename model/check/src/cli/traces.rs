@@ -35,7 +35,7 @@ pub fn read_trace(path: &Path) -> Result<Trace, UsageError> {
     Ok(trace)
 }
 
-/// Returns the bytes of a real or embedded file.
+/// Reads a file from disk or, if it is not there, from the traces embedded in this program.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     match embedded_fallback(path).find(|(file, _)| *file == relative(path)) {
         Some((_, bytes)) => Ok(bytes.to_vec()),
@@ -70,7 +70,7 @@ fn relative(path: &Path) -> &Path {
     path.strip_prefix(".").unwrap_or(path)
 }
 
-/// The paths of `check list traces`.
+/// Returns the paths of the traces that `check list traces` prints.
 pub fn committed() -> Result<Vec<PathBuf>, UsageError> {
     let folders = FOLDERS.iter().map(|folder| expand(&Path::new("traces").join(folder)));
     Ok(folders.collect::<Result<Vec<_>, _>>()?.concat())

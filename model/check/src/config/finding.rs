@@ -41,7 +41,7 @@ pub struct Path {
 }
 
 impl Finding {
-    /// Whether no interleaving has a loss.
+    /// Whether the configuration was shown to lose no record in any interleaving.
     pub fn is_safe(&self) -> bool {
         self.complete && self.path.is_none()
     }

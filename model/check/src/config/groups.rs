@@ -306,7 +306,8 @@ impl Resolver<'_> {
         if all.len() == replicas {
             Ok(zones.concat())
         } else if zones.len() >= replicas {
-            // Kafka places a replica in every zone before it reuses one.
+            // Each replica is in a different zone, because Kafka uses every zone before it places a
+            // second replica in any zone.
             Ok(zones[..replicas].iter().map(|it| it[0]).collect())
         } else {
             Err("only kafka-topics --describe shows which racks hold the replicas".to_owned())

@@ -13,7 +13,7 @@ use crate::names::shown;
 
 pub const HEADER: [&str; 4] = ["loses a record with", "settings", "topics", "for example"];
 
-/// The note under the table that states its limits.
+/// The note that is printed under the table to explain the limits of the analysis.
 pub const CAVEAT: &str = "Each row shows a smallest set of failures that was found to lose a \
     record. A bounded search can miss a loss; the report for a single topic says what was not \
     tried.";
@@ -21,7 +21,8 @@ pub const CAVEAT: &str = "Each row shows a smallest set of failures that was fou
 #[derive(Debug)]
 pub struct Judged {
     pub group: Group,
-    /// `None` if the group's condition rules out a search.
+    /// The result for the group, or `None` if the group cannot be searched, for example because it
+    /// has too many replicas.
     pub analysis: Option<Analysis>,
 }
 

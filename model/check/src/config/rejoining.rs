@@ -13,7 +13,7 @@ use super::search::interleavings;
 use super::stage::Stage;
 use super::trial::Trial;
 
-/// How many outcomes of the first failure are searched.
+/// The first failure can lead to several states. The search starts from at most this many of them.
 const STARTS: usize = 2;
 
 /// Searches for a loss while followers rejoin. The trial must have no out-of-sync replicas.

@@ -168,7 +168,8 @@ impl<'a> Stage<'a> {
         }
         next.run.settle();
         match action {
-            // The state between registration and unfencing matters only to an election.
+            // Unfence a restarted broker at once. The state in which it is registered but still
+            // fenced matters only if a leader must be elected after the record was appended.
             Action::Restart { broker } if self.has_leader() || !self.has_appended() => {
                 next.after_step(Action::Unfence { broker }, left)
             }

@@ -36,11 +36,11 @@ pub enum Difference {
 /// The differences between the two sides after one step.
 pub struct Parting {
     pub step: usize,
-    /// For each side, phrases that describe its part of the differences.
+    /// For each side, phrases that describe how it differs from the other side.
     pub sides: [Vec<String>; 2],
 }
 
-/// The end of the path on one side.
+/// The outcome of the path under one of the two compared protocols.
 pub struct Ending {
     pub scene: Scene,
     /// Each harm with its cause, most severe first.

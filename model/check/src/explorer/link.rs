@@ -46,7 +46,7 @@ impl StepCode {
                 text = text.replace(&format!("{name} {{"), &format!("{frozen} {{"));
             }
         }
-        // The hashes in saved links also omit this field.
+        // Omit `assignment` if it is `None`, to match the hashes in saved links.
         Self::of_text(&text.replace(", assignment: None", ""))
     }
 

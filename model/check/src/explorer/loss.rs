@@ -149,7 +149,8 @@ mod tests {
         navigator.blame(path, navigator.follow(path, 0).scene.history.harms()[0].1)
     }
 
-    /// The page's own breadth-first search shares no code with the engine.
+    /// Compares the engine's counterexample with one from the Explorer's own breadth-first search,
+    /// which shares no code with the engine.
     #[test]
     fn the_loss_is_a_shortest_one_and_blames_its_own_fault() {
         let line = "joins: leo + 1 >= hw and eligible";

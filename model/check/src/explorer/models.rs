@@ -132,7 +132,8 @@ impl Models {
             let story = Story { name, title, rules, compare_with, path, captions, saved_by, gap };
             all_stories.push(Arc::new(story));
         }
-        // Override last, so that stories keep the scenario's original bounds.
+        // Override the scenario's bounds only now, so that the stories above copy its original
+        // bounds.
         bounds.insert(scenario.to_owned(), first);
         let mut rules: Vec<Item> =
             LADDER.iter().map(|version| item(version.0, version.1)).collect();

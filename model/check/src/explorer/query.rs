@@ -24,7 +24,7 @@ use crate::rule::{Line, caveat, replaces};
 use crate::sweep::DEFAULT_SCENARIO;
 use crate::{config, names};
 
-/// Limits each search of a page to a second or two.
+/// The state limit of a search that the page starts. It keeps the search to a second or two.
 pub const MAX_STATES: usize = 50_000;
 
 /// The maximum number of a story's steps that a link lists. If a path follows its story for longer,

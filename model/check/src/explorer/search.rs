@@ -153,7 +153,8 @@ impl<'a, S: Side> Search<'a, S> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Recoverability {
     Until {
-        /// The number of steps after which recovery is last possible.
+        /// The length of the longest prefix of the path after which the partition can still
+        /// recover.
         at: usize,
         /// A shortest path from there to a recovered state.
         recovery: Vec<StepCode>,
@@ -321,7 +322,8 @@ mod tests {
     use crate::explorer::models::ModelSide;
     use crate::explorer::navigator::{CachingNavigator, Navigator};
 
-    /// The reference searches share no visited set and prune nothing.
+    /// Compares the result with a separate search from each state of the path. Those searches share
+    /// no visited set and prune nothing.
     #[test]
     fn the_point_of_no_return_matches_independent_searches() {
         let mut points = 0;

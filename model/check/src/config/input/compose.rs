@@ -158,7 +158,8 @@ fn substituted(Stated { value, place }: Stated) -> Stated {
     Stated { value, place: format!("{place}, a variable's default") }
 }
 
-/// Replaces each `${NAME:-default}` and `${NAME-default}`. `None` if another variable remains.
+/// Replaces each `${NAME:-default}` and `${NAME-default}` with its default. Returns `None` if the
+/// text contains a variable without a default.
 fn with_defaults(text: &str) -> Option<String> {
     let mut text = text.to_owned();
     for _ in 0..MAX_DEPTH {

@@ -79,7 +79,7 @@ impl<'a> Module<'a> {
                 }
             }
         }
-        // Only a .tfvars file has attributes outside of blocks.
+        // Top-level attributes occur only in .tfvars files, where they set variables.
         for file in files {
             for it in file.body.attributes() {
                 module.values.insert(format!("var.{}", it.key.as_str()), (file, &it.value));
@@ -337,7 +337,8 @@ impl Context<'_> {
         let equal = || match (left.value(), right.value()) {
             (Value::Unknown(why), _) | (_, Value::Unknown(why)) => Err(why.clone()),
             (Value::Null, _) | (_, Value::Null) => Ok(left.is_null() == right.is_null()),
-            // Terraform's answer depends on implicit conversions, which are not all tracked.
+            // In Terraform, the result depends on implicit type conversions, and this evaluator
+            // does not track all of them.
             _ if left.is_string != right.is_string => {
                 Err(unknown(&left.place, "a comparison of different types"))
             }

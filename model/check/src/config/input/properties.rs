@@ -140,7 +140,8 @@ fn pair(line: &str) -> (&str, &str) {
     let is_separator = |c: char| c == '=' || c == ':' || c.is_whitespace();
     let line = line.trim_start_matches("- ").trim_start_matches("export ");
     let (name, rest) = line.split_once(is_separator).unwrap_or((line, ""));
-    // `kafka-configs` lists the overridden values after `sensitive=`.
+    // The value ends at a comment or at `sensitive=`, after which `kafka-configs` lists the values
+    // that this one overrides.
     let value = ["sensitive=", "#"].iter().fold(rest, |it, end| it.split(end).next().unwrap_or(it));
     (name, value.trim_matches(is_separator).trim_matches(['"', '\'']))
 }

@@ -28,7 +28,7 @@ impl Cluster {
         only_fields(node, &RESOURCE)?;
         let missing = || format!("{place}: the Kafka has no spec.kafka; check its indentation");
         let kafka = node.at(&["spec", "kafka"]).ok_or_else(missing)?;
-        // Here `replicas` counts brokers.
+        // `spec.kafka.replicas` is the number of brokers, not a misplaced replication factor.
         let mut fields = kafka.map()?.iter().filter(|it| it.0 != "replicas" && it.0 != "config");
         let is_misplaced = |name: &str| Key::of(name).is_some() || name.starts_with("config");
         let misplaced = fields.find(|it| is_misplaced(it.0)).map(|it| it.1);

@@ -41,7 +41,8 @@ pub fn parse(file: &File) -> Result<Vec<Node>, String> {
                 let items = std::mem::replace(&mut nodes, before);
                 let is_map = event == Event::MappingEnd;
                 let value = if is_map { Value::Map(map(&items)?) } else { Value::List(items) };
-                // Compose's `!override` and `!reset` change what other files have set.
+                // Treat a value with a custom tag as unknown. For example, Docker Compose's
+                // `!override` and `!reset` change what other files have set.
                 let custom = tag.filter(|it| !it.is_yaml_core_schema());
                 let value = custom.map_or(value, |tag| Value::Unknown(tagged(&place, &tag)));
                 (anchor, Node::new(value, place)?)

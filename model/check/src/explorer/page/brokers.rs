@@ -56,7 +56,8 @@ const CRASH: &str = "Crash";
 const POWER_LOSS: &str = "Power loss";
 const RESTART: &str = "Restart";
 
-/// Returns a label for the steps that users look for most.
+/// Returns a label if the action is a crash, a power loss or a restart. Users look for these steps
+/// most often.
 fn label(action: Action) -> Option<&'static str> {
     match action {
         Action::Crash { .. } => Some(CRASH),

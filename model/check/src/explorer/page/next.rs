@@ -156,7 +156,8 @@ mod tests {
                         "{action}"
                     );
                 }
-                // Vary the choice with the depth, to reach many kinds.
+                // Pick a different successor at each depth, so that the path covers many kinds of
+                // action.
                 let Some(chosen) = next.get(path.len() % next.len().max(1)) else { break };
                 path.push(StepCode::of(chosen.step.action));
             }

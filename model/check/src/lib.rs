@@ -21,7 +21,7 @@ pub mod rule;
 pub mod screen;
 pub mod sweep;
 
-// Users of `klog_conform::explore::WithCode` need these modules, so their paths are stable.
+// Keep these paths stable, because users of `klog_conform::explore::WithCode` import them.
 pub use explorer::{library, models, serve};
 
 /// The allocator that `check` uses, which makes the tests' searches faster too.

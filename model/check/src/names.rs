@@ -71,7 +71,7 @@ pub fn rule_or_field(typed: &str) -> Result<&'static str, String> {
     spelled(typed, Rules::PLAIN_NAMES.iter().chain(Rules::NAMES).copied()).ok_or_else(|| {
         let names: Vec<String> = Rules::PLAIN_NAMES.iter().map(ToString::to_string).collect();
         let mut near = suggestions(typed, &names);
-        // The stem of "truncation" finds "truncates" too.
+        // Match only the first seven characters, so that "truncation" also finds "truncates".
         let stem: String = typed.trim().to_lowercase().chars().take(7).collect();
         let is_about = |name: &String| name.contains(&stem) || decides(name).contains(&stem);
         if near.is_empty() && stem.len() > 2 {

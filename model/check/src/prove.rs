@@ -29,7 +29,7 @@ use crate::sweep::new_loss;
 /// The proof specification with klog's rules.
 pub static KLOG: LazyLock<Spec> = LazyLock::new(|| spec(&[]).expect("the specification reads"));
 
-/// Small scenarios that together take every step of the proved system.
+/// Small scenarios that together exercise every step of the proof specification.
 pub const EVERY_STEP: [&str; 7] =
     ["both-lose-power", "old-controller", "checkpoint", "min-isr", "reassign", "retry", "deletion"];
 

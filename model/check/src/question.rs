@@ -11,10 +11,10 @@ use klog_model::protocol::Protocol;
 /// the help of another fault.
 pub const SCENARIO: &str = "shutdown";
 
-/// The shortest loss without epochs, as a built-in trace.
+/// The shortest trace in which truncating without leader epochs loses a record.
 pub const TRACE_WITHOUT_EPOCHS: &str = "traces/diverge/without-epochs.jsonl";
 
-/// The same steps with epochs.
+/// The trace of the same steps when followers truncate by leader epoch.
 pub const TRACE_WITH_EPOCHS: &str = "traces/conform/without-epochs-corrected.jsonl";
 
 /// Returns the protocol in which a follower truncates to its own high watermark, as before KIP-101.

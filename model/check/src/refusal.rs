@@ -117,7 +117,8 @@ pub fn cut_short(
     search: &dyn Fn(&Limits) -> Result<Report, ResumeError>,
 ) -> Result<Report, ResumeError> {
     let is_limited = limits.states.is_some() || limits.depth.is_some() || limits.deadline.is_some();
-    // Symmetry reduction renumbers partition epochs, so their growth shows nothing.
+    // Symmetry reduction renumbers partition epochs, so the reduced state space may be finite even
+    // if those epochs grow without bound.
     if is_limited || job.symmetry || !is_endless(&job.protocol, &job.bounds) {
         return search(limits);
     }

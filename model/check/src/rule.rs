@@ -121,7 +121,7 @@ impl Line {
     /// later state. The search relies on that when it drops such messages
     /// (`model/src/system/reduce.rs`).
     fn keeps_rejecting(&self) -> bool {
-        // The largest bound on leader epochs, and on records.
+        // The largest bound on leader epochs or on records that the command line accepts.
         const MAX: u8 = 20;
         let mut older = (0..MAX).flat_map(|of| (of + 1..=MAX).map(move |mine| (of, mine)));
         match self.rule() {
@@ -207,7 +207,7 @@ fn small(value: &Value) -> Option<u8> {
     if let Value::Number(number) = value { u8::try_from(*number).ok() } else { None }
 }
 
-/// Whether a line is for the rule with this name.
+/// Whether `line` replaces the rule called `name`.
 pub fn replaces(line: &str, name: &str) -> bool {
     line.split_once(':').is_some_and(|(typed, _)| names::rule(typed) == Ok(name))
 }

@@ -76,7 +76,7 @@ impl Sweep {
         self.run_in(self.scenarios(), limits, search)
     }
 
-    /// Like [`Self::run`], in these scenarios.
+    /// Like [`Self::run`], but searches the given scenarios.
     pub fn run_in(
         &self,
         scenarios: Vec<Scenario>,
@@ -170,7 +170,8 @@ impl Sweep {
             None => matches!(run.bounded_by, Some("interruption" | "time" | "disk")),
         };
         let goal = self.only.unwrap_or(CommittedSurvives.id());
-        // Some scenarios lose a record under any rules.
+        // Some scenarios lose a record even under the correct rules. Such a loss does not end the
+        // sweep.
         let is_usual = run.loss().is_some_and(|row| row.id == goal) && new_loss(run).is_none();
         let gives_up = !self.protocol.recovery_faults().is_empty()
             && hits(run, AcksGoal::OneCopySuffices.id());

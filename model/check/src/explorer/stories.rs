@@ -57,7 +57,7 @@ pub struct StoryFile {
 pub struct Gap {
     pub harm: String,
     pub confirmed_on: String,
-    /// How the race window was held open.
+    /// How the race was provoked, for example by pausing the leader.
     pub held: String,
     pub command: String,
 }

@@ -51,7 +51,7 @@ fn value(arg: Option<&Arg>, typed: &str) -> String {
         ];
         if integers.iter().any(|integer| parser.type_id() == *integer) {
             let units = match arg.get_id().as_str() {
-                // A size has units of its own, which its parser reads.
+                // Leave a memory size unchanged, because its own parser handles the units.
                 id if id.starts_with("memory") => return None,
                 id if id.ends_with("seconds") => SECONDS,
                 _ => COUNTS,

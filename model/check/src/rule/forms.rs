@@ -52,7 +52,7 @@ pub struct Form {
 
 #[derive(Clone, Copy)]
 pub(super) enum Install {
-    /// The rule has no facts, so its line is a constant.
+    /// The rule has no inputs, so its expression is always true or always false.
     Switch(fn(&mut Rules, fn() -> bool)),
     /// The rule's slots, and a function that makes the rule evaluate the line in a given slot.
     Slot(&'static Slots, fn(&mut Rules, usize)),

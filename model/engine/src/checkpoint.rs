@@ -223,7 +223,7 @@ impl CheckpointWriter {
     /// error to report.
     pub fn abandon(self) -> DiskError {
         for name in [MANIFEST, FINGERPRINTS, LINKS] {
-            // A file that cannot be removed is detected on resuming.
+            // A failed removal is harmless, because resuming validates any files that remain.
             let _ = fs::remove_file(self.folder.join(name));
         }
         let cause = io::Error::other("unequal components of its states have equal hashes");
@@ -589,7 +589,7 @@ impl Header {
         text
     }
 
-    /// Parses a manifest, which must have this header.
+    /// Parses a manifest, and checks that its header matches `self`.
     pub fn read(
         &self,
         bytes: &[u8],

@@ -1,4 +1,4 @@
-//! The former names of renamed public items, by the module that re-exports them.
+//! The former names of renamed public items, grouped by the module that re-exports them.
 
 #![expect(missing_docs, reason = "each item points to its new name")]
 

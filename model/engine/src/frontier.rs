@@ -184,7 +184,7 @@ pub struct Queue {
     left: u64,
     /// Heap memory owned by the slots.
     heap_bytes: u64,
-    /// How many slots at the end were never on disk.
+    /// The number of slots at the back of the queue that have never been spilled to disk.
     tail: usize,
     file: Option<AppendFile>,
 }
@@ -194,7 +194,7 @@ pub struct Queue {
 pub struct BlockSlice<'a> {
     pub block: &'a Block,
     pub range: Range<usize>,
-    /// The index within the level of the first state of `range`.
+    /// The index that the slice's first state has within its level.
     pub first: u32,
 }
 
@@ -264,7 +264,7 @@ impl Queue {
         slices
     }
 
-    /// Drops the next `visited` states.
+    /// Removes the first `visited` states from the queue.
     pub fn advance(&mut self, visited: usize) {
         self.left -= visited as u64;
         self.first += visited as u32;

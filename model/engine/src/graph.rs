@@ -82,7 +82,7 @@ pub struct Graph {
     tallied: u64,
     /// The index of each initial state among those that the space emits.
     starts: Vec<u16>,
-    /// Where the actions of each expanded state end.
+    /// For each expanded state, the index in `kinds_of` and `targets` at which its actions end.
     ends: Vec<u64>,
     /// How many states had been discovered after each state was expanded.
     known: Vec<u32>,

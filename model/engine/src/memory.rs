@@ -41,7 +41,7 @@ impl Words {
         if len * size_of::<u64>() >= HUGE / 2 {
             let (from, all) = (self.skip * size_of::<u64>(), self.len * size_of::<u64>());
             let whole = (len * size_of::<u64>()).next_multiple_of(HUGE).min(all);
-            // Without huge pages this fails, and normal pages are used.
+            // If the kernel does not support huge pages, the call fails and normal pages are used.
             let _ = self.map.advise_range(memmap2::Advice::HugePage, from, whole);
         }
         #[cfg(not(all(target_os = "linux", not(miri))))]

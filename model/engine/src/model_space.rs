@@ -539,7 +539,7 @@ mod tests {
     fn permutations_invert_and_compose() {
         let (one, other) = ([1, 2, 0], [0, 2, 1]);
         assert_eq!(compose(&one, &inverse(&one)), [0, 1, 2]);
-        // 1 becomes 2, which becomes 0.
+        // `other` maps 1 to 2, and then `one` maps 2 to 0.
         assert_eq!(compose(&one, &other)[1], 0);
     }
 }

@@ -121,7 +121,7 @@ impl Limits {
 /// Whether the search continues after hitting its goals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Until {
-    /// Explore every state, whatever is hit.
+    /// Explore every state, even after all goals have been hit.
     #[default]
     Exhausted,
     /// Stop once every selected goal has been hit, apart from the goals that are only counted.

@@ -91,7 +91,7 @@ pub fn panic_message(payload: &(dyn Any + Send)) -> String {
     message.unwrap_or_else(|| "no message".to_owned())
 }
 
-/// The reason why a search stopped before it was exhausted.
+/// The reason why a search stopped before it had explored every state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bound {
     /// The limit on depth.

@@ -1,4 +1,4 @@
-//! Assigns other action kinds to the actions of a space.
+//! Wraps a space to change how its actions are grouped into kinds.
 
 use crate::space::{Edits, Goal, MemoStats, Sink, Space};
 

@@ -32,7 +32,7 @@ impl<A> Path<A> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("step {step} of a path can't be replayed: the model is not deterministic")]
 pub struct ReplayError {
-    /// The step, from 1; 0 if it is the initial state.
+    /// The step that failed, counted from 1, or 0 if the initial state could not be reproduced.
     pub step: usize,
 }
 

@@ -356,7 +356,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Completes a level. `resumable` is whether a checkpoint may end there.
+    /// Completes a level. If `resumable` is set, a checkpoint may end with this level.
     fn close_level(&mut self, resumable: bool) -> Result<(), Stop> {
         if let Some(writer) = self.store.checkpoint.take_if(|_| !self.space.is_repeatable()) {
             let error = writer.abandon();

@@ -376,17 +376,17 @@ impl<S: System> Actors<S> {
         self.state(row).fingerprint()
     }
 
-    /// Interns an actor's local state, and returns its number in rows.
+    /// Interns an actor's local state, and returns the number that represents it in a row.
     pub fn intern_local(&self, actor: usize, local: S::Local) -> u32 {
         self.store.locals[actor].intern(Box::new(local))
     }
 
-    /// Interns a world, and returns its number in rows.
+    /// Interns a world, and returns the number that represents it in a row.
     pub fn intern_world(&self, world: S::World) -> u32 {
         self.store.worlds.intern(world)
     }
 
-    /// Interns a message, and returns its number in rows.
+    /// Interns a message, and returns the number that represents it in a row.
     pub fn intern_message(&self, message: S::Message) -> u32 {
         self.store.intern_message(&self.system, message)
     }

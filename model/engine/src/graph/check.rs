@@ -513,13 +513,14 @@ struct Components<'a> {
     region: &'a Region<'a>,
     /// The depth-first index of each state, from 1; 0 if unvisited, [`DONE`] once in an SCC.
     index: Vec<u32>,
-    /// Tarjan's lowlink; the number of the SCC once it is complete.
+    /// Each state's lowlink in Tarjan's algorithm. Once the state's SCC is complete, the entry
+    /// holds the number of that SCC instead.
     low: Vec<u32>,
     /// Visited states that are not yet in a complete SCC.
     stack: Vec<u32>,
     /// The depth-first path: each state with its next edge.
     path: Vec<(u32, usize)>,
-    /// The numbers of visited states and of complete SCCs.
+    /// How many states have been visited, and how many SCCs are complete.
     count: (u32, u32),
 }
 
@@ -602,7 +603,7 @@ struct Acceptance<'a> {
     graph: &'a Graph,
     /// The condition bit of each action kind; 0 for a kind that is not subject to fairness.
     bits: Vec<u128>,
-    /// The bits of all kinds.
+    /// The union of all entries of `bits`.
     kinds: u128,
     /// A condition bit and a set of states. The condition is met if the cycle has a state outside
     /// the set.
@@ -616,7 +617,7 @@ impl<'a> Acceptance<'a> {
     fn new(graph: &'a Graph, query: &Query<'a>) -> Self {
         let mut bits = vec![0; graph.kinds.len()];
         let mut next = 1_u128;
-        // Every run is fair to a kind that never occurs.
+        // A kind of action that never occurs needs no condition, because fairness holds trivially.
         let occurs = graph.kinds_that_occur();
         for kind in query.fair.kinds.iter().filter(|kind| occurs.contains(*kind)) {
             bits[kind] = next;

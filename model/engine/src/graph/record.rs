@@ -245,7 +245,7 @@ impl StateIndex {
         number
     }
 
-    /// The number of a fingerprint that has been added.
+    /// Returns the number of the state with this fingerprint, which must already have been added.
     #[inline]
     fn get(&self, fingerprint: u64) -> u32 {
         let slots = self.slots();

@@ -10,7 +10,7 @@ use super::{Wire, lossy};
 /// The parameters of the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setup {
-    /// The number of stations; the beacon is the last actor.
+    /// The number of stations. Their actor ids come before the beacon's.
     pub stations: usize,
     /// Requests per station.
     pub rounds: u8,

@@ -48,7 +48,7 @@ pub enum Chance {
     Face(u8),
     /// The player stops.
     Stop,
-    /// The dog barks. This changes only the remaining choices.
+    /// The player's dog barks. The only effect is that this choice is no longer available.
     Bark,
 }
 

@@ -10,9 +10,9 @@ use super::{Wire, lossy};
 /// The parameters of the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setup {
-    /// The number of doors; the depot is the first actor.
+    /// The number of doors. Their actor ids come after the depot's.
     pub doors: usize,
-    /// The number of parcels per door. Parcels come in equal pairs.
+    /// The number of parcels per door. They are sent as pairs of identical messages.
     pub parcels: u8,
     /// Whether one more parcel goes to a door that does not exist.
     pub astray: bool,

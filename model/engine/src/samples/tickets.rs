@@ -11,7 +11,7 @@ use super::Wire;
 /// The parameters of the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setup {
-    /// The number of machines; the customer is the last actor.
+    /// The number of machines. Their actor ids come before the customer's.
     pub machines: usize,
     /// How many tickets the customer requests from each machine.
     pub wanted: u8,

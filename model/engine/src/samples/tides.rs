@@ -1,4 +1,4 @@
-//! Neighbours that outbid each other without end, within a boundary.
+//! Neighbours that outbid each other forever. Only the model's boundary keeps the search finite.
 
 use std::borrow::Cow;
 

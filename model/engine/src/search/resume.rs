@@ -161,7 +161,7 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Spills if necessary while loading, when there is no frontier yet.
+    /// Spills to disk if memory runs short while a checkpoint is loaded. No frontier exists yet.
     fn make_room(&mut self, pending: &PendingStates) -> Result<(), Stop> {
         let (mut queue, mut next) = (Queue::default(), Frontier::default());
         let mut frontiers = Frontiers { queue: &mut queue, used: 0, next: &mut next };

@@ -310,7 +310,7 @@ pub struct Chunk {
     /// The rows of the new states.
     pub blocks: Vec<Block>,
     pub links: Links,
-    /// Empty unless the graph is recorded.
+    /// The edges out of the visited states. They are logged only if the search records the graph.
     pub edges: EdgeLog,
     /// The duplicate filter. It is disabled while recording the graph, which needs every edge.
     recent: RecentFilter,

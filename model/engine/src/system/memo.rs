@@ -146,7 +146,7 @@ struct Current {
     judged: [Key; 2],
     /// The cache key for the state's choices.
     shape: Key,
-    /// The state's contribution to the key for the next world.
+    /// The state's contribution to the cache key under which a successor's world is looked up.
     wide: Key,
     /// The sum from which the state's fingerprint is derived.
     sum: u64,
@@ -365,12 +365,12 @@ const MAX_ENABLED: usize = 1 << 19;
 
 /// The caches that all threads share.
 pub(super) struct SharedMemo {
-    /// The goals that a state hits, and those that were evaluated.
+    /// Two bit masks for a state: the goals that it hits, and the goals that were evaluated on it.
     verdicts: Arc<SharedCache<(u64, u64), HalfLine>>,
     steps: Arc<SharedCache<Delta, Line>>,
     /// The number of the next world, and the resulting change in the state's sum.
     worlds: Arc<SharedCache<(u32, u64), HalfLine>>,
-    /// Each set of step goals that has been open.
+    /// Every distinct value that `StepGoals::open` has had in any thread.
     goals: Mutex<Vec<u64>>,
 }
 
@@ -414,7 +414,7 @@ pub(super) struct StepMemo<S: System> {
     verdicts: Handle<(u64, u64), HalfLine>,
     shapes: Cache<Shape, { 1 << 18 }>,
     enabled: Vec<Enabled<S::Choice>>,
-    /// The range of each distinct list in `enabled`, by its hash.
+    /// Maps the hash of a list of choices to that list's range in `enabled`.
     lists: Cache<(u32, u32), { 1 << 16 }>,
     steps: Handle<Delta, Line>,
     worlds: Handle<(u32, u64), HalfLine>,

@@ -485,7 +485,7 @@ pub struct Store<S: System> {
     pub(super) messages: Interner<QueuedMessage<S::Message>>,
 }
 
-/// A message with its queue, which is looked up often.
+/// A message and the id of its queue. The id is stored because it is needed often.
 #[derive(Debug)]
 pub(super) struct QueuedMessage<M> {
     pub message: Box<M>,

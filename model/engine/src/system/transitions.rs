@@ -210,7 +210,7 @@ struct CurrentState {
     /// The sum of [`Decomposable::weight`] over the local states.
     weight: u32,
     locals: Vec<LocalInfo>,
-    /// The choices of the messages in flight.
+    /// The choices that the in-flight messages enable, such as their delivery.
     candidates: Vec<Candidate>,
 }
 
@@ -356,7 +356,8 @@ struct MessageInfo {
     key: u64,
     /// The amount that the message adds to the fingerprint sum when it is first in its queue.
     fingerprint: u64,
-    /// The [`Destination::map`] of the message's only choice, or [`UNCACHED`], or [`NOT_SINGLE`].
+    /// If the message enables exactly one choice, this is that choice's [`Destination::map`].
+    /// Otherwise it is [`UNCACHED`] or [`NOT_SINGLE`].
     receiver: u32,
     /// The message's range of [`ComponentCache::destinations`].
     destinations: (u32, u32),
@@ -365,7 +366,7 @@ struct MessageInfo {
 /// Marks a message that is not cached yet.
 const UNCACHED: u32 = u32::MAX;
 
-/// Marks a message with no choice or with several.
+/// Marks a message that does not enable exactly one choice.
 const NOT_SINGLE: u32 = u32::MAX - 1;
 
 /// Hashes a queue key to one of 64 bits. Queues may share a bit.
@@ -432,7 +433,7 @@ impl ComponentCache {
         self.messages[message as usize].key
     }
 
-    /// The choices of a cached message.
+    /// Returns the choices that a cached message enables.
     fn destinations(&self, message: u32) -> &[Destination] {
         let (from, to) = self.messages[message as usize].destinations;
         &self.destinations[from as usize..to as usize]

@@ -312,7 +312,7 @@ impl Actor for Pinger {
     }
 }
 
-/// The configuration is the bound on messages in flight.
+/// An actor model whose `usize` configuration limits the number of messages in flight.
 type Pingers = ActorModel<Pinger, usize, ()>;
 
 fn pingers(network: Network<u8>, lossy: LossyNetwork, again: bool) -> Pingers {

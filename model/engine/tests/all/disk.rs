@@ -101,11 +101,11 @@ struct RandomGraph {
     degree: u64,
     /// Visiting this state panics.
     panics_at: Option<u64>,
-    /// Visiting this state sets the flag.
+    /// A state, and an interruption flag that is set when the search visits that state.
     interrupts: Option<(u64, Arc<AtomicBool>)>,
     /// How many visits there were.
     visits: Arc<AtomicU64>,
-    /// Simulates a changed model: this state has other successors.
+    /// Simulates a changed model by giving this state different successors.
     changed_at: Option<u64>,
     /// Makes the space report that it is not repeatable.
     ambiguous: Arc<AtomicBool>,

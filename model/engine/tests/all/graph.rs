@@ -21,7 +21,7 @@ pub fn explore(space: &ExplicitSpace) -> (Outcome, Graph) {
     explore_graph(space, &Options::default())
 }
 
-/// The states of the space by their numbers in the graph.
+/// Returns the reachable states of the space, in the order in which the graph numbers them.
 pub fn states(space: &ExplicitSpace) -> Vec<usize> {
     breadth_first(space).into_iter().map(|(state, _)| state).collect()
 }

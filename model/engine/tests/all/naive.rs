@@ -182,7 +182,7 @@ fn a_depth_bound_stops_both_searches_at_the_same_state() {
         let summary = search(&grid, Some(depth));
         assert_eq!(summary.counts, Counts { unique, generated, depth });
         assert_eq!(stateright_counts(grid.clone(), Some(depth)), summary.counts);
-        // States at the bound are checked.
+        // Properties are also checked in the states at the depth limit.
         let at_end = summary.firsts.get("the first counter is not at its end");
         assert_eq!(at_end, Some(&10).filter(|_| depth == 10));
     }
@@ -217,6 +217,6 @@ fn a_duplicate_initial_state_is_expanded_once() {
     let counts = search(&Doubled, None).counts;
     // Two initial states are generated, and five steps: 0 → 0, 0 → 1, 1 → 1, 1 → 2 and 2 → 2.
     assert_eq!(counts, Counts { unique: 3, generated: 7, depth: 3 });
-    // Stateright expands the initial state twice: two more steps.
+    // Stateright expands the duplicate initial state too, so it generates two more states.
     assert_eq!(stateright_counts(Doubled, None), Counts { generated: 9, ..counts });
 }

@@ -106,7 +106,7 @@ fn each_large_sample(subject: &mut impl Subject) {
 }
 
 fn of_beacons(subject: &mut impl Subject) {
-    // Tags do not change the state space, only stateright's hashes.
+    // The counts hold with and without `tagged`, which affects only stateright's hashes.
     let rows = [
         (2, Wire::Duplicating, false, [568, 2393, 12], [0, 4, 7]),
         (2, Wire::Duplicating, true, [4900, 24221, 16], [0, 4, 7]),
@@ -375,7 +375,7 @@ fn all_agree_on_more_than_a_million_states() {
 
 /// Checks the engine, with one thread and with three.
 struct Engine {
-    /// Only the samples with this many states are checked.
+    /// A sample is checked only if its number of states is in this range.
     sizes: Range<usize>,
     models: usize,
 }

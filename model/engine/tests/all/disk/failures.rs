@@ -132,7 +132,7 @@ fn a_full_device_ends_the_search() {
     let outcome = levelwise::search(&space(), &options(checkpoint(folder.path())));
     assert!(outcome.exhausted(), "what is only written at the end can't change a verdict");
     assert!(outcome.disk.is_some());
-    // An incomplete checkpoint blocks the folder until it is removed.
+    // No new checkpoint can begin in the folder until the incomplete one is removed.
     let outcome = levelwise::search(&space(), &options(every_level(folder.path())));
     assert!(assert_helpful(&outcome).contains("fingerprints: can't begin a checkpoint"));
     std::fs::remove_file(folder.path().join("fingerprints")).expect("it is there");
@@ -155,7 +155,7 @@ fn only_created_folders_are_removed() {
     let outcome = search(&deep);
     assert!(outcome.exhausted() && outcome.spilled > 0);
     assert!(!folder.path().join("a").exists());
-    // Paths can still be read from the anonymous file of links.
+    // The folder is gone, but the file of links is still open, so paths can be reconstructed.
     let hit = outcome.goals.iter().find_map(|(_, hit)| *hit).expect("a hit");
     outcome.clone().path(&space(), hit).expect("a path");
     std::fs::create_dir_all(&deep).expect("a folder");

@@ -123,7 +123,7 @@ fn an_interrupted_search_reports_only_confirmed_states() {
         assert!(outcome.unique <= whole.unique);
         assert_eq!(outcome.unique, outcome.levels().sum::<usize>() as u64);
         flag.store(false, Relaxed);
-        // A search in memory checks the flag at the same points.
+        // An in-memory search checks for interruption at the same points, so the results are equal.
         let again = in_memory(&space, &options);
         assert_eq!(summary(&space, &outcome), again);
     }

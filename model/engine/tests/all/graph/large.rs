@@ -126,7 +126,7 @@ fn cycles_are_found_where_peeling_leaves_some() {
     for len in [200, 1_000, 3_000, 10_000, 30_000] {
         for part in 0..4 {
             let mut space = random(len);
-            // More red states leave fewer cycles that avoid them all.
+            // A higher `part` makes more states red, so a cycle without a red state is less likely.
             let mut rng = Rng(part);
             for state in &mut space.states {
                 state.hits = u64::from(!rng.one_in(3 + part as usize)) << RED;

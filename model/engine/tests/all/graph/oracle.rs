@@ -243,7 +243,7 @@ pub struct Query<'a> {
     /// Where the violating suffix may start.
     pub begins: &'a dyn Fn(usize) -> bool,
     pub avoids_red: bool,
-    /// Whether a state without RED must recur.
+    /// Whether a violating run must visit a state that is not red infinitely often.
     pub lacks_red: bool,
 }
 

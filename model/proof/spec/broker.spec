@@ -5,7 +5,8 @@ action set_log(n, x, e)
   set log(n) := x
   set held(n, each d, each y) := if d >= e then prefix(y, x) else held(n, d, y)
 
-# Chooses `kept`, the log of n truncated at `offset`, and caps the HW and the log start at its end.
+# Chooses `kept`, which is the log of n truncated at `offset`. The HW and the log start offset are
+# capped at the length of `kept`.
 action cut(n, offset)
   choose kept: Log
   require truncated: has(n, kept) and length(kept) = max(0, min(offset, leo(n)))
@@ -249,8 +250,9 @@ action take_response
   set response(each r_other) :=
     response(r_other) and (r_to(r_other) != n or r_epoch(r_other) != r_epoch(r))
 
-# If the records do not continue the follower's log, the result may be any extension of that log,
-# unless the follower deletes all the records that it had.
+# If the fetched records continue the follower's log, the new log is a prefix of the leader's log.
+# The same holds if they start at the follower's LEO and the follower deletes all its older records.
+# Otherwise the new log may be any extension of the follower's log.
 step replicate
   "A follower appends fetched records, and deletes records that its leader has deleted."
   do take_response

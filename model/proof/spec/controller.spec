@@ -146,7 +146,8 @@ step refuse_without_record "The controller rejects a proposal, and writes nothin
 step ask_deposed "A proposal reaches a deposed controller, which can commit nothing."
   choose w
   do validate
-  # A proposal differs from the ISR of its own version, but may equal the ISR of another version.
+  # A proposal always changes the ISR of the version that it is based on, so accepting it at that
+  # version needs a metadata record. At another version, the ISR may already equal the proposed one.
   let needs_record = if error = 0 then p_version(p) = w else is_versioned
   let is_withheld = needs_record and not rule responds_before_commit(error: error)
   check accepted-is-committed "Only a committed change is reported as accepted."

@@ -268,7 +268,8 @@ clause acknowledged-is-committed "A record that was acknowledged with acks=all i
   all x: acknowledged(x) => was_committed(x, now)
   uses roles, begun-once, hw-is-committed, delayed-is-in-log
 
-# Recovery. A power loss can make a witness lack a committed record, but not diverge from it.
+# Recovery. A witness is a member of an epoch's last ISR, ELR or last known ELR. After a power loss
+# it may lack a committed record, but its log does not diverge from that record.
 
 define agrees(n, e, x) = all y: held(n, e, y) => comparable(x, y)
 

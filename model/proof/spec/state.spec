@@ -68,14 +68,14 @@ state checkpoint(n) = 0
 # Broker n has lost power, and has not registered since.
 state lossy(n) = false
 
-# A leader m, and what it knows of the broker n.
+# The state of a leader m, including what it knows about each broker n.
 state epoch_start(m) = 0
 state own_isr(m, n) = m = first_leader and first_replica(n)
 state pending(m) = false
 state proposed(m, n) = false
 state heard(m, n) = false
 state ack(m, n) = 0
-# The broker epoch in n's last counted fetch. It is negative until a fetch has counted.
+# The broker epoch in the last fetch of n that counted as progress, or negative if there was none.
 state ack_life(m, n) = 0 - 1
 # The last fetch of n had a log start offset that allows n to join the ISR.
 state at_start(m, n) = false

@@ -11,7 +11,7 @@ pub struct Query<'a> {
     pub spec: &'a Spec,
     pub hypotheses: Vec<(&'a str, &'a Term)>,
     pub goal: (&'a str, &'a Term),
-    /// The goal is about the state after this step.
+    /// If a step is given, the goal must hold in the state after that step.
     pub after: Option<&'a Step>,
 }
 

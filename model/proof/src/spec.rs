@@ -44,7 +44,7 @@ pub(crate) enum Kind {
     Field,
     State,
     Ghost,
-    /// A parameter of steps.
+    /// A parameter of a step, whose value is chosen nondeterministically.
     Choice,
 }
 

@@ -84,7 +84,8 @@ impl History {
             fate.follow_copies(step, after);
         }
         let found = || Some((step.step, divergence(after)?));
-        // A crash resets the high watermark, but the logs stay diverged.
+        // A divergence is detected only below the high watermark, which a crash resets. So remember
+        // an earlier divergence for as long as the logs differ.
         next.diverged = next.diverged.filter(|it| it.1.logs_differ(after)).or_else(found);
         next
     }

@@ -1,11 +1,11 @@
-//! Test fixtures: the committed traces and their states.
+//! Test fixtures: the checked-in traces and their states.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use klog_trace::{ClusterView, Trace};
 
-/// Every committed trace with its path under `traces/`, sorted by path.
+/// Every checked-in trace with its path under `traces/`, sorted by path.
 pub fn committed() -> Vec<(String, Trace)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../traces");
     let files = |folder: &PathBuf| {
@@ -23,7 +23,7 @@ pub fn committed() -> Vec<(String, Trace)> {
     traces.collect()
 }
 
-/// The committed trace of this path under `traces/`.
+/// Reads the trace at this path, which is relative to `traces/`.
 pub fn read(name: &str) -> Trace {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../traces").join(name);
     Trace::from_bytes(&fs::read(path).expect("a trace file")).expect("a trace")

@@ -21,7 +21,7 @@ fn for_each_trace(format: &str, check: impl Fn(&str, &Trace, &str)) {
     }
 }
 
-/// A trace whose names are markup in one format or another.
+/// Returns a trace whose header contains text that the export formats must escape.
 fn hostile() -> Trace {
     let (_, mut trace) = committed().swap_remove(0);
     trace.header.protocol = "own:\"#;&lt;--\\ [[x]] </b> **\n%%{end}\r é".into();

@@ -123,7 +123,7 @@ impl<'p> Serializer for Lookup<'p> {
         Ok(Fields { lookup: self, found: Value::None, all: Vec::new() })
     }
 
-    // The types of a state never call the following methods.
+    // Serializing a state never calls the following methods.
 
     fn serialize_f32(self, _: f32) -> Result<Value, Error> {
         Err(Error)

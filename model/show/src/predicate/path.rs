@@ -31,7 +31,7 @@ pub type PathError = (usize, String, Vec<String>);
 
 #[derive(Clone, Copy, Debug)]
 enum Root {
-    /// `None` is the broker bound by the quantifier.
+    /// The broker with this id. `None` stands for the variable of `some broker` or `all broker`.
     Broker(Option<Node>),
     Controller,
     Ghost,
@@ -52,7 +52,7 @@ type Getter = fn(Node, &BrokerView) -> Value;
 pub struct Path {
     root: Root,
     accessor: Accessor,
-    /// The type of its value.
+    /// The type of the value that the path refers to.
     pub ty: Type,
 }
 

@@ -1,4 +1,4 @@
-//! Predicates evaluated on a committed trace, and their error messages.
+//! Tests the evaluation of predicates on a checked-in trace, and their error messages.
 
 use std::collections::BTreeMap;
 

@@ -35,7 +35,7 @@ pub struct Protocol {
     pub own: Vec<CustomRules>,
 }
 
-/// A user's named replacement of rules; see [`Protocol::with_own`].
+/// A user-defined change to the rules, with its name; see [`Protocol::with_own`].
 #[derive(Clone)]
 pub struct CustomRules {
     name: String,
@@ -103,7 +103,7 @@ pub const LADDER: [Version; 8] = [
     ("klog", "every rule in place", &[]),
 ];
 
-/// The version that is compared with Kafka's own classes (`conform kafka`).
+/// The protocol version that `conform kafka` compares with Apache Kafka's own classes.
 pub const KAFKA: &str = "kafka-4.x";
 
 /// The faults that only [`KAFKA`] has. Older versions do not inherit them, because they were tested

@@ -58,7 +58,7 @@ pub enum Checks {
     /// Every safety property and every witness.
     #[default]
     Safety,
-    /// Progress properties too. Checking them keeps the state graph in memory.
+    /// The safety checks and the progress properties. The latter need the state graph in memory.
     Progress,
 }
 
@@ -80,7 +80,7 @@ impl Goal {
         Self::every_row().chain(progress.into_iter().flatten())
     }
 
-    /// The goal of the row with this id.
+    /// Returns the goal for the property or witness with this id.
     pub fn of(id: &str) -> Option<Self> {
         let property = Property::by_id(id).map(Self::Violate);
         let witness = || Witness::by_id(id).map(Self::Witness);

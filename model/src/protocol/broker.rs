@@ -91,7 +91,7 @@ pub fn on_event(
         }
         Event::Restart => {
             broker.flushing = None;
-            // Rule D3: the marker is read and removed first.
+            // Rule D3: the broker reads and removes its clean shutdown marker before it registers.
             let marker = (broker.life == ProcessState::Stopped).then_some(broker.broker_epoch);
             broker.life = ProcessState::Up;
             let hw = actor.rules.hw_at_restart(broker.hw_checkpoint, leo(broker));

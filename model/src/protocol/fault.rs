@@ -41,7 +41,7 @@ pub struct FaultInfo {
     /// The fault's source: a public report with its codes in [`crate::cases`], or how it was
     /// derived.
     pub report: &'static str,
-    /// The code of the rule it breaks, as in docs/protocol.md.
+    /// The code in docs/protocol.md of the rule that the fault breaks.
     pub rule: &'static str,
     /// What goes wrong, in one sentence.
     pub sentence: &'static str,
@@ -542,7 +542,7 @@ impl Fault {
     }
 }
 
-// Broken decisions that are too long for the table.
+// Faulty versions of rules that are too long to write inline in the table above.
 
 /// The epoch lookup before KIP-279. It returns the requested epoch itself, ending where the next
 /// cached epoch starts.

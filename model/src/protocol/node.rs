@@ -36,9 +36,9 @@ pub enum Event {
     Verdict,
     /// Leader: the shrink task runs, and every fetch is older than the lag limit.
     LagCheck,
-    /// Broker: the process crashes; the page cache survives.
+    /// Broker: the process crashes, but the page cache survives.
     Crash,
-    /// Broker: the machine loses power; this many records survive.
+    /// Broker: the machine loses power, and only the first `keep` records survive.
     PowerLoss { keep: u8 },
     /// Broker: shut down cleanly, and write the clean shutdown marker.
     Stop,
@@ -80,7 +80,7 @@ pub enum Event {
     ClockSetback,
     /// Symmetry reduction only: canonicalize the state, with partition epochs relative to `oldest`.
     CountFrom { oldest: u8 },
-    /// Controller: fail over; the deposed controller does not know it yet.
+    /// Controller: a new controller takes over, while the old one still believes that it is active.
     TakeOver,
     /// Controller: a request reaches the deposed controller.
     AskOld(Arc<Message>),

@@ -1,4 +1,4 @@
-//! The follower: becoming one, sending fetches, and handling their responses.
+//! How a broker becomes a follower, sends fetches, and handles their responses.
 
 use klog_trace::action::Node;
 use klog_trace::view::Role;
@@ -187,7 +187,7 @@ pub fn on_epoch_end_response(
     let Role::Follower { epoch, leader, truncating: true } = broker.role else {
         return;
     };
-    // KIP-320: a response from another leader epoch must not truncate.
+    // KIP-320: a response from another leader epoch must not cause a truncation.
     if leader != Some(src) || actor.rules.fence(of_epoch, Some(epoch)).is_some() {
         return;
     }

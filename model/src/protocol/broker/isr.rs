@@ -197,7 +197,7 @@ pub fn on_alter_partition_response(
             *pending = None;
             Trigger::Refused
         }
-        // Rule R3: wait for the metadata.
+        // Rule R3: the proposal may have been applied, so it stays pending until metadata arrives.
         (_, ProposalStatus::Unknown) => {
             proposal.outcome = Outcome::Unknown;
             return;
@@ -236,7 +236,7 @@ pub fn maybe_advance_hw(actor: &NodeActor, me: Node, broker: &mut BrokerView, tr
         if rules.counts_for_hw(HwFacts { follower, maximal: &maximal, known, caught_up }) {
             match follower.leo {
                 Some(leo) => candidate = candidate.min(leo),
-                // Rule H4: the follower has not fetched in this epoch.
+                // Rule H4: the high watermark waits until this follower has fetched in this epoch.
                 None => return,
             }
         }

@@ -1,4 +1,4 @@
-//! The leader: becoming one, handling produces, and serving fetches.
+//! How a broker becomes the leader, handles produce requests, and serves fetches.
 
 use klog_trace::action::{Acks, Node};
 use klog_trace::trace::Clock;

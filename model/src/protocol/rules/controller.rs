@@ -126,7 +126,7 @@ pub fn eligible_after(change: IsrChange<'_>) -> Option<Vec<Node>> {
     Some(elr)
 }
 
-/// Rule B7: without an ELR the last member is never removed.
+/// Rule B7: without an ELR, the last member of the ISR is never removed.
 pub fn may_be_empty() -> bool {
     false
 }

@@ -6,7 +6,7 @@ use super::leader::epoch_end;
 
 pub use crate::deprecated::rules_follower::*;
 
-/// The effect of the response that precedes a fetch.
+/// The outcome of a follower's previous fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastResponse {
     /// The follower is new, lost its connection, or got an error.

@@ -131,7 +131,8 @@ pub fn may_propose(is_open: bool, is_in_flight: bool) -> bool {
     !is_open && !is_in_flight
 }
 
-/// Rule R0: both epochs must match the pending proposal.
+/// Rule R0: a response belongs to the pending proposal only if both the leader epoch and the
+/// partition epoch match.
 pub fn response_matches_proposal(of: (u8, u8), mine: (u8, u8)) -> bool {
     of == mine
 }

@@ -32,7 +32,7 @@ use crate::state::{Budgets, State, StateExt as _, StateView};
 pub use crate::deprecated::system::*;
 pub use partition::{LocalEvent, Partition, StepOutput};
 
-/// A protocol within bounds.
+/// A protocol together with the bounds within which it is checked.
 #[expect(missing_docs, reason = "the names say it")]
 pub struct System {
     pub protocol: Protocol,

@@ -54,7 +54,8 @@ const LIMITS: [Bound; 3] = [Bound::States, Bound::Time, Bound::Interruption];
 #[derive(Clone)]
 pub struct Search {
     system: Arc<System>,
-    /// With `None`, the search explores every state.
+    /// The goal that ends the search. If this and `acks_goal` are both `None`, the search explores
+    /// every state.
     goal: Option<Goal>,
     /// The goal that ends the search if `goal` is `None`.
     acks_goal: Option<AcksGoal>,
@@ -115,7 +116,7 @@ impl Search {
         let hit = |goal: &Goal| match goal {
             Goal::Violate(p) => counters.violated.load(Relaxed) & 1 << *p as u64 != 0,
             Goal::Witness(w) => counters.witnessed.load(Relaxed) & 1 << *w as u64 != 0,
-            // stateright's checker keeps no graph.
+            // Checking progress needs the state graph, which stateright's checker does not keep.
             Goal::Lose(_) => false,
         };
         let acks_hit = self.acks_goal.zip(path.clone());
@@ -214,7 +215,8 @@ impl Search {
 }
 
 impl Limits {
-    /// Which of [`LIMITS`] is reached, counted from 1.
+    /// Returns the 1-based position in [`LIMITS`] of a limit that has been reached, or 0 if none
+    /// has.
     fn reached(&self, generated: u64) -> u64 {
         // Reading the clock costs more than generating a state.
         let read_clock = generated.is_multiple_of(1024);

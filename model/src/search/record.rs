@@ -164,7 +164,7 @@ fn first_difference(
     faulty: &Outcome<'_>,
     right: &Outcome<'_>,
 ) -> Option<(Node, Difference)> {
-    // `diff` converts both values to JSON, which is costly.
+    // Test for equality first, because `diff` converts both values to JSON, which is costly.
     fn first<T: PartialEq + serde::Serialize>(left: &T, right: &T) -> Option<Difference> {
         if left == right { None } else { diff(left, right).into_iter().next() }
     }

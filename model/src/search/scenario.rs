@@ -45,7 +45,7 @@ const PLAIN: Bounds = {
     bounds
 };
 
-/// The witnesses that nearly every scenario shows.
+/// The witnesses that a search is expected to find in nearly every scenario.
 const USUAL: [Witness; 9] = [
     Acknowledged,
     ReadToTheEnd,

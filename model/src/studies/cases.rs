@@ -18,7 +18,7 @@ pub struct Case {
     pub code: &'static str,
     /// What goes wrong.
     pub title: &'static str,
-    /// Where it was reported; [`LEGEND`] says how to look it up.
+    /// A reference to the bug report. [`LEGEND`] explains how to look up a reference.
     pub report: &'static str,
     /// How this project covers it.
     pub how: Coverage,

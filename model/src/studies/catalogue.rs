@@ -27,7 +27,8 @@ pub use crate::deprecated::catalogue::*;
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Entry {
-    /// The file stem; the trace under the correct rules adds `-corrected`.
+    /// The trace's file name without its extension. For the corresponding trace under the correct
+    /// rules, `-corrected` is appended to the name.
     pub name: String,
     pub scenario: &'static str,
     pub path: PathSource,

@@ -114,7 +114,7 @@ macro_rules! mutants_of {
         use $crate::mutants::operators::{Mutate, Selector, for_small};
         use $crate::mutants::{DIFFERS, MAX_MUTATIONS, Mode, Mutations, each_mutation, first};
 
-        // Not inlined, or every instantiation would hold a copy.
+        // Never inlined, so that the rule's code is not duplicated for every mutant.
         #[inline(never)]
         fn original($($arg: $kind),*) -> $result {
             $correct($($arg),*)

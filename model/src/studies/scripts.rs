@@ -51,7 +51,7 @@ pub fn scripts() -> Vec<Script> {
     ]
 }
 
-/// The corner cases under `klog` that no recovery rule can prevent.
+/// Scripts in which the `klog` protocol loses records in a way that no recovery rule can prevent.
 pub(crate) fn corners() -> Vec<Script> {
     let one_loss = Bounds { records: 2, acks: vec![Acks::All], power_losses: 1, ..Bounds::NOTHING };
     let three = || Bounds { brokers: 3, fences: 2, ..one_loss.clone() };

@@ -81,7 +81,7 @@ fn applied_by(broker: Node) -> u64 {
     u64::from_be_bytes([0, 0, 0, 2, 0, 0, 0, broker])
 }
 
-/// The pseudo-receiver of the queue of [`QueueItem::Applied`].
+/// A dummy node id that stands for the receiver of the [`QueueItem::Applied`] queue.
 pub(crate) const APPLIED: Node = 7;
 
 /// Returns the sender and receiver of a queue. For a broker's metadata records, both are that

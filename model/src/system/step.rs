@@ -331,7 +331,8 @@ impl Partition {
     }
 
     fn die(&self, step: &mut PartitionStep<'_, '_>, broker: Node, event: Event) {
-        // This step does not change the reachability of any other node.
+        // The state before the step still tells which other nodes are running, because only this
+        // broker dies.
         let before = step.before;
         network::disconnect(step, broker, |n| before.is_reachable(n));
         if !self.actor.rules.sends_what_was_read() {

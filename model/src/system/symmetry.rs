@@ -154,7 +154,8 @@ impl Partition {
     /// Whether a connection can still break.
     fn may_break(&self, budgets: Budgets) -> bool {
         let breaks = [Budget::Crashes, Budget::PowerLosses, Budget::Resets];
-        // A controlled shutdown spends its budget first, and breaks connections later.
+        // For controlled shutdowns, test the bound instead of the remaining budget. A shutdown
+        // spends its budget when it begins, but breaks connections only when it completes.
         self.bounds.shutdowns > 0 || breaks.into_iter().any(|budget| budgets.has(budget))
     }
 }

@@ -79,7 +79,7 @@ fn the_quick_scenarios_kill_hundreds_of_mutants_and_no_listed_survivor() {
         let name = verdict.name.as_str();
         assert!(page.contains(&format!("\n| `{name}` |")), "{name} is not on the page");
         match &verdict.fate {
-            // A larger scenario may still kill it.
+            // A larger scenario may still kill this mutant.
             Outcome::Survives { .. } => continue,
             Outcome::Noticed(_, kill) => kills.push((name, kill)),
             Outcome::Same | Outcome::NeverAsked => {}

@@ -349,7 +349,8 @@ fn what_depends_on_states_beyond_the_bounds_is_open() {
     assert_eq!(open(skips_reconcile, 2), (true, false), "the behaviour continues out of bounds");
 }
 
-/// Under full interleaving a leader could serve one follower's fetches forever.
+/// Without fairness, full interleaving would let a leader serve one follower's fetches forever and
+/// never serve the other's.
 #[test]
 fn fairness_keeps_one_follower_from_starving_another() {
     let plain = Bounds {

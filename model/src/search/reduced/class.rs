@@ -149,7 +149,8 @@ impl Classes {
         }
         let budgets = Budgets::in_state(words);
         let leader = nodes[usize::from(CONTROLLER)].leader;
-        // After the last election, the order does not matter.
+        // Once no further election can happen, the order in which elections prefer brokers does not
+        // matter.
         if leader.is_some_and(|n| nodes[usize::from(n)].is_up) && !may_depose(budgets) {
             tag.orders = hashes.renamings;
         }

@@ -27,7 +27,7 @@ pub trait Mutate: Clone {
     #[must_use]
     fn changed(self, mutation: usize) -> Self;
 
-    /// Small values, enough to distinguish two rules that differ.
+    /// Returns small sample values of this type, enough to tell two different rules apart.
     fn small() -> Vec<Self>;
 
     /// An owned copy, if a rule could return a value of this type.
@@ -46,7 +46,8 @@ pub fn can_return<A: Mutate, R: 'static>() -> bool {
 pub struct Selector(Option<usize>);
 
 impl Selector {
-    /// Selects the mutation with this index, counted from the first value.
+    /// Selects the mutation with this index. The numbering starts with the mutations of the first
+    /// value in the sequence.
     pub fn new(mutation: usize) -> Self {
         Self(Some(mutation))
     }
@@ -214,7 +215,7 @@ impl<A: Mutate, B: Mutate> Mutate for (A, B) {
     }
 }
 
-/// An element type with sample lists.
+/// A type that provides sample lists of its values, for rules that take a slice or vector.
 pub trait SmallLists: Clone + 'static {
     /// The small values of slices and vectors of this type.
     const LISTS: &'static [&'static [Self]];

@@ -310,7 +310,7 @@ impl fmt::Display for Action {
 pub struct State {
     /// The controller's ISR: always the latest update.
     pub controller: VersionedIsr,
-    /// The leader's ISR: some update, or the initial version.
+    /// The ISR as the leader knows it: the last update that it applied, or the initial ISR.
     pub leader: VersionedIsr,
     /// The union of the ISRs that the leader has requested at its current version.
     pub pending: Set,
@@ -414,7 +414,7 @@ impl State {
 /// An ISR with its version: a request, an update, or what the controller holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct VersionedIsr {
-    /// The ISR. The leader is always in it.
+    /// The members of the ISR, which always include the leader.
     pub isr: Set,
     /// In a request, the version that the change is based on.
     pub version: u8,
@@ -532,7 +532,7 @@ impl Widths {
         }
     }
 
-    /// The width of the two versions and all offsets.
+    /// The number of bits for the controller's version, the leader's version and all end offsets.
     fn first(&self, replicas: Id) -> u32 {
         2 * self.version + self.offset * u32::from(replicas)
     }

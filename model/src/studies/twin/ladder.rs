@@ -140,19 +140,19 @@ pub const MODULES: [Module; 5] = [
 /// A guard that can be removed from a module, to see what it protects against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Guard {
-    /// A follower requests its truncation offset in the leader's epoch.
+    /// A follower must be in the leader's epoch to request its truncation offset.
     FenceTruncate,
-    /// A follower fetches in the leader's epoch.
+    /// A follower must be in the leader's epoch to fetch.
     FenceFetch,
     /// Members of the ISR are in the leader's epoch when the high watermark moves.
     FenceHw,
-    /// A replica that joins the ISR is in the leader's epoch.
+    /// A replica must be in the leader's epoch to join the ISR.
     FenceExpand,
     /// No replica joins before the high watermark has reached the leader's own epoch.
     EpochHw,
-    /// A replica that joins has reached the high watermark.
+    /// A replica must have reached the high watermark to join the ISR.
     ExpandHw,
-    /// Only the true leader writes the ISR.
+    /// A leader may change the ISR only if it is the true leader: it leads in the latest epoch.
     FenceIsrWrite,
 }
 
@@ -180,7 +180,7 @@ pub enum ActionName {
     ControllerShrinkIsr,
     /// KafkaReplication: a replica applies a request that makes it the leader.
     BecomeLeader,
-    /// KafkaReplication: a presumed leader appends a new record.
+    /// KafkaReplication: a presumed leader (a replica that believes it leads) appends a new record.
     LeaderWrite,
     /// KafkaReplication: the true leader adds a replica to the ISR.
     LeaderExpandIsr,
@@ -196,15 +196,16 @@ pub enum ActionName {
     BecomeFollowerTruncateKip101,
     /// Kip279: a new follower truncates to where its log diverges from the leader's.
     BecomeFollowerTruncateKip279,
-    /// Kip320FirstTry: as `LeaderExpandIsr`, with the epochs of records compared.
+    /// Kip320FirstTry: like `LeaderExpandIsr`, but also compares the epochs of records.
     LeaderExpandIsrBetterFencing,
-    /// Kip320FirstTry: as `LeaderShrinkIsr`, with the epochs of records compared.
+    /// Kip320FirstTry: like `LeaderShrinkIsr`, but also compares the epochs of records.
     LeaderShrinkIsrBetterFencing,
-    /// Kip320FirstTry: as `LeaderIncHighWatermark`, with the epochs of records compared.
+    /// Kip320FirstTry: like `LeaderIncHighWatermark`, but also compares the epochs of records.
     ImprovedLeaderIncHighWatermark,
     /// Kip320FirstTry: a replica becomes a follower without truncating.
     BecomeFollower,
-    /// Kip320FirstTry: as `FollowerReplicate`, if the preceding records have the same epoch.
+    /// Kip320FirstTry: like `FollowerReplicate`, but the record before the fetch offset must have
+    /// the same epoch in both logs.
     FollowerFetch,
     /// Kip320FirstTry: a follower truncates to where its log diverges from the leader's.
     FollowerTruncate,

@@ -85,9 +85,9 @@ impl Twin {
     }
 }
 
-// The controller, the same in all modules.
+// The controller's actions, which are the same in all modules.
 
-/// Elects any other member of the ISR.
+/// Elects any member of the ISR other than the current leader.
 fn controller_elect(twin: &Twin, state: &State, each: &mut impl FnMut(Arguments, State)) {
     if !has_epoch_left(twin, state) {
         return;
@@ -286,12 +286,13 @@ fn fetch(
     }
 }
 
-/// Up to KIP-279: fetches from any presumed leader.
+/// In the modules up to Kip279, a follower fetches from its leader without any epoch check.
 fn fetch_unfenced(state: &State, each: &mut impl FnMut(Arguments, State)) {
     fetch(state, |leader, follower| agree(state, leader, follower), each);
 }
 
-/// Kip320FirstTry: fetches only if the preceding records have the same epoch.
+/// Kip320FirstTry: a follower fetches only if the record before its fetch offset has the same epoch
+/// in both logs.
 fn fetch_after_same_epoch(state: &State, each: &mut impl FnMut(Arguments, State)) {
     let end = |id| state.replica(id).end();
     fetch(state, |one, other| caught_up_in_epoch(state, one, other, end(other)), each);
@@ -330,7 +331,8 @@ fn truncate_on_fetch(state: &State, each: &mut impl FnMut(Arguments, State)) {
 
 // The high watermark.
 
-/// Each enabled leader advances its high watermark by one.
+/// Generates one step for each leader that satisfies `enabled`. The step advances that leader's
+/// high watermark by one.
 fn advance_hw_if(
     state: &State,
     mut enabled: impl FnMut(Id, u8) -> bool,

@@ -55,7 +55,7 @@ impl State {
         0..self.count
     }
 
-    /// The leader epoch in the quorum.
+    /// The latest leader epoch that the controller has assigned, if any.
     #[inline]
     pub fn epoch(&self) -> Option<u8> {
         self.requests.count.checked_sub(1)
@@ -314,7 +314,7 @@ impl Record {
     }
 }
 
-/// A replica's index from 0; displayed from r1.
+/// A replica's zero-based index. Replica 0 is displayed as `r1`.
 pub type Id = u8;
 
 /// A set of replicas, one bit each.

@@ -62,7 +62,7 @@ fn actions_are_displayed_with_their_tla_names() {
     assert_eq!(async_isr::Action::FollowerReplicate(1).to_string(), "FollowerReplicate(r2)");
 }
 
-/// The guards that are evaluated last in all their actions.
+/// The guards that are evaluated last in every action that uses them.
 const LAST: [Guard; 4] =
     [Guard::FenceTruncate, Guard::FenceFetch, Guard::FenceHw, Guard::FenceIsrWrite];
 

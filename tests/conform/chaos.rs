@@ -52,7 +52,7 @@ const FLUSHED: &str = "flushed";
 /// The options of a run.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Starts a broker.
+    /// The command that starts a broker process.
     pub launcher: Launcher,
     /// How long a healed cluster may take to recover.
     pub patience: Duration,
@@ -123,7 +123,7 @@ counts! {
     full_disks,
     /// Brokers that exited because a flush failed.
     failed_flushes,
-    /// Steps that cut, held or slowed links.
+    /// Steps that cut a network link, held back its traffic, or slowed it down.
     link_faults,
     min_isr_changes,
     /// Retries of an idempotent producer that were acknowledged at their original offset.

@@ -251,7 +251,7 @@ struct FollowerPosition {
 /// The relevant content of the message or metadata record that a step delivers.
 #[derive(Default)]
 struct Delivery {
-    /// Its leader epoch.
+    /// The leader epoch in the delivered message or metadata.
     epoch: Option<u8>,
     /// Set for Fetch and OffsetsForLeaderEpoch requests.
     fetch: Option<FollowerPosition>,

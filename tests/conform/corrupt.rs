@@ -188,7 +188,7 @@ pub enum Detection {
     Read,
     /// The replay on the implementation detects the corruption.
     Replayed,
-    /// The check that the header describes the steps correctly.
+    /// The check of the header against the steps detects the corruption.
     Claimed,
     /// Undetected, and rightly so: the result is another valid behavior of the model.
     True,

@@ -20,7 +20,7 @@ use crate::lockstep::discarded;
 /// The name of the real code in the protocol menu and in links.
 pub const CODE: &str = klog_check::explorer::CODE;
 
-/// The real code within the bounds of a scenario.
+/// Runs the implementation in the explorer, within the bounds of a scenario.
 struct CodeSide(ModelSide);
 
 /// The real cluster, and the model state that decides which actions are enabled.

@@ -193,7 +193,7 @@ struct Place {
     line: u64,
 }
 
-/// Why an event cannot be next.
+/// Why an event cannot be accepted as the next step of the run.
 enum Objection {
     /// The event depends on another broker's event that has not been processed yet.
     NotYet(&'static str),

@@ -148,7 +148,7 @@ struct Expansion<S: SystemUnderTest> {
     not_supported: Vec<&'static str>,
     tally: S::Tally,
     successors: Vec<Successor<S>>,
-    /// The first step that differs.
+    /// The first action on which the system under test differs from the model.
     differs: Option<Action>,
 }
 

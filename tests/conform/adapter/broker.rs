@@ -31,7 +31,7 @@ pub(super) struct Broker<D> {
     pub flush: Option<u8>,
 }
 
-/// A running node, or what a dead one left behind.
+/// A broker's process: the running node, or the durable state if the broker is down.
 #[derive(Clone, Hash)]
 pub(super) enum Process<D> {
     Up(Box<Node<D>>),

@@ -261,7 +261,7 @@ pub(super) struct ConsumerView {
     start: u8,
     /// The offset after the last record that a fetch from `start` returns, if it returns any.
     upto: Option<u8>,
-    /// The latest offset by ListOffsets, if available.
+    /// The latest offset that ListOffsets reports, if it reports one.
     end: Option<u8>,
     /// The offset up to which a group coordinator loads the log, if it may load it yet.
     loaded: Option<u8>,

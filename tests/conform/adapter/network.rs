@@ -15,7 +15,7 @@ use super::broker::{BrokerInput, Process};
 use super::sharing::Shared;
 use super::{AdapterError, Cluster, StepOutput, Storage, observe};
 
-/// A frame between two nodes, as sent and decoded.
+/// A message between two nodes, both as the encoded frame and in decoded form.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct WireMessage {
     pub envelope: Envelope,
@@ -52,7 +52,7 @@ pub(super) type SharedMessage = Shared<WireMessage>;
 pub(super) struct Channel {
     pub from: Id,
     pub to: Id,
-    /// Broken once the sender has died or the connection was reset.
+    /// The connection counts as broken once it was reset or the sender has died.
     pub connection: Connection,
     pub kind: Kind,
 }

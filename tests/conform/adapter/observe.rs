@@ -60,7 +60,8 @@ impl<D: Storage> Cluster<D> {
             return view().map(Cow::Owned);
         }
         if cached.get().is_none() {
-            // Worth caching: many clusters share a controller.
+            // Caching the view pays off because many copies of the cluster share one controller
+            // state.
             let view = view()?;
             cached.get_or_init(|| view);
         }
@@ -539,7 +540,7 @@ fn undecodable(error: DecodeError) -> AdapterError {
     AdapterError::hidden(format!("cannot decode a frame of the implementation: {error}"))
 }
 
-/// Fails with a hidden difference unless the condition holds.
+/// Fails with `AdapterError::Hidden` unless the condition holds.
 fn check(holds: bool, what: &str) -> Result<(), AdapterError> {
     if holds { Ok(()) } else { Err(AdapterError::hidden(what)) }
 }

@@ -85,7 +85,7 @@ pub(crate) struct Pool {
     messages: BTreeMap<u64, SharedMessage>,
 }
 
-/// Replaces `value` by the pool's equal one, or adds it.
+/// Replaces `value` with the pool's entry for `key`. If there is none, adds `value` to the pool.
 fn intern<T: Clone>(pool: &mut BTreeMap<u64, T>, key: u64, value: &mut T) {
     *value = pool.entry(key).or_insert_with(|| value.clone()).clone();
 }

@@ -391,7 +391,7 @@ mod tests {
             let length = |disk: &MemDisk| disk.len("log").expect("memory does not fail");
             snapshots.iter().map(length).collect::<Vec<_>>()
         };
-        // The complete append appears twice: written, and flushed.
+        // The full length of 10 appears twice: once after the write, and once after the flush.
         let written = [0, 1, 5, 8, 9, 10, 10].map(Some);
         assert_eq!(lengths(&mut disk), [&[None], &written[..]].concat());
         assert_eq!(lengths(&mut disk), [Some(10)], "nothing changed since the last call");

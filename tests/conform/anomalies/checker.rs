@@ -80,7 +80,8 @@ pub type Record<N = u8> = (N, N);
 /// The identity of a consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Consumer {
-    /// Follows the leader and keeps its position.
+    /// A long-lived consumer: polls the current leader, and keeps its position across leader
+    /// changes.
     Subscriber,
     /// A fresh consumer: reads one leader's log from its start, for one leader epoch.
     Newcomer {
@@ -121,7 +122,7 @@ impl Default for History {
 }
 
 impl<N: Number, C: Copy + Ord> History<N, C> {
-    /// The history without the polls of other consumers.
+    /// Returns a copy of the history with all sends, but only this consumer's polls.
     #[must_use]
     pub fn only(&self, consumer: C) -> Self {
         let polls = self.polls.get(&consumer).cloned().unwrap_or_default();
@@ -150,7 +151,7 @@ impl<N: Number, C: Copy + Ord> History<N, C> {
         offsets_by_value
     }
 
-    /// Returns all anomalies of the history, taking its consumers together.
+    /// Returns all anomalies of the history, checking the polls of all consumers together.
     pub fn anomalies(&self) -> Vec<Anomaly<N, C>> {
         let checker = Checker::new(self);
         let mut found = Vec::new();
@@ -219,7 +220,7 @@ pub fn check(history: &History) -> Vec<Anomaly> {
     found
 }
 
-/// All anomalies of the history, taking its consumers together.
+/// Returns all anomalies of the history, checking the polls of all consumers together.
 pub fn check_combined(history: &History) -> Vec<Anomaly> {
     history.anomalies()
 }

@@ -48,7 +48,7 @@ const NOT_ENOUGH_REPLICAS: i16 = 19;
 pub enum PollResponse {
     /// The readable records that start at the consumer's position.
     Records(Vec<Record>),
-    /// The position is out of range; holds the log start offset.
+    /// The consumer's position is out of range. The value is the log start offset.
     OutOfRange(u8),
 }
 
@@ -255,7 +255,7 @@ impl ClusterClients {
         Ok(())
     }
 
-    /// The number of steps after which the consumers polled.
+    /// The number of steps that were followed by a round of consumer polls.
     pub fn polled_steps(&self) -> usize {
         self.polled_steps
     }

@@ -28,7 +28,7 @@ pub const LAG_MS: u16 = 150;
 /// `broker.session.timeout.ms`.
 pub const SESSION_MS: u16 = 600;
 
-/// The brokers' timers before the slowdown, in milliseconds.
+/// The brokers' timer settings in milliseconds, before they are multiplied by `Options::slowdown`.
 const TIMERS: [(&str, u16); 8] = [
     ("replica.lag.time.max.ms", LAG_MS),
     ("broker.session.timeout.ms", SESSION_MS),

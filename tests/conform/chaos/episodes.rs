@@ -299,7 +299,7 @@ fn massacre(it: &mut Script, _: [Node; 3]) {
     }
 }
 
-/// Faults that overlap, on any broker.
+/// Injects random faults into random brokers, without waiting for one fault to end before the next.
 fn storm(it: &mut Script, _: [Node; 3]) {
     for _ in 0..12 {
         let broker = 1 + it.rng.below(it.brokers.into()) as Node;

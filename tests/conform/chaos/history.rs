@@ -17,7 +17,7 @@ const END_OFFSET_FELL: &str = "end-offset-fell";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reader {
-    /// Follows the leader, and keeps its position.
+    /// Polls the current leader, and keeps its position across leader changes.
     Subscriber,
     /// Rereads the tail from one broker, for as long as that broker considers itself leader in this
     /// epoch.

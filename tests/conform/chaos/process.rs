@@ -116,7 +116,8 @@ impl Process {
     ) -> io::Result<Self> {
         let mut command = std::process::Command::new(&launcher.program);
         command.args(&launcher.arguments).arg(settings);
-        // With huge pages each start would clear some 60 MB.
+        // Disable transparent huge pages. With them, the kernel would zero about 60 MB of memory
+        // each time a broker starts.
         command.env("MIMALLOC_ALLOW_THP", "0");
         // Give the child its own process group. If this process dies while the child is paused, the
         // kernel then sends the child SIGHUP and SIGCONT, so it is not left behind.

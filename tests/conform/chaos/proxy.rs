@@ -199,7 +199,8 @@ fn first_fetch(dialer: &mut TcpStream) -> io::Result<(Node, Vec<u8>)> {
 /// The source and destination of the connections through one proxy port.
 #[derive(Clone, Copy, Debug)]
 pub struct Route {
-    /// The voter that dials, or `None` for any follower.
+    /// The quorum voter that connects through this port, or `None` if the port is the one that all
+    /// followers use.
     pub voter: Option<Node>,
     pub to: Node,
     pub target: SocketAddr,

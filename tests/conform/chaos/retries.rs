@@ -15,7 +15,7 @@ use klog::log::batch::{self, NewRecord};
 use klog::types::ErrorCode;
 use klog::wire;
 
-/// This topic and the next have one partition each.
+/// The topic of the idempotent producer. Like `OFFSETS`, it has one partition.
 pub const RETRIED: &str = "retried";
 pub const OFFSETS: &str = "__consumer_offsets";
 

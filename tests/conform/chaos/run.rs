@@ -33,7 +33,7 @@ pub struct Run {
     pub cluster: Cluster,
     pub clients: Clients,
     pub tally: Arc<Tally>,
-    /// What the healed cluster did not do in time.
+    /// A description of the first timeout while waiting for the healed cluster to recover, if any.
     pub stall: Option<String>,
     episode: String,
     next_tick: Instant,

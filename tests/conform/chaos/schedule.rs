@@ -111,7 +111,7 @@ pub enum Step {
         to: Node,
         ms: u16,
     },
-    /// The operator sets `min.insync.replicas` of the topic that is flushed.
+    /// The operator sets `min.insync.replicas` on the topic that has `flush.messages=1`.
     MinIsr {
         to: u8,
     },

@@ -112,7 +112,8 @@ fn check_traces(args: &Args) -> Result<u8, String> {
     Ok(exit_after_output(print(args.format, &text, &document), exit))
 }
 
-/// An anomaly that occurs without any fault.
+/// Returns an anomaly that no injected fault explains: one in the implementation, or one in the
+/// model if the trace has no faults.
 fn unexpected<'a>(trace: &Trace, model: &'a [Anomaly], code: &'a [Anomaly]) -> Option<&'a Anomaly> {
     let of_model = if trace.header.faults.is_empty() { model } else { &[] };
     code.iter().chain(of_model).next()
@@ -126,7 +127,7 @@ struct Row {
     mutant: Option<MutantResult>,
 }
 
-/// The anomalies of the fault's mutant.
+/// The anomalies that the implementation shows when it is mutated to have the fault.
 struct MutantResult {
     /// Says whether the mutant's client histories match the model's on the shortest traces, or how
     /// they differ.

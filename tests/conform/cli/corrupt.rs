@@ -64,7 +64,8 @@ pub fn run(args: &Args) -> u8 {
         Ok(traces) => traces,
         Err(what) => return complain(&what),
     };
-    // Nothing is compared after a predicted divergence.
+    // Skip the traces that are expected to diverge. A replay compares nothing after the divergence,
+    // so it could not detect a corruption there.
     traces.retain(|trace| trace.header.expect == Expect::Conform);
     if traces.is_empty() {
         return complain("all of these traces are expected to diverge; name a conforming one");

@@ -134,7 +134,8 @@ fn run_one(scenario: &Scenario, args: &Args) -> Result<(Run, u8), String> {
     Ok((run, exit))
 }
 
-/// The lower bound on steps, and paths that cover every edge.
+/// Returns a lower bound on the number of steps needed to cover every edge, and a set of paths that
+/// covers every edge.
 fn covering_paths(system: &System, threads: usize) -> (u64, Vec<Vec<Action>>) {
     let graph = Graph::explore(system, threads, |_, _, _| (), |()| ());
     let outside = graph.states() as u32;

@@ -139,7 +139,8 @@ fn replay_file(path: &Path, only: Option<DiskKind>) -> Replayed {
     let shown = path.display().to_string();
     let replayed = files::read(path).and_then(|trace| {
         let outcomes = replay_on_disks(&shown, &trace, only);
-        // Check the header last: a difference is the more useful error.
+        // Check the header only if every replay passed, because a failed replay gives the more
+        // useful error message.
         if outcomes.iter().all(|it| it.exit == 0) {
             check_header(&trace).map_err(|what| format!("{shown}: {what}"))?;
         }
@@ -191,7 +192,8 @@ fn replay_one<D: Storage>(path: &str, trace: &Trace) -> Outcome {
     }
 }
 
-/// A line with the model's step that is nearest to what the implementation did; may be empty.
+/// Returns a line that describes the model's step that is closest to what the implementation did,
+/// or an empty string if there is no such step.
 pub(super) fn nearest_step(trace: &Trace, failure: &Failure) -> String {
     let differs = matches!(failure.why, FailureKind::Differs(_));
     let nearest = differs.then(|| nearest(trace, failure.step)).flatten();

@@ -187,16 +187,16 @@ struct Figure {
     kind: Kind,
     /// The template ([`Figure::fill`]) of the sentence above the table; may be empty.
     sentence: &'static str,
-    /// The template of the one-line form; empty if that is `sentence`.
+    /// The template of the figure's one-line form. If it is empty, `sentence` is used instead.
     total: &'static str,
     table: Option<Table>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// Deterministic.
+    /// A count, which is the same in every run.
     Count,
-    /// Deterministic, but slow: needs `--long`.
+    /// A count that is slow to compute, and is measured only with `--long`.
     Long,
     /// A timing, which `--check` skips.
     Time,

@@ -106,7 +106,7 @@ const LOOKAHEAD: u64 = 12;
 pub struct PathFinder {
     graph: Graph<u32>,
     step_cost: u64,
-    /// Indexed by state, and reused across searches.
+    /// How each state was reached, indexed by state. The vector is reused across searches.
     visits: Vec<Visit>,
     searches: u32,
 }

@@ -118,7 +118,8 @@ impl Network {
             current += 1;
         }
         for (potential, distance) in self.potential.iter_mut().zip(distance) {
-            // An unreachable node has no edges at all.
+            // An unreachable node keeps its potential, which is never used because the node has no
+            // edges.
             *potential += i64::try_from(distance).unwrap_or(0);
         }
     }

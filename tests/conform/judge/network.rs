@@ -80,7 +80,7 @@ impl Network {
                 let at = all
                     .iter()
                     .position(|it| it.fetch == *request && it.responses.iter().any(is_it));
-                // Earlier responses count as lost.
+                // Remove the matching fetch and all earlier ones, whose responses count as lost.
                 at.map(|at| drop(all.drain(..=at))).is_some() || is_unserved(answer, &step.crcs)
             }
             Input::AlterPartitionAnswer { answer: AlterPartitionResponse::Lost, .. } => true,

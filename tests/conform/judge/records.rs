@@ -189,7 +189,8 @@ impl Records {
                 let loser = match batch.acknowledged_in {
                     None => continue,
                     Some(it) if it == *epoch => worst.filter(|it| batch.next > it.1).map(|it| it.0),
-                    // Leaders between the batch's epoch and its acknowledgement may lack it.
+                    // The batch was acknowledged in a later epoch than it was written in. Only the
+                    // leaders from that later epoch on are required to have it.
                     Some(it) => {
                         let mut later = self.epochs.range(it..).map(|it| it.1);
                         later.find(|later| self.lacks(later, *epoch, batch.next))

@@ -56,7 +56,7 @@ pub struct Reaction {
     pub me: Node,
     pub from: Node,
     pub event: Event,
-    /// The entries of the epoch cache that are in the window.
+    /// The indices of the epoch cache entries that the model sees in `view`.
     shown: Vec<usize>,
 }
 

@@ -29,7 +29,8 @@ pub const MAX_BROKERS: usize = 50;
 /// The model sees a broker that has never registered as fenced in broker epoch 0.
 const UNREGISTERED: BrokerImage = BrokerImage { epoch: BrokerEpoch(0), state: BrokerState::Fenced };
 
-/// Numbers of one kind, ascending.
+/// The real values of one kind, such as offsets, in ascending order. The model sees each value as
+/// its index in this list.
 pub struct Scale<T>(Vec<T>);
 
 impl<T: Copy + Ord> Scale<T> {

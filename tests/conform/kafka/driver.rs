@@ -47,7 +47,7 @@ pub struct Observation {
 /// The observed execution of a trace's steps.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Run {
-    /// The start, then each step that was taken.
+    /// An observation of the initial state, followed by one for each step that was taken.
     #[serde(rename = "seen")]
     pub observed: Vec<Observation>,
     /// Why the next step was rejected, if the run ended early.
@@ -95,7 +95,8 @@ pub fn observations(trace: &Trace) -> impl Iterator<Item = Observation> {
 }
 
 impl Observation {
-    /// The observation that a trace's step predicts after this one.
+    /// Returns the observation that the trace predicts when `step` is taken from this observed
+    /// state.
     #[must_use]
     pub fn after(&self, step: &Step) -> Self {
         let broker = |(n, before)| step.brokers.get(&n).unwrap_or(before).clone();
@@ -187,7 +188,7 @@ impl Kafka {
         for line in (&mut self.replies).lines() {
             match line? {
                 reply if reply.starts_with("{\"") => return Ok(serde_json::from_str(&reply)?),
-                // The JVM prints its own warnings here too.
+                // Any other line is not a response: the JVM prints its warnings to the same stream.
                 other => print_error(&other),
             }
         }

@@ -71,7 +71,8 @@ impl Replay {
         self.verdict.mismatch().map_or(self.trace.steps.len(), |it| it.step.saturating_sub(1))
     }
 
-    /// Whether a difference is unexplained, here or under `kafka-4.x`.
+    /// Whether this replay, or the replay of the same steps under `kafka-4.x`, has an unexplained
+    /// difference.
     pub fn is_unexplained(&self) -> bool {
         matches!(self.verdict, Verdict::Unexplained(_))
             || self.under_kafka.as_ref().is_some_and(|it| it.is_unexplained())

@@ -45,9 +45,9 @@ pub struct Coverage {
 /// How the next step is chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Schedule {
-    /// At random, as in any simulation.
+    /// The step is chosen at random, as in an ordinary simulation.
     Chance,
-    /// Towards classes that are not covered yet.
+    /// The step is chosen to lead towards a class of steps that is not covered yet.
     Unseen,
 }
 
@@ -106,7 +106,7 @@ impl Explorer<'_, '_> {
         Ok(steps)
     }
 
-    /// The class that a step would have here.
+    /// Returns the class of the step that `action` would take from the current state.
     fn class_of(&mut self, action: Action) -> Class {
         let shown = self.walk.try_step(action);
         Class::of(self.walk.here(), action, &self.walk.outcome(&shown))

@@ -91,7 +91,7 @@ pub enum EventKind {
     /// A broker starts and registers with broker epoch `life`. Shared by that broker, the
     /// controller and every running broker, which sees the new connection.
     Registered { broker: Node, life: u8 },
-    /// The connections between two processes break. Shared by both.
+    /// The connections between two processes break. Both processes log this event.
     Disconnected { one: Node, other: Node, time: u32 },
     /// A heartbeat changes a broker's state. Shared by the broker and the controller.
     Heartbeat { broker: Node, time: u32, says: HeartbeatKind },
@@ -438,7 +438,7 @@ impl Run {
         let mut read: Vec<Vec<bool>> =
             self.logs.iter().map(|log| vec![false; log.sent.len()]).collect();
         let mut used = [0; Budget::ALL.len()];
-        // Fencing a dead broker costs no budget.
+        // Fencing a dead broker costs no budget, so each death allows one extra fencing.
         let deaths = |log: &Log| log.events.iter().filter(|e| ends_incarnation(e.did.took)).count();
         let deaths: usize = self.logs.iter().map(deaths).sum();
         for (process, log) in (0..).zip(&self.logs) {

@@ -33,7 +33,7 @@ pub struct Simulation {
     controller: ControllerView,
     /// The remaining budgets.
     left: [u8; Budget::ALL.len()],
-    /// Produce requests sent; `produced` counts those that were appended.
+    /// The number of Produce requests sent, whether or not their records were appended.
     produce_requests: u32,
     produced: u8,
     /// Shared events so far per pair of processes: disconnects, heartbeats, clock changes.

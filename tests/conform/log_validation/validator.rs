@@ -114,7 +114,8 @@ impl<'a> Validator<'a> {
             }
             let here = self.walk.row();
             let (mut rejection, action) = self.blocked_event(run, &mut progress.cursor);
-            // An event whose cause is missing is blocked in every order.
+            // If the event's cause is missing from the logs, no reordering can unblock the event,
+            // so skip the search.
             let found = match rejection.why {
                 Reason::Waits(_) => Reordering::Nothing,
                 _ => progress.snapshots.search(self, run, progress.cursor.taken(), &mut searched),
@@ -524,9 +525,9 @@ struct Cursor {
 /// sender's events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Channel {
-    /// Requests sent before this are on a broken connection.
+    /// Requests sent before this event index are on a broken connection.
     broken: u32,
-    /// Responses sent before this were lost with their connection.
+    /// Responses sent before this event index were lost with their connection.
     reset: u32,
     /// Anything sent before this was for an earlier incarnation of the receiver.
     gone: u32,
@@ -638,7 +639,7 @@ enum Reordering {
     /// Another order gets further through the logs. The validator is left in the state that this
     /// order reaches.
     Further(Cursor),
-    /// No other order takes more events.
+    /// No other order of the events gets further than the current one.
     Nothing,
     /// The search reached [`MAX_REORDER_STATES`].
     GivenUp,
@@ -664,7 +665,7 @@ impl Snapshots {
         stuck_at: usize,
         explored: &mut usize,
     ) -> Reordering {
-        // Newest snapshot first: the cause is usually recent.
+        // Try the newest snapshot first, because the misordered event is usually a recent one.
         for (cursor, row) in self.0.iter().rev() {
             let mut visited = BTreeSet::from([(cursor.clone(), row.clone())]);
             let mut stack = vec![(cursor.clone(), row.clone())];
@@ -710,7 +711,7 @@ pub enum Reason {
     Alone(Node),
     /// The event exceeds a budget of the run.
     Spent(Budget),
-    /// The event contradicts the logs themselves.
+    /// The event is inconsistent with the rest of the logs, regardless of the model.
     Impossible(String),
     /// The event's result differs from the model's. The model is on the left, the log on the right.
     Differs(Vec<Difference>),

@@ -20,7 +20,7 @@ pub struct NearestStep {
     pub possible: Vec<Action>,
     /// The action whose successor state is nearest to the implementation's state.
     pub action: Action,
-    /// How many fields still differ, over all nodes.
+    /// The number of fields, over all nodes, that differ from the model's state after `action`.
     pub differs_in: usize,
 }
 

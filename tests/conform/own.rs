@@ -209,7 +209,7 @@ pub struct CheckReport {
     pub walked: WalkSummary,
     /// The number of edges in the model's graph.
     pub total: u64,
-    /// Each field in [`Broker::NOT_KEPT`], with how often it would have differed.
+    /// Each field in [`Broker::NOT_KEPT`], and how often comparing it would have failed.
     pub not_kept: Vec<(&'static str, u64)>,
     /// How often [`Broker::consumers`] returned `None` for a leader.
     pub consumers_unknown: u64,

@@ -24,9 +24,9 @@ pub use report::{Failure, FailureKind, Mismatch, NodeDifference};
 /// When to check that a message discarded as stale has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StaleCheck {
-    /// In the step that discards it.
+    /// Check only in the step that discards the message.
     Once,
-    /// In every later step too.
+    /// Check in the step that discards the message, and in every later step.
     InEveryStep,
 }
 

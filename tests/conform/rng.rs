@@ -1,6 +1,6 @@
 //! Seeded random number generators, so that every run can be reproduced.
 
-/// The generator of simulations (Steele, Lea and Flood 2014).
+/// The random number generator that simulations use (Steele, Lea and Flood 2014).
 #[derive(Clone, Debug)]
 pub struct SplitMix64(u64);
 

@@ -32,7 +32,7 @@ pub const SCENARIOS: [&str; 6] =
 
 const MAX_WALK_STEPS: usize = 40;
 
-/// A trace with its name in reports.
+/// A trace, and the name that reports use for it.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct NamedTrace {
@@ -51,7 +51,7 @@ pub struct Corpus {
     pub random: Vec<NamedTrace>,
     /// `traces/conform` and `traces/diverge`.
     pub committed: Vec<NamedTrace>,
-    /// `traces/core`, if it is there.
+    /// The traces in `traces/core`. The list is empty if that folder does not exist.
     pub core: Vec<NamedTrace>,
     /// The graphs of [`SCENARIOS`].
     pub graphs: Vec<Graph>,

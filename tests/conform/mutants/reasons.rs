@@ -52,7 +52,7 @@ const SURVIVORS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Faulty traces that their mutants do not follow to the end.
+/// Traces of faulty protocols that no mutant reproduces to the end, each with the reason.
 const NOT_REPRODUCED: &[(&str, &str)] = &[
     ("acknowledge-by-follower-hw", "the fault has no mutant"),
     ("append-higher-epoch-from-reply", "it needs `answer-read-at-send` too, which has no mutant"),

@@ -31,7 +31,7 @@ pub enum Outcome {
 /// A generated mutant.
 #[derive(Clone, Debug, Serialize)]
 pub struct Change {
-    /// File, function, and what is changed.
+    /// The mutant's name, which consists of the file, the function and the change.
     pub name: &'static str,
     /// What kills the mutant, if anything.
     pub fate: Outcome,

@@ -39,7 +39,7 @@ impl From<NotSupported> for Disagreement {
 
 #[derive(Debug, Default)]
 pub struct SkippedChecks {
-    /// How often each field in [`Broker::NOT_KEPT`] would have differed.
+    /// For each field in [`Broker::NOT_KEPT`], how often comparing it would have failed.
     pub fields: BTreeMap<&'static str, u64>,
     /// How often a leader did not report its consumer offsets.
     pub consumers: u64,

@@ -44,7 +44,7 @@ fn name(node: Id) -> String {
     }
 }
 
-/// Trace and code differ in a step.
+/// A step in which the implementation differs from the trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mismatch {
     /// Every difference: brokers by id, the controller, messages sent, client responses.

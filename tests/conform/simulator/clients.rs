@@ -166,7 +166,7 @@ impl Clients {
     /// Stops the clients, reads every replica back, and judges the run. The cluster must be healed.
     pub async fn finish(&self, patience: Duration) -> (Counts, Vec<Finding>) {
         self.scene.is_over.store(true, Ordering::SeqCst);
-        // The judge has already recorded any finding.
+        // The result can be ignored, because the probe reports its findings to the judge.
         self.probe(patience, Probe::recovered).await.ok();
         self.scene.judge(|judge| {
             judge.close();

@@ -98,7 +98,7 @@ struct Partition {
     written: BTreeMap<Place, Epochs>,
     ends: BTreeMap<Place, u64>,
     starts: BTreeMap<Place, u64>,
-    /// The leader epochs that the operator has forced.
+    /// The leader epochs that began with an election that the operator forced.
     forced: BTreeSet<Epoch>,
     /// The leader epoch of the last election that compared logs, and whether the partition is still
     /// waiting for a leader to take over after that election.
@@ -111,7 +111,7 @@ struct Partition {
     /// The latest leader epoch in which anything was committed.
     committed_in: Epoch,
     start: u64,
-    /// The offsets that have been down to one copy.
+    /// The offsets of the records that had only one copy left at some point.
     lone: BTreeSet<u64>,
 }
 

@@ -50,7 +50,7 @@ pub struct Disk {
     booted: Option<Nanos>,
     locks: BTreeMap<PathBuf, (Arc<Life>, Weak<()>)>,
     rng: SplitMix64,
-    /// The longest that a flush usually takes.
+    /// The maximum duration of a flush while no slowdown is active.
     usual_flush: Nanos,
     /// The active slowdowns. Each is a flush duration and the earliest time at which the slowdown
     /// can end. A flush takes 75 to 100 % of the longest of these durations.

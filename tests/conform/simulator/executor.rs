@@ -241,7 +241,8 @@ impl Executor {
         }
     }
 
-    /// Fires the next timers. Returns whether time has passed.
+    /// Advances the clock to the next timer, and fires all timers that are due. Returns whether the
+    /// clock moved.
     fn advance(&self) -> Result<bool, String> {
         let (mut timers, before) = (lock(&self.timers), self.now());
         let next = timers.due.first_key_value().map(|it| it.0.0).filter(|at| *at < Nanos::MAX);

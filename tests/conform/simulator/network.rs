@@ -14,7 +14,7 @@ use super::chance::{Chance as _, MS, Nanos};
 use super::executor::{Executor, Fate, Life, Place};
 use crate::rng::SplitMix64;
 
-/// The arrival time of bytes that a cut holds back.
+/// The arrival time that marks bytes as held back by a network fault.
 const HELD: Nanos = Nanos::MAX;
 /// Every latency is a multiple of this, so that events often come at one instant, and race.
 const TICK: Nanos = MS / 4;
@@ -80,7 +80,7 @@ struct Port {
 pub struct Network {
     executor: Arc<Executor>,
     rng: SplitMix64,
-    /// The longest usual latency, in ticks.
+    /// The maximum latency in the absence of network faults, in ticks.
     latency: u64,
     /// The capacity of a pipe, in bytes.
     buffer: usize,
@@ -343,7 +343,7 @@ impl Network {
         }
     }
 
-    /// Applies a cut, and returns the id to pass to `heal`.
+    /// Starts a network fault, and returns the id to pass to `heal`.
     pub fn cut(&mut self, cut: Cut) -> u64 {
         let refused = self.connections.values_mut().filter(|it| cut.refuses(it.route));
         refused.for_each(Connection::reset);

@@ -281,7 +281,7 @@ impl Failure {
     }
 }
 
-/// The first line of a file.
+/// The first line of a plan file.
 #[derive(Serialize, Deserialize)]
 struct Header<T> {
     format: String,

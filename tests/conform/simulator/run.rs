@@ -240,7 +240,8 @@ impl Run {
         let minority = cluster.resolve(*who, Scene::default());
         let core: Vec<_> = cluster.brokers().filter(|it| !minority.contains(it)).collect();
         let cut = cluster.cut(&minority, links, Scene::default(), "from now on");
-        // A cut may have no effect until a session expires.
+        // Wait for longer than the session timeout, because the cut may have no effect until a
+        // session expires.
         let times = meanwhile.iter().map(|it| millis(it.at_ms) + TICK);
         self.suffer(clients, meanwhile.clone(), times.fold(self.session * 5 / 4, Duration::max))
             .await;

@@ -120,7 +120,7 @@ fn kinds(seed: u64, names: &[String]) -> Result<Vec<(u64, Kind)>, String> {
 struct Dice {
     rng: SplitMix64,
     brokers: Place,
-    /// The quorum's election timeout, the lag time and the session timeout.
+    /// The quorum's election timeout, `replica.lag.time.max.ms` and the session timeout.
     timers: [u32; 3],
 }
 

@@ -15,7 +15,7 @@ use super::lock;
 use super::machine::Machine;
 use super::network::{CLIENTS_PORT, Network};
 
-/// The clients' machine, and five for brokers.
+/// The number of simulated machines: one for the clients and five for brokers.
 const PLACES: usize = 6;
 
 /// Where clients and other brokers reach a broker.
@@ -34,7 +34,7 @@ pub struct Said {
 pub struct World {
     pub executor: Arc<Executor>,
     pub disks: [Arc<Mutex<Disk>>; PLACES],
-    /// By how many milliseconds each wall clock is ahead.
+    /// How far each machine's wall clock is ahead of the correct time, in milliseconds.
     pub clock_errors: [AtomicI64; PLACES],
     pub journal: Mutex<Vec<Said>>,
     pub copies: Mutex<Copies>,

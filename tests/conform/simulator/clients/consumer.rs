@@ -41,7 +41,8 @@ impl Consumer {
                 }
                 _ => None,
             };
-            // A position beyond the log end suggests a deposed leader.
+            // Never move the position back. If it is beyond the log end, the broker may be a
+            // deposed leader.
             match next.filter(|next| next > offset) {
                 Some(next) => _ = self.positions.insert((*place, layout.incarnation), next),
                 None if fetched.error == ErrorCode::None => {}

@@ -42,7 +42,7 @@ use ledger::{Ledger, Log};
 
 pub struct Judge {
     pub verdict: Verdict,
-    /// Each partition's requests, and one log per incarnation.
+    /// For each partition: the clients' requests, and one log for each time its topic was created.
     partitions: BTreeMap<Place, (Asked, Vec<Log>)>,
     /// For each topic: the number of the latest incarnation that may exist, and the ids so far.
     incarnations: BTreeMap<usize, (usize, Vec<TopicId>)>,
@@ -132,7 +132,8 @@ impl Judge {
         Ledger { asked, log: &mut logs[incarnation], verdict: &mut self.verdict }
     }
 
-    /// The latest incarnation that may exist.
+    /// Returns the number of the topic's latest incarnation that may exist. Recreating a topic
+    /// starts a new incarnation.
     pub fn latest(&self, topic: usize) -> usize {
         self.incarnations.get(&topic).map_or(0, |it| it.0)
     }

@@ -14,7 +14,7 @@ pub fn group_name(number: usize) -> String {
     format!("g{}", char::from(b'a' + number as u8))
 }
 
-/// The partition of `__consumer_offsets` that has the group with this number.
+/// Returns the partition of `__consumer_offsets` that stores this group's offsets.
 pub fn partition_of(number: usize, partitions: u8) -> i32 {
     partition_of_name(&group_name(number), partitions)
 }

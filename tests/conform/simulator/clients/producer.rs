@@ -240,7 +240,7 @@ impl Producer {
             });
             let bytes = rng.size(self.plan.value_bits).min(room);
             let is_tombstone = key.is_some() && rng.ratio(1, 4);
-            // Timestamps need not rise.
+            // Backdate each record by a random amount, because timestamps may be out of order.
             let timestamp = wall_ms - rng.size(8) as i64;
             drafts.push(Draft { key, bytes: (!is_tombstone).then_some(bytes), timestamp });
             let Some(left) = room.checked_sub(bytes + 24) else { break };
@@ -267,7 +267,8 @@ impl Producer {
                 stream.acknowledged.drain(..stream.acknowledged.len().saturating_sub(KEPT));
                 self.client.scene.remember(self.number, batch);
             }
-            // A deposed leader may lack the preceding batch.
+            // Retry, because the error may come from a deposed leader that lacks the preceding
+            // batch.
             Err(ErrorCode::OutOfOrderSequenceNumber) if at == 0 && stream.refusals < 3 => {
                 stream.refusals += 1;
             }

@@ -34,7 +34,7 @@ pub(super) struct Topic {
     pub retention: Retention,
     /// The number of keys in constant use. A topic with keys is compacted.
     pub keys: Option<u8>,
-    /// `delete.retention.ms`. Without it tombstones outlive the run.
+    /// `delete.retention.ms`. If it is `None`, no tombstone expires during the run.
     pub tombstone_ms: Option<u32>,
 }
 
@@ -278,7 +278,8 @@ impl Topic {
             1 => Retention::Ms(rng.one_of(&[500, 2000, 8000])),
             _ => Retention::Forever,
         };
-        // Only closed segments are compacted or deleted.
+        // Large segments may need to roll by time, because only closed segments are compacted or
+        // deleted.
         let must_roll = segment_bytes > 1 << 14 && (keys.is_some() || rng.ratio(1, 2));
         let some_flushes = rng.one_of(&[None, None, None, Some(1), Some(7)]);
         Self {

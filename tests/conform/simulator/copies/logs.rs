@@ -38,7 +38,8 @@ pub fn read(disk: &dyn Files) -> Logs {
 }
 
 fn segment(disk: &dyn Files, folder: &Path, name: &str) -> Option<Segment> {
-    // The cleaner may have removed the segments that a `.swap` replaces.
+    // Read `.swap` files too, because the cleaner may already have removed the segments that they
+    // replace.
     let base = name.trim_end_matches(".swap").strip_suffix(".log")?.parse().ok()?;
     let all = bytes(disk, &folder.join(name))?;
     let (mut rest, mut batches) = (&all[..], Vec::new());

@@ -34,7 +34,7 @@ impl Route {
     }
 }
 
-/// An end of a connection, and the bytes that it sends.
+/// Identifies one end of a connection, and also the direction in which that end sends.
 pub type Side = usize;
 /// The side that connected, and sends requests.
 pub const CALLER: Side = 0;

@@ -39,7 +39,7 @@ pub struct Cluster {
     pub host: Arc<dyn Host>,
     pub stage: Stage,
     pub cues: Arc<Cues>,
-    /// Notified when a failure stops keeping a broker down.
+    /// Notified at the end of a failure that prevented a broker from restarting.
     pub released: Notify,
     state: Mutex<State>,
 }
@@ -51,7 +51,7 @@ pub struct State {
     pub findings: Vec<Finding>,
     /// The lines about failures in the run's timeline, with their times.
     pub notes: Vec<(Duration, String)>,
-    /// The last broker that a failure has hit.
+    /// The broker that the most recent failure was injected into.
     pub last_hit: Place,
     /// When the clients started.
     pub began: Duration,
@@ -95,7 +95,7 @@ pub struct Incarnation {
     has_started: AtomicBool,
     is_leaving: AtomicBool,
     orders: Notify,
-    /// Set from when the broker becomes active until it shuts down.
+    /// The running broker. It is `None` before the broker becomes active, and once it shuts down.
     process: Mutex<Option<Arc<Process>>>,
     exit: OnceLock<Result<(), ServerError>>,
     witnessed: Arc<Mutex<Witnessed>>,

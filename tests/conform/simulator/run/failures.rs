@@ -20,7 +20,7 @@ use crate::simulator::plan::{Call, Cue, Death, Failure, Links, Way, What, Who, m
 /// How long a failure waits for its triggering event (`Cue`) before it begins or ends anyway.
 const CUE_PATIENCE: Duration = Duration::from_secs(4);
 
-/// Determines the partition that the roles of a [`Who`] refer to.
+/// Determines which partition is meant when a [`Who`] selects a leader or a follower.
 #[derive(Clone, Copy, Default)]
 pub struct Scene {
     /// An index into all partitions, modulo their number. It is used if no cue names a partition.

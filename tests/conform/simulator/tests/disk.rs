@@ -137,7 +137,8 @@ fn a_lock_ends_with_its_holder_or_its_process() {
 
 #[test]
 fn slow_flushes_hold_up_their_task_while_the_disk_is_slow() {
-    // The second flush begins after at least 750 ms.
+    // The first flush takes at least 750 ms, so a slowdown that ends at 700 ms does not affect the
+    // second flush.
     for (until_ms, flushes) in [(1000, 2), (700, 1)] {
         let times = in_world(0, move |world, host| async move {
             world.disk(0).slow_flushes.push((1000 * MS, until_ms * MS));

@@ -26,7 +26,7 @@ pub(super) struct Batch {
     pub stamp: Option<Stamp>,
     /// When the batch was created, which is before it was first sent.
     pub since: Duration,
-    /// The number of attempts that were not rejected.
+    /// How often the batch was sent without being rejected, and so may have been appended.
     pub chances: u32,
 }
 

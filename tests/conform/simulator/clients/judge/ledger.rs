@@ -24,7 +24,7 @@ pub struct Log {
     pub gaps: BTreeMap<u64, Duration>,
     /// The highest log start offset that a broker has returned.
     pub start: u64,
-    /// The log starts that DeleteRecords has acknowledged.
+    /// The log start offsets that DeleteRecords responses have acknowledged.
     pub deleted: Marks,
     pub high_watermarks: Marks,
     /// The log's end offset after each loss that was no broker's fault, and the time of that loss.

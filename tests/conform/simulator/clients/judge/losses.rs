@@ -46,12 +46,12 @@ impl Ledger<'_> {
         log.bases.retain(|batch, base| *base < end || self.asked.batches[*batch].stamp.is_none());
         log.start = log.start.min(end);
         log.high_watermarks.lower_to(end);
-        // The surviving replica may have missed a deletion.
+        // Forget the acknowledged deletions, because the surviving replica may have missed them.
         log.deleted.lower_to(0);
         log.losses.push((end, loss.at));
     }
 
-    /// Returns the time of the last loss that this offset survived.
+    /// Returns the time of the last data loss that began above this offset.
     pub(super) fn lost_after(&self, offset: u64) -> Option<Duration> {
         self.log.losses.iter().rfind(|it| offset < it.0).map(|it| it.1)
     }

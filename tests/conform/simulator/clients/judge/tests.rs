@@ -266,7 +266,7 @@ fn a_producers_batches_are_in_order() {
     };
     differs(PLAIN, [(1, 1, 1), (0, 1, 1)], (Anomaly, "reordered"), write);
     differs(PLAIN, [(2, 0, 1), (2, 1, 1)], (Anomaly, "sequence-gap"), write);
-    // Nobody has seen what is at offset 1.
+    // A sequence gap is allowed if the missing batch could be at an offset that no client has seen.
     differs(PLAIN, [(1, 2, 2), (1, 2, 1)], (Anomaly, "sequence-gap"), write);
     differs(PLAIN, [true, false], (Anomaly, "sequence-gap"), |it, is_created_again| {
         is_created_again.then(|| it.judge.deletes_topic(0));

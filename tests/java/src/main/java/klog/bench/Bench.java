@@ -93,7 +93,7 @@ public final class Bench {
   }
 
   private void start(String binary, String names) throws Exception {
-    // Load the client's classes against a throwaway cluster, so that no measurement includes that.
+    // Run the client against a throwaway cluster, so that no measurement includes class loading.
     Brokers spare = Brokers.klog("klog", janitor, binary);
     secondsToFirstRecord(spare);
     spare.killAll();
@@ -131,7 +131,7 @@ public final class Bench {
     if (!parts.contains("failover")) {
       return;
     }
-    // Pauses come first, since a JVM that was killed comes back cold.
+    // Measure SIGSTOP before SIGKILL, because a restarted JVM is no longer warmed up.
     for (String signal : List.of("STOP", "KILL")) {
       for (boolean isController : List.of(false, true)) {
         for (Brokers brokers : systems) {
@@ -199,7 +199,8 @@ public final class Bench {
    */
   private String produce(Brokers brokers, String topic, Workload workload, int count, String more)
       throws Exception {
-    // With --record-size the tool would draw each byte at random, on the brokers' cores.
+    // Use a payload file. With --record-size the tool would generate every byte at random, which
+    // takes CPU time from the brokers.
     Path payload = janitor.folder().resolve("payload");
     Files.writeString(payload, "x".repeat(workload.bytes()));
     String arguments =
@@ -241,7 +242,8 @@ public final class Bench {
     var record = new ProducerRecord<byte[], byte[]>(topic, new byte[100]);
     awaitIdle();
     double seconds;
-    // While it is connecting to the dead leader, a producer asks no other broker for metadata.
+    // Use a long reconnect back-off, because a producer asks no other broker for metadata while it
+    // is connecting to the dead leader.
     try (var producer = clients.eagerProducer(1000)) {
       producer.send(record).get();
       if (producer.partitionsFor(topic).get(0).leader().id() != leader) {
@@ -257,7 +259,8 @@ public final class Bench {
     } else {
       brokers.signal(leader, "CONT");
     }
-    // An acknowledgement after the signal shows that the ISR had shrunk.
+    // Wait for the old leader to rejoin the ISR. It must have left the ISR, because a record was
+    // acknowledged after the signal.
     clients.awaitInSync(topic);
     return seconds;
   }

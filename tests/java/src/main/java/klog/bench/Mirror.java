@@ -42,7 +42,10 @@ public final class Mirror {
   private static final int RECORDS = 500;
   private static final Duration AGE = Duration.ofDays(30);
 
-  /** By default MirrorMaker leaves out some settings, such as the type of timestamps. */
+  /**
+   * MirrorMaker's configuration. It copies all topic settings, including those that are excluded by
+   * default, such as the timestamp type.
+   */
   private static final String SETTINGS =
       """
       clusters=a,b
@@ -88,7 +91,8 @@ public final class Mirror {
       String copy = "a.t" + n;
       Await.until("the records of " + copy, () -> read(klog, copy).size() >= RECORDS);
     }
-    // A control topic on each broker shows that retention has run since the copy.
+    // Ensure that retention has run since the copy: write expired records to one control topic per
+    // broker, and wait until they are deleted.
     for (int id : Brokers.IDS) {
       fill(klog, "control" + id, "cleanup.policy=delete");
       Await.until("retention", () -> read(klog, "control" + id).isEmpty());

@@ -128,7 +128,10 @@ public final class Outage {
     brokers.killAll();
   }
 
-  /** Starts the broker with the new disk, and adds a row. Returns whether all ISRs become full. */
+  /**
+   * Starts the broker whose disk was replaced, and adds a row to the table. Returns whether all
+   * ISRs become full.
+   */
   private boolean start(int empty, List<Integer> others, String step, StringBuilder table)
       throws Exception {
     brokers.start(List.of(empty));
@@ -243,7 +246,7 @@ public final class Outage {
     }
   }
 
-  /** Returns how many records a consumer finds at their offsets. */
+  /** Returns how many records a consumer still finds at their original offsets. */
   private int records() throws Exception {
     int kept = 0;
     Map<String, Object> settings = Map.of("bootstrap.servers", brokers.servers());

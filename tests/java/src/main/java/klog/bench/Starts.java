@@ -17,7 +17,7 @@ public final class Starts {
 
   private record Size(String name, int partitions, int records) {}
 
-  /** The large logs come last, since a disk stays busy with them for minutes. */
+  /** The large logs come last, because writing them keeps the disk busy for minutes afterwards. */
   private static final List<Size> SIZES =
       List.of(
           new Size("1,000 partitions", 1000, 1000),

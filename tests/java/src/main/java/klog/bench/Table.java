@@ -19,7 +19,7 @@ final class Table {
 
   private final Map<String, Map<String, List<Double>>> rows = new LinkedHashMap<>();
 
-  /** Returns the first group of the last match. */
+  /** Parses the first capture group of the regex's last match as a number. */
   static double number(String regex, String text) {
     Matcher matcher = Pattern.compile(regex).matcher(text);
     var last = matcher.results().reduce((earlier, later) -> later);

@@ -44,8 +44,8 @@ final class Dump {
     PrintStream err = System.err;
     TEXT.reset();
     System.setOut(CAPTURE);
-    // On stderr the tool reports compaction gaps, and misreads the unused space of an index as
-    // entries.
+    // Discard stderr, where the tool warns about compaction gaps and about unused index space that
+    // it misreads as entries.
     System.setErr(new PrintStream(OutputStream.nullOutputStream()));
     try {
       tool().getMethod("main", String[].class).invoke(null, (Object) arguments);

@@ -21,7 +21,10 @@ import org.apache.kafka.common.TopicPartitionInfo;
 
 /** An unclean election: b1 leads alone and stops, and b2 is elected without b1's last records. */
 final class Election {
-  /** A topic, and its numbers of batches on both brokers, only on b1, and only on b2. */
+  /**
+   * A topic and its batch counts. Both brokers have the {@code common} batches, only b1 has the
+   * {@code old} batches, and only b2 has the {@code fresh} batches.
+   */
   private record Shape(String topic, int common, int old, int fresh) {}
 
   private static final List<Shape> SHAPES =

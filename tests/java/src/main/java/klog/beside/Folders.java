@@ -223,8 +223,8 @@ final class Folders {
     topics.create(topic, 1, SMALL);
     producers.batch(producers.plain("none"), topic);
     topics.delete(topic);
-    // All log start offsets are checkpointed at this point. The last run is killed before the next
-    // checkpoint.
+    // All log start offsets are checkpointed at this point. In the last run, the broker is killed
+    // before it checkpoints the changes below.
     topics.trim("trimmed-in-a-batch", BATCH - 2);
     topics.trim("trimmed-in-a-segment", 11 * BATCH);
     topics.trim("trimmed-to-the-end", 0);

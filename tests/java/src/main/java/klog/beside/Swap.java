@@ -51,7 +51,8 @@ final class Swap {
     Producer<byte[], byte[]> aborting = producers.transactional("swap", "none");
     long now = System.currentTimeMillis();
     for (int segment = 0; segment <= OLD_SEGMENTS; segment++) {
-      // A segment rolls by the timestamps of its records.
+      // Advance the timestamps to roll a segment, because Kafka measures a segment's age by the
+      // timestamps of its records.
       long time = now + 2 * segment * SEGMENT.toMillis();
       producers.batch(plain, Producers.BATCH, time, all);
       if (segment == 1) {

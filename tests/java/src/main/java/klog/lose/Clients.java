@@ -99,8 +99,8 @@ final class Clients {
             consumer
                 .poll(Duration.ofMillis(100))
                 .forEach(record -> log.put(record.offset(), record.value()));
-            // The log is never empty here. Asking for the lag before the first record would cost a
-            // request.
+            // Wait for the first record before asking for the lag, which would otherwise cost a
+            // request. The partition always has at least one record here.
             return !log.isEmpty() && consumer.currentLag(Cluster.PARTITION).orElse(1) == 0;
           });
     }
@@ -130,7 +130,7 @@ final class Clients {
     for (String value : List.copyOf(waiting.keySet())) {
       awaitAnswer(value);
     }
-    // Once a later record is committed, nothing can be hidden by a high watermark that lags.
+    // Commit one more record, so that a lagging high watermark cannot hide the earlier records.
     write(leader, "later");
     return testimony.judge(read(leader));
   }

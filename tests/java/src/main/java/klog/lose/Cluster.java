@@ -49,7 +49,8 @@ final class Cluster {
   }
 
   void start() throws Exception {
-    // Steps are recognised in the nodes' logs, so without the logger every wait would time out.
+    // The run detects progress by reading the nodes' log output, so without the logger every wait
+    // would time out.
     if (Cluster.class.getResource("/org/slf4j/impl/SimpleLogger.class") == null) {
       throw new NoClassDefFoundError("slf4j-simple 1.7");
     }
@@ -83,7 +84,8 @@ final class Cluster {
     broker.signal("STOP");
     pausedAt.put(broker, Narrator.seconds());
     Narrator.say("%s is paused (SIGSTOP).", broker);
-    // A parked fetch would still deliver the next update into the paused broker's socket buffer.
+    // Wait for the broker's pending fetches to complete. Otherwise their responses would deliver
+    // the next update into the paused broker's socket buffer.
     Predicate<Message> fetches = Message.replicaFetch(broker).or(Message.metadataFetch(broker));
     Await.until("the last fetches of " + broker + " to end", () -> !wire.owesAnswer(fetches));
   }

@@ -67,7 +67,7 @@ public final class Janitor {
     Process process = guard(builder::start);
     processes.add(process);
     tellWatchdog();
-    // The pid of an exited process may soon be reused.
+    // Remove the pid from the watchdog's list on exit, because another process may reuse it.
     process.onExit().thenRunAsync(this::tellWatchdog);
     return process;
   }

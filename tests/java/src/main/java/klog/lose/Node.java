@@ -22,7 +22,7 @@ import kafka.tools.StorageTool;
 public final class Node {
   public static final int CONTROLLER_ID = 100;
 
-  // Four short-lived JVMs have to start quickly on a small machine.
+  // These options let four short-lived JVMs start quickly on a small machine.
   private static final List<String> JVM_OPTIONS =
       List.of(
           "-Xms128m",
@@ -59,7 +59,7 @@ public final class Node {
     return id;
   }
 
-  /** Returns the port of this node's relay, through which all others reach it. */
+  /** Returns the port of the relay through which clients and other nodes reach this node. */
   int port() {
     return relayPort;
   }

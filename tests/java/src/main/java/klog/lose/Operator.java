@@ -48,8 +48,8 @@ final class Operator {
     try (Admin admin = adminAt(cluster.broker(1))) {
       Await.result("the topic to be created", admin.createTopics(List.of(topic)).all());
     }
-    // This also connects to the controller early, rather than while a paused broker's session runs
-    // out.
+    // This call also opens the connection to the controller. Connecting later would use up part of
+    // a paused broker's session timeout.
     awaitCommit();
     cluster.broker(1).awaitLeading(0);
     Narrator.say(
@@ -150,14 +150,14 @@ final class Operator {
     Narrator.say("At the controller the ISR is now %s.", List.of(members));
   }
 
-  /** Waits until a broker's session has expired, and the leader knows. */
+  /** Waits until a broker's session has expired, and the leader sees that broker as fenced. */
   void awaitFenced(Node broker, Node leader) throws Exception {
     cluster.controller().awaitLog("fence " + broker, "Fencing broker " + broker.id() + " ");
     Await.until(leader + " to see " + broker + " fenced", () -> Clients.isOffline(broker, leader));
     Narrator.say("%s is fenced because its session expired, and %s knows.", broker, leader);
   }
 
-  /** Waits until a broker has a session again, and the leader knows. */
+  /** Waits until a broker has a session again, and the leader sees that broker as unfenced. */
   void awaitUnfenced(Node broker, Node leader) throws Exception {
     cluster
         .controller()

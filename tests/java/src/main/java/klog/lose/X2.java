@@ -40,7 +40,8 @@ final class X2 implements Gap {
         "b1 proposes an ISR without b2. The relay holds that request briefly, and also holds"
             + " b1's metadata updates.");
 
-    // A metadata fetch that is served after the commit delivers both the change and its commit.
+    // Hold b1's metadata fetch until the ISR shrink is committed, so that a single response carries
+    // both the change and the high watermark that commits it.
     Hold metadataFetch = wire.holdRequests(Message.metadataFetch(b1));
     metadataFetch.awaitCaught("a metadata fetch of b1");
     shrink.release();

@@ -38,8 +38,8 @@ final class X7 implements Gap {
     operator.deleteBefore(b2, 2);
     clients.allowDeletedBefore(2);
 
-    // The response to b1's first fetch would fix b1's log, so that fetch itself must add b1 to the
-    // ISR.
+    // b1 must join the ISR through its first fetch request, because the response to that request
+    // would fix b1's divergent log.
     Hold fetch = cluster.wire().holdRequests(Message.replicaFetch(b1));
     Hold answer = cluster.wire().holdAnswers(Message.replicaFetch(b1));
     Narrator.say("The relay holds b1's first fetch until b1 is unfenced, then holds the response.");

@@ -48,7 +48,7 @@ final class X8 implements Gap {
 
   private static Verdict judge(Clients clients, Node b1) throws Exception {
     boolean answered = clients.isAnsweredWithin(STALL, PRECIOUS);
-    // If the broker serves a consumer but withholds this record, slowness is not the cause.
+    // Rule out a slow broker, by checking that it serves a consumer but withholds this record.
     boolean visible = clients.read(b1).containsValue(PRECIOUS);
     boolean stalled = !answered && !visible;
     if (stalled) {

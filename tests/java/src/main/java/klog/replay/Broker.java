@@ -114,7 +114,7 @@ final class Broker {
         };
   }
 
-  /** Returns Kafka's defaults, without the fetch back-off. No address here is ever opened. */
+  /** Returns Kafka's defaults, without the fetch back-off. The voter's address is never used. */
   private static KafkaConfig config(int id) {
     return new KafkaConfig(
         Map.of(
@@ -171,7 +171,8 @@ final class Broker {
       replicas.applyDelta(delta.topicsDelta(), image());
     }
     if (delta.configsDelta() != null) {
-      // The purgatory checks that this thread requested must run before its configuration change.
+      // Run the deferred purgatory checks first. In Kafka, the metadata thread completes them
+      // before it applies the configuration change.
       if (!cache.topicConfig(topic).equals(configured)) {
         purgatory.release();
       }
@@ -207,7 +208,7 @@ final class Broker {
     fetchers.forEach(Fetcher::ask);
     tasks.runDue();
     UnifiedLog log = partition().localLogOrException();
-    // The model persists the log start at once, so run the checkpoint task whenever it moves.
+    // Checkpoint the log start offset whenever it changes, because the model persists it at once.
     if (log.logStartOffset() != checkpointedStart) {
       checkpointedStart = log.logStartOffset();
       tasks.run("kafka-log-start-offset-checkpoint");

@@ -116,7 +116,8 @@ final class Cluster {
   }
 
   /**
-   * Starts a broker, which registers with its clean shutdown marker if its old session has expired.
+   * Starts a broker, and registers it with the epoch from its clean shutdown marker. Does nothing
+   * if the controller rejects the registration because the old session has not expired.
    */
   private void start(int id, Disk disk) throws IOException {
     try {
@@ -171,8 +172,8 @@ final class Cluster {
   }
 
   /**
-   * Delivers a message and its response. They have no effect in the model, so delivering them
-   * reveals any effect that they have in Kafka.
+   * Delivers a message that the model discards, and its response. The model assumes that they have
+   * no effect, so any effect in Kafka shows up as a difference.
    */
   private void drain(Wire.Exchange exchange) {
     if (exchange.reply == null && isUp(exchange.server)) {

@@ -49,7 +49,10 @@ final class ControllerChannel implements NodeToControllerChannelManager {
     wire.send(attempt());
   }
 
-  /** Returns the next attempt of a request that was made before this partition epoch. */
+  /**
+   * Returns a retry of the pending request, if that request is not in flight and has an older
+   * partition epoch than the given one.
+   */
   Optional<Wire.Exchange> takeOlderThan(int partitionEpoch) {
     if (request == null
         || isOnWire

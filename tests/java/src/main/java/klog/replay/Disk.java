@@ -32,7 +32,7 @@ import org.apache.kafka.storage.log.metrics.BrokerTopicStats;
 final class Disk {
   static final BrokerTopicStats STATS = new BrokerTopicStats();
 
-  /** Kafka's defaults, except for the size of index files, which are copied at each crash. */
+  /** Kafka's defaults, but with small index files, because each crash copies the files. */
   private static final LogConfig DEFAULTS =
       new LogConfig(Map.of(TopicConfig.SEGMENT_INDEX_BYTES_CONFIG, 1024));
 

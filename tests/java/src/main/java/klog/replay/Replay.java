@@ -58,7 +58,7 @@ public final class Replay {
       }
     } catch (Exception | Error e) {
       e.printStackTrace();
-      // Kafka's threads would keep the process alive, and the caller would wait forever.
+      // Exit explicitly, or Kafka's threads would keep the process alive and the caller waiting.
       System.exit(1);
     }
     System.exit(0);

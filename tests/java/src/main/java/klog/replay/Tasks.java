@@ -18,7 +18,7 @@ final class Tasks implements Scheduler {
   private final Queue<Runnable> due = new ConcurrentLinkedQueue<>();
   private final Map<String, Runnable> later = new ConcurrentHashMap<>();
 
-  /** Kafka keeps the handles of some tasks, to cancel them. */
+  /** A dummy handle for all tasks. Kafka keeps some handles in order to cancel their tasks. */
   private static final ScheduledFuture<?> HANDLE = handle();
 
   private static ScheduledFuture<?> handle() {

@@ -184,7 +184,7 @@ fn colour_is_for_people_alone_and_can_be_refused() {
 #[test]
 #[ignore = "slow"]
 fn search_progress_is_printed_on_standard_error_alone() {
-    // No machine exhausts this scenario in two seconds.
+    // This scenario is too large for any machine to finish in two seconds.
     let long = ["run", "--scenario", "deep-all", "--max-seconds", "2", "--show-progress"];
     let (code, out, err) = check(&[&long[..], &["json"]].concat());
     assert_eq!(code, Some(3), "{err}");
@@ -439,7 +439,7 @@ fn keys(value: &Value) -> BTreeSet<&str> {
     object.keys().map(String::as_str).collect()
 }
 
-/// Returns the JSON output of a run without its measurements.
+/// Returns the JSON output of a run, without measurements such as time and memory.
 fn document(arguments: &[&str]) -> Value {
     let arguments = [arguments, &["--format", "json"]].concat();
     let (_, out, err) = check(&arguments);
@@ -506,7 +506,7 @@ fn the_lists_name_what_there_is() {
     ] {
         let (code, out, err) = check(&["list", what]);
         assert_eq!((code, err.as_str()), (Some(0), ""));
-        // Details of an entry are indented.
+        // Skip the indented lines, which hold the details of an entry.
         let things = out.lines().filter(|line| !line.starts_with(' '));
         assert_eq!(things.count(), count, "{what}: {out}");
     }

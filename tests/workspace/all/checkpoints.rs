@@ -37,7 +37,7 @@ fn with<'a>(arguments: &[&'a str], more: &[&'a str]) -> Vec<&'a str> {
     [arguments, more].concat()
 }
 
-/// A command's result, with its measurements kept apart.
+/// A command's result. Measurements such as time and memory are removed from `document`.
 struct Summary {
     code: Option<i32>,
     document: String,

@@ -72,7 +72,7 @@ enum Kind {
     Build,
 }
 
-/// Returns every edge: from, kind, to.
+/// Returns every dependency as (dependent crate, kind, crate that it depends on).
 fn edges(metadata: &Value) -> BTreeSet<(String, Kind, String)> {
     let text = |v: &Value| v.as_str().expect("cargo names things").to_owned();
     let packages = metadata["packages"].as_array().expect("a list of packages");

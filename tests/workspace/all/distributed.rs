@@ -47,7 +47,7 @@ impl Process {
     }
 }
 
-/// Parses the JSON output, and clears its measurements.
+/// Parses the JSON output, and clears measurements such as time and memory.
 fn document(out: &str) -> Value {
     let mut document: Value = serde_json::from_str(out).expect("one JSON document");
     for run in document["runs"].as_array_mut().expect("a list of runs") {
@@ -127,7 +127,7 @@ fn a_process_that_is_killed_is_reported_and_nothing_holds() {
         assert_eq!((&run["verdict"], &run["bounded_by"]), (&"bounded".into(), &"worker".into()));
         let rows = run["properties"].as_array().expect("a list of rows");
         assert!(!rows.is_empty() && rows.iter().all(|row| row["result"] == "not-found"));
-        // Results are those of the last level that was complete.
+        // The results must equal those of a search that stops at the last completed depth.
         let depth = run["depth"].to_string();
         assert_ne!(depth, "0", "it was killed too early");
         let twin = [&arguments[..], &["--max-depth", &depth]].concat();

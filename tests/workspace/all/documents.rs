@@ -67,7 +67,7 @@ fn every_file_and_function_that_a_document_names_exists() {
     assert!(items > 50, "only {items} functions are named");
 }
 
-/// Faults, scenarios, properties and flags are words joined by hyphens.
+/// Hyphenated words in a code span count as the id of a fault, scenario, property or flag.
 #[test]
 fn every_id_that_a_document_names_is_in_a_source() {
     let sources = [".rs", ".spec", ".java", ".toml", ".json"].into_iter().flat_map(files);

@@ -20,7 +20,7 @@ fn assert_fits(text: &str) {
     assert!(text.lines().all(|line| line.chars().count() <= WIDTH), "{text}");
 }
 
-/// Returns the commands at the end of the screen.
+/// Returns the commands that `check` suggests at the end of its output.
 fn commands(mut check: Command) -> Vec<String> {
     let out = CommandResult::from(check.args(BOUNDED).output().expect("check starts")).out;
     let next = out.split_once("\nNext").expect(&out).1;

@@ -25,7 +25,7 @@ fn upward(folder: &str, order: &[&str], file: &str, text: &str) -> Vec<String> {
     let below = file.strip_prefix(&format!("impl/src/{folder}/")).unwrap();
     let own = below.split(['/', '.']).next().unwrap();
     let at = order.iter().position(|it| *it == own).unwrap_or_else(|| panic!("{file} has no row"));
-    // In a file's own tests, `super` is that file.
+    // Skip the inline tests, where `super` refers to the file's own module.
     let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
     let code: String = text.lines().filter(|it| !it.trim().starts_with("//")).collect();
     let mut used = names_after(&code, &format!("crate::{}::", folder.replace('/', "::")));

@@ -84,7 +84,7 @@ fn a_run_with_one_thing_changed_is_refused() {
     assert!(all > 2_000 && found * 100 >= all * 99, "{found} of {all}");
 }
 
-/// Changes every number with this key.
+/// Applies `tell` to every integer field called `name`, at any depth.
 fn each(value: &mut Value, name: &str, tell: fn(i64) -> i64) {
     match value {
         Value::Object(fields) => {

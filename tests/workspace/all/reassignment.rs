@@ -83,7 +83,7 @@ fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
     let (mut rng, mut completed) = (XorShift(0x9e37_79b9_7f4a_7c15), 0);
     for usual in bounds::all() {
         for interleaving in [Interleaving::Merged, Interleaving::Full] {
-            // Without the ELR a power loss does lose records.
+            // Allow a power loss only with the ELR, because records can be lost otherwise.
             let power_losses = u8::from(usual.elr == Elr::On);
             let bounds = Bounds {
                 brokers: usual.brokers + 1,

@@ -124,7 +124,7 @@ fn tell(controller: &mut Controller, report: Value) -> bool {
         .recover(RecoveryInput::Report(serde_json::from_value(report).unwrap()), &mut Vec::new())
 }
 
-/// Returns each prefix of four leaders' logs, with each log start.
+/// Returns every prefix of four diverging logs, with every possible log start offset.
 fn logs() -> BTreeSet<Vec<Option<i32>>> {
     let mut all = BTreeSet::new();
     for branch in [[0, 0, 0], [0, 1, 1], [0, 0, 2], [3, 3, 3]] {

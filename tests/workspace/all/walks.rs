@@ -203,11 +203,12 @@ fn what_the_model_drops_as_stale_never_matters_later() {
 fn the_code_diverges_from_every_fault_exactly_as_predicted() {
     let diverges = |protocol: Protocol| {
         let shows = |all| replayed(&protocol, all, 25, StaleCheck::Once).1 > 0;
-        // Deletions make the preconditions of some faults rarer.
+        // Also try without deletions, which make some faults less likely to trigger.
         let undeleted = all_bounds().into_iter().map(|bounds| Bounds { deletions: 0, ..bounds });
         shows(all_bounds()) || shows(with_retries_or_reassignments()) || shows(undeleted.collect())
     };
-    // This replays every walk that is skipped under a fault.
+    // The runs below skip the walks that their fault does not affect. Replay those walks once here,
+    // under the correct protocol.
     assert!(!diverges(Protocol::klog()));
     // Tests start in name order, so this one is among the last. It splits the faults across all
     // cores, which would otherwise be idle.

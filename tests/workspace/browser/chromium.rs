@@ -199,7 +199,7 @@ impl Chromium {
         self.call("Emulation.setDeviceMetricsOverride", &size);
     }
 
-    /// Saves the first screen at this viewport size.
+    /// Resizes the viewport, and saves a screenshot of the visible part of the page.
     pub fn screenshot(&mut self, path: &Path, width: u32, height: u32) {
         self.resize(width, height);
         let screenshot = self.call("Page.captureScreenshot", &json!({}));

@@ -11,7 +11,7 @@ use klog_trace::{Action, Connection};
 /// A page with its own state cache.
 pub struct Page {
     models: Models,
-    /// The code of the step that the path repeats.
+    /// The step that the path repeats, encoded as in a link.
     step: String,
 }
 

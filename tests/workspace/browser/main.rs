@@ -149,7 +149,7 @@ fn tab_reaches_every_control_with_a_visible_focus() {
     let controls = chromium.eval(&format!("(window.left = new Set({CONTROLS})).size"));
     let controls = controls.as_u64().expect("a number");
     assert!(controls > 10, "only {controls} controls");
-    // Scrollable regions take the focus too.
+    // Press Tab more often than there are controls, because scrollable regions also take the focus.
     for _ in 0..2 * controls {
         chromium.press("Tab");
         let hidden = chromium.eval(

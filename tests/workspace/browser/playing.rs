@@ -8,7 +8,7 @@ use crate::{Explorer, STORY, go, screenshot_path};
 const SCENARIO: &str = "?of=one-crash&rules=kafka-0.10";
 const STEP: &str = "document.querySelector('[name=to]').valueAsNumber";
 
-/// Makes the page's pauses for reading thirty times shorter.
+/// A script that speeds up playback by making the page's timers thirty times shorter.
 const HURRY: &str = "{ const wait = setTimeout; \
                      window.setTimeout = (go, ms, ...more) => wait(go, ms / 30, ...more); }";
 
@@ -121,7 +121,7 @@ fn messages_move_unless_motion_is_reduced() {
         let mut chromium = explorer.page(&format!("{STORY}&at=1"));
         let features = json!([{"name": "prefers-reduced-motion", "value": preference}]);
         chromium.call("Emulation.setEmulatedMedia", &json!({"features": features}));
-        // Freeze the animations, so that a slow machine still finds them.
+        // Freeze the animations, so that they cannot end before the test inspects them.
         chromium.call("Animation.setPlaybackRate", &json!({"playbackRate": 0}));
         go(&mut chromium, "ArrowRight", 2);
         let found = chromium.eval(

@@ -93,7 +93,8 @@ fn each_kind_of_changed_field_is_refused_or_has_a_reason() {
             let (line, mut all) = (serde_json::from_str::<Value>(text).unwrap(), Vec::new());
             fields(&line, "", &mut all);
             for (pointer, other) in all {
-                // Changing one broker's registration is enough.
+                // Treat a field as the same in all brokers' registrations, so that it is changed
+                // only once.
                 let field = (1..=3)
                     .fold(pointer.clone(), |it, n| it.replace(&format!("brokers/{n}"), "brokers"));
                 tried.entry(format!("{} {field}", kind(&line))).or_insert_with(|| {
@@ -143,7 +144,8 @@ fn has_effect(text: &str) -> bool {
 #[test]
 fn a_missing_or_misplaced_event_is_refused_or_has_a_reason() {
     let sample = Sample::new();
-    // This broker leads, crashes, truncates, follows and leads again.
+    // The first two logs are those of broker 1, which leads, crashes, truncates, follows and leads
+    // again.
     for (name, lines) in sample.logs.iter().take(2) {
         let values: Vec<Value> = lines.iter().map(|it| serde_json::from_str(it).unwrap()).collect();
         for at in 1..lines.len() - 1 {

@@ -41,7 +41,7 @@ pub struct Broker {
     pub is_hosted: bool,
     pub replica: Replica,
     pub batches: Vec<(BatchShape, Vec<u8>)>,
-    /// The log start offset for the next restore.
+    /// The log start offset that the replica gets when `Shell::host` next restores it.
     pub start: Offset,
     image: Option<MetadataImage>,
     /// The last fetch that the broker sent. `proposal` is its last AlterPartition.

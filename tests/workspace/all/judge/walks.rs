@@ -13,9 +13,9 @@ use super::shell::{BROKERS, LAG_MS, Response, Shell};
 struct Walk {
     shell: Shell,
     rng: SplitMix64,
-    /// Fetches that have arrived, with their latest response.
+    /// The fetches that a leader has served, each with its latest undelivered response.
     parked: Vec<Response>,
-    /// Whether the partition is reassigned and compacted.
+    /// Whether the walk includes reassignments and compaction.
     is_restless: bool,
 }
 

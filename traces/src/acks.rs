@@ -152,7 +152,7 @@ pub fn given_up<W: World>(world: &W) -> Option<(u8, u8)> {
     })
 }
 
-/// The strongest of these settings that does not wait for replication.
+/// Returns the strongest of these `acks` settings other than acks=all.
 pub fn weak_acks(acks: &[Acks]) -> Option<Acks> {
     acks.iter().copied().filter(|acks| *acks != Acks::All).max()
 }

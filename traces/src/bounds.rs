@@ -278,7 +278,7 @@ pub enum Interleaving {
     Full,
 }
 
-/// A kind of disruption, each with its budget in [`Bounds`].
+/// A kind of disruption. [`Bounds`] limits how often each kind may occur.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each is the field of that name")]
 pub enum Budget {

@@ -169,7 +169,7 @@ properties! {
                 let BrokerView { log, epochs: cache, .. } = view;
                 let in_order = log.is_sorted_by_key(|record| record.epoch)
                     && cache.is_sorted_by(|a, b| a.epoch < b.epoch && a.offset < b.offset)
-                    // An epoch without records starts at the log end.
+                    // The last epoch may start at the log end, because it may have no records yet.
                     && cache.last().is_none_or(|last| usize::from(last.offset) <= log.len());
                 // The entry that covers an offset is the last one that starts at or before it.
                 let agree = view.records().all(|(offset, record)| {

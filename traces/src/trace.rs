@@ -157,7 +157,7 @@ pub struct Trace {
 /// Why a file is not a valid trace.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct TraceError {
-    /// Line, from 1.
+    /// The line number, counted from 1.
     pub line: usize,
     /// Column, from 1; 0 when the line as a whole is meant.
     pub column: usize,

@@ -144,8 +144,8 @@ rules! {
     /// Rule A9: whether a new batch is appended, or rejected as out of order.
     in_sequence: fn(sequence: u8, next: u8) -> bool = leader::in_sequence,
 
-    /// Rule F1: the error for a request in leader epoch `asked` at a receiver in epoch `mine` (none
-    /// if it has applied no metadata since it started).
+    /// Rule F1: the error for a request in leader epoch `asked`, given the receiver's leader epoch
+    /// (none if it has applied no metadata since it started).
     fence: fn(asked: u8, mine: Option<u8>) -> Option<i16> = leader::fence,
     /// Rule F5: where a fetching follower's log diverges from the leader's (none if they agree), or
     /// an error. Uses the rule `epoch_end`.
@@ -215,8 +215,8 @@ rules! {
         follower::truncation_on_following,
     /// Rules Q1, Q5: the last fetched epoch that a follower sends in its fetch.
     last_epoch: fn(cache: &[EpochStart], after: LastResponse) -> Option<u8> = follower::last_epoch,
-    /// Rule Q2: whether a follower at `mine` accepts the response to a fetch sent at `of`; both are
-    /// (leader epoch, offset).
+    /// Rule Q2: whether a follower accepts a fetch response, given the leader epoch and offset of
+    /// the fetch, and the follower's current epoch and LEO.
     answer_is_mine as response_is_current: fn(of: EpochStart, mine: EpochStart) -> bool =
         follower::response_is_current,
     /// Rule Q2: whether a follower accepts a response with a diverging epoch; the arguments are
@@ -257,7 +257,7 @@ rules! {
     /// Bug B108: whether a recent fetch still counts as recent after the clock was set back.
     recent_after_setback: fn(was: bool) -> bool = isr::recent_after_setback,
     /// Rule E1, bug B48: the follower's LEO in the ISR expansion check, given the tracked LEO
-    /// `before` the fetch, the fetch offset `now`, and whether both have the same broker epoch.
+    /// `before` the fetch, the fetch offset, and whether both have the same broker epoch.
     joins_at: fn(before: Option<u8>, now: Option<u8>, is_same_life: bool) -> Option<u8> =
         isr::joins_at,
     /// Rule E1: whether a follower's fetch makes the leader propose adding it to the ISR.
@@ -272,8 +272,8 @@ rules! {
     /// the current ones (`now`).
     resent as retried_members: fn(made: Vec<Member>, now: Vec<Member>) -> Vec<Member> =
         isr::retried_members,
-    /// Rule R0: whether the response to the proposal made at `of` belongs to the pending one, made
-    /// at `mine`; both are (leader epoch, partition epoch).
+    /// Rule R0: whether a response belongs to the pending proposal, given the (leader epoch,
+    /// partition epoch) of the proposal that it responds to, and of the pending one.
     reply_is_mine as response_matches_proposal: fn(of: (u8, u8), mine: (u8, u8)) -> bool =
         isr::response_matches_proposal,
     /// Rules R2 to R4: what an AlterPartition error proves about the proposal.

@@ -145,6 +145,20 @@ fn each_correct_expression_is_its_function_and_no_example_is() {
     }
 }
 
+/// `check list rules` prints these descriptions, so a user will try their names in `--rule`.
+#[test]
+fn a_description_uses_only_names_that_its_rule_accepts() {
+    for (name, description) in Rules::NAMES.iter().zip(Rules::DOCS) {
+        let Some(form) = Form::of(name) else { continue };
+        for word in description.split('`').skip(1).step_by(2) {
+            let is_known = form.facts().any(|fact| fact.0 == word)
+                || [form.correct, form.example].contains(&word)
+                || Rules::PLAIN_NAMES.contains(&word);
+            assert!(is_known, "{name}: {word}");
+        }
+    }
+}
+
 #[test]
 fn lines_for_one_rule_live_side_by_side_and_give_their_slots_back() {
     let _alone = FLUSHED.lock();

@@ -291,7 +291,30 @@ pub mod rules {
 }
 
 pub mod rules_controller {
+    use klog_trace::action::Node;
+    use klog_trace::view::Session;
+
     use crate::rules::ProposalFacts;
+
+    #[deprecated(note = "renamed to `may_elect_last_leader`")]
+    pub fn last_leader_may(state: Session) -> bool {
+        crate::rules::controller::may_elect_last_leader(state)
+    }
+
+    #[deprecated(note = "renamed to `bumps_leader_epoch`")]
+    pub fn begins_epoch(was: Option<Node>, last: Option<Node>, now: Option<Node>) -> bool {
+        crate::rules::controller::bumps_leader_epoch(was, last, now)
+    }
+
+    #[deprecated(note = "renamed to `reassignment_completes`")]
+    pub fn completes(has_target: bool, has_added: bool, shrinks: bool) -> bool {
+        crate::rules::controller::reassignment_completes(has_target, has_added, shrinks)
+    }
+
+    #[deprecated(note = "renamed to `keeps_adding_replicas`")]
+    pub fn keeps_added() -> bool {
+        crate::rules::controller::keeps_adding_replicas()
+    }
 
     #[deprecated(note = "renamed to `member_epoch_is_current`")]
     pub fn member_lives(claimed: Option<u8>, registered: u8) -> bool {
@@ -375,6 +398,11 @@ pub mod rules_isr {
 
     #[deprecated(note = "renamed to `HwFacts`")]
     pub type Counting<'a> = crate::rules::isr::HwFacts<'a>;
+
+    #[deprecated(note = "renamed to `leo_for_expansion`")]
+    pub fn joins_at(before: Option<u8>, now: Option<u8>, is_same_life: bool) -> Option<u8> {
+        crate::rules::isr::leo_for_expansion(before, now, is_same_life)
+    }
 
     #[deprecated(note = "renamed to `reached_log_start`")]
     pub fn has_forgotten(follower_start: u8, leader_start: u8) -> bool {

@@ -300,7 +300,7 @@ pub fn caveat(name: &str) -> Option<&'static str> {
         "counts_as_progress" | "after_failed_fetch" => {
             Some("the search drops a fenced fetch whose sender would ignore the response")
         }
-        "begins_epoch" => Some(
+        "bumps_leader_epoch" => Some(
             "without --interleaving full, a follower gets only metadata with a new leader epoch",
         ),
         _ => None,

@@ -312,7 +312,7 @@ action judge_followers
 step propose "A leader proposes an ISR. Any members may leave, and any number may join."
   do judge_followers
   choose p, is_under_way: Bool, before: Int, is_same_life: Bool
-  let end(n) = rule joins_at(
+  let end(n) = rule leo_for_expansion(
     before: before when before >= 0, offset: ack(m, n), is_same_life: is_same_life)
   require allowed: rule may_propose(is_open: pending(m), is_under_way: is_under_way)
   require own-epochs: p_epoch(p) = epoch(m) and p_version(p) = version(m)

@@ -49,7 +49,7 @@ action begin_epoch
   choose e, old_id: Int, last_id: Int, new_id: Int
   require next-epoch: number(e) = number(now) + 1
   check new-leader-new-epoch "Every change of the leader begins a leader epoch."
-    old_id != new_id and (old_id > 0 or new_id > 0) => rule begins_epoch(
+    old_id != new_id and (old_id > 0 or new_id > 0) => rule bumps_leader_epoch(
       was: old_id when old_id > 0, last: last_id when last_id > 0, now: new_id when new_id > 0)
 
 action change_with_epoch

@@ -145,7 +145,7 @@ pub(crate) fn reassignments(image: &Image) -> impl Iterator<Item = BrokerSet> {
 fn reassign(actor: &NodeActor, controller: &mut ControllerView, mut replicas: Vec<Node>) {
     let old = controller.image.assigned();
     let original = minus(&old.replicas, &old.adding);
-    let kept = if actor.rules.keeps_added() { &old.replicas } else { &original };
+    let kept = if actor.rules.keeps_adding_replicas() { &old.replicas } else { &original };
     let mut removing = minus(kept, &replicas);
     removing.sort_unstable();
     replicas.extend(&removing);
@@ -171,7 +171,7 @@ fn completes(actor: &NodeActor, assignment: &Assignment, isr: &[Node]) -> bool {
     }
     let missing = minus(&assignment.target(), isr);
     let has_added = !missing.iter().any(|n| adding.contains(n));
-    actor.rules.completes(missing.is_empty(), has_added, adding.len() < removing.len())
+    actor.rules.reassignment_completes(missing.is_empty(), has_added, adding.len() < removing.len())
 }
 
 /// Changes the ISR and the ELR, and elects a leader if one is needed (rules K1, O1 to O5, B7, Z1 to
@@ -228,7 +228,7 @@ fn change_to(
     }
     if leader != before.leader {
         let last = before.leader.or(before.last_leader);
-        if actor.rules.begins_epoch(before.leader, last, leader) {
+        if actor.rules.bumps_leader_epoch(before.leader, last, leader) {
             bump(&mut controller.image.leader_epoch);
         }
         let remembers = leader.is_none() && actor.policy.elr == Elr::On;
@@ -259,7 +259,7 @@ fn choose_leader(actor: &NodeActor, image: &Image) -> Option<Node> {
     let any_active = || replicas().find(|b| unclean && state(*b) == Session::Active);
     let present = image.leader.filter(valid);
     let first = || replicas().find(valid);
-    let last = || last.filter(|b| actor.rules.last_leader_may(state(*b)));
+    let last = || last.filter(|b| actor.rules.may_elect_last_leader(state(*b)));
     present.or_else(first).or_else(last).or_else(any_active)
 }
 

@@ -258,8 +258,9 @@ rules! {
     recent_after_setback: fn(was: bool) -> bool = isr::recent_after_setback,
     /// Rule E1, bug B48: the follower's LEO in the ISR expansion check, given the tracked LEO
     /// `before` the fetch, the fetch offset, and whether both have the same broker epoch.
-    joins_at: fn(before: Option<u8>, now: Option<u8>, is_same_life: bool) -> Option<u8> =
-        isr::joins_at,
+    joins_at as leo_for_expansion: fn(
+        before: Option<u8>, now: Option<u8>, is_same_life: bool
+    ) -> Option<u8> = isr::leo_for_expansion,
     /// Rule E1: whether a follower's fetch makes the leader propose adding it to the ISR.
     joins: fn(join: Join) -> bool = isr::joins,
     /// Rule E1, gap X7: whether a follower's log start offset is far enough for it to join the ISR.
@@ -330,11 +331,13 @@ rules! {
     /// Rule O1: whether a broker may be elected.
     may_lead: fn(candidate: Candidate) -> bool = controller::may_lead,
     /// Rule O2: whether the last known leader may be elected when ISR and ELR are empty.
-    last_leader_may: fn(state: Session) -> bool = controller::last_leader_may,
+    last_leader_may as may_elect_last_leader: fn(state: Session) -> bool =
+        controller::may_elect_last_leader,
     /// Rule K1: whether a leader change from `was` to `now` bumps the leader epoch; `last` is the
     /// most recent broker that led.
-    begins_epoch: fn(was: Option<Node>, last: Option<Node>, now: Option<Node>) -> bool =
-        controller::begins_epoch,
+    begins_epoch as bumps_leader_epoch: fn(
+        was: Option<Node>, last: Option<Node>, now: Option<Node>
+    ) -> bool = controller::bumps_leader_epoch,
     /// Rule Z4: the ELR after a min ISR change.
     elr_after_min_isr: fn(elr: Vec<Node>) -> Vec<Node> = controller::elr_after_min_isr,
     /// Rules Z3, Z4: whether a min ISR change clears the last known leader along with the ELR, and
@@ -344,10 +347,12 @@ rules! {
     min_isr_is_versioned as min_isr_change_bumps_epoch: fn() -> bool =
         controller::min_isr_change_bumps_epoch,
     /// Rule J2: whether a new reassignment keeps the replicas that the running one was adding.
-    keeps_added: fn() -> bool = controller::keeps_added,
+    keeps_added as keeps_adding_replicas: fn() -> bool = controller::keeps_adding_replicas,
     /// Rule J3: whether a reassignment completes, given whether the ISR has the whole target,
     /// whether it has the target's new replicas, and whether more replicas are removed than added.
-    completes: fn(has_target: bool, has_added: bool, shrinks: bool) -> bool = controller::completes,
+    completes as reassignment_completes: fn(
+        has_target: bool, has_added: bool, shrinks: bool
+    ) -> bool = controller::reassignment_completes,
     /// Rule J6: whether dropping a replica bumps the leader epoch although the leader stays.
     removal_bumps_epoch: fn() -> bool = controller::removal_bumps_epoch,
 }

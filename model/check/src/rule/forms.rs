@@ -105,7 +105,7 @@ static SWITCHES: &[Form] = switches! {
     may_be_empty: false,
     clears_last_leader: false,
     min_isr_is_versioned as min_isr_change_bumps_epoch: true,
-    keeps_added: true,
+    keeps_added as keeps_adding_replicas: true,
     removal_bumps_epoch: true,
 };
 
@@ -312,7 +312,8 @@ pub(super) static FORMS: &[Form] = forms! { |line|
     recent_after_setback(was: bool) -> bool, Truth,
         "recent" => line.truth(&[&was]);
         "false" "recent";
-    joins_at(before: Option<u8>, now: Option<u8>, same: bool) -> Option<u8>, Optional,
+    joins_at as leo_for_expansion(before: Option<u8>, now: Option<u8>, same: bool)
+        -> Option<u8>, Optional,
         "before offset is_same_life" => line.optional(&[&before, &now, &same]);
         "offset" "if is_same_life then offset else before";
     joins(join: Join) -> bool, Truth,
@@ -415,13 +416,15 @@ pub(super) static FORMS: &[Form] = forms! { |line|
         "in_isr in_elr isr_is_empty is_active" =>
             line.truth(&[&it.in_isr, &it.in_elr, &it.isr_is_empty, &it.is_active]);
         "is_active and (in_isr or isr_is_empty and in_elr)" "is_active";
-    last_leader_may(state: Session) -> bool, Truth,
+    last_leader_may as may_elect_last_leader(state: Session) -> bool, Truth,
         "state" => line.truth(&[&state]);
         "state = active" "false";
-    begins_epoch(was: Option<Node>, last: Option<Node>, now: Option<Node>) -> bool, Truth,
+    begins_epoch as bumps_leader_epoch(was: Option<Node>, last: Option<Node>, now: Option<Node>)
+        -> bool, Truth,
         "was last now" => line.truth(&[&was, &last, &now]);
         "was != now" "was != now and now != last";
-    completes(has_target: bool, has_added: bool, shrinks: bool) -> bool, Truth,
+    completes as reassignment_completes(has_target: bool, has_added: bool, shrinks: bool)
+        -> bool, Truth,
         "has_target has_added shrinks" => line.truth(&[&has_target, &has_added, &shrinks]);
         "has_target" "has_added";
     elr_after_min_isr(elr: Vec<Node>) -> Vec<Node>, Truth "whether the ELR is kept",

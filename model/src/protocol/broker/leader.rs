@@ -343,7 +343,7 @@ fn update_progress(
         heard.previous = Some(leader_leo);
     }
     let same_incarnation = before.broker_epoch == follower.broker_epoch;
-    let leo = actor.rules.joins_at(before.leo, follower.leo, same_incarnation);
+    let leo = actor.rules.leo_for_expansion(before.leo, follower.leo, same_incarnation);
     let candidate = FollowerState { leo, ..*follower };
     if actor.rules.reached_log_start(fetch.log_start, broker.log_start) {
         maybe_expand(actor, me, broker, candidate, out);

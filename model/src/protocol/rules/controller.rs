@@ -138,13 +138,13 @@ pub fn may_lead(candidate: Candidate) -> bool {
 }
 
 /// Rule O2: the last known leader is elected only if it is active (checked since Kafka 4.1).
-pub fn last_leader_may(state: Session) -> bool {
+pub fn may_elect_last_leader(state: Session) -> bool {
     state == Session::Active
 }
 
 /// Rule K1: every leader change bumps the leader epoch, even from no leader back to the previous
 /// one.
-pub fn begins_epoch(was: Option<Node>, _last: Option<Node>, now: Option<Node>) -> bool {
+pub fn bumps_leader_epoch(was: Option<Node>, _last: Option<Node>, now: Option<Node>) -> bool {
     was != now
 }
 
@@ -167,13 +167,13 @@ pub fn min_isr_change_bumps_epoch() -> bool {
 
 /// Rule J2 (KAFKA-14808): replicas that were being added are kept, because one of them may already
 /// be in the ISR, or be the leader.
-pub fn keeps_added() -> bool {
+pub fn keeps_adding_replicas() -> bool {
     true
 }
 
 /// Rule J3: a reassignment completes only when every target replica is in the ISR, so that the min
 /// ISR is met without the removed replicas.
-pub fn completes(has_target: bool, _has_added: bool, _shrinks: bool) -> bool {
+pub fn reassignment_completes(has_target: bool, _has_added: bool, _shrinks: bool) -> bool {
     has_target
 }
 

@@ -84,7 +84,11 @@ pub fn applies_min_isr_atomically() -> bool {
 }
 
 /// Rule E1 (KAFKA-15221): the LEO and the broker epoch come from the same fetch.
-pub fn joins_at(_before: Option<u8>, now: Option<u8>, _same_incarnation: bool) -> Option<u8> {
+pub fn leo_for_expansion(
+    _before: Option<u8>,
+    now: Option<u8>,
+    _same_incarnation: bool,
+) -> Option<u8> {
     now
 }
 

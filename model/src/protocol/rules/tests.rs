@@ -238,7 +238,7 @@ fn the_small_rules_at_every_small_value() {
     );
     let states = [Session::Active, Session::ShuttingDown, Session::Fenced];
     assert_eq!(states.map(may_register), [false, false, true]);
-    assert_eq!(states.map(last_leader_may), [true, false, false]);
+    assert_eq!(states.map(may_elect_last_leader), [true, false, false]);
     assert_eq!(states.map(member_is_active), [true, false, false]);
     let statuses = [3, 42, 55, 74, 77, 95, 100, 107, 108, 41].map(status_after_error);
     let [void, unknown, again] =

@@ -137,6 +137,7 @@ pub type Values = BTreeMap<String, String>;
 /// The settings for validating and converting produced batches. They are separate from
 /// [`TopicConfig`] because adding fields to that public struct would break the API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Intake {
     /// The codec of `compression.type`, or `None` for `producer`.
     pub codec: Option<u8>,

@@ -206,7 +206,7 @@ impl Report {
     /// protocol promises to survive. No generated run should have such failures.
     pub(crate) fn note_losses(&mut self, lost: u64) {
         let why = format!("{lost} acknowledged records are lost");
-        let text = format!("every step is valid, but the run is outside the claim, and {why}");
+        let text = format!("every step is valid, but the run is outside the guarantee, and {why}");
         self.add(Kind::Unexplained, (lost > 0).then_some(text));
     }
 

@@ -62,7 +62,7 @@ impl AcksGoal {
         match self {
             Self::DataLoss => {
                 "a current leader lacks a record that was committed, or appended with acks=1 or \
-                 acks=0, within the claim or outside it"
+                 acks=0, within the guarantee or outside it"
             }
             Self::ReadDataLoss => "a current leader lacks a record that consumers could read",
             Self::LeaderKeeps => {

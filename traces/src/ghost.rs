@@ -91,7 +91,7 @@ impl Ghost {
     /// 2. no unclean leader election takes place. Only an election that the configuration permits
     ///    counts: one that breaks the rules is a bug, and excuses nothing.
     ///
-    /// Once either assumption fails, the state and all its successors are *outside the claim*.
+    /// Once either assumption fails, the state and all its successors are *outside the guarantee*.
     /// Data loss is expected there. Such states are still explored and counted, but properties
     /// marked [`within_claim_only`](crate::property::Property::within_claim_only) are not checked
     /// in them.

@@ -65,7 +65,7 @@ pub fn lanes_text(cluster: &ClusterView) -> String {
 /// The headline of a state that violates no property.
 fn no_violation(cluster: &ClusterView) -> &'static str {
     if cluster.ghost.outside_claim() {
-        "outside the claim: more failures than committed records are guaranteed to survive"
+        "outside the guarantee: these failures may lose a committed record"
     } else {
         "every property holds"
     }

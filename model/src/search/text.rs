@@ -90,7 +90,8 @@ pub fn status(report: &Report) -> &'static str {
 pub fn brief(report: &Report) -> String {
     let (states, outside) = (thousands(report.unique), thousands(report.outside_claim));
     format!(
-        "{}: {}, {states} states to level {}, {outside} of them outside the claim; {} (within {})",
+        "{}: {}, {states} states to level {}, {outside} of them outside the guarantee; {} \
+         (within {})",
         report.scenario,
         verdict(report),
         report.depth,
@@ -175,7 +176,7 @@ fn statistics(report: &Report) -> String {
     format!(
         "{}\n\
          within: {}\n\
-         left unexpanded: {}; outside the claim: {}; fingerprint collision probability at most \
+         left unexpanded: {}; outside the guarantee: {}; fingerprint collision probability at most \
          {:.1e}\n\
          actions taken: {}\n\
          never taken: {}\n\

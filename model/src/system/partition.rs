@@ -152,11 +152,11 @@ impl Partition {
         StateView { row: state, partition: self }
     }
 
-    /// The index of the goal that counts the states *outside the claim*.
+    /// The index of the goal that counts the states *outside the guarantee*.
     ///
     /// The protocol claims to keep committed records only under two assumptions: no leader is
     /// elected uncleanly, and fewer than min ISR brokers lose the same committed record to power
-    /// losses. A state reached by breaking either is outside the claim ([`Ghost::outside_claim`]).
+    /// losses. A state that breaks either is outside the guarantee ([`Ghost::outside_claim`]).
     /// It is still explored, but the properties about committed records hold there vacuously. The
     /// count shows how much of a passing run that is.
     pub const OUTSIDE_CLAIM: usize = PROPERTIES.len();

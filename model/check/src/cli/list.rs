@@ -146,7 +146,7 @@ fn properties() -> Vec<Entry> {
             .with("note", note(property))
     });
     let progress = PROGRESS.iter().map(|&(progress, id, description)| {
-        let claim = "within the claim, while a member of the ISR or ELR is running, or was shut \
+        let claim = "within the guarantee, while a member of the ISR or ELR is running, or was shut \
                      down cleanly, in its registered broker epoch; under klog always, unless two \
                      replicas can be outside an ISR that commits";
         let settles = matches!(progress, Progress::CanSettle | Progress::NoFairLivelock);

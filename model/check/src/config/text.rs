@@ -73,7 +73,8 @@ pub fn shown(analysis: &Analysis, all: bool) -> (Vec<&Row>, Option<String>) {
     let (all, safe, proved) = (others.len(), count(Finding::is_safe), count(|it| it.proved));
     let counts = [(proved, "proved"), (safe - proved, "exhausted"), (all - safe, "bounded")];
     let counts = counts.iter().filter(|it| it.0 > 0).map(|(count, how)| format!("{count} {how}"));
-    let others = format!("no loss found in {all} more: {}", counts.collect::<Vec<_>>().join(", "));
+    let counts = counts.collect::<Vec<_>>().join(", ");
+    let others = format!("no loss found with the other sets of failures: {counts}");
     (shown, Some(others).filter(|_| all > 0))
 }
 

@@ -38,7 +38,7 @@ number!(
     BrokerId(i32)
 );
 impl BrokerId {
-    /// Kafka's debugging consumer, which reads up to the log end and does not count as a follower.
+    /// Kafka's debugging consumer, which may ask any replica for its LEO and is not a follower.
     pub const DEBUGGER: Self = Self(-2);
 }
 

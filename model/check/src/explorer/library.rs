@@ -46,7 +46,7 @@ pub struct Story {
     pub title: String,
     /// The protocol under which the story runs.
     pub rules: String,
-    /// The protocol that makes the most instructive comparison.
+    /// The protocol that the page offers for a side-by-side comparison.
     pub compare_with: String,
     pub path: Vec<StepCode>,
     /// One caption per step. An imported trace has none.

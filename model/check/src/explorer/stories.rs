@@ -37,7 +37,7 @@ pub struct StoryFile {
     pub title: String,
     /// The protocol, as `NAME+FAULT`.
     pub rules: String,
-    /// The protocol that makes the most instructive comparison.
+    /// The protocol that the page offers for a side-by-side comparison.
     pub compare_with: String,
     /// The expected cause of the story's loss, divergence or stall: a fault, or a failure that
     /// replication does not guarantee to survive. The page computes the cause independently, and a

@@ -21,10 +21,10 @@ mod studies;
 pub mod system;
 
 pub use crate::deprecated::{client, row};
+use crate::protocol::order;
 pub use crate::protocol::{broker, controller, fault, node, proposed, recovery, rules};
 pub use crate::search::{bfs, record, report, scenario, text};
 pub use crate::studies::{bench, cases, catalogue, mutants, scripts, suite, twin};
-use crate::system::order;
 pub use crate::system::{network, state};
 
 /// The allocator that `check` uses, which makes the tests' searches faster too.

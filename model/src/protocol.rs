@@ -6,7 +6,9 @@
 pub mod broker;
 pub mod controller;
 pub mod fault;
+pub(crate) mod goal;
 pub mod node;
+pub(crate) mod order;
 pub(crate) mod producers;
 pub mod proposed;
 pub mod recovery;
@@ -282,13 +284,6 @@ impl Protocol {
         // `black_box` keeps the optimizer from giving one function two addresses.
         let correct = std::hint::black_box(Rules::correct());
         self.applied_to(correct).replaced_since(&correct)
-    }
-
-    /// A replaced rule under which symmetry reduction may be unsound, if there is one.
-    pub fn asymmetric_rule(&self) -> Option<&'static str> {
-        self.replaced_rules()
-            .into_iter()
-            .find(|rule| !crate::system::symmetry::REPLACEABLE.contains(rule))
     }
 
     fn applied_to(&self, mut rules: Rules) -> Rules {

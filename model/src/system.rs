@@ -6,7 +6,6 @@
 
 mod footprint;
 pub mod network;
-pub(crate) mod order;
 mod partition;
 mod recovery;
 mod reduce;

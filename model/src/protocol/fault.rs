@@ -23,12 +23,12 @@ use klog_trace::property::Property::{
 use klog_trace::view::{FollowerState, Proposal, Session};
 use klog_trace::{Acks, EpochStart};
 
+use crate::protocol::goal::Goal::{self, Lose, Violate};
 use crate::rules::leader::{admits, epoch_end, fence, progress_at_start};
 use crate::rules::{
     Admission, DivergenceAction, FetchCheck, Join, LastResponse, ProposalFacts, ProposalStatus,
     Rules, controller, follower, isr,
 };
-use crate::search::Goal::{self, Lose, Violate};
 use Detection::{By, Never, With};
 
 pub use crate::deprecated::fault::*;

@@ -19,6 +19,7 @@ use levelwise::system::{CanonicalForm, Component, Step};
 
 use crate::network::{self, Flight, InFlight, QueueItem};
 use crate::node::{Event, NodeState};
+use crate::protocol::Protocol;
 use crate::state::{Budgets, State, StateExt as _};
 use crate::system::{LocalEvent, Partition};
 
@@ -26,7 +27,7 @@ use crate::system::{LocalEvent, Partition};
 /// read none of the values that it clears, and cannot break its assumptions: a follower enters the
 /// ISR only through the leader's maximal ISR, a rejected fetch changes nothing, and recomputing the
 /// high watermark once more changes nothing.
-pub(crate) const REPLACEABLE: &[&str] = &[
+const REPLACEABLE: &[&str] = &[
     "admits",
     "waits",
     "decides",
@@ -64,6 +65,13 @@ pub(crate) const REPLACEABLE: &[&str] = &[
     "member_lives",
     "elr_after_min_isr",
 ];
+
+impl Protocol {
+    /// A replaced rule under which symmetry reduction may be unsound, if there is one.
+    pub fn asymmetric_rule(&self) -> Option<&'static str> {
+        self.replaced_rules().into_iter().find(|rule| !REPLACEABLE.contains(rule))
+    }
+}
 
 /// Flag bit n, for n below this limit, means that a component's oldest partition epoch is n.
 const EPOCHS: u8 = 7;

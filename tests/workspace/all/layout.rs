@@ -1,5 +1,6 @@
 //! The broker's modules are layered. A parent module's comment lists its submodules in a table, and
-//! each submodule may use only those listed below it.
+//! each submodule may use only those listed below it. The model's protocol uses nothing from
+//! the search.
 
 use crate::support::{files, read};
 
@@ -44,6 +45,20 @@ fn a_file_of_the_broker_uses_only_those_below_it() {
         let found = all.iter().flat_map(|it| upward(folder, &table(&head), it, &read(it)));
         assert_eq!(found.collect::<Vec<_>>(), Vec::<String>::new());
     }
+}
+
+#[test]
+fn the_protocol_does_not_use_the_rest_of_the_model() {
+    let head = read("model/src/protocol.rs");
+    let own = [names_after(&head, "mod "), vec!["protocol", "deprecated"]].concat();
+    let mut found = Vec::new();
+    for file in files(".rs").iter().filter(|it| it.starts_with("model/src/protocol")) {
+        let code: String = read(file).lines().filter(|it| !it.trim().starts_with("//")).collect();
+        let foreign = names_after(&code, "crate::").into_iter().filter(|it| !own.contains(it));
+        found.extend(foreign.map(|name| format!("{file} uses {name}")));
+    }
+    // The one list of rules also generates their mutants, so that no rule can lack them.
+    assert_eq!(found, ["model/src/protocol/rules.rs uses mutants"]);
 }
 
 #[test]

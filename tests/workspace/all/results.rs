@@ -3,9 +3,10 @@
 use std::fs;
 
 use klog_conform::files;
+use klog_model::scenario::standard;
 use tempfile::TempDir;
 
-use crate::support::{CommandResult, root, run_in};
+use crate::support::{CommandResult, read, root, run_in};
 
 /// Runs the command in a project with this results page, and returns the page afterwards too. The
 /// project's `traces/core` holds one small trace, so that the figure `corrupt` is quick to measure.
@@ -63,5 +64,14 @@ fn a_missing_or_malformed_mark_is_refused() {
         assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}", ran.err);
         assert!(ran.err.contains(error), "{}", ran.err);
         assert_eq!(after, page);
+    }
+}
+
+/// These figures take too long for CI to measure, and a new scenario outdates them.
+#[test]
+fn the_long_figures_cover_every_standard_scenario() {
+    let (page, count) = (read("docs/results.md").replace('\n', " "), standard().len());
+    for phrase in [format!("of {count} scenarios"), format!("of the {count} standard scenarios")] {
+        assert!(page.contains(&phrase), "the page lacks `{phrase}`; measure that figure again");
     }
 }

@@ -245,7 +245,7 @@ rules! {
     /// Rule Q6: whether a follower keeps fetching after FENCED_LEADER_EPOCH (74).
     fetches_when_fenced: fn() -> bool = follower::fetches_when_fenced,
 
-    /// Rule OOR: the offset at which a follower restarts with an empty log after
+    /// Rule OOR: the offset at which a follower resumes with an empty log after
     /// OFFSET_OUT_OF_RANGE; none if it keeps its log and retries.
     begins_anew as full_truncation_offset: fn(leo: u8, leader_start: u8) -> Option<u8> =
         follower::full_truncation_offset,

@@ -139,7 +139,8 @@ pub fn step_of(
     }
 }
 
-/// The first step and field at which the correct protocol diverges from this one on `path`.
+/// Runs `path` under both the protocol of `system` and the correct one. Returns the first step at
+/// which their states or outputs differ, or `None` if they always agree.
 ///
 /// Both runs drop the same messages. A message that is kept because a fault acts on it is also
 /// delivered to the correct protocol, which ignores it.

@@ -1,4 +1,5 @@
-//! The scenarios: named bounds, each with the witnesses that must be reachable in it.
+//! The scenarios. Each bounds the brokers, records and failures of a search. It also lists
+//! *witnesses*: situations, such as an ISR shrink, that show that a pass is not vacuous.
 
 use klog_trace::Acks;
 use klog_trace::property::Witness::{

@@ -297,7 +297,6 @@ mod tests {
 
     use super::*;
     use crate::fault::Fault;
-    use crate::protocol::Protocol;
     use crate::rules::Rules;
     use crate::scenario;
     use crate::system::System;

@@ -252,7 +252,11 @@ fn table(document: &Document, runs: u8) -> String {
         };
         line("ours", &bench.ours);
         line(bench.reference.name, &bench.reference.figures);
-        let _ = writeln!(text, "  ratio {:.2}\n", bench.ratio);
+        let is_stored = BENCHES
+            .iter()
+            .any(|it| it.name == bench.name && matches!(it.reference, Reference::Figure(..)));
+        let note = if is_stored { ", against a stored time from another machine" } else { "" };
+        let _ = writeln!(text, "  ratio {:.2}{note}\n", bench.ratio);
     }
     text
 }

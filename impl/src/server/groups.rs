@@ -79,7 +79,8 @@ fn caller(member_id: &str, instance: Option<&str>, generation: i32) -> Caller {
     Caller { member_id: member_id.to_owned(), instance: instance.map(str::to_owned), generation }
 }
 
-/// Removes duplicates, so that repeating a name cannot inflate the response.
+/// Removes duplicates, so that repeating a name cannot inflate the response. Keeps at most
+/// [`MAX_PARTITIONS`] names.
 fn distinct<T>(all: &[T], name: impl Fn(&T) -> &str) -> impl Iterator<Item = &T> {
     let mut seen = BTreeSet::new();
     all.iter().filter(move |it| seen.insert(name(it))).take(MAX_PARTITIONS)

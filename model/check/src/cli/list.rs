@@ -146,9 +146,9 @@ fn properties() -> Vec<Entry> {
             .with("note", note(property))
     });
     let progress = PROGRESS.iter().map(|&(progress, id, description)| {
-        let claim = "within the guarantee, while a member of the ISR or ELR is running, or was shut \
-                     down cleanly, in its registered broker epoch; under klog always, unless two \
-                     replicas can be outside an ISR that commits";
+        let claim = "within the guarantee, while a member of the ISR or ELR is running, or was \
+                     shut down cleanly, in its registered broker epoch; under klog always, unless \
+                     two replicas can be outside an ISR that commits";
         let settles = matches!(progress, Progress::CanSettle | Progress::NoFairLivelock);
         let actions = match progress.requirement() {
             Requirement::Possible => "reachable by",

@@ -29,7 +29,7 @@ pub struct Args {
     /// Measure only the figures whose name contains this text.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     only: String,
-    /// Include `edges --all`, which takes a quarter of an hour.
+    /// Include `edges --all`, which takes up to half an hour.
     #[arg(long)]
     long: bool,
     /// Write nothing; name the figures that are out of date and exit with 16. Skips timings.

@@ -74,7 +74,7 @@ pub fn shown(analysis: &Analysis, all: bool) -> (Vec<&Row>, Option<String>) {
     let counts = [(proved, "proved"), (safe - proved, "exhausted"), (all - safe, "bounded")];
     let counts = counts.iter().filter(|it| it.0 > 0).map(|(count, how)| format!("{count} {how}"));
     let counts = counts.collect::<Vec<_>>().join(", ");
-    let others = format!("no loss found with the other sets of failures: {counts}");
+    let others = format!("further sets of failures with no loss found: {counts}");
     (shown, Some(others).filter(|_| all > 0))
 }
 

@@ -10,6 +10,10 @@ fn table(text: &str) -> Vec<&str> {
     rows.filter_map(|row| Some(row.split_once(".rs`")?.0)).collect()
 }
 
+fn without_comments(text: &str) -> String {
+    text.lines().filter(|it| !it.trim().starts_with("//")).collect()
+}
+
 /// Returns the names that follow `prefix` in the code, also within braces.
 fn names_after<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
     let name = |it: &'a str| it.trim().split(|c: char| !c.is_alphanumeric() && c != '_').next();
@@ -28,7 +32,7 @@ fn upward(folder: &str, order: &[&str], file: &str, text: &str) -> Vec<String> {
     let at = order.iter().position(|it| *it == own).unwrap_or_else(|| panic!("{file} has no row"));
     // Skip the inline tests, where `super` refers to the file's own module.
     let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
-    let code: String = text.lines().filter(|it| !it.trim().starts_with("//")).collect();
+    let code = without_comments(text);
     let mut used = names_after(&code, &format!("crate::{}::", folder.replace('/', "::")));
     used.extend(names_after(&code, &"super::".repeat(below.split('/').count())));
     used.retain(|name| !order[at..].contains(name));
@@ -53,7 +57,7 @@ fn the_protocol_does_not_use_the_rest_of_the_model() {
     let own = [names_after(&head, "mod "), vec!["protocol", "deprecated"]].concat();
     let mut found = Vec::new();
     for file in files(".rs").iter().filter(|it| it.starts_with("model/src/protocol")) {
-        let code: String = read(file).lines().filter(|it| !it.trim().starts_with("//")).collect();
+        let code = without_comments(&read(file));
         let foreign = names_after(&code, "crate::").into_iter().filter(|it| !own.contains(it));
         found.extend(foreign.map(|name| format!("{file} uses {name}")));
     }

@@ -254,4 +254,10 @@ mod tests {
             assert_eq!(with(other) != resolve(&[]), it.has_effect, "{}", it.name);
         }
     }
+
+    #[test]
+    fn a_setting_that_a_stored_snapshot_lacks_has_its_default() {
+        let stored: Intake = serde_json::from_str(r#"{"gzip_level": 9}"#).unwrap();
+        assert_eq!(stored, Intake { gzip_level: 9, ..Intake::default() });
+    }
 }

@@ -83,9 +83,9 @@ pub struct Frontier {
     len: u64,
     /// Heap memory owned by the slots.
     heap_bytes: u64,
-    /// The number of leading slots whose states need no further check for duplicates on disk.
+    /// The number of leading blocks whose states need no further check for duplicates on disk.
     confirmed: usize,
-    /// How many slots were written to the file.
+    /// How many blocks were written to the file.
     written: usize,
     file: Option<AppendFile>,
 }
@@ -184,7 +184,7 @@ pub struct Queue {
     left: u64,
     /// Heap memory owned by the slots.
     heap_bytes: u64,
-    /// The number of slots at the back of the queue that have never been spilled to disk.
+    /// The number of blocks at the back of the queue that have never been spilled to disk.
     tail: usize,
     file: Option<AppendFile>,
 }

@@ -229,13 +229,13 @@ impl Graph {
         named.next().map(|(n, _)| n)
     }
 
-    /// Bit mask of the tallies that a state hits.
+    /// Returns a bit mask of the recorded state predicates (tallies) that a state satisfies.
     pub fn marks(&self, state: u32) -> u64 {
         let hit = self.marks.iter().map(|marks| u64::from(marks.contains(state as usize)));
         hit.enumerate().fold(0, |all, (n, hit)| all | hit << n)
     }
 
-    /// The states that hit a tally.
+    /// Returns the states that satisfy a goal, which must be one that the graph records (a tally).
     fn marked(&self, goal: usize) -> &BitSet {
         assert!(
             goal < 64 && self.tallied & 1 << goal != 0,

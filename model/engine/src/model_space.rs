@@ -389,7 +389,8 @@ impl<M: Symmetric> ReducedSpace<M> {
         M::Action: Clone,
     {
         let path = replay(self, ordinals)?;
-        // Maps the current representative to the concrete state.
+        // The permutation that turns the current state of the reduced path into the corresponding
+        // state of the unreduced model.
         let mut order = inverse(&self.orders[self.first_renaming(ordinals[0])]);
         let mut actions = Vec::with_capacity(path.steps.len());
         for ((action, by), _) in path.steps {

@@ -40,7 +40,7 @@ impl Links {
         self.ordinals.extend_from_slice(&other.ordinals);
     }
 
-    /// Returns the parent and ordinal of each state.
+    /// Returns, for each state, the index of its predecessor and of the action that led to it.
     pub fn iter(&self) -> impl Iterator<Item = (u32, u16)> {
         self.parents.iter().copied().zip(self.ordinals.iter().copied())
     }
@@ -85,7 +85,8 @@ impl PackedLinks {
         Self { bytes, index, len: links.len() }
     }
 
-    /// Returns the parent and ordinal of each state, starting at index `n`.
+    /// Returns, for each state from index `n` on, the index of its predecessor and of the action
+    /// that led to it.
     fn from(&self, n: usize) -> impl Iterator<Item = (u32, u16)> {
         let (at, mut last) = self.index.get(n / PIECE).copied().unwrap_or((self.bytes.len(), 0));
         let mut rest = &self.bytes[at..];
@@ -135,7 +136,7 @@ enum Level {
 }
 
 impl Predecessors {
-    /// Appends links to the open level.
+    /// Appends links to the level that is being discovered.
     pub fn append(&mut self, links: &Links) {
         self.open.append(links);
     }
@@ -148,7 +149,7 @@ impl Predecessors {
         self.open.push(parent, ordinal);
     }
 
-    /// Completes the open level and starts a new one.
+    /// Completes the level that is being discovered, and starts a new one.
     pub fn close(&mut self, dir: Option<&SpillDir>) -> Result<(), DiskError> {
         if self.open_on_disk > 0 {
             self.spill_open(dir.expect("a spilled level has a folder"))?;
@@ -190,7 +191,7 @@ impl Predecessors {
         self.complete_links + self.open.len()
     }
 
-    /// Returns the parent and ordinal of a state.
+    /// Returns the index of a state's predecessor, and of the action that led to the state.
     pub fn get(&self, level: usize, index: u32) -> Result<(u32, u16), DiskError> {
         match &self.complete[level] {
             Level::InMemory(links) => Ok(links.from(index as usize).next().expect("a state")),
@@ -284,7 +285,7 @@ fn encode(
     Ok(())
 }
 
-/// Encodes a link as its parent and ordinal, little-endian.
+/// Encodes a link as the predecessor's index followed by the action's index, little-endian.
 pub fn encode_link(parent: u32, ordinal: u16) -> [u8; Links::BYTES] {
     let mut bytes = [0; Links::BYTES];
     let (left, right) = bytes.split_at_mut(size_of::<u32>());

@@ -312,8 +312,8 @@ impl<'a> Search<'a> {
         self.goals_of(|sort| sort != GoalKind::Tally) & !hit.fold(0, |all, (n, _)| all | 1 << n)
     }
 
-    /// Collects the results of the chunks, in order. Chunks after a panic are dropped, so that the
-    /// outcome does not depend on how many were visited at once.
+    /// Collects the results of each visited block of states, in order. Results after a panic are
+    /// dropped, so that the outcome does not depend on how many blocks were visited at once.
     fn collect(
         &mut self,
         inserted: Result<(), OutOfMemory>,

@@ -49,19 +49,19 @@ impl Spill {
 pub struct SpillThresholds {
     /// The maximum number of fingerprints in the visited set.
     pub table: usize,
-    /// The maximum number of next-level states and links in memory.
+    /// The maximum number of next-level states and predecessor links in memory.
     pub kept: usize,
     /// The maximum number of states that await the check for duplicates on disk.
     pub uncertain: usize,
     /// The number of states that are visited between two checks of these thresholds.
     pub step: usize,
-    /// The number of runs in one tier that triggers a merge.
+    /// How many sorted files of fingerprints are merged into one at a time.
     pub runs: usize,
     /// Simulates a full disk after this many bytes.
     pub quota: Option<u64>,
 }
 
-/// The number of runs in one tier that triggers a merge.
+/// How many sorted files of fingerprints are merged into one at a time.
 const FAN_IN: usize = 8;
 
 /// The most states that a thread visits between two checks of memory.
@@ -81,7 +81,7 @@ pub struct Spiller {
     step: usize,
 }
 
-/// An upper bound on states and memory after the next step.
+/// An upper bound on states and memory once the next batch of successors has been inserted.
 #[derive(Clone, Copy, Debug)]
 pub struct Forecast {
     /// Fingerprints in the visited set.
@@ -90,10 +90,10 @@ pub struct Forecast {
     pub visited: u64,
     /// Whether the visited set would grow.
     pub grows: bool,
-    /// Frontier states and links in memory. Computed only under test thresholds.
+    /// Frontier states and predecessor links in memory. Computed only if a test sets thresholds.
     pub kept: usize,
     pub unconfirmed: usize,
-    /// Memory of the chunks.
+    /// Memory of the buffers that hold generated successors.
     pub buffers: u64,
     /// All other memory.
     pub others: u64,
@@ -124,8 +124,8 @@ impl Spiller {
         self.step
     }
 
-    /// Adapts the step size to the buffer memory that the last step used. Returns whether the
-    /// buffers exceeded 1/16 of the memory limit.
+    /// Adapts the number of states per batch to the buffer memory that the last batch used. Returns
+    /// whether the buffers exceeded 1/16 of the memory limit.
     pub fn adapt(&mut self, taken: u64) -> bool {
         let Some(limit) = self.limit else { return false };
         if taken < limit / 64 {
@@ -136,15 +136,16 @@ impl Spiller {
         taken > limit / 16
     }
 
-    /// Whether the visited set would outgrow half of the memory limit. Candidates may use the rest.
+    /// Whether the visited set would outgrow half of the memory limit. The states that await the
+    /// check for duplicates on disk may use the rest.
     pub fn visited_is_full(&self, forecast: &Forecast) -> bool {
         self.tight.is_some_and(|tight| forecast.states > tight.table)
             || self.limit.is_some_and(|limit| forecast.grows && forecast.visited > limit / 2)
     }
 
-    /// Whether the forecast fits the limit. An eighth of the limit is reserved for a step's
-    /// buffers. That is twice what `adapt` aims for, because the next step may be larger. Another
-    /// 1/32 covers forecast errors.
+    /// Whether the forecast fits the limit. An eighth of the limit is reserved for buffering a
+    /// batch of successors. That is twice what `adapt` aims for, because the next batch may be
+    /// larger. Another 1/32 covers forecast errors.
     pub fn fits(&self, forecast: &Forecast) -> bool {
         let reserve = |limit: u64| forecast.buffers.max(limit / 8) + limit / 32;
         self.limit.is_none_or(|limit| forecast.visited + forecast.others + reserve(limit) <= limit)
@@ -153,7 +154,7 @@ impl Spiller {
             })
     }
 
-    /// Whether a visited set of this size is worth writing as a run.
+    /// Whether a visited set of this size is large enough to be worth writing to disk.
     pub fn is_worth_a_run(&self, states: usize) -> bool {
         let least = self.limit.map_or(0, |limit| limit / 1024);
         states > 0 && (self.tight.is_some() || states as u64 >= least)
@@ -171,7 +172,7 @@ pub struct Candidates {
     links: Links,
 }
 
-/// One bit per candidate: whether it is in a run.
+/// One bit per state that was looked up: whether its fingerprint is already on disk.
 #[derive(Debug)]
 pub struct Duplicates(Vec<AtomicU64>);
 
@@ -193,12 +194,12 @@ impl Candidates {
         assert_eq!(self.len(), self.links.len());
     }
 
-    /// Returns the fingerprint and link of each candidate.
+    /// Returns the fingerprint and predecessor link of each state.
     pub fn iter(&self) -> impl Iterator<Item = (u64, (u32, u16))> {
         self.fingerprints.iter().copied().zip(self.links.iter())
     }
 
-    /// Looks up all candidates in the runs.
+    /// Finds which of these states already have their fingerprint on disk.
     pub fn find_duplicates(
         &self,
         runs: &Runs,
@@ -221,7 +222,8 @@ impl Candidates {
         Ok(duplicates)
     }
 
-    /// Returns the indices of the candidates sorted by group, and the end offset of each group.
+    /// Groups the states by the highest bits of their fingerprints. Returns their indices sorted by
+    /// group, and the end offset of each group.
     fn by_group(&self) -> (Vec<u32>, [usize; GROUPS]) {
         let group = |fingerprint: u64| (fingerprint >> (u64::BITS - GROUPS.ilog2())) as usize;
         let mut next = [0; GROUPS];
@@ -274,15 +276,15 @@ impl Candidates {
 /// of similar size are merged, so there are few, and a fingerprint is rarely rewritten.
 #[derive(Debug)]
 pub struct Runs {
-    /// The runs, highest tier first.
+    /// The runs, highest tier first. A run's *tier* is the number of merges that it went through.
     all: Vec<Run>,
     fan_in: usize,
     index_bytes: u64,
 }
 
 impl Runs {
-    /// Creates an empty set, in which `fan_in` runs of one tier are merged into one run of the
-    /// next.
+    /// Creates an empty set. Whenever `fan_in` runs have been through the same number of merges,
+    /// they are merged into one.
     pub fn new(fan_in: usize) -> Self {
         Self { all: Vec::new(), fan_in, index_bytes: 0 }
     }
@@ -291,7 +293,8 @@ impl Runs {
         self.all.is_empty()
     }
 
-    /// Writes a run from sorted shards, given in ascending order.
+    /// Writes the shards of the visited set to one sorted file. Each shard must be sorted, and the
+    /// shards must be given in ascending order.
     pub fn write<'a>(
         &mut self,
         shards: impl Iterator<Item = &'a [u64]>,
@@ -312,7 +315,7 @@ impl Runs {
         Ok(())
     }
 
-    /// Merges the last `fan_in` runs, which are of one tier.
+    /// Merges the last `fan_in` files, which have all been through the same number of merges.
     fn merge(&mut self, dir: &SpillDir) -> Result<(), DiskError> {
         let from = self.all.len() - self.fan_in;
         let parts = &self.all[from..];
@@ -332,7 +335,7 @@ impl Runs {
         Ok(())
     }
 
-    /// Calls `found` for each of the sorted `wanted` fingerprints, once per run that has it.
+    /// Calls `found` for each of the sorted `wanted` fingerprints, once per file that has it.
     pub fn find(
         &self,
         wanted: &[(u64, u32)],
@@ -483,7 +486,7 @@ impl RunWriter {
     }
 }
 
-/// A run that is read in order.
+/// Reads a sorted file of fingerprints from start to end.
 struct RunReader<'a> {
     run: &'a Run,
     /// The next block to read.

@@ -374,7 +374,8 @@ where
     }
 }
 
-/// The weight limit of a choice that is always enabled.
+/// A choice is enabled while the number of crashed actors is below its limit. This limit is never
+/// reached.
 const ALWAYS: u32 = u32::MAX;
 
 impl<A, C, H> Decomposable<Self> for Stateright<A, C, H>
@@ -428,7 +429,8 @@ where
         }
     }
 
-    /// The total weight is the number of crashed actors.
+    /// A crashed actor counts as 1, so that the sum over all actors can be compared with
+    /// `max_crashes`.
     fn weight(&self, local: &Local<A>) -> u32 {
         u32::from(local.crashed)
     }

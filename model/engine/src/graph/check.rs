@@ -436,7 +436,7 @@ struct Region<'a> {
     states: Vec<u32>,
     /// The index of each state in `states`.
     ranks: Vec<u32>,
-    /// The predecessor of each state, or `NONE` for an entry state.
+    /// The predecessor of each state, or `NONE` if a violating suffix starts at that state.
     parents: Vec<u32>,
 }
 
@@ -450,7 +450,8 @@ impl<'a> Region<'a> {
         let mut levels = graph.levels();
         let mut from = 0;
         loop {
-            // Add each level's entry states in turn, so that states stay ordered by distance.
+            // Add the states at which a violating suffix may start one level at a time, so that
+            // `states` stays ordered by distance from the initial states.
             let level = levels.next();
             let ends = level.is_none() && from == region.states.len();
             for state in level.into_iter().flatten().filter(|s| allowed(*s) && begins(*s)) {
@@ -643,7 +644,8 @@ impl<'a> Acceptance<'a> {
         self.kinds & !enabled | lacks.map_or(0, |(bit, _)| bit)
     }
 
-    /// The conditions that a step and its target meet.
+    /// Returns the acceptance conditions that a cycle meets by taking this step and visiting its
+    /// target.
     fn met_by(&self, step: &Step) -> u128 {
         let counts = !self.changing || step.from != step.to;
         let taken = if counts { self.bits[step.kind] } else { 0 };
@@ -657,7 +659,8 @@ impl<'a> Acceptance<'a> {
         steps.filter(move |step| components.same(from, step.to))
     }
 
-    /// Whether an SCC has an accepting cycle. It suffices to test a cycle through all its edges.
+    /// Whether an SCC has a cycle that is a fair violation. It suffices to test a cycle through all
+    /// its edges, because a cycle with more edges can only meet more conditions.
     fn accepts(&self, components: &Components<'_>, states: &[u32]) -> bool {
         let (mut met, mut has_successor) = (0, false);
         for &state in states {

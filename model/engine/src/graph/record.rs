@@ -24,7 +24,8 @@ pub struct EdgeLog {
     expands: bool,
     /// The kind and target of each action, in emission order.
     actions: Vec<(u16, EdgeTarget)>,
-    /// For each completed visit: where its actions end, and which tallies it hit.
+    /// For each completed visit: where its actions end, and a bit mask of the counted goals that
+    /// the state satisfies.
     visits: Vec<(u32, u64)>,
     marks: u64,
 }
@@ -83,8 +84,8 @@ impl Recorder {
         Self { graph, numbers: StateIndex::new().ok(), visited: 0, started: false }
     }
 
-    /// Records the next chunk. The first chunk holds the initial states. `complete` is whether the
-    /// visited set had room for all of the chunk's successors.
+    /// Records the next chunk of generated states. The first chunk holds the initial states.
+    /// `complete` is whether the visited set had room for all of the chunk's successors.
     ///
     /// Recording stops at the first incomplete chunk, since later states could not be numbered.
     pub fn record(&mut self, chunk: &Chunk, complete: bool) {

@@ -297,7 +297,7 @@ impl Ancestors {
         self.0[level][index as usize / 64] & 1 << (index % 64) != 0
     }
 
-    /// Returns the indices of the marked states within `level`, in ascending order.
+    /// Returns the indices of the states of `level` that must be regenerated, in ascending order.
     fn indices(&self, level: usize) -> impl Iterator<Item = u32> {
         let words = self.0[level].iter().zip((0_u32..).step_by(64));
         words.flat_map(|(&word, first)| {

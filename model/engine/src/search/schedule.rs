@@ -47,9 +47,11 @@ struct Board {
     /// For each started chunk, the thread that generated it; `None` until it is generated.
     generated: Vec<Option<usize>>,
     chunks: usize,
-    /// For each group, its next chunk and whether a thread is inserting that chunk.
+    /// For each group of shards of the visited set: the next chunk of successors to insert into it,
+    /// and whether a thread is inserting that chunk.
     groups: Vec<(usize, bool)>,
-    /// The chunks that all groups have inserted, and that wait to be compacted.
+    /// The chunks that all groups have inserted, and whose new states have yet to be extracted
+    /// (*compaction*).
     inserted: Vec<usize>,
     /// The number of chunks whose compaction has not started.
     left: usize,

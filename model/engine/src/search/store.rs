@@ -111,7 +111,8 @@ impl Store {
             .try_for_each(|(state, link)| checkpoint.push(state, link))
     }
 
-    /// Checks the candidate states against the fingerprints on disk, and drops the duplicates.
+    /// Checks the states that were not found in the in-memory visited set against the fingerprints
+    /// on disk, and drops the duplicates.
     pub fn confirm(
         &mut self,
         next: &mut Frontier,

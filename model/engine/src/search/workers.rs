@@ -221,7 +221,7 @@ impl<'a> WorkerPool<'a> {
         self.pool.as_ref()
     }
 
-    /// Frees the chunks.
+    /// Frees the buffers that hold generated successors.
     pub fn shrink(&mut self) {
         (self.chunks, self.used) = (Vec::new(), 0);
     }

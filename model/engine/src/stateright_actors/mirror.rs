@@ -26,8 +26,8 @@ pub struct StateMirror<A: Actor, H> {
 
 /// One actor's local states in stateright's representation, ready to be swapped in.
 struct ActorCache<A: Actor> {
-    /// The local states, indexed by interned number. While a state is swapped into the mirror, its
-    /// entry holds the mirror's previous value.
+    /// The local states, indexed by interned number. A state is swapped into the `ActorModelState`
+    /// rather than cloned, and its entry meanwhile holds the value that it displaced.
     locals: Vec<Option<CachedLocal<A>>>,
     timers: SwapPool<BTreeSet<A::Timer>, Timers<A::Timer>>,
     random: SwapPool<Randoms<A::Random>, RandomChoices<A::Random>>,
@@ -61,10 +61,10 @@ impl<A: Actor> CachedLocal<A> {
 struct SwapPool<K, V> {
     /// The interned form of each value.
     keys: Vec<K>,
-    /// The values. While one is swapped into the mirror, its entry holds the mirror's previous
-    /// value.
+    /// The values. While one is swapped into the `ActorModelState`, its entry holds the value that
+    /// it displaced.
     values: Vec<V>,
-    /// The index of the value that is currently in the mirror.
+    /// The index of the value that is currently in the `ActorModelState`.
     current: Option<u32>,
 }
 

@@ -72,7 +72,8 @@ struct LocalKeys {
 /// The components that a thread has seen, indexed by their numbers.
 #[derive(Default)]
 struct Components {
-    /// One table per actor. The summaries are mixed with the actor's index.
+    /// One table per actor. The cached hashes include the actor's index, so that equal states of
+    /// different actors give different cache keys.
     locals: Vec<Vec<Known<LocalKeys>>>,
     worlds: Vec<Known<()>>,
     /// Each entry also holds the message's queue key and a hash of that key.
@@ -130,7 +131,7 @@ const OTHERS: usize = 0;
 const WORDS: usize = 1;
 const ACTORS: usize = 2;
 const EXPOSED: usize = ACTORS + MAX_ACTORS;
-/// The hashes of the messages with their queue positions, as they are added to the state's sum.
+/// The hashes of the messages with their queue positions, as used in the state's fingerprint.
 const PLACED: usize = EXPOSED + MAX_ACTORS;
 /// The hashes of the messages without their positions.
 const MESSAGES: usize = PLACED + MAX_MESSAGES;
@@ -141,12 +142,13 @@ struct Current {
     parts: [Key; MESSAGES + MAX_MESSAGES],
     /// The queue of each message, followed by the sentinel `u64::MAX`.
     queues: [u64; MAX_MESSAGES + 1],
-    /// Two cache keys for the goals that the state hits. The second is used if all open goals read
-    /// only the actors' summaries, and the first is used otherwise.
+    /// Two cache keys for the goals that the state hits. The first covers the actors' whole states.
+    /// The second covers only `System::goal_summary`, and is used if no goal to evaluate reads
+    /// more.
     judged: [Key; 2],
-    /// The cache key for the state's choices.
+    /// The cache key for the state's enabled actions.
     shape: Key,
-    /// The state's contribution to the cache key under which a successor's world is looked up.
+    /// The state's contribution to the cache key for a successor's shared state (`System::World`).
     wide: Key,
     /// The sum from which the state's fingerprint is derived.
     sum: u64,
@@ -177,7 +179,8 @@ impl Current {
     }
 }
 
-/// An enabled choice, with its footprint converted to bit masks for the states of one [`Shape`].
+/// An enabled action, with bit masks of the parts of a state that it depends on. The masks are
+/// valid for all states of one [`Shape`].
 #[derive(Clone, Copy)]
 struct Enabled<C> {
     choice: C,
@@ -192,12 +195,13 @@ struct Enabled<C> {
 /// The changes that a step makes to a state. A delta and its key fill one cache line.
 #[derive(Clone, Copy, Default)]
 struct Delta {
-    /// The change in the state's sum that is due to actors and words.
+    /// How much the changed actors and plain integers add to the sum of hashes from which the
+    /// state's fingerprint is derived.
     sum: u64,
-    /// The step goals that this step is known not to hit, as an index into [`SharedMemo::goals`].
+    /// The goals that this step is known not to hit, as an index into [`SharedMemo::goals`].
     missed: u16,
-    /// The step's contribution to the cache key for the next world, or 0 if the step does not call
-    /// [`Step::widen`].
+    /// The step's contribution to the cache key for the next shared state (`System::World`), or 0
+    /// if the step does not call [`Step::widen`].
     world: u64,
     /// The guards that reject something in this step, numbered from 1, in four bits each.
     guards: u16,
@@ -265,7 +269,8 @@ impl Delta {
     }
 }
 
-/// A [`Delta`] with its positions resolved for the visited row.
+/// A successor of the visited state: a cached [`Delta`], and the positions in that state at which
+/// it removes and inserts messages.
 #[derive(Default)]
 struct Successor {
     delta: Delta,
@@ -301,7 +306,7 @@ impl Successor {
     }
 }
 
-/// Where a step leads: out of bounds, or to a state with this sum.
+/// Where a step leads: out of bounds, or to a state whose components' hashes add up to this value.
 #[derive(Clone, Copy)]
 enum Target {
     Outside,
@@ -312,7 +317,7 @@ enum Target {
 }
 
 /// The enabled choices and queue layout shared by all states that agree in each
-/// [`Summary::enabling`], the words and the queue lengths.
+/// [`Summary::enabling`], in their plain integers (`System::words`) and in their queue lengths.
 #[derive(Clone, Copy, Default)]
 struct Shape {
     /// The enabled choices are `first..end` in [`StepMemo::enabled`].
@@ -368,7 +373,8 @@ pub(super) struct SharedMemo {
     /// Two bit masks for a state: the goals that it hits, and the goals that were evaluated on it.
     verdicts: Arc<SharedCache<(u64, u64), HalfLine>>,
     steps: Arc<SharedCache<Delta, Line>>,
-    /// The number of the next world, and the resulting change in the state's sum.
+    /// The interned number of the next shared state (`System::World`), and the difference between
+    /// its hash and that of the previous one.
     worlds: Arc<SharedCache<(u32, u64), HalfLine>>,
     /// Every distinct value that `StepGoals::open` has had in any thread.
     goals: Mutex<Vec<u64>>,
@@ -385,8 +391,8 @@ impl Default for SharedMemo {
     }
 }
 
-/// The open step goals. A step that hits one is not memoized, since the search usually stops
-/// evaluating a goal after its first hit.
+/// The goals that the search still has to evaluate on steps. A step that hits one is not memoized,
+/// since the search usually stops evaluating a goal after its first hit.
 struct StepGoals {
     open: u64,
     /// The index of `open` in [`SharedMemo::goals`].
@@ -422,7 +428,7 @@ pub(super) struct StepMemo<S: System> {
     renamed: Cache<u32, { 1 << 17 }>,
     components: Components,
     goals: StepGoals,
-    /// Whether the open goals of the last visit were all [`System::summarized_goals`].
+    /// Whether the last visit had to evaluate only [`System::summarized_goals`].
     is_summarized: bool,
     reused: u64,
     current: Box<Current>,
@@ -530,8 +536,8 @@ impl<S: System> StepMemo<S> {
         }
     }
 
-    /// Starts a visit. Returns the open goals that the state hits, and the index of its first
-    /// choice in `enabled`.
+    /// Starts a visit. Returns which goals of the bit mask `open` the state hits, and the index of
+    /// its first choice in `enabled`.
     #[inline(never)]
     fn begin(
         &mut self,
@@ -699,7 +705,8 @@ impl<S: System> StepMemo<S> {
         }
         let (Current { parts, queues, .. }, behind) =
             (&*self.current, u64::from(self.shape.behind));
-        // Update the sum for the removed messages, and for those that move up in their queues.
+        // A message's hash depends on its position in its queue. So update the sum of hashes both
+        // for the removed messages and for those that move up.
         let mut touched = removed;
         while touched != 0 {
             let (mut n, mut ahead) = (touched.trailing_zeros() as usize, 0_usize);
@@ -804,8 +811,8 @@ impl<S: System> StepMemo<S> {
         (if leaves { Target::Outside } else { Target::Written(after.sum) }, hits)
     }
 
-    /// Returns the changes that a step made, or `None` if they exceed its footprint or do not fit
-    /// in a [`Delta`].
+    /// Returns the changes that a step made. Returns `None` if it changed a part of the state that
+    /// its `Footprint` does not declare, or if the changes do not fit in a [`Delta`].
     fn difference(
         &mut self,
         at: &Visit<'_, S>,
@@ -834,8 +841,8 @@ impl<S: System> StepMemo<S> {
                 delta.push(message.number())?;
             }
             let removable = messages >> n & 1 != 0;
-            // Record a consumed message as removed even if an equal one follows it. In other states
-            // with the same key, a different message may follow.
+            // Record a message in `Footprint::consumes` as removed even if an equal one follows it.
+            // In other states with the same cache key, a different message may follow.
             let consumed = removable && parts >> (PLACED + n) & 1 == 0;
             if consumed || new.next_if(|message| *message == old).is_none() {
                 let position = (messages & ((1 << n) - 1)).count_ones();
@@ -897,8 +904,8 @@ impl<S: System> StepMemo<S> {
         Target::Written(after.sum)
     }
 
-    /// Renames the components of [`Self::row`] from the cache, and returns the new sum. Returns
-    /// `None` if a component's renaming is not cached.
+    /// Replaces each actor's state and each message in [`Self::row`] with its cached canonical
+    /// form, and returns the new sum of hashes. Returns `None` if one of them is not cached.
     fn rename(&mut self, at: &Visit<'_, S>, by: u8) -> Option<u64> {
         let (actors, first) = (at.system.actors(), at.first_message());
         self.spare.clone_from(&self.row);
@@ -919,7 +926,8 @@ impl<S: System> StepMemo<S> {
     }
 }
 
-/// Returns the cache key for renaming an actor's state. For a message, `actor` is the actor count.
+/// Returns the cache key for the canonical form of an actor's state. For a message, `actor` is the
+/// actor count.
 #[inline]
 fn renaming(by: u8, actor: usize, number: u32) -> Key {
     Wrapping(mix(!(u64::from(by) << 40 | (actor as u64) << 32 | u64::from(number))))

@@ -69,7 +69,7 @@ pub struct State<'a, S: System> {
     world: &'a Entry<S::World>,
     words: SmallVec<[u32; 6]>,
     in_flight: SmallVec<[MessageRef<'a, S::Message>; 24]>,
-    /// The sum of the components' fingerprint terms.
+    /// The sum of the components' hashes, from which the fingerprint is derived.
     pub(super) sum: u64,
     /// Whether the state was modified since it was copied.
     pub(super) changed: bool,
@@ -159,7 +159,7 @@ impl<'a, S: System> State<'a, S> {
         state
     }
 
-    /// Decodes a row, using the given fingerprint sum instead of computing it.
+    /// Decodes a row. `sum` is the sum of its components' hashes, which the caller already knows.
     pub(super) fn with_sum(system: &S, store: &'a Store<S>, row: &[u32], sum: u64) -> Self {
         let (locals, rest) = row.split_at(system.actors());
         let (world, rest) = rest.split_first().expect("a row has a world");
@@ -217,8 +217,8 @@ impl<'a, S: System> State<'a, S> {
         fingerprint_of(self.sum)
     }
 
-    /// Adds up the fingerprint terms of all components. A sum is used because messages in flight
-    /// are unordered across queues. The term of a local state or the world is its own fingerprint.
+    /// Adds up the hashes of all components of the state. A sum is used because messages in flight
+    /// are unordered across queues.
     fn sum_of_terms(&self) -> u64 {
         let seed = self.store.seed();
         let mut sum = self.world.mark;
@@ -240,8 +240,8 @@ impl<'a, S: System> State<'a, S> {
         self.world.mark
     }
 
-    /// Returns the change in the sum if the actor's state is replaced by the state with this
-    /// number.
+    /// Returns how much the sum of the components' hashes changes if the actor's state is replaced
+    /// by the state with this interned number.
     pub(super) fn sum_with_local(&self, actor: usize, number: u32) -> u64 {
         let (old, new) = (self.locals[actor].mark, self.store.locals[actor].get(number).mark);
         new.wrapping_sub(old)
@@ -252,7 +252,7 @@ impl<'a, S: System> State<'a, S> {
         self.store.message_ref(number)
     }
 
-    /// The fingerprint term of the message at this index.
+    /// Hashes the message at this index together with its position in its queue.
     #[inline]
     fn term_at(&self, at: usize) -> u64 {
         let message_ref = self.in_flight[at];
@@ -379,7 +379,7 @@ impl<'a, S: System> State<'a, S> {
     }
 }
 
-/// Turns the sum of a state's terms into its fingerprint.
+/// Turns the sum of the hashes of a state's components into the state's fingerprint.
 #[inline]
 pub(super) fn fingerprint_of(sum: u64) -> u64 {
     mix(sum)
@@ -388,20 +388,21 @@ pub(super) fn fingerprint_of(sum: u64) -> u64 {
 const WORD: u64 = 0xc2b2_ae3d_27d4_eb4f;
 const POSITION: u64 = 0x1656_67b1_9e37_79f9;
 
-/// The fingerprint term of the n-th plain word.
+/// Hashes the n-th plain integer of a state, for use in the state's fingerprint.
 #[inline]
 pub(super) fn word_term(n: usize, word: u32, seed: u64) -> u64 {
     mix((u64::from(word) ^ seed).wrapping_add(WORD.wrapping_mul(n as u64 + 1)))
 }
 
-/// The fingerprint term of a message with `ahead` others before it in its queue.
+/// Hashes a message together with `ahead`, the number of messages before it in its queue.
 #[inline]
 pub(super) fn message_term(fingerprint: u64, ahead: usize) -> u64 {
     let behind = mix(fingerprint.wrapping_add(POSITION.wrapping_mul(ahead as u64)));
     std::hint::select_unpredictable(ahead == 0, fingerprint, behind)
 }
 
-/// Sums the terms of messages, which are added queue by queue, oldest first.
+/// Sums the hashes of the messages in flight, for a state's fingerprint. Each hash covers the
+/// message's position in its queue, so messages must be added queue by queue, oldest first.
 #[derive(Default)]
 pub(super) struct QueueSum {
     pub sum: u64,
@@ -410,7 +411,7 @@ pub(super) struct QueueSum {
 }
 
 impl QueueSum {
-    /// Adds a message, and returns its term.
+    /// Adds a message's hash to the sum, and returns that hash.
     #[inline]
     pub fn add(&mut self, queue: u64, fingerprint: u64) -> u64 {
         let ahead = if queue == self.queue { self.length } else { 0 };

@@ -132,7 +132,8 @@ impl<S: System> MemoTables<S> {
         self.stats
     }
 
-    /// The world after these changes; `None` if one of them is not memoized.
+    /// Applies the memoized changes with these keys to the shared state `world`, and returns the
+    /// interned number of the result. Returns `None` if one of the changes is not memoized.
     pub fn world_after(&self, world: u32, keys: &[u64]) -> Option<u32> {
         keys.iter().try_fold(world, |world, key| self.worlds.get(&(world, *key)).copied())
     }

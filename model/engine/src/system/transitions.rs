@@ -12,7 +12,7 @@ use super::step::MemoTables;
 use super::{Decomposable, RowView, State, Step, StepOutcome, Store, System, each_bit};
 use crate::space::{Edits, MemoStats, Sink};
 
-/// Per-thread state of the fast expansion.
+/// One thread's state for generating successors from memoized transitions.
 #[derive(Debug)]
 pub(super) struct Expander {
     current: CurrentState,
@@ -117,7 +117,8 @@ impl TransitionCache {
         self.execute(visit, current, candidate, sink);
     }
 
-    /// Creates the missing delta for a message and its receiver's state, and executes the choice.
+    /// Creates the missing cache entry for a message and its receiver's state, and executes the
+    /// choice.
     #[cold]
     fn add_delta<S: System>(
         &mut self,
@@ -133,7 +134,7 @@ impl TransitionCache {
         self.execute(visit, current, Candidate { delta, ..candidate }, sink);
     }
 
-    /// The slow path: executes the choice, and records its delta the first time.
+    /// The slow path: executes the choice, and caches its effect the first time.
     #[cold]
     fn execute<S: System>(
         &mut self,
@@ -175,7 +176,7 @@ impl<'v, S: System> Visit<'v, S> {
         self.system.action(&self.state(), self.choice(current, candidate))
     }
 
-    /// Recovers the system's choice from a candidate.
+    /// Converts a `Candidate`, which holds only indices, back to the system's own `Choice`.
     fn choice(&self, current: &CurrentState, candidate: Candidate) -> S::Choice {
         let (state, mut chosen, mut nth) = (self.state(), None, 0);
         match (candidate.at(), candidate.actor()) {
@@ -214,7 +215,8 @@ struct CurrentState {
     candidates: Vec<Candidate>,
 }
 
-/// A choice of the current state, enabled unless its weight limit is reached.
+/// An action of the current state. It is enabled unless the actors have used up a global budget,
+/// such as the number that may be crashed at once (`Decomposable::weight`).
 #[derive(Clone, Copy, Debug)]
 struct Candidate {
     /// The index of the choice's cached effect in [`Deltas::all`], or [`NO_DELTA`] if it has none.
@@ -223,7 +225,7 @@ struct Candidate {
     actor: u16,
     /// The index of the message, or [`NO_MESSAGE`].
     at: u16,
-    /// The amount by which removing the message lowers the fingerprint sum.
+    /// The amount by which removing the message lowers the sum of the state's component hashes.
     removed_sum: u64,
 }
 
@@ -250,7 +252,7 @@ impl Candidate {
 }
 
 impl CurrentState {
-    /// The index of the world in the row.
+    /// The position of the shared state (`System::World`) in the encoded state.
     #[inline]
     fn world_at(&self) -> usize {
         self.locals.len()
@@ -280,7 +282,8 @@ impl CurrentState {
         self.load_messages(row, in_flight, sum, components)
     }
 
-    /// Collects the choices of the messages in flight. `sum` is the fingerprint sum without them.
+    /// Collects the choices that the messages in flight enable. `sum` is the sum of the hashes of
+    /// the state's other components.
     #[inline]
     fn load_messages(
         &mut self,
@@ -295,7 +298,8 @@ impl CurrentState {
         for (at, &number) in (0..).zip(in_flight) {
             let info = components.message(number)?;
             if queue == Some(info.key) {
-                // This message moves up when the head of its queue is removed.
+                // This message moves up when the head of its queue is removed, which changes its
+                // hash.
                 let (now, then) = (
                     message_term(info.fingerprint, ahead + 1),
                     message_term(info.fingerprint, ahead),
@@ -341,12 +345,12 @@ impl CurrentState {
 pub(super) struct ComponentCache {
     /// The messages, indexed by interned number.
     messages: Vec<MessageInfo>,
-    /// The destinations of all messages, concatenated.
+    /// The choices that each message enables, concatenated.
     destinations: Vec<Destination>,
     /// Each actor's local states, indexed by interned number.
     locals: Vec<Vec<LocalInfo>>,
-    /// Per actor: maps local state and message to the index of a delta. The last map is for choices
-    /// without a receiver.
+    /// Per actor: maps a local state and a message to the index of the cached effect in
+    /// `Deltas::all`. The last map is for choices without a receiver.
     deltas: Vec<FlatMap<u32>>,
 }
 
@@ -380,7 +384,7 @@ struct LocalInfo {
     fingerprint: u64,
     weight: u32,
     hears: bool,
-    /// The range of deltas for the choices that involve no message.
+    /// The range of `Deltas::all` with the cached effects of the choices that involve no message.
     own_deltas: (u32, u32),
 }
 
@@ -439,8 +443,8 @@ impl ComponentCache {
         &self.destinations[from as usize..to as usize]
     }
 
-    /// Returns where to look up the delta for a message and its optional receiver: an index into
-    /// `deltas`, and the key in that map.
+    /// Returns where to look up the cached effect of a message on its optional receiver: an index
+    /// into `deltas`, and the key in that map.
     #[inline]
     fn delta_key(&self, row: &[u32], actor: Option<usize>, message: u32) -> (usize, u64) {
         let message = u64::from(message);
@@ -450,7 +454,7 @@ impl ComponentCache {
         }
     }
 
-    /// Allocates the delta for a message and its optional receiver.
+    /// Allocates the cache entry for the effect of a message on its optional receiver.
     fn add(&mut self, deltas: &mut Deltas, row: &[u32], actor: Option<usize>, message: u32) -> u32 {
         let (map, key) = self.delta_key(row, actor, message);
         let mut destinations = self.destinations(message).iter();
@@ -533,7 +537,7 @@ pub(super) struct StepRecord {
     pub sends: SmallVec<[u32; 4]>,
     /// The keys passed to [`Step::change_world`].
     pub worlds: SmallVec<[u64; 4]>,
-    /// Whether the step did something that a delta cannot express.
+    /// Whether the step made a change that cannot be cached as a `Delta`.
     pub uncacheable: bool,
 }
 
@@ -563,7 +567,7 @@ enum DeltaStatus {
     Unknown,
     /// A no-op.
     Stays,
-    /// The delta describes the successor.
+    /// The choice has a successor, which can be built from the cached effect.
     Leads,
     /// The choice must be executed every time.
     Uncacheable,
@@ -572,8 +576,8 @@ enum DeltaStatus {
 /// The memoized effect of a choice.
 #[derive(Clone, Copy, Debug)]
 struct Delta {
-    /// The amount that the new local state and the sent messages add to the fingerprint sum,
-    /// assuming that the messages' queues are empty.
+    /// The amount that the new local state and the sent messages add to the sum of the state's
+    /// component hashes, assuming that the messages' queues are empty.
     sum: u64,
     /// The queues of the sent messages, as a mask of [`queue_bit`]s.
     queues: u64,
@@ -581,9 +585,9 @@ struct Delta {
     local: u32,
     /// The offset of the sent messages in [`Deltas::sends`].
     sends: u32,
-    /// The offset of the world changes in [`Deltas::worlds`].
+    /// The offset in [`Deltas::worlds`] of the changes to the shared state.
     worlds: u32,
-    /// The choice is enabled while the total weight is below this.
+    /// The choice is enabled while the sum of `Decomposable::weight` over all actors is below this.
     weight_limit: u32,
     send_count: u8,
     world_count: u8,
@@ -593,7 +597,7 @@ struct Delta {
 
 const SAME: u32 = u32::MAX;
 
-/// A candidate with the state, the row and the cache that it refers to.
+/// The state being expanded, its encoding, the thread's cache, and one of the state's choices.
 type Context<'p> = (&'p CurrentState, &'p [u32], &'p ComponentCache, Candidate);
 
 /// A message that a step puts in flight.
@@ -604,7 +608,7 @@ struct SentMessage {
     fingerprint: u64,
 }
 
-/// A thread's deltas, with their variable-length data.
+/// The effects of choices that a thread has cached, with their variable-length data.
 #[derive(Debug, Default)]
 struct Deltas {
     all: Vec<Delta>,
@@ -613,7 +617,7 @@ struct Deltas {
 }
 
 impl Deltas {
-    /// Allocates a delta whose effect is still unknown, and returns its index.
+    /// Allocates an entry for a choice whose effect is still unknown, and returns its index.
     fn add(&mut self, kind: u32, weight_limit: u32) -> u32 {
         let kind = u8::try_from(kind).expect("a system has at most 256 kinds of choice");
         let (sum, queues, sends, worlds, send_count, world_count) = (0, 0, 0, 0, 0, 0);
@@ -633,8 +637,8 @@ impl Deltas {
         self.all.len() as u32 - 1
     }
 
-    /// The fingerprint sum and the world number of the successor; `None` if a world change is not
-    /// memoized for this world.
+    /// Returns the sum of the successor's component hashes, and the interned number of its shared
+    /// state (`System::World`). Returns `None` if a change to the shared state is not memoized.
     #[expect(clippy::inline_always, reason = "it is done for every generated state")]
     #[inline(always)]
     fn successor_sum<S: System>(
@@ -658,7 +662,8 @@ impl Deltas {
         Some((sum, world))
     }
 
-    /// Corrects the delta's sum for messages that are sent to non-empty queues.
+    /// Returns the amount to add to `delta.sum` for messages that are sent to non-empty queues. A
+    /// message's hash depends on its position, and `delta.sum` assumes that the queues are empty.
     fn queue_correction(
         &self,
         (current, row, components, candidate): Context<'_>,
@@ -713,7 +718,7 @@ impl Deltas {
         }
     }
 
-    /// Fills in a delta from the record of its first execution.
+    /// Caches the effect of a choice, from the record of its first execution.
     fn fill<S: System>(
         &mut self,
         delta: u32,

@@ -240,10 +240,10 @@ pub struct Query<'a> {
     pub scope: Scope,
     pub fair: &'a [usize],
     pub changing: bool,
-    /// Where the violating suffix may start.
+    /// Whether the part of a run that violates the property may start in this state.
     pub begins: &'a dyn Fn(usize) -> bool,
     pub avoids_red: bool,
-    /// Whether a violating run must visit a state that is not red infinitely often.
+    /// Whether a violating run must infinitely often visit a state that does not satisfy `RED`.
     pub lacks_red: bool,
 }
 
@@ -320,7 +320,8 @@ impl Query<'_> {
         has_edge && connected && fair && lacks
     }
 
-    /// The length of the shortest stem of a violation, by trying every set of states.
+    /// Returns the fewest steps in which a violating run reaches its cycle or terminal state. Tries
+    /// every set of states as the cycle.
     pub fn nearest_violation(&self, space: &ExplicitSpace) -> Option<usize> {
         let distances = self.distances(space);
         let able: Vec<usize> = (0..distances.len()).filter(|n| distances[*n].is_some()).collect();

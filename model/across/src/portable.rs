@@ -127,7 +127,8 @@ impl SentIds {
 #[derive(Debug, Default)]
 pub struct IdMap(Map<u32>);
 
-/// An injective hash of a slot and an id.
+/// An injective hash of an id and its `slot`, which says whether the id refers to a particular
+/// actor's state, to the shared state, or to a message.
 fn key(slot: usize, id: u32) -> u64 {
     mix((slot as u64) << 32 | u64::from(id))
 }

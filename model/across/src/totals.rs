@@ -115,7 +115,8 @@ impl Totals {
         });
         let limits = &options.limits;
         let full = limits.states.is_some_and(|limit| self.unique >= limit);
-        // If no state is left, the level was empty and the search is exhausted.
+        // The depth limit counts only if states remain to be expanded. Otherwise the level was
+        // empty, and the search has explored every state.
         let last = self.left > 0 && limits.depth.is_some_and(|limit| level + 1 >= limit);
         stop.filter(|by| matches!(by, Bound::Worker | Bound::Panic))
             .or(self.all_hit(options).then_some(Bound::Goal))

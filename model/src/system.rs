@@ -52,7 +52,8 @@ pub struct Outcome<'a> {
     pub answers: Vec<ClientResponse>,
     /// Stale messages that were dropped, since no node would act on them.
     pub discarded: Vec<InFlight>,
-    /// The follower whose no-op fetch response was delivered within this step.
+    /// The follower whose fetch response was delivered within this step, because the response
+    /// caused nothing but the next fetch.
     pub idle: Option<Node>,
     /// The brokers for which the published metadata record was queued.
     pub published_to: Vec<Node>,

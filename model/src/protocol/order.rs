@@ -91,7 +91,7 @@ impl Order {
     }
 }
 
-/// A set of orders, one bit each.
+/// A set of orders in which elections may prefer the brokers, one bit each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Orders(pub u32);
 

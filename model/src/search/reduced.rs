@@ -32,7 +32,8 @@ use class::Classes;
 use safe::Promise;
 use traits::Detail;
 
-/// The kinds of failure for which the [`safe`] and [`lazy`] reductions are known to be sound.
+/// The kinds of failure under which it is known to be sound to skip states that cannot lose the
+/// record ([`safe`]), and to postpone followers' steps ([`lazy`]).
 const FAILURES: [Budget; 7] = [
     Budget::Moves,
     Budget::Crashes,
@@ -46,7 +47,8 @@ const FAILURES: [Budget; 7] = [
 /// The reductions that a search uses in addition to renaming brokers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reductions {
-    /// Set if the search looks for the loss of the only record, and so can skip [`safe`] states.
+    /// Set if the search looks for the loss of the scenario's only record. It can then skip the
+    /// states from which no loss is reachable; see [`safe`].
     loss: Option<Promise>,
     /// Whether followers postpone their steps; see [`lazy`].
     is_lazy: bool,
@@ -55,8 +57,8 @@ pub(crate) struct Reductions {
 }
 
 impl Reductions {
-    /// Chooses the reductions for a search. Returns `None` if renaming is not known to be sound, or
-    /// would cost more than it saves.
+    /// Chooses the reductions for a search. Returns `None` if treating the followers as
+    /// interchangeable is not known to be sound, or would cost more than it saves.
     pub fn of(protocol: &Protocol, bounds: &Bounds, target: Target) -> Option<Self> {
         let pays = |it: &Self| bounds.brokers >= if it.loss.is_some() { 3 } else { 4 };
         Self::sound_for(protocol, bounds, target).filter(pays)
@@ -158,8 +160,8 @@ impl<'a> Reduced<'a> {
         orders.map(renamed).next().expect("some order explains the elections")
     }
 
-    /// Returns, for each broker, the orders under which the action elects it. Index 0 holds the
-    /// orders under which no leader is elected.
+    /// Returns, for each broker, the orders of preference among brokers under which the action
+    /// elects it. Index 0 holds the orders under which no leader is elected.
     fn winners(&self, worker: &mut Worker, before: &State<'a>, action: Action) -> [u32; NODES] {
         let mut elect = || {
             let (mut winners, mut after) = ([0; NODES], before.clone());
@@ -202,7 +204,8 @@ impl<'a> Reduced<'a> {
         }
     }
 
-    /// Takes an action once for each broker that it elects under one of these orders.
+    /// Takes an action once for each broker that it can elect. `orders` holds the orders in which
+    /// an election may prefer the brokers.
     fn execute_each(
         &self,
         worker: &mut Worker,
@@ -217,7 +220,8 @@ impl<'a> Reduced<'a> {
         }
     }
 
-    /// Takes an action that has the same result under all of these orders.
+    /// Takes an action whose result is the same in whichever of `orders` elections prefer the
+    /// brokers.
     fn execute(
         &self,
         worker: &mut Worker,
@@ -337,7 +341,7 @@ struct Relay<'a, K> {
     tag: Tag,
     leader: Option<Node>,
     elections: &'a mut Vec<Action>,
-    /// Whether the last action was held back.
+    /// Whether the last action was put into `elections` instead of being forwarded.
     is_held: bool,
     edits: &'a mut Vec<u32>,
     next: &'a mut Vec<u32>,

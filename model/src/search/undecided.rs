@@ -17,7 +17,8 @@ use crate::system::{Partition, System};
 
 const FAILURES: [Budget; 2] = [Budget::Crashes, Budget::PowerLosses];
 
-/// A system's state space, in which a decided state has no successor.
+/// A system's state space, in which a state has no successor once `one-copy-suffices` can no longer
+/// fail.
 pub(super) struct Undecided<'a>(&'a levelwise::system::Actors<Partition>);
 
 impl<'a> Undecided<'a> {
@@ -110,8 +111,9 @@ mod tests {
     use crate::protocol::Protocol;
     use crate::scenario::by_name;
 
-    /// The test also runs the rules of metadata version 1. Those rules violate the property, so the
-    /// test fails if a state counts as decided too early.
+    /// The test also runs klog with Kafka's recovery rules. Those rules violate
+    /// `one-copy-suffices`, so the test fails if `is_decided` accepts a state that can still lead
+    /// to a violation.
     #[test]
     #[ignore = "slow"]
     fn a_decided_state_has_the_property_and_only_decided_successors() {

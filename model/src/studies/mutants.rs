@@ -33,7 +33,7 @@ pub(crate) enum Mode {
     Probe,
 }
 
-/// The panic message of a probe.
+/// The panic message with which `Mode::Probe` reports that a mutant and its rule disagree.
 pub(crate) const DIFFERS: &str = "the mutant's result differs here";
 
 pub(crate) const MAX_MUTATIONS: usize = 48;

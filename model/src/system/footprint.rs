@@ -38,7 +38,8 @@ impl Partition {
         let (controller, publishing) = (node(CONTROLLER), touching(CONTROLLER));
         let (mut consumes, mut peers) = (None, 0);
         let (actors, queues) = match action {
-            // The follower may receive a no-op response within this step.
+            // If the response only makes the follower fetch again, it may be delivered within this
+            // step, so the step also reads the follower's state.
             Action::DeliverFetch { from, to, .. } => {
                 peers = node(from);
                 (node(to), link(from, to) | link(to, from))
@@ -131,7 +132,8 @@ impl Partition {
     }
 }
 
-/// Hashes a node's state, without the fields that affect only progress and step witnesses.
+/// Hashes a node's state for the cache of property results. Omits the fields that matter only to
+/// progress properties, and to witnesses that are evaluated on steps.
 pub(super) fn judged(mut node: NodeState) -> u64 {
     match &mut node {
         NodeState::Controller(controller) => controller.image.partition_epoch = 0,
@@ -278,7 +280,8 @@ mod tests {
             other.visit(&mut workers.1, &rows.1, &mut plain);
             assert_eq!(memoized.events, plain.events, "{:?} {bounds:?}", protocol.faults);
             assert_eq!(memoized.guards, plain.guards);
-            // Without the progress properties, goals are cached under a coarser key.
+            // Without the progress properties, the cache key for a state's goals omits some fields
+            // of each node. Test that key too.
             let open = open & one.system().summarized_goals();
             let mut summarized = Emitted { open, ..Emitted::default() };
             one.visit(&mut workers.0, &rows.0, &mut summarized);

@@ -23,8 +23,9 @@ pub use crate::deprecated::network::*;
 pub struct InFlight {
     /// Whether its connection is still open, so that a response would reach the sender.
     pub connection: Connection,
-    /// Whether this is a response whose sender has since died, so that its records are not re-read
-    /// (bug B08). Only rules that re-read records set it.
+    /// Whether this is a fetch response whose sender has since died. It is set only under bug B08,
+    /// where a response's records are read again from the sender's log at delivery. A response with
+    /// this flag is not read again.
     pub is_out: bool,
     /// The message with its sender and receiver, as in traces.
     pub envelope: Envelope,

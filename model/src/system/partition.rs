@@ -63,7 +63,8 @@ pub struct StepOutput {
     pub answers: Vec<ClientResponse>,
     /// Stale messages that were dropped, since no node would act on them.
     pub discarded: SmallVec<[u32; 4]>,
-    /// The follower whose no-op fetch response was delivered within this step.
+    /// The follower whose fetch response was delivered within this step, because the response
+    /// caused nothing but the next fetch.
     pub idle: Option<Node>,
     /// The brokers for which the published metadata record was queued.
     pub published_to: SmallVec<[Node; 4]>,

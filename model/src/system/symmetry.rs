@@ -73,7 +73,8 @@ impl Protocol {
     }
 }
 
-/// Flag bit n, for n below this limit, means that a component's oldest partition epoch is n.
+/// In the result of `flags`, bit n means that the oldest partition epoch in a node or a queued item
+/// is n. Only the epochs below this limit have a bit.
 const EPOCHS: u8 = 7;
 /// The flag of a ghost state whose history of power losses can be dropped.
 const LOSSES: u64 = 1 << EPOCHS;
@@ -118,7 +119,8 @@ impl Partition {
         }
     }
 
-    /// Predicts from the flags alone what [`Self::drop_history`] would do to a state.
+    /// Predicts what [`Self::drop_history`] would do to a state, without decoding it. `flags` is
+    /// the union of the bits that the function `flags` returns for the state's components.
     #[inline]
     pub(crate) fn history(&self, flags: u64, budgets: Budgets) -> CanonicalForm {
         let drops = flags & LOSSES != 0 && !budgets.has(Budget::PowerLosses)
@@ -130,7 +132,8 @@ impl Partition {
         }
     }
 
-    /// Drops obsolete history and rebases the partition epochs, which needs the whole state.
+    /// Drops the stale fetches and the record of power losses that can no longer matter, and makes
+    /// the partition epochs relative to the oldest one in use. This reads the whole state.
     pub(crate) fn drop_history(&self, step: &mut Step<'_, '_, Self>) {
         network::take_all(step, |state, flight| self.is_ignored(state, flight));
         if let Some(ghost) = without_losses(step.state) {
@@ -301,7 +304,7 @@ mod tests {
     use crate::scenario;
     use crate::system::System;
 
-    /// Identifies a state's class: the hash of all its components, canonicalized.
+    /// Identifies a state's symmetry class: the hash of all its components, canonicalized.
     fn class(partition: &Partition, state: &State<'_>) -> u64 {
         let oldest = oldest_partition_epoch(state);
         let locals: Vec<_> =

@@ -11,8 +11,8 @@ pub use crate::deprecated::rules_isr::*;
 /// The input of [`super::Rules::joins()`].
 #[derive(Clone, Copy, Debug)]
 pub struct Join {
-    /// The follower that fetched. Its `heard` field says whether it is caught up, regardless of the
-    /// scenario's clock setting (rule C1).
+    /// The follower that fetched. The caller has stored the result of rule C1 in `heard.caught_up`,
+    /// so `heard` is always set.
     pub follower: FollowerState,
     /// The follower's registration in the leader's metadata.
     pub known: BrokerState,

@@ -34,13 +34,14 @@ struct Standing {
 #[derive(Clone, Copy)]
 struct Queued {
     queue: u64,
-    /// For a broker's last applied image in a search for a loss: that broker, and the index of
-    /// hashes that omit the partition epoch. These hashes are used while the broker is not a
-    /// leader.
+    /// Set if the item is a broker's last applied metadata image and the search looks for a lost
+    /// record. Holds that broker, and the index of hashes that omit the partition epoch. These
+    /// hashes are used while the broker is not a leader.
     unless_leading: Option<(Node, u32)>,
 }
 
-/// Maps a component's number to the index of its hashes and to its cached facts.
+/// Maps the interned number of a node's state, a ghost state or a queued item to the index of its
+/// hashes in `Hashes::all`, and to the facts that are cached about it.
 type Table<T> = Vec<Option<(u32, T)>>;
 
 #[inline]
@@ -54,7 +55,7 @@ fn known<T: Copy>(table: &mut Table<T>, number: u32, learn: impl FnOnce() -> (u3
     table.get(at).copied().flatten().unwrap_or_else(|| add(table, at, learn))
 }
 
-/// The hashes of every component that a thread has seen, one per renaming.
+/// The hashes of every state component that a thread has seen, one per permutation of broker ids.
 struct Hashes {
     blank: Traits,
     renamings: Orders,
@@ -93,7 +94,7 @@ pub struct Classes {
     nodes: Vec<Table<Standing>>,
     ghosts: Table<()>,
     items: Table<Queued>,
-    /// Maps a tag and a last known ELR to the index of their hashes.
+    /// Maps an encoded `Tag` and a last known ELR to the index of their hashes.
     tags: BTreeMap<(u32, BrokerSet), u32>,
 }
 
@@ -113,7 +114,8 @@ impl Classes {
         self
     }
 
-    /// Returns the fingerprint of a row that ends in a [`Tag`].
+    /// Returns a fingerprint that is equal for states that differ only by a renaming of brokers.
+    /// `row` is an encoded state that ends in a [`Tag`].
     pub fn of(&mut self, space: &Actors<Partition>, row: &[u32]) -> u64 {
         match self.hashes.renamings.0.count_ones() {
             1 => self.under::<1>(space, row),

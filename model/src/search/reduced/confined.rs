@@ -86,7 +86,8 @@ struct Confined<'a> {
     orders: Orders,
 }
 
-/// Splits an encoded state into the system's state, the [`Tag`], and the confinement's state.
+/// Splits an encoded state into the system's state, the [`Tag`], and the state of the `Confinement`
+/// automaton.
 fn split(row: &[u32]) -> (&[u32], Tag, u32) {
     let (word, row) = row.split_last().expect("a row has a word");
     let (row, tag) = Tag::split(row);
@@ -94,8 +95,8 @@ fn split(row: &[u32]) -> (&[u32], Tag, u32) {
 }
 
 impl<'a> Confined<'a> {
-    /// Returns each state that the confinement may have after the action, with the election orders
-    /// that lead to it.
+    /// Returns each state that the automaton `self.by` may have after the action. Each comes with
+    /// the orders of preference among brokers under which the automaton reaches it.
     fn words_after(
         &self,
         state: &State<'_>,
@@ -136,8 +137,8 @@ impl<'a> Confined<'a> {
     }
 
     /// Returns the state with its budgets capped at what this step and later ones can spend.
-    /// Without the cap, few states would count as safe, because their budgets would allow failures
-    /// that the confinement forbids.
+    /// Without the cap, few states could be skipped as unable to lose the record, because their
+    /// budgets would allow failures that the `Confinement` forbids.
     fn capped(&self, state: &State<'_>, spent: Budget, word: u32) -> State<'a> {
         let most = |it| self.by.most(word, it).saturating_add((it == spent).into());
         let (mut row, count) = (state.row(), self.system.space().system().words());
@@ -199,7 +200,7 @@ impl Space for Confined<'_> {
     }
 }
 
-/// A sink that appends the confinement's state to each successor.
+/// A sink that appends the state of the `Confinement` automaton to each successor.
 struct WithWord<'a, S> {
     sink: &'a mut S,
     word: u32,
@@ -207,8 +208,8 @@ struct WithWord<'a, S> {
 }
 
 impl<S> WithWord<'_, S> {
-    /// Stores `row` with the confinement's state appended, and returns the fingerprint of the
-    /// result.
+    /// Stores `row` with the state of the `Confinement` automaton appended, and returns the
+    /// fingerprint of the result.
     fn write(&mut self, class: u64, row: &[u32]) -> u64 {
         row.clone_into(self.row);
         self.row.push(self.word);

@@ -24,8 +24,9 @@ pub fn turn_after(action: Action, after: &State<'_>) -> Option<Node> {
     matches!(after.broker(n).role, Role::Follower { leader: Some(_), .. }).then_some(n)
 }
 
-/// Keeps only the actions that can continue a shortest path to a loss in which followers postpone
-/// their steps. `turn` is the result of [`turn_after`] for the previous step.
+/// Keeps only the actions that can continue a shortest path to a lost record, among the paths in
+/// which followers postpone their steps. `turn` is the follower that must take part in this step,
+/// if [`turn_after`] returned one for the previous step.
 pub fn retain_needed(actions: &mut Vec<Action>, state: &State<'_>, turn: Option<Node>) {
     let image = &state.controller().image;
     let last = image.leader.filter(|n| state.is_reachable(*n) && !may_depose(state.budgets()));

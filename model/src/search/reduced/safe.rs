@@ -71,7 +71,8 @@ pub fn depositions_left(budgets: Budgets) -> u32 {
     DEPOSING.iter().map(|it| u32::from(budgets.left(*it))).sum()
 }
 
-/// Returns true only if no leader lacks the promised record in this state or any later one.
+/// Returns true only if, in this state and every later one, no leader lacks the record once it is
+/// appended or committed. `promise` says which of the two events counts.
 pub fn is_safe(state: &State<'_>, promise: Promise) -> bool {
     let budgets = state.budgets();
     if !promise.is_made(state) && is_gone(state) {
@@ -90,11 +91,12 @@ pub fn is_safe(state: &State<'_>, promise: Promise) -> bool {
     Ending::of(state, keepers, promise).is_safe(state, promise)
 }
 
-/// Removes the failures that are known to lead to a safe state, so that they need not be executed.
+/// Removes the failures after which the record cannot be lost, so that they need not be executed.
 ///
 /// If the budgets allow only one more action that could depose the leader, a failure of another
-/// broker uses it up, and the leader stays forever. The resulting state is safe if no deposed
-/// leader remains, and the record is either not promised yet or in the leader's log.
+/// broker uses it up, and the leader stays forever. No loss is then possible if no deposed leader
+/// remains, and the record is either in the leader's log or not yet appended or committed
+/// (whichever `promise` names).
 pub fn drop_harmless_failures(actions: &mut Vec<Action>, state: &State<'_>, promise: Promise) {
     let leader = state.controller().image.leader.filter(|n| state.is_reachable(*n));
     let Some(leader) = leader else { return };
@@ -152,7 +154,8 @@ struct Term {
 struct Ending {
     /// The epochs of the deposed leaders, newest first.
     deposed: SmallVec<[Term; 4]>,
-    /// The candidates for the last leader. Only one of them will ever be the current leader.
+    /// The brokers that may win the final election. Only one of them will ever be the current
+    /// leader.
     last: Set,
     keepers: Set,
     /// For each broker, the oldest epoch in which it can still send a fetch.
@@ -220,9 +223,9 @@ impl Ending {
         self.keepers & epoch.checked_sub(1).map_or(Set::MAX, |before| self.past(before))
     }
 
-    /// Whether the last leader has the record and can never truncate it. Before it learns of its
-    /// election, it may still follow a deposed leader, which may in turn follow an older one. All
-    /// of those leaders must have the record too.
+    /// Whether the winner of the final election has the record and can never truncate it. Before it
+    /// learns of its election, it may still follow a deposed leader, which may in turn follow an
+    /// older one. All of those leaders must have the record too.
     fn keeps_the_record(&self) -> bool {
         let needed = self.deposed.iter().fold(self.last, |needed, term| {
             needed | Set::from(needed & !self.past(term.epoch) != 0) << term.leader
@@ -262,9 +265,10 @@ impl Ending {
     }
 }
 
-/// Returns the candidates for the last leader. A running leader stays the leader. A dead leader's
-/// successor comes from the current ISR or a proposed one, provided that some member is certain to
-/// be eligible. Otherwise any broker may lead.
+/// Returns the brokers that may end up as leader, given that no running leader can be deposed any
+/// more. A running leader stays the leader. A dead leader's successor comes from the current ISR or
+/// a proposed one, provided that some member is certain to be eligible. Otherwise any broker may
+/// lead.
 fn last_leaders(state: &State<'_>, image: &Image) -> Set {
     if let Some(leader) = image.leader.filter(|n| state.is_reachable(*n)) {
         return 1 << leader;

@@ -99,8 +99,8 @@ fn tagged(row: &[u32], orders: Orders) -> Vec<u32> {
     [row, &[Tag { orders, turn: None }.word()]].concat()
 }
 
-/// Asserts that the reductions preserve each state's distance to a loss. Returns how many states
-/// are safe, and how many can lead to a loss.
+/// Asserts that the reductions preserve each state's distance to a lost record. Returns how many
+/// states `is_safe` accepts, and how many can lead to a loss.
 fn compare_distances(version: &str, bounds: &Bounds) -> (usize, usize) {
     let (system, goal) = (System::new(protocol(version), bounds.clone()), AcksGoal::DataLoss);
     let three = Bounds { brokers: 3, ..bounds.clone() };
@@ -113,7 +113,8 @@ fn compare_distances(version: &str, bounds: &Bounds) -> (usize, usize) {
     let mut nearest: Vec<usize> = (0..distances.len()).collect();
     nearest.sort_by_key(|n| distances[*n]);
     let (mut classes, mut by_class) = (Classes::new(system.space(), Detail::Loss), BTreeMap::new());
-    // For each state, the values of `turn` with which the reduced search keeps a shortest path.
+    // For each state, the values of `turn` (the follower that must take part in the next step) with
+    // which the reduced search keeps a shortest path to a lost record.
     let (mut turns, mut safe) = (vec![Vec::new(); distances.len()], 0);
     for n in nearest {
         let (state, distance) = (system.state(&graph.rows[n]), distances[n]);

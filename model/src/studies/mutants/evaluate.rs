@@ -101,7 +101,7 @@ pub enum Outcome {
         /// The first scenario in which the mutant differs from the correct rule, and the number of
         /// steps until it does.
         differs: (&'static str, usize),
-        /// The scenarios whose search was bounded.
+        /// The scenarios whose search stopped at a limit.
         cut: Vec<&'static str>,
     },
 }
@@ -171,8 +171,9 @@ fn outcome(mutant: &Mutant, scenarios: &[&'static str], limits: &Limits) -> Outc
 /// Returns the number of steps after which the mutant first differs from its rule.
 fn first_difference(mutant: &Mutant, scenario: &Scenario, limits: &Limits) -> Option<usize> {
     let probe = || explore(&mutant.with(Mode::Probe), scenario, Checks::Safety, limits);
-    // The search catches the probe's panic. But building the system also calls a rule, before the
-    // search starts, so a panic at that point must be caught here.
+    // In `Mode::Probe` the rule panics at the first difference, and the search catches that panic.
+    // But building the system also calls a rule, before the search starts, so a panic at that point
+    // must be caught here.
     let probed = catch_unwind(AssertUnwindSafe(probe));
     probed.map_or(Some(0), |found| found.figures.panic.map(|panic| panic.path.len()))
 }

@@ -52,7 +52,8 @@ impl Selector {
         Self(Some(mutation))
     }
 
-    /// Consumes `count` indices. If the selected index is among them, returns its position there.
+    /// Moves past the next `count` mutations. If the selected mutation is one of them, returns its
+    /// position among them.
     fn among(&mut self, count: usize) -> Option<usize> {
         let mutation = self.0.take()?;
         if mutation < count {
@@ -62,7 +63,8 @@ impl Selector {
         None
     }
 
-    /// Consumes one index. If it is the selected one, returns the argument as the rule's result.
+    /// Moves past one mutation: the one that makes the rule return `argument` as its result. If
+    /// that mutation is selected, returns the argument.
     pub fn instead<A: Mutate, R: 'static>(&mut self, argument: &A) -> Option<R> {
         self.among(1)?;
         argument.owned()?.downcast().ok().map(|value| *value)

@@ -17,7 +17,8 @@ use crate::state::{State, StateExt as _};
 pub fn survives_one_failure(state: &State<'_>, promise: Promise) -> bool {
     let Some(candidates) = candidates(state) else { return false };
     let end = Ending::of(state, keepers(state), promise);
-    // Gap X1: a leader that is re-elected from the ISR keeps the progress of its earlier epoch.
+    // Gap X1: a leader that is re-elected from the ISR keeps the followers' LEOs that it tracked in
+    // its earlier epoch.
     let next = end.last & set(state.controller().image.isr.iter().copied());
     let may_carry_progress = end.deposed.iter().any(|it| next & 1 << it.leader != 0);
     let end = Ending { last: candidates, ..end };
@@ -44,8 +45,8 @@ fn candidates(state: &State<'_>) -> Option<Set> {
     (intact.count_ones() > may_die.into()).then(|| members & !those(ProcessState::PowerLost))
 }
 
-/// Whether the current leader counts a candidate as having the record, although that candidate
-/// lacks it or may still truncate it in an earlier epoch.
+/// Whether the current leader counts a possible future leader as having the record, although that
+/// broker lacks it or may still truncate it in an earlier epoch.
 fn has_outdated_progress(state: &State<'_>, end: &Ending) -> bool {
     let image = &state.controller().image;
     let Some(Role::Leader { followers, .. }) = image.leader.map(|n| &state.broker(n).role) else {

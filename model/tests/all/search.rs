@@ -1,4 +1,5 @@
-//! Compares the searches with each other, with a naive search, and with one that merges no steps.
+//! Compares the searches with each other, with a naive search, and with one that delivers every
+//! message in a step of its own.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -235,8 +236,9 @@ fn merged_steps_change_no_verdict() {
     }
 }
 
-/// A response in flight survives a crash of its sender. A merged step replaces the response with
-/// the next fetch, so that fetch must survive the crash too.
+/// A search may merge a fetch and its response into one step, which leaves the next fetch in flight
+/// instead of the response. A response in flight survives a crash of its sender, so that fetch must
+/// survive the crash too.
 #[test]
 #[ignore = "slow"]
 fn no_path_is_longer_in_merged_steps() {

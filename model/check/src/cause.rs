@@ -131,7 +131,8 @@ pub fn needed(system: &System, harms: &dyn Fn(&System) -> bool) -> Protocol {
     }
     let mut needed = system.protocol.based_on_klog();
     let mut faults = needed.faults.clone();
-    // Drop Kafka's gaps first, so that they are not blamed for harm that also occurs without them.
+    // First try to drop the faults that model gaps in today's Kafka (docs/findings.md), so that
+    // they are not blamed for an outcome that also occurs without them.
     faults.sort_by_key(|fault| gap(*fault).is_none());
     for fault in faults {
         let mut fewer = needed.clone();

@@ -75,8 +75,8 @@ pub struct Analysis {
     pub protocol: String,
     /// Every set of up to this many failures was tried, or has a subset that loses a record.
     pub failures: usize,
-    /// The results, smallest set first. A superset of a losing set has a row only if its loss is
-    /// worse, or does not depend on a gap in Kafka.
+    /// The results, fewest failures first. If a set of failures loses a record, a superset has a
+    /// row only if its loss is worse, or does not depend on a gap in Kafka (docs/findings.md).
     pub rows: Vec<Row>,
     pub alternatives: Vec<Alternative>,
 }
@@ -115,9 +115,9 @@ impl Row {
         self.lost.path.as_ref().or(self.vanishes.path.as_ref())
     }
 
-    /// Tries to replace the shortest loss with one from `klog` or from an orderly run. The shortest
-    /// loss can be less relevant: it may need a race, or lose only a record that was never
-    /// acknowledged.
+    /// Tries to replace the shortest loss with the one under `klog`, or with `orderly`, in which
+    /// the cluster becomes idle after each failure. The shortest loss can be less relevant: it may
+    /// need a race, or lose only a record that was never acknowledged.
     fn prefer_plain_loss(&mut self, trial: &Trial, orderly: Option<Path>) {
         let of_klog = self.klog.iter().filter_map(|it| Path::of(trial, it.path.as_ref()?.script()));
         let plain = of_klog.chain(orderly).find(Path::is_relied_on);
@@ -130,7 +130,8 @@ impl Row {
         self.causes.iter().any(|it| is_race(it))
     }
 
-    /// Whether every kind of loss occurs, even under `klog`, so that no superset can be worse.
+    /// Whether these failures lose both a record that the producer relies on and one that consumers
+    /// could read, and cause a loss under `klog` too. More failures then cannot be worse.
     fn is_worst(&self) -> bool {
         let all = [Some(&self.lost), Some(&self.vanishes), self.klog.as_ref()];
         all.iter().all(|finding| finding.is_some_and(|it| it.path.is_some()))
@@ -192,9 +193,9 @@ impl Question {
         self.limits.states.unwrap_or(MAX_STATES)
     }
 
-    /// Returns the state limit for a set, given the results of its subsets. Each extra failure
-    /// multiplies the states by tens or hundreds, so a search that is unlikely to finish gets a low
-    /// limit, or 0.
+    /// Returns the state limit for a set of failures, given the results of its subsets. Each extra
+    /// failure multiplies the states by tens or hundreds, so a search that is unlikely to finish
+    /// gets a low limit, or 0.
     fn states_for(&self, set: &Failures, seen: &Seen, subsets: &[&Row]) -> u64 {
         let (max, replicas) = (self.max_states(), self.settings.replicas);
         let most = subsets.iter().map(|row| row.lost.states).max().unwrap_or(0);
@@ -257,7 +258,8 @@ impl Question {
         } else {
             search(&trial, AcksGoal::DataLoss)
         };
-        // A loss that needs a race must not hide one that happens without it.
+        // If the loss found needs one of Kafka's race conditions, prefer the loss in `orderly`,
+        // where the cluster becomes idle after each failure.
         let needs_race = |it: &Path| it.causes(&trial.system).iter().any(|it| is_race(it));
         let is_hiding = orderly.is_some() && lost.path.as_ref().is_some_and(needs_race);
         let lost = if is_hiding { Finding { path: None, complete: false, ..lost } } else { lost };
@@ -319,8 +321,10 @@ impl Question {
         all
     }
 
-    /// Retries each losing set with the `other` settings. It replays the known loss and tries the
-    /// orderly runs before it searches. All searches share one state limit.
+    /// Checks whether each set of failures that loses a record still does with the `other`
+    /// settings. It first replays the known loss, then tries runs in which the cluster becomes idle
+    /// after each failure, and only then searches all interleavings. All searches share one state
+    /// limit.
     fn alternative(&self, other: Settings, rows: &[Row]) -> Alternative {
         let any = Trial::new(&self.protocol, other, &Failures::plenty());
         let mut orderly = Orderly::new(&any);

@@ -147,8 +147,8 @@ fn cites(source: &str, typed: &str) -> bool {
         word.starts_with(['K', 'X', 'B']) && word.ends_with(|c: char| c.is_ascii_digit())
     };
     let codes = source.split([' ', ',', '(', ')']).filter(is_code);
-    // Skip a source that is marked "derived". It cites a protocol rule, and a rule's code can be
-    // mistaken for a bug's id.
+    // Skip a source that is marked "derived". It cites a rule of the protocol, and a code such as
+    // that of rule B2 could be mistaken for a bug's id.
     !source.starts_with("derived") && spelled(typed, codes).is_some()
 }
 

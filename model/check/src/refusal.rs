@@ -76,7 +76,8 @@ pub fn is_endless(protocol: &Protocol, bounds: &Bounds) -> bool {
     let climb = |applies_until: u8| {
         let system = System::new(protocol.clone(), bounds.clone());
         let mut seen = BTreeSet::new();
-        // Prefer paths with few failures and records, because an infinite loop consumes neither.
+        // Prefer paths with few failures and produces. Both are bounded, so an infinite loop
+        // contains neither.
         let mut queue = BinaryHeap::from([(Reverse(0), 0, Reverse(0), system.initial().row())]);
         for _ in 0..PROBED_STATES {
             let Some((Reverse(spent), _, _, row)) = queue.pop() else { break };
@@ -129,7 +130,8 @@ pub fn cut_short(
     Ok(report)
 }
 
-/// If the rules aborted the search, marks the report as bounded and returns the error message.
+/// If a rule aborted the search, for example by returning an invalid value, marks the report as
+/// bounded and returns the error message.
 pub fn take(report: &mut Report) -> Option<String> {
     let sentence = sentence(&report.panic.as_ref()?.message)?;
     (report.panic, report.bounded_by) = (None, Some("rules"));

@@ -27,12 +27,12 @@ use crate::names;
 use facts::{ERRORS, Fact, Gives};
 use forms::{FORMS, Form, Install};
 
-/// How many different lines for one rule can be in use at a time.
+/// How many different one-line replacements of the same rule can be in use at a time.
 pub const SLOTS: usize = 8;
 
 const MAX_BYTES: usize = 1_000;
 
-/// The start of the panic message of a line that evaluates to an invalid result.
+/// The start of the panic message when a one-line rule evaluates to an invalid result.
 pub(crate) const FAILED: &str = "the rule `";
 
 /// Returns the rules that `check bench` and the tests run in both one-line and built-in form: five
@@ -117,7 +117,7 @@ impl Line {
         }
     }
 
-    /// Whether a message that this line rejects for an old leader epoch stays rejected in every
+    /// Whether a message that this rule rejects for an old leader epoch stays rejected in every
     /// later state. The search relies on that when it drops such messages
     /// (`model/src/system/reduce.rs`).
     fn keeps_rejecting(&self) -> bool {
@@ -180,7 +180,7 @@ impl Line {
         known.or_else(|| self.fail(facts))
     }
 
-    /// Evaluates a line whose result is a keyword, such as `append`. Returns the keyword's index
+    /// Evaluates a rule whose result is a keyword, such as `append`. Returns the keyword's index
     /// among the rule's possible results.
     fn choice(&self, facts: &[&dyn Fact]) -> usize {
         let position = match (self.value(facts), self.form.gives) {
@@ -190,8 +190,8 @@ impl Line {
         position.unwrap_or_else(|| self.fail(facts))
     }
 
-    /// Panics because the line's value is invalid. A rule cannot return an error, so
-    /// [`crate::refusal`] turns the panic into one.
+    /// Panics because the expression's value is not a valid result of this rule. A rule cannot
+    /// return an error, so [`crate::refusal`] turns the panic into one.
     fn fail(&self, facts: &[&dyn Fact]) -> ! {
         let named = self.form.facts().zip(facts);
         let named: Vec<_> =
@@ -212,7 +212,7 @@ pub fn replaces(line: &str, name: &str) -> bool {
     line.split_once(':').is_some_and(|(typed, _)| names::rule(typed) == Ok(name))
 }
 
-/// Whether a line has the same expression as the correct rule.
+/// Whether a one-line rule has the same expression as the correct rule.
 pub fn is_correct_line(line: &str) -> bool {
     let Some((name, expression)) = line.split_once(": ") else { return false };
     Form::of(name).is_some_and(|form| form.correct == expression)
@@ -232,7 +232,8 @@ fn describe(form: &Form, error: &ParseError) -> String {
     format!("rule `{}`, at {place}: {message}; {remedy}", form.name)
 }
 
-/// Slots for the [`Line`]s that replace one rule. A slot is free if no [`Lease`] shares its line.
+/// Storage for the [`Line`]s that replace one rule, since a function pointer cannot capture them. A
+/// slot is free if no [`Lease`] refers to its content.
 struct Slots([RwLock<Option<Arc<Line>>>; SLOTS]);
 
 struct Lease {
@@ -282,7 +283,7 @@ impl Slots {
     }
 }
 
-/// Whether this process has installed a line in any slot.
+/// Whether this process has replaced any rule that has inputs with a one-line rule.
 pub(crate) fn any_was_used() -> bool {
     let used = |form: &Form| matches!(form.install, Install::Slot(it, _) if it.read(0).is_some());
     FORMS.iter().any(used)

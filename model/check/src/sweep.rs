@@ -47,7 +47,8 @@ pub struct Sweep {
 
 impl Sweep {
     /// Returns the standard scenarios, plus any that catch a known fault in a changed rule. The
-    /// default scenario comes first, then those for added recovery faults, then the rest by size.
+    /// default scenario comes first, then those that catch an injected fault in leader recovery,
+    /// then the rest by state count.
     pub fn scenarios(&self) -> Vec<Scenario> {
         let catching = self.catching();
         let of_recovery = self.protocol.recovery_faults();
@@ -142,8 +143,8 @@ impl Sweep {
     }
 
     fn job(&self, scenario: &Scenario, earlier: &[Report]) -> Job {
-        // Progress checks are costly. Once the sweep has found a violation, run them only in
-        // scenarios where a known fault in a changed rule prevents progress.
+        // Progress checks are costly. Once a violation has been found, run them only in the
+        // scenarios where one of the changed rules has a known fault that prevents progress.
         let stalls = |run: &SuiteRun| {
             run.scenario == scenario.name && matches!(run.only, Some(Goal::Lose(_)))
         };

@@ -133,8 +133,8 @@ fn culprits(run: &Report, row: &Row) -> Vec<String> {
             };
             needed(&system, &|it| ending(it, path).1.shows(harm)).fault_names()
         }
-        // A replay cannot show a progress violation, so assign blame only if there is exactly one
-        // change.
+        // A replay cannot show a progress violation, so assign blame only if the run has exactly
+        // one fault or custom rule.
         (None, _) if run.faults.len() == 1 => run.faults.clone(),
         (None, _) => Vec::new(),
     }

@@ -79,15 +79,15 @@ fn difference(difference: &Difference, trace: &Trace, names: [&str; 2]) -> Strin
     }
 }
 
-/// Describes which records one side keeps or loses, and why.
+/// Describes which records one of the two protocols keeps or loses, and why.
 fn outcome(comparison: &Comparison, side: usize) -> Vec<String> {
     let ending = &comparison.sides[side];
     let harms = ending.harms.iter().map(|(harm, blame)| format!("{harm} ({})", blame.name()));
     comparison.spared(side).into_iter().chain(harms).chain(ending.other_violation()).collect()
 }
 
-/// Reports the steps that were not enabled on this side, since skipping them can make its outcome
-/// misleading.
+/// Reports the steps that were not enabled under this protocol, since skipping them can make its
+/// outcome misleading.
 fn skipped(side: &dyn Navigator, trace: &Trace, path: &[StepCode]) -> Option<String> {
     let end = side.follow(path, usize::MAX);
     let first = end.first_skipped?;
@@ -97,8 +97,8 @@ fn skipped(side: &dyn Navigator, trace: &Trace, path: &[StepCode]) -> Option<Str
     Some(format!("step {first} ({action}) is not enabled and was skipped{more}"))
 }
 
-/// Returns a fault that causes the worst loss or divergence on both sides, and the first protocol
-/// version without that fault.
+/// Returns a fault that causes the worst loss or divergence under both protocols, and the first
+/// protocol version without that fault.
 fn shared_fault(comparison: &Comparison) -> Option<(Fault, &'static str)> {
     let faults = |side: usize| match &comparison.sides[side].harms.first()?.1 {
         Blame::Rules(culprits) => Some(&culprits.faults),

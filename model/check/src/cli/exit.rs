@@ -103,7 +103,7 @@ impl Criterion {
         }
     }
 
-    /// Returns the exit code for a failed row. The smallest of several wins.
+    /// Returns the exit code for a failed row. If several rows fail, the smallest code is used.
     fn failure_code(self, row: &Row) -> u8 {
         match (self, row.result) {
             (Self::Expectations, _) => UNEXPECTED,

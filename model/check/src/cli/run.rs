@@ -78,8 +78,8 @@ fn sweep_of(command: &args::Run, job: &Job) -> Option<Sweep> {
     })
 }
 
-/// Searches the sweep's scenarios in turn. Fails if a changed rule aborts one of the searches,
-/// unless the sweep reaches a verdict anyway.
+/// Searches the sweep's scenarios in turn. Fails if a changed rule aborts a search, for example by
+/// returning an invalid value, unless the sweep reaches a verdict anyway.
 pub fn run_sweep(
     sweep: &Sweep,
     mode: args::ShowProgress,

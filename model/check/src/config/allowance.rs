@@ -11,7 +11,8 @@ use klog_trace::{Action, ProcessState};
 use super::failures::{Failure, Failures};
 use super::settings::Settings;
 
-/// The kinds of failure that share a budget with another kind.
+/// The kinds of failure that the model's budgets cannot tell apart. For example, a lost disk counts
+/// as a power loss.
 const KINDS: [Failure; 6] = [
     Failure::CutOff,
     Failure::Crash,
@@ -50,8 +51,9 @@ impl Allowance {
         (!self.is_zone_failing()).then(|| (0..KINDS.len()).map(|at| self.left(at)).sum())
     }
 
-    /// Calls `each` with the allowance that remains after an enabled step, once for each kind of
-    /// failure that the step can count as. If the step is not allowed, `each` is not called.
+    /// Calls `each` with the failures that may still happen after an enabled step, once for each
+    /// kind of failure that the step can count as. If the step is not allowed, `each` is not
+    /// called.
     pub fn after(
         self,
         action: Action,

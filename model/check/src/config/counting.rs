@@ -23,16 +23,16 @@ struct Harm {
 }
 
 /// Predicts whether the failures can lose the record. At least min ISR replicas receive it, and all
-/// others are absent. klog loses the record if every copy is destroyed. Kafka loses it if one copy
-/// is destroyed and the other holders crash.
+/// others miss it because they lag or have failed. klog loses the record if every copy is
+/// destroyed. Kafka loses it if one copy is destroyed and the other replicas that have it crash.
 fn loses(rest: &[Failure], harm: Harm, settings: Settings, is_kafka: bool) -> bool {
     let all = (1 << settings.replicas) - 1;
     let Some((kind, rest)) = rest.split_first() else {
         let holders = if is_kafka { harm.crashed } else { harm.emptied };
         let are_enough = holders.count_ones() >= settings.min_isr.into();
-        // Whether a holder of the record becomes the leader. Leaders are elected in replica order,
-        // so all replicas before the first holder must be absent. This matters because only
-        // followers can miss the record by lagging.
+        // Whether a replica that gets the record is the leader, since only followers can miss the
+        // record by lagging. Leaders are elected in replica order, so every replica before the
+        // first one that gets the record must have failed before the produce.
         let one_leads = harm.absent.trailing_ones() >= holders.trailing_zeros();
         let others_lag = harm.has_lag && (one_leads || harm.has_leader_change);
         return are_enough && (others_lag || holders | harm.absent == all) && harm.emptied != 0;
@@ -77,7 +77,8 @@ fn agrees(racks: &[&str], largest: usize) {
             for (protocol, orderly) in protocols.iter().zip(&mut runs) {
                 let (trial, name) = (Trial::new(protocol, settings, &set), &protocol.name);
                 let counted = loses(&kinds, harm, Settings { min_isr, ..settings }, name == KAFKA);
-                // A zone failure can put two elections in one metadata update, triggering gap X3.
+                // A zone failure can put two elections in one metadata update, which triggers
+                // Kafka's gap X3 (docs/findings/x3.md). Counting copies cannot predict that loss.
                 let is_x3 =
                     |it: &[_]| Path::shortened(&trial, it).unwrap().causes(&trial.system) == ["X3"];
                 let found = orderly.explore(&set).loss.is_some_and(|it| counted || !is_x3(&it));

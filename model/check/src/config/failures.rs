@@ -65,14 +65,15 @@ impl Settings {
 pub struct Failures(Vec<Failure>);
 
 impl Failures {
-    /// Returns every set of this size that is possible with these settings.
+    /// Returns every set of `size` failures that is worth searching with these settings.
     pub(super) fn all(size: usize, settings: Settings) -> Vec<Self> {
         let is_possible = |failure: &Failure| match failure {
             Failure::Lag | Failure::LeaderChange | Failure::MinIsrChange => settings.replicas > 1,
             // If every record is flushed, a crash is equivalent to a power loss, so only the power
             // loss is tried.
             Failure::Crash => !settings.flushes,
-            // Without flushes, a power loss can destroy the only record, so it covers a lost disk.
+            // Without flushes, a power loss can destroy the only record just as a lost disk does. A
+            // lost disk is then tried only as a single failure.
             Failure::LostDisk => settings.flushes || size == 1,
             Failure::ZoneCutOff | Failure::ZonePowerLoss => settings.largest_zone() > 1,
             Failure::CutOff | Failure::Shutdown | Failure::PowerLoss => true,

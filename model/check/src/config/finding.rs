@@ -101,7 +101,8 @@ impl Path {
         Self::of(trial, path.script())
     }
 
-    /// Returns the steps after those that set up the partition's current ISR.
+    /// Returns the steps without the initial ones that remove the out-of-sync replicas from the
+    /// ISR.
     pub(super) fn script(&self) -> &[Action] {
         &self.actions[self.start..]
     }

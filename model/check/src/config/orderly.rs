@@ -15,8 +15,8 @@ pub use super::stage::Producers;
 use super::stage::{Event, Outline, Stage};
 use super::trial::Trial;
 
-/// The stages found so far, with equivalent stages stored once. They are reused for all sets of
-/// failures.
+/// The idle states of the cluster found so far, with equivalent ones stored once. They are reused
+/// for all sets of failures.
 pub(super) struct Orderly<'a> {
     starts: Vec<Stage<'a>>,
     stages: Vec<Known<'a>>,
@@ -30,7 +30,8 @@ struct Known<'a> {
     successors: BTreeMap<Event, Vec<usize>>,
 }
 
-/// The result of the orderly runs for one set of failures.
+/// The result for one set of failures, over the runs in which the cluster becomes idle after each
+/// failure.
 pub(super) struct Seen {
     /// Steps that lose a record that consumers could read, preferably an acknowledged one. The
     /// setup steps in [`Trial::starts`] are not included.
@@ -39,7 +40,8 @@ pub(super) struct Seen {
 }
 
 impl<'a> Orderly<'a> {
-    /// Prepares to explore a trial, whose failures must be [`Failures::plenty`].
+    /// Prepares to explore the trial's protocol and settings. Its failures must be
+    /// [`Failures::plenty`], because the same model is then used for every set of failures.
     pub fn new(trial: &'a Trial) -> Self {
         Self { starts: Stage::starts(trial), stages: Vec::new(), numbers: BTreeMap::new() }
     }
@@ -98,7 +100,7 @@ impl<'a> Orderly<'a> {
     }
 
     /// Returns steps in which these events lose the record. The events are replayed from the start,
-    /// because a cached stage may have been reached by another path.
+    /// because the cache may hold an equivalent state that was reached by other steps.
     fn losing_steps(&self, events: &[Event]) -> Option<Vec<Action>> {
         let ends = events.iter().fold(self.starts.clone(), |stages, event| {
             let mut seen = BTreeSet::new();

@@ -93,7 +93,7 @@ impl Judged {
         self.analysis.iter().flat_map(|it| &it.rows).filter(|row| row.loss().is_some())
     }
 
-    /// Returns the size of the smallest set that was found to lose a record.
+    /// Returns the smallest number of failures that was found to lose a record.
     pub fn fewest_failures(&self) -> Option<usize> {
         self.losses().map(|row| row.failures.size()).min()
     }

@@ -1,8 +1,8 @@
 //! A search that starts when followers are about to rejoin the ISR.
 //!
 //! With five brokers, the races at that point are too deep for a search from the initial state. So
-//! the first failure happens as in an orderly run, and only the later steps are interleaved. This
-//! search can find a loss, but cannot rule one out.
+//! the cluster is run until it is idle after the first failure, and only the later steps are
+//! interleaved. This search can find a loss, but cannot rule one out.
 
 use klog_model::search::Limits;
 use klog_trace::acks::AcksGoal;

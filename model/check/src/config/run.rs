@@ -40,8 +40,8 @@ impl<'a> Run<'a> {
         run
     }
 
-    /// Returns a new run that has settled from the initial state, with the same followers held
-    /// back.
+    /// Returns a new run from the initial state, advanced until the cluster is idle. The fetches of
+    /// the followers in `held` stay undelivered.
     pub fn restarted(&self) -> Self {
         let mut run =
             Self { checks_lag: self.checks_lag, ..Self::new(self.system, self.held, &[]) };
@@ -75,7 +75,8 @@ impl<'a> Run<'a> {
         changes
     }
 
-    /// Takes automatic steps until none changes the state, up to [`MAX_SETTLING_STEPS`].
+    /// Delivers messages and metadata and runs the brokers' own tasks until the state stops
+    /// changing, for at most [`MAX_SETTLING_STEPS`] steps.
     pub fn settle(&mut self) {
         for _ in 0..MAX_SETTLING_STEPS {
             let mut due: Vec<_> =

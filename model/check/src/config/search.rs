@@ -65,8 +65,8 @@ impl Confinement for Trial {
     }
 }
 
-/// Whether the search uses the reduction "A min ISR of all replicas" (docs/reductions.md). Other
-/// searches are small enough to do without it.
+/// Whether the search skips states that are known to survive the one remaining failure; see "A min
+/// ISR of all replicas" in docs/reductions.md. Other searches are small enough without this.
 pub(super) fn skips_last_failure(settings: Settings, set: &Failures) -> bool {
     settings.replicas > 3 && settings.min_isr >= settings.replicas && set.has_zone()
 }

@@ -16,7 +16,7 @@ use super::run::{Run, is_recovery};
 use super::settings::Settings;
 use super::trial::{Trial, subsets};
 
-/// The worst outcome for producers in an orderly run.
+/// The worst outcome for producers in a run in which the cluster becomes idle after each failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Producers {
@@ -41,7 +41,7 @@ pub(super) struct Stage<'a> {
     settings: Settings,
 }
 
-/// A summary of a stage without broker ids and epochs, used to recognize equivalent stages.
+/// A summary of an idle cluster without broker ids and epochs, used to recognize equivalent states.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Outline {
     replicas: Vec<Standing>,
@@ -54,16 +54,16 @@ pub(super) struct Outline {
 struct Standing {
     /// Identifies the replica's zone. It is `None` if the zone has no other replica.
     zone: Option<u8>,
-    /// Whether the replica is the leader, the last known leader, in the ISR, in the ELR, and held
-    /// back, in that order.
+    /// Whether the replica is the leader, is the last known leader, is in the ISR, is in the ELR,
+    /// and has its fetches held back, in that order.
     roles: [bool; 5],
     process: (ProcessState, Session),
     has_record: bool,
 }
 
 impl<'a> Stage<'a> {
-    /// Returns the stage after each setup sequence in [`Trial::starts`]. The stages' paths omit
-    /// those setup steps.
+    /// Returns the idle state after each setup sequence in [`Trial::starts`]. The returned paths
+    /// omit those setup steps.
     pub fn starts(trial: &'a Trial) -> Vec<Self> {
         let stage = |start: &Vec<Action>| {
             let mut run = Run::new(&trial.system, trial.settings.out_of_sync, start);
@@ -132,8 +132,8 @@ impl<'a> Stage<'a> {
         (1..n).filter(move |other| self.standing(*other) == own)
     }
 
-    /// Returns one stage for each way in which the event can happen. If it could happen to any of
-    /// several equivalent brokers, only the one with the lowest id is tried.
+    /// Returns the idle state that follows each way in which the event can happen. If it could
+    /// happen to any of several equivalent brokers, only the one with the lowest id is tried.
     pub fn after(&self, event: Event) -> Vec<Self> {
         let failures = match event {
             Event::Fail(Failure::Lag) => return self.after_lag(),
@@ -177,7 +177,7 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Returns the stages in which a failure has removed several replicas from the ISR, and these
+    /// Returns the states in which a failure has removed several replicas from the ISR, and these
     /// are about to rejoin: they are running, and the first fetch of each is in flight.
     pub fn before_rejoining(&self, kind: Failure) -> Vec<Self> {
         let missing = |it: &Self| -> u8 {
@@ -200,8 +200,8 @@ impl<'a> Stage<'a> {
         stages
     }
 
-    /// Produces the record while holding back each possible set of followers. There is only one
-    /// record, so this is their only chance to fall behind.
+    /// Produces the record once for each possible set of lagging followers, whose fetches are not
+    /// delivered. There is only one record, so this is their only chance to fall behind.
     fn after_lag(&self) -> Vec<Self> {
         let image = &self.run.state.controller().image;
         let followers = || image.isr.iter().copied().filter(|n| Some(*n) != image.leader);

@@ -14,16 +14,16 @@ pub(super) struct Trial {
     pub system: System,
     pub settings: Settings,
     pub failures: Failures,
-    /// The sequences of steps that may have led to the partition's current state. A healthy
-    /// partition has only the empty sequence.
+    /// The sequences of steps that may have left the out-of-sync replicas outside the ISR. If all
+    /// replicas are in sync, there is only the empty sequence.
     pub starts: Vec<Vec<Action>>,
 }
 
 impl Trial {
     pub fn new(protocol: &Protocol, settings: Settings, failures: &Failures) -> Self {
         let system = System::new(protocol.clone(), failures.bounds(settings));
-        // If the ISR is below the min ISR, the record may have been produced before the ISR became
-        // that small.
+        // An ISR below the min ISR rejects acks=all produces. So also start from states in which
+        // the record was produced before the ISR became that small.
         let missing = u32::from(settings.min_isr.saturating_sub(settings.in_sync()));
         let lasts = subsets(settings.out_of_sync).filter(|it| it.count_ones() == missing);
         let earlier = lasts.flat_map(|last| [(last, true), (last, false)]);
@@ -32,8 +32,8 @@ impl Trial {
         Self { starts: starts.collect(), system, settings, failures: failures.clone() }
     }
 
-    /// Runs `start`, then each step of `script` that is enabled and allowed. Returns the steps
-    /// taken if they lose the record.
+    /// Runs `start`, then each step of `script` that is enabled and needs no failure beyond
+    /// `self.failures`. Returns the steps taken if they lose the record.
     pub fn losing(&self, start: &[Action], script: &[Action]) -> Option<Vec<Action>> {
         let mut run = Run::new(&self.system, 0, start);
         let (mut readings, mut is_lost) = (vec![Allowance::of(&self.failures)], false);

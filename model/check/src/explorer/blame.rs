@@ -26,7 +26,7 @@ pub enum Blame {
     Code,
 }
 
-/// The faults and custom rules that are needed to replay a harm.
+/// The faults and custom rules that are needed to reproduce a loss, divergence or stall.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Culprits {
     /// The user's own rules.
@@ -49,8 +49,8 @@ impl Blame {
         let is_claimed = |view: &ClusterView| !view.ghost.outside_claim();
         let is_violation = matches!(harm, Harm::Lost { is_committed: true, .. })
             && is_claimed(&ending(system, actions).0);
-        // Losing a different record, or losing this one outside the guarantee, is not the same
-        // harm.
+        // A replay must lose the same record. If the original loss violates the durability
+        // guarantee, the replay must also stay within the failures that the guarantee covers.
         let harms = |system: &System| {
             let (view, history) = ending(system, actions);
             history.shows(harm) && (!is_violation || is_claimed(&view))
@@ -92,8 +92,8 @@ fn cause_of(harm: Harm, view: &ClusterView, history: &History) -> Option<Cause> 
 }
 
 impl Culprits {
-    /// Separates causes from enablers. `system` must have only the faults and custom rules that are
-    /// needed for the harm.
+    /// Separates the faults that cause `harm` from those that only enable a step or expose a
+    /// divergence. `system` must have only the faults and custom rules that are needed for `harm`.
     fn of(system: &System, actions: &[Action], harm: Harm) -> Self {
         let protocol = &system.protocol;
         let skipped = |system: &System| split_enabled(system, actions).1.len();

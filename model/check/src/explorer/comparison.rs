@@ -33,17 +33,17 @@ pub enum Difference {
     Records(Vec<Parting>),
 }
 
-/// The differences between the two sides after one step.
+/// The differences between the states under the two protocols after one step.
 pub struct Parting {
     pub step: usize,
-    /// For each side, phrases that describe how it differs from the other side.
+    /// For each protocol, phrases that describe how its state differs from that under the other.
     pub sides: [Vec<String>; 2],
 }
 
 /// The outcome of the path under one of the two compared protocols.
 pub struct Ending {
     pub scene: Scene,
-    /// Each harm with its cause, most severe first.
+    /// Each loss or divergence with its cause, most severe first.
     pub harms: Vec<(Harm, Blame)>,
     pub first_skipped: Option<usize>,
 }
@@ -55,7 +55,8 @@ impl Comparison {
         Self { difference: Difference::of(&ours, &theirs), sides }
     }
 
-    /// Describes which of the other side's harms this side avoids, or says that it loses no record.
+    /// Describes which of the other protocol's losses and divergences do not occur under protocol
+    /// number `side`, or says that this protocol loses no record.
     pub fn spared(&self, side: usize) -> Vec<String> {
         let (ours, theirs) = (&self.sides[side], &self.sides[1 - side]);
         let Scene { view, history, .. } = &ours.scene;

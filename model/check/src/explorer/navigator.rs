@@ -187,7 +187,7 @@ struct PathNode<T> {
     /// The witnesses seen along the path.
     witnesses: BTreeSet<Witness>,
     history: History,
-    /// The cached causes of the harms that were analysed in this state.
+    /// The cause of each loss, divergence or stall that has been analysed in this state.
     blames: Mutex<Vec<(Harm, Blame)>>,
 }
 

@@ -98,7 +98,7 @@ pub struct PageState {
     pub story: Option<Arc<Story>>,
     pub rules: String,
     pub navigator: Arc<dyn Navigator>,
-    /// The other side of the comparison.
+    /// Replays the path under the second protocol, if the page compares two.
     pub with: Option<Arc<dyn Navigator>>,
     /// The protocol that the compare button offers.
     pub compare_with: String,
@@ -418,8 +418,8 @@ impl PageState {
 
     fn fields(&self) -> Vec<(&'static str, String)> {
         let with = self.with.as_ref().map(|navigator| ("with", navigator.name().to_owned()));
-        // Abbreviate only long paths: an abbreviated link breaks if the server drops its imported
-        // trace.
+        // Replace the story's steps with their count only if there are many. Such a link breaks if
+        // the story is an imported trace that the server has since dropped.
         let story = self.story.as_ref().map_or(&[][..], |story| &story.path);
         let same = story.iter().zip(&self.path).take_while(|(one, other)| one == other).count();
         let own = if same > MAX_STEPS_IN_URL { same } else { 0 };

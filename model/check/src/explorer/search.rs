@@ -258,7 +258,7 @@ pub struct StateMap {
     pub is_bounded: bool,
 }
 
-/// States with the same key.
+/// The states that agree on the values by which the map is grouped, such as leader and ISR.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     pub key: Vec<String>,

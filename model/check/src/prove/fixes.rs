@@ -62,7 +62,8 @@ impl Gap {
         self.proposed.is_none() && matches!(detection(self.faults[0]).1, Goal::Violate(_))
     }
 
-    /// Searches for the gap, with or without its fix.
+    /// Searches for the violation that this gap in Kafka's protocol causes, with or without the
+    /// fix.
     pub fn search(&self, is_fixed: bool, limits: &Limits) -> Vec<Report> {
         let (scenario, goal, partner) = detection(self.faults[0]);
         let mut protocol = kafka_without_gaps();

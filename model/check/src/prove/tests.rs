@@ -22,8 +22,8 @@ fn the_lines_of_each_fault_are_its_functions() {
         let protocol = Protocol::klog_with(&[*fault]);
         let change = &changes(&protocol)[0];
         assert!(!change.is_read || !change.lines.is_empty(), "{fault:?}");
-        // The skipped rule differs from the fault's function only if both ISR and ELR are empty,
-        // which cannot happen with ELR off.
+        // `eligible_after: none` is skipped. It differs from the fault's function only if both ISR
+        // and ELR are empty, which cannot happen with ELR off.
         for line in change.lines.iter().filter(|it| *it != "eligible_after: none") {
             assert!(decides_like(line, &protocol.rules()), "{fault:?} is not `{line}`");
         }

@@ -8,7 +8,7 @@ use klog_trace::view::Session;
 
 use Gives::{Number, Optional, Truth, Word};
 
-/// The type of a fact, or of a rule's result.
+/// The type of a rule's input or result.
 #[derive(Clone, Copy, Debug)]
 pub enum Gives {
     Truth,
@@ -71,10 +71,10 @@ const STATES: [&str; 3] = ["active", "fenced", "shutting-down"];
 const CHECKS: [&str; 4] = ["good", "diverging", "out-of-range", "refused"];
 const RESPONSES: [&str; 3] = ["nothing", "changed", "empty"];
 
-/// A fact's name, type and meaning.
+/// The name, type and meaning of a variable that a one-line rule can read.
 pub type Definition = (&'static str, Gives, &'static str);
 
-/// Every fact. A name means the same in each rule that has it.
+/// Every variable that one-line rules can read. A name means the same in each rule that has it.
 pub const FACTS: &[Definition] = &[
     ("acks", Number, "0, 1 or all"),
     ("after", Word(&RESPONSES), "the effect of the last fetch response"),

@@ -31,11 +31,11 @@ use crate::names;
 /// The message for a rule that has no one-line form.
 pub const ONLY_IN_RUST: &str = "cannot be written as a line; use Rust (docs/extending.md)";
 
-/// How one rule is written as a line.
+/// How a rule is written as a one-line expression: its variables, result type and correct text.
 pub struct Form {
     /// The rule's name in [`Rules::PLAIN_NAMES`].
     pub name: &'static str,
-    /// The names of the facts, separated by spaces.
+    /// The names of the variables that the expression can read, separated by spaces.
     pub(super) fact_names: &'static str,
     pub gives: Gives,
     /// What the expression's value means. Empty if that value is simply the rule's result.
@@ -54,7 +54,8 @@ pub struct Form {
 pub(super) enum Install {
     /// The rule has no inputs, so its expression is always true or always false.
     Switch(fn(&mut Rules, fn() -> bool)),
-    /// The rule's slots, and a function that makes the rule evaluate the line in a given slot.
+    /// The storage for the rule's custom expressions, and a function that makes the rule evaluate
+    /// the expression at a given index.
     Slot(&'static Slots, fn(&mut Rules, usize)),
 }
 
@@ -115,7 +116,8 @@ macro_rules! forms {
         $facts:literal => $body:expr; $correct:literal $example:literal;)*) => {
         &[$({
             static LINES: Slots = Slots::new();
-            // Not inlined, so that the body is compiled once instead of once per slot.
+            // Not inlined, so that the body is compiled once, although each entry of `LINES` has
+            // its own function that calls it.
             #[inline(never)]
             fn decide($($arg: $of,)* slot: usize) -> $result {
                 let held = LINES.read(slot);
@@ -155,7 +157,7 @@ const STATUSES: [ProposalStatus; 3] =
     [ProposalStatus::Void, ProposalStatus::Unknown, ProposalStatus::Again];
 
 pub(super) static FORMS: &[Form] = forms! { |line|
-    // Producers and consumers.
+    // The rules for serving producers and consumers.
     admits(isr: usize, min_isr: u8) -> Admission, Word(&["append", "refuse", "append-and-refuse"]),
         "isr min_isr" => ADMISSIONS[line.choice(&[&isr, &min_isr])];
         "if isr < min_isr then refuse else append" "append";
@@ -190,7 +192,7 @@ pub(super) static FORMS: &[Form] = forms! { |line|
         "sequence next" => line.truth(&[&sequence, &next]);
         "sequence = next" "sequence >= next";
 
-    // A leader's side of a fetch.
+    // The rules by which a leader handles a fetch.
     fence(asked: u8, mine: Option<u8>) -> Option<i16>, Error(&[1, 3, 6, 74, 75]),
         "asked epoch" => line.error(&[&asked, &mine]);
         "if asked = epoch then none else if asked < epoch then fenced_leader_epoch else \
@@ -233,7 +235,7 @@ pub(super) static FORMS: &[Form] = forms! { |line|
         "to hw" => line.truth(&[&to, &hw]);
         "to <= hw" "true";
 
-    // A new leader epoch.
+    // The rules for starting a leader epoch.
     begin_epoch(cache: Vec<EpochStart>, epoch: u8, leo: u8) -> Vec<EpochStart>,
         Truth "whether the new epoch is cached before its first record",
         "epoch leo" => {
@@ -255,7 +257,7 @@ pub(super) static FORMS: &[Form] = forms! { |line|
         "image mine" => line.truth(&[&image, &mine]);
         "image > mine" "image >= mine";
 
-    // A follower.
+    // The rules of a follower.
     hw_at_restart(checkpoint: u8, leo: u8) -> u8, Number,
         "checkpoint leo" => line.number(&[&checkpoint, &leo]);
         "min(checkpoint, leo)" "checkpoint";
@@ -304,7 +306,7 @@ pub(super) static FORMS: &[Form] = forms! { |line|
         "leo leader_start" => line.optional(&[&leo, &start]);
         "if leo < leader_start then leader_start else none" "none";
 
-    // The ISR and the high watermark.
+    // The rules for the ISR and the high watermark.
     caught_up(leo: Option<u8>, leader: u8, heard: Option<FetchRecency>) -> bool, Truth,
         "leo leader_leo recent" =>
             line.truth(&[&leo, &leader, &heard.is_some_and(|it| it.caught_up)]);
@@ -369,7 +371,7 @@ pub(super) static FORMS: &[Form] = forms! { |line|
         "hw candidate" => line.number(&[&hw, &candidate]);
         "max(hw, candidate)" "candidate";
 
-    // The controller.
+    // The rules of the controller.
     may_register(old: Session) -> bool, Truth,
         "state" => line.truth(&[&old]);
         "state = fenced" "true";

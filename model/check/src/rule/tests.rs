@@ -10,7 +10,7 @@ use klog_trace::{Acks, Record};
 
 use super::*;
 
-/// Enumerates every sequence of choices that a function can make.
+/// Enumerates every combination of arguments for a rule, advancing like the digits of an odometer.
 #[derive(Default)]
 pub struct Odometer {
     /// For each choice, the current option and the number of options.

@@ -107,7 +107,8 @@ impl Context<'_> {
         node.unwrap_or_else(|why| Node::unknown(why, place))
     }
 
-    /// Adds `more` to the module's evaluation cost. Fails if the cost exceeds the limit.
+    /// Adds `more` to the count of work done on this module. Fails if the count exceeds the limit
+    /// that keeps evaluation from running for too long.
     pub fn spend(&self, more: usize, place: &Place) -> Result<(), String> {
         let Module { depth, work, .. } = self.module;
         work.set(work.get().saturating_add(more));

@@ -26,7 +26,8 @@ const TOPICS: [Kind; 6] = [
     ["yandex_mdb_kafka_topic", "name", "replication_factor", "topic_config"],
 ];
 
-/// The evaluation cost of each instance of a resource. This limits a module to 40,000 instances.
+/// How much each instance of a resource counts towards the limit on evaluation work. This limits a
+/// module to 40,000 instances.
 const INSTANCE: usize = 100;
 
 pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {

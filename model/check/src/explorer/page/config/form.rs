@@ -28,7 +28,8 @@ const CHOICES: [(Key, &[&str]); 6] = [
     (Key::Elr, &["1", "0"]),
 ];
 
-/// Parses a submitted form. Returns the groups to search and the maximum number of failures.
+/// Parses a submitted form. Returns the groups of partitions to search, and the maximum number of
+/// failures.
 pub fn read(fields: &Fields) -> Result<(Plan, u8), String> {
     let (mut flags, mut files) = (Flags { place: "the form", ..Flags::default() }, Vec::new());
     for (name, value) in fields {

@@ -83,8 +83,8 @@ define committed_below(y, offset, e) =
   all x: prefix(x, y) and length(x) <= offset => was_committed(x, e)
 define awaited(r) = r_epoch(r) = epoch(r_to(r))
 define vouches(f, x) = prefix(x, f_log(f)) and (led(f_epoch(f), x) or not begun(f_epoch(f)))
-# No epochs are compared at the leader's log start, so a fetch at that offset may come from a
-# follower whose log has diverged.
+# The leader does not check for a diverging epoch when a fetch is at its log start offset, so such a
+# fetch may come from a follower whose log has diverged.
 define has_acked(m, n, x) = leads(m) and heard(m, n) and has(m, x) and length(x) <= ack(m, n)
   and (ack(m, n) > log_start(m) or at_start(m, n))
 
@@ -347,7 +347,8 @@ clause later-witnesses-agree
     committed-was-led, response-is-committed, joiner-agrees, outage-deposes,
     later-leaders-began-with
 
-# The theorems, which hold for every epoch E and record X. Steps may rely on the first theorem.
+# The theorems, which hold for every epoch E and record X. The first theorem may be assumed when
+# proving that a step preserves the invariant.
 
 theorem committed-survives
   "Every leader of a later epoch has a committed record, unless it has deleted it."

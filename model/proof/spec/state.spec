@@ -126,7 +126,7 @@ ghost held(n, e, x) = x = empty
 ghost candidate(e, n) = e = first_epoch and first_replica(n)
 # Broker n was in the last ISR, ELR or last known ELR of epoch e.
 ghost witness(e, n) = e = first_epoch and first_replica(n)
-# Broker n has fetched in epoch e, or has been a witness of that epoch.
+# Broker n has fetched in epoch e, or has been in the ISR, ELR or last known ELR of that epoch.
 ghost took_part(e, n) = e = first_epoch and first_replica(n)
 # The first broker epoch of n after its latest power loss in epoch e.
 ghost since(e, n) = 0

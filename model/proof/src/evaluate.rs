@@ -36,7 +36,7 @@ pub struct Tables<'a> {
     spec: &'a Spec,
     all: Vec<Vec<i32>>,
     numbers: BTreeMap<Vec<i32>, i32>,
-    /// How many elements of each sort a table has room for.
+    /// For each sort, how many of its elements can be arguments in a function's table of values.
     room: [i32; SORTS],
     /// Where each field begins in its message.
     offsets: Vec<i32>,
@@ -79,7 +79,7 @@ impl<'a> Machine<'a> {
         }
     }
 
-    /// Returns a world in which every symbol is 0 for all arguments.
+    /// Returns a state in which every symbol is 0 for all arguments.
     pub fn blank(&self) -> World {
         vec![0; self.tables.spec.symbols.len() + SORTS]
     }
@@ -142,13 +142,13 @@ impl<'a> Tables<'a> {
         &self.all[number as usize]
     }
 
-    /// Returns all elements of a sort that a table has room for.
+    /// Returns all elements of a sort that can be arguments in a function's table of values.
     pub fn elements(&self, sort: Sort) -> RangeInclusive<i32> {
         least(sort)..=least(sort) + self.room[sort as usize] - 1
     }
 
-    /// Makes quantifiers over `sort` range up to `greatest`. Returns whether tables have room for
-    /// it.
+    /// Makes quantifiers over `sort` range up to `greatest`. Returns whether the functions' tables
+    /// of values are large enough for that element.
     pub fn reach(&self, world: &mut World, sort: Sort, greatest: i32) -> bool {
         world[self.spec.symbols.len() + sort as usize] = greatest;
         self.elements(sort).contains(&greatest)

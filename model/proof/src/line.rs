@@ -96,7 +96,7 @@ impl Value {
 const MAX_SIZE: usize = 20_000;
 
 impl Line {
-    /// Returns the rule's result for these facts, and the condition under which that result is
+    /// Returns the rule's result for these inputs, and the condition under which that result is
     /// valid.
     pub(crate) fn apply(&self, facts: &[Value]) -> Result<(Value, Term), String> {
         let refuse = |why| format!("the proof cannot read this `{}`: {why}", self.rule);

@@ -21,7 +21,7 @@ pub struct Spec {
     pub(crate) start: Step,
     pub steps: Vec<Step>,
     pub clauses: Vec<Claim>,
-    /// The theorems. The obligations of steps may rely on the first one.
+    /// The theorems. The first one may be assumed when proving that a step preserves the invariant.
     pub theorems: Vec<Claim>,
     /// The name and description of each assumption.
     pub assumptions: Vec<(&'static str, String)>,

@@ -32,8 +32,8 @@ pub struct Tie {
     pub states: u64,
     /// The number of model transitions that match steps of the specification.
     pub edges: u64,
-    /// For each assumption, the number of edges that violate it or are reached only after it is
-    /// violated.
+    /// For each assumption of the proof, the number of model transitions that violate it or are
+    /// reached only after it is violated.
     pub left_out: BTreeMap<&'static str, u64>,
     /// The steps of the specification that were taken.
     pub taken: BTreeSet<&'static str>,

@@ -123,7 +123,8 @@ impl History {
         self.diverged.is_some() || self.losses().any(|it| it.1.committed.is_some())
     }
 
-    /// Whether this path has the given harm, or a more severe one of the same kind.
+    /// Whether this path has the given loss, divergence or stall. Any divergence matches, and the
+    /// loss of an uncommitted record also matches if this path commits that record.
     pub fn shows(&self, harm: Harm) -> bool {
         match harm {
             Harm::Diverged { .. } => self.diverged.is_some(),

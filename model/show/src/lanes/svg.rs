@@ -80,7 +80,7 @@ pub fn draw(scene: &Scene) -> String {
 /// The SVG that [`draw`] returns, plus the geometry that a page needs to place controls over it.
 pub struct Drawing {
     pub svg: String,
-    /// The drawing's usual aspect ratio, in CSS syntax.
+    /// The drawing's aspect ratio if there is one line of messages between rows, in CSS syntax.
     pub shape: String,
     /// The top and the height of each broker's row, in percent of the drawing's height.
     pub rows: Vec<(f64, f64)>,
@@ -385,7 +385,8 @@ impl Canvas<'_> {
         self.close();
     }
 
-    /// Draws a mark in an empty cell, or as a tag above a cell that holds a different record.
+    /// Marks a lost or missing record in its empty cell, or with a tag above the cell if that holds
+    /// a different record.
     fn mark(&mut self, node: Node, mark: &Mark, y: usize, is_taken: bool) {
         let Mark { offset, value, class, word } = *mark;
         let x = column(offset) + 4;

@@ -185,7 +185,7 @@ fn qualified(word: &str) -> Vec<String> {
     have.map(|(owner, _)| format!("{owner}.{word}")).collect()
 }
 
-/// Every name that can follow a root.
+/// Every field name that can follow `root`, the start of a path, such as `b1` or `controller`.
 fn field_names(root: Root) -> Vec<String> {
     let mut names = root.schema().fields();
     if let Some(inner) = root.inner() {
@@ -220,7 +220,7 @@ impl Root {
         }
     }
 
-    /// Resolves the first segment after the root.
+    /// Resolves the first field of a path, such as `hw` in `b1.hw`.
     fn enter(self, resolver: &mut Resolver, word: &str) -> Result<(), (String, Vec<String>)> {
         if let (Self::Controller, "epoch") = (self, word) {
             return self.enter(resolver, "leader_epoch");

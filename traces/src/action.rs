@@ -170,7 +170,7 @@ impl Action {
     /// (rules Y3 to Y7).
     pub const RECOVER: Self = Self::Tick { broker: CONTROLLER };
 
-    /// The kinds of action: the rows of a coverage table.
+    /// The name of each kind of action.
     pub const KINDS: [&'static str; 33] = [
         "produce",
         "deliver-fetch",

@@ -142,8 +142,8 @@ impl Bounds {
         self.reassignments == 0 && self.spares == 0
     }
 
-    /// Whether the scenario has fixed replicas and no idempotent producer. Other scenarios are
-    /// replayed only on klog's code.
+    /// Whether the scenario has fixed replicas and no idempotent producer. The driver that replays
+    /// traces on Apache Kafka supports only such scenarios.
     pub fn is_plain(&self) -> bool {
         self.has_fixed_replicas() && self.sends == 0
     }

@@ -181,9 +181,9 @@ impl Ghost {
         ghost.epoch_shared |= shares;
         ghost.unclean |= match new.leader.filter(|_| elects) {
             Some(leader) if action == Action::RECOVER => {
-                // A leader that a reassignment has removed does not report its log, but may still
-                // commit its records. So the election counts as unclean if a removed replica still
-                // has a log.
+                // In an election that compares logs, a leader that a reassignment has removed does
+                // not report its log, but may still commit its records. So the election counts as
+                // unclean if a removed replica still has a log.
                 let is_unheard = |n: Node| !new.is_replica(n) && !after.log(n).is_empty();
                 !self.is_complete(after.log(leader)) || after.nodes().any(is_unheard)
             }
@@ -220,7 +220,8 @@ impl Ghost {
                     let views = [before.broker(acker), after.broker(acker)];
                     self.acknowledged(after.brokers(), views, offset, response.value);
                 }
-                // A retry may be rejected although its first attempt is in the log.
+                // Skip idempotent batches: a retry may be rejected although its first attempt is in
+                // the log.
                 (19 | 21, _) if !matches!(action, Action::Send { .. }) => {
                     let written = |n: Node| holds(after.broker(n), response.value);
                     self.refused_written |= (1..=after.brokers()).any(written);

@@ -1,7 +1,8 @@
 //! Messages between nodes, the metadata image, and responses to clients.
 //!
 //! Messages have only the fields that a receiver's decision depends on. Epochs, offsets and values
-//! are small integers here; the adapter checks that the real frames carry the same ones.
+//! are small integers here. A replay on the real broker checks that its messages carry the same
+//! ones.
 
 use std::sync::Arc;
 

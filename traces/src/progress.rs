@@ -180,7 +180,8 @@ fn agreed_leader<W: World>(world: &W) -> Option<Node> {
     let agrees = view.partition_epoch == image.partition_epoch
         && view.known_min_isr(world.brokers()) == Some(world.min_isr());
     let enough = image.isr.len() >= usize::from(world.min_isr());
-    // The high watermark waits for eligible followers that were caught up recently (rule H2).
+    // The high watermark also waits for eligible followers outside the ISR that were caught up
+    // recently (rule H2), so these followers must be able to fetch too.
     let joins = |f: &FollowerState| f.heard.is_some_and(|heard| heard.caught_up);
     let about_to_join = match &view.role {
         Role::Leader { followers, known, .. } => followers.iter().filter(|f| joins(f)).all(|f| {

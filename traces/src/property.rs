@@ -312,8 +312,8 @@ properties! {
             committed record, and no more than they can read there",
         within_claim_only: true,
         check: |world| {
-            // Every end offset reported earlier was committed, so this check also shows that
-            // reported offsets never decrease.
+            // An end offset that was reported earlier covered only committed records. Each later
+            // report must cover those too, so reported offsets never decrease.
             let last = world.ghost().committed.iter().rposition(Option::is_some);
             let committed = last.map_or(0, |last| last as u8 + 1);
             world.nodes().filter(|&b| world.leads_now(b)).find_map(|leader| {

@@ -18,8 +18,8 @@ use crate::witness::{Transition, Witness};
 
 /// The value of `format` in every header.
 pub const FORMAT: &str = "klog-trace";
-/// The format version of a trace that does not depend on the recovery rules, or that was recorded
-/// with Kafka's recovery rules.
+/// The format version of a trace that does not depend on the recovery rules (docs/recovery.md), or
+/// that was recorded with Kafka's recovery rules.
 pub const VERSION: u32 = 1;
 /// The format version of a trace that depends on klog's recovery rules, and the newest version that
 /// this crate reads. Its fields are the same as in [`VERSION`].

@@ -90,7 +90,8 @@ pub struct StepOutput {
     pub sent: Vec<Envelope>,
     /// Responses to producers.
     pub answers: Vec<ClientResponse>,
-    /// The follower that received an idle fetch response within the step.
+    /// The follower that received a fetch response within this step, because that response only
+    /// made it repeat its fetch.
     pub idle: Option<Id>,
     /// The brokers that may apply this step's metadata record without waiting for a later record.
     pub published_to: Vec<Id>,
@@ -189,8 +190,9 @@ impl<D: Storage> Cluster<D> {
         Self { memo: Some(memo), ..self }
     }
 
-    /// Executes one step of a trace: its action and, with merged interleaving, the delivery of an
-    /// idle fetch response. The caller passes the step's stale messages to [`Cluster::discard`].
+    /// Executes one step of a trace. Unless interleaving is full, the step also delivers a fetch
+    /// response that only makes the follower fetch again. The caller passes the step's stale
+    /// messages to [`Cluster::discard`].
     pub fn apply(&mut self, step: &Step, idle: IdleSource) -> Result<StepOutput, AdapterError> {
         let is_idle = (idle == IdleSource::AsTold).then_some(step.idle.is_some());
         self.step(step.action, is_idle)
@@ -265,7 +267,8 @@ impl<D: Storage> Cluster<D> {
                 "b{broker} has already truncated its log: truncation is not a separate step here"
             ))),
             Action::ClockJump | Action::ClockSetback => {
-                // Moving the clock changes which timestamps count as recent, on every broker.
+                // On every broker, moving the clock changes which timestamps are within
+                // `replica.lag.time.max.ms`.
                 self.touched = u32::MAX;
                 self.time.shift(action)
             }
@@ -311,8 +314,8 @@ fn config(broker: Id, replica: Config) -> NodeConfig {
 pub enum AdapterError {
     /// The step is not enabled on the real cluster: nothing to deliver, or the broker is down.
     NotEnabled(String),
-    /// A difference that no field of a view shows: the implementation holds or sent something that
-    /// a trace cannot express, or that is inconsistent.
+    /// A difference that comparing the trace's fields cannot show: the implementation holds or sent
+    /// something that a trace cannot express, or that is inconsistent.
     Hidden(String),
     /// The disk or the adapter itself failed.
     Internal(String),

@@ -34,8 +34,9 @@ const RECORDS: u8 = 5;
 /// The budget for each kind of failure on one path.
 const BUDGET: u8 = 20;
 
-/// The minimum value of a path in each pass, as a percentage of its cost (`search.rs` defines
-/// both). The thresholds fall, so the best paths of all scenarios are taken first.
+/// How much each pass demands of a path. At 600, covering the path's new classes with one trace
+/// each must take at least six times as much replay work as the path does. The thresholds fall, so
+/// the best paths of all scenarios are taken first.
 const THRESHOLDS: [u64; 7] = [600, 400, 300, 200, 150, 120, 100];
 
 /// A path of the model, with the class of each step.
@@ -52,8 +53,8 @@ impl ClassifiedPath {
     pub fn trace(&self) -> Trace {
         let actions = || self.steps.iter().map(|(action, _)| *action);
         let system = System::new(Protocol::klog(), self.bounds.clone());
-        // A rejected produce appends nothing, but is enabled only if the bounds allow one more
-        // record.
+        // Find the lowest bound on records that enables every produce. Even a rejected produce,
+        // which appends nothing, is enabled only if the bounds allow one more record.
         let mut records = 0;
         TraceBuilder::new(&system, NAME).build(actions(), |before, action, _| {
             if let Action::Produce { .. } = action {
@@ -128,7 +129,8 @@ pub(crate) fn core_set_of(
     CoreSet { classes, ways: paths, untold: Vec::new() }
 }
 
-/// Runs greedy walks from the initial state, until no uncovered class is near.
+/// Builds paths from the initial state that always head for the nearest step of an uncovered class.
+/// Stops when no such step is near.
 fn greedy_paths(
     protocol: &Protocol,
     avoids: AvoidFilter,
@@ -254,8 +256,8 @@ fn prune(paths: &mut Vec<ClassifiedPath>) {
     });
 }
 
-/// The shortest counterexample of each faulty protocol in the catalogue that behaves like the
-/// correct one on all of these paths.
+/// Finds the model's faulty protocols that behave like the correct one on all of these paths, and
+/// returns the shortest counterexample of each.
 fn undetected_faults(paths: &[ClassifiedPath], threads: usize) -> Vec<(String, Trace)> {
     let faulty: Vec<Entry> = catalogue().into_iter().filter(|w| !w.protocol.is_correct()).collect();
     let counterexample = |entry: &Entry| {

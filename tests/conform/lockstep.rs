@@ -127,7 +127,7 @@ fn product_key(system: &System, row: &[u32], sut: &impl SystemUnderTest) -> Prod
 struct ProductState<S> {
     row: Vec<u32>,
     sut: S,
-    /// Whether this is the first pair with this model state, so that edges are counted once.
+    /// Whether the search reached this model state here first. Only then are its edges counted.
     is_first: bool,
 }
 
@@ -141,7 +141,7 @@ struct Successor<S> {
     action: Action,
 }
 
-/// A worker's result for one product state.
+/// The result of taking every enabled step from one `ProductState`.
 struct Expansion<S: SystemUnderTest> {
     is_first: bool,
     steps: u64,

@@ -70,8 +70,9 @@ pub enum Input<'a> {
     AnswerProduces,
     /// The remaining delayed produces time out.
     TimeOut,
-    /// Check for lagging followers. With the slow clock, the lag limit has passed since the last
-    /// fetch, and only a follower at the LEO is caught up.
+    /// Check for lagging followers. With `Clock::Slow`, the default, assume that
+    /// `replica.lag.time.max.ms` has passed since the last fetch, so that only a follower at the
+    /// LEO is caught up.
     CheckLag,
     /// Resend a lost AlterPartition request.
     Resend,
@@ -89,9 +90,9 @@ pub enum Input<'a> {
     Checkpoint,
     /// A flush of the log begins.
     Flush,
-    /// More than the lag limit has passed (exact clock only).
+    /// More than `replica.lag.time.max.ms` has passed (only with `Clock::Exact`).
     ClockJump,
-    /// The clock was set back (exact clock only).
+    /// The clock was set back (only with `Clock::Exact`).
     ClockSetback,
     /// The process crashes. Everything written survives.
     Crash,

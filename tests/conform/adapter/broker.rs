@@ -239,8 +239,8 @@ pub(super) enum Caching {
 }
 
 impl<D: Storage> Shared<Broker<D>, BrokerCache> {
-    /// Returns the broker's complete state. `now_ms` decides which timestamps are recent; it is
-    /// `None` with the slow clock.
+    /// Returns the broker's complete state. `now_ms` decides which timestamps are within
+    /// `replica.lag.time.max.ms`. It is `None` with `Clock::Slow`, which ignores timestamps.
     pub fn view(
         &self,
         now_ms: Option<i64>,

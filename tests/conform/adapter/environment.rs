@@ -385,8 +385,8 @@ impl Time {
         self.now_ms
     }
 
-    /// Returns the time, or `None` with the slow clock, where the lag limit may pass between any
-    /// two steps and so no timestamp counts as recent.
+    /// Returns the time, or `None` with `Clock::Slow`, where more than `replica.lag.time.max.ms`
+    /// may pass between any two steps.
     pub fn exact_ms(&self) -> Option<i64> {
         (self.clock == Clock::Exact).then_some(self.now_ms)
     }
@@ -420,7 +420,7 @@ impl Time {
     }
 }
 
-/// What the trace's bounds still allow the environment and the producers to do.
+/// How many more failures and admin operations the trace's bounds allow, and which produces.
 #[derive(Clone, Debug)]
 pub(super) struct Budget {
     bounds: Arc<Bounds>,
@@ -450,7 +450,8 @@ impl Budget {
         (1..=self.bounds.records).contains(&value).then_some(()).ok_or_else(beyond)
     }
 
-    /// Returns the highest value that belongs to the idempotent producer, or 0 if there is none.
+    /// Returns how many record values, counted from 1, are reserved for the idempotent producer. It
+    /// is 0 if there is no such producer.
     pub fn sequenced_values(&self) -> u16 {
         if self.bounds.sends > 0 { self.bounds.records.into() } else { 0 }
     }

@@ -231,9 +231,10 @@ impl<D: Storage> Cluster<D> {
         Ok(())
     }
 
-    /// Whether the broker can apply this image as a step of its own. With merged interleaving
-    /// (docs/decisions.md), that holds only for an incarnation's first image, an image with a new
-    /// leader epoch, and one that adds or removes the broker or names it as leader.
+    /// Whether the broker can apply this image as a step of its own. To save states, the model's
+    /// merged interleaving (docs/decisions.md) allows that only for an incarnation's first image,
+    /// an image with a new leader epoch, and one that adds or removes the broker or names it as
+    /// leader.
     fn can_apply_alone(&self, id: Id, image: &MetadataImage) -> bool {
         let broker = &self.brokers[usize::from(id) - 1];
         let before = broker.unread.back().or(broker.applied.as_ref());

@@ -69,8 +69,9 @@ impl<D: Storage> Cluster<D> {
     }
 }
 
-/// The view of a running broker. `image` is the last metadata that this incarnation applied.
-/// `now_ms` decides which timestamps are recent; it is `None` with the slow clock.
+/// Returns a running broker's state in the trace format. `image` is the last metadata that this
+/// incarnation applied. `now_ms` decides which timestamps are within `replica.lag.time.max.ms`. It
+/// is `None` with `Clock::Slow`, which ignores timestamps.
 pub(super) fn broker_view<D: Disk>(
     node: &Node<D>,
     image: Option<&MetadataImage>,

@@ -190,8 +190,8 @@ impl Cluster<MemDisk> {
         let parts = node.replica().parts();
         let Parts { id, config, log, registration, brokers, role, in_flight } = parts;
         let proposed_at = in_flight.map(|request| (request.leader_epoch, request.partition_epoch));
-        // The replica list is redundant: the role shows whether this broker is in it, and a
-        // leader's followers show the rest.
+        // Leave out the replica list, which is redundant. The role shows whether this broker is a
+        // replica, and a leader's list of followers names the other replicas.
         let known = registration.map(|it| Registration { replicas: Vec::new(), ..*it });
         (id, config, known, proposed_at, node.failure()).hash(hasher);
         let LogState { start, leo, hw, epochs, flushed } = log;

@@ -76,7 +76,8 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Whether recording has stopped because the run is outside the safety claim.
+    /// Whether recording has stopped because data loss is now expected, as after an unclean
+    /// election.
     pub fn is_outside_claim(&self) -> bool {
         self.is_outside_claim
     }
@@ -213,7 +214,8 @@ pub fn code_history<D: Storage>(trace: &Trace, on_ready: impl FnOnce()) -> Resul
 #[derive(Clone, Debug)]
 pub struct ClusterClients {
     inner: Clients,
-    /// The cluster state that shows who leads, and whether the run is outside the safety claim.
+    /// The cluster state that shows who leads, and whether the failures so far make data loss
+    /// expected.
     view: ClusterView,
     polled_steps: usize,
 }
@@ -231,7 +233,8 @@ impl ClusterClients {
         Ok(Self { inner: Clients::default(), view, polled_steps: 0 })
     }
 
-    /// Records the cluster's last step and polls, unless the run is outside the safety claim.
+    /// Records the cluster's last step and polls, unless the failures so far make data loss
+    /// expected.
     pub fn after_step<D: Storage>(
         &mut self,
         cluster: &mut Cluster<D>,
@@ -326,8 +329,8 @@ pub fn check_trace(trace: &Trace) -> Result<TraceAnomalies, TraceError> {
     let actions: Vec<Action> = trace.steps.iter().map(|step| step.action).collect();
     let system = system_of(trace).map_err(TraceError::UnknownRule)?;
     let recorded = model_history(&system, &actions).map_err(TraceError::NotPossible)?;
-    // Test `faults`, not `expect`: a fault may change only what consumers can read, which traces do
-    // not record.
+    // Test `header.faults`, not `header.expect`. A trace with a fault can still expect conformance,
+    // if the fault changes only what consumers can read, which traces do not record.
     if header.faults.is_empty() {
         let actual = compare(&recorded, trace)?;
         return Ok(TraceAnomalies { model: check(&recorded), code: check(&actual) });

@@ -15,7 +15,8 @@ use super::schedule::Lane::{FetchResponses, Fetches, QuorumRequests, QuorumRespo
 use super::schedule::{Flow, Lane, Schedule, Step};
 use crate::rng::SplitMix64;
 
-/// An episode's name, the function that writes its steps, and the role that loses power in it.
+/// A script of faults: its name, the function that writes its steps, and which of that function's
+/// three brokers loses power, if any.
 type Episode = (&'static str, fn(&mut Script, [Node; 3]), Option<usize>);
 
 const EPISODES: [Episode; 21] = [
@@ -129,7 +130,8 @@ fn long_tail(it: &mut Script, [a, b, c]: [Node; 3]) {
 fn late_fetch(it: &mut Script, [a, b, c]: [Node; 3]) {
     it.lead(a).hold(Fetches, b, &[a]).wait(BEAT * 3 / 2);
     it.hold(Fetches, c, &[a]).wait(BEAT / 2).producers(false).strand(Fetches, c);
-    // Between its two epochs the leader is paused, keeps its log, or truncates and appends again.
+    // Broker `a` leads twice. In between it is paused, or keeps its log, or truncates and appends
+    // again.
     let between = it.rng.below(4);
     match between {
         0 => it.then(Step::Pause { broker: a }),

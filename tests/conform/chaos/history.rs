@@ -59,8 +59,8 @@ impl Told {
         lost.len() as u64
     }
 
-    /// Returns the first anomaly of each class, by class name. Reports `unseen` records only if the
-    /// run got as far as reading every log back.
+    /// Returns the first anomaly of each class, by class name. An acknowledged record that nobody
+    /// polled (`unseen`) is reported only if the run got as far as reading every log back.
     pub fn anomalies(&self, is_read_back: bool) -> BTreeMap<&'static str, String> {
         let mut found = self.history.anomalies();
         found.retain(|it| match it.class {

@@ -20,8 +20,8 @@ use super::{FLUSHED, STEADY};
 /// The interval between the clients' rounds of requests.
 const TICK: Duration = Duration::from_millis(16);
 
-/// How long a step waits for its condition. A timeout weakens the episode, but does not fail the
-/// run.
+/// How long a step waits for its condition. After a timeout the run goes on and does not fail, but
+/// it may miss the race that the steps were meant to cause.
 const MOMENT: Duration = Duration::from_millis(SESSION_MS as u64 * 2);
 
 /// The replica assignments: every order of the first three brokers, so that each broker fails over

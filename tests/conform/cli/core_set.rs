@@ -37,8 +37,8 @@ struct Document {
     schema: &'static str,
     /// The number of transitions in each class of step that was reached.
     classes: BTreeMap<String, u64>,
-    /// The number of possible values of the conditions that classify a step. `never` lists the
-    /// values that no step has.
+    /// The number of combinations of a kind of action with one outcome of a condition that the
+    /// action depends on. `never` lists the combinations that occur in no step.
     values: usize,
     never: Vec<String>,
     traces: usize,

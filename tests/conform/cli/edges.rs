@@ -61,7 +61,8 @@ struct Run {
     executions: u64,
     differences: u64,
     model_states: u64,
-    /// Distinct pairs of a model state and the implementation's protocol state.
+    /// Like `product_states`, but ignoring the parts of the implementation's state that no protocol
+    /// rule reads.
     core_states: u64,
     /// Distinct pairs of a model state and the implementation's full state.
     product_states: u64,

@@ -415,7 +415,8 @@ impl Survey<'_> {
             (_, faults) if !faults.is_empty() => format!("not X1 to X8, caused by {faults}"),
             _ => "not X1 to X8, occurs under klog too".to_owned(),
         };
-        // Check the minimized trace on Kafka, because it may run into a known limit of the driver.
+        // Check the minimized trace on Kafka, because it may run into a known difference between
+        // the model and Kafka.
         let on_kafka = findings(&cause.trace, &self.kafka.run(&cause.trace)?);
         Ok((description, if on_kafka.contains_key(&finding) { cause.trace } else { trace.clone() }))
     }

@@ -119,7 +119,8 @@ struct Visit {
     steps: u32,
     /// The index of the incoming edge.
     via: usize,
-    /// The total value of the classes on the path.
+    /// The replay work (steps times brokers) that it would take to cover the path's new classes
+    /// with one trace each.
     value: u64,
 }
 
@@ -128,7 +129,8 @@ impl PathFinder {
         Self { visits: vec![Visit::default(); graph.states()], graph, step_cost, searches: 0 }
     }
 
-    /// Lowers each class's entry in `costs` if this graph has a cheaper path to that class.
+    /// `costs` has, for each class, the least replay work (steps times brokers) of a trace that
+    /// covers it. Lowers each entry for which this graph has a cheaper trace.
     pub fn lower_costs(&self, costs: &mut [u64]) {
         let mut steps = vec![u64::MAX; self.graph.states()];
         steps[0] = 1;
@@ -145,9 +147,12 @@ impl PathFinder {
         }
     }
 
-    /// Finds a path whose value is at least `threshold` percent of its cost. Then keeps extending
-    /// the path while an extension adds at least as much value as cost. Sets the value of each
-    /// covered class to 0.
+    /// Finds a path that covers new classes for little replay work (steps times brokers).
+    ///
+    /// `values` has, for each class, the work of covering it with a trace of its own. The sum over
+    /// the path's classes must be at least `threshold` percent of the path's own work. The path is
+    /// then extended for as long as an extension saves at least as much work as it adds. The
+    /// entries of the covered classes are set to 0.
     pub fn next_path(&mut self, values: &mut [u64], threshold: u64) -> Option<Vec<Edge<u32>>> {
         let mut path = Vec::new();
         let mut extension = self.best(0, u64::MAX, values, threshold);
@@ -163,8 +168,9 @@ impl PathFinder {
         (!path.is_empty()).then_some(path)
     }
 
-    /// Returns the path with the best ratio of value to cost, among the shortest paths from a state
-    /// that have at most `max_depth` steps.
+    /// Among the shortest paths from `from` with at most `max_depth` steps, returns the one whose
+    /// classes have the highest sum in `values` relative to the path's replay work (steps times
+    /// brokers). That ratio must be at least `threshold` percent.
     fn best(
         &mut self,
         from: u32,

@@ -153,7 +153,8 @@ fn adopt(state: &mut State, view: &ControllerView, is_by_logs: bool, window: &mu
 }
 
 fn view_of(State { shows: state, in_progress, .. }: &State, window: &mut Window) -> ControllerView {
-    // Add the next epochs to the window, because the model may increment the current ones.
+    // The model may increment each epoch. Give the next epochs a small number too, so that the
+    // model's result can be converted back.
     let partition = &state.image.partition;
     window.epochs.small(Epoch(partition.leader_epoch.0 + 1));
     window.partition_epochs.small(PartitionEpoch(partition.partition_epoch.0 + 1));

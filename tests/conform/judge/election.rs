@@ -12,14 +12,15 @@ use klog_trace::Image;
 
 use super::window::Window;
 
-/// The controller's state for an election by logs.
+/// The controller's state for electing a leader by comparing the replicas' logs.
 #[derive(Clone, Default)]
 pub struct Election {
     last_known_elr: BTreeSet<BrokerId>,
     reports: BTreeMap<BrokerId, LogReport>,
-    /// Whether an unclean election has happened since the ISR was last full. In that case, rule Y6
-    /// does not let an empty log extend the base. The judge implements this exception itself,
-    /// because the model never combines unclean elections with elections by logs.
+    /// Whether an unclean election has happened since the ISR was last full. If so, a log without
+    /// records does not count as a continuation of another replica's log (rule Y6). The judge
+    /// implements this exception itself, because the model never combines unclean elections with
+    /// elections that compare logs.
     has_forked: bool,
 }
 

@@ -17,7 +17,8 @@ use super::records::Records;
 use super::replica::Replica;
 use super::{Allowed, Objection, Place, controller, same};
 
-/// For each broker epoch: how its process ends, and whether the merge has reached that end.
+/// For each broker epoch: how its process ends, and whether the judge has processed that process's
+/// log to its end.
 pub type Lives = BTreeMap<(BrokerId, BrokerEpoch), (Ending, bool)>;
 
 #[derive(Default)]
@@ -34,7 +35,8 @@ pub struct Partition {
     /// Whether the topic is or ever was compacted.
     is_compactable: bool,
     replicas: BTreeMap<BrokerId, Replica>,
-    /// The fetch response of each replica's last step, if its records are still to be read.
+    /// The fetch response of each replica's last step, if the broker has yet to read its records
+    /// from disk.
     to_read: BTreeMap<BrokerId, (FetchRequest, Effect)>,
     network: Network,
     records: Records,
@@ -353,8 +355,9 @@ impl Partition {
                 Err(Objection::NotYet("this proposal was not sent, or arrives twice"))
             }
             &ControllerInput::Register { broker, clean_shutdown } => {
-                // A rejected registration may be a late request from a process that exited long
-                // ago.
+                // Wait for the previous process to end only if the broker is fenced. Otherwise the
+                // registration is rejected, and may be a late request from a process that exited
+                // long ago.
                 let old = before.image.brokers.get(&broker);
                 let old = old.filter(|it| it.state == BrokerState::Fenced).map(|it| it.epoch);
                 let life = old.and_then(|old| lives.get(&(broker, old)));

@@ -101,8 +101,9 @@ impl Replica {
         if let Input::FetchAnswer { now_ms, from, request, ref answer } = step.took
             && step.did.iter().any(|it| matches!(it, Effect::AdvanceLogStart { .. }))
         {
-            // Repeat the step without advancing the log start. After a full truncation it is enough
-            // to omit the high watermark, since nothing is deleted until the high watermark rises.
+            // Compute the log as it was after the append, by repeating the step without advancing
+            // the log start. A full truncation needs the response's log start, so in that case omit
+            // only the high watermark: nothing is deleted until the high watermark rises.
             let log_start = restart.and(answer.log_start);
             let answer = FetchResponse { hw: None, log_start, ..answer.clone() };
             let (standing, in_progress) = (self.state.standing.clone(), &Reassignment::default());

@@ -48,7 +48,8 @@ pub struct State {
     pub waiting: VecDeque<Waiting>,
 }
 
-/// The model's broker in a window's small numbers, with the event that it is about to handle.
+/// The model's broker and the event that it is about to handle. `window` maps their small offsets
+/// and epochs to the real ones.
 pub struct Reaction {
     pub window: Window,
     pub actor: NodeActor,
@@ -77,8 +78,8 @@ impl Log {
         Some(self.epochs[after.checked_sub(1)?].0)
     }
 
-    /// Selects the epoch cache entries for a window. The cache grows with the run, but a rule reads
-    /// only its ends and the neighbours of an epoch or offset that it looks up.
+    /// Selects the epoch cache entries to pass to the model. The cache grows with the run, but a
+    /// rule reads only its ends and the neighbours of an epoch or offset that it looks up.
     fn entries_near(&self, epochs: &[Epoch], offsets: &[Offset]) -> Vec<usize> {
         let cache = &self.epochs;
         let by_epoch = epochs.iter().map(|it| cache.partition_point(|entry| entry.0 <= *it));
@@ -138,8 +139,8 @@ impl State {
         let proposed_at = standing.proposed_at.map(|(epoch, partition_epoch)| {
             (window.epochs.small(epoch), window.partition_epochs.small(partition_epoch))
         });
-        // All real delayed produces that end in the same offset range become one delayed produce in
-        // the model.
+        // One record of the model stands for a range of real offsets. All real delayed produces
+        // that end in that range become one delayed produce in the model.
         let epoch = role.epoch().unwrap_or(0);
         let waits = |offset: &u8| !self.waiting_in(window, *offset).is_empty();
         let ends = if self.waiting.is_empty() { 0 } else { leo };
@@ -282,7 +283,8 @@ impl State {
         let (cache, after) =
             (&self.log.epochs, view.epochs.iter().map(|it| window.real_entry(*it)));
         if !after.clone().eq(shown.iter().map(|at| cache[*at])) {
-            // Keep an epoch entry outside the window as long as its first record is in the log.
+            // The model saw only some of the epoch cache entries. Keep each of the others as long
+            // as its first record is in the log.
             let hidden = cache.iter().enumerate().filter(|(at, _)| !shown.contains(at));
             let kept = hidden.map(|it| *it.1).filter(|entry| (start..leo).contains(&entry.1));
             let mut entries: Vec<_> = kept.chain(after).collect();

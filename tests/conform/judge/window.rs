@@ -23,7 +23,8 @@ use klog_trace::view::{self, Session};
 use klog_trace::{EpochStart, Image, Message};
 use stateright::actor::Command;
 
-/// With more brokers, a window could have more than 255 numbers of one kind.
+/// With more brokers, one event could involve more than 255 distinct offsets or epochs, and the
+/// model stores each in a byte.
 pub const MAX_BROKERS: usize = 50;
 
 /// The model sees a broker that has never registered as fenced in broker epoch 0.
@@ -74,7 +75,8 @@ pub struct Window {
 
 impl Window {
     pub fn new() -> Self {
-        // Zero has a special meaning on these scales, so it must keep rank 0.
+        // Offset 0, partition epoch 0 and broker epoch 0 have special meanings. Include them from
+        // the start, so that the model sees them as 0 too.
         Self {
             offsets: Scale::of([Offset(0)]),
             epochs: Scale::of([]),
@@ -94,7 +96,8 @@ impl Window {
         (window, converted)
     }
 
-    /// Repeats `convert` until it adds no number to the window, and returns its last result.
+    /// Repeats `convert` until it meets no new real number, and returns its last result. A new
+    /// number shifts the small numbers of all higher ones, which invalidates earlier results.
     pub fn settle<T>(&mut self, convert: impl Fn(&mut Self) -> T) -> T {
         loop {
             let (before, converted) = (self.size(), convert(self));
@@ -110,7 +113,7 @@ impl Window {
         self.offsets.0.len() + epochs + brokers + self.large_min_isrs.0.len()
     }
 
-    /// The model's actor under the correct rules, with the exact clock.
+    /// The model's actor under the correct rules. Time does not pass between its steps.
     pub fn actor(&self) -> NodeActor {
         let (brokers, policy) = (self.brokers.0.len() as Node, Bounds::NOTHING.policy());
         NodeActor { rules: Rules::correct(), min_isr: 1, policy, clock: Clock::Exact, brokers }

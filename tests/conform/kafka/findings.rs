@@ -65,7 +65,8 @@ pub fn findings(trace: &Trace, run: &Run) -> BTreeMap<Finding, usize> {
     let states = run.states(trace);
     let violated = PROPERTIES.iter().map(|row| Finding::Violated(row.0));
     let first = |finding: Finding| {
-        // After a clock change, a produce is not stalled until the ISR shrink task has run.
+        // After a clock change, do not report a stalled produce until the leader has had the chance
+        // to shrink the ISR.
         let mut awaits_tick = false;
         let at = trace.steps.iter().zip(&states[1..]).position(|(step, state)| {
             awaits_tick = match step.action {

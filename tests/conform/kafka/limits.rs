@@ -160,7 +160,7 @@ impl History<'_> {
     }
 }
 
-/// Returns the limit that explains a difference, if any.
+/// Returns the known difference between the model and Kafka that explains this mismatch, if any.
 pub fn of(trace: &Trace, run: &Run, mismatch: &Mismatch) -> Option<&'static Limit> {
     let Mismatch { step, differences } = mismatch;
     let (last, before) = trace.steps[..*step].split_last()?;
@@ -173,8 +173,8 @@ pub fn of(trace: &Trace, run: &Run, mismatch: &Mismatch) -> Option<&'static Limi
     })
 }
 
-/// Whether random walks skip this step, to avoid the limits `log-before-metadata` and
-/// `unfenced-after-shutdown`.
+/// Whether random walks skip this step, to avoid two known differences between the model and Kafka:
+/// `log-before-metadata` and `unfenced-after-shutdown`.
 pub fn is_skipped(state: &State<'_>, action: Action) -> bool {
     match action {
         Action::Flush { broker } | Action::Checkpoint { broker } => !state.has_metadata(broker),
@@ -185,8 +185,9 @@ pub fn is_skipped(state: &State<'_>, action: Action) -> bool {
     }
 }
 
-/// Whether this step may lead to a limit. Nothing after a limit is compared, so a trace of the core
-/// set takes such a step only to reach a class that needs it.
+/// Whether this step may lead to a known difference between the model and Kafka. Nothing after such
+/// a difference is compared, so the traces that cover all classes of step take this step only to
+/// reach a class that needs it.
 pub fn may_reach_limit(state: &State<'_>, action: Action) -> bool {
     match action {
         Action::ClockJump

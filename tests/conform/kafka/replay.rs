@@ -35,9 +35,9 @@ pub enum Verdict {
     /// Kafka matches `kafka-4.x` instead. The difference is due to these faults, which only one of
     /// the two protocols has.
     Differs(Mismatch, Vec<Fault>),
-    /// A known limit of the model applies to this step.
+    /// The model is known to differ from Kafka in this step.
     NotApplicable(Mismatch, &'static Limit),
-    /// Neither a fault nor a limit explains the difference.
+    /// Neither a fault nor a known limitation of the model explains the difference.
     Unexplained(Mismatch),
 }
 

@@ -88,16 +88,17 @@ pub enum EventKind {
     Crash,
     /// The machine loses power and `keep` records survive. Also written by the supervisor.
     PowerLoss { keep: u8 },
-    /// A broker starts and registers with broker epoch `life`. Shared by that broker, the
+    /// A broker starts and registers with broker epoch `life`. This is logged by that broker, the
     /// controller and every running broker, which sees the new connection.
     Registered { broker: Node, life: u8 },
     /// The connections between two processes break. Both processes log this event.
     Disconnected { one: Node, other: Node, time: u32 },
-    /// A heartbeat changes a broker's state. Shared by the broker and the controller.
+    /// A heartbeat changes a broker's state. Both the broker and the controller log this event.
     Heartbeat { broker: Node, time: u32, says: HeartbeatKind },
-    /// More than the lag limit passes. Shared by all brokers; only with the exact clock.
+    /// More than `replica.lag.time.max.ms` passes. Every broker logs this event. It occurs only
+    /// with `Clock::Exact`.
     ClockJump { time: u32 },
-    /// The clock is set back. Shared by all brokers; only with the exact clock.
+    /// The clock is set back. Every broker logs this event. It occurs only with `Clock::Exact`.
     ClockSetback { time: u32 },
     /// Controller: a broker's session expires.
     SessionExpired { broker: Node },
@@ -358,7 +359,8 @@ const MAX_BROKERS: Node = 5;
 pub struct Run {
     /// The logs by process, the controller's first.
     pub logs: Vec<Log>,
-    /// The participants of each shared event, each with the event's index in its log.
+    /// For each event that several processes log: those processes, each with the event's index in
+    /// its log.
     shared: BTreeMap<EventKind, Vec<(Node, usize)>>,
 }
 
@@ -438,7 +440,8 @@ impl Run {
         let mut read: Vec<Vec<bool>> =
             self.logs.iter().map(|log| vec![false; log.sent.len()]).collect();
         let mut used = [0; Budget::ALL.len()];
-        // Fencing a dead broker costs no budget, so each death allows one extra fencing.
+        // The bounds limit only how often a running broker is fenced, so each broker exit allows
+        // one extra fencing.
         let deaths = |log: &Log| log.events.iter().filter(|e| ends_incarnation(e.did.took)).count();
         let deaths: usize = self.logs.iter().map(deaths).sum();
         for (process, log) in (0..).zip(&self.logs) {
@@ -509,7 +512,8 @@ pub fn parse_run(run: &str, logs: &Logs) -> Result<Run, String> {
     Run::join(logs.collect::<Result<_, _>>()?)
 }
 
-/// Whether processes other than the required ones may log this shared event.
+/// Whether this event may also be logged by processes that only observe it. That holds for a
+/// registration, which every running broker sees.
 fn has_observers(took: EventKind) -> bool {
     matches!(took, EventKind::Registered { .. })
 }
@@ -520,7 +524,8 @@ pub fn ends_incarnation(took: EventKind) -> bool {
         || matches!(took, EventKind::Heartbeat { says: HeartbeatKind::MayStop, .. })
 }
 
-/// The budget that an event uses. A shared event is charged to only one participant.
+/// The budget that an event uses. An event that several processes log is charged to only one of
+/// them.
 fn budget_of(process: Node, took: EventKind, clock: Clock) -> Option<Budget> {
     Some(match took {
         EventKind::CheckLag if clock == Clock::Slow => Budget::LagChecks,

@@ -36,7 +36,8 @@ pub struct Simulation {
     /// The number of Produce requests sent, whether or not their records were appended.
     produce_requests: u32,
     produced: u8,
-    /// Shared events so far per pair of processes: disconnects, heartbeats, clock changes.
+    /// Counters that number the events that several processes log, indexed by a pair of ids: both
+    /// ends for a disconnect, the broker twice for a heartbeat, and (0, 0) for a clock change.
     shared_counts: Vec<u32>,
     clients: Option<ClusterClients>,
 }
@@ -403,7 +404,7 @@ impl Simulation {
         Ok(changed)
     }
 
-    /// Counts one more event that these two processes share.
+    /// Increments and returns this pair's counter, which tells repeated events apart in the logs.
     fn count_shared(&mut self, one: Node, other: Node) -> u32 {
         let size = usize::from(self.bounds.brokers) + 1;
         let count = &mut self.shared_counts[usize::from(one) * size + usize::from(other)];

@@ -707,7 +707,7 @@ pub enum Reason {
     NeverSent { from: Node, number: u32 },
     /// The event receives a message for the second time.
     ReadTwice { from: Node, number: u32 },
-    /// The event is shared, but this participant did not log it.
+    /// Several processes must log the event, and this one did not.
     Alone(Node),
     /// The event exceeds a budget of the run.
     Spent(Budget),
@@ -719,7 +719,7 @@ pub enum Reason {
     NotEnabled,
     /// The event is out of order, such as a message that is not next on its connection.
     NotNext(String),
-    /// A cause of the event never happens.
+    /// The event waits for another that never happens, such as the sending of its message.
     Waits(String),
     /// The search for another order of events gave up after this many states.
     GivenUp(usize),

@@ -149,7 +149,8 @@ pub enum Check {
     Core,
     /// Every state of the scenarios, each reached by one path.
     States,
-    /// Every transition, plus checks for hidden state and for steps that the model disables.
+    /// Every transition. The mutant must also reach as many distinct internal states as the
+    /// unmutated code, and must ignore some steps that the model disables.
     Edges,
 }
 
@@ -250,7 +251,8 @@ fn in_states(graphs: &[Graph], threads: usize) -> Kill {
     Some(format!("{}: {how}", graphs[at].0))
 }
 
-/// The number of protocol states of the unmutated implementation, by scenario.
+/// For each scenario, the number of distinct states that the unmutated implementation reaches,
+/// ignoring the fields that no protocol rule reads.
 type StateCounts = BTreeMap<&'static str, u64>;
 
 fn in_edges(graphs: &[Graph], threads: usize, counts: &mut StateCounts) -> Kill {

@@ -42,7 +42,8 @@ pub struct Survival {
     pub records_given_up: u64,
 }
 
-/// An excused loss: the tail of a partition's committed log is gone through no fault of a broker.
+/// The tail of a partition's committed log is gone through no fault of a broker. Such a loss does
+/// not fail the run.
 #[derive(Clone, Debug)]
 pub struct Loss {
     pub at: Duration,
@@ -232,7 +233,8 @@ impl Copies {
         }
     }
 
-    /// Returns the number of committed offsets whose loss is excused, including deleted ones.
+    /// Returns the number of committed offsets that were lost through no fault of a broker,
+    /// including deleted ones.
     pub fn offsets_excused(&self) -> u64 {
         lock(&self.losses).iter().map(|it| it.offsets.end - it.offsets.start).sum()
     }
@@ -324,7 +326,8 @@ impl Partition {
         reaches.sort_unstable();
         let [best, second] = [(); 2].map(|()| reaches.pop().unwrap_or(0));
         self.lone.extend(second.max(taken.start).max(self.start)..best.min(taken.end));
-        // If the tail was missing before this failure, a broker dropped it, which is not excused.
+        // If this replica did not have the last committed record either, that record was gone
+        // before the failure. A broker must have dropped it, so do not blame the failure.
         (best < taken.end && taken.end == self.end).then_some(best)
     }
 

@@ -141,8 +141,8 @@ impl Mount {
 
     fn flush_by(&self, work: impl FnOnce(&mut Store) -> io::Result<()>) -> io::Result<()> {
         self.call(Call::Flush, |disk| {
-            // The clock stands still during a poll, so add the time of the task's earlier disk
-            // calls.
+            // The simulated clock stands still while a task runs, so add the time of the task's
+            // earlier disk calls.
             let (now, begins) = (self.executor.now(), self.executor.task_time());
             let slow = disk.slow_flushes.iter().filter(|it| begins <= it.1.max(now));
             self.executor.charge(match slow.map(|it| it.0).max() {

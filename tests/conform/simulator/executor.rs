@@ -122,7 +122,8 @@ impl Executor {
         self.now.load(Relaxed)
     }
 
-    /// Adds bytes that were sent or written, and their time, to the digest.
+    /// Adds bytes that were sent or written, and their time, to the hash that shows whether two
+    /// runs are identical.
     pub fn absorb(&self, bytes: &[u8]) {
         self.digest.store(xxh3_64_with_seed(bytes, self.digest() ^ self.now()), Relaxed);
     }

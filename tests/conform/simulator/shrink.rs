@@ -1,4 +1,4 @@
-//! Shrinks a failed run to fewer failures and a simpler workload that still give the finding.
+//! Shrinks a failed run to fewer failures and a simpler workload that still fail in the same way.
 
 use std::time::Duration;
 

@@ -13,10 +13,11 @@ use super::world::Said;
 use crate::chaos::{Kind, PROCESS_LOGS, SCHEDULE_FILE};
 use crate::judge::write_logs;
 
-/// The file in a run's folder that holds the complete story.
+/// The file in a run's folder that holds the complete timeline.
 const STORY_FILE: &str = "story.txt";
 
-/// The maximum number of story lines printed. At most `FAILURE_LINES` of them are about failures.
+/// The maximum number of timeline lines printed. At most `FAILURE_LINES` of them are about
+/// failures.
 const LINES: usize = 24;
 const FAILURE_LINES: usize = 14;
 const COLUMNS: usize = 100;
@@ -121,7 +122,7 @@ impl Outcome {
         lines.map(|line| clipped(line.trim_end()) + "\n").collect()
     }
 
-    /// Saves the plan, the complete story and the process logs for `conform accept` in a folder.
+    /// Saves the plan, the complete timeline and the process logs for `conform accept` in a folder.
     pub fn keep(&self, folder: &Path) -> io::Result<()> {
         write_logs(&folder.join(PROCESS_LOGS), &self.logs)?;
         fs::write(folder.join(SCHEDULE_FILE), self.plan.to_text())?;

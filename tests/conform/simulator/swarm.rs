@@ -279,8 +279,9 @@ impl Dice {
         SlowDisks { flush_ms, from_the_start: self.rng.ratio(1, 2) }
     }
 
-    /// Generates a lasting cut, and some leader changes that happen during the cut. These changes
-    /// restart no broker, so they remove no replica from the ELR.
+    /// Generates a network fault that isolates a minority of the brokers, and some leader changes
+    /// that happen during it. These changes restart no broker, so they remove no replica from the
+    /// ELR.
     fn lasting_cut(&mut self, lanes: &[&[Lane]]) -> LastingCut {
         let who = [Who::Controller, Who::Broker(self.broker()), Who::Minority(self.broker())];
         let links = Links { peers: Who::All, lanes: self.rng.one_of(lanes).to_vec(), ..self.cut() };

@@ -48,7 +48,8 @@ pub struct Judge {
     incarnations: BTreeMap<usize, (usize, Vec<TopicId>)>,
     groups: groups::Groups,
     producer_ids: BTreeSet<i64>,
-    /// The number of losses excused so far. `lost_at` has the time of each partition's last loss.
+    /// The number of data losses so far that were no broker's fault. `lost_at` has the time of each
+    /// partition's last loss.
     losses: usize,
     lost_at: BTreeMap<Place, Duration>,
 }

@@ -91,7 +91,8 @@ impl Probe {
         while let Err(why) = self.try_core(&all, &[]).await {
             attempts += 1;
             if let Some(committed) = self.high_watermark().await {
-                // The probe's own writes do not count as progress.
+                // Each attempt may have written a record itself, so only a larger rise of the high
+                // watermark counts as progress.
                 if seen.is_some_and(|before| committed > before + attempts) {
                     self.since = self.client.scene.host.now();
                     self.client.scene.note("probes behind a backlog");
@@ -118,7 +119,8 @@ impl Probe {
         };
         let layout = self.look(broker).await?;
         let healthy = |all: &[u8]| all.iter().filter(|it| core.contains(it)).count();
-        // Only a member of the ISR or the ELR is known to have all records.
+        // Expect no service if too few replicas are healthy, if the leader is in `excused`, or if
+        // no healthy replica can be elected because none is in the ISR or the ELR.
         if healthy(&layout.replicas) < layout.replicas.len().min(min_isr.into())
             || healthy(&layout.isr) + healthy(&layout.elr) == 0
             || layout.leader.is_some_and(|it| excused.contains(&it))

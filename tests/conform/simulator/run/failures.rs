@@ -23,7 +23,8 @@ const CUE_PATIENCE: Duration = Duration::from_secs(4);
 /// Determines which partition is meant when a [`Who`] selects a leader or a follower.
 #[derive(Clone, Copy, Default)]
 pub struct Scene {
-    /// An index into all partitions, modulo their number. It is used if no cue names a partition.
+    /// An index into all partitions, modulo their number. It is used unless an event on a
+    /// particular partition triggered the failure.
     partition: u8,
     cued: Option<(Place, PartitionId)>,
 }
@@ -78,8 +79,8 @@ pub async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, 
 }
 
 impl Cluster {
-    /// Waits for the cue, and returns the broker and partition that triggered it, or `None` on
-    /// timeout.
+    /// Waits until a broker does what `cue` names. Returns that broker and the partition, or `None`
+    /// on timeout.
     async fn await_cue(&self, cue: Option<Cue>) -> Option<(Place, PartitionId)> {
         let (last, next) = &self.cues[cue? as usize];
         let deadline = self.state().heals_at.min(self.host.now() + CUE_PATIENCE);

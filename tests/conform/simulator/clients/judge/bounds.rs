@@ -126,8 +126,8 @@ impl Ledger<'_> {
         let growth = if self.asked.topic.keys.is_some() { 2 } else { 1 };
         let batches = self.asked.batches.iter().enumerate().map(|(number, it)| {
             let is_below = self.log.bases.get(&number).is_some_and(|base| *base < start);
-            // Count every attempt: a broker that forgot a producer may have appended a duplicate
-            // that no client has seen yet.
+            // Count the batch once for each time that it may have been appended: a broker that
+            // forgot a producer may have appended a duplicate that no client has seen yet.
             it.bytes as u32 * growth * it.chances.saturating_sub(is_below.into())
         });
         batches.fold(0, u32::saturating_add)

@@ -111,7 +111,8 @@ impl Judge {
                 format!("{group} has offset {offset} in {place}, which nobody has committed");
             return self.verdict.anomaly("commit-invented", &text);
         }
-        // A commit without an acknowledgement may have arrived at any later time.
+        // A commit replaces the fetched one for certain only if it was sent after that one was
+        // acknowledged. An unacknowledged commit may have arrived at any later time.
         let replaces =
             |it: &Commit| told.is_none_or(|told| told.acknowledged.is_some_and(|at| at < it.sent));
         let newer = commits.iter().enumerate().rev().filter(|it| is_here(&it.1) && replaces(it.1));

@@ -275,8 +275,9 @@ fn more_records_than_the_bounds_allow_are_refused() {
         let steps: Vec<usize> = trace.steps.iter().filter(appended).map(|s| s.step).collect();
         for (left, &step) in (0..).zip(&steps) {
             if trace.header.bounds.has_two_producers() {
-                // `records` bounds only the idempotent producer. The second producer exists only if
-                // deletions are allowed, so forbid deletions instead.
+                // Here the produces come from a second producer, which `records` does not limit.
+                // The model has that producer only if deletions are allowed, so forbid deletions
+                // instead.
                 trace.header.bounds.deletions = 0;
             } else {
                 trace.header.bounds.records = left;
@@ -362,8 +363,9 @@ fn a_claim_that_the_lines_do_not_show_is_refused() {
             );
         }
         trace.header.verdict = expected;
-        // A shortest trace reaches its goal only in the last step. A progress property cannot be
-        // checked from the steps alone.
+        // A shortest trace reaches its verdict only in the last step, so without that step its
+        // header must be rejected. Skip progress properties, which cannot be checked from the steps
+        // alone.
         let shown = klog_trace::progress::Progress::by_id(&trace.header.property).is_none();
         if shown && trace.header.verdict != "holds" && trace.header.scenario != "script" {
             trace.steps.pop();

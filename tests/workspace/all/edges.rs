@@ -185,6 +185,7 @@ fn few_scenarios_have_a_core_set_of_their_own() {
     let ran = run("conform", &["core", "--scenario", "fast-failover", "--to", to]);
     assert_eq!(ran.code, Some(0), "{}", ran.err);
     assert!(folder.path().join("001.jsonl").is_file());
-    // No leader deletes records in this scenario, so the set needs this fault's counterexample.
+    // No leader deletes records in this scenario, so none of its paths exposes the fault
+    // `delete-past-hw`. The command must add that fault's counterexample.
     assert!(folder.path().join("delete-past-hw.jsonl").is_file());
 }

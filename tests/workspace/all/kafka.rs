@@ -64,7 +64,8 @@ fn what_the_kafka_model_does_not_predict_is_unexplained() {
     assert!(!on(KAFKA, trace("kafka/x2")).is_unexplained());
     assert!(on(StandIn(&[Fault::AcknowledgeOnAppend], |_| {}), trace("kafka/x2")).is_unexplained());
     assert!(on(StandIn(&[], |run| run.observed.truncate(3)), trace("kafka/x2")).is_unexplained());
-    // A new difference is reported both in the step of a known difference and after it.
+    // An unknown difference must be reported even if it comes in the same step as a known
+    // difference, or later.
     let known = || trace("conform/min-isr-change-without-epoch-corrected");
     assert!(!on(KAFKA, known()).is_unexplained());
     assert!(on(StandIn(&[], |run| run.observed[3].brokers[1].hw += 1), known()).is_unexplained());

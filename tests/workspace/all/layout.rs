@@ -61,7 +61,8 @@ fn the_protocol_does_not_use_the_rest_of_the_model() {
         let foreign = names_after(&code, "crate::").into_iter().filter(|it| !own.contains(it));
         found.extend(foreign.map(|name| format!("{file} uses {name}")));
     }
-    // The one list of rules also generates their mutants, so that no rule can lack them.
+    // The one exception: the macro that defines the rules also generates their mutants, so that no
+    // rule can lack them.
     assert_eq!(found, ["model/src/protocol/rules.rs uses mutants"]);
 }
 

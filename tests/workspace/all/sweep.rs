@@ -87,7 +87,8 @@ fn a_bounded_sweep_says_so_and_keeps_a_violation_that_loses_nothing() {
 /// be reported.
 #[test]
 fn a_rule_cannot_pass_by_leaving_the_claim() {
-    // Electing a leader by comparing logs would hide this rule's effect, so a fault disables that.
+    // Electing a leader by comparing logs would hide this rule's effect, so `--fault` disables that
+    // election.
     let rule = ["run", "--rule=eligible_after: false", "--fault=elect-last-known-leader"];
     for (flags, code, words) in [
         (&["--property", "data-loss"][..], 14, "Unchanged, klog has no such loss here."),

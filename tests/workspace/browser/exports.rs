@@ -61,7 +61,8 @@ fn mermaid_reads_each_step() {
         ))
     };
     for (name, trace, text) in exports("mermaid") {
-        // The red frame adds three elements: its start, the violation, and its end.
+        // The red box around a violation adds three diagram elements: its start, its text, and its
+        // end.
         let frame = if trace.header.verdict == "violated" { 3 } else { 0 };
         assert_eq!(read(&text), json!(["sequence", trace.steps.len() + frame]), "{name}\n{text}");
     }

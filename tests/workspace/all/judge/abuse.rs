@@ -245,8 +245,8 @@ fn a_crash_may_come_between_the_writes_of_one_step() {
         shell.kill(FOLLOWER, End::Crash);
         shell.restart(FOLLOWER, 0, Offset(0), false);
     });
-    // The follower restarts its log at the batch from 4 to 7, which contains the leader's log
-    // start.
+    // The follower restarts its log at offset 4, because the leader's log start (5) is inside the
+    // batch that begins there.
     for lost in [0, 1] {
         only_honestly("recovers", |shell, is_honest| {
             shell.announce(ControllerInput::SessionExpired { broker: THIRD });

@@ -177,7 +177,7 @@ fn a_step_of_the_controller_is_in_some_log() {
         }
         judge(sample.folder.path()).is_ok()
     };
-    // The last few decisions may be missing, because no broker has seen their results.
+    // The controller's last few steps may be missing, because no broker has seen their results.
     let first = indexes.iter().find(passes);
     assert!(
         indexes.len() > 10 && first.is_none_or(|it| indexes.range(it..).count() <= 3),

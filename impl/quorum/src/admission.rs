@@ -42,14 +42,16 @@ pub struct Admission {
     pub memory: Memory,
     /// Notified when a running member turns out to be on a restored folder.
     pub doubted: Notify,
-    /// `None` once the member is admitted.
+    /// Why this member may have lost votes or entries, and how far it is with catching up. It is
+    /// `None` if the member has nothing to catch up on.
     state: Mutex<Option<(Doubt, Stage)>>,
 }
 
 enum Stage {
     /// The member is querying the other voters. The text says what it is waiting for.
     Asking(String),
-    /// The member is catching up to the highest term and entry that it may have promised.
+    /// The member is catching up to the highest term in which it may have voted, and to the highest
+    /// entry that it may have acknowledged.
     Behind(Position),
 }
 
@@ -66,7 +68,8 @@ impl Admission {
         lock(&self.state).as_ref().map(|it| it.0)
     }
 
-    /// Whether the member is fully admitted, and so may become a candidate.
+    /// Whether the member has caught up on any votes and entries that it may have lost, and so may
+    /// become a candidate.
     pub fn is_complete(&self) -> bool {
         self.doubt().is_none()
     }
@@ -86,7 +89,8 @@ impl Admission {
         Some(format!("this broker began with {folder} folder; {what}"))
     }
 
-    /// Returns this member's folder id, term and entry count, or `None` until it is admitted.
+    /// Returns this member's folder id, term and entry count, or `None` while it is catching up
+    /// after its folder was found empty or restored from a copy.
     pub fn mark(&self) -> Option<Mark> {
         let (Position { term, last }, folder) = (self.log.position(), self.memory.folder());
         self.is_complete().then_some(Mark { folder, term, entries: last.next_index() })
@@ -136,7 +140,8 @@ impl Admission {
         Ok(())
     }
 
-    /// Rejects a request that could make this member contradict a lost vote or acknowledgement.
+    /// Rejects a request that could make this member contradict a vote or an acknowledgement that
+    /// it has sent but no longer has on disk.
     pub fn check(&self, request: &Request) -> Result<(), Failed> {
         if self.is_complete() {
             return Ok(());

@@ -73,7 +73,7 @@ pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
         }
         let most = ask_all(&voter).await;
         // The voters of a new quorum have nothing to catch up with, and skip this loop. A majority
-        // is therefore admitted before the first vote is cast.
+        // has therefore finished catching up before the first vote is cast.
         while log.position().term < most.term || log.position().last < most.last {
             admission.bound(most);
             if log.position().last >= most.last {
@@ -88,7 +88,8 @@ pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
     }
 }
 
-/// Asks the other voters for the highest term and entry that this member may have promised.
+/// Asks the other voters for their terms and last entries. The highest of these are upper bounds on
+/// the votes and acknowledgements that this member may have sent and forgotten.
 async fn ask_all(voter: &Voter) -> Position {
     let (admission, peers) = (&voter.network.admission, &voter.network.peers);
     let mut reports = Reports::from([(voter.id, (admission.log.position(), voter.report()))]);

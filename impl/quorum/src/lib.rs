@@ -64,7 +64,8 @@ pub struct Config {
     pub voters: BTreeMap<u64, String>,
     /// The cluster id, if the caller knows it. Voters reject connections from other clusters.
     pub cluster: Option<String>,
-    /// The highest command version that the state machine supports. Versions start at 1.
+    /// The highest version of the command format that the state machine supports. Versions start at
+    /// 1.
     pub version: u32,
     /// The `host:port` to listen on.
     pub listen: String,
@@ -84,7 +85,8 @@ pub trait StateMachine: Send + 'static {
     fn apply(&mut self, index: u64, command: &[u8]) -> io::Result<Vec<u8>>;
     /// Fails if `apply` would fail now. The leader does not append such a command.
     fn check(&self, command: &[u8]) -> io::Result<()>;
-    /// Returns the command version in effect. Membership changes need version 2 or later.
+    /// Returns the version of the command format that is in effect. Membership changes need version
+    /// 2 or later.
     fn version(&self) -> u32;
     /// Serializes the whole state.
     fn snapshot(&self) -> Vec<u8>;

@@ -31,7 +31,7 @@ const APPEND_BYTES: usize = 1 << 20;
 #[derive(Default)]
 pub struct Log {
     id: u64,
-    /// The initial voters, as listed in entry 0.
+    /// The initial voters, as listed in entry 0 of the Raft log.
     pub voters: BTreeSet<u64>,
     vote: Option<Vote>,
     purged: Option<LogId>,

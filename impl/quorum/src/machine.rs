@@ -20,7 +20,7 @@ use crate::{StateMachine, lock};
 pub struct Image {
     pub last: LogId,
     state: Arc<[u8]>,
-    /// `None` if the membership has not changed since entry 0.
+    /// The membership, or `None` if it is still the initial one.
     pub members: Option<Members>,
 }
 
@@ -42,7 +42,7 @@ impl Image {
 #[derive(Clone)]
 pub struct Machine {
     state: Arc<Mutex<State>>,
-    /// The initial membership, from entry 0.
+    /// The initial membership, from entry 0 of the Raft log.
     first: Members,
     writer: Writer,
     failure: Failure,

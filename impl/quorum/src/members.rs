@@ -22,7 +22,8 @@ use crate::types::{LogId, Members, Node};
 use crate::voter::{Voter, unknown};
 use crate::wire::{Failed, Response};
 
-/// The first command version that allows membership changes. Older releases cannot read them.
+/// The first version of the state machine's command format that allows membership changes. Older
+/// releases cannot read them.
 const FIRST_VERSION: u32 = 2;
 
 /// A change of one member.
@@ -172,8 +173,8 @@ async fn observe(voter: &Voter, id: u64, old: Option<String>, new: &str) -> Resu
     Ok(Step::SetNodes([(id, Node { address: new.into(), has_joined: true })].into()))
 }
 
-/// Whether a member is running, is admitted, and reaches the current commit index within four
-/// election timeouts.
+/// Whether a member is running, is not recovering from an empty or restored folder, and reaches the
+/// current commit index within four election timeouts.
 async fn is_ready(voter: &Voter, id: u64) -> bool {
     let Some(peer) = voter.network.peers.get(id) else { return id == voter.id };
     let goal = voter.progress(id).committed;

@@ -97,7 +97,8 @@ impl Memory {
         lock(&self.0).durable = Some(mark);
     }
 
-    /// Returns the marks of a member's folders, oldest first.
+    /// Returns the term and entry count that member `id` last reported for each folder that it has
+    /// run on, oldest folder first.
     pub fn of(&self, id: u64) -> Vec<Mark> {
         lock(&self.0).others.get(&id).cloned().unwrap_or_default()
     }

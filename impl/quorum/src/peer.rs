@@ -26,7 +26,7 @@ pub struct Caller {
     pub config: Config,
     pub cluster: ClusterId,
     pub admission: Arc<Admission>,
-    /// The initial voters, from the local entry 0.
+    /// The initial voters, from entry 0 of this member's Raft log.
     pub first_voters: BTreeSet<u64>,
     /// See [`Hello::is_dynamic`].
     pub is_dynamic: AtomicBool,

@@ -146,7 +146,7 @@ pub async fn answer(voter: &Voter, from: u64, request: &Request, bytes: &[u8]) -
         }
         Request::PreVote(request) => {
             // Read the status before the log position. Otherwise this member could catch up between
-            // the two reads, and report that it is admitted along with a stale position.
+            // the two reads, and report that it has caught up along with its position from before.
             let report = voter.report().to_bytes();
             let response = election::pre_vote(voter, from, request.clone()).await?;
             return Ok((Response::Vote(response), report));

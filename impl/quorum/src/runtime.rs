@@ -238,8 +238,8 @@ impl AsyncRuntime for Hosted {
         Timeout { work, deadline: at, timer: None }
     }
 
-    /// Always returns true. Apart from a panic, a task is lost only when all tasks are dropped
-    /// together, and then none is left to call this function.
+    /// Always returns true. Apart from a panic, a task ends without a result only when all tasks
+    /// are dropped together, and then none is left to call this function.
     fn is_panic(_: &Lost) -> bool {
         true
     }

@@ -13,12 +13,12 @@ use rand_core::Rng as _;
 use crate::lock;
 use crate::runtime::{Chance, Instant};
 
-/// The longest truce, and the longest that a candidate waits for a vote.
+/// The upper limit on a voter's backoff after voting, and on a candidate's wait for a vote.
 pub const LONGEST: Duration = Duration::from_secs(30);
 
 pub struct Truce {
-    /// The maximum length of the first truce. One slow flush does not prove that the disk is slow,
-    /// because the process may have been paused.
+    /// The maximum length of the backoff after the first vote. One slow flush does not prove that
+    /// the disk is slow, because the process may have been paused.
     first: Duration,
     state: Mutex<Option<State>>,
 }
@@ -36,8 +36,9 @@ impl Truce {
         Self { first: election_timeout * 4, state: Mutex::default() }
     }
 
-    /// Starts a truce after a vote that took `flush` to store. Each further vote without a leader
-    /// doubles the truce.
+    /// Starts a backoff, during which this voter grants no pre-vote and ignores those that it is
+    /// granted. `flush` is how long its vote took to store. Each further vote without a leader
+    /// doubles the backoff.
     pub fn begin(&self, flush: Duration) {
         let mut state = lock(&self.state);
         let votes = state.as_ref().map_or(0, |it| it.votes);
@@ -48,7 +49,7 @@ impl Truce {
         *state = Some(State { votes: votes.saturating_add(1), grants_from, stands_from });
     }
 
-    /// Ends the truce, because a leader was elected.
+    /// Ends the backoff, because a leader was elected.
     pub fn end(&self) {
         *lock(&self.state) = None;
     }

@@ -27,8 +27,8 @@ pub type LogId = alias::LogIdOf<Types>;
 pub type Vote = alias::VoteOf<Types>;
 pub type Snapshot = alias::SnapshotOf<Types, Arc<[u8]>>;
 
-/// A membership and its log id. Entry 0 is never replicated: each member builds it from its initial
-/// settings.
+/// A membership and its log id. Entry 0 of the Raft log holds the initial membership. It is never
+/// replicated: each member builds it from its initial settings.
 pub type Members = alias::StoredMembershipOf<Types>;
 
 /// A member's address.

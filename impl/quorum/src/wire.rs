@@ -55,7 +55,7 @@ pub struct Hello {
     pub version: u32,
     pub from: u64,
     pub to: u64,
-    /// The initial voters, from the sender's entry 0.
+    /// The initial voters, from entry 0 of the sender's Raft log.
     pub voters: BTreeSet<u64>,
     /// Whether the receiver should accept `voters` even if its own initial voters differ. This is
     /// set if the sender is not an initial voter, or knows of a later membership.
@@ -63,7 +63,8 @@ pub struct Hello {
     pub is_dynamic: bool,
     /// The sender's folder id, with its durable term and entry count.
     pub mark: Option<Mark>,
-    /// The progress that the receiver reported earlier for each of its folders.
+    /// The term and entry count that the receiver reported earlier, for each folder that it has run
+    /// on. They let the receiver detect that its folder was restored from an older copy.
     #[serde(default)]
     pub remembered: Vec<Mark>,
 }
@@ -71,7 +72,7 @@ pub struct Hello {
 /// A member's status, sent as the payload of its response to a ping or a pre-vote.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Status {
-    /// The highest command version that the member supports.
+    /// The highest version of the state machine's command format that the member supports.
     pub version: u32,
     pub folder: u128,
     pub durable: Option<Mark>,

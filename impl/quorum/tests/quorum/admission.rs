@@ -129,7 +129,8 @@ fn a_voter_whose_disk_was_rolled_back_does_not_elect_a_stale_one() {
 
 #[test]
 fn the_leader_recognises_a_follower_that_lacks_what_it_has_acknowledged() {
-    // With this timeout, no voter stores the others' log lengths during the test.
+    // Voters store each other's log lengths every two election timeouts, so never during this test.
+    // Only the leader's record of acknowledged entries can then reveal the restored log.
     let mut cluster = Cluster::started(3, NEVER);
     let [leader, restored, other] = cluster.roles();
     let earlier = fs::read(cluster.file(restored, "log")).unwrap();

@@ -540,7 +540,7 @@ impl Controller {
 
     /// Returns the new ELR (rules Z1, Z2). The high watermark cannot advance while the ISR is under
     /// min ISR, so a replica that leaves such an ISR still has all committed records. That replica
-    /// joins the ELR, unless it is `lost`.
+    /// joins the ELR, unless it is `lost`, a broker that may have lost records.
     fn target_elr(&self, isr: &BTreeSet<BrokerId>, lost: Option<BrokerId>) -> BTreeSet<BrokerId> {
         if self.elr == Elr::Off || isr.len() >= self.min_isr() {
             return BTreeSet::new();

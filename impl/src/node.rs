@@ -104,7 +104,7 @@ pub struct NodeConfig {
     pub topic_id: TopicId,
     /// Index of the partition.
     pub partition: i32,
-    /// Settings of the core, including this incarnation's broker epoch.
+    /// Settings of the replica state machine, including this incarnation's broker epoch.
     pub replica: replica::Config,
     /// Settings of the log.
     pub log: LogConfig,
@@ -232,7 +232,8 @@ impl<D: Disk> Node<D> {
         self.step(Input::AdvanceLogStart { to }, NO_TIME, out);
     }
 
-    /// Flushes the log and notifies the core. A failed flush counts as a failed write (rule D6).
+    /// Flushes the log and notifies the replica state machine. A failed flush counts as a failed
+    /// write (rule D6).
     pub fn flush(&mut self, out: &mut Vec<Outgoing>) -> Result<Offset, NodeError> {
         let flushed = self.log_mut().flush();
         self.on_flushed(flushed.as_ref().copied().map_err(ToString::to_string), out);

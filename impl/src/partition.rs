@@ -37,7 +37,7 @@ impl From<LogError> for WriteFailure {
     }
 }
 
-/// The record bytes that accompany an input. The core never sees them.
+/// The record bytes that accompany an input. The replica state machine never sees them.
 #[derive(Clone, Copy)]
 pub enum Payload<'a> {
     None,
@@ -80,8 +80,9 @@ impl<D: Disk> Partition<D> {
         })
     }
 
-    /// Runs one step of the core, executes its writes, and appends its other effects to `messages`.
-    /// After a failed write the remaining effects are dropped and the core is notified (rule D6).
+    /// Runs one step of the replica state machine, executes its writes, and appends its other
+    /// effects to `messages`. After a failed write the remaining effects are dropped and the
+    /// replica state machine is notified (rule D6).
     pub fn step(
         &mut self,
         input: Input,
@@ -193,8 +194,8 @@ impl<D: Disk> Partition<D> {
         Ok(())
     }
 
-    /// The core and the log must agree after every step, or one of them is wrong about what is
-    /// stored.
+    /// The replica state machine and the log must agree after every step, or one of them is wrong
+    /// about what is stored.
     fn assert_log_matches_core(&self) {
         if self.failure.is_some() {
             return;

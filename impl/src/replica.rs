@@ -125,7 +125,8 @@ impl Replica {
         };
         self.dispatch(input, effects);
         self.assert_invariants();
-        // Existing delayed produces need rechecking only if the log shrank or the epoch changed.
+        // The invariants of existing delayed produces need rechecking only if the log shrank or the
+        // epoch changed.
         if self.log.leo < leo || self.log.epochs.latest() != epoch {
             self.assert_delayed(..);
         } else if let Some(request) = added {

@@ -190,7 +190,8 @@ impl Watch<'_> {
         self.record(Event::Removed(self.partition));
     }
 
-    /// Records that the log is about to be set aside, because it was found damaged at startup.
+    /// Records that the log is about to be renamed to a stray directory, because it was found
+    /// damaged at startup.
     pub fn damaged(self) {
         self.record(Event::Damaged(self.partition));
     }

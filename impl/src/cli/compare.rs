@@ -386,7 +386,8 @@ impl Merge<'_> {
         Ok(true)
     }
 
-    /// Decides the fate of one record. `heads` holds each replica's record at the same offset.
+    /// Checks whether any replica lacks this record and, if so, adds the record to the report.
+    /// `heads` holds each replica's record at the same offset.
     fn judge(&mut self, entry: Entry, heads: &[Option<Entry>]) -> Result<(), CompareError> {
         let on: Vec<usize> = (0..heads.len()).filter(|at| heads[*at] == Some(entry)).collect();
         // A replica with no record at this offset may have deleted it, or compacted it away below

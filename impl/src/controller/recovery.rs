@@ -185,8 +185,9 @@ impl Controller {
         }
         let best = longer.iter().copied().min_by_key(|it| Reverse(it.leo)).or(base)?;
         if longer.iter().all(|it| best.continues(it)) {
-            // A log whose records have all been deleted reports no epochs. If `base` is such a log
-            // and `best` has records below its LEO, there is no way to check that they match.
+            // A log whose records have all been deleted reports no epochs. Suppose that `base`, the
+            // log that `best` must extend, is such a log. If `best` has records below the LEO of
+            // `base`, there is no way to check that they match the deleted ones.
             let emptied = base.filter(|it| it.epochs.is_empty());
             let overlaps =
                 emptied.zip(best.epochs.first()).is_some_and(|(base, it)| it.1 < base.leo);

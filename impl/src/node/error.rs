@@ -29,7 +29,7 @@ pub enum NodeError {
     #[error("request from {peer}: {count} partitions, at most {} are allowed", MAX_PARTITIONS)]
     TooMany { peer: Peer, count: usize },
     /// The records of a fetch response are corrupt at byte `position` (bug B111). Nothing was
-    /// appended; the core was notified and fetches again.
+    /// appended; the replica state machine was notified and fetches again.
     #[error("records from {peer}: at byte {position} expected {error}")]
     CorruptBatch { peer: Peer, position: u64, error: BatchError },
     /// The disk failed, or its contents are corrupt.

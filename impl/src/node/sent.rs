@@ -87,8 +87,8 @@ impl<D: Disk> Node<D> {
         }
     }
 
-    /// Drops an in-flight request without notifying the core, which stopped waiting for it when the
-    /// leader epoch changed. A response that still arrives is an error.
+    /// Drops an in-flight request without notifying the replica state machine, which stopped
+    /// waiting for it when the leader epoch changed. A response that still arrives is an error.
     pub fn forget(&mut self, id: CorrelationId) {
         self.in_flight.remove(id);
     }

@@ -26,12 +26,12 @@ pub struct Producers {
     /// Each producer's last `WINDOW` committed batches and all its later batches, oldest first. A
     /// full window therefore remains if the uncommitted batches are truncated. No queue is empty.
     batches: BTreeMap<i64, VecDeque<Batch>>,
-    /// The highest producer id that may have been forgotten. An unknown producer with a higher id
-    /// has never written here, so it must start at sequence 0. Without that check, its second batch
-    /// could be appended after its first batch was rejected.
+    /// The highest producer id whose state may be missing here. An unknown producer with a higher
+    /// id has never written here, so it must start at sequence 0. Without that check, its second
+    /// batch could be appended after its first batch was rejected.
     highest_forgotten: i64,
-    /// Old batches were dropped on the assumption that everything below this offset is committed.
-    /// After a truncation below it, the state must be rebuilt from the log.
+    /// Old entries of `batches` were dropped on the assumption that everything below this offset is
+    /// committed. After a truncation below it, the state must be rebuilt from the log.
     settled: Offset,
 }
 

@@ -1,4 +1,5 @@
-//! Validation of incoming record batches, before the core sees them (rule G1, bug B111).
+//! Validation of incoming record batches, before the replica state machine sees them (rule G1,
+//! bug B111).
 
 use crate::log::batch::{self, BatchError, BatchHeader};
 use crate::replica::io::BatchShape;

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Input {
-    /// A metadata update. Images arrive in order, but the shell may skip some.
+    /// A metadata update. Images arrive in order, but the caller may skip some.
     Metadata { now_ms: i64, image: MetadataImage },
     /// A producer's batch (rules A1 to A5).
     Produce {
@@ -30,7 +30,7 @@ pub enum Input {
     },
     /// A fetch arrived (rules F1 to F8).
     Fetch { now_ms: i64, request: RequestId, fetch: FetchRequest },
-    /// A fetch that the shell delayed is evaluated again. All checks run, but it does not count as
+    /// A fetch that the caller delayed is evaluated again. All checks run, but it does not count as
     /// follower progress (rules F8, F10).
     Reread { request: RequestId, fetch: FetchRequest },
     /// The response to this replica's fetch.
@@ -70,7 +70,7 @@ pub enum Input {
         proposal: AlterPartitionRequest,
         answer: AlterPartitionResponse,
     },
-    /// Complete delayed produces (rules V1 to V3). The shell sends this input after each of the
+    /// Complete delayed produces (rules V1 to V3). The caller sends this input after each of the
     /// other inputs.
     CompleteProduces { now_ms: i64 },
     /// Timer: shrink the ISR if followers lag (rule S1), and recompute the high watermark (gaps X4,
@@ -84,7 +84,7 @@ pub enum Input {
     /// Delete the records below `to` (retention, DeleteRecords; rule G5). Ignored unless
     /// `log start < to <= HW`.
     AdvanceLogStart { to: Offset },
-    /// The log is durable below `upto`. The shell never reports a flush of records that have been
+    /// The log is durable below `upto`. The caller never reports a flush of records that have been
     /// truncated since.
     Flushed { upto: Offset },
     /// A write failed (rule D6): this replica appends nothing and leads nothing until it is
@@ -94,7 +94,7 @@ pub enum Input {
     Retry { now_ms: i64, request: RequestId, base: Offset, records: u32, timeout_ms: i32 },
 }
 
-/// An action for the shell to execute. The effects of a step must be executed in order.
+/// An action for the caller to execute. The effects of a step must be executed in order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Effect {
@@ -114,9 +114,9 @@ pub enum Effect {
     AdvanceLogStart { to: Offset },
     /// Replace the stored epoch cache.
     StoreEpochs { entries: Vec<(Epoch, Offset)>, when: StoreWhen },
-    /// Send a fetch to the leader. The shell may back off first after an error response.
+    /// Send a fetch to the leader. The caller may back off first after an error response.
     SendFetch { to: BrokerId, fetch: FetchRequest },
-    /// Send a Fetch response. The shell may delay an empty one instead (rule F9).
+    /// Send a Fetch response. The caller may delay an empty one instead (rule F9).
     AnswerFetch {
         request: RequestId,
         error: ErrorCode,
@@ -129,8 +129,8 @@ pub enum Effect {
         /// The records to include, or `None` if there are none.
         read: Option<ReadRange>,
     },
-    /// Send a Produce response. With acks=0 this occurs only for an error, and the shell closes the
-    /// connection instead, since the client expects no response.
+    /// Send a Produce response. With acks=0 this occurs only for an error, and the caller closes
+    /// the connection instead, since the client expects no response.
     AnswerProduce {
         request: RequestId,
         error: ErrorCode,
@@ -159,7 +159,7 @@ pub enum Effect {
     SendAlterPartition(AlterPartitionRequest),
 }
 
-/// Pairs a request with its response. The shell assigns it and does not reuse it while the request
+/// Pairs a request with its response. The caller assigns it and does not reuse it while the request
 /// is outstanding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId(pub u64);
@@ -191,7 +191,7 @@ pub struct FetchRequest {
     pub last_fetched_epoch: Option<Epoch>,
     /// The sender's own log start.
     pub log_start: Offset,
-    /// Size limit of the response; the shell applies it when it reads.
+    /// Size limit of the response; the caller applies it when it reads.
     pub max_bytes: u32,
 }
 

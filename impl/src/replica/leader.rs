@@ -248,7 +248,8 @@ impl Replica {
     // ---- 3. ISR changes ----
 
     /// Proposes the ISR without its lagging followers (rule S1). Then recomputes the high
-    /// watermark, because a follower that was about to join may no longer count (gaps X4, X5).
+    /// watermark, because a follower that was about to join the ISR may no longer hold it back
+    /// (gaps X4, X5).
     pub(super) fn on_check_lag(&mut self, now_ms: i64, effects: &mut Vec<Effect>) {
         let Role::Leader(leader) = &mut self.role else {
             return;

@@ -1,4 +1,5 @@
-//! The core's view of the log: offsets and the leader epoch cache, but no record bytes.
+//! The replica state machine's view of the log: offsets and the leader epoch cache, but no record
+//! bytes.
 
 use super::io::{BatchShape, Effect, LogShape, RequestId, StoreWhen};
 use crate::types::{Epoch, Offset};

@@ -242,8 +242,8 @@ impl<'a> Changes<'a> {
         Self { shared, validate_only, draft, deadline_ms }
     }
 
-    /// Creates a draft that includes every change committed so far. To catch up, this broker first
-    /// commits an empty command.
+    /// Starts from a copy of the metadata that includes every change committed so far. To catch up,
+    /// this broker first commits an empty command.
     async fn up_to_date(shared: &'a Shared, validate_only: bool) -> Self {
         let has_quorum = shared.propose(&Command::AlterPartitions(Vec::new())).await.is_ok();
         let changes = Self::new(shared, validate_only);
@@ -264,7 +264,8 @@ impl<'a> Changes<'a> {
         self.draft.profile(self.shared.settings.node_id).is_some()
     }
 
-    /// Applies a command to the draft only.
+    /// Applies a command to this request's copy of the metadata, without proposing it to the
+    /// quorum.
     fn try_out(&mut self, command: &impl Versioned) -> Outcome<Reply> {
         let index = self.draft()?.index + 1;
         self.draft.apply_entry(index, &command.to_entry(), None).expect("it is of this release")

@@ -73,7 +73,8 @@ struct Image {
 
 pub struct Found {
     legacy: Legacy,
-    /// The commands that import the topic settings for which `Legacy` has no field.
+    /// The commands that import the topic settings that `legacy`, the main import of Kafka's
+    /// metadata, has no field for.
     further: Vec<CommandV2>,
     left_out: Vec<String>,
 }

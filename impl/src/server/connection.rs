@@ -80,7 +80,7 @@ impl Catalog for Cluster<'_> {
     }
 }
 
-/// The catalog for a client that impersonates a broker. Every lookup fails.
+/// The partition lookup for a client that impersonates a broker. Every lookup fails.
 struct Forbidden;
 
 impl Catalog for Forbidden {

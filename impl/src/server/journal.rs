@@ -146,7 +146,7 @@ impl Shared {
     }
 }
 
-/// Returns the message that explains why a replica set these records aside.
+/// Returns the message that explains why a replica saved these records in a stray directory.
 pub fn last_copy(stray: &Stray) -> String {
     let Range { start, end } = stray.offsets;
     format!(

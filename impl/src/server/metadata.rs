@@ -165,6 +165,7 @@ pub struct Metadata {
     #[serde(default)]
     unclean: Arc<BTreeMap<TopicId, BTreeMap<i32, Epoch>>>,
     /// For each partition, the highest producer id at the last election that may have lost records.
+    /// The partition may lack the state of producers up to that id.
     #[serde(default)]
     forgotten: Arc<BTreeMap<TopicId, BTreeMap<i32, i64>>>,
     #[serde(default)]

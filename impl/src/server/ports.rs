@@ -22,7 +22,8 @@ use super::settings::{Endpoint, Listener, Settings};
 use super::shared::{Mail, Shared};
 use crate::security::scram::Users;
 
-/// The maximum number of connections on trial. At the limit, a new one closes the oldest.
+/// The maximum number of connections that are accepted beyond the connection limit until their
+/// first request shows whether they come from a broker. One more closes the oldest.
 const TRIALS: usize = 32;
 const TRIAL_TIME: Duration = Duration::from_secs(1);
 
@@ -50,7 +51,8 @@ impl Drop for Trial {
 struct Gate {
     shared: Arc<Shared>,
     is_open: Arc<AtomicBool>,
-    /// The connections that are "on trial" because they exceed the connection limit, oldest first.
+    /// The connections beyond the connection limit that must still show that they come from a
+    /// broker, oldest first.
     trials: Mutex<VecDeque<Trial>>,
     opened: AtomicU64,
     queued_bytes: Arc<AtomicUsize>,

@@ -301,8 +301,8 @@ fn open_logs(settings: &Settings, host: &dyn Host) -> Result<Folders, ServerErro
     Ok((dirs, started, identity))
 }
 
-/// Deletes or sets aside the logs of topics that are not in the metadata. A log from another
-/// cluster suggests a wrong setting, and fails the startup.
+/// Deletes the logs of topics that are not in the metadata, or keeps them as stray directories. A
+/// log from another cluster suggests a wrong setting, and fails the startup.
 fn drop_unknown(
     shared: &Shared,
     dirs: &mut LogDirs,

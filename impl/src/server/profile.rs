@@ -11,8 +11,9 @@ use super::session::insist;
 use super::settings::{Settings, TopicSetting};
 use super::shared::Shared;
 
-/// Builds the broker's profile. Call this before the startup waits for the quorum. The certificate
-/// file may be renewed during that wait, and would then differ from the certificate in use.
+/// Collects the settings that this broker announces to the cluster. Call this before the startup
+/// waits for the quorum. The certificate file may be renewed during that wait, and would then
+/// differ from the certificate in use.
 pub fn of(settings: &Settings) -> Profile {
     let listener = &settings.listeners[0];
     let credentials = settings.security_of(listener).0;
@@ -25,8 +26,8 @@ pub fn of(settings: &Settings) -> Profile {
     }
 }
 
-/// Announces the profile. This precedes registration, so that no log is opened with the defaults of
-/// an earlier run.
+/// Writes this broker's rack, topic defaults and identity to the metadata. This precedes
+/// registration, so that no log is opened with the defaults of an earlier run.
 pub async fn announce(shared: &Shared, profile: &Profile) -> Result<(), ServerError> {
     if let Some(command) = news(shared, profile) {
         insist(shared, &command).await?.ok();
@@ -34,8 +35,8 @@ pub async fn announce(shared: &Shared, profile: &Profile) -> Result<(), ServerEr
     Ok(())
 }
 
-/// Announces the profile again whenever the metadata lacks it. That happens after an upgrade to
-/// version 2, or when a dead process's announcement is committed late.
+/// Announces this broker's settings again whenever the metadata lacks them. That happens after an
+/// upgrade to metadata version 2, or when an earlier incarnation's announcement is committed late.
 pub async fn keep(shared: Arc<Shared>, profile: Profile) -> Result<(), ServerError> {
     let (mut said, mut seen) = (Vec::new(), 0);
     while shared.runs_after(shared.settings.heartbeat_interval).await {

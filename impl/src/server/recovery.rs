@@ -16,7 +16,7 @@ use crate::witness::PartitionId;
 /// How long a partition waits for a leader before a warning is logged.
 const QUIET: Duration = Duration::from_secs(3);
 
-/// The approximate limit on the reports and epoch cache entries in one command.
+/// The approximate limit on the replicas' log descriptions and epoch cache entries in one command.
 const COMMAND_ENTRIES: usize = 2_000;
 
 /// The initial and the maximum interval between checks of the metadata.
@@ -40,7 +40,8 @@ pub async fn run(shared: Arc<Shared>) -> Result<(), ServerError> {
     }
 }
 
-/// Sends the log reports that the controller needs. A lost report is resent on the next check.
+/// Reports the LEO and the epochs of each local log that the controller needs for an election. A
+/// lost report is resent on the next check.
 async fn report(shared: &Shared, metadata: &Metadata) {
     let mut all = metadata.topics().flat_map(|topic| &topic.partitions);
     if !all.any(|it| it.needs_report_of(shared.settings.node_id)) {

@@ -197,7 +197,7 @@ impl Shared {
 
     // ---- Time ----
 
-    /// Returns the monotonic time, which is the only clock that the replica cores see.
+    /// Returns the monotonic time, which is the only clock that the replica state machines see.
     pub fn now_ms(&self) -> i64 {
         self.host.now().as_millis() as i64
     }
@@ -277,7 +277,7 @@ impl Shared {
         self.published.shards[shard].send(mail).is_ok()
     }
 
-    /// Returns a report for every replica on this broker, sorted by name.
+    /// Returns the status of every replica on this broker, sorted by name.
     pub async fn reports(&self) -> Vec<Report> {
         let mut all = Vec::new();
         for shard in 0..self.settings.shards {
@@ -338,8 +338,8 @@ impl Shared {
     }
 
     pub fn failure(&self) -> Option<ServerError> {
-        // Check the process log first. A failed write to that log aborts the calling task, which
-        // looks like a panic.
+        // Check the log of this broker's steps first. A failed write to that log aborts the calling
+        // task, which looks like a panic.
         let unlogged = self.witness.as_ref().and_then(|it| it.failure()).map(ServerError::Disk);
         let own = unlogged.or_else(|| self.failure.get().cloned());
         let kind = |why| {

@@ -62,7 +62,7 @@ pub struct Storage {
     pub dirs: Option<LogDirs>,
     /// The logs found at startup, until their shards take them.
     pub recovered: BTreeMap<TopicPartition, Opened>,
-    /// The logs found damaged at startup, until they are set aside.
+    /// The logs found damaged at startup, until they are renamed to stray directories or deleted.
     pub damaged: BTreeMap<TopicPartition, Damaged>,
 }
 
@@ -89,7 +89,8 @@ pub struct Worker {
     shard: Shard<FsDisk>,
     /// The metadata that was last applied to the partitions.
     metadata: Arc<Metadata>,
-    /// Each partition's slot in [`Acknowledged`], where it records how much it has acknowledged.
+    /// Each partition's slot in [`Acknowledged`], where it records the offset up to which it may
+    /// have acknowledged records.
     slots: BTreeMap<PartitionId, Slot>,
     /// The open logs whose damage has been reported.
     damaged: BTreeSet<PartitionId>,
@@ -336,8 +337,9 @@ impl Worker {
             && self.shard.get(id).is_some_and(|it| it.replica().hw() > it.log().flushed())
     }
 
-    /// Records how much each partition acknowledges. This must happen before a leader's responses
-    /// and a follower's next fetches are sent.
+    /// Writes these partitions' LEOs to `.klog_acknowledged`, so that the next startup can tell
+    /// whether acknowledged records are missing. This must happen before a leader's responses and a
+    /// follower's next fetches are sent.
     fn note_acknowledged(&mut self, touched: &[PartitionId]) -> Result<(), ServerError> {
         let mut must_flush = false;
         for id in touched {

@@ -261,7 +261,7 @@ impl LogDirs {
 
     /// Captures these logs' offsets for the next [`checkpoint`](Self::checkpoint), which another
     /// thread can then write while the logs stay in use. A log that is checkpointed this way keeps
-    /// its truncation marker files.
+    /// its `log-start` and `truncated-to` files, which override the checkpoint.
     pub(crate) fn stage(&mut self, logs: &mut [(&mut Log<FsDisk>, Offset)]) {
         for folder in &mut self.folders {
             for (log, high_watermark) in &mut *logs {

@@ -1022,7 +1022,8 @@ impl<D: Disk> Log<D> {
         if several {
             checkpoint::remove_intent(&mut self.disk)?;
         }
-        // If the log ends after a gap, only the base offset of an empty segment can record the LEO.
+        // If the new LEO lies in an offset gap, the last batch ends below it. Start an empty
+        // segment at the LEO, so that recovery finds the LEO in that segment's base offset.
         self.leo = self.end_of_batches()?;
         if self.leo < leo {
             self.roll(leo)?;

@@ -39,7 +39,7 @@ pub enum Event {
     Compacted(Compacted),
     /// The broker is about to delete its log of this partition.
     Removed(PartitionId),
-    /// The broker is about to set its damaged log of this partition aside.
+    /// The broker is about to rename its damaged log of this partition to a stray directory.
     Damaged(PartitionId),
     /// The broker's disk was replaced with an empty one after this process exited. This is always
     /// the last event.

@@ -41,7 +41,7 @@ pub fn replace_disk(folder: &Path, broker: BrokerId) -> io::Result<()> {
     log.end(Some(&Event::DiskReplaced), how)
 }
 
-/// A log whose process has exited.
+/// The event log of a broker process that has exited.
 struct Abandoned {
     file: File,
     broker: BrokerId,

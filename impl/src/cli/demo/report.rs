@@ -40,7 +40,7 @@ pub struct Report {
 /// The arguments of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// The number of rounds in the first table, at least 1.
+    /// The number of rounds of one produce and one fetch that the demo runs, at least 1.
     pub rounds: u32,
     /// `min.insync.replicas`, 1 or 2.
     pub min_isr: u32,

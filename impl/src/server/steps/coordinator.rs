@@ -34,7 +34,8 @@ pub struct Question {
     pub call: Call,
 }
 
-/// A step's unacknowledged produces, and the replies that wait for them.
+/// The unacknowledged writes to `__consumer_offsets` from one step of the coordinator, and the
+/// replies that wait for them.
 type Unacknowledged = (Vec<RequestId>, Vec<(RequestId, Outcome)>);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

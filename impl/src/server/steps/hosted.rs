@@ -159,12 +159,13 @@ impl<D: Disk> Hosted<D> {
         self.partition.log.set_segment_bytes(config.segment_bytes);
     }
 
-    /// Steps the core with an input that has no records.
+    /// Steps the replica state machine with an input that has no records.
     pub fn step(&mut self, input: Input, round: &Round<'_>) {
         self.step_with(input, Payload::None, round);
     }
 
-    /// Steps the core. Returns whether the step issued a fetch, which resets the backoff.
+    /// Steps the replica state machine. Returns whether the step issued a fetch, which resets the
+    /// backoff.
     fn step_with(&mut self, input: Input, payload: Payload<'_>, round: &Round<'_>) -> bool {
         self.prepare_append(payload.bytes());
         let (watch, before) = (round.witness.map(|it| it.of(self.id)), self.held.len());
@@ -450,7 +451,8 @@ impl<D: Disk> Hosted<D> {
             round.out.push(Output::Fetch(to, self.id, fetch));
         }
         if self.partition.failure.is_some() {
-            // The core's response is discarded after a failed write, so respond with an error here.
+            // The replica state machine's response is discarded after a failed write, so respond
+            // with an error here.
             self.refuse_all(ErrorCode::KafkaStorageError, round);
         }
     }

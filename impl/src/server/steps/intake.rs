@@ -1,4 +1,4 @@
-//! Validates and converts a produced batch before the replica core sees it (rule G1).
+//! Validates and converts a produced batch before the replica state machine sees it (rule G1).
 
 use ErrorCode::{CorruptMessage, InvalidRecord, InvalidTimestamp, MessageTooLarge};
 

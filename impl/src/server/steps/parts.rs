@@ -93,7 +93,7 @@ pub enum Lookup {
 
 /// The context of one round of a shard: the current time, and the outputs collected so far.
 pub struct Round<'a> {
-    /// The monotonic time, which is the only clock that the replica cores see.
+    /// The monotonic time, which is the only clock that the replica state machines see.
     pub now_ms: i64,
     /// The wall-clock time, for comparison with record timestamps.
     pub wall_ms: i64,

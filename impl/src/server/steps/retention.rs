@@ -83,8 +83,8 @@ impl Retention {
                 self.times.append(&header, log.segment_base(base_offset), wall_ms);
             }
         }
-        // Trim the index if the log has shrunk or was empty. A follower with an empty log may have
-        // fetched a batch that begins below its log start offset.
+        // Trim the time index if the log has shrunk or was empty. A follower with an empty log may
+        // have fetched a batch that begins below its log start offset.
         if log.leo() < leo || log.start() != start || leo == start {
             self.times.keep(log.start()..log.leo());
         }

@@ -13,7 +13,8 @@ use crate::log::batch::BatchHeader;
 use crate::log::{Log, LogError};
 use crate::types::{Epoch, Offset};
 
-/// A stretch gets no more batches once it reaches this size. A lookup reads a whole stretch.
+/// An entry of the time index covers consecutive batches, and gets no more once they reach this
+/// size. A lookup reads all the batches of an entry.
 const STRETCH_BYTES: u64 = 256 << 10;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -75,7 +76,8 @@ impl Times {
         self.0.iter().find(|it| it.latest_ms >= ms).map(|it| it.offsets.start)
     }
 
-    /// Returns the first timestamp of the stretch that contains or follows `offset`.
+    /// Returns the timestamp of the first batch in the index entry that contains or follows
+    /// `offset`.
     pub fn first_from(&self, offset: Offset) -> Option<i64> {
         self.0.get(self.0.partition_point(|it| it.offsets.end <= offset)).map(|it| it.first_ms)
     }

@@ -60,8 +60,8 @@ impl Worker {
 
     /// Writes a checkpoint if one is due (rule D1). A background task normally writes it, because
     /// flushes are slow on a busy disk. After a truncation, the shard's own task writes it. That
-    /// checkpoint replaces the marker files that the truncation left in the log's directory, so the
-    /// log must not change while it is being written.
+    /// checkpoint replaces the `log-start` and `truncated-to` files that the truncation left in the
+    /// log's directory, so the log must not change while it is being written.
     pub(super) fn checkpoint_if_due(&mut self) -> Result<(), ServerError> {
         let (shared, now_ms) = (&self.common.shared, self.common.shared.now_ms());
         if now_ms < self.checkpoint_at || self.has_stopped {

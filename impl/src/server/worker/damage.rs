@@ -100,7 +100,8 @@ impl Worker {
     }
 }
 
-/// Sets a damaged log aside, or deletes it if the metadata records its topic's deletion.
+/// Renames a damaged log to a stray directory, or deletes it if the metadata records its topic's
+/// deletion.
 fn drop_damaged(
     shared: &Shared,
     dirs: &mut LogDirs,

@@ -89,13 +89,15 @@ impl Worker {
         Ok(())
     }
 
-    /// Updates the offline replicas before a stop. A replica may stop only after applying the
-    /// metadata that shows its broker's shutdown (rule B5).
+    /// Before a shutdown, passes the metadata to the replicas from which it was withheld until
+    /// their leader responds. A replica may stop only after applying the metadata that shows its
+    /// broker's shutdown (rule B5).
     pub(super) fn tell_offline_of_stop(&mut self, round: &mut Round<'_>) {
         for id in std::mem::take(&mut self.offline.ids) {
             let controller = self.metadata.topic(id.0).and_then(|it| it.partition(id.1));
             if let Some((hosted, controller)) = self.shard.touch(id).zip(controller) {
-                // No leader has responded, so any records that this step drops are set aside.
+                // No leader has responded, so this log may be the last copy. Any records that this
+                // step drops are therefore saved in a stray directory.
                 hosted.keeping.iter_mut().for_each(|it| it.has_leader = false);
                 hosted.step(
                     Input::Metadata { now_ms: round.now_ms, image: controller.image() },

@@ -75,7 +75,8 @@ impl Worker {
     /// Creates some of the pending logs. Each takes several flushes, so the work is spread over
     /// rounds to keep serving the other partitions.
     pub(super) async fn create_more(&mut self, round: &mut Round<'_>) -> Result<(), ServerError> {
-        // A round's overhead grows with the partition count, so this time budget grows too.
+        // Each iteration of the shard's loop has an overhead that grows with the partition count,
+        // so the time that an iteration may spend on creating logs grows too.
         let ends_ms = round.now_ms + CREATION_MS + self.slots.len() as i64 / 40;
         let metadata = self.metadata.clone();
         while round.now_ms < ends_ms

@@ -11,7 +11,8 @@ use crate::types::Offset;
 use crate::wire::TopicId;
 
 /// Removes closed logs whose topics are not in the metadata. A log is deleted if its topic's
-/// deletion is recorded, or if it has no topic id and thus no records. Other logs are set aside.
+/// deletion is recorded, or if it has no topic id and thus no records. Other logs are renamed to
+/// stray directories.
 pub fn drop_logs(
     shared: &Shared,
     dirs: &mut LogDirs,

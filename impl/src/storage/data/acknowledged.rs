@@ -62,8 +62,9 @@ pub struct Slot {
 }
 
 impl Acknowledged {
-    /// Creates the file with entries for the logs that the `former` incarnation left intact. They
-    /// thus stay intact if the broker stops again before it has registered.
+    /// Creates the file with entries for the logs that have every record that the `former`
+    /// incarnation acknowledged. That evidence thus survives if the broker stops again before it
+    /// has registered.
     pub(super) fn create(
         root: &FsDisk,
         former: Option<BrokerEpoch>,
@@ -107,9 +108,10 @@ impl Acknowledged {
         self.file.sync().map_err(|error| DiskError::new(DiskOp::SyncFile, self.path(), error))
     }
 
-    /// Invalidates the file, so that no log counts as intact. After a failed write or flush, the
-    /// page cache may hold data that will never reach the disk. The header is zeroed and the file
-    /// is removed: a failing disk may reject either step, and one is enough.
+    /// Invalidates the file, so that the next startup assumes that every log may have lost records.
+    /// After a failed write or flush, the page cache may hold data that will never reach the disk.
+    /// The header is zeroed and the file is removed: a failing disk may reject either step, and one
+    /// is enough.
     pub fn revoke(&self) {
         self.file.write_at(&[0; BLOCK], 0).and_then(|()| self.file.sync()).ok();
         let system = self.root.system();
@@ -144,7 +146,7 @@ impl Acknowledged {
 
 impl Slot {
     /// Whether the entry promises that the log is flushed before every acknowledgement. Such a log
-    /// counts as intact even after a power loss.
+    /// is trusted to have all acknowledged records even after a power loss.
     pub fn promises_flushes(&self) -> bool {
         self.written.is_some_and(|it| it.is_flushed)
     }
@@ -161,7 +163,8 @@ impl Slot {
         }
         let was_promised = self.promises_flushes();
         self.of.write(self.block, entry.words())?;
-        // After a power loss, a stale entry would make truncated or expired records look lost.
+        // If the log has shrunk, a power loss must not bring back the old entry, because that entry
+        // would make truncated or expired records look lost.
         let has_shrunk = self.written.replace(entry).is_some_and(|it| !it.is_in(log));
         Ok(entry.is_flushed != was_promised || was_promised && has_shrunk)
     }

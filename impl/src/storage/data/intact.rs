@@ -20,7 +20,8 @@ pub(super) struct Evidence {
     logs: BTreeMap<TopicPartition, Result<Entry, &'static str>>,
 }
 
-/// The logs that a broker reports as intact when it registers.
+/// The logs that a broker reports as intact when it registers, meaning that they have every record
+/// that its previous incarnation acknowledged.
 pub struct Intact {
     /// The broker epoch of the previous incarnation, or `None` if no log is intact.
     pub epoch: Option<BrokerEpoch>,
@@ -54,8 +55,8 @@ impl Intact {
 }
 
 impl LogDirs {
-    /// Determines which recovered logs are intact, and creates `.klog_acknowledged` for the next
-    /// startup.
+    /// Determines which recovered logs still have every acknowledged record, and creates
+    /// `.klog_acknowledged` for the next startup.
     pub(crate) fn vouch(
         &self,
         started: &Started,

@@ -4,9 +4,10 @@ use super::layout::Directory;
 use crate::disk::{Disk as _, FsDisk};
 use crate::log::{SUMMARY_FILE, checkpoint, is_segment, split_name};
 
-/// Whether the log can be trusted. It must have a summary file, which a broker removes when it
-/// finds damage. Also, no finished segment may have changed, for example by a restore, since the
-/// broker last wrote the summary or the recovery point. `root` is the data folder.
+/// Whether startup may skip validating the log below its recovery point. It must have a summary
+/// file, which a broker removes when it finds damage. Also, no finished segment may have changed,
+/// for example by a restore, since the broker last wrote the summary or the recovery point. `root`
+/// is the data folder.
 pub fn is_trusted(root: &FsDisk, Directory { disk, checkpoints, .. }: &Directory) -> bool {
     let changed = |it: &FsDisk, name: &str| Some(it.system().stamp(&it.path(name)).ok()?.changed);
     let Some(summary) = changed(disk, SUMMARY_FILE) else { return false };

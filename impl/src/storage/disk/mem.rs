@@ -77,9 +77,9 @@ pub enum DataFate {
 /// Whether the changes to one directory entry survive a power loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum EntryFate {
-    /// The name as it was when the directory was last flushed.
+    /// The directory entry reverts to its state at the directory's last flush.
     AsFlushed,
-    /// The name as the process saw it.
+    /// The directory entry keeps its unflushed changes.
     Changed,
 }
 

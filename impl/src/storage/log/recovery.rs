@@ -136,8 +136,8 @@ impl<D: Disk> Log<D> {
         recovery.stale_epochs =
             self.epochs.iter().filter(|it| !kept.contains(it)).copied().collect();
         if let Some(Intent::StartAt(_)) = survey.intent {
-            // After an interrupted full truncation the survey ignores the epoch file. The file may
-            // still hold old entries, so overwrite it unconditionally.
+            // After an interrupted full truncation the scan of the log ignores the epoch file. The
+            // file may still hold old entries, so overwrite it unconditionally.
             return checkpoint::write_epochs(&mut self.disk, &[]);
         }
         self.store_epochs(&kept)

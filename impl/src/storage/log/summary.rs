@@ -42,7 +42,8 @@ impl<D: Disk> Log<D> {
         Some(Prefix { start: self.start, end, epoch, segments })
     }
 
-    /// Stores a summary of all batches so far, and returns its size.
+    /// Saves the state that the caller has derived from all batches so far, for the next startup.
+    /// Returns its size in bytes.
     pub(crate) fn store_summary(&mut self, summary: &impl Serialize) -> Result<u64, LogError> {
         self.remove_summary()?;
         let Some(prefix) = self.prefix(self.leo) else { return Ok(0) };
@@ -59,7 +60,8 @@ impl<D: Disk> Log<D> {
         checkpoint::remove_if_there(&mut self.disk, SUMMARY_FILE)
     }
 
-    /// Returns the summary's end offset and content, or `None` if there is no valid summary.
+    /// Returns the offset up to which the summary file covers the log, and the state saved in that
+    /// file. Returns `None` if the file is missing, is corrupt or does not match the log.
     pub(crate) fn summary<T: DeserializeOwned>(&self) -> Option<(Offset, T)> {
         let bytes = self.disk.read_file(SUMMARY_FILE).ok()??;
         let (crc, json) = bytes.split_first_chunk()?;

@@ -54,7 +54,7 @@ pub struct Survey {
     pub losses: Vec<String>,
     /// The checkpoints, adjusted for truncations and deletions since they were written.
     pub checkpoints: Checkpoints,
-    /// The checkpoints as they were passed in.
+    /// The data folder's checkpoints, without the adjustments in `checkpoints`.
     pub(super) outer: Checkpoints,
     pub(super) files: Files,
     /// One scan for each segment, up to the first damage.
@@ -264,7 +264,8 @@ impl Survey {
             }
             self.losses.push(loss);
         }
-        // Rule D5 allows an LEO below the log start if klog itself stored that log start.
+        // An LEO below the log start is not corruption if klog itself stored that log start,
+        // because a power loss may have dropped unflushed records below it (rule D5).
         let is_own = disk.len(checkpoint::START_FILE).is_ok_and(|it| it.is_some());
         let is_foreign = !is_own && self.scans.iter().any(|scan| scan.bytes > 0);
         if let (true, None, Some(last)) =
@@ -352,7 +353,8 @@ impl<D: Disk> Scanner<'_, D> {
         }
         let mut later = Batches::of(self.disk, segments[scans.len()..].to_vec());
         while later.next_batch()?.is_some_and(|batch| visit(&batch).is_continue()) {}
-        // A recovery point at the log end shows that the last batch's base offset is not corrupt.
+        // If the last batch ends exactly at the recovery point, its base offset is not corrupt. An
+        // offset gap before that batch is then due to compaction.
         let is_flushed = scans.last().is_some_and(|scan| scan.next == recovery_point);
         if self.gaps.is_unconfirmed && is_flushed && defect.is_none() {
             self.gaps.is_compacted(recovery_point);
@@ -450,7 +452,9 @@ impl<D: Disk> Scanner<'_, D> {
             let is_thinned =
                 header.records <= header.last_offset_delta && self.gaps.followed.is_none();
             if self.gaps.is_unconfirmed || is_thinned {
-                // The cleaner always compacts whole segments.
+                // A valid batch after the one that followed a gap, or a batch with fewer records
+                // than offsets, is a sign of compaction. It applies to the whole segment, because
+                // the cleaner never compacts only a part of one.
                 self.gaps.is_compacted(end.unwrap_or(base));
             }
             self.gaps.is_unconfirmed = base > next && Some(base) > self.gaps.followed;

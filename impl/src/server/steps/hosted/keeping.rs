@@ -28,8 +28,9 @@ impl Keeping {
         log.start() < log.leo() && (is_older || !self.has_leader)
     }
 
-    /// Sets the records at and after `from` aside, if needed, before a step truncates them. `hw` is
-    /// the high watermark before the step, and `after` is the core after it.
+    /// Copies the records at and after `from` to a stray directory before a step truncates them, if
+    /// they may be committed and on no other broker. `hw` is the high watermark before the step,
+    /// and `after` is the replica's state after it.
     pub(super) fn keep<D: Disk>(
         self,
         (name, hw): (&TopicPartition, Offset),

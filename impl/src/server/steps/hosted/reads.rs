@@ -19,7 +19,8 @@ type Room = (usize, bool);
 impl<D: Disk> Hosted<D> {
     // ---- Fetch ----
 
-    /// Handles a new fetch. Returns its request id in the core, and the result.
+    /// Handles a new fetch. Returns the request id that the replica state machine knows it by, and
+    /// the result.
     pub fn fetch(
         &mut self,
         fetch: FetchRequest,
@@ -54,7 +55,7 @@ impl<D: Disk> Hosted<D> {
         (replica.registration().map(|it| it.leader_epoch), upto)
     }
 
-    /// Takes the core's response to a fetch, and reads the records that it names.
+    /// Takes the replica state machine's response to a fetch, and reads the records that it names.
     fn respond(&mut self, fetch: &FetchRequest, room: Room, round: &Round<'_>) -> Fetched {
         let Some(Effect::AnswerFetch { request, error, hw, log_start, diverging, read }) =
             self.held.pop()
@@ -129,8 +130,8 @@ impl<D: Disk> Hosted<D> {
             Lookup::EpochEnd(current_epoch, epoch) => {
                 self.ask_core(Input::EndOffset { request, current_epoch, epoch }, round)
             }
-            // Ask the core for the earliest offset only to have it check the role and the epoch.
-            // That lookup does not depend on the high watermark.
+            // Ask the replica state machine for the earliest offset only to have it check the role
+            // and the epoch. That lookup does not depend on the high watermark.
             Lookup::LeaderEnd(epoch) => {
                 match self.ask_core(list(epoch, OffsetSpec::Earliest), round) {
                     refused @ Outcome { offset: None, .. } => refused,

@@ -40,9 +40,10 @@ impl<D: Disk> Hosted<D> {
         Ok(())
     }
 
-    /// Stores a summary, if one is due, before an append of `appended` bytes. A power loss can
-    /// invalidate a summary of unflushed batches. A summary is therefore due only if the log is
-    /// flushed, or if the append will roll the segment and thus flush it.
+    /// Saves the producer state and the time index in the log's summary file, if that is due,
+    /// before an append of `appended` bytes. A power loss can invalidate a summary of unflushed
+    /// batches. A summary is therefore due only if the log is flushed, or if the append will roll
+    /// the segment and thus flush it.
     pub(super) fn summarize_if_due(&mut self, appended: u64) {
         if self.keeping.is_none() {
             return;
@@ -56,8 +57,9 @@ impl<D: Disk> Hosted<D> {
         self.summarized.since += appended;
     }
 
-    /// Stores a summary. After corruption or a disk failure it removes the summary instead, so that
-    /// the next startup checks every batch. Errors are ignored, since they only slow that startup.
+    /// Saves the producer state and the time index in the log's summary file. After corruption or a
+    /// disk failure it removes that file instead, so that the next startup checks every batch.
+    /// Errors are ignored, since they only slow that startup.
     pub fn summarize(&mut self) {
         let Partition { log, producers, failure, .. } = &mut self.partition;
         if failure.is_some() || self.damage.is_some() {

@@ -1,4 +1,5 @@
-//! Tests that every kind of truncation sets records aside if they may be the last copy.
+//! Tests that every kind of truncation copies records to a stray directory if they may be the last
+//! copy.
 
 use super::*;
 use crate::controller::{Controller, Elr};

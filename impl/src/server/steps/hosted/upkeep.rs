@@ -13,12 +13,13 @@ use crate::server::steps::retention::{Order, Successors};
 use crate::types::Offset;
 
 /// How long a replica flushes every write while the removal of another replica is being committed.
+/// After that removal, this replica may have the only copy of a record.
 const REMOVAL_MS: i64 = 10_000;
 
 impl<D: Disk> Hosted<D> {
     // ---- Flush ----
 
-    /// Whether every round flushes what it has written.
+    /// Whether the topic's settings require a flush after every write.
     pub fn always_flushes(&self) -> bool {
         self.config.flush_messages <= 1 || self.config.flush_ms == 0
     }
@@ -50,7 +51,8 @@ impl<D: Disk> Hosted<D> {
         self.check(begun)
     }
 
-    /// Reports a flush to the core. A failed flush counts as a failed write (rule D6).
+    /// Reports a flush to the replica state machine. A failed flush counts as a failed write
+    /// (rule D6).
     pub fn flushed(&mut self, result: Result<Offset, String>, round: &Round<'_>) {
         let input = match result {
             Ok(upto) => Input::Flushed { upto },
@@ -77,7 +79,8 @@ impl<D: Disk> Hosted<D> {
         }
     }
 
-    /// Rolls the segment and stores a summary, if due, before a step that may append these batches.
+    /// Runs before a step that may append these batches. Rolls the segment, and saves the producer
+    /// state and the time index, if either is due.
     pub(super) fn prepare_append(&mut self, bytes: &[u8]) {
         let Some(latest) = headers(bytes).map(|it| it.max_timestamp).max() else { return };
         if self.retention.is_too_late(self.log(), self.config, latest) {
@@ -132,8 +135,8 @@ impl<D: Disk> Hosted<D> {
     where
         D: Clone,
     {
-        // Delete old segments now, or the end of the round would do so while the cleaner reads
-        // them.
+        // Delete old segments now, or the shard would delete them after handling its queued
+        // requests, while the cleaner reads them.
         self.delete_segments();
         self.roll_if_due(wall_ms);
         let (Partition { log, producers, replica, .. }, config) = (&self.partition, self.config);

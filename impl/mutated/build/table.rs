@@ -492,8 +492,8 @@ rows! {
     "acknowledge-on-append" "replica/leader.rs"
         "match acks {" => "match (if $on && acks == -1 { 1 } else { acks }) {";
 
-    // Delayed produces belong to the leader state, so they can survive only into a leader epoch
-    // that follows immediately.
+    // Only a leader stores delayed produces, so this mutant can keep them only if the broker goes
+    // directly from leading one epoch to leading another.
     "waiters-survive-lost-leadership" "replica/metadata.rs"
         "self.fail_produces(ErrorCode::NotLeaderOrFollower, effects);" =>
         "let mut delayed = Default::default();
@@ -566,7 +566,8 @@ rows! {
                 return Ok(epoch);
             }
             $was";
-    // Without this row, a restarted broker would end its old session before it registers.
+    // Without this row, a restarted broker would end its old session before it registers, and the
+    // mutation above would never run.
     "resume-epoch-after-restart" "server/session.rs"
         "old.filter(|old| old.state != BrokerState::Fenced)" => "None";
 

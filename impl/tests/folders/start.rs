@@ -59,7 +59,7 @@ fn a_clean_shutdown_leaves_kafkas_layout_and_nothing_else() {
     assert_eq!(start(folder.path()).unwrap().1.clean_shutdown, None, "that one has crashed");
 }
 
-/// `tests/released` was written by the library at `d1216bd`.
+/// `tests/released` was written by klog 0.1.0 (commit `d1216bd`).
 #[test]
 fn a_released_folder_opens_whole_and_moves_its_checkpoints_to_the_root() {
     let released = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released"));

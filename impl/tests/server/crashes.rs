@@ -51,7 +51,7 @@ impl Scene {
     }
 
     /// Starts the broker, after killing it if necessary. Returns the partitions that it registers
-    /// as intact.
+    /// as having all their acknowledged records.
     fn start(&mut self) -> Vec<i32> {
         self.process = None;
         let mut process = Process::start(self.folder.path(), &["serve", "--config", "one"]);

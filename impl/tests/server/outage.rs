@@ -31,8 +31,8 @@ fn segment(index: usize) -> String {
     format!("{}/{:020}.log", partition(index), 0)
 }
 
-/// Replaces a partition's folder with a copy. As after a power loss, the broker then cannot
-/// register the log as intact.
+/// Replaces a partition's folder with a copy. As after a power loss, the broker then cannot claim
+/// at registration that the log has all acknowledged records.
 pub fn doubt(dir: &Path, index: usize) {
     let script = format!("mv {0} old; cp -a old {0}; rm -r old", partition(index));
     assert!(Command::new("sh").args(["-ec", &script]).current_dir(dir).status().unwrap().success());

@@ -2,8 +2,8 @@
 //!
 //! An election takes three sequential flushes: the candidate's vote, a voter's, and the winner's.
 //! openraft's timer ignores them, so on slow disks each election would interrupt the previous one.
-//! After voting, a voter therefore stays out of pre-votes for a time derived from its own flush
-//! latency. On a fast disk the truce ends long before the timer fires.
+//! After voting, a voter therefore neither grants nor wins a pre-vote for a time derived from its
+//! own flush latency. On a fast disk the truce ends long before the timer fires.
 
 use std::sync::Mutex;
 use std::time::Duration;

@@ -420,7 +420,7 @@ impl Time {
     }
 }
 
-/// How many more failures and admin operations the trace's bounds allow, and which produces.
+/// The failures, admin operations and produce requests that the trace's bounds still allow.
 #[derive(Clone, Debug)]
 pub(super) struct Budget {
     bounds: Arc<Bounds>,

@@ -77,8 +77,8 @@ fn agrees(racks: &[&str], largest: usize) {
             for (protocol, orderly) in protocols.iter().zip(&mut runs) {
                 let (trial, name) = (Trial::new(protocol, settings, &set), &protocol.name);
                 let counted = loses(&kinds, harm, Settings { min_isr, ..settings }, name == KAFKA);
-                // A zone failure can put two elections in one metadata update, which triggers
-                // Kafka's gap X3 (docs/findings/x3.md). Counting copies cannot predict that loss.
+                // Counting copies cannot predict a loss that is due to Kafka's gap X3 alone, so
+                // ignore such a loss.
                 let is_x3 =
                     |it: &[_]| Path::shortened(&trial, it).unwrap().causes(&trial.system) == ["X3"];
                 let found = orderly.explore(&set).loss.is_some_and(|it| counted || !is_x3(&it));

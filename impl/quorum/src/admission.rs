@@ -1,9 +1,9 @@
-//! Decides when a member with an empty or restored folder may take part in Raft.
+//! Decides when a member may take part in Raft, if its folder is empty or restored from a copy.
 //!
-//! Such a member may have lost its promises: the votes it cast and the entries it acknowledged. It
-//! takes no part until it has learned the highest term and entry that those promises could cover
-//! (`joining.rs`). It then acts as if it had reached that term and acknowledged that entry. Once it
-//! has caught up with both, it is "admitted" and may become a candidate.
+//! Such a member may have forgotten votes that it cast and entries that it acknowledged. It stays
+//! out of Raft until it has learned the voters' highest term and entry (`joining.rs`). It then acts
+//! as if it had voted in that term and acknowledged that entry. Once it has really reached both,
+//! the member is "admitted" and may become a candidate.
 
 use std::io;
 use std::sync::Mutex;
@@ -42,8 +42,7 @@ pub struct Admission {
     pub memory: Memory,
     /// Notified when a running member turns out to be on a restored folder.
     pub doubted: Notify,
-    /// Why this member may have lost votes or entries, and how far it is with catching up. It is
-    /// `None` if the member has nothing to catch up on.
+    /// The reason why this member must catch up, and its progress. `None` if it has caught up.
     state: Mutex<Option<(Doubt, Stage)>>,
 }
 
@@ -89,8 +88,7 @@ impl Admission {
         Some(format!("this broker began with {folder} folder; {what}"))
     }
 
-    /// Returns this member's folder id, term and entry count, or `None` while it is catching up
-    /// after its folder was found empty or restored from a copy.
+    /// Returns this member's folder id, term and entry count, or `None` until it has caught up.
     pub fn mark(&self) -> Option<Mark> {
         let (Position { term, last }, folder) = (self.log.position(), self.memory.folder());
         self.is_complete().then_some(Mark { folder, term, entries: last.next_index() })
@@ -151,7 +149,7 @@ impl Admission {
             Request::Append { vote, .. } | Request::Snapshot(vote, _) => {
                 most.is_some_and(|most| vote.leader_id.term >= most.term)
             }
-            // This pre-vote is only a query and is never granted; see `joining.rs`.
+            // The sender only wants this member's term and last entry; see `ask` in `joining.rs`.
             Request::PreVote(it) if it.last_log_id.is_none() => true,
             Request::PreVote(it) | Request::Vote(it) => most.is_some_and(|most| {
                 it.vote.leader_id.term > most.term && it.last_log_id >= most.last

@@ -26,8 +26,8 @@ const HAND_OVER: Duration = Duration::from_millis(500);
 const UNREACHED: u32 = 3;
 
 /// Prevents a split vote when two voters request pre-votes at the same time. The voter with the
-/// higher id yields, but only once per term, so that a voter that cannot win does not block the
-/// others.
+/// higher id briefly lets the other one go first. It does so only once per term, because the other
+/// voter may be unable to win.
 #[derive(Default)]
 pub struct Precedence(Mutex<Option<(u64, Instant)>>);
 
@@ -44,8 +44,8 @@ impl Precedence {
     }
 }
 
-/// Tries to get elected at startup, and whenever the leader refuses connections. A candidate that
-/// this voter has voted for counts as the leader here.
+/// Tries to get elected at startup, and whenever the leader refuses connections. It also tries if
+/// the candidate that this voter voted for refuses connections.
 pub async fn stand_early(voter: Arc<Voter>) -> Result<(), Fatal<Types>> {
     campaign(&voter, || true).await?;
     loop {
@@ -88,8 +88,8 @@ async fn contact(voter: &Voter) -> Result<Contact, Fatal<Types>> {
     voter.raft.with_raft_state(|state| (*state.vote_ref(), state.vote_last_modified())).await
 }
 
-/// Waits for this voter's turn, then requests pre-votes until its [`Contact`] changes. Pre-votes
-/// cannot depose a healthy leader.
+/// Lets the voters with lower ids go first, and then requests pre-votes. Stops when a leader makes
+/// contact or this voter votes (see [`Contact`]). Pre-votes cannot depose a healthy leader.
 async fn stand(
     voter: &Voter,
     last: Contact,
@@ -137,11 +137,11 @@ pub async fn pre_vote(
     Ok(response)
 }
 
-/// Transfers leadership if a majority responds to this leader but cannot connect to it.
+/// Transfers leadership if this leader can connect to a majority that cannot connect back.
 ///
-/// Such a leader keeps its followers through its outgoing connections, but receives none of their
-/// heartbeats and proposals. It can detect that, because each voter pings every other voter once
-/// per election timeout.
+/// Replication still works in that case, so no follower starts an election. However, the followers'
+/// heartbeats and proposals never arrive. The leader detects the problem by the missing pings,
+/// which each voter sends once per election timeout.
 pub async fn resign_if_unreachable(voter: Arc<Voter>) {
     let (period, mut unreached) = (voter.network.election_timeout, 0);
     loop {

@@ -125,9 +125,8 @@ impl Folder {
         replaced.map_err(at(&path))
     }
 
-    /// Returns the folder's creation time. A copy of the folder has a different time, even if it
-    /// was written over the original. Changing the files' owner also changes the time, so the
-    /// folder is then mistaken for a copy.
+    /// Returns the folder's creation time, which is the ctime of the file `origin`. Restoring the
+    /// folder from a copy changes that time. So does `chown`, which is mistaken for a restore.
     pub fn origin(&self) -> io::Result<u128> {
         if !self.has(ORIGIN)? {
             self.replace(ORIGIN, &[])?;
@@ -165,8 +164,8 @@ fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-/// The checksum covers the position, so that a record embedded in a command is not mistaken for a
-/// record of the file.
+/// Computes the checksum of a record's header and file position. The position is included because a
+/// command may contain bytes that would otherwise look like a valid record.
 fn header_crc(position: usize, fields: &[u8]) -> [u8; 4] {
     (crc32c(fields) ^ position as u32).to_be_bytes()
 }

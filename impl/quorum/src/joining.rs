@@ -1,16 +1,16 @@
 //! The tasks that join the quorum as an observer, and rejoin it after a folder was lost.
 //!
-//! A member may have forgotten its promises: the votes it cast and the entries it acknowledged. It
-//! then asks every other voter for that voter's term and last entry. Only those voters can rely on
-//! the promises, so their highest term and entry bound every promise that still matters. A majority
-//! of responses is not enough: a candidate outside that majority may still be counting a forgotten
-//! vote. The voter set comes from the most up-to-date log.
+//! A member with an empty or restored folder may have forgotten votes and acknowledgements that it
+//! sent. Only the other voters can rely on those messages. The member therefore asks each voter for
+//! its term and last entry, and catches up to the highest ones. A majority of responses is not
+//! enough: a candidate outside that majority may still be counting a forgotten vote. The list of
+//! voters to ask comes from the most up-to-date log.
 //!
 //! If no voter has voted or has an entry, the quorum is new. Otherwise, if a majority has empty
 //! folders, a committed entry may have no copy left, and the voters wait for the operator.
 //!
-//! An observer need not ask every voter, because no member relies on it after the entry that made
-//! it an observer.
+//! An observer need not ask every voter. It only has to catch up to the entry that made it an
+//! observer, because it counts towards no majority after that entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -64,7 +64,8 @@ pub async fn join(voter: Arc<Voter>) {
     *lock(&voter.rejection) = None;
 }
 
-/// Catches up whenever this member's folder turns out to be empty or restored.
+/// Catches up with the voters whenever this member's folder turns out to be empty, or restored from
+/// a copy.
 pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
     let (admission, log) = (&voter.network.admission, &voter.network.admission.log);
     loop {
@@ -72,8 +73,7 @@ pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
             admission.doubted.notified().await;
         }
         let most = ask_all(&voter).await;
-        // The voters of a new quorum have nothing to catch up with, and skip this loop. A majority
-        // has therefore finished catching up before the first vote is cast.
+        // In a new quorum no voter is behind, so the voters skip this loop and can vote at once.
         while log.position().term < most.term || log.position().last < most.last {
             admission.bound(most);
             if log.position().last >= most.last {
@@ -88,8 +88,8 @@ pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
     }
 }
 
-/// Asks the other voters for their terms and last entries. The highest of these are upper bounds on
-/// the votes and acknowledgements that this member may have sent and forgotten.
+/// Asks the other voters for their terms and last entries, and returns the highest of each. No
+/// voter can be relying on a later vote or acknowledgement from this member.
 async fn ask_all(voter: &Voter) -> Position {
     let (admission, peers) = (&voter.network.admission, &voter.network.peers);
     let mut reports = Reports::from([(voter.id, (admission.log.position(), voter.report()))]);
@@ -161,8 +161,8 @@ fn most_promised(
     Ok(most)
 }
 
-/// Periodically stores the progress ([`Mark`]) that the other members have reported. The write also
-/// makes this member's own progress durable, so that it can be reported to them.
+/// Periodically stores the term and entry count ([`Mark`]) that each other member has reported.
+/// Writes complete in order, so this member's own mark is then durable too, and may be reported.
 pub async fn keep_marks(voter: Arc<Voter>) -> io::Result<()> {
     let (admission, period) = (&voter.network.admission, voter.network.election_timeout * 2);
     let mut stored = None;

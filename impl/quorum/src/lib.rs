@@ -125,7 +125,7 @@ type LeaderResponse = Result<(Response, Vec<u8>), String>;
 /// waiting for its tasks to finish.
 pub struct Quorum {
     id: u64,
-    /// The tasks own the voter, so its connections close when they finish.
+    /// A weak reference, so that the voter and its connections are dropped when its tasks finish.
     voter: Weak<Voter>,
     scope: Owner,
     failure: Failure,
@@ -173,9 +173,8 @@ impl Quorum {
         }
     }
 
-    /// Sends the leader a heartbeat, which is not written to the log. The leader accepts it only if
-    /// this member responds to replication and has the entries that were committed two election
-    /// timeouts ago.
+    /// Sends the leader a heartbeat, which is not written to the log. The leader rejects the
+    /// heartbeat if this member does not respond to replication, or does not keep up with the log.
     pub async fn heartbeat(&self, timeout: Duration) -> Result<(), Unconfirmed> {
         self.ask_leader(Request::Heartbeat, Vec::new(), timeout).await.map(drop)
     }
@@ -253,7 +252,7 @@ impl Quorum {
         self.scope.0.enter(|| self.running()?.heard())
     }
 
-    /// Whether too many voters refuse connections for the rest to form a majority.
+    /// Whether half or more of the voters refuse connections, so that no majority can be reached.
     pub fn is_outnumbered(&self) -> bool {
         self.voter.upgrade().is_some_and(|voter| {
             let ids = voter.voters();
@@ -333,7 +332,7 @@ fn check(config: &Config) -> Result<(), String> {
     }
 }
 
-/// Locks a mutex and ignores poisoning. A panic stops the voter, but pending calls must return.
+/// Locks a mutex and ignores poisoning, so that pending calls can still return after a panic.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

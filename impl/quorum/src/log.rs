@@ -178,7 +178,7 @@ impl LogStore {
         }
     }
 
-    /// Returns the in-memory position, which is durable once a later write completes.
+    /// Returns the current term and last entry. They may not be durable yet.
     pub fn position(&self) -> Position {
         let log = lock(&self.log);
         Position { term: log.vote.map_or(0, |vote| vote.leader_id.term), last: log.last() }
@@ -269,8 +269,8 @@ impl RaftLogStorage<Types> for LogStore {
         self.writer.write(Write::Append(change)).await
     }
 
-    /// Does not wait for the disk, because a leader sends no heartbeat until this returns. Writes
-    /// stay in order, and a purge that is lost in a crash is repeated.
+    /// Drops the entries up to `last`. It does not wait for the disk, because that would delay a
+    /// leader's heartbeats. A purge that is lost in a crash is repeated.
     async fn purge(&mut self, last: LogId) -> io::Result<()> {
         lock(&self.log).purge(last);
         let whole = lock(&self.log).whole();

@@ -87,8 +87,7 @@ impl Machine {
         lock(&self.state).applied
     }
 
-    /// Returns `members` if they result from a membership change, and otherwise this member's
-    /// initial membership.
+    /// Returns `members`, or the initial membership if `members` is `None` or comes from entry 0.
     pub fn or_first(&self, members: Option<Members>) -> Members {
         members.and_then(changed).unwrap_or_else(|| self.first.clone())
     }

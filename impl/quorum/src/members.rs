@@ -23,7 +23,7 @@ use crate::voter::{Voter, unknown};
 use crate::wire::{Failed, Response};
 
 /// The first version of the state machine's command format that allows membership changes. Older
-/// releases cannot read them.
+/// releases of klog cannot read a membership change.
 const FIRST_VERSION: u32 = 2;
 
 /// A change of one member.
@@ -86,7 +86,7 @@ pub fn describe(voter: &Voter) -> Result<Description, Failed> {
     Ok(Description { leader: voter.id, term, committed, members })
 }
 
-/// Performs a membership change on the leader. Repeating a change commits another entry.
+/// Performs a membership change on the leader. A repeated request is committed again.
 pub async fn change(voter: &Voter, id: u64, change: &Change) -> Result<Response, Failed> {
     voter.confirmed_term().ok_or_else(|| voter.follows())?;
     let before = voter.members();
@@ -173,8 +173,9 @@ async fn observe(voter: &Voter, id: u64, old: Option<String>, new: &str) -> Resu
     Ok(Step::SetNodes([(id, Node { address: new.into(), has_joined: true })].into()))
 }
 
-/// Whether a member is running, is not recovering from an empty or restored folder, and reaches the
-/// current commit index within four election timeouts.
+/// Waits up to four election timeouts for member `id` to reach the commit index, and returns
+/// whether it did. Returns false if the member is down, or is recovering from an empty or restored
+/// folder.
 async fn is_ready(voter: &Voter, id: u64) -> bool {
     let Some(peer) = voter.network.peers.get(id) else { return id == voter.id };
     let goal = voter.progress(id).committed;

@@ -1,9 +1,9 @@
 //! Folder ids, and the detection of folders that were restored from a copy.
 //!
 //! A folder gets a random id when it is created, and a new one when it turns out to be a copy. Each
-//! member periodically reports its durable progress (a [`Mark`]), which the others store. A folder
-//! counts as restored if it is behind a stored mark, if it returns after another folder has
-//! replaced it, or if its files were recreated.
+//! member periodically reports its durable term and entry count (a [`Mark`]), which the others
+//! store. A folder counts as restored if it is behind a stored mark, or if its creation time has
+//! changed. The same holds if the member has run on another folder in the meantime.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,8 +17,7 @@ use crate::{lock, scope};
 /// The maximum number of folder ids that are remembered for each member.
 const FOLDERS: usize = 8;
 
-/// A folder's id, with the Raft term and entry count that it has reached. Neither `term` nor
-/// `entries` ever falls below a value reported as durable.
+/// A folder's id, with the Raft term and the number of log entries in that folder.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark {
     pub folder: u128,
@@ -27,8 +26,8 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// Whether this mark is behind `known`, or belongs to a folder that was replaced. `known` has
-    /// the marks of one member's folders, oldest first.
+    /// Whether this mark shows that a member has gone back to an older folder, or to an older state
+    /// of its latest folder. `known` has the last mark of each of its folders, oldest first.
     pub fn is_outdated(self, known: &[Self]) -> bool {
         known.split_last().is_some_and(|(last, replaced)| {
             let is_behind = self.term < last.term || self.entries < last.entries;

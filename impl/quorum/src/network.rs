@@ -58,10 +58,10 @@ impl Link {
         self.network.peers.get(self.target).ok_or_else(|| failed("no such member"))
     }
 
-    /// Lets openraft resend entries that the follower acknowledged and then lost. The permission
-    /// covers one such loss. Resending is safe because each AppendEntries request names the last
-    /// entry that the follower acknowledged. The follower has therefore already detected the loss,
-    /// and follows the rules in `admission.rs`.
+    /// Lets openraft resend, once, the entries that the follower acknowledged and then lost. This
+    /// is safe because the follower already knows of the loss, and obeys the rules in
+    /// `admission.rs`. It knows because each AppendEntries request names the last entry that it
+    /// acknowledged.
     async fn allow_reversion(&self) -> Result<(), Unreachable<Types>> {
         let raft = self
             .network
@@ -76,8 +76,8 @@ impl Link {
         }
     }
 
-    /// Sends a request. The timeout is one election timeout plus a second per megabyte. A voter
-    /// responds only after flushing, so the timeout grows after a slow or missed response.
+    /// Sends a request. The timeout starts at one election timeout, plus a second per megabyte. It
+    /// grows after a slow or missed response, to allow for a voter whose disk is slow.
     async fn call(
         &mut self,
         request: Request,
@@ -91,7 +91,7 @@ impl Link {
         self.patience = match answer {
             // A failed call says nothing about the speed of the voter's disk.
             Ok(Err(_)) => least,
-            // A request without a payload may need no flush, so it must not lower the timeout.
+            // An empty request may be fast even on a slow disk, so it must not lower the timeout.
             _ if bytes.is_empty() => self.patience.max(needed),
             _ => needed,
         };

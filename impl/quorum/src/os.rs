@@ -1,4 +1,4 @@
-//! A voter's real host: one tokio thread, and one thread for the disk.
+//! The host that a voter runs on in production: one thread for tokio, and one for the disk.
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice, Write as _};
@@ -136,8 +136,8 @@ impl Socket for OsSocket {
 
     fn poll_readable(&self, context: &mut Context<'_>) -> Poll<()> {
         let peek = poll_fn(|context| self.0.poll_peek(context, &mut ReadBuf::new(&mut [0])));
-        // Opt out of tokio's cooperative scheduling. It returns `Pending` to a long-running task,
-        // and the caller would conclude that the connection is still open.
+        // Opt out of tokio's cooperative scheduling, which can return `Pending` for a readable
+        // socket. The caller would then mistake a closed connection for an open one.
         pin!(tokio::task::unconstrained(peek)).poll(context).map(drop)
     }
 
@@ -155,7 +155,7 @@ impl Socket for OsSocket {
         }
     }
 
-    /// Shuts down a duplicate descriptor, because tokio's stream cannot close both directions.
+    /// Closes both directions. tokio's stream cannot do that, so this uses a duplicate descriptor.
     fn close(&self) {
         let second = self.0.as_fd().try_clone_to_owned().map(std::net::TcpStream::from);
         let _ = second.and_then(|stream| stream.shutdown(Shutdown::Both));

@@ -178,8 +178,8 @@ impl Peer {
         }
     }
 
-    /// Takes an idle connection that is still open. The check matters because a command that was
-    /// sent on a closed connection cannot be retried safely.
+    /// Takes an idle connection that is still open. A command sent on a closed connection would
+    /// fail with an unknown outcome, and so could not be retried.
     fn take_idle(&self) -> Option<Stream> {
         let mut idle = lock(&self.idle);
         idle.retain(|(stream, since)| {

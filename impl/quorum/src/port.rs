@@ -95,8 +95,8 @@ fn check(voter: &Voter, hello: &Hello, cluster: &[u8]) -> Result<(), String> {
     }
 }
 
-/// Checks whether this member or its peer runs on a restored folder, by comparing each one's
-/// progress with the progress that the other remembers for it.
+/// Checks whether this member or the peer runs on a folder that was restored from a copy. Each
+/// side's term and entry count are compared with the values that it reported earlier.
 fn compare_folders(voter: &Voter, hello: &Hello) -> Result<(), String> {
     let admission = &voter.network.admission;
     if admission.mark().is_some_and(|own| own.is_outdated(&hello.remembered)) {
@@ -129,8 +129,8 @@ pub async fn answer(voter: &Voter, from: u64, request: &Request, bytes: &[u8]) -
     let (raft, admission) = (&voter.raft, &voter.network.admission);
     if let &Request::Append { vote, acknowledged, .. } = request {
         let own = admission.log.position();
-        // Count the applied entries too. After a snapshot is acknowledged, the log's position lags
-        // until the log is purged.
+        // Detect whether this member has lost entries that it acknowledged. Applied entries count
+        // as present, because a newly installed snapshot can be ahead of the log.
         if vote.leader_id.term >= own.term && own.last.max(voter.machine.applied()) < acknowledged {
             admission.doubt_folder().map_err(unknown)?;
         }
@@ -145,8 +145,8 @@ pub async fn answer(voter: &Voter, from: u64, request: &Request, bytes: &[u8]) -
             Response::Append(raft.append_entries(append).await.map_err(unknown)?)
         }
         Request::PreVote(request) => {
-            // Read the status before the log position. Otherwise this member could catch up between
-            // the two reads, and report that it has caught up along with its position from before.
+            // Read the status before `pre_vote` reads the log position. In the other order, the
+            // response could combine the status "caught up" with an outdated position.
             let report = voter.report().to_bytes();
             let response = election::pre_vote(voter, from, request.clone()).await?;
             return Ok((Response::Vote(response), report));

@@ -44,10 +44,9 @@ struct Recovered {
     memory: Memory,
 }
 
-/// Recovers the folder and starts the voter's tasks. They run until their scope is closed, by the
-/// owner or by a fatal error.
+/// Recovers the folder and starts the voter's tasks. They run until the voter is stopped or fails.
 ///
-/// The future is boxed, or Raft would be compiled again in every crate that awaits it.
+/// The future is boxed so that openraft is not compiled again in every crate that awaits it.
 pub fn run(
     config: Config,
     machine: Box<dyn StateMachine>,
@@ -175,8 +174,8 @@ fn settings(election_timeout: Duration) -> openraft::Config {
     let tenths = |count| election_timeout.as_millis() as u64 * count / 10;
     openraft::Config {
         heartbeat_interval: tenths(2),
-        // A follower waits for the leader's lease (`election_timeout_max`), and then for a random
-        // time between min and max. That is 1 to 1.4 election timeouts in total.
+        // Before an election, a follower waits for the leader's lease to expire (max), and then for
+        // a random time between min and max. The total is 1 to 1.4 times `election_timeout`.
         election_timeout_min: tenths(3),
         election_timeout_max: tenths(7),
         enable_pre_vote: Some(true),

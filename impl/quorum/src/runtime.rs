@@ -86,8 +86,8 @@ impl SubAssign<Duration> for Instant {
 }
 
 pub fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Handle<T> {
-    // Clone the scope to release the thread-local. A task that cannot be spawned is dropped at
-    // once, and dropping it uses the thread-local too.
+    // Clone the scope, so that the thread-local is not borrowed during `spawn`. If `spawn` fails,
+    // it drops the task, and that needs the thread-local too.
     current(Clone::clone).spawn(work)
 }
 
@@ -183,8 +183,8 @@ impl rand_core::TryRng for Chance {
     }
 }
 
-/// The async runtime for openraft. It is deterministic because openraft's selects are biased, and
-/// tokio's channels work without a tokio runtime.
+/// The async runtime for openraft. It adds no randomness to a simulation, because openraft's
+/// `select!` calls poll in a fixed order. It uses tokio's channels, which need no tokio runtime.
 #[derive(Debug)]
 pub struct Hosted;
 
@@ -238,8 +238,8 @@ impl AsyncRuntime for Hosted {
         Timeout { work, deadline: at, timer: None }
     }
 
-    /// Always returns true. Apart from a panic, a task ends without a result only when all tasks
-    /// are dropped together, and then none is left to call this function.
+    /// Reports every task that ended without a result as a panic. The only other cause is that all
+    /// tasks were dropped together, and then no task is left to call this function.
     fn is_panic(_: &Lost) -> bool {
         true
     }

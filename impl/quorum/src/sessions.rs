@@ -1,8 +1,7 @@
-//! Tracks heartbeats on the leader.
+//! Tracks the heartbeats that members send to the leader.
 //!
-//! Heartbeats use the sender's connection, while replication uses the leader's. A heartbeat is
-//! therefore accepted only while its sender keeps up with the log. Otherwise a member that receives
-//! no entries would appear healthy.
+//! Heartbeats and replication use different connections, so replication can fail while heartbeats
+//! still arrive. The leader therefore accepts a heartbeat only if its sender keeps up with the log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,8 +33,8 @@ impl Sessions {
 pub struct Session {
     /// The time of the last accepted heartbeat.
     pub heard: Instant,
-    /// A recent count of committed entries, and when it was taken. A follower must reach this count
-    /// rather than the current one, because followers are always slightly behind a busy leader.
+    /// The number of entries that the follower must have, and the time when that many were
+    /// committed. The goal is raised only periodically, since followers always trail a busy leader.
     goal: Option<(u64, Instant)>,
 }
 

@@ -1,9 +1,9 @@
 //! The truce: a backoff that lets one election finish before the next one starts.
 //!
-//! An election takes three sequential flushes: the candidate's vote, a voter's, and the winner's.
-//! openraft's timer ignores them, so on slow disks each election would interrupt the previous one.
-//! After voting, a voter therefore neither grants nor wins a pre-vote for a time derived from its
-//! own flush latency. On a fast disk the truce ends long before the timer fires.
+//! An election takes three flushes in sequence: on the candidate, on a voter, and on the candidate
+//! again once it has won. openraft's election timer does not allow for them, so on slow disks each
+//! election would interrupt the previous one. After voting, a voter therefore waits before it
+//! grants a pre-vote or becomes a candidate. The wait grows with the voter's flush latency.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -36,9 +36,9 @@ impl Truce {
         Self { first: election_timeout * 4, state: Mutex::default() }
     }
 
-    /// Starts a backoff, during which this voter grants no pre-vote and ignores those that it is
-    /// granted. `flush` is how long its vote took to store. Each further vote without a leader
-    /// doubles the backoff.
+    /// Starts a backoff, during which this voter neither grants a pre-vote nor wins one. `flush` is
+    /// the time that storing the vote took. The backoff doubles with each vote until a leader is
+    /// elected.
     pub fn begin(&self, flush: Duration) {
         let mut state = lock(&self.state);
         let votes = state.as_ref().map_or(0, |it| it.votes);

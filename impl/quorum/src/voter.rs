@@ -23,7 +23,8 @@ use crate::{Heard, STOPPED, lock, port};
 
 /// The pause before the leader is asked again.
 const PAUSE: Duration = Duration::from_millis(5);
-/// The cap on the retry backoff. Heartbeats may be rejected for a long time.
+/// The longest pause between retries. The pause grows, because the leader may keep rejecting a
+/// member's heartbeats for a long time.
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 /// The maximum lag, in election timeouts, at which a member's heartbeats are accepted.
 const LAG: u32 = 2;
@@ -85,8 +86,8 @@ impl Voter {
         }
     }
 
-    /// Returns the status with the voter set. An observer omits the set while it knows the voters
-    /// only from its settings.
+    /// Returns this member's status, including the list of voters. An observer omits the list until
+    /// its log contains a membership change.
     pub fn report(&self) -> Status {
         let knows = self.members().log_id().index() > Some(0) || self.voters().contains(&self.id);
         Status { voters: knows.then(|| self.voting_nodes()), ..self.status() }

@@ -57,11 +57,11 @@ pub struct Hello {
     pub to: u64,
     /// The initial voters, from entry 0 of the sender's Raft log.
     pub voters: BTreeSet<u64>,
-    /// Whether the receiver should accept `voters` even if its own initial voters differ. This is
-    /// set if the sender is not an initial voter, or knows of a later membership.
+    /// Whether the receiver should skip the check that both sides have the same initial voters. It
+    /// is set if the sender is not an initial voter, or knows of a membership change.
     #[serde(default)]
     pub is_dynamic: bool,
-    /// The sender's folder id, with its durable term and entry count.
+    /// The sender's folder id, with its current term and entry count.
     pub mark: Option<Mark>,
     /// The term and entry count that the receiver reported earlier, for each folder that it has run
     /// on. They let the receiver detect that its folder was restored from an older copy.

@@ -74,7 +74,7 @@ impl Queue {
     }
 }
 
-/// Waits for as long as this task's file operations take in simulated time.
+/// In a simulation, waits out the latency of the file operations that this task has performed.
 pub async fn settle() {
     scope::current(|scope| scope.host.settle()).await;
 }

@@ -98,8 +98,8 @@ fn the_folder_of_another_cluster_is_kept_out() {
     assert!(why.to_string().contains("it belongs to cluster \"theirs\""), "{why}");
 }
 
-/// Waits until voter `id` knows of `folders` different folders of voter `of`, and has stored the
-/// fact that the latest one contains entry `index`.
+/// Waits until voter `id` has durably recorded that voter `of` has entry `index`. `folders` is the
+/// number of folders that voter `of` has run on, and only the last of them is checked.
 fn await_mark(cluster: &Cluster, [id, of]: [u64; 2], folders: usize, index: u64) {
     until("the mark", || {
         let file = fs::read(cluster.file(id, "folder-ids")).ok()?;
@@ -129,8 +129,8 @@ fn a_voter_whose_disk_was_rolled_back_does_not_elect_a_stale_one() {
 
 #[test]
 fn the_leader_recognises_a_follower_that_lacks_what_it_has_acknowledged() {
-    // Voters store each other's log lengths every two election timeouts, so never during this test.
-    // Only the leader's record of acknowledged entries can then reveal the restored log.
+    // With this long election timeout, the voters never get to store each other's log lengths. Only
+    // the leader's record of acknowledged entries can then reveal the restored log.
     let mut cluster = Cluster::started(3, NEVER);
     let [leader, restored, other] = cluster.roles();
     let earlier = fs::read(cluster.file(restored, "log")).unwrap();

@@ -59,7 +59,8 @@ fn a_killed_leader_is_replaced_without_the_timeout() {
 #[test]
 fn a_leader_that_shuts_down_hands_over_and_frees_port_and_folder() {
     let mut cluster = Cluster::new(3, NEVER);
-    // A relay never refuses a connection, so only the leadership transfer can cause an election.
+    // A refused connection would also start an election. Relays accept every connection, so the
+    // leadership transfer remains as the only cause.
     cluster.add_relays();
     (1..=3).for_each(|id| cluster.start(id));
     cluster.propose(1, "a");

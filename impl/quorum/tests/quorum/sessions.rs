@@ -43,8 +43,8 @@ fn a_closed_port_is_refused_until_its_voter_is_back() {
     assert!(heard.values().all(|it| it.silence < killed.elapsed()), "{heard:?}");
 }
 
-/// Limits the chunks that reach a follower to `width` bytes, and commits a 2,000-byte command.
-/// Checks that the follower's heartbeats are rejected with the `expected` reason.
+/// Stalls any connection that carries more than `width` bytes at once to one follower, and commits
+/// a 2,000-byte command. Checks that the follower's heartbeats fail with the `expected` reason.
 fn heartbeats_do_not_count_behind(width: usize, expected: &str) {
     let (cluster, [leader, other, behind]) = Cluster::relayed(DEFAULT);
     cluster.voter(behind).heartbeat(LONG).unwrap();

@@ -93,7 +93,7 @@ fn flushes_of_most_of_the_timeout_do_not_prevent_elections() {
 #[test]
 #[ignore = "slow"]
 fn elections_back_off_until_flushes_of_several_timeouts_fit() {
-    // The first backoff is capped at four election timeouts (600 ms), which is less than one flush.
+    // A flush takes 800 ms, but the first backoff is capped at 600 ms, so the backoff must grow.
     started(&[800; 3], Duration::from_millis(150)).leader();
 }
 

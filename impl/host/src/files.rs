@@ -169,8 +169,8 @@ impl dyn Files + '_ {
     }
 }
 
-/// Whether a flush failed because this process may not write the directory, which is common above a
-/// mount point.
+/// Whether a flush failed because this process may not write to the directory. That is common for
+/// the parent directory of a mount point.
 fn is_foreign(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
     matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | InvalidInput)

@@ -59,7 +59,7 @@ pub trait Host: Send + Sync {
     /// Returns the machine's file system.
     fn files(&self) -> Arc<dyn Files>;
 
-    /// Waits for as long as this task's calls to [`files`](Self::files) take in simulated time.
+    /// In a simulation, waits out the latency of this task's calls to [`files`](Self::files).
     /// Completes at once on a real host. Await this before reporting the result of those calls.
     fn settle(&self) -> Task {
         // The future is zero-sized, so nothing is allocated.

@@ -146,8 +146,8 @@ rows! {
     "delete-past-hw" "replica/log_state.rs"
         "to > self.hw" => "to > self.leo";
 
-    // The follower truncates in the same step, so the only visible effect is its high watermark
-    // after the truncation has clamped it.
+    // The follower adopts the leader's high watermark and then truncates, in one step. A test sees
+    // only the final high watermark, which the truncation has capped at the new LEO.
     "hw-before-truncation" "replica/follower.rs"
         "(ErrorCode::None, Some(diverging)) => self.reconcile(diverging, effects)," =>
         "(ErrorCode::None, Some(diverging)) => {

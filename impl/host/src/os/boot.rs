@@ -15,8 +15,8 @@ pub fn current() -> Option<Boot> {
     Some(Boot { id, began: Duration::from_secs(began) })
 }
 
-/// Returns the unique id of the mount at `path`. Returns `None` before Linux 6.8, where mount ids
-/// are reused.
+/// Returns the unique id of the mount at `path`. Returns `None` on Linux versions before 6.8,
+/// because they reuse mount ids.
 #[cfg(target_os = "linux")]
 pub fn mount_of(path: &Path) -> Option<u64> {
     use rustix::fs::{AtFlags, CWD, StatxFlags, statx};

@@ -1,9 +1,9 @@
 //! An exclusive file lock that is compatible with Java's.
 //!
-//! Java's `FileLock` is an `fcntl` lock. On Linux such locks are independent of `flock`, and on
-//! macOS the two conflict even within one process, so only `fcntl` is used. An `fcntl` lock belongs
-//! to the process: the same process can acquire it twice, and closing any descriptor of the file
-//! releases it. [`HELD`] prevents both, by rejecting a locked file before it is reopened.
+//! Like Java's `FileLock`, it uses `fcntl` and not `flock`. An `fcntl` lock belongs to the whole
+//! process, which causes two problems. The process can acquire the lock twice, and closing any
+//! descriptor of the file releases the lock. This module therefore lists the locked files in
+//! [`HELD`], and never opens one of them again.
 
 use std::collections::BTreeMap;
 use std::fs::{File, Metadata};
@@ -54,7 +54,8 @@ impl Lock {
 impl Drop for Lock {
     fn drop(&mut self) {
         let mut held = held();
-        // Close the file under the mutex. A later close could release the next holder's lock.
+        // Close the file under the mutex. Otherwise another thread could lock the file first, and
+        // closing this descriptor would release that thread's lock.
         drop(held.remove(&self.0));
     }
 }
